@@ -90,15 +90,15 @@ export interface RaftErrorOptions {
  * copies of the package are loaded, each has its own class.
  */
 export class RaftError extends Error {
-  /** `"AbortError"` for `RAFT_ABORTED`, as in other libraries of Node, otherwise `"RaftError"`. */
+  /** The name of the error: `"AbortError"` for `RAFT_ABORTED`, as in other Node libraries, and `"RaftError"` for all other codes. */
   override readonly name: string;
   /** Says what has happened. Unlike the message, it stays the same in later versions. */
   readonly code: RaftErrorCode;
   /** For commands: whether they can still take effect. `undefined` if the error is not about a command. */
   readonly outcome: Outcome | undefined;
-  /** With `RAFT_NOT_LEADER`: the member to ask instead, if known. */
+  /** The member to ask instead. Only set if the code is `RAFT_NOT_LEADER` and the leader is known. */
   readonly leader: LeaderHint | undefined;
-  /** With `RAFT_INVALID_COMMAND`, if data does not fit its schema: the first 20 issues. */
+  /** The first 20 schema violations in the data. Only set if the code is `RAFT_INVALID_COMMAND` and the data does not fit its schema. */
   declare readonly issues?: readonly DataIssue[];
 
   /** Creates an error, for example in a storage or a transport of your own. */
@@ -139,7 +139,7 @@ export function codeOf(error: unknown): string | undefined {
     : undefined;
 }
 
-/** Returns the message of any thrown value. If an `AggregateError` has no message, returns those of its errors. */
+/** Returns the message of any thrown value. For an `AggregateError` without a message, joins the messages of its errors. */
 export function messageOf(error: unknown): string {
   if (!isError(error)) return String(error);
   // When a host has several addresses, Node reports only one error per address, without a common message.
@@ -149,13 +149,18 @@ export function messageOf(error: unknown): string {
   return error.message;
 }
 
-/** Returns whether an error or one of its causes says that the stack is full. That is the fault of the caller, not of the code that threw. */
+/**
+ * Returns whether an error or one of its causes is a stack overflow. An overflow is the fault of the caller, not of the code that threw.
+ */
 export function isStackOverflow(error: unknown): boolean {
   if (error instanceof RaftError) return isStackOverflow(error.cause);
   return error instanceof RangeError && error.message.includes("call stack size");
 }
 
-/** Returns whether an error of a decoder says that the bytes are invalid. Any other error could be different on another member. */
+/**
+ * Returns whether a decoder's error means that the bytes are invalid. Other errors prove nothing, because they may not occur on other
+ * members.
+ */
 export function isVerdict(error: unknown): boolean {
   const code = codeOf(error);
   return (code === "RAFT_BAD_FRAME" || code === "RAFT_INVALID_COMMAND") && !isStackOverflow(error);

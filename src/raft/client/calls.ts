@@ -35,14 +35,14 @@ export const readRules: Rules<keyof ReadOptions> = {
 const NO_OPTIONS: CallOptions = {};
 const NO_CONDITIONS: WriteConditions = {};
 
-/** All methods throw if an argument is invalid. */
+/** Checks the arguments of a client's calls and passes the calls to the dispatcher. An invalid argument makes a method throw. */
 export class Calls {
   readonly settings: ClientSettings;
   readonly #cluster = new KnownCluster();
   readonly #dispatcher: Dispatcher;
   readonly #closing = new AbortController();
 
-  /** The first three arguments are those of `clientSettingsOf`. */
+  /** Creates the calls of one client. The first three arguments are passed to `clientSettingsOf`. */
   constructor(
     options: ConnectOptions,
     moreRules: Rules = {},
@@ -53,7 +53,7 @@ export class Calls {
     this.#dispatcher = new Dispatcher(this.settings, this.#cluster, bounds);
   }
 
-  /** Changes if another cluster replaces the former one, or if the cluster is rolled back. `""` until a cluster has answered. */
+  /** Id of the log that the client follows, or `""` until a cluster has answered. It changes if the cluster is replaced or rolled back. */
   get timeline(): string {
     return this.#cluster.timeline;
   }
@@ -74,8 +74,8 @@ export class Calls {
   }
 
   /**
-   * Sends a command, which must not be changed afterwards. `rules` are those of the options. Rejects with `RAFT_LOST` if the timeline
-   * is no longer the one in `conditions`.
+   * Sends a command, which must not be changed afterwards. `options` are checked against `rules`. Rejects with `RAFT_LOST` if the current
+   * timeline differs from `conditions.timeline`.
    */
   propose<Value>(
     command: Uint8Array,
@@ -101,9 +101,9 @@ export class Calls {
   }
 
   /**
-   * Sends a query that may wait for a change. By default the call has no time limit, and moves from
-   * member to member until one answers. But if none has ever answered, it rejects after the `timeoutMs` of the client. Rejects with
-   * `RAFT_LOST` instead of sending the query to another timeline than `timeline`.
+   * Sends a query that may wait for a change. By default the call has no time limit, and moves from member to member until it gets an
+   * answer. If no member has ever answered this client, the call rejects after the client's `timeoutMs`. Rejects with `RAFT_LOST` if the
+   * current timeline differs from `timeline`.
    *
    * Unlike a local read, a local poll sees everything that this client has seen, and leaves a member that is cut off from the others.
    */

@@ -59,28 +59,28 @@ const VERIFY_TIMEOUT_MS = 3_600_000;
  * - `RAFT_TOO_LARGE`: the command or the query is too large.
  * - `RAFT_SESSION_EXPIRED`: the members have forgotten the client's session, or the result of this command, before the
  *   client received an answer.
- * - `RAFT_WRONG_STATE_MACHINE`: the members run another state machine than the one in the option `stateMachine`.
+ * - `RAFT_WRONG_STATE_MACHINE`: the members' state machine does not match the option `stateMachine`.
  * - `RAFT_ROLLED_BACK`: the cluster has lost writes that this client has seen.
  * - `RAFT_HANDSHAKE_REFUSED`, `RAFT_WRONG_CLUSTER` and others: every endpoint refuses this client permanently.
  *
- * **Members that change.** While it is connected, the client learns the addresses of all members. So it keeps working when
- * they are replaced one by one, even if none of its endpoints exists any more. If it cannot reach the addresses that the members
- * use among themselves, it depends on its endpoints. One is enough: a member passes the client on to the leader.
+ * **Members that change.** While it is connected, the client learns the addresses of all members. So it keeps working when they are
+ * replaced one by one, even if none of its endpoints exists any more. If it cannot reach the addresses that the members use among
+ * themselves, it depends on its endpoints. One endpoint is enough, because a member relays the connection to the leader.
  *
- * **Another cluster.** The client stays with the cluster that it has used first. It refuses a member of another cluster, for
- * example one that has lost its disk and started a new, empty cluster. If all data was deleted on purpose, the client accepts
- * the new cluster as soon as that has members at all former addresses; otherwise create a new client.
+ * **Another cluster.** The client stays with the cluster that it has used first. It refuses a member of another cluster, for example one
+ * that has lost its disk and started a new, empty cluster. If all data was deleted on purpose, the client accepts the new cluster as soon
+ * as it has members at all former addresses. If the addresses have changed, create a new client.
  *
- * **A cluster that was rolled back.** If the members are started from older copies of their data, and the client has seen a later
- * state, its commands and reads reject with `RAFT_ROLLED_BACK` until a new cluster takes over. A local read only does so when the
- * client has noticed the rollback; until then, it cannot tell such a member from one that lags.
+ * **A cluster that was rolled back.** If the members are started from older copies of their data, and the client has seen a later state,
+ * the client's commands and reads reject with `RAFT_ROLLED_BACK` until a new cluster takes over. A local read rejects only after the client
+ * has noticed the rollback. Until then, a rolled-back member looks like a member that lags.
  */
 export class RaftClient<Machine extends StateMachine = StateMachine> implements AsyncDisposable {
   readonly #calls: Calls;
 
   /**
-   * Creates a client for the members at one address `host:port`, at several addresses, or with more options. It connects with the
-   * first call; use `waitForLeader` to wait for the cluster. Throws `RAFT_INVALID_OPTION`.
+   * Creates a client from one `host:port` address, several addresses, or an options object. The client connects on its first call; use
+   * `waitForLeader` to wait for the cluster. Throws `RAFT_INVALID_OPTION`.
    */
   static connect<Machine extends StateMachine = StateMachine>(
     this: void,
@@ -116,9 +116,9 @@ export class RaftClient<Machine extends StateMachine = StateMachine> implements 
   }
 
   /**
-   * Passes a query to the state machine and resolves with its answer. The query must be plain data of at most 16 KiB in
-   * MessagePack. It can be left out if the state machine needs none. A query that waits for a change (see `Notifier`) lasts until
-   * `timeoutMs`, delays no other call, and is repeated if the client moves to another member.
+   * Passes a query to the state machine and resolves with its answer. The query must be plain data of at most 16 KiB in MessagePack. It can
+   * be left out if the state machine needs none. A query can wait for a change (see `Notifier`) for up to `timeoutMs`. It does not delay
+   * other calls, and is repeated if the client moves to another member.
    *
    * Rejects with `RAFT_QUERY_FAILED` if the state machine throws an error, or if its answer is not plain data or is longer than
    * 8 MiB.
@@ -187,9 +187,9 @@ export class RaftClient<Machine extends StateMachine = StateMachine> implements 
   }
 
   /**
-   * Lets all members compute a checksum of their state at one log index, and resolves with the comparison. Writes go on meanwhile. It needs the role
-   * of an operator, and a state machine with the method `records`. A large state takes minutes, so `timeoutMs` is an hour by default, once a
-   * leader has answered. Rejects with `RAFT_INVALID_COMMAND` if the leader has version 0.2.0.
+   * Makes all members compute a checksum of their state at the same log index, and resolves with the comparison. Writes continue meanwhile.
+   * The client needs the operator role, and the state machine needs a `records` method. A large state takes minutes, so once a leader has
+   * answered, the default `timeoutMs` is an hour. Rejects with `RAFT_INVALID_COMMAND` if the leader has version 0.2.0.
    */
   async verify(options: CallOptions = {}): Promise<Verification> {
     await this.waitForLeader(options);

@@ -10,8 +10,8 @@ import type { RequestOwner } from "./operation.ts";
 import type { SuccessorWatch } from "./successor.ts";
 
 /**
- * A command without an effect, because log entry 1 never opens a session. Its answer shows whether a node only lags. Unlike a read, it is
- * refused at once by a node that does not lead.
+ * A command that tests whether a node only lags or has lost data. It has no effect, because it closes session 1, which never exists. Unlike
+ * a read, it is refused at once by a node that is not the leader.
  */
 const PROBE: RequestBody = {
   type: "propose",
@@ -24,11 +24,11 @@ export class ConnectionState {
   readonly watch: SuccessorWatch;
   /** The reason why the node must not receive commands and queries. */
   mismatch: RaftError | undefined;
-  /** The error of a response that makes the client move to another node. It moves at the end of the current frame. */
+  /** The error that makes the client move to another node once the current frame has been handled. */
   moveReason: RaftError | undefined;
   /** The ids of requests that still wait on the node, although their calls have ended. */
   readonly abandoned: number[] = [];
-  /** The requests of which only one is in flight at a time. */
+  /** Records whether a ping or a rollback check is in flight. Only one of each is sent at a time. */
   readonly #unanswered = new Set<"ping" | "check">();
   #isBusy = false;
 
@@ -52,7 +52,7 @@ export class ConnectionState {
     if (this.#begin("ping")) this.send([{ owner: "ping", body }]);
   }
 
-  /** Returns the request for the check of the timeline, unless it is in flight. */
+  /** Returns the request that checks for a rollback, or `undefined` if such a request is already in flight. */
   probe(): OutgoingRequest<RequestOwner> | undefined {
     return this.#begin("check") ? { owner: "check", body: PROBE } : undefined;
   }
@@ -61,7 +61,7 @@ export class ConnectionState {
     this.#unanswered.delete(owner);
   }
 
-  /** Returns the requests that end the abandoned ones. */
+  /** Returns requests that cancel the `abandoned` requests, and empties that list. */
   takeCancellations(): OutgoingRequest<RequestOwner>[] {
     const requests: OutgoingRequest<RequestOwner>[] = [];
     while (this.abandoned.length > 0) {

@@ -20,16 +20,16 @@ import type { RequestBody } from "../protocol/requests.ts";
 import { Ring } from "../util/ring.ts";
 import { onAbort, Scope } from "../util/scope.ts";
 
-/** Number of bytes of a request for which its answer may take a millisecond longer. */
+/** The time limit for an answer grows by one millisecond for every this many bytes of the request. */
 const BYTES_PER_MS = 1024;
 
-/** Maximum time for which pings excuse an unanswered request, as a multiple of the time limit. */
+/** How long a request may stay unanswered while the node still answers pings, as a multiple of the normal time limit. */
 const MAX_PATIENCE = 30;
 
-/** An attempt to connect. */
+/** The target and the time limits of one connection attempt. */
 export interface Route {
   readonly address: string;
-  /** The leader to which the member is asked to pass the connection on. */
+  /** The leader to which the member should relay the connection, if any. */
   readonly leader?: LeaderHint | undefined;
   /** Time limits in milliseconds for the first sign of life, and for each further step. */
   readonly firstStepMs: number;
@@ -60,16 +60,16 @@ export interface ConnectionEvents<Owner> {
    * closed with this error.
    */
   onCluster(cluster: ClusterInfo): RaftError | undefined;
-  /** Notes how far the log of the node has got. */
+  /** Called when the node reports how much of the log it has applied. */
   onTimeline?(info: TimelineInfo): void;
   /**
    * Handles a response. An exception counts as an invalid frame: the request stays unanswered, and the connection is
    * closed.
    */
   onResponse(owner: Owner, response: ClientResponse): void;
-  /** The request waits for a change, and no longer counts as in flight. `id` can be used to cancel it. */
+  /** Called when a request begins to wait for a change, and so no longer counts as in flight. `id` can be used to cancel the request. */
   onWaiting?(owner: Owner, id: number): void;
-  /** Asks for a ping, because the node has made no progress for a while, or because requests wait. Call `onAlive` when it is answered. */
+  /** Called when a ping is due, because the node makes no progress or requests are waiting. Call `onAlive` when the ping is answered. */
   onSilence?(): void;
   /** Called after all responses of a frame, if it has any. */
   onFrameEnd(): void;
@@ -82,7 +82,7 @@ export class ClientConnection<Owner> implements ConnectionHandler {
   readonly #clock: Clock;
   readonly #attemptTimeoutMs: number;
   /**
-   * The unanswered requests by id. Their number is limited, but not the span of their ids. It cannot grow forever, because
+   * The unanswered requests by id. The gap between the oldest and the newest id has no fixed limit. It cannot grow forever, though, because
    * a request that stays unanswered for too long ends the connection.
    */
   readonly #inFlight = new Ring<SentRequest<Owner>>(0);
@@ -160,7 +160,7 @@ export class ClientConnection<Owner> implements ConnectionHandler {
     return this.#connection !== undefined && !this.ended;
   }
 
-  /** Since when the node has sent no byte although it owes an answer. `undefined` if it owes none. */
+  /** The time since which the node has been silent while a request is in flight. `undefined` if no request is in flight. */
   get silentSince(): number | undefined {
     const oldest = this.#inFlight.get(this.#inFlight.lowest);
     return oldest && Math.max(oldest.sentAt, this.#progressAt, this.#frameAt);
@@ -297,7 +297,10 @@ export class ClientConnection<Owner> implements ConnectionHandler {
   }
 }
 
-/** After a pause of this process, timers run before the client reads what has arrived meanwhile. These timers run after that. */
+/**
+ * Returns timers that fire only after pending input has been read. After a pause of this process, normal timers would fire before the
+ * client sees the answers that have arrived meanwhile.
+ */
 export function lateTimers(clock: Clock): Pick<Clock, "setTimer"> {
   return {
     setTimer(delayMs, callback) {

@@ -2,8 +2,8 @@
  * Sends calls to the leader. It combines the calls of one turn into one frame, follows redirects, opens the session
  * that writes need, retries with growing waits, and ends calls at their deadline.
  *
- * Every unsettled call is either in a queue, has an attempt in flight, or waits on the node for a change. There is at most one
- * connection. When it ends, its calls return to the front of their queues. So waiting moves with the client.
+ * Every unsettled call is either in a queue, has an attempt in flight, or waits on the node for a change. There is at most one connection.
+ * When it ends, its calls return to the front of their queues. So a waiting query is sent again to the next node.
  */
 
 import { RaftError, rejection, type LeaderHint, type RaftErrorCode } from "../errors.ts";
@@ -54,20 +54,20 @@ import { SuccessorWatch } from "./successor.ts";
 import { sessionResultFrom } from "../protocol/sessions.ts";
 import type { RefusalReason } from "../protocol/sessions.ts";
 
-/** Number of moves without a pause. After a leader has died, a client may meet it again, and members that still name it. */
+/** Number of moves to another node that need no pause. After a leader has died, several members may still redirect to it. */
 const QUICK_MOVES = 5;
 
 const STATUS: RequestBody = { type: "status" };
 const PING: RequestBody = { type: "ping" };
 
-/** The calls of one kind. */
+/** The queue and the limits for one kind of call. */
 class Lane {
   readonly maxPending: number;
   readonly maxInFlight: number;
   readonly queue = new LinkedQueue<Operation>();
   /** Number of unsettled calls. */
   pending = 0;
-  /** Number of requests of which the node has neither answered nor said that they wait. */
+  /** Number of sent requests that the node has neither answered nor reported as waiting. */
   inFlight = 0;
   /** While this timer is running, the lane sends nothing. */
   pause: Timer | undefined = undefined;
@@ -89,7 +89,7 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
   readonly #lanes: Readonly<Record<LaneName, Lane>>;
   readonly #allLanes: readonly Lane[];
   readonly #maxBytes: number;
-  /** Number of pauses of the polls since a node has last answered a ping. */
+  /** Number of times that polling was paused since a node last answered a ping. */
   #pollWaits = 0;
   /** The last attempt to connect. */
   #current: ConnectionState;
@@ -99,13 +99,13 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
   readonly #deadlineTimer: DeadlineTimer;
   #isSendingScheduled = false;
   readonly #sessions: SessionManager;
-  /** Numbers of moves to another node and of waits since the last success. */
+  /** Counts the moves to another node, and the pauses, since the last success. */
   #moves = 0;
   #waits = 0;
   #lastError: RaftError | undefined;
-  /** The last answer of a member without a cluster since the last progress. It says which members are missing. */
+  /** The last `RAFT_NOT_ADMITTED` error since the client last made progress. Its message says which members are missing. */
   #notAdmitted: RaftError | undefined;
-  /** False after a member has refused a pack as too large. */
+  /** Whether several writes may share one command (a pack). False after a member has refused a pack as too large. */
   #mayPack = true;
 
   constructor(settings: ClientSettings, cluster: KnownCluster, bounds: Bounds) {
@@ -217,8 +217,8 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
   }
 
   /**
-   * Asks the node whether it still works. Commands and reads need a node that follows a leader. For other calls, any answer will do,
-   * and the status also says what a change of the members waits for.
+   * Asks the node whether it still works. If commands or reads are pending, it sends a ping, which succeeds only if the node follows a
+   * leader. Otherwise it requests the status, which also says what a membership change is waiting for.
    */
   onSilence(): void {
     const needsLeader = this.#sentCalls().some(
@@ -286,7 +286,7 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
         operation.waitingFor = waitingFor ?? operation.waitingFor;
   }
 
-  /** Checks the timeline after the node has run the query. Returns whether the read goes on. */
+  /** Checks for a rollback after the node has run the query. Returns `false` if the read has failed or has already ended. */
   #onRead(operation: Operation, request: ReadRequest): boolean {
     if (!request.mayBeStale) this.#current.check.onCurrent();
     return this.#allowsRead(operation, request);
@@ -475,7 +475,10 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
     return bytes;
   }
 
-  /** Returns the request for whose answer writes wait, unless it is in flight already. */
+  /**
+   * Returns the request that must be answered before any write is sent: the rollback check, or the opening of a session. Returns
+   * `undefined` if that request is already in flight or is not needed.
+   */
   #requestBeforeWrites(): OutgoingRequest<RequestOwner> | undefined {
     if (this.#current.check.isOpen) return this.#current.probe();
     const sessionKey = this.#sessions.open();
@@ -484,8 +487,8 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
   }
 
   /**
-   * Returns the request for an operation. Returns `undefined` if it has just failed, or if a write must wait for the check of
-   * the timeline, for a session or for room in it.
+   * Returns the request to send for an operation, or `undefined` if the operation has just failed or must wait. A write waits for the
+   * rollback check, for a session, and for room in the session.
    */
   #bodyFor(operation: Operation): RequestBody | undefined {
     const { request } = operation;
@@ -514,7 +517,10 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
     }
   }
 
-  /** Rejects a read that makes no sense in the current timeline. Polls go on after a rollback, so that watches and caches can reload. */
+  /**
+   * Returns whether a read may go on, and rejects it if the cluster was replaced or rolled back. Polls without a fixed timeline go on after
+   * a rollback, so that watches and caches can reload.
+   */
   #allowsRead(operation: Operation, request: ReadRequest): boolean {
     const { rollback, timeline } = this.#cluster;
     if (rollback !== undefined && !request.isPoll)
@@ -571,7 +577,7 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
     relay.close(rejection("RAFT_NOT_LEADER", `the client can now reach ${leader.id}`, { leader }));
   }
 
-  /** Rejects the calls that every endpoint has refused, and moves to another node for the others. */
+  /** Handles a lost connection: rejects the calls that every endpoint has refused, and moves to another node for the remaining calls. */
   #onLost(error: RaftError): void {
     this.#endpoints.onLost(error);
     for (const operation of this.#unsettled()) {
@@ -592,7 +598,9 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
     this.#scheduleSending();
   }
 
-  /** Each repetition costs the node a query. The pauses grow long, because a node that is full of waiting queries stays so. */
+  /**
+   * Pauses the polls before a retry. The pauses grow long, because each retry costs the node a query and a full node usually stays full.
+   */
   #pausePolls(): void {
     const { polls } = this.#lanes;
     polls.pause ??= this.#clock.setTimer(

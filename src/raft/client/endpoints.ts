@@ -1,10 +1,10 @@
 /**
- * Chooses the address at which a client looks for the leader: first the leader's address according to a node, then the
- * configured addresses and those of the members in turn. Addresses that have just failed come last.
+ * Chooses the address at which a client looks for the leader: first the address that a node has reported for the leader, then the
+ * configured addresses and the members' addresses in turn. Addresses that have just failed come last.
  *
- * Each node tells its clients where the members are. So a client still finds the cluster when all configured addresses are
- * out of date. But these are the addresses that members use among themselves, and a client may not be able to reach them, for
- * example if the members run in containers. They come first only if the client has reached a member by such an address.
+ * Each node tells its clients where the members are. So a client still finds the cluster when all configured addresses are out of date. But
+ * these are the addresses that members use among themselves, and a client may not be able to reach them, for example if the members run in
+ * containers. The members' addresses come before the configured ones only if the client has already reached a member at such an address.
  *
  * If the leader's address has failed, and no configured address leads to the leader either, the client asks the next member to pass its
  * connection on (`node/relay.ts`). Behind a balancer, the addresses of the members often drop all packets. So the client waits only
@@ -39,15 +39,16 @@ interface Failure {
 const MIN_AVOIDED_MS = 500;
 
 /**
- * A learned address has this part of `attemptTimeoutMs` for its first sign of life. After a number of moves without success, it has the full
- * time, because it may only be far away.
+ * Fraction of `attemptTimeoutMs` within which an address learned from a member must first respond. After `MAX_BRIEF_MOVES` failed moves,
+ * such an address gets the full time, because it may just be far away.
  */
 const BRIEF_PART = 1 / 4;
 const MAX_BRIEF_MOVES = 10;
 
 /**
- * After a learned address has failed with the full time, attempts are brief again for this many times as long, if another address still answers.
- * That address may be a balancer, which can need many attempts to choose a good member.
+ * How long the client returns to short connection attempts after a full-length attempt at a learned address has failed, as a multiple of
+ * that attempt's duration. This applies only if another address still answers. That address may be a load balancer, which can need many
+ * attempts to pick a working member.
  */
 const BRIEF_AFTER_FULL = 3;
 
@@ -77,17 +78,17 @@ export class Endpoints {
   #last: string;
   /** The last leader that was named by a node. */
   #leader: LeaderHint | undefined;
-  /** The configured addresses that the client has left since this leader was first named. */
+  /** The configured addresses that the client has tried and left since it first heard of the current leader. */
   readonly #passed = new Set<string>();
-  /** The leader to which the member at the current address is asked to pass the connection on. */
+  /** The leader to which the current member should relay the connection, if the client needs a relay. */
   #relayTo: LeaderHint | undefined;
   /** The last address at which the client has found a member. */
   #reached: string | undefined;
-  /** The address that the client has last connected to, until it has answered or failed. */
+  /** The current connection attempt. It is cleared when the address answers or fails. */
   #attempt: Attempt | undefined;
-  /** Time until which attempts at learned addresses are brief, however many moves have failed. */
+  /** Until this time, attempts at addresses learned from members get the short time limit, no matter how many moves have failed. */
   #briefUntil = -Infinity;
-  /** Number of connections that the client has left for lack of an answer since a request was last executed. */
+  /** Number of connections that have timed out since a request was last executed. */
   #timeouts = 0;
   /** Failures by address, in ascending order of time. */
   readonly #failures = new Map<string, Failure>();
@@ -110,7 +111,10 @@ export class Endpoints {
     return this.#current;
   }
 
-  /** Records that the client starts to connect to the current address, after this many `moves` without success. Returns how to do it. */
+  /**
+   * Records the start of a connection attempt at the current address, and returns its route and time limits. `moves` is the number of moves
+   * since the last success.
+   */
   onAttempt(attemptTimeoutMs: number, moves: number): Route {
     const address = this.#current;
     const now = this.#clock.now();
@@ -136,7 +140,7 @@ export class Endpoints {
     this.#reached = address;
   }
 
-  /** The client waits, because the node was busy. */
+  /** Publishes a retry event when the client has to wait because the node is busy. */
   onBusy(): void {
     if (retryChannel.hasSubscribers) retryChannel.publish({ code: "RAFT_OVERLOADED" });
   }
@@ -186,9 +190,9 @@ export class Endpoints {
   }
 
   /**
-   * Moves to another address: that of the leader, if known, or the next one in turn. Addresses that have just failed are only
-   * chosen if all others have failed, too. If the client needs no leader and has a single endpoint, it stays there, because it
-   * may want to know the state of this member.
+   * Moves to the leader's address if it is known, or else to the next address in turn. An address that has just failed is chosen only if
+   * all others have failed, too. A client with a single endpoint stays there unless it needs the leader, because it may be asking for the
+   * state of that member.
    */
   moveTo({ code, leader }: RaftError, needsLeader: boolean): void {
     if (leader !== undefined && leader.id !== this.#leader?.id) this.#passed.clear();
@@ -224,7 +228,7 @@ export class Endpoints {
     return next;
   }
 
-  /** A leader without room for the client has none for a relay either. */
+  /** Returns whether the client must reach the leader through another member. A relay does not help if the leader is overloaded. */
   #needsRelay(): boolean {
     if (this.#leader === undefined || this.#leader.address === this.#current) return false;
     const failure = this.#failures.get(this.#leader.address);
@@ -284,7 +288,7 @@ export class Endpoints {
     return new Map(failures.map(([address, { error }]) => [address, error]));
   }
 
-  /** Returns the first address that has not just failed, or the address that may be tried again first. */
+  /** Returns the first address that has not just failed. If all have, returns the address that may be retried soonest. */
   #bestOf(addresses: readonly string[]): string {
     const now = this.#clock.now();
     const waits = addresses.map((address) =>

@@ -1,4 +1,4 @@
-/** The cluster that a client uses, according to its nodes, and the check that it has not been rolled back. */
+/** Tracks which cluster a client is using, and detects whether that cluster has been rolled back. */
 
 import type { LogIndex } from "../core/types.ts";
 import { RaftError } from "../errors.ts";
@@ -6,7 +6,7 @@ import { UNNAMED } from "../interfaces/state-machine.ts";
 import { MAX_ADDRESSES, MAX_MARKS } from "../protocol/responses.ts";
 import type { ClusterInfo, Mark, TimelineInfo } from "../protocol/responses.ts";
 
-/** The highest log index that a node has reported to the client, and the last mark up to there. */
+/** How much of the log the client has seen: the highest index that a node has reported, and the last `Mark` up to that index. */
 export interface Seen {
   readonly uid: string;
   readonly timeline: string;
@@ -14,7 +14,7 @@ export interface Seen {
   readonly mark: Mark | undefined;
 }
 
-/** Returns an error if the node at `address` runs another state machine than the one in the options of the client. */
+/** Returns an error if the state machine of the node at `address` is not the one that the client expects. */
 export function wrongStateMachine(
   address: string,
   { stateMachine }: ClusterInfo,
@@ -30,23 +30,23 @@ export function wrongStateMachine(
 }
 
 export class KnownCluster {
-  /** Id of the cluster of the last node that has one, or `""`. */
+  /** The cluster id that a node has reported most recently, or `""` if no node has reported one. */
   uid = "";
   /** Whether any node has ever answered, even if it has no cluster yet. */
   hasAnswered = false;
   /** Whether this cluster has executed a request of the client. Until then, the client also accepts another cluster. */
   isUsed = false;
-  /** The addresses of the members of this cluster, and whether the client has reached a member by one of them. */
+  /** The addresses of this cluster's members. `reachesMembers` says whether the client has ever connected to such an address. */
   members: readonly string[] = [];
   reachesMembers = false;
-  /** Addresses according to earlier nodes, latest first: the last node may have been cut off from the others for long. */
+  /** Member addresses that earlier nodes have reported, latest first. They are kept because the last node's list may be out of date. */
   former: readonly string[] = [];
   /**
    * Identifies the log that the client follows, or is `""`. It changes if another cluster takes over, or if the cluster is rolled back.
    * Log indexes, and so the ids of leases, have no meaning in another timeline.
    */
   timeline = "";
-  /** Explains that this cluster has lost something that the client has seen. Otherwise `undefined`. */
+  /** The error message if the cluster has lost writes that the client has seen. Otherwise `undefined`. */
   rollback: string | undefined;
   #index: LogIndex = 0;
   #marks: readonly Mark[] = [];
@@ -57,8 +57,9 @@ export class KnownCluster {
   }
 
   /**
-   * Returns a number that tells the command at a log index from the entry that a cluster has there after a rollback. The client must have seen
-   * the index, or a later command than the rollback. Returns `undefined` if the members have forgotten the mark.
+   * Returns a fingerprint of the command at a log index. It differs from the fingerprint of an entry that takes this index after a
+   * rollback. The client must have seen the index, or a command written after the rollback. Returns `undefined` if the members no longer
+   * have the mark for this index.
    */
   fingerprintAt(index: LogIndex): number | undefined {
     const at = this.#marks.findLastIndex((mark) => mark.index <= index);
@@ -68,14 +69,14 @@ export class KnownCluster {
     return mark.index < index && next?.index === index + 1 ? 0 : mark.hash;
   }
 
-  /** Notes how far a node has got in a timeline. */
+  /** Records the log index and the marks that a node has reported. Ignores reports that are older or belong to another timeline. */
   see(timeline: string, index: LogIndex, marks: readonly Mark[]): void {
     if (timeline !== this.timeline || index <= this.#index) return;
     this.#index = index;
     this.#marks = marks;
   }
 
-  /** Notes that the log of the cluster is, or may be, another one than the client has seen. */
+  /** Starts a new timeline, because the cluster's log may differ from what the client has seen. `isCertain` also records a rollback. */
   onOtherTimeline(isCertain: boolean): void {
     if (isCertain) {
       this.rollback ??=
@@ -88,9 +89,9 @@ export class KnownCluster {
   }
 
   /**
-   * Notes the cluster of the node at `address`. Returns an error if the client has used another cluster before. It accepts the new
-   * one only if that has members at all addresses of the former one: each of their disks is new then, so nothing is left of the
-   * former cluster.
+   * Records the cluster of the node at `address`. Returns an error if the client has used a different cluster before. As an exception, it
+   * accepts a new cluster that has members at all addresses of the former cluster: all disks are new then, so nothing is left of the former
+   * cluster.
    */
   onNode(address: string, { clusterUid, addresses }: ClusterInfo): RaftError | undefined {
     this.hasAnswered = true;
@@ -128,8 +129,8 @@ export class KnownCluster {
  * Checks that the member at the other end of a connection has everything that the client has seen before. The member reports its marks
  * (`server/timeline.ts`) and a log index, before each response that depends on them.
  *
- * A member only applies committed commands. So another mark proves that the cluster was rolled back, even if this member is cut off. A lower
- * index proves nothing, because the member may lag, unless it is that of a linearizable answer.
+ * A member only applies committed commands. So a different mark proves that the cluster was rolled back, even if this member is cut off. A
+ * lower index may only mean that the member lags. It proves a rollback only if it comes with a linearizable answer.
  *
  * A rollback ends all connections, so a member that has passed the check is not checked again.
  */
@@ -149,7 +150,7 @@ export class TimelineCheck {
     this.#cluster = cluster;
   }
 
-  /** Whether the member may only lag, or may belong to a cluster that was rolled back. */
+  /** Whether the check is still undecided: the member may just lag, or its cluster may have been rolled back. */
   get isOpen(): boolean {
     return this.#timeline === undefined && (this.#expected?.index ?? 0) > 0;
   }

@@ -1,4 +1,4 @@
-/** A client for one certain member: its status, its diagnostics, its backups and its repair. */
+/** A client for one specific member. It requests the member's status, diagnostics and backups, and can repair the member. */
 
 import { arrayFrom, malformed, naturalFrom, stringFrom } from "../codec/msgpack.ts";
 import { unpackChecked } from "../codec/rules.ts";
@@ -27,23 +27,23 @@ const RETRY_MS = 200;
 export type MemberClientOptions = Pick<ClientOptions, "link" | "clock" | "timeoutMs">;
 
 /**
- * Asks the member at one address, with any state machine. Unlike `RaftClient`, it never turns to another member, because the answer
- * of that one says nothing about this one.
+ * A client for the member at one address. It works with any state machine. Unlike `RaftClient`, it never switches to another member,
+ * because its questions are about this specific member.
  *
- * With the argument `id`, a method asks the member with this name instead: the member at the address passes the connection on. So one
- * address, such as that of a balancer, is enough to ask all members. The method rejects with `RAFT_CONNECTION_LOST` if the member at the address
- * cannot reach the other one.
+ * Pass `id` to a method to ask the member with that name instead. The member at the address then relays the connection. So one address,
+ * such as a load balancer's, is enough to ask all members. The method rejects with `RAFT_CONNECTION_LOST` if the member at the address
+ * cannot reach the member `id`.
  */
 export class MemberClient implements AsyncDisposable {
   readonly #address: string;
   readonly #calls: Calls;
-  /** Aborts, and is replaced, when an attempt to connect fails. */
+  /** A controller that is aborted and replaced each time that a connection attempt fails. */
   #attempt = new AbortController();
   readonly #link: ClientLink;
   /** The connections on which `status` asks other members, by their names. */
   readonly #relayed = new Map<string, Promise<MemberConnection>>();
 
-  /** `address` is `host:port`. The first call connects. Throws `RAFT_INVALID_OPTION`. */
+  /** Creates a client for the member at `address` (`host:port`). It connects on its first call. Throws `RAFT_INVALID_OPTION`. */
   static connect(address: string, options: MemberClientOptions = {}): MemberClient {
     return new MemberClient(address, options);
   }
@@ -70,14 +70,17 @@ export class MemberClient implements AsyncDisposable {
     }
   }
 
-  /** Waits for `RaftNode.ready` of the member, which need not run yet. Rejects with `RAFT_TIMEOUT`. */
+  /** Waits until the member is ready (see `RaftNode.ready`). The member does not have to be running yet. Rejects with `RAFT_TIMEOUT`. */
   async ready(id?: string): Promise<void> {
     const query = encodeMemberRequest({ type: "ready" });
     if (id !== undefined) return await this.#insist(id, { type: "members", query });
     await this.#calls.run({ type: "members", query, repetition: query }, () => undefined);
   }
 
-  /** Returns `RaftNode.diagnostics` of the member, in the form of its version. Rejects with an error of the link, or with `RAFT_TIMEOUT`. */
+  /**
+   * Returns `RaftNode.diagnostics` of the member. The format depends on the member's version. Rejects with an error of the link, or with
+   * `RAFT_TIMEOUT`.
+   */
   async diagnostics(id?: string): Promise<unknown> {
     const connection = await this.#connectToOne(id);
     try {
@@ -89,9 +92,10 @@ export class MemberClient implements AsyncDisposable {
   }
 
   /**
-   * Starts a backup, which contains every write that was acknowledged before the call. `writeBackup` of `quorate/admin` saves it.
-   * Rejects with an error of the link or of the member, or with `RAFT_TIMEOUT` if one part takes longer than `timeoutMs`. Reading the
-   * chunks rejects in the same way. The member keeps the state until they end, the caller stops reading them, or the client is closed.
+   * Starts a backup, which contains every write that was acknowledged before the call. `writeBackup` of `quorate/admin` saves it. Rejects
+   * with an error of the link or of the member, or with `RAFT_TIMEOUT` if one part takes longer than `timeoutMs`. Reading the chunks
+   * rejects in the same way. The member holds the captured state until the last chunk is read, the caller stops reading, or the client is
+   * closed.
    */
   async backup(): Promise<CapturedState> {
     const connection = await connectOnce(this.#address, this.#calls.settings);
@@ -113,8 +117,8 @@ export class MemberClient implements AsyncDisposable {
   }
 
   /**
-   * Replaces the state of the member by that of another one, like `RaftNode.repair`. It needs the role of an operator. The call lasts as long as the
-   * member responds. If the connection is lost, the repair goes on.
+   * Replaces the member's state with a copy from another member, like `RaftNode.repair`. The client needs the operator role. The call keeps
+   * waiting as long as the member responds. If the connection is lost, the repair continues.
    */
   async repair(
     id?: string,
@@ -187,7 +191,7 @@ export class MemberClient implements AsyncDisposable {
       : this.#connectTo(id);
   }
 
-  /** Connects to the member `id` through the one at the address, which answers itself if it cannot pass the connection on. */
+  /** Connects to the member `id` through the member at this client's address. Rejects if that member cannot relay the connection. */
   async #connectTo(id: string, signal?: AbortSignal): Promise<MemberConnection> {
     const link: ClientLink = {
       connect: (address, handler, opening) =>
@@ -224,7 +228,9 @@ async function* chunksFrom(connection: MemberConnection): AsyncGenerator<Uint8Ar
   }
 }
 
-/** Returns a link that connects only to `address`, and never asks for a relay. Calls `onFailure` with the error each time that this fails. */
+/**
+ * Returns a link that connects only to `address`, and never asks for a relay. Calls `onFailure` with the error each time that this fails.
+ */
 function linkToMember(
   address: string,
   link: ClientLink,

@@ -9,7 +9,7 @@ import { pause } from "../util/scope.ts";
 import { ClientConnection } from "./connection.ts";
 import type { ClientSettings } from "./options.ts";
 
-/** Time in milliseconds between two attempts of a client behind a relay to reach the leader itself. */
+/** Time in milliseconds between attempts to reach the leader directly while the client is connected through a relay. */
 const DIRECT_EVERY_MS = 10_000;
 
 interface Waiting {
@@ -19,12 +19,15 @@ interface Waiting {
 
 /** A connection for requests that must not be repeated on another one. */
 export interface MemberConnection {
-  /** Rejects with the error of the member, or with that of the connection. */
+  /** Sends a request and resolves with the response. Rejects if the member returns an error or the connection fails. */
   request(body: RequestBody): Promise<DoneResponse>;
   close(): void;
 }
 
-/** Rejects with an error of the link, or with `RAFT_TIMEOUT` if an answer takes longer than `timeoutMs`. */
+/**
+ * Opens a connection to `address`, without retries. Rejects with the link's error if that fails. A request on the connection rejects with
+ * `RAFT_TIMEOUT` if its answer takes longer than `timeoutMs`.
+ */
 export async function connectOnce(
   address: string,
   { link, clock, timeoutMs }: Pick<ClientSettings, "link" | "clock" | "timeoutMs">,
@@ -56,8 +59,8 @@ export async function connectOnce(
 }
 
 /**
- * Tries `address` from time to time until a member answers there. Resolves with `true` if that member leads the cluster, and with `false` if
- * it does not, or if `signal` aborts.
+ * Tries `address` from time to time until a member answers there. Resolves with `true` if that member leads the cluster, and with `false`
+ * if it does not, or if `signal` aborts.
  */
 export async function reachesLeader(
   address: string,

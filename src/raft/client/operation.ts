@@ -9,13 +9,13 @@
  * - with its result, if any copy is answered: the session returns the result of the first execution, or
  * - as "unknown".
  *
- * A session could find out more: when it commits a command with a *higher* lowest outstanding number, all later copies
- * of this command are refused. When a call is given up, no time is left for that. But the next write of the session
- * does it anyway, so no late copy takes effect after that write.
+ * The client could learn more from its session: once a command with a *higher* lowest outstanding number is committed, all later copies of
+ * this command are refused. A call that gives up has no time left for that step. But the next write of the session has the same effect, so
+ * no late copy takes effect after that write.
  *
- * **Classes instead of object literals.** V8 can decide that the objects of a literal live long, if many of them do
- * while the process starts. It then allocates them in the old generation of the heap for as long as the process runs.
- * Everything that they reference, including the caller's promise, would only be freed by a full garbage collection.
+ * **Classes instead of object literals.** If many objects from one literal live long during startup, V8 can assume that all of them will.
+ * It then allocates them in the old generation of the heap for as long as the process runs. Everything that they reference, including the
+ * caller's promise, would only be freed by a full garbage collection.
  */
 
 import { onAbort } from "../util/scope.ts";
@@ -40,12 +40,14 @@ export type OperationRequest =
 
 /** Joins the commands of several calls into one, and splits its result; see `pack.ts`. */
 export interface Packer {
-  /** A call that has ended has no command. The other calls must find their results whether or not it is left out. */
+  /**
+   * Joins commands into one. A finished call's command is `undefined`. The other calls must still find their results at their positions.
+   */
   join(commands: readonly (Uint8Array | undefined)[]): Uint8Array;
   resultAt(result: unknown, position: number): unknown;
 }
 
-/** A pack, as its calls see it. */
+/** One command that several calls share. `Pack` implements it. */
 export interface SharedCommand extends Pick<Packer, "resultAt"> {
   readonly calls: readonly Operation[];
   commandAfter(first: Operation): Uint8Array;
@@ -55,11 +57,14 @@ export interface SharedCommand extends Pick<Packer, "resultAt"> {
 export interface WriteConditions {
   /** The only timeline (`KnownCluster.timeline`) that may receive the command, or `""` if any may. */
   readonly timeline?: string;
-  /** Whether the command overtakes all calls that wait in the client, and is accepted however many there are. */
+  /** Whether the command goes to the front of the client's queue. Such a command is accepted even if the queue is full. */
   readonly isUrgent?: boolean;
-  /** Whether the caller waits for its turn anyway, as for a lock. Thousands of such commands then delay no other call. */
+  /** Whether the caller has to wait anyway, as for a lock. Such commands have their own queue, so they do not delay other calls. */
   readonly isWaiter?: boolean;
-  /** Lets the command share a log entry with others that have the same packer and another `key`. Not together with the conditions above. */
+  /**
+   * Lets the command share a log entry with commands that have the same packer and a different `key`. Do not combine it with `timeline`,
+   * `isUrgent` or `isWaiter`.
+   */
   readonly packer?: Packer | undefined;
   readonly key?: string | undefined;
 }
@@ -108,7 +113,7 @@ export class ReadRequest {
   }
 }
 
-/** The kinds of calls that have a queue and limits of their own, so that thousands of one kind delay no call of another. */
+/** The kinds of calls. Each kind has its own queue and limits, so that thousands of calls of one kind do not delay the other kinds. */
 export type LaneName = "calls" | "polls" | "waiters";
 
 export function laneOf(request: OperationRequest): LaneName {
@@ -122,7 +127,7 @@ export class Operation {
   readonly startedAt: number;
   /** Maximum duration of the call, in milliseconds. */
   readonly timeoutMs: number;
-  /** Position in a `LinkedQueue`, which alone changes these three properties. */
+  /** The operation's position in a `LinkedQueue`. Only the queue changes `isQueued`, `ahead` and `behind`. */
   isQueued = false;
   ahead: Operation | undefined = undefined;
   behind: Operation | undefined = undefined;
@@ -133,11 +138,11 @@ export class Operation {
   pack: SharedCommand | undefined = undefined;
   #position = 0;
   lastError: RaftError | undefined = undefined;
-  /** A read moves to the lane of polls when it begins to wait. */
+  /** The queue and limits that apply to this call. A read moves to the `"polls"` lane when it begins to wait. */
   lane: LaneName;
-  /** Whether the call takes up a place of its lane for requests in flight. */
+  /** Whether the call counts toward its lane's limit of requests in flight. */
   hasPlace = false;
-  /** The id of the request while the node lets it wait. */
+  /** The id of the request while it waits on the node. Otherwise `undefined`. */
   waitingId: number | undefined = undefined;
   /** Explains why a change of the members has not ended yet. `undefined` if the last answer did not say so. */
   waitingFor: string | undefined = undefined;
@@ -150,8 +155,8 @@ export class Operation {
   #settled = false;
 
   /**
-   * `accept` throws if the value is not a valid answer to the request. The operation then stays unsettled, so that it
-   * can be tried again.
+   * Creates an unsettled operation. `accept` converts an answer, and throws if the answer is invalid. The operation then stays unsettled,
+   * so that it can be retried.
    */
   constructor(
     request: OperationRequest,
@@ -196,7 +201,9 @@ export class Operation {
     this.#position = position;
   }
 
-  /** Makes a write of a pack a new one again. No attempt may have taken effect. */
+  /**
+   * Removes the write from its pack and its session, so that it can be sent as a new write. Only allowed if no attempt has taken effect.
+   */
   unpack(): void {
     this.#finishInSession();
     this.pack = undefined;
@@ -224,7 +231,7 @@ export class Operation {
     this.waitingId = undefined;
   }
 
-  /** Records that the node lets the request with this id wait. */
+  /** Records that the request with this id is waiting on the node. */
   waits(id: number): void {
     this.waitingId = id;
     this.lastError = undefined;
@@ -258,7 +265,7 @@ export class Operation {
   }
 }
 
-/** Receives the response to a request: a call, a pack of calls, the session when it is opened or closed, the check of the timeline, a ping or a cancellation. */
+/** The receiver of a response: a call, a pack of calls, or the name of a request that the client has made by itself. */
 export type RequestOwner = Operation | SharedCommand | "session" | "check" | "ping" | "cancel";
 
 /** Returns the calls among these owners. */
@@ -313,7 +320,7 @@ const ADVICE: Partial<Record<RaftErrorCode, Advice>> = {
   RAFT_ABORTED: "wait",
 };
 
-/** Errors of a change of the members after which it must not be repeated, or not without the user. */
+/** Errors after which the client must not retry a membership change by itself. */
 const MEMBERS_ADVICE: typeof ADVICE = {
   // Another client has cancelled the change. A repetition would start it again.
   RAFT_REPLACED: "give up",
@@ -328,12 +335,12 @@ const MEMBERS_ADVICE: typeof ADVICE = {
 };
 
 /**
- * Factor by which waits may grow longer while a member has no room for the client. Each attempt costs the member a handshake, and a few
- * hundred refused clients would leave it no time for others.
+ * Factor by which the maximum wait grows while a member is too full to accept the client. Each attempt costs the member a handshake, so a
+ * few hundred refused clients would leave it no time for other work.
  */
 const FULL_FACTOR = 10;
 
-/** Returns how to react to an error with this code. Opening a session has no `request`. */
+/** Returns how to react to an error with this code. `request` is `undefined` for the client's own requests, such as opening a session. */
 export function adviceOn(code: RaftErrorCode, request: OperationRequest | undefined): Advice {
   const special = request?.type === "members" ? MEMBERS_ADVICE[code] : undefined;
   return special ?? ADVICE[code] ?? "move on";

@@ -30,17 +30,17 @@ export interface ClientOptions {
    */
   readonly endpoints: string | readonly string[];
   /**
-   * The name of the state machine that the commands and queries are meant for. The client refuses members that run another one,
-   * with `RAFT_WRONG_STATE_MACHINE`. Without this option, `propose` and `read` only work with a state machine that has no name,
+   * The name of the state machine that the commands and queries are meant for. The client refuses members that run a different state
+   * machine, with `RAFT_WRONG_STATE_MACHINE`. Without this option, `propose` and `read` only work with a state machine that has no name,
    * and all other calls work with any cluster.
    */
   readonly stateMachine?: string | undefined;
   /**
-   * Connects to the members. The client closes it when it is closed itself, so do not share it between clients. Default: a new
-   * `TcpClientLink`.
+   * The link that opens connections to the members. Closing the client also closes the link, so do not share a link between clients.
+   * Default: a new `TcpClientLink`.
    */
   readonly link?: ClientLink | undefined;
-  /** Default: the system clock. */
+  /** The clock for timeouts and retries. Default: the system clock. */
   readonly clock?: Clock | undefined;
   /**
    * Returns a random number from 0 (inclusive) to 1 (exclusive). It selects the first endpoint, spreads retries over
@@ -50,38 +50,43 @@ export interface ClientOptions {
   readonly random?: (() => number) | undefined;
   /** Maximum duration of a call in milliseconds, with all its attempts. Can be set for each call. Default 10,000. */
   readonly timeoutMs?: number | undefined;
-  /** The consistency of reads that name none; see `ReadOptions`. Default `"linearizable"`. */
+  /** The consistency of reads that do not set their own; see `ReadOptions`. Default `"linearizable"`. */
   readonly consistency?: "linearizable" | "lease" | undefined;
   /**
-   * Time in milliseconds without progress after which the client tries another node. Each step of opening a connection
-   * is progress, and so is each answer to the oldest unanswered request, and each part of a large answer. After half of this
-   * time, the client asks the member whether it still works, and then waits for a slow request up to 30 times as long. A large
-   * request has one more second per MiB to arrive. If your network needs longer for that, increase this time. After a move
-   * to another node, each step of opening the connection has twice the time. From the second timeout in a row, each new connection gets
-   * twice as long for its answers as the last one, up to eight times this time. After a tenth of this time without a byte, the
-   * client asks another member, and moves at once if there is a new leader. Default 1000.
+   * Time in milliseconds without progress after which the client tries another node. Default 1000. Progress is a step of opening a
+   * connection, an answer to the oldest unanswered request, or a part of a large answer. Other limits depend on this time:
+   *
+   * - After a tenth of this time without a byte, the client asks another member, and moves at once if there is a new leader.
+   * - After half of this time, the client pings the member. While the member answers pings, a request may take 30 times as long.
+   * - A large request gets one more second per MiB. Increase this option if your network is slower than that.
+   * - After a move to another node, each step of opening the connection gets twice this time.
+   * - From the second timeout in a row, the limit for answers doubles with each new connection, up to eight times this time.
    */
   readonly attemptTimeoutMs?: number | undefined;
-  /** Maximum wait before the first retry, in milliseconds. It doubles with each further retry. The first five moves to another node need no wait. Default 20. */
+  /**
+   * Maximum wait before the first retry, in milliseconds. It doubles with each further retry. The first five moves to another node need no
+   * wait. Default 20.
+   */
   readonly retryBaseMs?: number | undefined;
   /**
-   * Maximum wait before any retry, in milliseconds. After an election, the client finds the new leader within a few
-   * such waits. While a member has no room for the client, waits grow ten times as long. Default 200.
+   * Maximum wait before any retry, in milliseconds. After an election, the client finds the new leader within a few such waits. While a
+   * member is too full to accept the client, the maximum is ten times as high. Default 200.
    */
   readonly retryMaxMs?: number | undefined;
   /**
-   * Maximum number of unfinished calls. Further calls reject with `RAFT_OVERLOADED`. Default 10,000. In addition, 32,768 queries can
-   * wait for a change, and as many calls for a lock.
+   * Maximum number of unfinished calls. Further calls reject with `RAFT_OVERLOADED`. Default 10,000. In addition, up to 32,768 queries can
+   * wait for a change, and up to 32,768 calls can wait for a lock.
    */
   readonly maxPending?: number | undefined;
   /**
-   * Maximum number of requests in flight. Calls that share a log entry are one request. Sending also pauses while they hold 16 MiB. Default 256.
+   * Maximum number of requests in flight. Calls that share a log entry are one request. Sending also pauses while 16 MiB are in flight.
+   * Default 256.
    *
    * @internal
    */
   readonly maxInFlight?: number | undefined;
   /**
-   * Asks a member next to this client for the successor of a silent leader. By default, the client connects to another member.
+   * Asks a local member who has replaced a leader that no longer answers. By default, the client connects to another member to ask.
    *
    * @internal
    */
@@ -107,7 +112,8 @@ export interface ReadOptions extends CallOptions {
   /**
    * `"linearizable"` (default): the result reflects every command that was answered before the call.
    *
-   * `"lease"`: the same, but faster, most of all with `embed`. This is only safe if the clocks of the nodes differ in speed by less than 10 %.
+   * `"lease"`: the same guarantee, but faster, especially with `embed`. This is only safe if the clocks of the nodes differ in speed by
+   * less than 10 %.
    *
    * `"local"`: the result reflects what the connected node has applied, which can be arbitrarily old. This also works
    * without a leader. To read from a certain node, create a client with only that endpoint, and use it only for local
@@ -119,7 +125,7 @@ export interface ReadOptions extends CallOptions {
 /** One address `host:port`, several addresses in a list or separated by commas, or all options. */
 export type ConnectOptions = string | readonly string[] | ClientOptions;
 
-/** All options with their defaults. */
+/** The options of a client after the defaults have been filled in. */
 export type ClientSettings = {
   readonly [
     Name in Exclude<keyof ClientOptions, "stateMachine" | "leaderAfter" | "endpoints">
@@ -170,8 +176,8 @@ const defaults = {
 };
 
 /**
- * Checks the options and adds the defaults. Throws `RAFT_INVALID_OPTION` with a list of all problems. `moreRules` are those of options
- * that the caller reads itself. `fixedName` is the name of the state machine if the client is made for a certain one.
+ * Checks the options and adds the defaults. Throws `RAFT_INVALID_OPTION` with a list of all problems. `moreRules` check additional options
+ * that the caller handles itself. `fixedName` is set if the client only works with the state machine of that name.
  */
 export function clientSettingsOf(
   given: ConnectOptions,
@@ -198,7 +204,7 @@ function listIn<Other>(given: string | Other): readonly string[] | Other {
   return typeof given === "string" ? given.trim().split(/\s*,\s*/) : given;
 }
 
-/** `Array.isArray` does not recognize readonly lists. */
+/** Returns whether the value is an array. Unlike `Array.isArray`, it also narrows the type of readonly arrays. */
 function isList(value: readonly string[] | object): value is readonly string[] {
   return Array.isArray(value);
 }

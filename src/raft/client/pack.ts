@@ -1,9 +1,9 @@
 /**
- * Packs: writes of one client that share a command. A pack costs one request, one number of the session and one log entry, and most of the time
- * of a small write goes to these.
+ * A pack combines several writes of one client into one command. The writes share one request, one sequence number and one log entry, which
+ * are the main costs of a small write.
  *
- * A pack is formed of new writes that already wait to be sent, so no call waits for another one. Each call keeps its own `Operation`, with its
- * time limit, its signal and its outcome. A call that has ended is left out of later attempts. No call joins later, because the session
+ * A pack is formed of new writes that already wait to be sent, so no call waits for another one. Each call keeps its own `Operation`, with
+ * its time limit, its signal and its outcome. A call that has ended is left out of later attempts. No call joins later, because the session
  * would answer it with the result of an earlier copy.
  */
 
@@ -14,14 +14,14 @@ import type { Operation, Packer, SharedCommand, WriteRequest } from "./operation
 const MAX_PACK_BYTES: number = 64 * 1024;
 
 export class Pack implements SharedCommand {
-  /** In the order of the queue, including the calls that have ended. */
+  /** The calls of this pack in queue order, including calls that have already ended. */
   readonly calls: readonly Operation[];
   readonly #packer: Packer;
   #remaining: number;
 
   /**
-   * Packs a new write with those behind it in the queue, if any fit. The pack ends before any other write, so that writes stay in their order.
-   * It also ends before a key that it has, because each write of a key needs a log index of its own.
+   * Forms a pack from a new write and the writes behind it in the queue, if any of them fit. The pack ends at the first write that cannot
+   * join, so that writes stay in order. It also ends at a repeated key, because each write of a key needs its own log index.
    */
   static form(first: Operation, { packer, key, command }: WriteRequest): void {
     if (packer === undefined || first.behind === undefined) return;

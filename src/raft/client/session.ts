@@ -7,7 +7,7 @@ import type { LogIndex } from "../core/types.ts";
 import { randomBits } from "../util/random.ts";
 import { DEFAULT_RESULTS_PER_SESSION } from "../protocol/sessions.ts";
 
-/** A write, as its session sees it. */
+/** The fields of a write that the session manager uses. */
 interface SessionWrite {
   session: ClientSession | undefined;
   sequence: number;
@@ -37,7 +37,7 @@ export class SessionManager {
     return this.#requestedKey;
   }
 
-  /** The members have opened the session with this id. */
+  /** Records that the members have opened the requested session with this id. */
   onOpened(id: LogIndex): void {
     if (this.#requestedKey === undefined)
       throw new TypeError("a session was opened without a request");
@@ -50,15 +50,15 @@ export class SessionManager {
     this.#requestedKey = undefined;
   }
 
-  /** A member does not know the session of this write. */
+  /** Forgets the session of this write, because a member has reported that the session does not exist. */
   onExpired({ session }: SessionWrite): void {
     if (session === this.#session) this.#session = undefined;
   }
 
   /**
-   * Returns the session of a write, in which the write has a number. Returns `"wait"` if there is no session yet, or no
-   * room in it. Returns `"lost"` if the session has expired and an earlier copy may have been executed: the members
-   * would not recognize a copy in a new session, so the write could be applied twice.
+   * Returns the session for a write, and gives the write a sequence number if necessary. Returns `"wait"` if there is no session yet, or if
+   * the session is full. Returns `"lost"` if the session has expired and an earlier copy may have been executed: the members would not
+   * recognize a copy in a new session, so the write could be applied twice.
    */
   sessionFor(operation: SessionWrite): ClientSession | "wait" | "lost" {
     const session = this.#session;

@@ -1,6 +1,7 @@
 /**
- * Finds the successor of a member that has fallen silent. A machine without power closes no connections, and the members replace such a leader
- * long before `attemptTimeoutMs` ends. So the client asks another member to name the leader of a higher term as soon as there is one.
+ * Finds the successor of a member that has fallen silent. A machine without power closes no connections, and the members replace such a
+ * leader long before `attemptTimeoutMs` ends. So the client asks another member to name the leader of a higher term as soon as there is
+ * one.
  *
  * The member may only be slow. So the client keeps its connection until another member leads. It compares ids and terms, because a relay
  * or a balancer has another address than the member behind it.
@@ -20,16 +21,19 @@ import type { KnownCluster } from "./known-cluster.ts";
 import { connectOnce } from "./member-connection.ts";
 import type { ClientSettings, LeaderAfter } from "./options.ts";
 
-/** The silence after which the client asks, as a part of `attemptTimeoutMs`. */
+/** How long a member may be silent before the client asks for a new leader, as a fraction of `attemptTimeoutMs`. */
 const SILENCE_PART = 0.1;
 
-/** Each needless connection doubles that silence, until there has been none for this time in milliseconds. */
+/** Time in milliseconds after which false alarms are forgotten. Until then, each false alarm doubles the silence that is tolerated. */
 const FORGET_AFTER_MS = 60_000;
 
-/** Time limit for each step of connecting to another member, as a part of `attemptTimeoutMs`. A balancer may choose the silent one. */
+/**
+ * Time limit for each step of connecting to another member, as a fraction of `attemptTimeoutMs`. It is short because a load balancer may
+ * pick the silent member again.
+ */
 const CONNECT_PART = 0.25;
 
-/** Maximum number of connections during one silence. */
+/** Maximum number of attempts to ask other members while one member stays silent. */
 const MAX_ATTEMPTS = 3;
 
 /** A member, and the address at which the client has reached it. */
@@ -37,21 +41,21 @@ type Member = Sender & { readonly dialled: string };
 
 type Watched = Pick<ClientConnection<unknown>, "silentSince" | "signal" | "close">;
 
-/** Watches one connection, and closes it with the name of the new leader. */
+/** Watches one connection. If its member is silent and another member leads, closes the connection with an error that names the leader. */
 export class SuccessorWatch {
   readonly #connection: Watched;
   readonly #settings: ClientSettings;
   readonly #cluster: KnownCluster;
   readonly #needsLeader: () => boolean;
   #member: Member | undefined;
-  /** This client's part of `spreadMs`. */
+  /** The random delay, up to `spreadMs`, that this client adds before it asks another member. */
   #turnMs: number | undefined;
   #timer: Timer | undefined;
   /** The running search, and the start of the silence that has caused it. */
   #search: { readonly scope: Scope; readonly since: number } | undefined;
   #needless = { count: 0, at: -Infinity };
 
-  /** `needsLeader` returns false if the open calls are meant for this very member. */
+  /** Creates the watch for `connection`. `needsLeader` returns false if the pending calls do not need the leader. */
   constructor(
     connection: Watched,
     settings: ClientSettings,
@@ -68,12 +72,12 @@ export class SuccessorWatch {
     });
   }
 
-  /** Notes who is at the other end. Members of 0.2.0 do not say that, and are not watched. */
+  /** Records which member is at the other end. Members of version 0.2.0 do not identify themselves, so they are not watched. */
   onSender(sender: Sender | undefined, dialled: string): void {
     this.#member = sender && { ...sender, dialled };
   }
 
-  /** Call it after each sending. */
+  /** Starts watching for silence, unless the watch is already running. Call it each time that requests are sent. */
   onSent(): void {
     if (this.#timer === undefined) this.#check();
   }
@@ -107,7 +111,7 @@ export class SuccessorWatch {
     return leaderAfter === undefined ? (this.#turnMs ??= random() * spreadMs) : 0;
   }
 
-  /** Never rejects. */
+  /** Waits for a new leader, and then closes the connection if `member` is still silent. Never rejects. */
   async #leaveForSuccessor(member: Member, { signal }: Scope, since: number): Promise<void> {
     const { leaderAfter } = this.#settings;
     const leader = await (leaderAfter === undefined
@@ -155,7 +159,7 @@ export class SuccessorWatch {
   }
 }
 
-/** Resolves with the first leader that is not `member`. The member itself may have been elected since it has named its term. */
+/** Resolves with the first leader other than `member`. Skips later terms in which `member` itself was elected. */
 async function successorOf(
   member: Sender,
   signal: AbortSignal,

@@ -57,7 +57,7 @@ export class BlockReader {
   #position = 0;
   #place = "";
 
-  /** Errors call the stream `name`. A body of more than `maxBytes` counts as damage, and is not read into memory. */
+  /** `name` is the name of the stream in error messages. A body larger than `maxBytes` counts as damage, and is not read into memory. */
   constructor(chunks: AsyncIterable<Uint8Array>, name: string, maxBytes = Infinity) {
     this.#chunks = chunks[Symbol.asyncIterator]();
     this.#name = name;

@@ -1,15 +1,18 @@
 /**
  * Reads and writes binary data. All numbers are big-endian.
  *
- * The functions expect the position of an integer, and the caller checks the bounds. `ByteWriter` and `ByteReader` count the
- * position themselves. Single bytes are used because creating a `DataView` for each buffer is much slower.
+ * The functions take a position, and the caller checks the bounds. `ByteWriter` and `ByteReader` track the position themselves. The code
+ * works on single bytes, because creating a `DataView` for each buffer is much slower.
  */
 
 import { crc32 } from "node:zlib";
 import { RaftError } from "../errors.ts";
 import { textIn } from "./text.ts";
 
-/** Continues a CRC-32. For some empty arrays, such as that of a `TextEncoder`, `crc32` of Node 20 and 22 returns 0 instead. */
+/**
+ * Continues a CRC-32 with more data. Skips empty data, because `crc32` of Node 20 and 22 wrongly returns 0 for some empty arrays, such as
+ * an empty result of a `TextEncoder`.
+ */
 export function continueCrc(crc: number, data: Uint8Array | string): number {
   return data.length === 0 ? crc : crc32(data, crc);
 }
@@ -41,7 +44,7 @@ export function writeInteger(bytes: Uint8Array, at: number, value: number): void
   writeUint32(bytes, at + 4, value >>> 0);
 }
 
-/** The result can be 2^53 or more if the bytes are damaged. The caller must check it. */
+/** Reads an unsigned 64-bit integer. The caller must check the result, which can be 2^53 or more if the bytes are damaged. */
 export function readInteger(bytes: Uint8Array, at: number): number {
   return readUint32(bytes, at) * 2 ** 32 + readUint32(bytes, at + 4);
 }
@@ -49,10 +52,10 @@ export function readInteger(bytes: Uint8Array, at: number): number {
 /** Converts between a number of 64 bits and its bytes. */
 const converter = new DataView(new ArrayBuffer(8));
 
-/** An ASCII text up to this length is written faster character by character than by calling native code. */
+/** Maximum length of an ASCII string that is written character by character. Up to this length, that is faster than native code. */
 const MAX_COPIED_CHARACTERS = 32;
 
-/** Writes a text in UTF-8 at a position, where three bytes per character must fit. Returns the position after it. */
+/** Writes a string as UTF-8 at position `at`, and returns the position after it. `bytes` must have room for three bytes per character. */
 export function writeText(bytes: Buffer, at: number, text: string): number {
   const { length } = text;
   if (length > MAX_COPIED_CHARACTERS) return at + bytes.write(text, at);
@@ -74,7 +77,7 @@ export class ByteWriter {
     this.#buffer = Buffer.allocUnsafe(capacity);
   }
 
-  /** All fields. Do not write any more after reading this property. */
+  /** The bytes that were written. Do not write any more after reading this property. */
   get bytes(): Uint8Array {
     const { buffer, byteOffset, length } = this.#buffer;
     // Faster than `subarray`.
@@ -158,7 +161,7 @@ export class ByteReader {
     return this.#at === this.#bytes.length;
   }
 
-  /** The next byte, which remains to be read. `undefined` at the end. */
+  /** The next byte, without consuming it. `undefined` at the end. */
   get next(): number | undefined {
     return this.#bytes[this.#at];
   }
@@ -175,7 +178,7 @@ export class ByteReader {
     return readUint32(this.#bytes, this.#take(4));
   }
 
-  /** Throws `RAFT_BAD_FRAME` if the integer is not below 2^53. */
+  /** Reads an unsigned 64-bit integer. Throws `RAFT_BAD_FRAME` if it is not below 2^53. */
   integer(): number {
     const value = readInteger(this.#bytes, this.#take(8));
     if (!Number.isSafeInteger(value))

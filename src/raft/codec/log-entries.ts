@@ -25,7 +25,7 @@ const KINDS = ["command", "no-op", "configuration"] as const;
 const NO_PAYLOAD = new Uint8Array(0);
 /** Maximum length of the id of a member and of a cluster uid, in UTF-16 code units. */
 export const MAX_ID_LENGTH = 128;
-/** `addressFrom` accepts only shorter addresses. */
+/** Maximum length of a member's address. It is longer than any address that `addressFrom` accepts. */
 const MAX_ADDRESS_LENGTH = 512;
 
 const memberId = textOf(1, MAX_ID_LENGTH);
@@ -81,14 +81,14 @@ export function decodeEntries(bytes: Uint8Array): Entry[] {
 }
 
 /**
- * Reads the headers of encoded entries one after the other, without decoding the entries. Its properties are those of the current
- * entry: a member reads the headers of all entries that it writes, so it does not create an object for each.
+ * Reads the headers of encoded entries one after the other, without decoding the entries. The properties describe the current entry. This
+ * avoids an object per entry, which matters because a member reads the header of every entry that it writes.
  */
 export class EntryHeads {
   index = 0;
   term = 0;
   isConfiguration = false;
-  /** The entry is from here up to `end`. */
+  /** Byte offset at which the current entry starts. The entry ends before `end`. */
   start = 0;
   end = 0;
   readonly #bytes: Uint8Array;
@@ -97,7 +97,7 @@ export class EntryHeads {
     this.#bytes = bytes;
   }
 
-  /** Goes to the next entry, at first to the first one. Returns false if no complete entry follows. */
+  /** Moves to the next entry. The first call moves to the first entry. Returns false if no complete entry follows. */
   next(): boolean {
     const bytes = this.#bytes;
     const start = this.end;
@@ -137,7 +137,7 @@ function encodedOf(entry: Entry | undefined): EncodedBytes {
   return entry.encoded;
 }
 
-/** Encodes the entries that have no bytes yet into one buffer, so that those of a new batch are adjacent. */
+/** Encodes all entries that are not encoded yet into one buffer, so that the entries of a new batch are adjacent in memory. */
 function encodeFresh(entries: readonly Entry[]): void {
   let total = 0;
   for (const entry of entries) {

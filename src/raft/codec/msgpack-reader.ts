@@ -1,6 +1,6 @@
 /**
- * Reads MessagePack from clients within fixed limits. msgpackr has no limits: how deep it gets depends on the stack, and how much it can
- * read depends on the heap. Both differ between members, so it must not decide whether a command is valid.
+ * Reads MessagePack from clients within fixed limits. msgpackr has no limits: the nesting depth that it can read depends on the stack, and
+ * the size depends on the heap. Both differ between members, so msgpackr must not decide whether a command is valid.
  */
 
 import { isUtf8 } from "node:buffer";
@@ -9,18 +9,18 @@ import type { RaftError } from "../errors.ts";
 import { ByteReader } from "./bytes.ts";
 import { decode, malformed } from "./msgpack.ts";
 
-/** Maximum number of arrays around a value, and of all values. Both are a part of the format of the log. */
+/** Maximum nesting depth of arrays, and (below) maximum number of values. Both limits are part of the log format. */
 export const MAX_DEPTH = 8;
 export const MAX_VALUES = 100_000;
 
 /** Options for `readValue`. */
 export interface Reading {
   /**
-   * Whether to accept all that version 0.2.0 has accepted: maps with further fields, which are skipped, invalid UTF-8, and the extensions of
-   * msgpackr.
+   * Whether to accept everything that version 0.2.0 accepted: invalid UTF-8, the extensions of msgpackr, and maps with extra fields. The
+   * extra fields are skipped.
    */
   readonly isLenient: boolean;
-  /** Called with the text of each map. */
+  /** Called with the value of the `json` field of each map. */
   readonly onJson?: ((text: string) => void) | undefined;
 }
 
@@ -49,8 +49,8 @@ export function readText(reader: ByteReader, length: number, { isLenient }: Read
 }
 
 /**
- * Returns whether msgpackr needs little memory for these bytes, and at most `maxLevels` levels of the stack. Throws `RAFT_BAD_FRAME` if they end
- * within a value.
+ * Returns whether msgpackr can decode these bytes with little memory and at most `maxLevels` levels of recursion. Throws `RAFT_BAD_FRAME`
+ * if the bytes end in the middle of a value.
  */
 export function isHarmless(bytes: Uint8Array, maxLevels: number): boolean {
   const tokens = new Tokens(bytes);
@@ -82,7 +82,7 @@ class Tokens {
   readonly reader: ByteReader;
   /** The value of the last scalar. */
   scalar: number | boolean | null = null;
-  /** The number of bytes, items or fields of the last other value. */
+  /** The length of the last value that is not a scalar: its number of bytes, items or fields. */
   length = 0;
 
   constructor(bytes: Uint8Array) {
@@ -114,7 +114,7 @@ class Tokens {
     return this.#is(code - 0x100);
   }
 
-  /** Skips the bytes of a text, of bytes or of an extension. Returns the type of an extension. */
+  /** Skips the content of a string, a byte array or an extension. For an extension, returns its type. */
   skipContent(kind: Kind): number | undefined {
     if (kind === "text" || kind === "bytes") this.reader.skip(this.length);
     if (kind !== "extension") return undefined;
@@ -147,7 +147,7 @@ class Tokens {
     return (this.#unsigned(size) << unused) >> unused;
   }
 
-  /** The records of the state do not keep the sign of 0, so a command has none either. */
+  /** Reads a float, and converts -0 to 0. The stored state does not keep the sign of 0, so commands must not keep it either. */
   #float(isDouble: boolean): number {
     return (isDouble ? this.reader.double() : Buffer.from(this.reader.bytes(4)).readFloatBE()) + 0;
   }
@@ -240,7 +240,7 @@ class ValueReader extends Tokens {
     }
   }
 
-  /** Skips the content of a value. It must be no extension, except `undefined` and those of the type `allowed`. */
+  /** Skips the content of a value. Throws for an extension, unless it encodes `undefined` or has the type `allowed`. */
   #skip(kind: Kind, allowed: number): undefined {
     const type = this.skipContent(kind) ?? UNDEFINED;
     if (type === UNDEFINED || type === allowed) return;

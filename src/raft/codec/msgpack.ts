@@ -21,8 +21,8 @@ const copyingPackr = new Packr({ ...OPTIONS, copyBuffers: true });
 const MARK = Buffer.from("\uFEFF");
 
 /**
- * The input of msgpackr if it contains U+FEFF. msgpackr reads texts of more than 64 bytes with a `TextDecoder`, which removes this character from their
- * beginning. This class puts another one in front of such a text.
+ * Wraps an input for msgpackr that contains U+FEFF. msgpackr decodes strings of more than 64 bytes with a `TextDecoder`, which strips a
+ * leading U+FEFF. This class prepends a second U+FEFF to such a string, so that the original one survives.
  */
 class MarkedInput extends Uint8Array<ArrayBufferLike> {
   static get [Symbol.species](): Uint8ArrayConstructor {

@@ -1,7 +1,7 @@
 /**
  * Rules for nested data. The type of the data, its check and its encoding follow from its rules, so each field is declared once.
  *
- * This is no schema library, because the rules decide which commands are valid. That must not change with a dependency.
+ * This file does not use a schema library: the rules decide which commands are valid, and an update of a dependency must not change that.
  */
 
 import { messageOf } from "../errors.ts";
@@ -30,12 +30,15 @@ export type Fields<All> = {
   readonly [Name in keyof Omit<All, OptionalIn<All>>]: Accepted<All[Name]>;
 } & { readonly [Name in keyof Pick<All, OptionalIn<All>>]?: Accepted<All[Name]> };
 
-/** An object with one of the types in a table, and the fields of this type. */
+/**
+ * A union of objects with one member per key of `Table`. Each member has that key as its `type`, and the fields that the table lists for
+ * it.
+ */
 export type Variant<Table, Type extends keyof Table = keyof Table> = {
   [Each in Type]: { readonly type: Each } & Fields<Table[Each]>;
 }[Type];
 
-/** Maximum length of the problem in the error of `checked`. It quotes received data, which can be large. */
+/** Maximum length of the problem description in an error from `checked`. The description quotes received data, which can be large. */
 const MAX_PROBLEM_LENGTH = 300;
 
 /** Converts a valid value to the plain data that is sent or stored. Fields without a rule are left out. */
@@ -48,7 +51,9 @@ export function unpack(rule: Rule, packed: unknown): unknown {
   return packed === undefined || rule.unpack === undefined ? packed : rule.unpack(packed);
 }
 
-/** Returns a received value. Throws `RAFT_BAD_FRAME` if it does not follow the rule. `name` is a noun for the message. */
+/**
+ * Checks a received value against a rule, and returns it. Throws `RAFT_BAD_FRAME` if it is invalid. `name` names the value in the error.
+ */
 export function checked<Value>(rule: Rule<Value>, name: string, value: unknown): Value {
   const [problem] = rule(`the ${name}`, value);
   if (problem !== undefined) throw malformed(`${name}: ${problem.slice(0, MAX_PROBLEM_LENGTH)}`);
@@ -78,7 +83,7 @@ export function textOf(min: number, max: number): Rule<string> {
   );
 }
 
-/** Marks an optional field that a later version has appended to `fields`. Without it, an object is packed as before. */
+/** Marks an optional field that a later version has appended to `fields`. An object without this field is packed as in earlier versions. */
 export function appended<Value>(rule: Rule<Value>): Rule<Value | undefined> {
   return Object.assign(optional(rule), { isAppended: true });
 }
@@ -173,7 +178,7 @@ export function variants<Table extends Readonly<Record<string, Rules>>>(
   });
 }
 
-/** Requires a list of at most `max` items. A problem says which item has it. */
+/** Requires a list of at most `max` items. The error message gives the position of the invalid item. */
 export function arrayOf<Item>(rule: Rule<Item>, max = Infinity): Rule<readonly Item[]> {
   const check = (name: string, value: unknown): readonly string[] => {
     if (!Array.isArray(value)) return [`${name} must be a list, not ${format(value)}`];
@@ -191,7 +196,7 @@ export function arrayOf<Item>(rule: Rule<Item>, max = Infinity): Rule<readonly I
   });
 }
 
-/** Adds a check of several fields. `problemOf` only gets values that follow the rule. */
+/** Extends a rule with a check that can involve several fields. `problemOf` is only called with values that pass the original rule. */
 export function refined<Value>(
   rule: Rule<Value>,
   problemOf: (value: Value) => string | undefined,
@@ -204,7 +209,7 @@ export function refined<Value>(
   return Object.assign(check, rule);
 }
 
-/** Makes a rule from a function that throws a `TypeError` for invalid values. Other errors, such as a full stack, say nothing about the value. */
+/** Makes a rule from a function that throws a `TypeError` for invalid values. Other errors, such as a stack overflow, are rethrown. */
 export function ruleOf<Value>(check: (value: unknown) => Value): Rule<Value> {
   return (_, value) => {
     try {

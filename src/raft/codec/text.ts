@@ -7,9 +7,9 @@
 const utf8Slice = Reflect.get(Buffer.prototype, "utf8Slice") as
   ((this: Uint8Array, start: number, end: number) => string) | undefined;
 
-/** An ASCII text up to this length is read in half the time without calling native code. */
+/** Maximum length of an ASCII string that is decoded in JavaScript. Up to this length, that is twice as fast as native code. */
 const MAX_SHORT = 24;
-/** For each length, a list that `asciiIn` fills with the characters. */
+/** One reusable array per string length, which `asciiIn` fills with character codes. */
 const LISTS = Array.from({ length: MAX_SHORT + 1 }, (_, length) => Array<number>(length).fill(0));
 
 /** Returns the text from `start` to before `end`. Invalid UTF-8 becomes U+FFFD. The caller checks the bounds. */
@@ -20,7 +20,7 @@ export function textIn(bytes: Uint8Array, start: number, end: number): string {
   return Buffer.from(bytes.buffer, bytes.byteOffset + start, end - start).toString();
 }
 
-/** Returns a text of as many characters as the list has. Returns `undefined` if there is no list, or if the text is not ASCII. */
+/** Decodes `list.length` bytes as ASCII, with `list` as scratch space. Returns `undefined` if `list` is missing or a byte is not ASCII. */
 function asciiIn(bytes: Uint8Array, start: number, list: number[] | undefined): string | undefined {
   if (list === undefined) return undefined;
   for (let at = 0; at < list.length; at += 1) {

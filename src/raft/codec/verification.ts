@@ -1,4 +1,4 @@
-/** The rules of checksums and of the results of checks, for messages between members, the status and the disk. */
+/** Encoding rules for checksums and verification results. They are used in messages between members, in the status, and on disk. */
 
 import { optional, trueOrFalse } from "../util/check-options.ts";
 import type { Rule } from "../util/check-options.ts";
@@ -25,7 +25,7 @@ export const checksumRule = fields({
 
 const maybeText = optional(anyText);
 
-/** Later versions can add fields, outcomes and results. */
+/** The encoding rule for a `Verification`. It accepts unknown fields, outcomes and results, so that later versions can add them. */
 export const verificationRule = namedFields({
   outcome: anyText as Rule<"equal" | "different" | "no-majority" | "incomplete">,
   index: natural,

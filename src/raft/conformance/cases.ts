@@ -19,7 +19,7 @@ export interface ConformanceCase {
   readonly run: () => Promise<void>;
 }
 
-/** The tests of a suite by name. Each of them gets what it tests, such as an open store. */
+/** The tests of a suite, by name. Each test receives the object under test, such as an open storage. */
 export type Tests<Subject> = Readonly<Record<string, (subject: Subject) => Promise<void>>>;
 
 /** Returns the cases of a suite. `withSubject` creates the subject of a test, runs the test and cleans up. */

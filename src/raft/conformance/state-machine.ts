@@ -27,15 +27,17 @@ export interface StateMachineFixture<Result, Query, Answer> {
   queries(seed: number): readonly Query[];
 }
 
-/** An empty place on a disk. */
+/** An empty location on disk, such as a folder, in which a state machine under test keeps its state. */
 export interface StatePlace<Result, Query, Answer> {
-  /** Returns a new machine for this place. The case opens and closes it. */
+  /** Returns a new state machine that keeps its state in this location. The test case opens and closes the machine. */
   create(): StateMachine<Result, Query, Answer>;
-  /** Removes the data. No machine is open. */
+  /** Removes the data. It is called after all machines are closed. */
   dispose(): Promise<void>;
 }
 
-/** The state machine under test. `create` of `StateMachineFixture` returns a machine for comparison, which can be in memory. */
+/**
+ * The fixture for a state machine that keeps its state on disk. The inherited `create` returns a reference machine, which can be in memory.
+ */
 export interface DurableStateFixture<Result, Query, Answer> extends StateMachineFixture<
   Result,
   Query,
@@ -277,7 +279,7 @@ class History {
     assert.deepStrictEqual(structuredClone(actual), structuredClone(expected), text);
   }
 
-  /** Asserts that two machines have the same state: they give the same answers, and so do machines restored from them. */
+  /** Asserts that two machines have the same state: compares their answers, and the answers of machines restored from their snapshots. */
   async assertSameState(actual: StateMachine, expected: StateMachine, note: string): Promise<void> {
     const text = `seed ${this.#seed}: ${note}`;
     assert.deepStrictEqual(await this.answersOf(actual), await this.answersOf(expected), text);

@@ -23,17 +23,17 @@ import {
 import type { ConformanceCase, Tests } from "./cases.ts";
 import type { OpenedStorage, Storage, StorageIdentity } from "../interfaces/storage.ts";
 
-/** Empty data for one case. */
+/** Provides an empty data location for one test case, and creates storages on it. */
 export interface StorageFixture {
-  /** Returns a new storage for the data. The case opens it. */
+  /** Returns a new storage on this fixture's data. The test case opens the storage. */
   readonly create: () => Storage;
   /** Simulates a crash of the process and the machine. Writes that are not durable are lost. */
   readonly crash?: () => Promise<void>;
-  /** Removes the data. No storage is open. */
+  /** Removes the data. It is called after all storages are closed. */
   readonly dispose: () => Promise<void>;
 }
 
-/** Returns the tests that every `Storage` must pass. Each of them calls `createFixture` for empty data. */
+/** Returns the tests that every `Storage` must pass. Each test calls `createFixture` to get an empty data location. */
 export function storageConformance(
   createFixture: () => Promise<StorageFixture>,
 ): readonly ConformanceCase[] {

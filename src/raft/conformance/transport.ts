@@ -21,7 +21,10 @@ import { isRaftError } from "../errors.ts";
 
 export type { TransportFixture };
 
-/** Returns the tests that every `Transport` must pass. `open` creates the fixture of a test, which closes everything that it opens. */
+/**
+ * Returns the tests that every `Transport` must pass. Each test calls `open` for a new fixture, and closes the transports and links that it
+ * uses.
+ */
 export function transportConformance(open: () => TransportFixture): readonly ConformanceCase[] {
   return casesOf(
     "transport",
@@ -414,7 +417,9 @@ const PEER_TESTS: Tests<World> = {
 
 const REMOVED: PeerRefusal = { code: "RAFT_REMOVED", reason: "it was removed" };
 
-/** Sends messages from n1 to n2 until n1 is notified that n2 refuses it, once. n2 must get no message. */
+/**
+ * Sends messages from n1 to n2 until n1 learns that n2 refuses it. Asserts that n1 is notified exactly once, and that n2 gets no message.
+ */
 async function assertRefused(world: World, n1: Node, n2: Node, code: RaftErrorCode): Promise<void> {
   await world.until(
     "the refusal",

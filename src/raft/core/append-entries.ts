@@ -32,8 +32,8 @@ export function onAppendEntries(state: RaftState, message: AppendEntries): void 
 }
 
 /**
- * Steps 3 and 4 of the receiver (figure 2). Removes entries only if the terms differ: a late message that contains
- * fewer entries than the log must not shorten it.
+ * Appends an entry unless the log already has it (figure 2, receiver steps 3 and 4). Removes entries only if the terms differ: a late
+ * message that contains fewer entries than the log must not shorten it.
  */
 function appendUnlessThere(state: RaftState, entry: Entry): void {
   if (entry.index <= state.log.lastIndex) {
@@ -58,8 +58,8 @@ function acknowledge(state: RaftState, message: AppendEntries, matchIndex: LogIn
 }
 
 /**
- * Refuses the entries. The hint is the last own entry that the leader's log can also contain, so that the leader skips
- * whole terms instead of single entries (end of section 5.3).
+ * Refuses the entries. The hint is the last entry of this log that can match the leader's log. It lets the leader skip whole terms instead
+ * of single entries (end of section 5.3).
  */
 function refuse(state: RaftState, message: AppendEntries): void {
   const { index, term } = message.prevLog;

@@ -34,8 +34,8 @@ export function nextApplyTask(state: RaftState): ApplyTask | undefined {
 }
 
 /**
- * The state machine has ended its task. It may have applied only some of the entries, or none if they were
- * compacted before it could read them.
+ * Records that the state machine has finished its task. The state machine may have applied only some of the entries. It has applied none if
+ * they were compacted before it could read them.
  */
 export function onApplied(state: RaftState, index: LogIndex): void {
   assert(state.applying !== undefined, "the input `applied` answers an ApplyTask");

@@ -19,7 +19,9 @@ export class InvariantViolation extends Error {
   }
 }
 
-/** The server that has forgotten entries or votes. If two logs contradict each other, it is unknown which one is right. */
+/**
+ * Says which server may have lost entries or votes. It is `"any server"` if two logs contradict each other, because either could be wrong.
+ */
 export type OldCopy = "this server" | "any server";
 
 export function assert(condition: boolean, rule: string, oldCopy?: OldCopy): asserts condition {

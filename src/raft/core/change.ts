@@ -1,9 +1,9 @@
 /**
  * Membership changes on the leader (section 6; thesis, chapter 4).
  *
- * The log says which change is in progress and which of its configurations is in force (`nextConfiguration`). At the end
- * of each turn the leader appends the next configuration if nothing speaks against it. A later leader does the same, so
- * a change that has begun always ends. Only the round in which new voters catch up is not in the log.
+ * The log says which change is in progress and which of its configurations is in force (`nextConfiguration`). At the end of each turn the
+ * leader appends the next configuration if there is no obstacle. A later leader does the same, so a change that has begun always ends. Only
+ * the round in which new voters catch up is not in the log.
  */
 
 import { clusterTimeNow } from "./cluster-time.ts";
@@ -35,14 +35,14 @@ export type Obstacle =
   | { readonly type: "commit"; readonly index: LogIndex }
   /** These new voters do not have the log yet, or receive it too slowly. */
   | { readonly type: "catch-up"; readonly members: readonly NodeId[] }
-  /** A majority of the voters after the change must respond. These do not. */
+  /** A majority of the new configuration's voters must respond first. `members` lists the silent voters. */
   | { readonly type: "silence"; readonly members: readonly NodeId[] }
   /** The leadership is being transferred. */
   | { readonly type: "transfer" };
 
 /**
- * Starts a change, unless it is the last one in the log. That one is continued anyway, or has already been done. If it was
- * cancelled, only a new request starts it again: a repeated one would undo the cancellation.
+ * Starts a membership change. Does nothing if the same change is already the last one in the log, because it is then in progress or done. A
+ * cancelled change is restarted only by a new request: a retried request must not undo the cancellation.
  */
 export function onChangeMembers(state: RaftState, input: Input & { type: "changeMembers" }): void {
   state.outbox.changes.push(requestChange(state, input));
@@ -130,9 +130,9 @@ export function obstacleOf(state: RaftState): Obstacle | undefined {
 }
 
 /**
- * Stops replication to removed members when they have had an election timeout to learn of their removal. The driver closes their connections
- * after the same time. The next heartbeat makes a member that has never received an entry connect again, and so learn of its removal.
- * Called at each tick.
+ * Stops replicating to removed members after they have had an election timeout to learn of their removal. The driver closes their
+ * connections after the same time. A member that has never received an entry reconnects after the next heartbeat, and learns of its removal
+ * that way. Called at each tick.
  */
 export function forgetRemoved(state: RaftState, { progress, holders }: Leadership): void {
   const { electionTimeoutMs, heartbeatIntervalMs } = state.options;
@@ -183,7 +183,7 @@ function startRound(state: RaftState, leadership: Leadership): void {
   leadership.catchUp = { startedAt: state.now, upTo: state.log.lastIndex, heard: new Set() };
 }
 
-/** Appends a configuration, which is in force at once (section 6), and updates all that depends on it. */
+/** Appends a configuration, which is in force at once (section 6), and updates the state that depends on it. */
 function appendConfiguration(
   state: RaftState,
   leadership: Leadership,

@@ -1,17 +1,17 @@
 /**
  * Cluster time: how long the cluster has had a leader, in milliseconds. Every entry carries it, so all members agree on it.
  *
- * A leader counts on its own monotonic clock. Its heartbeats contain the result, so that its successor also counts the time in
- * which nothing was written. Only the time of the newest leader counts: a leader that is cut off keeps counting while its
- * successor is being elected, so its own time can be too high if it leads again.
+ * A leader measures this time on its own monotonic clock. It sends the time in its heartbeats, so that its successor also counts periods
+ * without writes. Only the newest leader's time is valid. A disconnected leader keeps counting while its successor is being elected, so its
+ * own time can be too high if it leads again.
  */
 
 import { lastEntryId } from "./log.ts";
 import type { Leadership, RaftState } from "./state.ts";
 
 /**
- * Keeps `time` if it is the highest cluster time of the current term's leader so far. Forgets the time of an older leader, even
- * if it is higher.
+ * Records a cluster time from the current term's leader, if it is the highest so far. Discards the time of an older leader, even if that
+ * time is higher.
  */
 export function keepLeaderTime({ leaderTime, currentTerm }: RaftState, time: number): void {
   if (leaderTime.term < currentTerm) {
@@ -22,9 +22,9 @@ export function keepLeaderTime({ leaderTime, currentTerm }: RaftState, time: num
 }
 
 /**
- * Returns the cluster time at which this server starts to count if it becomes leader now. A time from heartbeats only counts if
- * the last entry is from the same leader. Otherwise that leader may lack the last entry, and its time can be higher than that of the entry.
- * A lease that the entry has renewed would then end early.
+ * Returns the cluster time at which this server would start if it became leader now. A time from heartbeats is used only if the same leader
+ * wrote the last entry. Another leader may lack that entry, and may have a higher time than the entry. With that time, a lease that the
+ * entry has renewed would end early.
  */
 export function firstClusterTime({ leaderTime, log }: RaftState): number {
   const isFromSameLeader = leaderTime.term === lastEntryId(log).term;

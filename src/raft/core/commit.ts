@@ -9,8 +9,8 @@ import type { Leadership, RaftState } from "./state.ts";
 import type { LogIndex, NodeId } from "./types.ts";
 
 /**
- * Time in milliseconds after which followers learn about a commit by a heartbeat, if there is no later append that tells them. Clients
- * can wait on a follower for the effect of a command. The next regular heartbeat would often come much later.
+ * Delay in milliseconds before the leader announces a commit with an extra heartbeat, unless an append has announced it first. Clients may
+ * be waiting on a follower for the effect of a command, and the next regular heartbeat would often come much later.
  */
 export const NEWS_DELAY_MS = 2;
 
@@ -48,19 +48,19 @@ export function storedBy({ leadership, log, options }: RaftState, id: NodeId): L
   return id === options.id ? log.durableIndex : (leadership?.progress.get(id)?.matchIndex ?? 0);
 }
 
-/** Returns the commit index for a follower that adopts it without checking its log: it has all entries up to there. */
+/** Returns the commit index to send to a follower. It is at most the follower's match index, so the follower need not check its log. */
 export function commitFor(state: RaftState, { matchIndex }: Progress): LogIndex {
   return Math.min(matchIndex, state.commitIndex);
 }
 
-/** Makes the leader tell a follower at once about a commit that was sent to the others before this one had the entries. */
+/** Schedules an immediate heartbeat if a follower has stored entries only after their commit was announced to the other followers. */
 export function notifyLateFollower(state: RaftState, progress: Progress): void {
   const { leadership, commitIndex, log } = state;
   if (leadership?.newsDeadline !== Infinity || log.lastIndex > commitIndex) return;
   if (progress.sentCommit < commitFor(state, progress)) leadership.newsDeadline = state.now;
 }
 
-/** No longer counts the commands up to `upTo` against `maxUncommittedBytes`. */
+/** Stops counting the commands up to `upTo` against `maxUncommittedBytes`. */
 function refund(state: RaftState, leadership: Leadership, upTo: LogIndex): void {
   const from = Math.max(state.commitIndex, leadership.firstIndex) + 1;
   if (from > upTo) return;

@@ -133,7 +133,7 @@ export function takeWrite(state: RaftState): Write | undefined {
   return write;
 }
 
-/** The write with this number and all earlier ones are durable. Sends the messages that waited for them. */
+/** Records that the write `sequence` and all earlier writes are durable. Sends the messages that waited for them. */
 export function onPersisted(state: RaftState, sequence: number): void {
   const { durability, log } = state;
   assert(
@@ -192,8 +192,8 @@ function isSameKind(earlier: Message, message: Message): boolean {
 }
 
 /**
- * Returns the later message. Of two acknowledgements or heartbeat responses it returns the one with the higher match
- * index or round, because their requests may have been reordered.
+ * Returns which of two messages to keep, usually the later one. For acknowledgements and heartbeat responses, the higher match index or
+ * round wins, because the requests may have been reordered.
  */
 function newer(earlier: Message, later: Message): Message {
   const isLess = isAcknowledgement(earlier)

@@ -2,8 +2,8 @@
  * Leader election (sections 5.2 and 5.4.1) with PreVote (thesis 9.6). A server that has recently heard from a leader
  * does not vote: this is called stickiness (thesis 4.2.3).
  *
- * A follower hurries if its leader is gone or silent: it stops being sticky, and asks for pre-votes within milliseconds. The
- * leader may be alive, so a hurrying server still needs the pre-votes of a majority, and keeps its promise (`lease.ts`).
+ * A follower "hurries" (starts an election early) if its leader is gone or silent: it stops being sticky, and asks for pre-votes within
+ * milliseconds. The leader may be alive, so a hurrying server still needs the pre-votes of a majority, and keeps its promise (`lease.ts`).
  */
 
 import { assert } from "./assert.ts";
@@ -29,18 +29,20 @@ import { configurationOf, headerTo } from "./state.ts";
 import type { RaftState } from "./state.ts";
 import type { NodeId } from "./types.ts";
 
-/** Time between the starts of two hurrying voters, as a part of the minimum election timeout. */
+/** Delay between the early elections of two voters that have given up on their leader, as a fraction of the minimum election timeout. */
 const RANK_PART = 0.05;
 
-/** Minimum silence of a leader after which its followers hurry, as a part of the minimum election timeout. */
+/**
+ * Minimum time that a leader must be silent before its followers start an early election, as a fraction of the minimum election timeout.
+ */
 const SILENCE_PART = 0.3;
 
-/** Time in milliseconds after which a past silence counts half. */
+/** Half-life in milliseconds with which a follower forgets a past pause of a leader. */
 const SILENCE_HALF_LIFE_MS = 120_000;
 
 /**
- * Starts the election timer. It expires at once if no other server can lead: this one is the only voter of the committed
- * configuration and of all later ones, and has not voted for another server in its term.
+ * Starts the election timer. The timer expires at once if no other server can lead. For that, this server must have voted for itself in its
+ * term, and must be the only voter of the committed configuration and of all later ones.
  */
 export function onStart(state: RaftState): void {
   const { commitIndex, configurations, options, votedFor } = state;
@@ -78,7 +80,10 @@ export function onElectionTimeout(state: RaftState): void {
   }
 }
 
-/** Hurries if `peer` is the leader of this follower: at once, or when `leaderGraceMs` have passed since its last message. */
+/**
+ * Handles a report that `peer` has stopped. If `peer` is this follower's leader, the follower starts an early election as soon as
+ * `leaderGraceMs` have passed since the leader's last message.
+ */
 export function onPeerGone(state: RaftState, peer: NodeId): void {
   const isLeader = state.role === "follower" && peer === state.leader && mayHurry(state);
   // The time that a process needs to restart says nothing about its pauses.
@@ -89,8 +94,8 @@ export function onPeerGone(state: RaftState, peer: NodeId): void {
 }
 
 /**
- * Suspects a leader whose heartbeats are overdue, and hurries if it stays silent. The second wait begins only now, so a follower does
- * not take a pause of its own process for the silence of its leader.
+ * Checks in two steps whether the leader is silent. When heartbeats are overdue, marks the leader as suspect and waits again. If the leader
+ * stays silent, starts an early election. The second wait keeps a follower from mistaking a pause of its own process for a silent leader.
  */
 export function checkSilence(state: RaftState): void {
   const { leader, now, options } = state;
@@ -109,7 +114,7 @@ export function checkSilence(state: RaftState): void {
     limitMs < options.electionTimeoutMs ? state.suspect.since + limitMs : Infinity;
 }
 
-/** Notes a message of `peer`, or a part of one. If it is the suspect, it has only paused. */
+/** Records that a message, or part of a message, has arrived from `peer`. If `peer` is the suspected leader, clears the suspicion. */
 export function onSignOfLife(state: RaftState, peer: NodeId): void {
   const { suspect, now } = state;
   if (peer === state.leader) armSilenceTimer(state);
@@ -118,7 +123,10 @@ export function onSignOfLife(state: RaftState, peer: NodeId): void {
   onLeaderPaused(state, now - suspect.since);
 }
 
-/** Makes this server more patient, because a leader was silent for `ms`. That is of no use if no election timeout outlasts the pause. */
+/**
+ * Records that a leader has paused for `ms`, so that this server waits longer before it gives up on a silent leader. Ignores a pause that
+ * is longer than any election timeout.
+ */
 export function onLeaderPaused(state: RaftState, ms: number): void {
   const { heartbeatIntervalMs, electionTimeoutMs } = state.options;
   if (ms < OVERDUE_HEARTBEATS * heartbeatIntervalMs || ms >= 2 * electionTimeoutMs) return;
@@ -129,7 +137,7 @@ function recentSilenceMs({ longestSilence: { ms, at }, now }: RaftState): number
   return ms * 0.5 ** ((now - at) / SILENCE_HALF_LIFE_MS);
 }
 
-/** Gives up on the leader `peer`. The voters start one after the other, in the order of their ids. */
+/** Gives up on the leader `peer` and schedules an early election. The voters start their elections one after the other, ordered by id. */
 function hurry(state: RaftState, peer: NodeId): void {
   const { options, earlyPreVote } = state;
   const freeAt = Math.max(state.now, state.promisedUntil);
@@ -179,8 +187,9 @@ export function onVoteDurable(state: RaftState): void {
 }
 
 /**
- * Answers a PreVote as if it were a RequestVote, but does not change the term or the vote (thesis 9.6). Only a server that hurries
- * changes its election timer: it starts at once if it is the better candidate, and otherwise leaves the election to the sender.
+ * Answers a PreVote as if it were a RequestVote, but does not change the term or the vote (thesis 9.6). The election timer changes only if
+ * this server has given up on its leader. The server then campaigns at once if it is the better candidate, and otherwise yields to the
+ * sender.
  */
 export function onPreVote(state: RaftState, message: PreVote): void {
   const hasLeader = isSticky(state, message.from);
@@ -204,8 +213,8 @@ export function onPreVote(state: RaftState, message: PreVote): void {
 }
 
 /**
- * Whether this server should campaign instead of the sender: its log is more up-to-date, or both ask for pre-votes with equal logs
- * and it has the lower id. If two pre-candidates granted each other's requests, they would split the vote.
+ * Whether this server should campaign instead of the sender of a PreVote. The more up-to-date log wins. If the logs are equal and both
+ * servers are pre-candidates, the lower id wins. Two pre-candidates that granted each other's requests would split the vote.
  */
 function isBetterCandidate(state: RaftState, { from, lastLog }: PreVote): boolean {
   const own = lastEntryId(state.log);
@@ -252,9 +261,9 @@ export function onRequestVoteResponse(state: RaftState, message: RequestVoteResp
 }
 
 /**
- * Whether to refuse a vote because there is a leader: this server itself, or one that it has heard from within
- * the minimum election timeout (thesis 4.2.3). Neither a new term nor a restart shortens that time, and `hurry` only
- * if no lease relies on it. A request from that leader is not refused, because a leader that asks for votes has stepped down.
+ * Whether to refuse a vote because a leader exists (thesis 4.2.3). That is the case if this server leads, or has heard from a leader within
+ * the minimum election timeout. A new term or a restart does not shorten that time. `hurry` shortens it only if no lease relies on it. A
+ * request from the last leader is not refused, because a leader that asks for votes has stepped down.
  */
 export function isSticky(state: RaftState, candidate: NodeId): boolean {
   if (!state.options.checkQuorum) return false;

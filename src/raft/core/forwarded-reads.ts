@@ -14,7 +14,7 @@ import type { Refusal } from "./ready.ts";
 import { headerTo } from "./state.ts";
 import type { RaftState } from "./state.ts";
 
-/** Keeps a read until the end of the turn, when one message asks for all new ones. */
+/** Queues a read until the end of the turn. A single message then asks the leader for the read index of all new reads. */
 export function forwardRead(state: RaftState, batch: number, lease: boolean): void {
   const { forwarding, options, leader } = state;
   if (leader === undefined) return refuse(state, batch, "not leader");
@@ -29,7 +29,9 @@ export function forwardRead(state: RaftState, batch: number, lease: boolean): vo
   });
 }
 
-/** Ends the reads that can end, and asks the leader for the others. Called at the end of each turn. */
+/**
+ * Answers or refuses the reads whose outcome is known, and asks the leader for the read index of the rest. Called at the end of each turn.
+ */
 export function forwardReads(state: RaftState): void {
   const { forwarding, options, now, leader } = state;
   if (forwarding.reads.length === 0) return;

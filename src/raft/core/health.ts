@@ -1,7 +1,7 @@
 /**
- * The leader's check whether it still does its job, once per election timeout. CheckQuorum (thesis 6.2) asks only whether a
- * majority responds. That is not enough: heartbeats are short and need no disk, so they also pass a network that loses large
- * packets, and members whose disks hang. So the leader also looks at the progress of entries, reads and its own state machine.
+ * The leader's health check, which runs once per election timeout. CheckQuorum (thesis 6.2) asks only whether a majority responds. That is
+ * not enough: heartbeats are short and need no disk, so they also pass a network that loses large packets, and members whose disks hang. So
+ * the leader also looks at the progress of entries, reads and its own state machine.
  *
  * Waiting is measured in checks and not in milliseconds. So a pause of the leader's own process counts only once.
  */
@@ -16,21 +16,21 @@ import type { Leadership, RaftState, Resignation } from "./state.ts";
 import { maySucceed, startTransfer } from "./transfer.ts";
 import type { NodeId } from "./types.ts";
 
-/** Number of checks in a row without progress after which a member is stalled. TCP repeats a lost packet three times by then. */
+/** Number of checks in a row without progress after which a member is stalled. By then, TCP has resent a lost packet three times. */
 const STALLED_AFTER_CHECKS = 3;
 
 /** Maximum time for a write to a disk, or for a step of a snapshot, in election timeouts. A disk that takes longer hangs. */
 const SLOW_WORK_TIMEOUTS = 20;
 
-/** Number of times that entries may break off on their way, before their parts no longer count as progress. */
+/** Number of interrupted transfers of entries after which partly received entries no longer count as progress. */
 const MAX_BROKEN_TRANSFERS = 4;
 
 /** Time after which a stalled member that no longer responds counts as silent instead, in election timeouts. */
 const SILENT_AFTER_TIMEOUTS = 12;
 
 /**
- * Additional time before a stalled leader campaigns again, in election timeouts. It has the longest log, so it would often win.
- * The others get several attempts first. The pause ends when one of them leads.
+ * Extra time that a leader waits before it campaigns again after it has stepped down because of a stall, in election timeouts. It has the
+ * longest log and would often win, so the other voters get several attempts first. The wait ends when another voter leads.
  */
 const PAUSE_TIMEOUTS = 8;
 
@@ -65,8 +65,8 @@ export function isStalled({ now, options }: Readonly<RaftState>, peer: Progress)
 }
 
 /**
- * Whether this follower works on entries that it cannot acknowledge yet: a part of them has arrived since its last response to a
- * heartbeat, or its disk is slow.
+ * Whether this follower is working on entries that it cannot acknowledge yet. That is the case if its disk is slow, or if part of the
+ * entries has arrived since its last heartbeat response.
  */
 export function isBusy(state: RaftState): boolean {
   const { heartbeatIntervalMs, electionTimeoutMs } = state.options;
@@ -122,8 +122,8 @@ function problemOf(
 }
 
 /**
- * Whether the leader's disk hangs, or has needed an election timeout for entries that another voter has stored already. If all
- * disks are slow, another leader would do no better.
+ * Whether the leader should step down because of its disk. Either the disk hangs, or it has spent an election timeout on entries that
+ * another voter has already stored. If all disks are slow, another leader would do no better.
  */
 function hasWorseDisk(state: RaftState, voters: readonly Progress[]): boolean {
   const timeouts = oldestWriteMs(state) / state.options.electionTimeoutMs;
@@ -137,8 +137,8 @@ function hasWorseDisk(state: RaftState, voters: readonly Progress[]): boolean {
 }
 
 /**
- * Returns a voter that has long applied the entries with which the leader's state machine is still busy. Of several, returns the one
- * with the longest log, because a successor needs all entries.
+ * Returns a voter that has applied the entries on which the leader's state machine has been stuck for several checks. If there are several
+ * such voters, returns the one with the longest log, because a successor needs all entries.
  */
 function fasterVoter(state: RaftState, leadership: Leadership): NodeId | undefined {
   const { applying = Infinity, lastApplied } = state;

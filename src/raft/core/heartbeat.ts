@@ -31,9 +31,8 @@ export function onLeaderTick(state: RaftState, leadership: Leadership): void {
 }
 
 /**
- * Whether it is time to tell a follower that entries which it has stored are committed, because no append has done so. While later
- * entries are not committed, no follower is notified: their commit will be news as well. So there are no additional heartbeats
- * under a steady load.
+ * Whether an extra heartbeat is due, because a follower has stored committed entries but does not know that they are committed. Returns
+ * false while later entries are uncommitted, because their commit will be announced anyway. So a steady load causes no extra heartbeats.
  */
 function hasNews(state: RaftState, leadership: Leadership): boolean {
   if (state.now < leadership.newsDeadline) return false;

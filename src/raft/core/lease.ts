@@ -1,11 +1,11 @@
 /**
- * Leases, with which reads need no messages. They need clocks whose speeds differ by less than 10 %, because each server measures the time
- * on its own clock.
+ * Leases let a server answer reads without sending messages. The speeds of the clocks must differ by less than 10 %, because each server
+ * measures the time on its own clock.
  *
- * **The lease of the leader** (thesis 6.4.1). A heartbeat can ask for a promise: the follower does not vote for a while, even if it is
- * told that the leader is gone. If a majority has promised, no other server can become leader for that time, and the leader answers
- * reads without another round of heartbeats. Promises delay the election after a crash of the leader. So they are short, and it only asks
- * for them while reads want a lease.
+ * **The lease of the leader** (thesis 6.4.1). A heartbeat can ask for a promise: the follower does not vote for a while, even if it is told
+ * that the leader is gone. If a majority has promised, no other server can become leader for that time, and the leader answers reads
+ * without another round of heartbeats. Promises delay the election after a crash of the leader. So promises are short, and the leader asks
+ * for them only while reads want a lease.
  *
  * **Read leases** (Moraru, Andersen and Kaminsky: "Paxos Quorum Leases", 2014). While a member holds one, its log has every committed
  * entry. So its state is current for all data that no later entry of its log changes. The leader can be a holder itself. It keeps three rules:
@@ -25,16 +25,19 @@ import { configurationOf, headerTo, seedFrom } from "./state.ts";
 import type { Leadership, RaftState } from "./state.ts";
 import type { NodeId } from "./types.ts";
 
-/** The duration of a short promise, as a part of the minimum election timeout. */
+/** The duration of a short promise, as a fraction of the minimum election timeout. */
 export const PROMISE_PART = 0.4;
 
-/** The part of a promised time on which a server relies. The rest allows for clocks of different speeds. */
+/** The fraction of a promise's duration on which a server relies. The rest is a margin for clocks that run at different speeds. */
 const LEASE_PART = 0.9;
 
-/** Time for which a leader keeps its lease up after a read has wanted it, in minimum election timeouts. */
+/** How long a leader keeps renewing its lease after the last read that asked for a lease, in minimum election timeouts. */
 const WANTED_FOR_TIMEOUTS = 2;
 
-/** Minimum time between two requests for a read lease, in heartbeat intervals. It is below 1, because heartbeats may be the only cause of turns. */
+/**
+ * Minimum time between two requests for a read lease, in heartbeat intervals. It is below 1, because an idle server may run only one turn
+ * per heartbeat.
+ */
 const ASK_EVERY = 0.8;
 
 /** Makes the next heartbeats ask for promises, because a read could use a lease. */
@@ -48,8 +51,8 @@ export function hasLease(state: Readonly<RaftState>, now: number): boolean {
 }
 
 /**
- * Returns the time at which the lease of this leader ends, as it is known at `now`. The lease starts when a heartbeat is sent, not when it is
- * answered. Without CheckQuorum there is none, because servers then vote at any time.
+ * Returns the time at which the lease of this leader ends, as it is known at `now`. The lease starts when a heartbeat is sent, not when it
+ * is answered. Without CheckQuorum there is no lease, because servers then vote at any time.
  */
 function leaseEnd(state: Readonly<RaftState>, now: number): number {
   const { leadership, options } = state;
@@ -75,7 +78,7 @@ export function onReading(state: RaftState): void {
   sendAfterVote(state, { type: "LeaseRequest", ...headerTo(state, leader), ...request });
 }
 
-/** A refused request gets no answer. */
+/** Answers a request for a read lease with a `LeaseGrant`. If the leader refuses the request, it sends no answer. */
 export function onLeaseRequest(state: RaftState, { from, run, askedAt }: LeaseRequest): void {
   if (state.leadership === undefined) return;
   const durationMs = Math.floor(grant(state, state.leadership, from));
@@ -88,13 +91,16 @@ export function onLeaseGrant(state: RaftState, { run, askedAt, durationMs }: Lea
   if (run === seedFrom(state.options.seed)) extend(state, askedAt, durationMs);
 }
 
-/** The lease starts with the request, because the grant may have been delayed for any time. */
+/** Extends this server's read lease. The duration counts from the time of the request, because the grant may have been delayed. */
 function extend({ readLease }: RaftState, askedAt: number, durationMs: number): void {
   if (durationMs > 0)
     readLease.until = Math.max(readLease.until, askedAt + LEASE_PART * durationMs);
 }
 
-/** Makes commits wait for a member, if it keeps up. Returns the duration of its read lease in milliseconds, or 0. */
+/**
+ * Grants a read lease to a member that keeps up with the log. Commits then wait for that member. Returns the duration of the lease in
+ * milliseconds, or 0 if the member gets no lease.
+ */
 function grant(state: RaftState, leadership: Leadership, id: NodeId): number {
   const { now, commitIndex, options } = state;
   if (!mayHold(state, id)) return 0;
@@ -122,7 +128,10 @@ function grant(state: RaftState, leadership: Leadership, id: NodeId): number {
   return stored >= commitIndex ? until - now : 0;
 }
 
-/** An only voter leads at once after a restart. It would not wait for the read lease of a learner. */
+/**
+ * Whether the member `id` may hold a read lease. If there is only one voter, no other member may hold one: that voter leads at once after a
+ * restart, and would not wait for the lease to end.
+ */
 function mayHold(state: RaftState, id: NodeId): boolean {
   const configuration = configurationOf(state);
   const isAlone = configuration.voters.length === 1 || configuration.votersOutgoing.length === 1;

@@ -41,10 +41,10 @@ export interface Log {
   durableIndex: LogIndex;
 }
 
-/** Added to the size of the payload, so that many empty entries also reach a limit. */
+/** Bytes that are added to the payload size of each entry, so that empty entries also count toward size limits. */
 const ENTRY_OVERHEAD_BYTES = 64;
 
-/** Returns the size in bytes that counts for each limit in `RaftOptions`. */
+/** Returns the size of an entry in bytes, as the limits in `RaftOptions` count it. */
 export function sizeOf(entry: Entry): number {
   return (entry.kind === "command" ? entry.payload.length : 0) + ENTRY_OVERHEAD_BYTES;
 }
@@ -167,7 +167,7 @@ export function tailEntries(
   return log.tail.slice(begin, end);
 }
 
-/** Removes the entries up to `index` from the tail. Objects that live for a short time cost the garbage collector less. */
+/** Removes the entries up to `index` from the tail. Dropping them early saves work for the garbage collector. */
 export function dropFromTail(log: Log, index: LogIndex): void {
   const count = index + 1 - log.tailFirst;
   if (count <= 0) return;

@@ -79,8 +79,8 @@ export function membersOf(configuration: Configuration): readonly Member[] {
 }
 
 /**
- * Whether a committed change has removed `id` from the cluster. This is final. A configuration that only does not list `id` proves
- * nothing: it can be older than the one that will add `id`, also if an earlier addition was cancelled.
+ * Whether a committed change has removed `id` from the cluster. This is final. It is not enough that `id` is missing from a configuration:
+ * a later configuration may add `id`, even after a cancelled addition.
  */
 export function isRemoved(
   configurations: Configurations,
@@ -127,7 +127,7 @@ export function nextConfiguration(configuration: Configuration): Configuration |
   return undefined;
 }
 
-/** Returns the configuration in which these members are removed for good, too. */
+/** Returns a copy of the configuration with `ids` added to its list of permanently removed members. */
 export function withRemoved(configuration: Configuration, ids: readonly NodeId[]): Configuration {
   if (ids.length === 0) return configuration;
   return { ...configuration, removed: [...(configuration.removed ?? []), ...ids] };

@@ -31,8 +31,7 @@ export interface RequestVote extends MessageHeader {
   readonly type: "RequestVote";
   readonly lastLog: EntryId;
   /**
-   * The leader asked for this election, so a voter grants its vote even if it has just
-   * heard from the leader (thesis 4.2.3).
+   * Whether the leader asked for this election. If so, a voter may grant its vote even if it has just heard from the leader (thesis 4.2.3).
    */
   readonly leadershipTransfer: boolean;
 }
@@ -84,8 +83,8 @@ export interface Heartbeat extends MessageHeader {
   /** At most the receiver's match index, so that the receiver can adopt it without checking its log. */
   readonly leaderCommit: LogIndex;
   /**
-   * Whether the receiver must promise not to vote, so that the leader gets a lease (thesis 6.4.1). `"short"`: for 0.4 of the minimum election
-   * timeout. `true`: for all of it, which is the only promise that version 0.2.0 knows.
+   * Whether the receiver must promise not to vote, so that the leader gets a lease (thesis 6.4.1). A `"short"` promise lasts 0.4 of the
+   * minimum election timeout. `true` asks for the whole timeout, and is the only promise that version 0.2.0 knows.
    */
   readonly promise: boolean | "short";
   /** Number of the round, from 1. Each round of heartbeats gets the next number. */
@@ -129,9 +128,12 @@ export interface TimeoutNow extends MessageHeader {
  */
 export interface ReadIndex extends MessageHeader {
   readonly type: "ReadIndex";
-  /** Increases with each request. The first number of a process is random, so that it ignores answers to an earlier one. */
+  /**
+   * The request number, which increases with each request. A process starts at a random number, so that it ignores answers to an earlier
+   * process.
+   */
   readonly request: number;
-  /** Whether the lease of the leader is enough. */
+  /** Whether the leader may answer from its lease, without a round of heartbeats. */
   readonly lease: boolean;
 }
 
@@ -146,10 +148,10 @@ export interface ReadIndexResponse extends MessageHeader {
   readonly leaderCommit: LogIndex;
 }
 
-/** Asks the leader for a read lease. While it lasts, no entry is committed that the sender has not stored. */
+/** Asks the leader for a read lease. While the lease lasts, the leader commits only entries that the sender has stored. */
 export interface LeaseRequest extends MessageHeader {
   readonly type: "LeaseRequest";
-  /** A random number of the sender's process. */
+  /** A random number that identifies the sender's process, so that a restarted sender ignores grants for its earlier process. */
   readonly run: number;
   /** The time on the sender's clock, in whole milliseconds. */
   readonly askedAt: number;

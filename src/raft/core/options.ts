@@ -22,9 +22,10 @@ export interface RaftOptions {
   /** Time between the heartbeats of a leader (section 5.2). In milliseconds, default 50. */
   readonly heartbeatIntervalMs: number;
   /**
-   * Minimum time without a message from the leader before a follower wants another one, even if the leader's connection has ended. In
-   * milliseconds, from 0 to `electionTimeoutMs`. With the default, 0, a follower gives up at once on a leader that refuses connections. It gives
-   * a silent leader 0.3 election timeouts, at least three heartbeats, and twice as long as a leader has recently paused.
+   * Minimum time that a follower waits after the leader's last message before it starts an election, even if the leader's connection has
+   * ended. In milliseconds, from 0 to `electionTimeoutMs`. With the default, 0, a follower gives up at once on a leader that refuses
+   * connections. For a silent leader, it waits for the longest of these times: 0.3 election timeouts, three heartbeats, and twice a
+   * leader's longest recent pause.
    */
   readonly leaderGraceMs: number;
   /**
@@ -33,9 +34,9 @@ export interface RaftOptions {
    */
   readonly preVote: boolean;
   /**
-   * Whether a leader steps down if a majority has not responded for an election timeout (thesis 6.2), and whether a
-   * server refuses to vote if it has heard from a leader within that time (thesis 4.2.3). This is one option because
-   * the second rule alone could keep a leader in office that no longer has a majority. Default `true`.
+   * Turns on two rules. A leader steps down if a majority has not responded for an election timeout (thesis 6.2). A server refuses to vote
+   * if it has heard from a leader within that time (thesis 4.2.3). The rules share one option, because the second rule alone could keep a
+   * leader without a majority in office. Default `true`.
    */
   readonly checkQuorum: boolean;
   /** Maximum size of the entries in one AppendEntries, and of one read from the storage. A single entry may be larger. Default 128 KiB. */
@@ -45,8 +46,8 @@ export interface RaftOptions {
   /** No further entries are sent to a follower while this many bytes are in flight to it. Default 4 MiB. */
   readonly maxInflightBytes: number;
   /**
-   * Size of the uncommitted commands from which on a leader refuses further ones as `overloaded`. The
-   * last command that it accepts may exceed this limit. Default 64 MiB.
+   * Maximum total size of uncommitted commands. At this limit, a leader refuses new commands as `overloaded`. The last command that it
+   * accepts may exceed this limit. Default 64 MiB.
    */
   readonly maxUncommittedBytes: number;
   /** Maximum size of the entries that stay in memory after they are committed and durable, for followers that need them. Default 2 MiB. */

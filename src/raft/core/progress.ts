@@ -28,14 +28,14 @@ interface Health {
   /** The match index and the answered round at the last check. */
   matchIndex: LogIndex;
   round: number;
-  /** The member should have the entries up to this index soon after it has answered this round. */
+  /** The member is expected to have the entries up to `awaitedIndex` soon after it has answered the heartbeat round `awaitedRound`. */
   awaitedIndex: LogIndex;
   awaitedRound: number;
   /** Whether the member has said since the last check that it is receiving or writing entries. */
   wasBusy: boolean;
-  /** Whether it has said so since the leader last had to send entries again. */
+  /** Whether the member has reported receiving or writing entries since the leader last had to resend entries. */
   isTransferring: boolean;
-  /** Number of times that the leader had to send such entries again since the member last stored some. */
+  /** How often the leader had to resend entries that the member was already receiving or writing. Reset when the member stores entries. */
   brokenTransfers: number;
   /** Number of checks in a row in which the member has responded, but made no progress. */
   idleChecks: number;
@@ -52,8 +52,8 @@ export interface Progress {
   /** The next entry to send. Always greater than `matchIndex`. */
   nextIndex: LogIndex;
   /**
-   * In `probe`: the next entries have been sent but not answered, so no more entries are sent. Appends without entries
-   * are still sent, to find out whether the others were lost.
+   * Whether the leader waits for the answer to a probe, and sends no more entries. Only used in `probe` mode. The leader still sends empty
+   * appends, to find out whether the probe was lost.
    */
   paused: boolean;
   /**
@@ -84,11 +84,14 @@ export interface Progress {
   removedAt: number | undefined;
   /** The highest heartbeat round that the member has answered. */
   round: number;
-  /** The first heartbeat after the one of `promisedAt` from which on all heartbeats have asked for a promise. */
+  /**
+   * The heartbeat whose send time becomes `promisedAt` when the member answers it or a later one. Cleared if a heartbeat asks for no
+   * promise.
+   */
   timedHeartbeat: { readonly round: number; readonly sentAt: number } | undefined;
   /**
-   * The member has made a promise at this time or later. It does not vote for another server while
-   * the promise lasts (thesis 6.4.1).
+   * A lower bound for the time of the member's last promise. While the promise lasts, the member does not vote for another server
+   * (thesis 6.4.1).
    */
   promisedAt: number;
   readonly health: Health;

@@ -70,9 +70,9 @@ export class Raft {
   }
 
   /**
-   * Starts a server as a follower (section 5.2), or as a candidate if it is the only voter. `stored` is the state that its
-   * storage found, and `now` is the time in milliseconds. Does not check the options: call `validateRaftOptions` first. Throws
-   * an `InvariantViolation` if the stored state is inconsistent.
+   * Starts a server as a follower (section 5.2). The only voter of a cluster starts an election at its first tick if its stored vote is for
+   * itself. `stored` is the state that its storage found, and `now` is the time in milliseconds. Does not check the options: call
+   * `validateRaftOptions` first. Throws an `InvariantViolation` if the stored state is inconsistent.
    */
   static open(options: RaftOptions, stored: StoredState, now: number): Raft {
     const state = createState(options, stored, now);
@@ -152,8 +152,8 @@ export class Raft {
 }
 
 /**
- * Returns the last index up to which no payload is needed in memory: the entries are on disk and have been passed to
- * the state machine, and if this server is the leader, every follower has them.
+ * Returns the index up to which entries can be dropped from memory. These entries are on disk and have been passed to the state machine. On
+ * a leader, every follower must have them, too.
  */
 function unneededUpTo({ log, applying, lastApplied, leadership }: RaftState): LogIndex {
   let index = Math.min(log.durableIndex, applying ?? lastApplied);

@@ -5,8 +5,8 @@
  * round, the server was still the leader after the read had arrived. The remembered index then includes every entry
  * that was committed before the read. A read that allows it skips the round while the leader holds a lease.
  *
- * The request of a follower counts as its answer: it was sent after the read had arrived, and has the current term. So it needs no round
- * if the follower and the leader are a majority.
+ * A follower's request counts as that follower's confirmation, because it was sent after the read had arrived and has the current term. So
+ * the read needs no round if the follower and the leader form a majority.
  */
 
 import { commitFor } from "./commit.ts";
@@ -34,7 +34,7 @@ export function onRead(state: RaftState, input: Input & { type: "read" }): void 
   }
 }
 
-/** Confirms reads of a follower like its own ones. A server that no longer leads does not answer. */
+/** Handles a follower's request for a read index in the same way as a read on the leader. A server that no longer leads does not answer. */
 export function onReadIndex(state: RaftState, { from: peer, request, lease }: ReadIndex): void {
   const { leadership, options } = state;
   if (leadership === undefined) return;

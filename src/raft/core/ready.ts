@@ -20,8 +20,8 @@ export type Input =
   /** A message from another member has arrived. */
   | { readonly type: "message"; readonly message: Message }
   /**
-   * A part of a long message or of a snapshot has arrived from this member. Without this input, a leader whose entries need more
-   * than three election timeouts to arrive would step down, and its followers would take it for silent.
+   * A part of a long message or of a snapshot has arrived from this member. Without this input, a leader whose entries need more than three
+   * election timeouts to arrive would step down, and its followers would consider it silent.
    */
   | { readonly type: "receiving"; readonly from: NodeId }
   /**
@@ -38,14 +38,15 @@ export type Input =
   /** Append these commands to the log, in this order. Answered by one element of `Ready.proposed`, in the same turn. */
   | { readonly type: "propose"; readonly commands: readonly Uint8Array[] }
   /**
-   * Confirm an index at which queries return current data (thesis 6.4). A follower asks its leader for it. Answered in
-   * `Ready.reads` with the same `batch`, possibly many turns later. `lease`: the lease of the leader is enough
+   * Confirm an index at which queries return current data (thesis 6.4). A follower asks its leader for it. Answered in `Ready.reads` with
+   * the same `batch`, possibly many turns later. If `lease` is true, the leader may rely on its lease instead of a round of heartbeats
    * (thesis 6.4.1).
    */
   | { readonly type: "read"; readonly batch: number; readonly lease: boolean }
   /**
-   * This server wants a read lease. Pass it in each turn for as long as that is so. Before `state.readLease.until`, each committed entry is in a
-   * `Write` that this server has returned, or was in its log at its start. This needs clocks whose speeds differ by less than 10 %.
+   * Ask for a read lease. Pass this input in every turn while the server wants the lease. Until `state.readLease.until`, this server has
+   * every committed entry: either in a `Write` that it has returned, or in the log that it started with. The speeds of the clocks must
+   * differ by less than 10 %.
    */
   | { readonly type: "reading" }
   /**
@@ -98,8 +99,8 @@ export type Input =
     };
 
 /**
- * The reason why a core refuses a command or a read. `not leader`: this server does not lead, and for a read, it also got
- * no answer from a leader. `overloaded`: a limit in `RaftOptions` has been reached.
+ * The reason why a core refuses a command or a read. `not leader`: this server is not the leader. For a read, it also means that no leader
+ * has answered. `overloaded`: a limit in `RaftOptions` has been reached.
  */
 export type Refusal = "not leader" | "transferring" | "overloaded";
 
@@ -112,9 +113,9 @@ export interface Proposed {
 }
 
 /**
- * Answers a `changeMembers` or `cancelChange` input: the request is in the log, or it was refused. `pending`: another change
- * is in progress. `no change`: none is in progress. `no voters`: no voter would be left. `contradiction`: the change removes a
- * server that is not a member, or names a member twice.
+ * Answers a `changeMembers` or `cancelChange` input: the request is in the log, or it was refused. `pending`: another change is in
+ * progress. `no change`: there is no change to cancel. `no voters`: no voter would be left. `contradiction`: the change removes a server
+ * that is not a member, adds a removed id, or names a member twice.
  */
 export type ChangeAnswer =
   | "accepted"
@@ -155,7 +156,7 @@ export interface ReadEntries {
   readonly from: LogIndex;
   /** Inclusive. */
   readonly to: LogIndex;
-  /** Return the first entry even if it is larger. */
+  /** Maximum total size of the entries in bytes. Return the first entry even if it is larger. */
   readonly maxBytes: number;
 }
 

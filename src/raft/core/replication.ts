@@ -60,7 +60,7 @@ function isInstalled({ log }: RaftState, { matchIndex, snapshot }: Progress): bo
   return matchIndex >= Math.min(log.compacted.index, snapshot?.lastIncluded.index ?? Infinity);
 }
 
-/** "If AppendEntries fails because of log inconsistency: decrement nextIndex and retry" (section 5.3). */
+/** Handles a refused append: "If AppendEntries fails because of log inconsistency: decrement nextIndex and retry" (section 5.3). */
 export function onAppendRefused(
   state: RaftState,
   progress: Progress,
@@ -143,7 +143,7 @@ function hasWindow(state: RaftState, progress: Progress): boolean {
   }
 }
 
-/** Sends `entries`, which start at `nextIndex`. An empty list only checks the entry before. */
+/** Sends `entries`, which start at `nextIndex`. An empty list only checks that the follower has the entry before `nextIndex`. */
 function sendAppend(state: RaftState, progress: Progress, entries: readonly Entry[]): void {
   const index = progress.nextIndex - 1;
   const term = termAt(state.log, index);

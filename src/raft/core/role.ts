@@ -22,7 +22,7 @@ import type { EntryId, NodeId, Term } from "./types.ts";
 /** Maximum factor by which failed elections extend the election timeout. */
 const MAX_BACKOFF = 8;
 
-/** Factor for the election timeout of a server that hurries, so that a split vote costs little time. */
+/** Factor that shortens the election timeout after a server has given up on its leader, so that a split vote costs little time. */
 const HURRIED_PART = 0.2;
 
 /** Number of heartbeat intervals without a message after which a follower suspects its leader. */
@@ -67,7 +67,7 @@ export function followLeader(state: RaftState, leader: NodeId, time = 0): void {
   armSilenceTimer(state);
 }
 
-/** Starts to measure the silence of the leader anew, unless this server never acts before its election timeout. */
+/** Restarts the timer that detects a silent leader. The timer stays off if the options allow no election before the election timeout. */
 export function armSilenceTimer(state: RaftState): void {
   const { heartbeatIntervalMs, leaderGraceMs, electionTimeoutMs } = state.options;
   const isWatched = mayHurry(state) && leaderGraceMs < electionTimeoutMs;
@@ -76,7 +76,10 @@ export function armSilenceTimer(state: RaftState): void {
     : Infinity;
 }
 
-/** Without PreVote and stickiness a server does not hurry, because one broken link would then depose a leader. */
+/**
+ * Whether the options allow an early election. It needs `preVote` and `checkQuorum`, because otherwise one broken link could depose a
+ * leader.
+ */
 export function mayHurry({ options }: RaftState): boolean {
   return options.preVote && options.checkQuorum;
 }
@@ -130,7 +133,10 @@ export function armElectionTimer(state: RaftState): void {
   setElectionDeadline(state, state.now + timeoutMs * (1 + draw(state)));
 }
 
-/** Lets the election timer expire at `deadline`, but not before the end of a promise: a candidate votes for itself. */
+/**
+ * Sets the election timer to `deadline`, or to the end of this server's promise not to vote if that is later. A candidate would break the
+ * promise by voting for itself.
+ */
 export function setElectionDeadline(state: RaftState, deadline: number): void {
   state.electionDeadline = Math.max(deadline, state.promisedUntil);
 }
@@ -187,8 +193,8 @@ function newLeadership(state: RaftState): Leadership {
 }
 
 /**
- * Drops the state of the leadership and refuses the own reads that still wait. Followers refuse theirs when they notice
- * the new term or hear nothing. The driver keeps track of proposed commands.
+ * Drops the leader's state and refuses this server's waiting reads. Followers refuse their own reads when they notice the new term or get
+ * no answer. The driver keeps track of proposed commands.
  */
 function endLeadership(state: RaftState): void {
   for (const read of state.leadership?.reads ?? []) {

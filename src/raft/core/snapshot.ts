@@ -19,8 +19,8 @@ import type { RaftState } from "./state.ts";
 import type { LogIndex } from "./types.ts";
 
 /**
- * Switches to a snapshot that this server has taken, and compacts the log in the same write. Ignores an older snapshot. One at the same
- * index replaces the present one, because the state may have been repaired.
+ * Switches to a snapshot that this server has taken, and compacts the log in the same write. Ignores an older snapshot. A snapshot at the
+ * same index replaces the current snapshot, because the state may have been repaired.
  */
 export function onSnapshotTaken(state: RaftState, input: Input & { type: "snapshotTaken" }): void {
   const { id, index, time } = input;
@@ -78,7 +78,10 @@ export function onInstallSnapshotResponse(
   if (message.matchIndex > 0) agreeUpTo(state, progress, message.matchIndex);
 }
 
-/** The driver has sent the snapshot or has failed to. Continues after the snapshot, or probes what the follower has. */
+/**
+ * Handles the end of a snapshot transfer. After a success, replication continues after the snapshot. After a failure, the leader probes the
+ * follower's log.
+ */
 export function onSnapshotSent(state: RaftState, input: Input & { type: "snapshotSent" }): void {
   const progress = state.leadership?.progress.get(input.peer);
   if (progress?.mode !== "snapshot" || progress.snapshot?.id !== input.id) return;

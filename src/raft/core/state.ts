@@ -53,24 +53,27 @@ export interface RaftState {
    * time of the restart, because the last message may have arrived just before.
    */
   leaderContact: number;
-  /** The sender of that message; `undefined` after a restart. */
+  /** The leader whose message set `leaderContact`, or this server if it has granted a read lease since; `undefined` after a restart. */
   lastLeader: NodeId | undefined;
   /** Until this time, this server refuses to vote because it has a leader (thesis 4.2.3). Never before `promisedUntil`. */
   stickyUntil: number;
   /**
-   * Until this time, a leader may rely on this server for its lease, so this server votes neither for another one nor for itself.
-   * Never decreases. A restarted server assumes that it has just made a promise.
+   * The time until which this server has promised not to vote, not even for itself, because a leader's lease may rely on it. Never
+   * decreases. A restarted server assumes that it has just made a promise.
    */
   promisedUntil: number;
   /** Up to this time, election timeouts are short because the leader is gone. `-Infinity` as soon as there is a leader again. */
   hurriesUntil: number;
   /** When a follower next checks whether its leader is silent. It has no meaning while `leader` is unknown. */
   silenceDeadline: number;
-  /** The last leader whose heartbeats were overdue, until it sends a message. `since` is `-Infinity` if it was reported as gone. */
+  /**
+   * The last leader whose heartbeats were overdue. Cleared when that leader sends a message. `since` is `-Infinity` if it was reported as
+   * gone.
+   */
   suspect: { readonly id: NodeId; readonly since: number } | undefined;
-  /** The longest recent silence of a leader that was alive, and when it has ended. */
+  /** The longest recent pause of a leader that turned out to be alive. `ms` is the length of the pause, and `at` is its end. */
   longestSilence: { readonly ms: number; readonly at: number };
-  /** The last PreVote that was refused because of stickiness since the last message from a leader. */
+  /** The last PreVote that this server refused because it still had a leader. Cleared by the next message from a leader. */
   earlyPreVote: PreVote | undefined;
   /**
    * The term of the newest leader that this server has heard from or has been, and the highest known cluster time of that leader,
@@ -84,12 +87,12 @@ export interface RaftState {
   votes: Set<NodeId>;
   /** `undefined` unless this server is the leader. */
   leadership: Leadership | undefined;
-  /** The last time that this server gave up a leadership because it could not do its job; `undefined` if it never has. */
+  /** Why this server last gave up its leadership after a failed health check; `undefined` if it never has. */
   resignation: Resignation | undefined;
   /** Whether a part of the leader's entries or snapshot has arrived since the last response to a heartbeat. */
   isReceiving: boolean;
   forwarding: Forwarding;
-  /** This server holds a read lease before `until`, which never decreases. `askedAt` is the time of its last request. */
+  /** This server's read lease. It ends at `until`, which never decreases. `askedAt` is the time of the last request for a lease. */
   readonly readLease: { until: number; askedAt: number };
 
   durability: Durability;
@@ -119,10 +122,13 @@ export interface Leadership {
   /** One element for each other member, learners included. */
   readonly progress: Map<NodeId, Progress>;
   heartbeatDeadline: number;
-  /** When to tell the followers what is committed, if no append has done so by then. `Infinity` if there is no news. */
+  /**
+   * When to send an extra heartbeat that announces the commit index, unless an append does so first. `Infinity` if there is nothing to
+   * announce.
+   */
   newsDeadline: number;
   quorumCheckDeadline: number;
-  /** The value of `lastApplied` at the last check. */
+  /** The value of `lastApplied` at the last health check. */
   checkedApplied: LogIndex;
   /** Number of checks in a row in which the state machine was busy with entries that another voter had applied. */
   idleApplyChecks: number;
@@ -134,16 +140,16 @@ export interface Leadership {
   leaseWantedUntil: number;
   /** The members that have asked for a read lease, which can include this leader. */
   readonly holders: Map<NodeId, Holder>;
-  /** The end of all read leases that this leader has granted. */
+  /** The time at which the last read lease that this leader has granted ends. */
   grantedUntil: number;
-  /** The end of those that it has granted before it appended the last configuration. */
+  /** The time by which all read leases have ended that this leader granted before it appended the last configuration. */
   formerGrantsUntil: number;
   /** Reads that wait for their confirmation, oldest first. */
   reads: PendingRead[];
   transfer: { readonly target: NodeId; readonly deadline: number; asked: boolean } | undefined;
   /**
-   * Whether this leader has sent a TimeoutNow. It may arrive late and lets another server win at any time, so this
-   * leader has no lease for the rest of its term.
+   * Whether this leader has sent a TimeoutNow. That message may arrive late and let another server win at any time, so this leader has no
+   * lease for the rest of its term.
    */
   hasAskedSuccessor: boolean;
   /** The size of the commands that this leader has accepted and not yet committed. */
@@ -155,9 +161,9 @@ export interface Leadership {
 interface Holder {
   /** Before this time, the leader commits only what the member has stored. */
   readonly until: number;
-  /** When its last request arrived. */
+  /** When the member's last request for a read lease arrived. */
   readonly askedAt: number;
-  /** The last entry that a majority had stored at that time. */
+  /** The last entry that a majority had stored at `askedAt`. */
   readonly awaited: LogIndex;
 }
 
@@ -167,7 +173,7 @@ interface Holder {
  */
 interface CatchUpRound {
   readonly startedAt: number;
-  /** The last entry that was committed when the round began. */
+  /** The last entry of the leader's log when the round began. */
   readonly upTo: LogIndex;
   /** The members that have responded since the round began. */
   readonly heard: Set<NodeId>;
@@ -178,7 +184,7 @@ export type PendingRead = (
   | { readonly batch: number; readonly peer: undefined }
   | { readonly request: number; readonly peer: NodeId }
 ) & {
-  /** Whether the lease is enough. */
+  /** Whether the leader may confirm this read with its lease, without a round of heartbeats. */
   readonly lease: boolean;
   /** The commit index when the round started; `undefined` before that. */
   index: LogIndex | undefined;
@@ -192,7 +198,7 @@ interface Forwarding {
   reads: ForwardedRead[];
   /** The number of the last ReadIndex. */
   request: number;
-  /** When that message was sent. */
+  /** When the last ReadIndex was sent. */
   requestedAt: number;
 }
 
@@ -237,7 +243,7 @@ interface Durability {
 interface IssuedWrite {
   readonly sequence: number;
   readonly issuedAt: number;
-  /** The log is durable up to here when this write is. A truncation lowers this index. */
+  /** The index up to which the log is durable once this write completes. A truncation lowers this index. */
   lastIndex: LogIndex;
 }
 
@@ -245,7 +251,7 @@ interface HeldMessage {
   readonly message: Message;
   /** The sequence number of the write that must be durable before the message is sent. */
   readonly after: number;
-  /** The term in which the message was created. It is dropped if the term changes. */
+  /** The term in which the message was created. The message is dropped if the term changes. */
   readonly term: Term;
 }
 

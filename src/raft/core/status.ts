@@ -54,8 +54,7 @@ export interface RaftStatus {
   /** The last configuration in the log, committed or not (section 6). */
   readonly configuration: Configuration;
   /**
-   * The reason why the change in progress does not go on yet; `undefined` if there is no such reason, or if this server is
-   * not the leader.
+   * The reason why the membership change in progress is waiting. `undefined` if no change is waiting, or if this server is not the leader.
    */
   readonly waitsFor: Obstacle | undefined;
   /** All other members; empty if this server is not the leader. */

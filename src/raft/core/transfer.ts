@@ -36,7 +36,7 @@ export function isRetired(state: RaftState): boolean {
   );
 }
 
-/** Starts the transfer with which a retired leader ends its term. */
+/** Starts a leadership transfer, because this leader is no longer a voter. */
 export function handOver(state: RaftState, leadership: Leadership): void {
   if (leadership.transfer !== undefined) return;
   const target = successorOf(state, leadership);
@@ -47,8 +47,8 @@ export function handOver(state: RaftState, leadership: Leadership): void {
 }
 
 /**
- * Sends one TimeoutNow as soon as the target has the whole log, and all read leases have ended. A retired leader first commits all commands that it has
- * accepted, so that their clients get an answer, and then steps down. Called at the end of each turn.
+ * Sends one TimeoutNow as soon as the target has the whole log and all read leases have ended. A leader that is no longer a voter first
+ * commits all accepted commands, so that their clients get an answer, and then steps down. Called at the end of each turn.
  */
 export function continueTransfer(state: RaftState, leadership: Leadership): void {
   const { transfer, progress } = leadership;
@@ -64,7 +64,9 @@ export function continueTransfer(state: RaftState, leadership: Leadership): void
   if (mustLeave) becomeFollower(state, state.currentTerm);
 }
 
-/** The transfer has taken too long. The leader accepts commands again (thesis 3.10), or steps down if it is retired. */
+/**
+ * Abandons a transfer that has taken too long. The leader accepts commands again (thesis 3.10), or steps down if it is no longer a voter.
+ */
 export function giveUpTransfer(state: RaftState, leadership: Leadership): void {
   leadership.transfer = undefined;
   if (isRetired(state)) becomeFollower(state, state.currentTerm);
@@ -79,14 +81,14 @@ export function startTransfer(
   leadership.transfer = { target, deadline: now + options.electionTimeoutMs, asked: false };
 }
 
-/** Whether `id` can take over: it is another voter, and still is one after the change in progress. */
+/** Whether `id` can take over as leader. It must be another voter, and must remain a voter after the membership change in progress. */
 export function maySucceed(state: RaftState, id: NodeId): boolean {
   const configuration = configurationOf(state);
   const { voters } = lastConfiguration(configuration);
   return id !== state.options.id && isVoter(configuration, id) && has(voters, id);
 }
 
-/** Returns the possible successor with the longest log. Of equal ones, returns the one that has responded last. */
+/** Returns the possible successor with the longest log. In a tie, returns the successor that has responded most recently. */
 function successorOf(state: RaftState, { progress }: Leadership): NodeId | undefined {
   const [best] = [...progress.values()]
     .filter(({ id }) => maySucceed(state, id))

@@ -7,8 +7,8 @@
  */
 
 /**
- * Identifies a member and its disk: 1 to 128 characters, never used again for another disk. Nodes use the member's name, a
- * slash and the start of the store id, for example `n1/6f2a91c0`. The core does not look inside.
+ * Identifies a member and its disk: 1 to 128 characters, never used again for another disk. Nodes use the member's name, a slash and the
+ * start of the store id, for example `n1/6f2a91c0`. The core treats the id as opaque.
  */
 export type NodeId = string;
 
@@ -43,7 +43,7 @@ export interface Configuration {
   readonly clusterUid: string;
   readonly voters: readonly Member[];
   readonly votersOutgoing: readonly Member[];
-  /** Members that receive the log but do not vote (thesis 4.2.1), unless they are also in a list above. */
+  /** Members that receive the log but do not vote (thesis 4.2.1). A learner does vote if it is also in `voters` or `votersOutgoing`. */
   readonly learners: readonly Member[];
   /**
    * The last change that was requested. While it is pending, the members that it adds receive the log like learners.
@@ -118,7 +118,7 @@ export interface TermRun {
   readonly firstIndex: LogIndex;
 }
 
-/** The persistent state of figure 2 except the log, and the commit index, which saves a restarted server time. */
+/** The persistent state of figure 2 without the log. It also has the commit index, which speeds up a restart. */
 export interface HardState {
   readonly currentTerm: Term;
   readonly votedFor: NodeId | undefined;

@@ -8,11 +8,13 @@ export interface Timer {
 
 /** The source of time and timers for members and clients. Tests can replace it. */
 export interface Clock {
-  /** Milliseconds since an arbitrary moment, possibly with a fraction. They never go back, unlike the wall clock. */
+  /**
+   * Returns monotonic time in milliseconds since an arbitrary moment, possibly with a fraction. Unlike the wall clock, it never goes back.
+   */
   now(): number;
   /**
-   * Milliseconds since 1970 by the wall clock, like `Date.now`. It can be wrong, and jump forward and back. So it serves only to compare
-   * with a date that a user has chosen, never to measure a duration.
+   * Returns the wall-clock time in milliseconds since 1970, like `Date.now`. This time can be wrong, and can jump in both directions. Use
+   * it only for comparisons with a date that a user has chosen, never to measure a duration.
    */
   wallTime(): number;
   /** Calls back once after about `delayMs`, which may exceed 2^31 - 1. A pending timer keeps the process alive. */
@@ -32,7 +34,7 @@ export const clockMethods: readonly (keyof Clock)[] = [
   "soon",
 ];
 
-/** With a longer delay, `setTimeout` of Node fires at once. */
+/** Maximum delay of Node's `setTimeout`. With a longer delay, the timer fires at once. */
 const MAX_TIMEOUT_MS = 2 ** 31 - 1;
 
 class SystemClock implements Clock {

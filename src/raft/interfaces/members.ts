@@ -1,4 +1,4 @@
-/** The members of a cluster and changes of them, as programs and people see them: with names instead of ids. */
+/** Public types for cluster members and membership changes. They identify members by name instead of by node id. */
 
 import type { LogIndex } from "../core/types.ts";
 import type { SpaceLevel } from "./storage.ts";
@@ -7,7 +7,7 @@ import type { SpaceLevel } from "./storage.ts";
 export interface MemberStatus {
   /** The name of the member. */
   readonly id: string;
-  /** The start of its store id. A member with a new disk has another one. */
+  /** The first characters of the member's store id. The store id changes when the member gets a new disk. */
   readonly storeId: string;
   readonly address: string;
   /** Whether the member receives the log, but does not vote. */
@@ -17,15 +17,16 @@ export interface MemberStatus {
   /** Time since this member last answered the leader, in milliseconds. Only the leader knows it. */
   readonly lastHeardMs: number | undefined;
   /**
-   * Whether this member answers the leader, but has stored none of the entries that it lacks for three election timeouts: large
-   * packets do not reach it, or its disk hangs. Only the leader knows it; other members say `false`.
+   * Whether this member answers the leader, but has not stored any missing entry for three election timeouts. Either large packets do not
+   * reach the member, or its disk hangs. Only the leader knows this; other members report `false`.
    */
   readonly stalled: boolean;
-  /** The level of the space on its disk. Only the leader knows it, and only if the member has reported it lately. */
+  /** How full the member's disk is. Only the leader knows this, and only if the member has reported it recently. */
   readonly space?: SpaceLevel | undefined;
   /**
-   * Milliseconds by which its wall clock is ahead of the majority, or behind it if negative. `undefined` if the difference is at most a second,
-   * or unknown. If no majority agrees, it is the difference from the member that reports it.
+   * How far the member's wall clock is ahead of the majority's clocks, in milliseconds. Negative if it is behind. `undefined` if the
+   * difference is unknown or at most a second. If no majority agrees on the time, the clock is compared with the clock of the reporting
+   * member.
    */
   readonly clockErrorMs?: number | undefined;
 }
@@ -34,15 +35,15 @@ export interface MemberStatus {
 export interface NewMember {
   /** Name of the member. */
   readonly id: string;
-  /** `host:port` at which the member runs already, with an empty storage. */
+  /** The `host:port` of the new member. The member must already be running there, with an empty storage. */
   readonly address: string;
   /** Whether the member receives the log, but never votes. Default `false`. */
   readonly learner?: boolean | undefined;
 }
 
-/** A change of the members. At least one of the lists has an element. */
+/** A membership change. At least one of the two lists must not be empty. */
 export interface MemberChange {
-  /** New members, and existing ones whose `learner` changes. */
+  /** Members to add. To change the `learner` setting of an existing member, list it here too. */
   readonly add?: readonly NewMember[] | undefined;
   /** Names of members to remove. To give a member a new disk, name it in both lists. */
   readonly remove?: readonly string[] | undefined;

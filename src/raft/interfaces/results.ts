@@ -45,17 +45,18 @@ export type AnswerOf<Machine> =
  * busy or has stopped. The methods must not throw.
  */
 export interface CompletionHandler<Value> {
-  /** The command was applied at log index `index`, or the answer reflects all commands up to `index`. */
+  /** Reports success. `index` is the log index of the command. For a read, the answer reflects all commands up to `index`. */
   completed(requestId: number, index: LogIndex, value: Value): void;
-  /** `error.outcome` says whether a command can still take effect. */
+  /** Reports that a command or a read has failed. `error.outcome` says whether a command can still take effect. */
   failed(requestId: number, error: RaftError): void;
   /**
-   * The query has begun to wait for a change after log index `index`. Called at most once. `cancel` ends the wait: `failed` then gets
-   * its argument.
+   * Reports that the query has begun to wait for a change after log index `index`. Called at most once. Call `cancel(error)` to end the
+   * wait; `failed` then receives that error.
    */
   waiting?(requestId: number, index: LogIndex, cancel: (error: RaftError) => void): void;
   /**
-   * Called before the state machine is asked. An error ends the read instead, because there is no room for its answer.
+   * Returns an error if there is no room for the answer of a read. The node calls it before it runs the query, and fails the read with that
+   * error.
    *
    * @internal
    */

@@ -26,7 +26,7 @@ export interface AppliedCommand {
  * **Errors.** An exception in `apply` stops the node with `RAFT_APPLY_FAILED`. For an invalid command, return a result that
  * says so, or refuse it in `checkCommand`.
  *
- * **Types.** `Command` is the type that `propose` accepts. It is bytes, perhaps with a mark for the compiler, as `JsonCommand` has.
+ * **Types.** `Command` is the type that `propose` accepts. It is `Uint8Array` or a branded subtype, such as `JsonCommand`.
  *
  * **Deadlocks.** `apply` and `restore` must not await `propose`, `read` or `stop` of their own node, because these wait for
  * `apply` and `restore`.
@@ -38,19 +38,22 @@ export interface StateMachine<
   Command extends Uint8Array = Uint8Array,
 > {
   /**
-   * Says what the commands and the state mean, for example `"counter"`: 1 to 64 characters. Default `"unnamed"`. Members, clients,
-   * data folders and backups with different names refuse each other with `RAFT_WRONG_STATE_MACHINE`, before anything is written.
-   * So the name must stay the same in all versions of your program.
+   * The name of the state machine, for example `"counter"`. It has 1 to 64 characters, and identifies what the commands and the state mean.
+   * Default `"unnamed"`. Members, clients, data folders and backups with different names refuse each other with `RAFT_WRONG_STATE_MACHINE`,
+   * before anything is written. So the name must stay the same in all versions of your program.
    */
   readonly name?: string | undefined;
-  /** Applies the commands in order. Returns one result for each command, in the same order. The node passes `maxBytes` only to the store. */
+  /**
+   * Applies the commands in order. Returns one result for each command, in the same order. Ignore `maxBytes`: the node passes it only to
+   * the built-in key-value store.
+   */
   apply(
     commands: readonly AppliedCommand[],
     maxBytes?: number,
   ): readonly Result[] | Promise<readonly Result[]>;
   /**
-   * Whether `apply` takes `maxBytes`. It may then end after any command that brings the memory for its results and changes to this size, and
-   * return fewer results. The node passes the other commands again.
+   * Whether `apply` supports `maxBytes`. If so, `apply` may stop as soon as its results and changes take up that much memory, and return
+   * fewer results. The node then passes the remaining commands again.
    *
    * @internal
    */
@@ -61,10 +64,10 @@ export interface StateMachine<
    *
    * The node always passes `index`: the state contains exactly the commands up to this log index.
    *
-   * A query that has no answer yet can return a `Wait` of a `Notifier`. It is repeated when its subject is notified.
+   * A query that has no answer yet can return a `Wait` of a `Notifier`. The node repeats the query when `notify` is called for its subject.
    *
-   * An exception rejects only this read, and clients repeat it if the code is `RAFT_OVERLOADED`. But if its code is `RAFT_CORRUPT`, as when a durable table reads a damaged record, the node
-   * stops, because its other answers could be wrong, too.
+   * An exception rejects only this read. Clients retry the read if the error code is `RAFT_OVERLOADED`. The code `RAFT_CORRUPT` stops the
+   * node, because other answers could be wrong, too. A durable table throws that code when it reads a damaged record.
    */
   query(
     query: Query,
@@ -79,17 +82,18 @@ export interface StateMachine<
    * snapshots can be read at the same time: one for the disk, one for each member that is far behind, and a backup.
    */
   snapshot(): AsyncIterable<Uint8Array>;
-  /** Replaces the whole state with a snapshot. The chunks have other sizes than those of `snapshot`. */
+  /** Replaces the whole state with a snapshot. The chunk sizes can differ from the sizes that `snapshot` yielded. */
   restore(chunks: AsyncIterable<Uint8Array>): Promise<void>;
   /**
    * Returns the replicated state as records, so that the members can compare it (see `RaftNode.verify`). Equal states must give equal records on
    * all members and in all versions of your program.
    *
-   * An array or a generator is read at once, and can have any order. For a large state, yield pages from an `async` generator, in the order
-   * of their paths. Like `snapshot`, it must capture the state before its first `yield`. An exception only leaves this member unchecked.
+   * The node reads an array or a synchronous generator all at once, and accepts the records in any order. For a large state, use an `async`
+   * generator that yields pages of records, sorted by path. Like `snapshot`, the generator must capture the state before its first `yield`.
+   * If it throws, the only effect is that this member stays unchecked.
    */
   records?: (() => Iterable<StateRecord> | AsyncIterable<readonly StateRecord[]>) | undefined;
-  /** Only needed if the state machine keeps its state on disk. */
+  /** Opens, flushes and closes the state on disk. Only needed if the state machine keeps its state on disk. */
   readonly durable?: DurableState | undefined;
   /**
    * The highest version of its commands and its state that this build supports. Default 1. Members announce it to each other, so
@@ -103,8 +107,8 @@ export interface StateMachine<
    */
   readonly handshakeLabel?: string | undefined;
   /**
-   * Converts a command of `RaftNode.propose` or `submit` to the payload that `apply` receives. By default they are equal. Only
-   * needed if the log also has other commands, as with `withClients`. If it throws, the command is rejected with
+   * Converts a command of `RaftNode.propose` or `submit` to the payload that `apply` receives. By default the payload is the command
+   * itself. Only needed if the log also has other commands, as with `withClients`. If it throws, the command is rejected with
    * `RAFT_INVALID_COMMAND`.
    *
    * @internal
@@ -123,36 +127,37 @@ export interface StateMachine<
    */
   whenDiskIsFull?(payload: Uint8Array): FullDiskAdvice;
   /**
-   * Returns the number of writes for which a command stands. Default 1. Only metrics use it. `payload` is what `apply` would receive. It must
-   * not throw, whatever the bytes are.
+   * Returns how many writes a command contains. Default 1. Only metrics use it. `payload` is what `apply` would receive. It must not throw,
+   * whatever the bytes are.
    *
    * @internal
    */
   writesIn?(payload: Uint8Array): number;
   /**
-   * Only needed if the state depends on the wall clock. The members then compare their clocks. The leader calls it before it appends commands
-   * to its log, and passes each payload through the function that it returns, if any. `origin` is the agreed time in milliseconds since 1970
-   * minus the cluster time, or `undefined` if no majority of the clocks agrees. It rarely changes within a term. Neither function may throw.
+   * Returns a function that adds time information to commands, or `undefined`. Only needed if the state depends on the wall clock; the
+   * members then compare their clocks. The leader calls `stamper` before it appends commands, and passes each payload through the returned
+   * function. `origin` is the agreed wall-clock time (milliseconds since 1970) minus the cluster time, and rarely changes within a term. It
+   * is `undefined` if no majority of the clocks agrees. Neither function may throw.
    *
    * @internal
    */
   stamper?: ((term: number, origin: number | undefined) => Stamper | undefined) | undefined;
 }
 
-/** Returns the payload that `apply` receives instead of this one. */
+/** Converts a payload before the leader appends it to the log. `apply` receives the converted payload. */
 export type Stamper = (payload: Uint8Array) => Uint8Array;
 
 /**
- * Returns the time in milliseconds since 1970 on which a majority of the members agrees, or `undefined` if no majority agrees.
- * Local reads do not get it. A query may use it to wait for a command that is due, but its answer must not depend on it.
+ * Returns the time in milliseconds since 1970 on which a majority of the members agrees, or `undefined` if no majority agrees. Local reads
+ * do not get this function. A query may use the time to wait for a command that is due, but the answer must not depend on the time.
  */
 export type AgreedTime = () => number | undefined;
 
-/** The treatment of a command while the disk of a voter has no room for new data. */
+/** Tells the leader what to do with a command while a voter's disk has no room for new data. */
 export type FullDiskAdvice =
-  /** The command does not make the state larger. */
+  /** The leader accepts the command, because it does not make the state larger. */
   | "accept"
-  /** The command adds data, but it ends work that has begun. It is refused only when three quarters of the reserve are in use. */
+  /** The command adds data, but finishes work in progress. The leader accepts it until three quarters of the disk's reserve are in use. */
   | "use-reserve"
   /** The command is rejected with `RAFT_NO_SPACE`. */
   | "refuse";
@@ -166,9 +171,9 @@ export function whenDiskIsFull(
 }
 
 /**
- * The disk of a state machine that keeps its state there. After a restart, such a machine continues with the state of its last
- * `flush`, and the node applies the commands after it again. So the log only needs the commands since the last flush, and
- * snapshots are only made for members that lack old entries, and for backups.
+ * Manages the stored state of a state machine that keeps its state on disk. After a restart, such a machine continues with the state of its
+ * last `flush`, and the node applies the commands after it again. So the log only needs the commands since the last flush, and snapshots
+ * are only made for members that lack old entries, and for backups.
  *
  * A state that is damaged or belongs to another storage must be deleted, and counts as missing. The node then restores it from the
  * log or from another member. A state of a newer version must be refused and kept.
@@ -189,25 +194,25 @@ export interface DurableState {
    */
   flush(index: LogIndex): Promise<void>;
   /**
-   * Returns the approximate size in bytes of the changes that are only in memory. The node flushes the state when there are many.
-   * `commandBytes` is the size of the commands since the last flush, which counts by default. Only needed if small commands can change
-   * much, or if many commands change the same data.
+   * Returns the approximate size in bytes of the changes that are only in memory. The node flushes the state when this size is large. The
+   * default is `commandBytes`, the size of the commands since the last flush. Only needed if small commands can change a lot of data, or if
+   * many commands change the same data.
    */
   unflushedBytes?(commandBytes: number): number;
   /**
-   * Returns the space of deleted data to the file system, while commands are applied and flushed. The node calls it every few seconds,
-   * after the last call has settled. `close` must end it soon.
+   * Returns the space of deleted data to the file system. It runs while commands are applied and flushed. The node calls it every few
+   * seconds, but only after the previous call has settled. `close` must stop a running call quickly.
    */
   reclaim?(effort: ReclaimEffort): Promise<void>;
   /** Like `Storage.checkFiles`, for the files of the state. */
   checkFiles?(): Promise<string | undefined>;
   /**
-   * Deletes the state and returns its space: after a crash, `open` finds the whole state or none. The node calls it just before
+   * Deletes the state atomically to free its disk space: after a crash, `open` finds the whole state or none. The node calls it just before
    * `restore`, if the disk has no room for both states. The snapshot is on the disk by then.
    */
   discard?(): Promise<void>;
   /**
-   * Returns the last bytes of `saveNote`, unless `restore` has replaced the state since.
+   * Returns the bytes that were last passed to `saveNote`. Returns `undefined` if `restore` has replaced the state since then.
    *
    * @internal
    */
@@ -224,7 +229,7 @@ export interface DurableState {
    * @internal
    */
   skipDamage?(): void;
-  /** Waits for running operations and releases all resources. What was not flushed may be lost. */
+  /** Waits for running operations and releases all resources. Changes that were not flushed may be lost. */
   close(): Promise<void>;
 }
 
@@ -239,9 +244,9 @@ export interface CapturedState {
   /** The name of the state machine. Only a state machine of this name can restore the chunks. */
   readonly stateMachine: string;
   readonly index: number;
-  /** A term that is at least as high as that of the entry at `index`. */
+  /** An upper bound for the term of the entry at `index`. */
   readonly term: number;
-  /** A cluster time in milliseconds that is at least as high as that of the entry at `index`. */
+  /** An upper bound for the cluster time of the entry at `index`, in milliseconds. */
   readonly time: number;
   /** The chunks that `StateMachine.restore` accepts. They can be read only once. */
   readonly chunks: AsyncIterable<Uint8Array>;
@@ -253,7 +258,7 @@ export interface Backup extends CapturedState {
   readonly createdAt: number;
 }
 
-/** The name of a state machine that has none. */
+/** The default name of a state machine. */
 export const UNNAMED = "unnamed";
 
 /** The methods of a `StateMachine`. */
@@ -271,8 +276,8 @@ export interface LedCluster {
   /** Time of the cluster in milliseconds. A command that is proposed now gets this time or a later one. */
   readonly time: number;
   /**
-   * The lowest `formatVersion` of the state machines of all members, including learners, and members that are being added or have
-   * just been removed. `undefined` as long as one of them has not introduced itself to the leader.
+   * The lowest `formatVersion` among the state machines of all members. Learners count, and so do members that are being added or have just
+   * been removed. `undefined` until all of these members have introduced themselves to the leader.
    */
   readonly formatVersion: number | undefined;
   /**
@@ -289,20 +294,21 @@ export interface LedCluster {
 }
 
 /**
- * The voters that have responded to the leader within an election timeout, and the leader itself if it votes. Those in quarantine are left out.
+ * The voters that have responded to the leader within an election timeout, and the leader itself if it votes. Quarantined voters are left
+ * out.
  *
  * @internal
  */
 export interface Voters {
-  /** The `handshakeLabel` of the state machine of each, or `""` if it has none. */
+  /** The `handshakeLabel` of each voter's state machine, or `""` for a state machine without a label. */
   readonly labels: readonly string[];
-  /** Whether no voter is missing. */
+  /** Whether `labels` covers all voters of the cluster. */
   readonly areAllHere: boolean;
-  /** Returns whether the voters with such a label are a quorum, also during a change of the members. */
+  /** Returns whether the voters whose label passes `test` form a quorum. Also works during a membership change. */
   readonly isQuorum: (test: (label: string) => boolean) => boolean;
   /**
-   * Starts a transfer of the leadership to a voter with such a label, and returns its name. Does nothing during another transfer, or if each of
-   * these voters has just failed to take over.
+   * Starts a leadership transfer to a voter whose label passes `test`, and returns the voter's name. Does nothing if another transfer is in
+   * progress, or if all matching voters have just failed to take over.
    */
   readonly handOver: (test: (label: string) => boolean) => string | undefined;
 }
@@ -311,9 +317,9 @@ export interface Voters {
  * Returns a command that no client has sent, for example because something expires. The node proposes it, and `apply` receives its
  * bytes unchanged. Usually there is nothing to do, and the function returns `undefined`.
  *
- * The node calls it about once per heartbeat interval, beginning when the state machine has applied all commands of former leaders.
- * After it has returned a command, it is only called again when that command was applied or has failed. A command can be proposed
- * twice, because the former leader may have proposed it, too.
+ * The node calls it about once per heartbeat interval, beginning when the state machine has applied all commands of former leaders. If the
+ * function returns a command, the next call waits until that command has been applied or has failed. A command can be proposed twice,
+ * because the former leader may have proposed it, too.
  *
  * An exception stops the node with `RAFT_APPLY_FAILED`.
  */

@@ -4,7 +4,9 @@ import type { FoundingRecord } from "../core/founding.ts";
 import type { Entry, LogIndex, SnapshotMeta, StoredState, Write } from "../core/types.ts";
 import type { Backup } from "./state-machine.ts";
 
-/** The member that the data belongs to. The first `open` stores it; each later one compares it. */
+/**
+ * Identifies the member that owns a storage. The first `open` stores the identity, and each later `open` compares it with the stored one.
+ */
 export interface StorageIdentity {
   readonly clusterId: string;
   /** The name of the member, without its store id. */
@@ -30,25 +32,25 @@ export interface DiskUsage {
   readonly usedBytes: number;
   /** Space that is left on the disk. */
   readonly freeBytes: number;
-  /** Space that new data must leave free, for the log, for deletes and for compactions. */
+  /** Space that is reserved for the log, for deletes and for compactions. New data must not use it. */
   readonly reserveBytes: number;
   /** Space that new data may still take. Negative if a part of the reserve is in use. */
   readonly roomBytes: number;
 }
 
-/** The levels of `SpaceLevel`. Their positions are part of the messages between members. */
+/** The values of `SpaceLevel`. Do not reorder them: messages between members encode a level by its position. */
 export const SPACE_LEVELS = ["ok", "low", "full", "exhausted"] as const;
 
 /**
- * The level of the space on a disk. `"low"` is a warning. While a voter is `"full"`, the cluster refuses new data with `RAFT_NO_SPACE`.
- * `"exhausted"`: three quarters of the reserve are in use, too.
+ * How full a disk is. `"low"` is a warning. While a voter's disk is `"full"`, the cluster refuses new data with `RAFT_NO_SPACE`.
+ * `"exhausted"` means that the disk is full and three quarters of its reserve are in use.
  */
 export type SpaceLevel = (typeof SPACE_LEVELS)[number];
 
 /** A range of log entries to read. */
 export interface EntryRange {
   readonly from: LogIndex;
-  /** Inclusive. */
+  /** Index of the last entry to read (inclusive). */
   readonly to: LogIndex;
   /** Maximum size of the entries in bytes. At least one entry is returned, however large. */
   readonly maxBytes: number;
@@ -73,8 +75,8 @@ export interface EntryRange {
  */
 export interface Storage {
   /**
-   * The space on the disk when it was last measured, as a new object after each change. Optional, but without it the cluster does not
-   * refuse new data before this disk is full.
+   * The last measurement of the disk space. It must be a new object after each change. If a storage omits this property, the cluster keeps
+   * accepting new data until this disk is full.
    */
   readonly diskUsage?: DiskUsage | undefined;
 
@@ -114,15 +116,18 @@ export interface Storage {
    */
   recordFounding(record: FoundingRecord): Promise<void>;
 
-  /** Saves a backup next to the log before a repair replaces the state. Resolves with its place, for people. Without it, the former state is lost. */
+  /**
+   * Saves a backup next to the log before a repair replaces the state. Resolves with the backup's location, which is shown to the operator.
+   * If a storage omits this method, a repair discards the former state.
+   */
   keepAside?(backup: Backup): Promise<string>;
 
-  /** Deletes a backup of `keepAside`, because the repair has failed and the state is unchanged. */
+  /** Deletes a backup that `keepAside` has saved. The node calls it if the repair has failed and the state is unchanged. */
   dropAside?(place: string): Promise<void>;
 
   /**
-   * Resolves with the path of an open file that was deleted, moved or replaced, if there is one. Writes to such a file succeed, but the next
-   * `open` does not find them. The node calls it every second, and after a failure. It ignores a rejection.
+   * Resolves with the path of an open file that was deleted, moved or replaced, if there is one. Writes to such a file succeed, but the
+   * next `open` does not find them. The node calls this method every second and after a failure, and ignores a rejection.
    */
   checkFiles?(): Promise<string | undefined>;
 
@@ -130,7 +135,7 @@ export interface Storage {
   close(): Promise<void>;
 }
 
-/** Maximum size of a snapshot chunk in bytes. Heartbeats wait for at most one chunk on a connection. */
+/** Maximum size of a snapshot chunk in bytes. On a connection, a heartbeat waits behind at most one chunk. */
 export const MAX_CHUNK_BYTES: number = 128 * 1024;
 
 /** The first snapshot of every log: an empty state at index 0, without members. */

@@ -5,9 +5,9 @@ import type { StateRecord } from "./verification.ts";
 
 /** Keys between two bounds, in the order of UTF-16 code units. */
 export interface KeyRange {
-  /** Inclusive. Default: the first key. */
+  /** The lower bound (inclusive). By default the range starts at the first key. */
   readonly start?: string | undefined;
-  /** Exclusive. Default: the range includes the last key. */
+  /** The upper bound (exclusive). By default the range includes the last key. */
   readonly end?: string | undefined;
   /** Whether to begin with the last key of the range. Default false. */
   readonly reverse?: boolean | undefined;
@@ -22,15 +22,17 @@ export interface Table<Value> {
   get(key: string): Value | undefined;
   /** Adds a key or replaces its value. The next `get` returns the new value. */
   set(key: string, value: Value): void;
-  /** Has no effect if the key does not exist. */
+  /** Deletes a key. Has no effect if the key does not exist. */
   delete(key: string): void;
   /**
-   * Tells the table that it does not have this key. Makes sense before you add a record without a call of `get`: if the record is soon
-   * deleted again, a table on disk writes nothing. Must not be called if the key exists, because its record could come back after a
-   * deletion.
+   * Tells the table that this key does not exist. Call it before you add a record without calling `get` first. A table on disk then writes
+   * nothing if the record is soon deleted again. Never call it for an existing key, because the old record could reappear after a deletion.
    */
   noteMissing?(key: string): void;
-  /** Iterates over the keys as they are when the first one is requested. Later changes do not affect the iteration. */
+  /**
+   * Iterates over the keys and values in a range. The iteration sees the table as it is when the first item is requested, and no later
+   * changes.
+   */
   range(range?: KeyRange): AsyncIterableIterator<readonly [key: string, value: Value]>;
 }
 
@@ -41,14 +43,14 @@ export interface ValueCodec<Value> {
   /** Returns a value equal to the one that `encode` got. The value may contain views of `bytes`. */
   decode(bytes: Uint8Array): Value;
   /**
-   * Returns about how many bytes the value takes up in memory, always the same number for one value. With it, tables on disk know better when to
-   * write their changes. Only needed if small commands can create large values.
+   * Estimates the memory size of a value in bytes. It must always return the same number for the same value. Tables on disk use the
+   * estimate to decide when to write their changes. Only needed if small commands can create large values.
    */
   sizeOf?(value: Value): number;
 }
 
 /**
- * The memory of tables on disk.
+ * Reports and limits the memory that tables on disk use.
  *
  * @internal
  */
@@ -57,13 +59,16 @@ export interface TableMemory {
   readonly usedBytes: number;
   /** Whether the changes in memory are too large. */
   readonly isFull: boolean;
-  /** Moves the changes to the disk, where they become a part of the next flush. Only `apply` may call it, and must wait for it. */
+  /**
+   * Moves the changes from memory to the disk, where they become part of the next flush. Only `apply` may call it, and must await the
+   * result.
+   */
   spill(): Promise<void>;
 }
 
 /**
- * All tables of one state machine. They change together: in a snapshot and after a restart, all of them have the state at the same
- * log index. A state machine that keeps its whole state in tables takes four of its members from here:
+ * All tables of one state machine. They change together: in a snapshot and after a restart, all of them have the state at the same log
+ * index. A state machine that keeps its whole state in tables delegates `snapshot`, `restore`, `records` and `durable` to this object:
  *
  * ```ts
  * function register(tables: Tables): StateMachine {
@@ -87,7 +92,10 @@ export interface Tables extends Pick<StateMachine, "snapshot" | "restore" | "dur
    * Throws `RAFT_INVALID_OPTION`.
    */
   table<Value>(name: string, codec: ValueCodec<Value>): Table<Value>;
-  /** Returns all records as they are when the first page is requested, for `StateMachine.records`. Tables on disk read them from there. */
+  /**
+   * Returns all records as they are when the first page is requested, for `StateMachine.records`. Tables on disk read the records from the
+   * disk.
+   */
   records(): AsyncIterable<readonly StateRecord[]>;
   /** @internal */
   readonly memory?: TableMemory | undefined;

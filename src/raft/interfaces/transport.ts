@@ -25,8 +25,8 @@ export interface SnapshotChunk {
 }
 
 /**
- * Asks for the next chunk, and thereby confirms all chunks before it. `next` is 0 if the receiver has lost them or does not
- * need the snapshot: the sender then stops.
+ * Asks for the next chunk of a snapshot, and confirms all chunks before it. `next` is 0 if the follower has lost the earlier chunks or does
+ * not need the snapshot. The transfer then stops.
  */
 export interface SnapshotChunkResponse {
   readonly type: "SnapshotChunkResponse";
@@ -37,7 +37,7 @@ export interface SnapshotChunkResponse {
   readonly next: number;
 }
 
-/** Asks any member for its state, because the sender has lost its own. Answered by the chunks of a snapshot. */
+/** Asks another member for a copy of its state, because the sender has lost its own state. The answer is a snapshot, sent in chunks. */
 export interface StateRequest {
   readonly type: "StateRequest";
   readonly from: NodeId;
@@ -47,7 +47,10 @@ export interface StateRequest {
   readonly minIndex: LogIndex;
 }
 
-/** Like `StateRequest`, but a member in quarantine answers it too, because an operator has chosen its state. Revision 2. */
+/**
+ * Like `StateRequest`, but even a quarantined member answers, because an operator has chosen that member's state. Needs protocol revision
+ * 2.
+ */
 export interface RepairRequest extends Omit<StateRequest, "type"> {
   readonly type: "RepairRequest";
 }
@@ -59,7 +62,7 @@ export interface SpaceReport {
   readonly to: NodeId;
   readonly term: Term;
   readonly level: SpaceLevel;
-  /** Number of bytes of commands after `lastApplied` that the sender can take, whatever they are. */
+  /** Total size in bytes of the commands after `lastApplied` for which the sender has room, whatever the commands do. */
   readonly windowBytes: number;
   readonly lastApplied: LogIndex;
   /** Whether the disk of the sender was recently too full for a snapshot. If so, the leader sends no snapshot. */
@@ -83,8 +86,8 @@ export interface ClockReport extends Omit<ClockQuestion, "type"> {
 }
 
 /**
- * The state of a member without a cluster, and the answer to it (see `core/founding.ts`). The only message whose `to` can be a
- * name without a store id: members do not know each other's disks yet.
+ * Carries the state of a member while a cluster is being founded (see `core/founding.ts`). It serves as both request and answer. Only in
+ * this message can `to` be a name without a store id, because the members do not know each other's store ids yet.
  */
 export interface FoundingMessage {
   readonly type: "Founding";
@@ -93,7 +96,7 @@ export interface FoundingMessage {
   readonly state: FoundingState;
 }
 
-/** Asks a member for the checksum of its state at a log index. The leader repeats it until it has the result. */
+/** Asks a member for the checksum of its state at a log index. The leader repeats the request until it gets the result. */
 export interface ChecksumRequest {
   readonly type: "ChecksumRequest";
   readonly from: NodeId;
@@ -104,10 +107,13 @@ export interface ChecksumRequest {
   readonly index: LogIndex;
 }
 
-/** Answers a `ChecksumRequest`. It has a checksum or a problem when the work has ended. With the number 0, it asks for a new check. */
+/**
+ * Answers a `ChecksumRequest`. `checksum` or `problem` is set once the computation has ended. A report with `number` 0 asks for a new
+ * check.
+ */
 export interface ChecksumReport extends Omit<ChecksumRequest, "type" | "index"> {
   readonly type: "ChecksumReport";
-  /** Rises as long as the work goes on. */
+  /** A counter that increases while the member computes the checksum. */
   readonly progress: number;
   readonly checksum?: Checksum | undefined;
   readonly problem?: string | undefined;
@@ -121,10 +127,13 @@ export interface VerdictMessage {
   readonly verification: Verification;
 }
 
-/** The messages that compare states. They need revision 2, like read leases and short promises. */
+/**
+ * The messages with which members compare their states. They need protocol revision 2 (see `PeerIdentity`), as do read leases and short
+ * promises.
+ */
 export type VerificationMessage = ChecksumRequest | ChecksumReport | VerdictMessage;
 
-/** Any message from one member to another: those of the core, the transfer of snapshots, disk space, clocks, verification, and founding. */
+/** Any message between members: Raft messages of the core, and messages about snapshots, disk space, clocks, verification and founding. */
 export type PeerMessage =
   | Message
   | SnapshotChunk
@@ -137,7 +146,7 @@ export type PeerMessage =
   | VerificationMessage
   | FoundingMessage;
 
-/** The introduction of a member when a connection is opened. */
+/** The data with which a member introduces itself when a connection is opened. */
 export interface PeerIdentity {
   /** The name that people use, for example `n1`. A TLS certificate of a member contains it. */
   readonly name: string;
@@ -151,9 +160,12 @@ export interface PeerIdentity {
   readonly formatVersion: number;
   /** The name of its state machine. */
   readonly stateMachine: string;
-  /** The kinds of messages that it understands: 2 from version 0.3.0 on, which also takes several chunks of a snapshot at once. If it is missing, it counts as 1. */
+  /**
+   * The protocol revision, which says what messages the member understands. Default 1. Members of version 0.3.0 or later have revision 2,
+   * and also accept several chunks of a snapshot at once.
+   */
   readonly revision?: number | undefined;
-  /** A text of its state machine, if that has one. */
+  /** The `handshakeLabel` of the member's state machine, if there is one. */
   readonly label?: string | undefined;
 }
 
@@ -161,7 +173,7 @@ export interface PeerIdentity {
 export interface Peer {
   /** The name without a store id. It is unique in the list. */
   readonly name: string;
-  /** `host:port`, at least one. The transport tries them in turn, starting with the first one. */
+  /** One or more addresses in the form `host:port`. The transport tries them in turn, starting with the first. */
   readonly addresses: readonly string[];
 }
 
@@ -178,13 +190,16 @@ export interface Connection {
   readonly remote: string;
   /** The other side. Without authentication, its name is `remote`, and its role is `"member"`, which may do everything. */
   readonly caller: Caller;
-  /** On the member's side: the argument `relayTo` of `ClientLink.connect`. */
+  /** The `relayTo` argument that the client has passed to `ClientLink.connect`. Only set on the member's side. */
   readonly relayTo?: string | undefined;
   /** Number of bytes that were sent but have not left yet. If it grows large, a sender can wait for `onDrained`. */
   readonly bufferedBytes: number;
   /** Sends a frame, which must not be changed afterwards. Never throws or blocks, and has no effect after `close`. */
   send(frame: Uint8Array): void;
-  /** Stops receiving frames, so that the other side has to wait, or goes on. Without it, a relay buffers what a slow client has not read. */
+  /**
+   * Pauses or resumes receiving frames. During a pause, the other side has to wait. If a connection omits this method, a relay buffers the
+   * frames that a slow client has not read.
+   */
   setPaused?(isPaused: boolean): void;
   /**
    * Closes the connection. Frames that were already sent still leave if this needs no waiting. `onClose` is called on this
@@ -208,19 +223,19 @@ export interface ConnectionHandler {
   onClose(error: Error | undefined): void;
 }
 
-/** Begins a `relayTo` that asks for a certain member, and not for the leader. No name contains a slash. @internal */
+/** Prefix of a `relayTo` that asks for a specific member instead of the leader. Names never contain a slash. @internal */
 export const TO_MEMBER = "member/";
 
 /** Connects clients to members. Replaceable like the transport, so that the simulator can run the real client. */
 export interface ClientLink {
   /**
-   * Connects to the member at `address`. Rejects with `RAFT_CONNECTION_LOST` if that fails, with `RAFT_OVERLOADED` if the
-   * member has no room for the client now, with `RAFT_HANDSHAKE_REFUSED` or a more specific code if it will not accept the
-   * client later either, and with `RAFT_ABORTED` if `signal` aborts.
+   * Connects to the member at `address`. Rejects with `RAFT_CONNECTION_LOST` if the connection fails, and with `RAFT_ABORTED` if `signal`
+   * aborts. Rejects with `RAFT_OVERLOADED` if the member has no room for the client now. If the refusal is permanent, rejects with
+   * `RAFT_HANDSHAKE_REFUSED` or a more specific code.
    *
-   * `relayTo` is the name of a leader that the client cannot reach. If the member follows this leader, it passes the connection on. With
-   * `member/NAME`, it passes it on to that member, whether it leads or not. A member that cannot do so serves the client itself. The link
-   * only carries the text. The client must then send nothing before it has received a frame.
+   * `relayTo` asks the member to relay the connection; the link only transmits this string. A plain name is a leader that the client cannot
+   * reach, and the member relays only if it follows that leader. `member/NAME` selects a member, whether it leads or not. A member that
+   * cannot relay serves the client itself. A client that passes `relayTo` must not send anything before it has received a frame.
    */
   connect(
     address: string,
@@ -237,8 +252,8 @@ export interface TransportHandler {
   /** Called for each received message. Must not throw. */
   onMessage(message: PeerMessage): void;
   /**
-   * Called each time a part of a message from the member `from` has arrived, but not its end. A transport must call it if a
-   * message can take longer than three election timeouts. Otherwise the leader takes the member for stalled, and may step down.
+   * Called each time a part of a message from the member `from` has arrived, but not its end. A transport must call it if a message can
+   * take longer than three election timeouts. Otherwise the leader considers the member stalled, and may step down.
    */
   onProgress?(from: NodeId): void;
   /**
@@ -250,9 +265,9 @@ export interface TransportHandler {
   /** Returns what this member currently says about itself. The transport sends it in each handshake. */
   introduce(): PeerIdentity;
   /**
-   * Decides whether a peer may talk to this member. Returns `undefined` if so, otherwise the reason. The transport calls it for
-   * each new connection, before it delivers a message, and closes the connection if the peer is refused. It calls it again every
-   * few seconds, because the peer may have been removed since; when the peer connects again, it learns the reason.
+   * Decides whether a peer may talk to this member. Returns `undefined` to admit the peer, or the reason for refusing it. The transport
+   * calls this method for each new connection before it delivers a message, and closes the connection after a refusal. The transport
+   * repeats the call every few seconds, because the peer may have been removed meanwhile. Such a peer learns the reason when it reconnects.
    */
   admitPeer(peer: PeerIdentity): PeerRefusal | undefined;
   /** Called when a peer refuses this member, and again only if the reason changes. The transport keeps trying to connect. */
@@ -279,7 +294,7 @@ export interface PeerRefusal {
 
 /** The data and services that a node passes to its transport. The id is known once the storage is open. */
 export interface TransportContext {
-  /** The name of the cluster. Members and clients that expect another one are refused. */
+  /** The name of the cluster. Members and clients that expect another name are refused. */
   readonly clusterId: string;
   readonly name: string;
   readonly nodeId: NodeId;
@@ -307,20 +322,20 @@ export interface Transport {
    */
   start(context: TransportContext, handler: TransportHandler): Promise<void>;
   /**
-   * Replaces the list of peers: connects to new ones, disconnects those that are no longer in it, and uses changed addresses
-   * for the next attempt to connect. The list never contains this member, but it can contain another store of the same name.
+   * Replaces the list of peers: connects to new ones, disconnects those that are no longer in it, and uses changed addresses for the next
+   * attempt to connect. The list never contains this member, but it can contain a member with the same name and another store id.
    */
   setPeers(peers: readonly Peer[]): void;
   /**
    * Sends a message. Never throws or blocks: a message that cannot be queued is lost, as on any network, and so is a message
    * to this member itself.
    *
-   * The message reaches only the store in `to`, never another store of the same name. If `to` is only a name, it reaches the
-   * peer of this name in the list.
+   * The message reaches only the member with the id in `to`, never a member with the same name and another store id. If `to` is only a
+   * name, the message reaches the listed peer with that name.
    *
-   * Must be able to carry 8 MiB of entries in one message, whatever their number, or 128 KiB of a snapshot. Must also reach
-   * a peer that is not in the list if that peer has connected to this member: the peer may be part of a configuration that
-   * this member has not received yet, and needs responses to send it.
+   * Must be able to carry 8 MiB of entries in one message, whatever their number, or 128 KiB of a snapshot. Must also reach a peer that is
+   * not in the list if that peer has connected to this member: the peer may be part of a configuration that this member has not received
+   * yet, and the peer needs responses before it can send that configuration.
    */
   send(message: PeerMessage): void;
   /**

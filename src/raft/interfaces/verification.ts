@@ -1,4 +1,4 @@
-/** The comparison of the members' states: what a state machine shows for it, and its result. */
+/** Types for verifying that all members have the same state: the records that a state machine provides, and the result of a check. */
 
 import type { LogIndex, Term } from "../core/types.ts";
 
@@ -16,7 +16,7 @@ export interface Verification {
    */
   readonly outcome: "equal" | "different" | "no-majority" | "incomplete";
   readonly index: LogIndex;
-  /** The end of the check by the clock of the leader, in milliseconds since 1970. */
+  /** The time at which the check ended, in milliseconds since 1970 on the leader's clock. */
   readonly time: number;
   /** The term of the leader, and the number of the check within it. A later check has a higher term or a higher number. */
   readonly term: Term;
@@ -29,28 +29,35 @@ export interface MemberVerdict {
   /** The name of the member, and the start of its store id. */
   readonly id: string;
   readonly storeId: string;
-  /** Whether its state is that of a majority of the voters. `"undecided"`: there is no such majority. */
+  /** Whether the member has the same state as a majority of the voters. `"undecided"` means that no majority has the same state. */
   readonly result: "equal" | "differs" | "undecided" | "unchecked";
-  /** Says why it is unchecked: it is old, slow or absent. */
+  /** The reason why the member was not checked: it runs an old version, is slow, or is absent. */
   readonly reason: string | undefined;
-  /** Members with the same state have the same checksum. `undefined` if the member is unchecked. */
+  /** The checksum of the member's state. Equal states have equal checksums. `undefined` if the member was not checked. */
   readonly checksum: string | undefined;
   readonly records: number | undefined;
-  /** Number of checks in a row in which it has differed from the majority. From 2 on it is in quarantine, and answers no clients. */
+  /**
+   * Number of consecutive checks in which the member differed from the majority. At 2 or more, it is quarantined and answers no clients.
+   */
   readonly strikes: number;
-  /** The places at which it differs from the majority, or else from the largest group of equal members. At most 20. */
+  /**
+   * Up to 20 key ranges in which the member differs from the majority. Without a majority, it is compared with the largest group of equal
+   * members.
+   */
   readonly differences: readonly Difference[];
 }
 
 /** A range of keys in which at least one record is different, missing, additional or damaged. */
 export interface Difference {
   readonly table: string;
-  /** The first and the last key, cut after 200 characters. Only the result of `verify` has them, and the status does not. */
+  /**
+   * The first and the last key of the range, truncated to 200 characters. They are set in the result of `verify`, but not in the status.
+   */
   readonly first: string | undefined;
   readonly last: string | undefined;
 }
 
-/** Number of `strikes` from which on a member answers no clients. @internal */
+/** Minimum number of `strikes` at which a member is quarantined and answers no clients. @internal */
 export const QUARANTINE_STRIKES = 2;
 
 /** The checksum of consecutive records of one table. */
@@ -58,14 +65,16 @@ export interface ChecksumPart {
   readonly table: string;
   readonly first: string;
   readonly last: string;
-  /** The part stays apart from the one before it in all checksums up to this level. */
+  /** The highest `Checksum.level` at which this part stays separate. At higher levels, it is merged into the previous part. */
   readonly level: number;
   readonly sum: number;
   readonly records: number;
   readonly isDamaged: boolean;
 }
 
-/** The checksum of a state. Each higher level has about half as many parts. */
+/**
+ * The checksum of a state, split into parts by key range. `level` says how coarse the parts are: each level roughly halves their number.
+ */
 export interface Checksum {
   readonly level: number;
   readonly parts: readonly ChecksumPart[];
@@ -75,6 +84,6 @@ export interface Checksum {
 export interface Repaired {
   /** Log index of the state that the member has received. */
   readonly index: LogIndex;
-  /** The path of a backup of its former state, on its machine. `undefined` if its storage keeps none. */
+  /** The path of a backup of the member's former state, on the member's machine. `undefined` if the storage does not keep such backups. */
   readonly kept: string | undefined;
 }

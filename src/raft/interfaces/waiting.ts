@@ -1,16 +1,17 @@
-/** Queries that wait for a change of the state. Nothing of this is replicated, so no result of a command may depend on it. */
+/** Queries that wait for a change of the state. Waiting queries are not replicated, so the result of a command must not depend on them. */
 
-/** Continues a query that waits. The node answers it with the result of `answer`, or else calls `query` again. */
+/** Resumes a waiting query. If `answer` is given, the node answers with its result. Otherwise the node calls `query` again. */
 type Wake = (answer: (() => unknown) | undefined) => void;
 
 /**
- * The result of a query that has no answer yet. The query then takes up no place of other reads, and lasts until the state machine
- * wakes it or the caller gives up. Most state machines get their `Wait` from a `Notifier`. Each one belongs to a single query.
+ * The value that a query returns if it has no answer yet. The query then waits until the state machine wakes it or the caller gives up.
+ * Meanwhile it does not count against the limit for reads. Most state machines get a `Wait` from a `Notifier`. Each `Wait` belongs to a
+ * single query.
  */
 export class Wait {
   readonly #onCancel: () => void;
   #listener: Wake | undefined;
-  /** The argument of a `wake` that came before the node has seen this object. */
+  /** Holds the argument of `wake` if `wake` was called before `listen`. */
   #early: { readonly answer: (() => unknown) | undefined } | undefined;
   #isOver = false;
 
@@ -20,8 +21,8 @@ export class Wait {
   }
 
   /**
-   * Makes the node call `query` again, as soon as no `apply` is running. With `answer`, it calls this function instead, so that
-   * many queries can share one answer. Only the first call has an effect.
+   * Makes the node call `query` again, as soon as no `apply` is running. If you pass `answer`, the node calls that function instead, so
+   * that many queries can share one answer. Only the first call has an effect.
    */
   wake(answer?: () => unknown): void {
     if (this.#isOver) return;
@@ -49,7 +50,7 @@ export class Wait {
 }
 
 /**
- * Returns the result of a query that the node must repeat as soon as no `apply` is running.
+ * Returns a `Wait` that makes the node repeat the query as soon as no `apply` is running.
  *
  * @internal
  */
@@ -72,7 +73,7 @@ export function repeated(): Wait {
 export class Notifier {
   readonly #waits = new Map<string, Set<Wait>>();
 
-  /** Returns the result for a query that waits until `subject` is notified. The query is then repeated, and may wait again. */
+  /** Returns a `Wait` for `query` to return. The node repeats the query when `subject` is notified, and the query may then wait again. */
   wait(subject: string): Wait {
     const waits = this.#waits.get(subject) ?? new Set();
     this.#waits.set(subject, waits);

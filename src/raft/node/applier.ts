@@ -12,7 +12,7 @@ import type { EntryRange, Storage } from "../interfaces/storage.ts";
 import { applyError, storageError } from "./failures.ts";
 import type { StateMachine } from "../interfaces/state-machine.ts";
 
-/** A task ends early if it needs this many times the maximum size of its entries: small commands can have large results. */
+/** Memory limit of an apply task, as a multiple of `maxBytes`. The task ends early at the limit: small commands can have large results. */
 const GROWTH = 16;
 
 /** Result of a task. */
@@ -39,17 +39,17 @@ export interface ApplierOptions<Result> {
   /** Log index of the state that a durable state machine has found. */
   readonly index: LogIndex;
   /**
-   * Receives the state of another member at `minIndex` or later, because that of this member is lost and the log does not contain
-   * all commands. Resolves with `undefined` if the node stops.
+   * Fetches another member's state at `minIndex` or later. Called if this member's state is lost and the log no longer has all commands.
+   * Resolves with `undefined` if the node stops.
    */
   readonly receiveState: (minIndex: LogIndex) => Promise<ReceivedState | undefined>;
-  /** Returns a promise if the next commands, or the flush of a restored state, must wait for it. */
+  /** Returns a promise if the applier must wait before it applies more commands or flushes a restored state. */
   readonly pause?: () => Promise<unknown> | undefined;
   /** Returns whether the disk has room for the state of a received snapshot, next to the present state. */
   readonly hasRoomToRestore?: () => boolean;
-  /** Returns a log index with which a task must end, because the state is needed as it is there. */
+  /** Returns the log index at which a task must stop, if a check needs the state at exactly that index. */
   readonly awaitedIndex?: () => LogIndex | undefined;
-  /** Called when a state of another member or of a snapshot has replaced the present one. */
+  /** Called after the state was replaced by a snapshot or by another member's state. */
   readonly onReplaced?: () => void;
 }
 
@@ -58,11 +58,12 @@ export class Applier<Result> {
   #index: LogIndex;
   #isStopped = false;
   /**
-   * Whether the state is from another member and not flushed yet. It may be ahead of the log, whose last entries another leader may
-   * replace. A flushed state must not be: after a restart, all entries up to its index count as committed.
+   * Whether the state came from another member and is not flushed yet. Such a state may be ahead of the log, whose last entries another
+   * leader may still replace. So it is not flushed until the log catches up: after a restart, all entries up to a flushed index count as
+   * committed.
    */
   #isReceived = false;
-  /** See `hold`. It never rejects. */
+  /** Resolves when the work that was passed to `hold` has ended. Never rejects. */
   #held: Promise<void> | undefined;
 
   constructor(options: ApplierOptions<Result>) {
@@ -78,7 +79,7 @@ export class Applier<Result> {
     return this.#index;
   }
 
-  /** Returns a promise only if the state machine is asynchronous or the storage has to be read. */
+  /** Runs an apply task. Returns a promise only if the task must wait, for example for the storage or an asynchronous state machine. */
   run(task: ApplyTask): ApplyResult<Result> | Promise<ApplyResult<Result>> {
     if (this.#held !== undefined) return this.#held.then(() => this.run(task));
     if (task.type === "restore") return this.#reach(task.snapshot);
@@ -89,8 +90,9 @@ export class Applier<Result> {
   }
 
   /**
-   * Must be called when this member becomes leader, with the index of its first entry. A leader has all committed entries. If the
-   * state contains later ones, the log has lost them, and new commands in their place would be acknowledged but not applied.
+   * Throws `RAFT_CORRUPT` if the state is ahead of a new leader's log. Call it when this member becomes leader, with the index of its first
+   * entry. A leader has all committed entries, so such a log has lost some. New commands at their indexes would be acknowledged but not
+   * applied.
    */
   onElected(firstIndex: LogIndex): void {
     if (firstIndex > this.#index) return;
@@ -98,12 +100,12 @@ export class Applier<Result> {
     throw new RaftError("RAFT_CORRUPT", `the log has lost acknowledged writes: ${text}`);
   }
 
-  /** Lets all tasks wait until `work` has ended. No task may be running. After a failure of the work, no further `apply` starts. */
+  /** Delays all tasks until `work` has ended. Call it only while no task is running. If `work` fails, no further `apply` starts. */
   hold(work: Promise<void>): void {
     this.#held = work.catch(() => this.stop()).then(() => (this.#held = undefined));
   }
 
-  /** Replaces the state by one that another member has sent. It must not be older. */
+  /** Replaces the state with a state from another member. The received state must not be older than the current state. */
   async replace(received: ReceivedState, reached: LogIndex = this.#index): Promise<void> {
     await this.#restore(received);
     this.#isReceived ||= received.index > reached;
@@ -146,7 +148,7 @@ export class Applier<Result> {
     );
   }
 
-  /** Ends the task after the entries that the state contains already. */
+  /** Skips the entries that the state already contains, and ends the task there. */
   #skip(entries: readonly Entry[]): ApplyResult<Result> | Promise<ApplyResult<Result>> {
     const known = entries.filter(({ index }) => index <= this.#index);
     // No caller waits for these results.
@@ -169,7 +171,7 @@ export class Applier<Result> {
     return { type: "applied", index: from - 1, entries: [], results: [] };
   }
 
-  /** Brings the state to that of the snapshot. Usually, a durable state machine has it already. */
+  /** Advances the state to the snapshot's index. A durable state machine is usually there already. */
   #reach({
     id,
     lastIncluded: { index },
@@ -183,7 +185,7 @@ export class Applier<Result> {
     return reached.then(() => result);
   }
 
-  /** Brings a durable state to `index`. It is older if it was lost, or if a leader's snapshot has replaced the log. */
+  /** Advances a durable state to `index`. The state is behind if it was lost, or if a leader's snapshot has replaced the log. */
   async #repair(id: string, index: LogIndex): Promise<void> {
     const { storage, maxBytes, receiveState } = this.#options;
     if ((await storage.readChunk(id, 0)) !== undefined) {

@@ -71,7 +71,7 @@ export class Call<Value> implements CompletionHandler<Value> {
   #resolve: (result: IndexedValue<Value>) => void = () => undefined;
   #reject: (error: RaftError) => void = () => undefined;
 
-  /** `withdraw` cancels the call if it has certainly had no effect, and returns whether it did. */
+  /** `withdraw` is called when `signal` aborts. It tries to cancel the call, and returns true if the call certainly has no effect. */
   constructor(signal: AbortSignal | undefined, withdraw: () => boolean) {
     this.promise = new Promise((resolve, reject) => {
       this.#resolve = resolve;
@@ -144,7 +144,7 @@ export class Waiters {
     return (await call.promise).value;
   }
 
-  /** Rejects if `refusal` is an error, if the caller has already given up, or if the node has stopped. */
+  /** Checks that a call may start. Rejects if `refusal` is an error, if the caller has already given up, or if the node has stopped. */
   async admit(signal: AbortSignal | undefined, refusal: RaftError | undefined): Promise<void> {
     if (refusal !== undefined) throw refusal;
     await this.until(signal, () => true);

@@ -11,13 +11,16 @@ export interface NodeContext extends Settings {
   readonly space: Space;
   /** Queues a report of the node itself for the core's next turn. */
   readonly report: (input: Input) => void;
-  /** Queues a peer's message for the core's next turn, unless too many wait. */
+  /** Queues a peer's message for the core's next turn, unless the inbox is full. */
   readonly deliver: (message: Message) => void;
   /** Notes what another member says about itself, and connects to it. */
   readonly onPeer: (peer: PeerIdentity) => void;
   /** Returns what another member has last said about itself, if anything. */
   readonly introductionOf: (id: NodeId) => PeerIdentity | undefined;
-  /** Returns whether the state of this member is wrong, or is being repaired. Other members get it only if an operator says so. */
+  /**
+   * Returns whether the state of this member is wrong, or is being repaired. Such a state is sent to other members only at an operator's
+   * request.
+   */
   readonly isSuspended: () => boolean;
   /** Makes `stop` wait for this task. If the task fails, the node stops with its error. */
   readonly track: (task: Promise<unknown>) => void;

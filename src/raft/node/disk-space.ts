@@ -24,31 +24,31 @@ const KIB = 1024;
 
 /** Maximum time between two reports in milliseconds. */
 const REPORT_MS = 1000;
-/** A report counts for so long. After that the member is probably stopped, and the others go on without it. */
+/** Time for which a report stays valid. After that, the member has probably stopped, and the others continue without it. */
 const REPORT_LIFE_MS = 5 * REPORT_MS;
-/** The leader does not wait for a member that is behind and has applied nothing for so long. */
+/** Time without progress after which the leader stops waiting for a member that is behind in applying entries. */
 const STALLED_MS = 2 * REPORT_MS;
 
-/** The leader remembers the log index after every so many bytes of commands, up to `MAX_MARKS` times. */
+/** Bytes of commands between two marks. A mark records the log index, and the leader keeps at most `MAX_MARKS` marks. */
 const MARK_BYTES = 64 * KIB;
 const MAX_MARKS = 1024;
 
-/** Smaller appends are stored even if the disk is almost full, because they probably delete something. */
+/** Appends below this size are stored even if the disk is almost full, because they probably delete something. */
 const SMALL_APPEND_BYTES = 64 * KIB;
-/** Large writes leave an eighth of the reserve free, but at most this. */
+/** Upper limit of the space that large writes must leave free. Below this limit, they leave an eighth of the reserve free. */
 const MAX_FLOOR_BYTES = 8 * KIB * KIB;
 
 /** Minimum time between two calls of `DurableState.reclaim` in milliseconds: usually, and when space is low. */
 const RECLAIM_MS = 10_000;
 const URGENT_RECLAIM_MS = 1000;
 
-/** Time for which a member refuses snapshots after one did not fit on its disk. A later one is smaller if data was deleted. */
+/** Time for which a member refuses snapshots after one did not fit on its disk. A later snapshot may fit if data was deleted. */
 const SNAPSHOT_PAUSE_MS = 10_000;
 
 /** Minimum time between two warnings about the same thing. */
 const WARNING_MS = 60_000;
 
-/** A disk with much free space has no room either if the data has reached its quota. */
+/** Advice for a full disk. It mentions the quota, because data can reach its quota even on a disk with much free space. */
 const ADVICE = "delete data, enlarge the disk, or raise the quota (--quota-mib, quotaBytes)";
 
 /** The last report of a member. */
@@ -59,9 +59,9 @@ interface Known extends SpaceReport {
 }
 
 export class Space {
-  /** The level of this member's disk. */
+  /** How full this member's disk is. */
   level: SpaceLevel = "ok";
-  /** The highest index that all members have applied which keep up with this leader. `Infinity` on other members. */
+  /** On the leader, the lowest applied index among the voters that are not stalled. `Infinity` on other members. */
   slowestIndex: LogIndex = Infinity;
   readonly #settings: Settings;
   #usage: DiskUsage | undefined;
@@ -70,7 +70,7 @@ export class Space {
   #reported = { at: -Infinity, to: "", lastApplied: 0, level: "ok" as SpaceLevel };
   /** The voter with the least space, if it has no room for new data. */
   #fullest: { readonly name: string; readonly level: SpaceLevel } | undefined;
-  /** Bytes of all commands that this member has accepted, and the number above which it waits for the others to store them. */
+  /** Total bytes of accepted commands. Above `#limitBytes`, the leader refuses commands until the members have caught up. */
   #acceptedBytes = 0;
   #limitBytes = Infinity;
   /** Log indexes with the value of `#acceptedBytes`, in ascending order. */
@@ -85,7 +85,7 @@ export class Space {
     this.#warn = warningEvery(WARNING_MS, settings);
   }
 
-  /** Maximum size in bytes of the commands since the last snapshot, and of those that are kept after it. */
+  /** Size limit in bytes for the commands since the last snapshot. The same limit applies to the older commands that the log keeps. */
   get logBytes(): number {
     if (this.#usage === undefined) return Infinity;
     const { roomBytes, reserveBytes, freeBytes } = this.#usage;
@@ -102,7 +102,7 @@ export class Space {
     return this.#known.get(id)?.level;
   }
 
-  /** Returns whether so many bytes can be written without taking the last space. If not, warns that `what` must wait. */
+  /** Returns whether `bytes` more bytes can be written while a minimum stays free. If not, logs a warning that `what` does not fit. */
   hasRoomFor(bytes: number, what: string): boolean {
     const usage = this.#settings.storage.diskUsage;
     if (usage === undefined) return true;
@@ -120,7 +120,7 @@ export class Space {
     return this.#known.get(id)?.refusesSnapshots === true;
   }
 
-  /** Returns whether this member can go on with a snapshot of which `bytes` have arrived. */
+  /** Returns whether this member has room to continue receiving a snapshot. `bytes` is the size received so far. */
   canReceive(bytes: number): boolean {
     const { clock, stateMachine, storage } = this.#settings;
     if (clock.now() < this.#refusesUntil) return false;
@@ -134,7 +134,9 @@ export class Space {
     return false;
   }
 
-  /** Returns whether this member can store the entries of a leader. Their bytes go to the log and twice to a database. */
+  /**
+   * Returns whether this member can store the entries of a leader. They need three times their size: once in the log, twice in a database.
+   */
   canAppend(entries: readonly object[]): boolean {
     if (this.level !== "exhausted") return true;
     let bytes = 0;
@@ -143,7 +145,7 @@ export class Space {
     return bytes < SMALL_APPEND_BYTES || this.hasRoomFor(3 * bytes, "the log of the leader");
   }
 
-  /** Returns the reason why this leader refuses a command. Otherwise counts the command. */
+  /** Returns an error if this leader must refuse the command for lack of space. Otherwise adds its size to the accepted bytes. */
   refusalOf(command: Uint8Array): RaftError | undefined {
     // `Proposals` refuses other types.
     if (!(command instanceof Uint8Array)) return undefined;
@@ -157,7 +159,9 @@ export class Space {
     if (state.leadership?.progress.has(report.from) === true) this.#note(report, state);
   }
 
-  /** Call it at the end of each turn. While this member receives a snapshot (`isReceiving`), its disk is only full for a while. */
+  /**
+   * Updates and reports the disk level; call it after each turn. Skips both while `isReceiving`, as a snapshot fills the disk only briefly.
+   */
   onTurn(state: Readonly<RaftState>, isReceiving: boolean): void {
     const usage = this.#settings.storage.diskUsage;
     if (usage !== undefined) {
@@ -300,7 +304,7 @@ export function isFull(level: SpaceLevel): boolean {
   return level === "full" || level === "exhausted";
 }
 
-/** A full disk stays full until it has some room, because its use varies all the time. */
+/** Returns how full a disk is. A full disk counts as full until it has a margin of free space, because disk usage fluctuates. */
 function levelOf(
   { roomBytes, reserveBytes, usedBytes }: DiskUsage,
   former: SpaceLevel,

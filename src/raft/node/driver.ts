@@ -9,9 +9,9 @@
  *                   +-------------------- persisted, applied --------------------------+
  * ```
  *
- * A turn passes all queued inputs to the core, then carries out the effects: it sends messages, starts a write, and applies
- * what is committed after both. Turns continue while a write is running, so heartbeats, votes and reads never wait for the
- * disk. Commands that arrive in the meantime become the next write.
+ * A turn passes all queued inputs to the core, then carries out the effects: it sends messages, starts a write, and then applies the
+ * committed entries. Turns continue while a write is running, so heartbeats, votes and reads never wait for the disk. Commands that arrive
+ * in the meantime become the next write.
  *
  * A turn starts after the other events of the same loop iteration, so that it can handle them together. After a finished
  * write it starts at once.
@@ -58,7 +58,7 @@ export interface OpenedMember extends OpenedStorage {
 }
 
 export interface DriverHooks {
-  /** Called after each turn and each `apply`, with the start of the turn. The state does not change at any other time. */
+  /** Called after each turn and each `apply`, with the time at which the turn began. The state changes at no other time. */
   readonly onTurn: (startedAt: number) => void;
   /** Called with an error that must stop the node. */
   readonly onFailure: (error: unknown) => void;
@@ -89,11 +89,11 @@ export class Driver<Result, Query, Answer> {
   readonly #reads: Reads<Query, Answer>;
   readonly #context: NodeContext;
   #repair: Repair | undefined;
-  /** When this member has last tried to hand over, because its state is wrong. */
+  /** When this member last tried to hand over the leadership because its state is wrong. */
   #resignedAt = -Infinity;
   /** The last backup. */
   #backup: BackupChunks | undefined;
-  /** Whether the next backup waits for its read. */
+  /** Whether a backup was requested and still waits for its linearizable read. */
   #isBackupDue = false;
   /** Number of running asynchronous tasks. */
   #tasks = 0;
@@ -109,7 +109,7 @@ export class Driver<Result, Query, Answer> {
   #wasLeader = false;
   /** Time until which calls wait for an election. `undefined` while a leader is known. */
   #electionWaitEnd: number | undefined = -Infinity;
-  /** The callbacks of the requests that the next turn answers, in the same order. */
+  /** Callbacks of the membership requests that the next turn answers, in the order of the requests. */
   readonly #onChangeAnswers: ((answer: ChangeAnswer) => void)[] = [];
 
   constructor(
@@ -184,7 +184,7 @@ export class Driver<Result, Query, Answer> {
     return this.#repair?.waitingFor ?? this.verifier.quarantine;
   }
 
-  /** The error of calls to a member that has stopped, has no cluster yet, or has lost its state. Clients then ask another one. */
+  /** The error for calls while this member is stopped, has no cluster yet, or has lost its state. Clients then try another member. */
   get unavailableError(): RaftError | undefined {
     if (this.#isStopped) return this.stoppedError;
     const { waitingFor: why } = this;
@@ -214,7 +214,7 @@ export class Driver<Result, Query, Answer> {
     return rejection("RAFT_STOPPED", text, { cause: this.#stopReason });
   }
 
-  /** Returns a ticket for `Proposals.withdraw`, or -1 if the command was refused. */
+  /** Queues a command. Returns a ticket for `Proposals.withdraw`, or -1 if the command was refused. */
   submit(command: Uint8Array, handler: CompletionHandler<Result>, requestId: number): number {
     const ticket =
       this.unavailableError ??
@@ -234,7 +234,7 @@ export class Driver<Result, Query, Answer> {
     else read.handler.failed(read.requestId, refusal);
   }
 
-  /** Captures the state for a backup. There is only one at a time, because a captured state takes up memory. */
+  /** Captures the state for a backup. Only one backup runs at a time, because a captured state takes up memory. */
   capture(): Promise<CapturedState> {
     return new Promise((resolve, reject) => {
       if (this.#isBackupDue || this.#backup?.hasEnded === false)
@@ -284,7 +284,7 @@ export class Driver<Result, Query, Answer> {
     return this.#repair.result;
   }
 
-  /** Handles a peer's message. It is dropped if too many wait already; Raft tolerates lost messages. */
+  /** Handles a peer's message. The message is dropped if the inbox is full; Raft tolerates lost messages. */
   receive(message: PeerMessage): void {
     if (this.#isStopped) return;
     if (message.type === "Founding") return this.#founder.receive(message);
@@ -333,7 +333,7 @@ export class Driver<Result, Query, Answer> {
     if (this.members.announce(peer, configurationOf(this.raft.state))) this.#wantTurn();
   }
 
-  /** Notes that the peer of this name refuses this member. */
+  /** Records that the peer `name` has refused this member. */
   onRefused(name: string, reason: string): void {
     this.#founder.onRefused(name, reason);
   }
@@ -347,7 +347,7 @@ export class Driver<Result, Query, Answer> {
     else this.#wantTurn();
   }
 
-  /** Queues a request for other members. `onAnswer` gets the answer of the core in the next turn. */
+  /** Queues a request to change the members, or to cancel a change. `onAnswer` gets the answer of the core in the next turn. */
   requestChange(
     input: Input & { type: "changeMembers" | "cancelChange" },
     onAnswer: (answer: ChangeAnswer) => void,
@@ -396,7 +396,7 @@ export class Driver<Result, Query, Answer> {
     if (this.#inbox.receive(message)) this.#wantTurn();
   }
 
-  /** Schedules one turn for all inputs until then. */
+  /** Schedules a turn, unless one is already scheduled. That turn handles all inputs that arrive before it starts. */
   #wantTurn(when: (turn: () => void) => void = (turn) => this.#settings.clock.defer(turn)): void {
     if (this.#turnDue) return;
     this.#turnDue = true;
@@ -453,7 +453,7 @@ export class Driver<Result, Query, Answer> {
     this.#hooks.onTurn(now);
   }
 
-  /** Notes whether a leader is known. Returns the time until which calls wait for one. */
+  /** Records whether a leader is known. Returns the time until which calls wait for an election. */
   #noteLeader(now: number): number {
     if (this.raft.state.leader !== undefined) this.#electionWaitEnd = undefined;
     else this.#electionWaitEnd ??= now + ELECTION_WAIT_MS;
@@ -497,7 +497,7 @@ export class Driver<Result, Query, Answer> {
     if (ready.apply !== undefined) this.#apply(ready.apply);
   }
 
-  /** A failed write stops the node and is never retried, because it is unknown what reached the disk. */
+  /** Writes to the storage. A failed write stops the node and is never retried, because it is unknown what reached the disk. */
   async #write(write: Write): Promise<void> {
     const { sequence, snapshot } = write;
     if (snapshot !== undefined) this.#snapshots.onSwitching(snapshot.id);
@@ -541,7 +541,7 @@ export class Driver<Result, Query, Answer> {
     this.#track(reported);
   }
 
-  /** Tells the core and the waiting calls at once. Another turn is only needed if there is more to apply. */
+  /** Reports the result of a synchronous `apply` to the core and the waiting calls. Schedules a turn only if more must be applied. */
   #onAppliedAtOnce(result: ApplyResult<Result>): void {
     this.#applying = false;
     const { state } = this.raft;

@@ -28,12 +28,12 @@ export interface RaftNodeEvents {
   stopped: [failure: RaftError | undefined];
 }
 
-/** A change that the node remembers. */
+/** A past change of the role, the leader or the members, which the node keeps for diagnostics. */
 export interface PastEvent {
   readonly agoMs: number;
   /** For example "candidate in term 5". */
   readonly text: string;
-  /** The log at this moment. */
+  /** The commit index and the last log index at the time of the change. */
   readonly commitIndex: LogIndex;
   readonly lastIndex: LogIndex;
 }
@@ -53,7 +53,7 @@ export class Events {
   // The state in the last events.
   #role: Role = "follower";
   #term: Term = 0;
-  /** The id in the core, because a member with a new disk is another one. */
+  /** The last reported leader. This is its id, not its name, because a member with a new disk counts as a different member. */
   #leader: NodeId | undefined;
   #membersVersion: number;
   #members: string;
@@ -70,7 +70,7 @@ export class Events {
     this.#members = textOf(this.#listMembers());
   }
 
-  /** `startedAt` is the time at which the turn began. */
+  /** Emits the events for what has changed in a turn. `startedAt` is the time at which the turn began. */
   onTurn(startedAt: number): void {
     const { raft, turns, proposals } = this.#driver;
     // This is also called after commands were applied, which is no turn.
@@ -83,7 +83,7 @@ export class Events {
     this.#onMembers();
   }
 
-  /** A stopped node is a follower without a leader. */
+  /** Reports the stopped node as a follower without a leader. */
   onStop(): void {
     this.#onRole("follower", this.#term);
     this.#onLeader(undefined);

@@ -36,7 +36,7 @@ export class FileWatch {
     });
   }
 
-  /** Resolves with `loss`. Never rejects. */
+  /** Checks the files. Resolves with an error if they were deleted or replaced, otherwise with `undefined`. Never rejects. */
   async check(): Promise<RaftError | undefined> {
     const { storage, stateMachine } = this.#settings;
     for (const owner of [storage, stateMachine.durable]) {
@@ -64,7 +64,10 @@ export class FileWatch {
   }
 }
 
-/** Converts what has stopped the member `name`. Some invariants fail if an operator starts a member from an old copy of its data. */
+/**
+ * Converts the error that stopped the member `name` to a `RaftError`. Some invariants fail if an operator starts a member from an old copy
+ * of its data.
+ */
 export function fatalError(cause: unknown, name: string): RaftError {
   if (isRaftError(cause)) return cause;
   const rule = messageOf(cause);
@@ -95,8 +98,8 @@ export function storageError(cause: unknown): RaftError {
 }
 
 /**
- * Converts an error of the state machine. One that says that this version of the program is too old is not changed, because it tells
- * the operator what to do.
+ * Wraps an error of the state machine in `RAFT_APPLY_FAILED`. A `RAFT_FORMAT_VERSION` error (this program is too old) is returned
+ * unchanged, because it tells the operator what to do.
  */
 export function applyError(what: string, cause: unknown): RaftError {
   if (isRaftError(cause, "RAFT_FORMAT_VERSION")) return cause;

@@ -22,7 +22,7 @@ export class Inbox {
     this.#inputs.push(input);
   }
 
-  /** Queues the news that a part of a message has arrived, once per turn. */
+  /** Tells the core that part of a long message has arrived. Queues at most one such input per turn. */
   onProgress(from: NodeId): void {
     if (!this.#hasProgress) this.#inputs.push({ type: "receiving", from });
     this.#hasProgress = true;

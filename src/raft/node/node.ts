@@ -70,14 +70,14 @@ export interface NodeOptions<
 
 /** Options of `RaftNode.repair`. */
 export interface RepairOptions extends NodeCallOptions {
-  /** The names of the members whose state may be taken. Default: the majority of the last check. */
+  /** Names of the members that may supply the new state. Default: the members that formed the majority in the last check. */
   readonly from?: readonly string[] | undefined;
 }
 
-/** The codes that `StateMachine.checkCommand` can choose. */
+/** Error codes of `StateMachine.checkCommand` that reach the caller unchanged. All others become `RAFT_INVALID_COMMAND`. */
 const CODES_OF_CHECKS = ["RAFT_TOO_LARGE", "RAFT_FORBIDDEN", "RAFT_OVERLOADED"] as const;
 
-/** Replaces a transport that has failed to start. That one stays open, because another node may be using it. */
+/** Stands in for a transport that failed to start. The real transport must stay open, because another node may be using it. */
 const UNUSED_TRANSPORT: Pick<Transport, "close"> = { close: () => Promise.resolve() };
 
 /**
@@ -183,8 +183,8 @@ export class RaftNode<
   }
 
   /**
-   * Replicates a command. Resolves when it is on the disks of a majority and applied on this member. The bytes are copied. In the first
-   * 250 ms after this member has lost its leader, the command waits for the election. So do reads that are not local.
+   * Replicates a command. Resolves when it is on the disks of a majority and applied on this member. The bytes are copied. In the first 250
+   * ms after this member has lost its leader, the command waits for the election. Reads that are not local also wait.
    *
    * Rejects with a `RaftError`. If its `outcome` is `"rejected"`, the command has no effect, now or later: `RAFT_NOT_LEADER`,
    * `RAFT_NOT_ADMITTED` if this member has no cluster yet, `RAFT_OVERLOADED`, `RAFT_TOO_LARGE`, `RAFT_NO_SPACE`, `RAFT_REPLACED`,
@@ -225,10 +225,10 @@ export class RaftNode<
   }
 
   /**
-   * Passes a query to the state machine of this member and resolves with its answer. Every member answers: one that does not
-   * lead first asks the leader how current its state must be. Rejects with `RAFT_NOT_LEADER` if no leader confirms the read,
-   * for example during an election, `RAFT_QUERY_FAILED` if `query` throws, `RAFT_OVERLOADED`, `RAFT_ABORTED`, `RAFT_STOPPED`,
-   * or with the code of the error that stops the node. A query that waits for a change lasts until `signal` aborts.
+   * Passes a query to the state machine of this member and resolves with its answer. Any member can answer: a follower first asks the
+   * leader which log index it must have applied. Rejects with `RAFT_NOT_LEADER` if no leader confirms the read, for example during an
+   * election, `RAFT_QUERY_FAILED` if `query` throws, `RAFT_OVERLOADED`, `RAFT_ABORTED`, `RAFT_STOPPED`, or with the code of the error that
+   * stops the node. A query that waits for a change lasts until `signal` aborts.
    */
   read(...asked: ReadArguments<Query, NodeReadOptions>): Promise<Answered<Answer>> {
     const [query, options = {}] = asked as [query: Query, options?: NodeReadOptions];
@@ -276,7 +276,7 @@ export class RaftNode<
   }
 
   /**
-   * Lets `holder` read by the read lease of this member.
+   * Registers `holder`, which may then serve reads while this member has a read lease.
    *
    * @internal
    */
@@ -284,7 +284,7 @@ export class RaftNode<
     this.#driver.holder = holder;
   }
 
-  /** Whether `status().role` is "leader". It takes much less time. */
+  /** Whether this member is the leader. Much faster than checking `status().role`. */
   get isLeader(): boolean {
     return this.#stopping === undefined && this.state.role === "leader";
   }
@@ -304,7 +304,7 @@ export class RaftNode<
   }
 
   /**
-   * The complete state of the core, for checks and diagnosis. Do not change it, and do not keep it: each turn does.
+   * The complete state of the core, for checks and diagnosis. Do not modify or keep the object: each turn changes it.
    *
    * @internal
    */
@@ -330,8 +330,8 @@ export class RaftNode<
   }
 
   /**
-   * Resolves when this member belongs to a cluster and has applied everything that was committed when a leader answered its
-   * question. For readiness checks, and before the next member is restarted. Waits and rejects like `waitForLeader`.
+   * Resolves when this member belongs to a cluster and has caught up: it asks the leader for the commit index, and applies all entries up
+   * to that index. Use it for readiness checks, and before you restart the next member. Waits and rejects like `waitForLeader`.
    */
   ready(options: NodeCallOptions = {}): Promise<void> {
     return orReject(() => {
@@ -358,11 +358,11 @@ export class RaftNode<
    * Adds and removes members. Resolves when the new configuration is committed: the data of removed members may then be deleted.
    * To give a member a new disk, name it in both lists. Call it on the leader.
    *
-   * A repeated call is carried out only once. A change that has begun goes on if the call ends early, also under a new leader. But if it only
-   * adds members, and one of them has made no progress for 20 election timeouts, the next change cancels it.
-   * Rejects with `RAFT_NOT_LEADER`, `RAFT_INVALID_OPTION`, `RAFT_CHANGE_PENDING`, `RAFT_CHANGE_UNSAFE`, `RAFT_WRONG_NODE`,
-   * `RAFT_WRONG_CLUSTER` or `RAFT_WRONG_STATE_MACHINE` if another member answers at an address, `RAFT_REPLACED` if the change is
-   * cancelled, and with the outcome `"unknown"` with `RAFT_LEADERSHIP_LOST`, `RAFT_ABORTED` or `RAFT_STOPPED`.
+   * A repeated call takes effect only once. A change that has begun continues even if the call ends early or the leader changes. Exception:
+   * the next change cancels a change that only adds members, if a new member has made no progress for 20 election timeouts. Rejects with
+   * `RAFT_NOT_LEADER`, `RAFT_INVALID_OPTION`, `RAFT_CHANGE_PENDING`, `RAFT_CHANGE_UNSAFE`, or `RAFT_REPLACED` (the change was cancelled).
+   * If the wrong member answers at an address, the code is `RAFT_WRONG_NODE`, `RAFT_WRONG_CLUSTER` or `RAFT_WRONG_STATE_MACHINE`. The codes
+   * `RAFT_LEADERSHIP_LOST`, `RAFT_ABORTED` and `RAFT_STOPPED` can have the outcome `"unknown"`.
    */
   changeMembers(change: MemberChange, options: NodeChangeOptions = {}): Promise<MembersChanged> {
     return orReject(() => {
@@ -412,8 +412,9 @@ export class RaftNode<
   }
 
   /**
-   * Replaces the state of this member by that of another one. Its log, its term and its vote stay, and `fileStorage` keeps a backup of the former
-   * state. The member answers no clients meanwhile. Look at the result of `verify` first: the majority can be the side that is wrong.
+   * Replaces this member's state with another member's state. The log, the term and the vote are kept, and `fileStorage` keeps a backup of
+   * the former state. The member answers no clients meanwhile. Look at the result of `verify` first: the majority can be the side that is
+   * wrong.
    *
    * Rejects with `RAFT_INVALID_OPTION`, `RAFT_NO_SPACE`, `RAFT_STORAGE_FAILED`, or `RAFT_TIMEOUT` if no member sends its state. The state is then
    * unchanged. Rejects with `RAFT_OVERLOADED` during a repair with another `from`. After `RAFT_ABORTED`, the repair goes on.
@@ -443,7 +444,7 @@ export class RaftNode<
     return this.stop();
   }
 
-  /** Returns a ticket for `Proposals.withdraw`, or -1 if the command was refused. */
+  /** Checks and queues a command. Returns a ticket for `Proposals.withdraw`, or -1 if the command was refused. */
   #submit(
     command: Uint8Array,
     handler: CompletionHandler<Result>,
@@ -515,7 +516,7 @@ export class RaftNode<
     });
   }
 
-  /** The data of a removed member may be deleted, even before this member knows that its removal is committed. */
+  /** Whether this member was removed. Its data may then be deleted, even before it knows that the removal is committed. */
   get #isRemoved(): boolean {
     const { removed } = configurationOf(this.state);
     return (
@@ -551,7 +552,7 @@ export class RaftNode<
     };
   }
 
-  /** A client that asks for another leader than the present one is served here. It is then redirected, and may reach the new leader itself. */
+  /** Serves or relays a client. A client that asks for an outdated leader is served here, which redirects it to the new leader. */
   #onClient(connection: Connection): ConnectionHandler | undefined {
     const serve = (): ConnectionHandler | undefined => this.#clients?.(this, connection);
     const { relayTo } = connection;
@@ -565,8 +566,8 @@ export class RaftNode<
   }
 
   /**
-   * Stops this node only if it was removed, or if its original runs. Any other refusal is logged: the peer may be the wrong one, for example of another
-   * cluster at a reused address.
+   * Handles a peer's refusal. Stops this node if it was removed, or if it uses a copy of a running member's data. Other refusals are only
+   * logged, because the peer may be the wrong one, for example a member of another cluster at a reused address.
    */
   #onRefused(peer: string, { code, reason }: PeerRefusal): void {
     if (code === "RAFT_REMOVED") {
@@ -588,12 +589,12 @@ class LeaderTaskCaller {
   readonly #settings: Settings;
   readonly #driver: TaskDriver;
   readonly #handover: Handover;
-  /** When the function was last called. */
+  /** When `whileLeading` was last called. */
   #calledAt = -Infinity;
   #calledInTerm = 0;
-  /** Whether its last command has no result yet. */
+  /** Whether the last command from `whileLeading` has no result yet. */
   #isWaiting = false;
-  /** If the command has failed, the function returns it again when it is still due. */
+  /** Ends the wait for a command. A failure needs no retry: `whileLeading` returns the command again if it is still due. */
   readonly #handler: CompletionHandler<unknown> = {
     completed: () => void (this.#isWaiting = false),
     failed: () => void (this.#isWaiting = false),
@@ -605,7 +606,7 @@ class LeaderTaskCaller {
     this.#driver = driver;
   }
 
-  /** Calls the function if it is due. A leader has at least one turn per heartbeat interval. */
+  /** Calls `whileLeading` if it is due. A leader has at least one turn per heartbeat interval. */
   onTurn(): void {
     const { raft, members, clocks } = this.#driver;
     const { leadership, lastApplied, now, currentTerm: term } = raft.state;
@@ -671,8 +672,8 @@ async function openData({
 }
 
 /**
- * Only committed commands are flushed, but the log may not know yet that they are committed. If it did not learn that from the
- * state, a leader could have to wait for a follower that waits for a snapshot, which must not be older than the state.
+ * Raises the stored commit index to `stateIndex`. This is safe because only committed commands are flushed. Otherwise a leader and a
+ * follower could wait for each other: the follower needs a snapshot, and a snapshot must not be older than the leader's state.
  */
 function withCommit(state: StoredState, stateIndex: LogIndex): StoredState {
   const { hardState } = state;

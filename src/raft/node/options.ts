@@ -42,11 +42,11 @@ import { stateMachineMethods, UNNAMED } from "../interfaces/state-machine.ts";
 export interface SnapshotPolicy {
   /** Take a snapshot after this number of entries. Minimum 1. Default 200,000. */
   readonly everyEntries: number;
-  /** Or after this number of bytes of commands. Minimum 1. Default 64 MiB. */
+  /** Also take a snapshot after this number of bytes of commands. Minimum 1. Default 64 MiB. */
   readonly everyBytes: number;
   /** Maximum number of entries to keep that the snapshot already covers. Minimum 0. Default 10,000. */
   readonly keepEntries: number;
-  /** Maximum number of bytes of these entries. Minimum 0. Default 16 MiB. */
+  /** Maximum size in bytes of the kept entries that the snapshot already covers. Minimum 0. Default 16 MiB. */
   readonly keepBytes: number;
 }
 
@@ -55,17 +55,17 @@ export interface SnapshotPolicy {
  * whole number of at least 1.
  */
 export interface NodeLimits {
-  /** Number of commands without an answer. Default 65,536. */
+  /** Maximum number of unanswered commands. Default 65,536. */
   readonly maxProposals: number;
-  /** Bytes of the commands that are not in the log yet. One command always fits. Default 64 MiB. */
+  /** Maximum total size in bytes of the commands that are not in the log yet. One command always fits. Default 64 MiB. */
   readonly maxProposalBytes: number;
-  /** Number of reads without an answer. Clients that wait for a change of the key-value store do not count. Default 65,536. */
+  /** Maximum number of unanswered reads. Clients that wait for a change of the key-value store do not count. Default 65,536. */
   readonly maxReads: number;
-  /** Number of peers' messages that wait for a turn. Default 16,384. */
+  /** Maximum number of messages from peers that wait to be processed. Default 16,384. */
   readonly maxMessages: number;
-  /** Bytes of the commands in these messages. One message always fits. Default 64 MiB. */
+  /** Maximum total size in bytes of the commands in waiting messages from peers. One message always fits. Default 64 MiB. */
   readonly maxMessageBytes: number;
-  /** Bytes of a single command. Longer ones reject with `RAFT_TOO_LARGE`. Maximum and default 8 MiB. */
+  /** Maximum size in bytes of a single command. Larger commands are rejected with `RAFT_TOO_LARGE`. Maximum and default 8 MiB. */
   readonly maxCommandBytes: number;
 }
 
@@ -88,8 +88,8 @@ export interface MemberOptions<
    */
   readonly members?: readonly { readonly id: string; readonly address: string }[] | undefined;
   /**
-   * Addresses of members of an existing cluster, `host:port`. This member then never founds a cluster: it waits until that
-   * cluster adds it. Not together with `members`.
+   * Addresses of members of an existing cluster, `host:port`. This member then never founds a cluster: it waits until that cluster adds it.
+   * Cannot be combined with `members`.
    */
   readonly join?: readonly string[] | undefined;
   /** `host:port` at which peers and clients reach this member. Required with `join`; otherwise `members` contains it. */
@@ -107,20 +107,20 @@ export interface MemberOptions<
   /** When to take snapshots. Each value that is left out has its default. */
   readonly snapshot?: Defaulted<SnapshotPolicy> | undefined;
   /**
-   * Time in milliseconds between two comparisons of the members' states, if the state machine has `records`. The first one begins after ten
-   * minutes at the latest. 0 turns them off. The value of the leader counts. Default: one day.
+   * Time in milliseconds between two comparisons of the members' states, if the state machine has `records`. The first comparison starts
+   * within ten minutes. 0 turns the comparisons off. Only the leader's value is used. Default: one day.
    */
   readonly verifyEveryMs?: number | undefined;
   /** Bounds of the waiting calls and messages. Each value that is left out has its default. */
   readonly limits?: Defaulted<NodeLimits> | undefined;
-  /** Default `defaultRaftOptions` of `quorate/core`, for each value. */
+  /** Advanced options of the Raft core. Each value that is left out is taken from `defaultRaftOptions` of `quorate/core`. */
   readonly tuning?: RaftTuning | undefined;
   /**
    * Logs what an operator should know, for example that a peer cannot be reached. The same line is logged at most
    * three times a minute. By default nothing is logged.
    */
   readonly logger?: Logger | undefined;
-  /** Default `systemClock`. */
+  /** The source of time and timers. Default `systemClock`. */
   readonly clock?: Clock | undefined;
   /** Returns a number from 0 to below 1, like `Math.random`. Used for election timeouts and unique ids. */
   readonly random?: (() => number) | undefined;
@@ -178,14 +178,14 @@ export const defaultNodeLimits: NodeLimits = {
 
 const count = integer(1);
 
-/** `validateRaftOptions` checks the values. */
+/** Rules for the timing options. They accept anything, because `validateRaftOptions` checks the values. */
 const timingRules: Rules<Timing> = {
   electionTimeoutMs: anything,
   heartbeatIntervalMs: anything,
   leaderGraceMs: anything,
 };
 
-/** The names in `tuning`. `validateRaftOptions` checks the values, except for the limit of all transports. */
+/** Rules for the names in `tuning`. They check only the size limit of the transports; `validateRaftOptions` checks the rest. */
 const tuningRules: Rules = {
   ...Object.fromEntries(
     Object.keys(defaultRaftOptions)
@@ -313,7 +313,7 @@ export function settingsOf<Result, Query, Answer>(
   };
 }
 
-/** Finds what was lost when the results of `withClients` or `kvStore` were spread into the options. */
+/** Reports options from `...withClients()` or `...kvStore()` that a later property or spread has overwritten. */
 function validateSpread(
   given: Pick<MemberOptions, "stateMachine" | "whileLeading">,
 ): readonly string[] {

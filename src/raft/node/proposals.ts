@@ -1,5 +1,5 @@
 /**
- * Commands from the call to the answer. A command waits for the next turn, is then appended to the log or refused, and is
+ * Tracks each proposed command until it is answered. A command waits for the next turn, is then appended to the log or refused, and is
  * answered when the entry at its index is applied.
  *
  * If that entry has the command's term, it is the command. If it has another term, another leader's entry has replaced the
@@ -31,7 +31,7 @@ class Queue<Result> {
     this.firstTicket = firstTicket;
   }
 
-  /** Ends the commands from position `from` up to but not including `to`. */
+  /** Fails the commands from position `from` up to but not including `to`. */
   fail(error: RaftError, from = 0, to: number = this.handlers.length): void {
     for (let at = from; at < to; at += 1) {
       this.handlers[at]?.failed(this.requestIds[at] ?? 0, error);
@@ -52,7 +52,7 @@ interface Batch<Result> {
   readonly term: Term;
   /** Log index of the first command without an answer. */
   nextIndex: LogIndex;
-  /** Position of that command in `queue`. */
+  /** Position of the first unanswered command in `queue`. */
   position: number;
   readonly end: number;
   readonly queue: Queue<Result>;
@@ -133,7 +133,7 @@ export class Proposals<Result> {
     return this.#proposed.commands;
   }
 
-  /** The core has appended the first `accepted` commands to the log, and refused the others. */
+  /** Handles the core's response: it has appended the first `accepted` commands to the log, and refused the others. */
   onProposed(proposed: Proposed, leader: () => LeaderHint | undefined): void {
     const { first, accepted, refusal } = proposed;
     const queue = this.#proposed;
@@ -152,13 +152,13 @@ export class Proposals<Result> {
     queue.fail(refusalError(refusal, leader()), accepted);
   }
 
-  /** The leadership has ended: the next leader may commit or replace its commands until `deadline`. */
+  /** Records that the leadership has ended. Its commands wait until `deadline` for the next leader to commit or replace them. */
   onLeadershipEnded(deadline: number): void {
     this.#leaderships = [...this.#leaderships.filter((batches) => batches.length > 0), []];
     this.deadline = deadline;
   }
 
-  /** Ends the commands of past leaderships if their deadline has passed. */
+  /** Fails the commands of past leaderships if their deadline has passed. */
   onTime(now: number): void {
     if (now < this.deadline) return;
     const text =
@@ -166,14 +166,14 @@ export class Proposals<Result> {
     this.#failPast(new RaftError("RAFT_LEADERSHIP_LOST", text, { outcome: "unknown" }));
   }
 
-  /** These entries were applied. `results` has one item for each command among them. */
+  /** Answers the commands whose entries were applied. `results` has one item for each command in `entries`. */
   onApplied(entries: readonly Entry[], results: readonly Result[]): void {
     for (const batches of this.#leaderships) {
       if (batches.length > 0) this.#answer(batches, entries, results);
     }
   }
 
-  /** A leader's snapshot has replaced all entries up to `index`, so the fate of the commands among them is unknown. */
+  /** Fails the commands up to `index` with an unknown outcome, because a leader's snapshot has replaced their entries. */
   onRestored(index: LogIndex): void {
     const text = "a snapshot of another leader has passed this command";
     const error = new RaftError("RAFT_LEADERSHIP_LOST", text, { outcome: "unknown" });
@@ -188,7 +188,7 @@ export class Proposals<Result> {
     );
   }
 
-  /** Ends all commands: with `rejected` if the core has not received them, otherwise with `unknown`. */
+  /** Fails all commands: with `rejected` if the core has not received them, otherwise with `unknown`. */
   failAll(rejected: RaftError, unknown: RaftError): void {
     const proposed = this.#proposed;
     this.#proposed = undefined;

@@ -1,9 +1,9 @@
 /**
- * Reads from the call to the answer. A linearizable read (thesis 6.4) waits for the next turn, then until a majority has
- * confirmed the leader, then until the confirmed index is applied. A lease read needs no confirmation while the leader
- * holds a lease. A local read only waits until no `apply` is running. After that the state machine is asked.
+ * Tracks each read until it is answered. A linearizable read (thesis 6.4) waits for the next turn, then until a majority has confirmed the
+ * leader, then until the confirmed index is applied. A lease read needs no confirmation while the leader holds a lease. A local read only
+ * waits until no `apply` is running. After that the state machine is asked.
  *
- * If it returns a `Wait`, it is asked again when it wakes the query. The read needs no second confirmation: the state only gets newer.
+ * If the state machine returns a `Wait`, the query runs again when it is woken. It needs no second confirmation: the state only gets newer.
  */
 
 import type { Input, ReadOutcome } from "../core/ready.ts";
@@ -31,15 +31,15 @@ export interface Read<Query, Answer> {
   readonly query: Query | typeof NO_QUERY;
   readonly handler: CompletionHandler<Answer>;
   readonly requestId: number;
-  /** Set by `Reads`. */
+  /** Whether the read has the consistency `"local"`. Set by `Reads`. */
   readonly isLocal?: boolean;
 }
 
-/** Code that reads by the read lease of this member (`core/lease.ts`). Its methods must not throw. */
+/** A component that serves reads under this member's read lease (`core/lease.ts`). Its methods must not throw. */
 export interface LeaseHolder {
   /** Returns whether the holder wants a read lease at `now`. */
   isReading(now: number): boolean;
-  /** Called in each turn, before the write starts. No other member knows yet that this one has its entries. */
+  /** Called in each turn, before `write` starts. At that point, no other member knows that this member has the entries in `write`. */
   onTurn(state: Readonly<RaftState>, write: Write | undefined): void;
   /** Called when the state up to `index` must no longer be used, because it is wrong or the member has stopped. */
   onInvalid(index: LogIndex): void;
@@ -62,7 +62,7 @@ export class Reads<Query, Answer> {
   readonly #machine: Pick<StateMachine<unknown, Query, Answer>, "query">;
   readonly #maxReads: number;
   readonly #hooks: ReadHooks;
-  /** Reads that wait for the next turn, or for the state machine if they are local. */
+  /** Queued reads by consistency. Local reads wait for the state machine to be idle; the others wait for the next turn. */
   readonly #queues: Record<Consistency, Read<Query, Answer>[]> = {
     linearizable: [],
     lease: [],
@@ -105,10 +105,7 @@ export class Reads<Query, Answer> {
     return undefined;
   }
 
-  /**
-   * Takes the queued reads for which a lease is enough, or the others, as one batch for the core. Returns `undefined` if
-   * there are none.
-   */
+  /** Takes the queued reads of the given consistency as one batch for the core. Returns `undefined` if there are none. */
   take(consistency: "linearizable" | "lease"): (Input & { type: "read" }) | undefined {
     const reads = this.#takeQueue(consistency);
     if (reads.length === 0) return undefined;
@@ -117,7 +114,7 @@ export class Reads<Query, Answer> {
     return { type: "read", batch: this.#batch, lease: consistency === "lease" };
   }
 
-  /** The core has confirmed or refused a batch. */
+  /** Handles the core's confirmation or refusal of a batch. */
   onOutcome(outcome: ReadOutcome, leader: () => LeaderHint | undefined): void {
     const reads = this.#unconfirmed.get(outcome.batch) ?? [];
     this.#unconfirmed.delete(outcome.batch);
@@ -125,7 +122,7 @@ export class Reads<Query, Answer> {
     else this.#fail(reads, refusalError(outcome.refusal, leader()));
   }
 
-  /** Asks the state machine, which has applied everything up to `lastApplied` and is idle. */
+  /** Answers all reads that are ready. The state machine must be idle, and must have applied everything up to `lastApplied`. */
   answer(lastApplied: LogIndex): void {
     const isReady = ({ index }: ConfirmedReads<Query, Answer>): boolean => index <= lastApplied;
     if (this.#confirmed.some(isReady)) {
@@ -187,7 +184,7 @@ export class Reads<Query, Answer> {
     for (const { handler, requestId } of reads) handler.failed(requestId, error);
   }
 
-  /** Asks the state machine, or calls the function with which it has woken the query. */
+  /** Runs the query of a read. If the state machine has woken the query with an `answer` function, calls that function instead. */
   #ask(read: Read<Query, Answer>, index: LogIndex, answer?: () => unknown): void {
     const { query } = read;
     const refusal = read.handler.refusal?.();
@@ -249,7 +246,7 @@ export class Reads<Query, Answer> {
   }
 }
 
-/** Replaces a `Wait` by one that repeats the query at once. Nothing would wake a query that has looked at a state that is gone. */
+/** Replaces a `Wait` with one that repeats the query at once. The query ran on a state that has been replaced, so nothing would wake it. */
 function withoutWaiting(result: unknown): unknown {
   if (!(result instanceof Wait)) return result;
   result.cancel();

@@ -1,6 +1,6 @@
 /**
- * Passes the connection of a client on to the leader, because the client cannot reach the leader itself. A client that wants the status of a
- * certain member is passed on to that one in the same way.
+ * Relays a client's connection to the leader if the client cannot reach the leader directly. A client that wants the status of a specific
+ * member is relayed to that member in the same way.
  *
  * The relay copies frames without reading them, and never answers or repeats a request. So the leader applies the client's own role and limits,
  * and the end of the relay is only a lost connection for the client: its session makes it safe to send the unanswered commands again.
@@ -14,10 +14,12 @@ import type { Settings } from "./options.ts";
 /** Maximum time in milliseconds to connect to the other member. By default, the client waits twice as long. */
 const CONNECT_TIMEOUT_MS = 1000;
 
-/** Number of unsent bytes on one connection above which the relay stops reading the other one. */
+/** Maximum number of unsent bytes on one side of the relay. Above it, the relay stops reading from the other side. */
 const MAX_BUFFERED_BYTES = 2 ** 20;
 
-/** Returns the handler of the client's connection. If this member cannot connect to the member `name` either, the handler of `serve` takes over. */
+/**
+ * Relays a client's connection to the member `name`, and returns the connection's handler. If `name` is unreachable, falls back to `serve`.
+ */
 export function relay(
   client: Connection,
   name: string,
@@ -65,7 +67,7 @@ export function relay(
   };
 }
 
-/** Returns the handler of the connection `source`, which may still be opening. */
+/** Returns a handler that copies the frames of `source` to `target`. `source` returns `undefined` while that connection is opening. */
 function copyingTo(target: Connection, source: () => Connection | undefined): ConnectionHandler {
   return {
     onFrame(frame) {

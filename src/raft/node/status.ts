@@ -1,6 +1,6 @@
 /**
- * Reports for the operator of a node: its status, the diagnostics for a bug report, and warnings about its health. Members have their names
- * here, instead of their ids in the core.
+ * Reports for the operator of a node: its status, the diagnostics for a bug report, and warnings about its health. The reports identify
+ * members by name, not by the ids that the core uses.
  */
 
 import { nameOf } from "../core/founding.ts";
@@ -25,7 +25,7 @@ import type { Logger } from "../interfaces/logger.ts";
 /** Result of `RaftNode.status`. */
 export interface NodeStatus extends Omit<RaftStatus, "configuration" | "waitsFor"> {
   readonly clusterId: string;
-  /** Random id of the cluster, or `""` if this member has none yet. Another cluster of the same name has another one. */
+  /** Random id of the cluster, or `""` if this member has none yet. Two clusters with the same name have different ids. */
   readonly clusterUid: string;
   /** Name of the state machine. */
   readonly stateMachine: string;
@@ -34,17 +34,17 @@ export interface NodeStatus extends Omit<RaftStatus, "configuration" | "waitsFor
   /** The members of the cluster; empty if this member has no cluster yet. */
   readonly members: readonly MemberStatus[];
   /**
-   * Explains to an operator why this member is not admitted to the cluster or has just stepped down, or on the leader, why a change of the members does not
-   * go on. Otherwise `undefined`.
+   * Explains to an operator why this member is not admitted to the cluster, or why it has just stepped down. On the leader, it explains why
+   * a membership change is stuck. `undefined` if there is nothing to explain.
    */
   readonly waitingFor: string | undefined;
   /** The leader and its address, if known. A leader names itself. */
   readonly leaderHint: LeaderHint | undefined;
-  /** The space on the disk a few seconds ago. `undefined` if the storage does not measure it. */
+  /** Disk usage as measured in the last few seconds. `undefined` if the storage does not measure it. */
   readonly disk: DiskUsage | undefined;
-  /** The level of the space on the disk. `undefined` if the storage does not measure it. */
+  /** How full the disk is. `undefined` if the storage does not measure it. */
   readonly space: SpaceLevel | undefined;
-  /** The last comparison of the members' states that this member knows of, without keys. */
+  /** Result of the last comparison of the members' states that this member knows of. The keys that differ are left out. */
   readonly verification: Verification | undefined;
 }
 
@@ -150,8 +150,8 @@ export class HealthLog {
 }
 
 /**
- * Whether a member has data of the cluster, but does not belong to it, because its addition was cancelled or overwritten. Its
- * own log may still say that it is being added. While a leader sends messages, the member may only have an old part of the log.
+ * Whether this member has the cluster's data but is not part of the cluster, because its addition was cancelled or overwritten. Its own log
+ * may still say that it is being added. Returns false while a leader is in contact, because the member may just be catching up.
  */
 function isOutside(state: Readonly<RaftState>): boolean {
   const { log, options, now, leaderContact } = state;
@@ -186,7 +186,7 @@ function describeResignation(id: NodeId, { term, reason, members }: Resignation)
   }
 }
 
-/** A leader repeats a handover that has failed. */
+/** Whether two resignations have the same term and reason. A leader retries a failed handover, which should be logged only once. */
 function isSame(one: Resignation, other: Resignation | undefined): boolean {
   return one.term === other?.term && one.reason === other.reason;
 }

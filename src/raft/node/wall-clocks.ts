@@ -17,13 +17,15 @@ import type { Settings } from "./options.ts";
 
 /** Clocks agree if they differ by at most this number of milliseconds. */
 const TOLERANCE_MS = 1000;
-/** After a smaller jump of the own clock, the next regular comparison is early enough. */
+/**
+ * A jump of the local wall clock by more than this many milliseconds starts a comparison at once. Smaller jumps wait for the next round.
+ */
 const JUMP_MS = TOLERANCE_MS / 4;
 
 const ASK_EVERY_MS = 1000;
 const READING_LIFE_MS = 5 * ASK_EVERY_MS;
 
-/** Minimum and maximum by which a member's clock is ahead of the local clock, in milliseconds. They differ by the round-trip time. */
+/** Lower and upper bound of how far a member's clock is ahead of the local clock, in milliseconds. They differ by the round-trip time. */
 interface Reading {
   readonly min: number;
   readonly max: number;
@@ -41,7 +43,7 @@ export class WallClocks {
   #offset: number | undefined;
   /** The agreed time minus the local wall clock. `undefined` if the clocks do not agree. */
   #correction: number | undefined;
-  /** Whether `#correction` is out of date until a majority has answered. */
+  /** Whether a comparison still waits for answers from a majority. `#correction` is out of date during that time. */
   #isComparing = true;
   #askedAt = -Infinity;
   /** The members whose clocks were logged as wrong. */
@@ -67,14 +69,14 @@ export class WallClocks {
     return Math.floor(wallTime + this.#correction);
   }
 
-  /** Like `agreedTime`, but returns the latest plausible time during a comparison. It can only serve as a reason to wait. */
+  /** Like `agreedTime`, but returns the latest plausible time during a comparison. Use the result only to decide whether to wait. */
   readonly timeForReads = (): number | undefined => {
     const agreed = this.agreedTime();
     if (!this.#isComparing) return agreed;
     return Math.floor(this.#settings.clock.wallTime() + Math.max(0, this.#correction ?? 0));
   };
 
-  /** Returns the agreed time at which cluster time would have been 0, if it had always run as it does now. */
+  /** Returns the agreed wall time minus the cluster time, in milliseconds. `undefined` if the clocks do not agree. */
   originOf({ startedAt, clusterTimeAtStart }: Leadership): number | undefined {
     if (this.#offset === undefined || this.#correction === undefined) return undefined;
     return Math.round(this.#offset + this.#correction + startedAt - clusterTimeAtStart);
@@ -91,7 +93,7 @@ export class WallClocks {
     return Math.round(middleOf(reading) - correction);
   }
 
-  /** Call it in each turn, before commands are proposed. */
+  /** Asks the other members for their time when that is due. Call it in each turn, before commands are proposed. */
   onTurn(): void {
     if (!this.#isUsed) return;
     this.#look();
@@ -129,7 +131,7 @@ export class WallClocks {
     this.#decide();
   }
 
-  /** Returns the time of the own wall clock. Starts a comparison if the clock has jumped. */
+  /** Returns the time of the local wall clock. Starts a comparison if the clock has jumped. */
   #look(): number {
     const { clock, raft } = this.#settings;
     const before = clock.now();
@@ -175,7 +177,7 @@ export class WallClocks {
     return steady && middleOf(steady);
   }
 
-  /** Each member logs the errors of its own clock, and the leader those of all. */
+  /** Logs wrong clocks. Each member logs its own clock error, and the leader logs the errors of all members. */
   #report(): void {
     if (this.#isComparing) return;
     const { logger, raft, name: member } = this.#settings;

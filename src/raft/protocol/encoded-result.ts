@@ -9,15 +9,15 @@ import { isObject } from "../util/check-options.ts";
 import { MAX_CLIENT_FRAME_BYTES } from "./responses.ts";
 
 /**
- * MessagePack, or a text that says why the value cannot be sent. An exception would stop every member, again after each
- * restart.
+ * A value in MessagePack, or a text that says why the value cannot be sent. The problem is not thrown, because an exception would stop
+ * every member, and would do so again after each restart.
  */
 export type EncodedResult = Uint8Array | string;
 
 /** Maximum size of an encoded value in bytes. Leaves enough room for the rest of the frame. */
 const MAX_RESULT_BYTES: number = MAX_CLIENT_FRAME_BYTES / 2;
 
-/** Maximum number of arrays and objects around a part of a value. */
+/** Maximum nesting depth of arrays and objects in a value. */
 const MAX_DEPTH = 500;
 
 const NOT_PLAIN = "it is not plain data";
@@ -37,14 +37,14 @@ export function encodeResult(value: unknown): EncodedResult {
   return `it has ${bytes.length} bytes; the maximum is ${MAX_RESULT_BYTES}`;
 }
 
-/** Like `encodeResult`, for plain data that never changes. An object or an array needs no encoding of its own then. */
+/** Like `encodeResult`, but for plain data that never changes. Objects and arrays are returned as they are, without encoding. */
 export function encodeImmutable(value: unknown): EncodedResult | object {
   return isObject(value) && !(value instanceof Uint8Array) ? value : encodeResult(value);
 }
 
 /**
- * Decodes what a node has sent. Returns the problem if the value could not be sent. Throws `RAFT_BAD_FRAME` if it has another
- * form, for example because the node has another state machine than the client expects.
+ * Decodes a result that a node has sent. Returns `{ problem }` if the node could not encode the value. Throws `RAFT_BAD_FRAME` if the
+ * result has an unexpected form, for example because the node runs a different state machine than the client expects.
  */
 export function decodeResult(
   encoded: unknown,
@@ -56,7 +56,7 @@ export function decodeResult(
   return { value: decode(new Uint8Array(encoded)) };
 }
 
-/** Also true for a value that contains itself. */
+/** Returns whether the value is nested deeper than `MAX_DEPTH`. This includes a value that contains itself. */
 function isTooDeep(value: unknown): boolean {
   const open: Iterator<unknown>[] = [[value].values()];
   for (let parts = open.at(-1); parts !== undefined; parts = open.at(-1)) {

@@ -28,7 +28,7 @@ import { anyText, arrayOf, natural, pack, unpackChecked, variants } from "../cod
 import type { Accepted } from "../codec/rules.ts";
 import { anything, optional, trueOrFalse } from "../util/check-options.ts";
 
-/** The kinds of queries. A lease read is like a read, but the lease of the leader is enough. */
+/** The kinds of queries. A lease read relies on the leader's lease instead of a confirmation by a majority. */
 export type ReadType = "read" | "lease-read" | "local-read";
 
 type RequestOf<Command, Query> =
@@ -40,7 +40,7 @@ type RequestOf<Command, Query> =
   | { readonly type: "status" }
   /** Answer as soon as the node has applied everything that was committed just now. This shows that it still takes part in the cluster. */
   | { readonly type: "ping" }
-  /** End the requests that wait and whose ids are in this list. */
+  /** Cancel the waiting requests whose ids are listed in `query`. */
   | { readonly type: "cancel"; readonly query: Query }
   /** Describe the node for a bug report, as JSON. */
   | { readonly type: "diagnose" }
@@ -55,9 +55,9 @@ export type RequestBody = RequestOf<SessionCommand, Uint8Array>;
 /** A received request. The command is still encoded. No other unanswered request of the connection has the same id. */
 export type ClientRequest = { readonly id: number } & (
   | Exclude<RequestOf<Uint8Array, unknown>, { readonly type: ReadType }>
-  /** `bytes` is the size of the encoded query. */
+  /** A read. `bytes` is the size of its encoded query. */
   | { readonly type: ReadType; readonly query: unknown; readonly bytes?: number }
-  /** A request of a newer client. */
+  /** A request that this version does not know, sent by a newer client. */
   | { readonly type: "unknown"; readonly kind: number }
 );
 
@@ -85,10 +85,7 @@ const REQUEST_HEAD_BYTES = 13;
 /** Size of the body of a backup request, which is the number of a part. */
 const PART_BYTES = 8;
 
-/**
- * Encodes requests in their order, in as few frames as the limits allow. Their ids are `firstId` and the ones that
- * follow it.
- */
+/** Encodes requests in their order, in as few frames as the limits allow. The requests get consecutive ids, starting at `firstId`. */
 export function encodeRequests(
   requests: readonly { readonly body: RequestBody }[],
   firstId: number,
@@ -139,19 +136,21 @@ export function decodeRequests(frame: Uint8Array): readonly ClientRequest[] {
 }
 
 /**
- * Requests of clients to change the members of the cluster or its leader, to verify or repair their states, or to wait for a member. They can take long, so they wait
- * like queries do.
+ * The format of administrative requests: change the members or the leader, verify or repair the members' states, or wait for a member.
+ * These requests can take long, so they wait on the node like queries that wait for a change.
  */
 const memberRequestRule = variants({
   /**
-   * The node checks the change, so it can be any value. `repeated`: an earlier attempt may have started the change. If it was
-   * cancelled since, it is not started again.
+   * Changes the members. `change` can be any value here, because the node validates it. `repeated` means that an earlier attempt may have
+   * started the change. A repeated request does not restart a change that was cancelled in the meantime.
    */
   change: { change: anything, repeated: trueOrFalse },
   cancel: {},
   /** Waits until the member has caught up. */
   ready: {},
-  /** Without a `target`, any member but `from` may lead afterwards. So a repeated request changes the leader only once. */
+  /**
+   * Transfers the leadership. Without a `target`, any member except `from` may lead, so a repeated request changes the leader only once.
+   */
   transfer: { target: optional(anyText), from: anyText },
   /** Compares the states of all members. */
   verify: {},
@@ -229,7 +228,10 @@ function requestFrom(kind: number, id: number, body: Uint8Array): ClientRequest 
   throw badFrame("contains an invalid request");
 }
 
-/** A newer client can ask for more kinds of changes. It must get a refusal, and keep its connection. */
+/**
+ * Returns a `members` request, or an `unknown` request if the query is not understood. A newer client then gets a refusal and keeps its
+ * connection.
+ */
 function membersOrUnknown(id: number, query: unknown): ClientRequest {
   try {
     memberRequestFrom(query);

@@ -6,12 +6,12 @@
  * A request can wait for a change without a time limit. The node then says so, and both sides stop counting it as in flight. It
  * ends with its response, with a `cancel` or with the connection. A client that hears nothing for a while sends a `ping`.
  *
- * First of all, and whenever the members change, the node says to which cluster it belongs, and which state machine it
- * runs. The client sends nothing before that, so that no request reaches another cluster or another state machine.
- * The node also says how far its log has got, at the start and before the responses that show more of it (`client/known-cluster.ts`).
+ * First of all, and whenever the members change, the node says to which cluster it belongs, and which state machine it runs. The client
+ * sends nothing before that, so that no request reaches another cluster or another state machine. The node also says how far its log has
+ * got, at the start and before each response that depends on later entries (`client/known-cluster.ts`).
  *
- * The two sides can have different builds. Later ones can add fields to what a node says about itself and about the cluster: a
- * client ignores those that it does not know.
+ * The two sides can have different builds. Later builds can add fields to what a node says about itself and about the cluster. A client
+ * ignores unknown fields.
  *
  * Received frames are checked while they are decoded. An invalid frame closes its connection and has no other effect.
  */
@@ -34,7 +34,7 @@ import { oneOf, optional } from "../util/check-options.ts";
 /** Version of the protocol, at the start of every frame. Frames with another version are rejected. */
 export const PROTOCOL_VERSION: number = 10;
 
-/** Maximum size of a frame with several requests or responses, in bytes. A single one can be larger. */
+/** Maximum size of a frame with several requests or responses, in bytes. A frame with only one can be larger. */
 export const TARGET_FRAME_BYTES: number = 128 * 1024;
 
 /** Maximum size of a received frame in bytes. The largest frames are responses to batches. */
@@ -73,15 +73,17 @@ export interface ClusterInfo {
   readonly addresses: readonly string[];
   /** Name of the state machine. */
   readonly stateMachine: string;
-  /** Missing before version 0.3.0. */
+  /** The node that sent this information. Missing if the node is older than version 0.3.0. */
   readonly sender?: Sender | undefined;
 }
 
-/** The node at the other end of a connection, with all that a client needs to ask other members whether it has been replaced. */
+/**
+ * Identifies the node at the other end of a connection. A client uses this to ask other members whether a new leader has replaced the node.
+ */
 export interface Sender extends LeaderHint {
-  /** Its term when it sent this. */
+  /** The node's term at the time of sending. */
   readonly term: Term;
-  /** The client waits for a random part of this time in milliseconds before it asks, so that not all clients connect at once. */
+  /** Maximum random delay in milliseconds before the client asks other members, so that not all clients connect at once. */
   readonly spreadMs: number;
 }
 
@@ -109,7 +111,7 @@ interface WaitingInfo {
 /** An item in a frame of a node. */
 export type NodeItem = ClientResponse | WaitingInfo | ClusterInfo | TimelineInfo;
 
-/** Each write has a `DoneResponse`, and most frames have a `TimelineInfo`. So these two are arrays that begin with a code. */
+/** The codes that start an encoded `DoneResponse` and `TimelineInfo`. These two items are frequent, so they are sent as arrays. */
 const DONE = 0;
 const TIMELINE = 1;
 
@@ -125,7 +127,7 @@ export const successorRule = namedFields({
   leader: leaderHintRule,
 });
 
-/** The other items are sent as these maps. */
+/** The wire format of all items except `DoneResponse` and `TimelineInfo`. They are sent as maps. */
 const itemRule = variants({
   failed: {
     id: natural,
@@ -154,7 +156,7 @@ export function* encodeResponses(responses: readonly NodeItem[]): Generator<Uint
   }
 }
 
-/** Returns as many responses, from `first` on, as a frame can contain. This is not a part of the generator, where it would be slower. */
+/** Packs as many responses as fit into one frame, starting at `first`. This code would be slower inside the generator. */
 function itemsOfFrame(responses: readonly NodeItem[], first: number): readonly unknown[] {
   const items: unknown[] = [];
   let size = 0;
@@ -182,7 +184,9 @@ export function roughSizeOf(value: unknown): number {
   return typeof value === "object" && value !== null ? roughSizeOfObject(value) : 1;
 }
 
-/** Estimates the size of an object. V8 does not inline a recursive function, so a single function for all values would take twice as long. */
+/**
+ * Estimates the size of an object. V8 does not inline a recursive function, so a single function for all values would take twice as long.
+ */
 function roughSizeOfObject(value: object): number {
   if (value instanceof Uint8Array) return value.length;
   let size = 1;

@@ -19,8 +19,8 @@ import { isVerdict } from "../errors.ts";
 import { integer, oneOf } from "../util/check-options.ts";
 
 /**
- * Number of results that members keep per session by default. It is here, because clients must not load the code of members, which
- * takes longer than many commands.
+ * Default number of results that members keep per session. It is defined here so that clients need not load the server code, which would
+ * take longer than running many commands.
  */
 export const DEFAULT_RESULTS_PER_SESSION = 1024;
 
@@ -64,7 +64,7 @@ export type SessionCommand =
 /** Codes of the types. They are part of the log, so they must never change. */
 const CODES = { plain: 0, open: 1, command: 2, close: 3 } as const;
 
-/** Sizes without the payload. */
+/** Size in bytes of each type of command, without its payload. */
 const HEADER_BYTES = { plain: 1, open: 9, command: 33, close: 17 } as const;
 
 /** Encodes a command for a state machine that was created by `withSessions`. */
@@ -92,7 +92,7 @@ export function writeSessionCommand(writer: ByteWriter, command: SessionCommand)
   writer.bytesOf(command.payload);
 }
 
-/** Returns `undefined` if the bytes are not a valid session command. The payload is a view of `bytes`. */
+/** Decodes a session command, or returns `undefined` if the bytes are invalid. The payload is a view of `bytes`. */
 export function decodeSessionCommand(bytes: Uint8Array): SessionCommand | undefined {
   try {
     return readSessionCommand(new ByteReader(bytes));
@@ -107,7 +107,7 @@ export function payloadIn(bytes: Uint8Array): Uint8Array | undefined {
   return bytes[0] === CODES.command ? bytes.subarray(HEADER_BYTES.command) : undefined;
 }
 
-/** Returns a numbered command with another payload. */
+/** Returns a copy of an encoded `NumberedCommand` with its payload replaced. */
 export function withPayload(bytes: Uint8Array, payload: Uint8Array): Uint8Array {
   const writer = new ByteWriter(HEADER_BYTES.command + payload.length);
   writer.bytesOf(bytes.subarray(0, HEADER_BYTES.command));
@@ -151,7 +151,7 @@ const REASONS = [
 
 export type RefusalReason = (typeof REASONS)[number];
 
-/** The command was executed, now or by an earlier copy. */
+/** The result of a command that was executed, either now or when an earlier copy was applied. */
 export interface AppliedResult<Result> {
   readonly type: "applied";
   /** Log index at which the command was executed. For a retry, this is the index of the first copy. */
@@ -165,7 +165,7 @@ export interface SessionOpened {
   readonly sessionId: LogIndex;
 }
 
-/** The session is closed. It may not have existed. */
+/** The result of closing a session. It is also returned if the session did not exist. */
 export interface SessionClosed {
   readonly type: "closed";
 }
@@ -179,19 +179,19 @@ export interface Refused {
 /** The result of a session command. */
 export type SessionResult<Result> = AppliedResult<Result> | SessionOpened | SessionClosed | Refused;
 
-/** An `AppliedResult` is sent as [index, result], because each write has one. The other results are sent as these maps. */
+/** The wire format of all results except `AppliedResult`. They are maps; the frequent `AppliedResult` is the shorter [index, result]. */
 const otherResults = variants({
   opened: { sessionId: integer(1) },
   closed: {},
   refused: { reason: oneOf(...REASONS) },
 });
 
-/** Converts a result to plain data. The result of the command in it must be plain data already. */
+/** Converts a result to plain data. The state machine's own result inside it must already be plain data. */
 export function packSessionResult(outcome: SessionResult<unknown>): unknown {
   return outcome.type === "applied" ? [outcome.index, outcome.result] : outcome;
 }
 
-/** Reverses `packSessionResult`, except for the result of the command. Throws `RAFT_BAD_FRAME` if the value is invalid. */
+/** Reverses `packSessionResult`, and leaves the state machine's own result as it is. Throws `RAFT_BAD_FRAME` if the value is invalid. */
 export function sessionResultFrom(value: unknown): SessionResult<unknown> {
   if (!Array.isArray(value)) return checked(otherResults, "result of a client session", value);
   const index = naturalFrom(value[0]);

@@ -12,8 +12,9 @@ import { integer, must, oneOf, optional, trueOrFalse } from "../util/check-optio
 import { leaderHintRule } from "./responses.ts";
 
 /**
- * The status of a node at the time of the request, according to the node itself. An application gets no diagnostics: `version`, `waitingFor`, `disk`, `space`, `verification` and `note`
- * are `undefined`, `traffic` is 0, and `members` only have their `id`, `address` and `learner`.
+ * The status of a node at the time of the request, according to the node itself. A client with the application role gets no diagnostics:
+ * `version`, `waitingFor`, `disk`, `space`, `verification` and `note` are `undefined`, `traffic` is 0, and `members` only have their `id`,
+ * `address` and `learner`.
  */
 export interface RemoteStatus {
   readonly id: string;
@@ -35,41 +36,42 @@ export interface RemoteStatus {
   readonly lastIndex: LogIndex;
   /** Index of the last entry that the snapshot includes, or 0 without a snapshot. */
   readonly snapshotIndex: LogIndex;
-  /** Empty if the node has no cluster yet. */
+  /** The members of the cluster. Empty if the node has no cluster yet. */
   readonly members: readonly MemberStatus[];
   /**
-   * Explains to an operator why the node has no cluster yet, or on the leader, why a change of the members does not go on.
-   * Otherwise `undefined`.
+   * Tells an operator why the node has no cluster yet. On the leader, it says what a membership change is waiting for. Otherwise
+   * `undefined`.
    */
   readonly waitingFor: string | undefined;
   readonly traffic: Traffic;
   /** The space on the disk a few seconds ago. `undefined` if the node does not measure it. */
   readonly disk?: DiskUsage | undefined;
-  /** The level of the space on the disk. `undefined` if `disk` is. */
+  /** How full the disk is, as a `SpaceLevel`. `undefined` if the node does not measure its disk. */
   readonly space?: SpaceLevel | undefined;
-  /** The last comparison of the members' states that the node knows of, without keys. */
+  /** The result of the last state comparison (`verify`) that the node knows of. It does not list the keys that differ. */
   readonly verification?: Verification | undefined;
-  /** A text of the state machine for people. The store says which versions of machines the node has, and which are in force. */
+  /** A human-readable note from the state machine. The key-value store lists the node's machine versions and the versions in force. */
   readonly note?: string | undefined;
 }
 
 /**
- * The requests that a member has answered successfully since its start. Each duration includes the requests that are still
- * unanswered. So its increase during an interval, divided by the number of requests that were answered in it, is their mean duration.
+ * Counts and total durations of the requests that a member has answered successfully since it started. The durations also include the time
+ * spent so far on unanswered requests. To get the mean latency in an interval, divide the increase of a duration by the increase of its
+ * count.
  */
 export interface Traffic {
   readonly writes: number;
   /** Total duration of all writes in milliseconds. */
   readonly writeMs: number;
-  /** Queries that have waited for a change, such as most of those of watches, are not counted. */
+  /** Number of reads. Queries that waited for a change, such as most watch queries, are not counted. */
   readonly reads: number;
   readonly readMs: number;
 }
 
-/** A duration can be a fraction, but is sent in whole milliseconds. */
+/** The rule for durations: they are rounded to whole milliseconds when they are sent. */
 const wholeMs = Object.assign(integer(0), { pack: Math.round });
 
-/** A level that only a later version knows becomes `undefined`. */
+/** The rule for a `SpaceLevel`. An unknown level from a later version is decoded as `undefined`. */
 const spaceRule = Object.assign(optional(oneOf(...SPACE_LEVELS)), {
   unpack: (packed: unknown) => SPACE_LEVELS.find((level) => level === packed),
 });

@@ -15,25 +15,30 @@ import { decodeSessionCommand, payloadIn, withPayload } from "../protocol/sessio
 import type { SessionResult } from "../protocol/sessions.ts";
 import type { RemoteStatus } from "../protocol/status.ts";
 
-/** Something that an application may not do. */
+/** An action that needs a higher role than `application`. */
 export interface Privilege {
   /** The lowest role that may do it. */
   readonly role: "operator" | "member";
-  /** Continues "may not" and "asks to". It contains no data of the client, so that repeated refusals are the same line in the log. */
+  /**
+   * The action as a verb phrase that follows "may not" or "asks to". It has no client data, so that repeated refusals log identical lines.
+   */
   readonly action: string;
-  /** Continues the line in the log if the action is allowed. Without it, only a refusal is logged. */
+  /** Text to append to the log line when the action is allowed. If it is absent, only refusals are logged. */
   readonly details?: string;
 }
 
-/** The rights to the commands of a state machine. Without them, every role may send every command. No method may throw. */
+/** Decides which roles may send which commands of a state machine. Without it, every role may send every command. No method may throw. */
 export interface CommandRights {
-  /** Returns `undefined` if every role may send these bytes. */
+  /** Returns the privilege that a command needs, or `undefined` if every role may send it. */
   privilegeOf(payload: Uint8Array): Privilege | undefined;
   /** Returns the payload that enters the log if this application or operator sends the command. */
   attributed(payload: Uint8Array, caller: Caller): Uint8Array;
-  /** If a result shows that an operator has used its privilege, returns the end of the line in the log, and the result for the client. */
+  /**
+   * Checks whether a result shows that an operator used its privilege. If so, returns the text to log (`deed`) and the result for the
+   * client.
+   */
   forcedIn(result: unknown): { readonly deed: string; readonly result: unknown } | undefined;
-  /** Returns the privilege that an application has lacked, if the state machine has refused its command with this result. */
+  /** Returns the missing privilege if this result means that the state machine refused an application's command. */
   missingIn(result: unknown): Privilege | undefined;
 }
 
@@ -70,7 +75,7 @@ export class Guard {
     return undefined;
   }
 
-  /** Returns the session command that enters the log. */
+  /** Returns the session command to append to the log, with its payload attributed to the caller (see `CommandRights.attributed`). */
   attributed(command: Uint8Array): Uint8Array {
     const payload = this.#caller.role === "member" ? undefined : payloadIn(command);
     const changed = payload && this.#rights?.attributed(payload, this.#caller);
@@ -87,7 +92,7 @@ export class Guard {
     );
   }
 
-  /** Logs what only the result of an operator's session command shows. Returns the result for the client. */
+  /** Logs it if the result of a session command shows that an operator used its privilege. Returns the result for the client. */
   logged<Result>(value: Result): Result {
     if (this.#caller.role !== "operator" || this.#rights === undefined) return value;
     const outcome = value as SessionResult<unknown>;
@@ -97,7 +102,7 @@ export class Guard {
     return { ...value, result: forced.result };
   }
 
-  /** Returns the part of a status that the client may see. It names the fields, so that a new one is hidden from applications. */
+  /** Returns the part of a status that the client may see. The visible fields are listed, so new fields are hidden from applications. */
   visibleStatus(status: RemoteStatus): RemoteStatus {
     if (!this.#isApplication) return status;
     const { id, address, clusterUid, stateMachine, role, currentTerm, leaderHint } = status;
@@ -154,7 +159,7 @@ export class Guard {
     return rejection("RAFT_FORBIDDEN", `${nameOf(this.#caller)} ${problem}`);
   }
 
-  /** Without security, the name of a caller is only its address. */
+  /** Describes the caller for the log. Without security, its name is only its address, so it is called "a client". */
   #describe(place: string): string {
     return `${this.#caller.name === this.#remote ? "a client" : nameOf(this.#caller)} at ${place}`;
   }
@@ -187,7 +192,7 @@ function privilegeOfMemberRequest(request: MemberRequest): Privilege | undefined
   }
 }
 
-/** Returns any data of a client as a part of one line. */
+/** Formats a value from a client as single-line text of limited length, for the log. */
 function quoted(value: unknown): string {
   const text = inspect(value, { depth: 2, breakLength: Infinity, compact: true });
   return text.replaceAll(/\p{Cc}/gu, " ").slice(0, MAX_DETAILS);

@@ -13,7 +13,7 @@ const MAX_IDLE_MS = 60_000;
 
 interface Part {
   readonly index: LogIndex;
-  /** [term, time, name of the state machine] for part 0, then bytes, then `null` after the last ones. */
+  /** The content of the part: `[term, time, name of the state machine]` in part 0, bytes in later parts, and `null` at the end. */
   readonly value: unknown;
 }
 

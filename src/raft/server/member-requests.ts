@@ -39,7 +39,10 @@ export interface MemberHost {
   status(): Omit<RemoteStatus, "traffic">;
 }
 
-/** Resolves with the content of the response. Rejects with the error of the node. A change that has begun goes on after `signal`. */
+/**
+ * Runs a request and resolves with the content of its response, or rejects with the node's error. An abort does not stop a change that has
+ * begun.
+ */
 export async function runMemberRequest(
   host: MemberHost,
   request: MemberRequest,

@@ -1,6 +1,6 @@
 /**
- * The responses of one connection, until the client has read them. The responses of a turn are sent together at its end. To wait any longer
- * would delay each of them by another round of the event loop.
+ * Buffers the responses of one connection until the client has read them. The responses of a turn are sent together at its end. To wait any
+ * longer would delay each of them by another round of the event loop.
  *
  * A small request can have a large response, and a client need not read it. So responses wait as bytes outside of the heap, and all
  * connections of a member share a limit for them.
@@ -22,15 +22,15 @@ const MAX_BUFFERED_BYTES = 4 * 2 ** 20;
  */
 export const MAX_UNREAD_BYTES = { answer: 64 * 2 ** 20, result: 320 * 2 ** 20 } as const;
 
-/** Each connection may have so many unread bytes, whatever the others have. */
+/** Number of unread bytes that each connection may always have, regardless of the shared limit. */
 const ALWAYS_ALLOWED_BYTES = 32 * 1024;
 
-/** If the limit for answers is reached, connections are closed whose clients have read nothing for this many milliseconds. */
+/** When the limit for answers is reached, a connection is closed if its client has read nothing for this many milliseconds. */
 const STALLED_MS = 10_000;
 
 /**
- * A client learns that requests wait with the next response, after this time, or as soon as there are this many. A wait that ends
- * sooner costs no additional frame.
+ * Maximum delay and maximum count before a client is told which of its requests are waiting. An earlier response takes this notice along. A
+ * wait that ends before the notice is sent costs no extra frame.
  */
 const REPORT_WAITING_AFTER_MS = 10;
 const REPORT_WAITING_AT = 32;
@@ -38,7 +38,7 @@ const REPORT_WAITING_AT = 32;
 /** The unread responses of all connections of a member. */
 export interface Unread {
   bytes: number;
-  /** The outboxes that have more than they are always allowed. The one whose client has read nothing for the longest time is the first. */
+  /** The outboxes with more than `ALWAYS_ALLOWED_BYTES` unread. The outbox whose client has not read for the longest time comes first. */
   readonly large: Set<Outbox>;
 }
 
@@ -59,11 +59,11 @@ export class Outbox {
   #responseBytes = 0;
   #frames: Uint8Array[] = [];
   #frameBytes = 0;
-  /** The part of this connection in `Unread.bytes`. */
+  /** Bytes that this connection adds to `Unread.bytes`. */
   #bytes = 0;
   /** When the client has last been seen reading, or has had nothing to read. */
   #readAt = 0;
-  /** The requests of which the client does not know yet that they wait, and the timer for telling it. */
+  /** Ids of the waiting requests that were not reported to the client yet, and the timer for that report. */
   #unreported: number[] = [];
   #reportTimer: Timer | undefined;
   /** Highest log index of a result or an answer. */
@@ -87,7 +87,7 @@ export class Outbox {
     return this.#isBehind || this.#connection.bufferedBytes > MAX_BUFFERED_BYTES;
   }
 
-  /** Whether it is pointless to compute an answer now. */
+  /** Whether a new answer would be dropped, because the outbox has run out of room in this turn or is closed. */
   get isFull(): boolean {
     return this.#hasRefused || this.#closed;
   }
@@ -102,12 +102,12 @@ export class Outbox {
     return false;
   }
 
-  /** Notes a log index that a response shows. */
+  /** Records the log index of a result or an answer. */
   onIndex(index: LogIndex): void {
     if (index > this.#index) this.#index = index;
   }
 
-  /** `bytes` is the rough size of the value in the response. */
+  /** Queues a response. `bytes` is the rough size of the value in the response. */
   add(response: NodeItem, bytes: number = 0): void {
     if (this.#closed) return;
     this.#responses.push(response);
@@ -213,7 +213,9 @@ export class Outbox {
     if (ids.length > 0) this.#responses.push({ type: "waiting", ids });
   }
 
-  /** Puts the progress of the log before the responses. An asynchronous query can show more than its index says. */
+  /**
+   * Sends the current log index and new timeline marks ahead of the responses. An asynchronous query can see a state newer than its index.
+   */
   #reportTimeline(): void {
     const { timeline } = this.#options;
     if (timeline === undefined) return;

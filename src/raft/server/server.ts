@@ -2,10 +2,10 @@
  * Serves one client connection on a node. Requests are passed to the node as soon as they arrive. The connection itself
  * is the handler for all results, so that a command needs neither a promise nor a closure.
  *
- * Limits protect the node from its clients. New requests are refused with `RAFT_OVERLOADED` if the connection has
- * too many unanswered requests, if the client does not read its responses, or if the unanswered queries of all clients
- * are too large. The same error takes the place of a response for which there is no room (`outbox.ts`). The connection
- * is closed if the client goes on sending requests until very many refusals are waiting.
+ * Limits protect the node from its clients. New requests are refused with `RAFT_OVERLOADED` if the connection has too many unanswered
+ * requests, if the client does not read its responses, or if the unanswered queries of all clients are too large. A response that does not
+ * fit in the outbox (`outbox.ts`) is replaced by the same error. The connection is closed if the client keeps sending requests and too many
+ * refusals pile up.
  *
  * Requests that wait for a change do not count as unanswered, and have a limit of their own.
  */
@@ -85,16 +85,19 @@ export interface ClientCommand {
   readonly isAbandoned: () => boolean;
 }
 
-/** The client of a query, for work that must end when its connection closes. A member that stops closes all connections. */
+/** Tells a query when its client's connection closes, so that its work can end. A member that stops closes all connections. */
 export interface Reader {
   hasGone: boolean;
-  /** Each of these is called when the connection closes. */
+  /** Callbacks that run when the connection closes. */
   readonly onGone: Set<() => void>;
 }
 
-/** Takes over commands of clients. It proposes them itself, perhaps later or with another payload, and ends each one through its handler. */
+/**
+ * Intercepts client commands and proposes them itself, possibly later or with another payload. It reports each result to the command's
+ * handler.
+ */
 export interface Rewriter {
-  /** Must not throw, whatever the bytes are. */
+  /** Returns whether the rewriter takes over this command. Must not throw on any input. */
   wants(bytes: Uint8Array): boolean;
   add(command: ClientCommand): void;
 }
@@ -109,11 +112,11 @@ export interface ClientServerOptions<Query, Result = unknown, Answer = unknown> 
    * unknown outcome. If the returned value cannot be encoded, the connection is closed.
    */
   readonly toPlain: (result: Result) => unknown;
-  /** The same for the answer to a query. */
+  /** Like `toPlain`, but for the answer to a query. */
   readonly answerToPlain: (answer: Answer) => unknown;
-  /** Returns whether a command can wait for a short time, to be written together with others. By default, none can. */
+  /** Returns whether a command can wait for a short time, to be written together with others. By default, no command waits. */
   readonly canWait?: ((command: Uint8Array) => boolean) | undefined;
-  /** Returns the number of writes for which a command stands, for the `traffic` in the status. Default 1. */
+  /** Returns how many writes a command contains, for the `traffic` in the status. Default 1. */
   readonly writesIn?: ((command: Uint8Array) => number) | undefined;
   readonly rewriter?: Rewriter | undefined;
   readonly rights?: CommandRights | undefined;
@@ -135,21 +138,21 @@ const CONSISTENCY = {
 } as const satisfies Record<ReadType, string>;
 
 /**
- * The connection is closed when more than this many times `maxOutstanding` responses are held back. A client that is
- * merely slow does not get there: this one keeps sending without reading any responses.
+ * The connection is closed when more than this many times `maxOutstanding` responses are held back. A slow client never reaches this limit;
+ * only a client that keeps sending without reading responses does.
  */
 const CLOSE_FACTOR = 8;
 
 /**
- * Maximum size in bytes of the unanswered queries of all clients together, without the first `SMALL_BYTES` of each. Queries that wait for a
- * change can stay forever, so they must leave room for the others.
+ * Maximum size in bytes of the unanswered queries of all clients together, not counting the first `SMALL_BYTES` of each query. Queries that
+ * wait for a change can stay forever, so they must leave room for the others.
  */
 const MAX_QUERY_BYTES_OF_ALL = { running: 8 * 2 ** 20, waiting: 4 * 2 ** 20 };
 
-/** A request about the members needs as much memory as a query of this size. */
+/** Size in bytes that a membership request counts for in the memory limit of queries. */
 const MEMBER_REQUEST_BYTES = 4096;
 
-/** A query or a response of this size is only limited by its number. */
+/** Queries and responses up to this size in bytes are exempt from the size limits. Only their number is limited. */
 const SMALL_BYTES = 256;
 
 /**
@@ -159,10 +162,13 @@ const SMALL_BYTES = 256;
 const MAX_WAITING_OF_ALL = 65_536;
 const WAITING_ALWAYS_ALLOWED = 16;
 
-/** For this time in milliseconds, the success of a ping also answers others. Otherwise each idle client would cause rounds of heartbeats. */
+/** Time in milliseconds for which a successful ping also answers later pings. Otherwise each idle client would cause heartbeat rounds. */
 const PONG_LIFE_MS = 50;
 
-/** If this node falls silent, its clients open about one connection to other members in this time (`client/successor.ts`). */
+/**
+ * Milliseconds per client over which the clients spread their connections to other members if this node goes silent
+ * (`client/successor.ts`).
+ */
 const SPREAD_MS_PER_CLIENT = 2;
 
 const CANCELLED = rejection("RAFT_ABORTED", "the client has cancelled the request");
@@ -175,7 +181,7 @@ const TOO_MANY_WAITING = rejection(
 
 const UNREAD = "clients have not read earlier responses of this member yet";
 const NO_ROOM_FOR_ANSWER = rejection("RAFT_OVERLOADED", UNREAD);
-/** The client sends the command again. Its session may still have the result then. */
+/** The error for a result that does not fit in the outbox. The client resends the command, and its session may still have the result. */
 const NO_ROOM_FOR_RESULT = new RaftError("RAFT_OVERLOADED", UNREAD, { outcome: "unknown" });
 
 /** State that all client connections of a host share. */
@@ -189,13 +195,13 @@ interface SharedState {
   readonly unread: Unread;
   /** Number of requests that wait for a change. */
   waiting: number;
-  /** See `MAX_QUERY_BYTES_OF_ALL`. */
+  /** Total size in bytes of the unanswered queries, as limited by `MAX_QUERY_BYTES_OF_ALL`. */
   queryBytes: number;
-  /** When the node has last shown for a ping that it takes part in the cluster. */
+  /** When a ping last confirmed that this node takes part in the cluster. */
   pongAt: number;
   /** Number of failed requests by error code. */
   readonly errors: Record<string, number>;
-  /** Whether an event for monitoring follows the running code. */
+  /** Whether a monitoring event is already scheduled. */
   isReportDue: boolean;
 }
 
@@ -239,17 +245,17 @@ export class ClientServer<Query, Result, Answer>
   readonly #guard: Guard;
   readonly #outbox: Outbox;
   readonly #reader: Reader = { hasGone: false, onGone: new Set() };
-  /** The id of the last request. A repeated id would take the place of a request that waits, which could then never be ended. */
+  /** The id of the last request. Ids must increase: a repeated id would overwrite a waiting request, which could then never be ended. */
   #lastId = -1;
   /** Number of requests that the node has not answered, except those that wait. */
   #outstanding = 0;
   /** The requests that wait for a change, each with the function that ends it. */
   readonly #waiting = new Map<number, (error: RaftError) => void>();
-  /** The number of writes in each unanswered command that has more than one. */
+  /** Number of writes per unanswered command, by request id. Commands with exactly one write are left out. */
   readonly #packs = new Map<number, number>();
-  /** The part of each large query in `SharedState.queryBytes`, until it is answered. */
+  /** Bytes that each unanswered large query adds to `SharedState.queryBytes`, by request id. */
   readonly #largeQueries = new Map<number, number>();
-  /** The highest number of requests that have waited at once. So many responses can come at once. */
+  /** The highest number of requests that have waited at once. That many responses can become ready together. */
   #maxWaited = 0;
   #closed = false;
 
@@ -284,7 +290,7 @@ export class ClientServer<Query, Result, Answer>
     this.#respond({ type: "cluster", clusterUid, addresses, stateMachine, sender });
   }
 
-  /** Throws if the frame is invalid, which closes the connection. */
+  /** Handles the requests in a frame. Throws if the frame is invalid, which closes the connection. */
   onFrame(frame: Uint8Array): void {
     for (const request of decodeRequests(frame)) {
       if (request.id <= this.#lastId)
@@ -361,8 +367,8 @@ export class ClientServer<Query, Result, Answer>
   }
 
   /**
-   * Responds with a result or an answer. Serialization errors are caught here. If one reached the node, it would stop, and the client's retry
-   * would stop the next node.
+   * Responds with a result or an answer. Serialization errors are caught here. Such an error would otherwise stop the node, and the
+   * client's retry would stop the next node.
    */
   #complete(id: number, index: LogIndex, given: Result | Answer, kind: "result" | "answer"): void {
     const { toPlain, answerToPlain } = this.#options;
@@ -498,7 +504,9 @@ export class ClientServer<Query, Result, Answer>
     return false;
   }
 
-  /** Each client may have one large query, so that greedy clients cannot keep the others from asking. */
+  /**
+   * Whether a query exceeds the shared size limit. Each client may always have one large query, so that greedy clients cannot block others.
+   */
   #lacksRoom(id: number, kind: keyof typeof MAX_QUERY_BYTES_OF_ALL): boolean {
     const isAdditional = this.#largeQueries.size > 1 && this.#largeQueries.has(id);
     return isAdditional && this.#shared.queryBytes > MAX_QUERY_BYTES_OF_ALL[kind];
@@ -589,12 +597,12 @@ function failureOf(cause: unknown): RaftError {
   return rejection("RAFT_QUERY_FAILED", `cannot read the state: ${messageOf(cause)}`, { cause });
 }
 
-/** Maximum time in milliseconds that a command waits. */
+/** Maximum time in milliseconds for which `PatientCommands` delays a command. */
 const MAX_WAIT_MS = 20;
 
 /**
- * Delays commands that are not urgent until another one arrives, so that both are written to the log together. Each write costs every
- * member much more than another command in the same write.
+ * Delays non-urgent commands until an urgent command arrives, so that they are written to the log together. For every member, an extra
+ * write costs much more than an extra command in the same write.
  */
 class PatientCommands {
   readonly #clock: Clock;
@@ -611,7 +619,7 @@ class PatientCommands {
     this.#timer ??= this.#clock.setTimer(MAX_WAIT_MS, () => this.submitAll());
   }
 
-  /** Must be called with each command that does not wait. */
+  /** Submits all delayed commands. Call it whenever an urgent command arrives. */
   submitAll(): void {
     if (this.#waiting.length === 0) return;
     this.#timer?.cancel();

@@ -24,7 +24,7 @@ import type { LargeResult } from "./large-results.ts";
 /** Maximum span of the sequence numbers whose results are kept for a session. */
 export const MAX_WINDOW: number = 2 ** 20;
 
-/** Each session in memory counts as so many sequence numbers. This limits the time that saving takes. */
+/** Each unsaved session counts as this many sequence numbers toward `Bounds.unsavedNumbers`. This limits the time that saving takes. */
 const NUMBERS_PER_SESSION = 16;
 
 /** Stands for a result that the state machine has not returned yet, or that is stored in `LargeResults`. */
@@ -57,7 +57,7 @@ export class Session<Result> implements Queued<Session<Result>> {
   lastIndex: LogIndex;
   /** `undefined` if the session was not used since it was saved. */
   results: Results<Result> | undefined = undefined;
-  /** Position in the queue, which alone changes these three properties. */
+  /** Position in the `LinkedQueue`. Only the queue changes these three properties. */
   isQueued = false;
   ahead: Session<Result> | undefined = undefined;
   behind: Session<Result> | undefined = undefined;
@@ -94,17 +94,17 @@ export class SessionTable<Result> {
   readonly #sessions = new Map<LogIndex, Session<Result>>();
   readonly #large: LargeResults<Result>;
   /**
-   * Forgotten records whose results are large or not known yet. Their results are deleted at the end of the batch, because copies of
-   * their commands that come earlier in the batch still get them.
+   * Forgotten records whose results are large or not known yet. Those results are deleted only at the end of the batch, because duplicate
+   * commands earlier in the batch still need them.
    */
   #forgotten: CachedResult<Result>[] = [];
   readonly #onForget = (record: CachedResult<Result>): void => {
     if (!hasResult(record)) this.#forgotten.push(record);
   };
-  /** The sequence numbers that the results in memory take up. */
+  /** Count of the sequence numbers that the unsaved results span. */
   #unsavedNumbers = 0;
   readonly #bounds: Bounds;
-  /** The same sessions again, the least recently used one first. */
+  /** All sessions, the least recently used first. */
   readonly #byUse = new LinkedQueue<Session<Result>>();
 
   constructor(saved: Table<SavedItem<Result>>, bounds: Bounds, largeBytes: number = 0) {
@@ -162,7 +162,10 @@ export class SessionTable<Result> {
     this.#byUse.add(session);
   }
 
-  /** Makes a session the most recently used one, and returns its results. Forgets those below `lowest`, for which the client no longer waits. */
+  /**
+   * Makes a session the most recently used one, and returns its results. Forgets the results below `lowest`, because the client no longer
+   * waits for them.
+   */
   touch(session: Session<Result>, { index, time }: Moment, lowest: number): Results<Result> {
     const results = session.results ?? this.#keep(session, this.resultsOf(session));
     if (this.#byUse.last !== session) {
@@ -194,7 +197,9 @@ export class SessionTable<Result> {
     this.#saved.delete(keyOf(session));
   }
 
-  /** Must be called at the end of each batch, when all results are stored and copies are answered. */
+  /**
+   * Deletes forgotten large results, and saves if necessary. Call it after each batch, when all results are stored and copies are answered.
+   */
   endBatch(): void {
     if (this.isFull) this.save();
     if (this.#forgotten.length === 0) return;
@@ -272,7 +277,7 @@ function newRecord<Result>(index: LogIndex): CachedResult<Result> {
   return { type: "applied", index, result: NOT_HERE };
 }
 
-/** Takes back the record of a command that had no effect. */
+/** Marks a command as having had no effect, so that its next copy is executed. */
 export function makeVoid(record: CachedResult<unknown>): void {
   record.result = VOID;
 }
@@ -324,7 +329,7 @@ function fieldsOf<Result>(use: SessionUse, results: Results<Result>): unknown[] 
   return [id, bytesOf(key), lastActive, lastIndex, results.lowest, records];
 }
 
-/** Also checks the results, so that an invalid snapshot is refused at once. */
+/** Decodes a saved session's id, key and last use. Also checks its results, so that an invalid snapshot is refused at once. */
 function useFrom(fields: readonly unknown[]): SessionUse {
   const [, id, key, lastActive, lastIndex] = fields;
   resultsFrom(fields);

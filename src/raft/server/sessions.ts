@@ -75,20 +75,20 @@ export interface SessionOptions<Result> {
    */
   readonly maxSessions?: number | undefined;
   /**
-   * Maximum number of results that are kept per session, up to 2^20. Default 1024. A command is refused if its number is
-   * at least this much above the lowest outstanding number. Of results larger than 64 bytes, only the last 4 MiB of all
-   * sessions together are kept.
+   * Maximum number of results that are kept per session, up to 2^20. Default 1024. A command is refused if its number exceeds the lowest
+   * outstanding number by this much or more. Results larger than 64 bytes share a limit of 4 MiB across all sessions, and the oldest are
+   * dropped first.
    *
    * @internal
    */
   readonly maxResultsPerSession?: number | undefined;
   /** Converts a result that the state machine has just returned to the plain data that is kept. By default it is kept as it is. */
   readonly keep?: ((result: Result) => Result) | undefined;
-  /** Returns whether a result says that the command had no effect, and may be sent again with the same number. By default, none does. */
+  /** Returns whether a result means that the command had no effect and may be resent with the same number. Default: always false. */
   readonly isProvisional?: ((result: Result) => boolean) | undefined;
   /**
-   * Replaces `apply` of a state machine that can end a batch early (see `StateMachine.stopsEarly`). It gets the commands one by one, because
-   * each changes its session as soon as it is taken.
+   * Used instead of `apply` for a state machine that can end a batch early (see `StateMachine.stopsEarly`). It takes the commands one by
+   * one, because taking a command already updates the command's session.
    */
   readonly applyEach?: ApplyEach<Result> | undefined;
   /**
@@ -98,7 +98,7 @@ export interface SessionOptions<Result> {
   readonly tables?: Tables | undefined;
 }
 
-/** Applies the commands that `next` returns, until there are no more or they need `maxBytes`. Returns their results. */
+/** Applies the commands that `next` returns, until none is left or they have used `maxBytes` of memory. Returns their results. */
 type ApplyEach<Result> = (
   next: () => AppliedCommand | undefined,
   maxBytes?: number,
@@ -138,7 +138,7 @@ export function withSessions<Result, Query, Answer>(
   return new SessionMachine(machine, options, timeline, bounds);
 }
 
-/** A plain command has the result of the state machine. All others have a `SessionResult`. */
+/** The result of a log entry: the state machine's own result for a command without a session, otherwise a `SessionResult`. */
 export type LoggedResult<Result> = Result | SessionResult<Result>;
 
 type Results<Result> = readonly LoggedResult<Result>[];
@@ -170,7 +170,7 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
   readonly #limits: typeof defaults & Bounds;
   readonly #keep: (result: Result) => Result;
   readonly #isProvisional: (result: Result) => boolean;
-  /** The tables of the sessions. They are also those of the state machine if `#isShared` is set. */
+  /** The tables that store the sessions. If `#isShared` is set, the state machine uses the same tables. */
   #tables: Tables;
   readonly #isShared: boolean;
   #saved: Table<SavedItem<Result>>;
@@ -254,7 +254,7 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
     return applyRest();
   }
 
-  /** Passes the new commands after those with `answers` to the state machine as a single batch, and adds the answers. */
+  /** Applies the next batch of commands that have no entry in `answers` yet, and appends their results to `answers`. */
   #applyBatch(
     commands: readonly AppliedCommand[],
     answers: LoggedResult<Result>[],
@@ -305,7 +305,10 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
     return payload === undefined ? 1 : this.#machine.writesIn(payload);
   }
 
-  /** A client needs a session to delete something, and the number of sessions is limited. */
+  /**
+   * Accepts opening and closing sessions on a full disk: deletes need a session, and sessions are limited. Asks the inner machine about the
+   * rest.
+   */
   whenDiskIsFull(payload: Uint8Array): FullDiskAdvice {
     const command = decodeSessionCommand(payload);
     if (command === undefined) return "refuse";
@@ -328,8 +331,8 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
   }
 
   /**
-   * Replaces the state by that of a snapshot. Rejects with `RAFT_FORMAT_VERSION`, `RAFT_CORRUPT` or the error of the
-   * inner state machine. The sessions are unchanged then.
+   * Restores the state from a snapshot. Rejects with `RAFT_FORMAT_VERSION`, `RAFT_CORRUPT` or the error of the inner state machine. The
+   * sessions are unchanged then.
    */
   async restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {
     if (this.#isShared) {
@@ -453,8 +456,7 @@ function withPayload({ index, term, time }: AppliedCommand, payload: Uint8Array)
 }
 
 /**
- * Concatenates two streams. Both are started at the first step, because a state machine may capture its state as late
- * as that.
+ * Concatenates two streams. The first read starts both, because a state machine may not capture its state until its stream is first read.
  */
 async function* concatenate(
   head: AsyncIterable<Uint8Array>,

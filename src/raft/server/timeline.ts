@@ -1,6 +1,6 @@
 /**
- * Marks that tell the log of a cluster from another one with the same beginning. If all members are started from older copies of their
- * data, the cluster keeps its id, but uses log indexes and even terms a second time. Clients notice this by the marks
+ * Marks that distinguish two histories of a cluster's log that share the same beginning. If all members are started from older copies of
+ * their data, the cluster keeps its id, but uses log indexes and even terms a second time. Clients notice this by the marks
  * (`client/known-cluster.ts`).
  *
  * Such a second timeline always begins with a new term, because its leader has just been started. So it is enough to mark the first
@@ -15,7 +15,7 @@ import { arrayFrom, decode, encode, naturalFrom } from "../codec/msgpack.ts";
 import { MAX_MARKS } from "../protocol/responses.ts";
 import type { Mark } from "../protocol/responses.ts";
 
-/** One mark is not enough: the first command can be the same in both timelines, for example the expiry of a lease. */
+/** Number of marks per term. One is not enough: both timelines can begin with the same command, for example the expiry of a lease. */
 const MARKS_PER_TERM = 4;
 
 /** Number of bytes at the start of a command that are hashed. They contain the random key of its session. */
@@ -50,7 +50,7 @@ export class Timeline {
     return this.#index;
   }
 
-  /** Returns the marks with a higher log index, in ascending order. Only the last `MAX_MARKS` are kept. */
+  /** Returns the marks after `index`, in ascending order. Only the last `MAX_MARKS` are kept. */
   marksAfter(index: LogIndex): readonly Mark[] {
     return this.#marks.slice(this.#marks.findLastIndex((mark) => mark.index <= index) + 1);
   }

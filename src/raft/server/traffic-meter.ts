@@ -1,4 +1,4 @@
-/** Measures requests of one kind without a record for each of them: adds up the time for which each number of them was unanswered. */
+/** Measures the count and total latency of requests of one kind. It keeps no record per request, but sums unanswered requests over time. */
 
 import type { Clock } from "../interfaces/clock.ts";
 
@@ -8,7 +8,7 @@ export class TrafficMeter {
   #totalMs = 0;
   #unanswered = 0;
   #since = 0;
-  /** Whether `#addTime` has read the clock since the running code began. */
+  /** Whether `#addTime` has already read the clock in the current synchronous run. */
   #isCurrent = false;
 
   constructor(clock: Clock) {

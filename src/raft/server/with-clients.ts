@@ -80,7 +80,7 @@ export interface MachineWithClients<
  * const node = await RaftNode.start({ ...options, ...withClients(new Counter()) });
  * ```
  *
- * A member has one state machine: `RaftNode.start` refuses options into which a second one was spread.
+ * A member has only one state machine. `RaftNode.start` rejects if you spread a second state machine into its options.
  *
  * **Results and answers must be plain data** of at most 8 MiB and 500 levels: `undefined`, `null`, booleans, numbers, strings, `Uint8Array`,
  * and arrays and objects of these. Other values arrive changed (a `Map` becomes an object), or the call of the client rejects
@@ -108,16 +108,16 @@ export function withClients<Result, Query, Answer, Command extends Uint8Array = 
 }
 
 /**
- * Settings that only the store needs (see docs/background/architecture.md). With hooks, all results and answers must be plain data of at most 8 MiB that
- * never changes. Then only the member that sends an object encodes it, instead of every member at once.
+ * Settings that only the store needs (see docs/background/architecture.md). With hooks, all results and answers must be immutable plain
+ * data of at most 8 MiB. So a result is encoded only by the member that sends it, not by every member.
  */
 interface Hooks<Result, Query> extends Pick<SessionOptions<Result>, "isProvisional" | "applyEach"> {
   readonly bounds?: Bounds;
-  /** Called once for a node, when its first client connects. */
+  /** Returns additional options for a node's client server. Called once per node, when its first client connects. */
   readonly serverOf?: (host: ClientHost<Query>) => OwnServer<Query>;
   /**
-   * Returns whether a command of a client can wait for up to 20 ms, to be written together with others. It must not throw, whatever the bytes
-   * are. By default, none can.
+   * Returns whether a command of a client can wait for up to 20 ms, to be written together with others. It must not throw on any input. By
+   * default, no command waits.
    */
   readonly canWait?: ((command: Uint8Array) => boolean) | undefined;
 }
@@ -127,7 +127,7 @@ type OwnServer<Query> = Pick<
   "parseQuery" | "rewriter" | "rights" | "errorIn" | "note"
 >;
 
-/** Like `withClients`, for valid options. */
+/** Like `withClients`, but also accepts `Hooks`, and expects options that were already checked. */
 export function withHooks<Result, Query, Answer, Command extends Uint8Array>(
   stateMachine: StateMachine<Result, Query, Answer, Command>,
   options: WithClientsOptions<Query>,

@@ -16,13 +16,13 @@ import { version as packageVersion } from "../util/version.ts";
 const FORMAT = "quorate-backup";
 const VERSION = 5;
 
-/** Larger blocks are never written. A larger length means that the file is damaged or is not a backup. */
+/** Maximum size of a block in bytes. A larger length means that the file is damaged or is not a backup. */
 const MAX_BLOCK_BYTES = 16 * 1024 * 1024;
 
 /**
- * Writes a backup to a temporary file, which gets its name when it is complete. Returns its size in bytes. Rejects with
- * `RAFT_STORAGE_FAILED`, with an error of the backup, or with `RAFT_INVALID_OPTION` if the file exists and `force` is not set. The
- * temporary file is deleted then.
+ * Writes a backup to `path` and returns its size in bytes. The data goes to a temporary file, which is renamed when it is complete and
+ * deleted after a failure. Rejects with `RAFT_STORAGE_FAILED`, or with the error from reading `backup`. Rejects with `RAFT_INVALID_OPTION`
+ * if the file exists and `force` is not set.
  */
 export async function writeBackup(
   path: string,
@@ -53,8 +53,8 @@ export async function writeBackup(
 }
 
 /**
- * Checks the whole file and returns its content, which is read again with the chunks. Rejects with `RAFT_CORRUPT` if the file is
- * incomplete or damaged, with `RAFT_FORMAT_VERSION`, or with `RAFT_STORAGE_FAILED` if it cannot be read.
+ * Checks the whole file and returns the backup in it. Iterating over the backup's `chunks` reads the file again. Rejects with
+ * `RAFT_CORRUPT` if the file is incomplete or damaged, with `RAFT_FORMAT_VERSION`, or with `RAFT_STORAGE_FAILED` if it cannot be read.
  */
 export async function readBackup(path: string): Promise<Backup> {
   let header: readonly unknown[] | undefined;
@@ -70,7 +70,7 @@ export async function readBackup(path: string): Promise<Backup> {
   return { createdAt, index, term, time, stateMachine, chunks: chunksIn(path) };
 }
 
-/** Returns the bytes of the file of a backup, for a pipe or an upload. */
+/** Encodes a backup as a stream of bytes in the backup file format, for a pipe or an upload. */
 export function encodeBackup(backup: Backup): AsyncIterable<Uint8Array> {
   return encodeBlocks(bodiesOf(backup));
 }
@@ -90,7 +90,7 @@ function headerFrom(path: string, bytes: Uint8Array): readonly unknown[] {
   throw new RaftError("RAFT_FORMAT_VERSION", `the backup ${path} ${problem}`);
 }
 
-/** Yields the state in the file of a backup. */
+/** Yields the chunks of the state that a backup file contains. */
 export async function* chunksIn(path: string): AsyncGenerator<Uint8Array> {
   let isHeader = true;
   for await (const bytes of blocksIn(path)) {
@@ -99,7 +99,7 @@ export async function* chunksIn(path: string): AsyncGenerator<Uint8Array> {
   }
 }
 
-/** Yields the blocks of a file and verifies them, without the last one, which is empty. */
+/** Verifies and yields the blocks of a backup file, except the empty block at the end. */
 async function* blocksIn(path: string): AsyncGenerator<Uint8Array> {
   const file = createReadStream(path);
   try {

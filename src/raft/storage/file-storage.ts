@@ -26,20 +26,20 @@ export interface FileStorageOptions {
    */
   readonly segmentBytes?: number | undefined;
   /**
-   * Whether writes of up to 1 KiB, such as those of single commands, are synchronous and block the event loop. This is
-   * faster than to use another thread, as long as most of these writes take at most half a millisecond. If the disk is
-   * slower, they block the event loop for less than 1 % of the time. If the disk hangs, one write blocks it until the disk
-   * responds. Use `false` if a disk must never block the process. Only on Linux. Default `true`.
+   * Whether writes of up to 1 KiB, such as single commands, are synchronous and block the event loop. This is faster than using another
+   * thread, as long as most of these writes take at most half a millisecond. On a slower disk, they block the event loop for less than 1 %
+   * of the time. If the disk hangs, one write blocks the event loop until the disk responds. Use `false` if a disk must never block the
+   * process. The option only has an effect on Linux. Default `true`.
    */
   readonly inlineWrites?: boolean | undefined;
   /**
-   * The cluster refuses new data with `RAFT_NO_SPACE` when fewer bytes are free on the disk. Minimum 1 MiB. Default 256 MiB, or a third
-   * of a smaller disk, or two thirds of a smaller `quotaBytes`.
+   * Number of bytes to keep free on the disk. With less free space, the cluster refuses new data with `RAFT_NO_SPACE`. Minimum 1 MiB. The
+   * default is the smallest of 256 MiB, a third of the disk, and two thirds of `quotaBytes` if that option is set.
    */
   readonly reserveBytes?: number | undefined;
   /**
-   * The cluster also refuses new data when the files in the folder have more bytes. Minimum 8 MiB. Default: almost half of the disk,
-   * because a member that receives a snapshot has the state twice for a while.
+   * Maximum total size in bytes of the files in the folder. Above this size, the cluster refuses new data. Minimum 8 MiB. Default: almost
+   * half of the disk, because a member that receives a snapshot holds two copies of the state for a while.
    */
   readonly quotaBytes?: number | undefined;
 }

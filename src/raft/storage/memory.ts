@@ -5,7 +5,7 @@ import type { Storage } from "../interfaces/storage.ts";
 import type { LogFolder } from "./log/folder.ts";
 import { LogStorage } from "./log/storage.ts";
 
-/** Segments are small, because a test can have many storages. */
+/** Size of a segment in bytes. It is small, because a test can have many storages. */
 const SEGMENT_BYTES = 64 * 1024;
 
 /** A disk in memory: the data of a `memoryStorage`. Only one storage at a time can have it open. */
@@ -20,13 +20,13 @@ export class MemoryDisk {
   }
 
   /**
-   * Returns the files of this disk. Each call takes one step of the promise queue.
+   * Returns the files of this disk. Each file operation takes one microtask.
    *
    * @internal
    */
   folder(): LogFolder {
     const files = this.#files;
-    /** Calls `action` in the next step, if the folder is still open then. */
+    /** Calls `action` in the next microtask. Rejects if the folder is no longer open by then. */
     const soon = async <Value>(action: () => Value): Promise<Value> => {
       await Promise.resolve();
       if (this.#owner !== folder) throw new Error("the memory disk has crashed or is not open");
@@ -81,7 +81,7 @@ export function memoryStorage(disk: MemoryDisk = new MemoryDisk()): Storage {
   return new LogStorage(disk.folder(), { segmentBytes: SEGMENT_BYTES });
 }
 
-/** Returns the bytes of a file with zeros up to `size`. Copies them only now and then, because snapshots grow with each chunk. */
+/** Returns the file padded with zeros to `size`. It doubles the capacity when it must copy, because snapshots grow with each chunk. */
 function enlarged(file: Buffer, size: number): Buffer {
   if (size <= file.length) return file;
   if (size <= file.buffer.byteLength) return Buffer.from(file.buffer, 0, size);

@@ -12,7 +12,10 @@ const CACHE_OVERHEAD_BYTES = 200;
 /** Estimated size in bytes of a change without its key and its value. */
 export const CHANGE_BYTES = 32;
 
-/** Changes of smaller records only count by their number, because a command is hardly smaller. */
+/**
+ * Size in bytes from which a changed record counts with its own size. Smaller records are only counted, because they are hardly larger than
+ * a command.
+ */
 const LARGE_BYTES = 1024;
 
 /** Takes the place of a value that was deleted. */
@@ -38,7 +41,7 @@ export class Usage {
   /** Size of the changes since the last flush began, and of those that are being written. */
   recentBytes = 0;
   flushingBytes = 0;
-  /** The caches of all tables, and the size of the values that they have got since they have last grown older. */
+  /** The caches of all tables. `cachedBytes` is the size of the values that were added to them since the last call of `age`. */
   readonly caches: { age(): void }[] = [];
   cachedBytes = 0;
 
@@ -57,8 +60,8 @@ export class DurableTable<Value> implements Table<Value> {
   /** Number of changes since the last flush began. A record that has changed several times counts several times. */
   changesSinceFlush = 0;
   /**
-   * Size in bytes of the large records that were read and then changed since the last flush began. Deleted ones are among them,
-   * because their content is often moved to another table.
+   * Size in bytes of the large records that were read and then changed since the last flush began. Deleted records count, too, because
+   * their content is often moved to another table.
    */
   largeBytesSinceFlush = 0;
   /** Changes that are being written. They do not change any more. */
@@ -134,7 +137,7 @@ export class DurableTable<Value> implements Table<Value> {
     return mergeChanges(this.#recent.range(range), this.#flushing.range(range), orderOf(range));
   }
 
-  /** Returns the changes since the last flush, in any order. They are being written from now on. */
+  /** Starts a flush, and returns the changes since the last flush in any order. */
   beginFlush(): Iterable<Change<Value>> {
     this.#flushing = this.#recent;
     this.#recent = this.#flushing.successor();
@@ -144,7 +147,7 @@ export class DurableTable<Value> implements Table<Value> {
     return this.#flushing;
   }
 
-  /** The changes of `beginFlush` are in the database. */
+  /** Ends a flush. Call it when the changes from `beginFlush` are in the database. */
   endFlush(): void {
     this.#flushing = new HashedRanges(this.#usage.bounds.hashedKeys);
   }
@@ -193,10 +196,7 @@ function orderOf({ reverse = false }: KeyRange): (left: string, right: string) =
   return reverse ? (left, right) => left > right : (left, right) => left < right;
 }
 
-/**
- * Merges two sorted sources. If both contain a key, that of `newer` counts. `precedes` says whether a key comes before another
- * one in both sources.
- */
+/** Merges two sorted sources. If both contain a key, the entry from `newer` wins. `precedes` defines the sort order of both sources. */
 function* mergeChanges<Value>(
   newer: Iterator<Change<Value>>,
   older: Iterable<Change<Value>>,
@@ -214,8 +214,8 @@ function* mergeChanges<Value>(
 }
 
 /**
- * Applies sorted changes to the sorted entries in `pages`. Yields pages of limited size, at least one. Calls `pause` after a limited
- * number of changes, because these take no time to arrive: without it, many of them would hold up the event loop.
+ * Applies sorted changes to the sorted entries in `pages`, and yields at least one page of limited size. Calls `pause` after every
+ * `pageSize` changes, because a long run of in-memory changes would otherwise block the event loop.
  */
 export async function* applyChanges<Value>(
   changes: Iterator<Change<Value>>,
@@ -253,8 +253,8 @@ export async function* applyChanges<Value>(
 }
 
 /**
- * Merges two sorted sources of pages, as they are when the first page is requested. If both contain a key, that of `newer` counts. Yields at
- * least one page.
+ * Merges two sorted sources of pages, as they are when the first page is requested. If both contain a key, the entry from `newer` wins.
+ * Yields at least one page.
  */
 export async function* mergePages<Value>(
   newer: AsyncGenerator<readonly Change<Value>[]>,
@@ -293,7 +293,7 @@ class Cache<Value> {
   readonly #usage: Usage;
   /** Values that were used since the last call of `age`. */
   #recent = new Map<string, Sized<Value>>();
-  /** Values that were last used before that call. The next call of `age` drops them. */
+  /** Values that have not been used since the last call of `age`. The next call drops them. */
   #former = new Map<string, Sized<Value>>();
 
   constructor(usage: Usage) {
@@ -325,7 +325,7 @@ class Cache<Value> {
     this.#recent = new Map();
   }
 
-  /** Returns the size of the value in bytes, or 0 if the cache did not have it. */
+  /** Removes a value from the cache. Returns its size in bytes, or 0 if the cache did not have it. */
   delete(key: string): number {
     const found = this.#recent.get(key) ?? this.#former.get(key);
     if (found === undefined) return 0;

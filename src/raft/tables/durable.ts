@@ -13,8 +13,9 @@
  * - A snapshot is restored in many batches, as a new generation. The next flush makes this generation current. Then the others
  *   are deleted.
  * - One command can change more than fits into memory, for example if a million keys expire. Its changes are then *staged* in many batches.
- *   The next flush marks them as complete, and moves them to their places. `open` goes on with that, or deletes them if they are incomplete.
- * - Each value has a checksum, because LevelDB does not verify its own ones when it reads.
+ *   The next flush marks them as complete, and moves them to their final keys. `open` finishes an interrupted move, or deletes the staged
+ *   changes if they are incomplete.
+ * - Each value has a checksum, because LevelDB does not verify its own checksums when it reads.
  */
 
 import { crc32 } from "node:zlib";
@@ -51,20 +52,20 @@ import {
 import type { StoreKeys, TableChange, TableRecord, TableStore } from "./records.ts";
 
 const VERSION = 2;
-/** The version while staged changes are being moved, because an older build would not see them. */
+/** The format version while staged changes are being moved. It keeps older builds out, because they would not see these changes. */
 const VERSION_WHILE_MOVING = 3;
 const CHECKSUM_BYTES = 4;
 
-/** Begins the paths of staged changes. It comes after the names of all tables. */
+/** Prefix of the paths of staged changes. It sorts after the names of all tables. */
 const STAGED = "~";
 const NOTE = "~~note";
 const STAGED_BATCH_BYTES = 128 * 1024;
 const DELETION = new Uint8Array(0);
 
-/** The paths of all tables. */
+/** The key range that covers the records of all tables. */
 const ALL = { start: "", end: STAGED, reverse: false };
 
-/** A damaged record has no value. */
+/** A page of records. The value of a damaged record is `undefined`. */
 type Page = readonly (readonly [path: string, value: Uint8Array | undefined])[];
 
 /** The content of the `meta` record. */
@@ -82,14 +83,14 @@ interface TableChanges {
   readonly changes: Iterable<Change<unknown>>;
 }
 
-/** Returns the tables in a store, which they open and close. They can be opened once. */
+/** Returns tables that keep their data in `store`. The tables open and close the store, and can be opened only once. */
 export function durableTables(store: TableStore, clock: Clock, bounds: Bounds = BOUNDS): Tables {
   return new DurableTables(store, clock, bounds);
 }
 
 class DurableTables implements Tables, DurableState, TableMemory {
   readonly #usage: Usage;
-  /** Whether there are staged changes, and whether they wait for a flush or one is moving them. */
+  /** The state of the staged changes: there are none, they are waiting for a flush, or a flush is moving them. */
   #stage: "empty" | "waiting" | "moving" = "empty";
   readonly #store: TableStore;
   readonly #clock: Clock;
@@ -100,12 +101,12 @@ class DurableTables implements Tables, DurableState, TableMemory {
   #number = 0;
   /** The generation that is being read. After a restore it is newer than that in `#meta`, until the next flush. */
   #generation = 0;
-  /** The last flush, and the removal of other generations. They never reject. */
+  /** Promises for the last flush and for the removal of other generations. They never reject. */
   #flushing: Promise<void> = Promise.resolve();
   #clearing: Promise<void> = Promise.resolve();
   /** Set when damaged data was read. */
   #damage: RaftError | undefined;
-  /** Whether `records` or a snapshot has passed over damage, and whether the next snapshot may do so. */
+  /** Whether `records` or a snapshot has skipped damaged records, and whether the next snapshot may skip them. */
   #hasPassedDamage = false;
   #skipsDamage = false;
   /** The last batch. After a failed batch or flush, all later ones fail, too. */
@@ -156,7 +157,10 @@ class DurableTables implements Tables, DurableState, TableMemory {
     return this.#meta.index;
   }
 
-  /** Only the last change of each record is in memory. All changes count as equally large, except those of large records. */
+  /**
+   * Estimates the size of the unflushed changes in bytes. Only the last change of each record is in memory. All changes count as equally
+   * large, except changes to large records.
+   */
   unflushedBytes(commandBytes: number): number {
     let changes = 0;
     let records = 0;
@@ -268,7 +272,7 @@ class DurableTables implements Tables, DurableState, TableMemory {
     this.#begin(0);
   }
 
-  /** Returns whether there is usable data. If so, the store is open. */
+  /** Opens the existing store and returns `true` if its data is usable. Otherwise returns `false` and leaves the store closed. */
   async #openExisting(): Promise<boolean> {
     try {
       await this.#store.open({ isNew: false });
@@ -290,7 +294,7 @@ class DurableTables implements Tables, DurableState, TableMemory {
     return isUsable;
   }
 
-  /** Returns `false` if the data is incomplete, or belongs to another log. Throws `RAFT_FORMAT_VERSION`. */
+  /** Reads the `meta` record. Returns `false` if the data is incomplete or belongs to another log. Throws `RAFT_FORMAT_VERSION`. */
   async #readMeta(): Promise<boolean> {
     const found: TableRecord[] = [];
     const range = { start: "meta/", end: "meta0", reverse: false };
@@ -336,7 +340,7 @@ class DurableTables implements Tables, DurableState, TableMemory {
     if (isNewGeneration) this.#clearOthers();
   }
 
-  /** Writes the changes in memory: as one batch, or to the stage unless that is empty. */
+  /** Writes the in-memory changes as one batch. If staging has begun, writes them as staged changes instead. */
   async #writeChanges(meta: Meta, options: { readonly sync: boolean }): Promise<void> {
     const changes = encoded(this.#changesOf((table) => table.beginFlush()));
     Object.assign(this.#usage, { recentBytes: 0, flushingBytes: this.#usage.recentBytes });
@@ -383,7 +387,9 @@ class DurableTables implements Tables, DurableState, TableMemory {
     }
   }
 
-  /** Without `given`, the `meta` record keeps its content. */
+  /**
+   * Writes the changes and a new `meta` record as one batch. `given` is the content of that record; by default, the content stays the same.
+   */
   #write(
     given: Meta | undefined,
     changes: Iterable<TableChange>,
@@ -426,7 +432,7 @@ class DurableTables implements Tables, DurableState, TableMemory {
     );
   }
 
-  /** Reads all records in the database. If it cannot read any further, the last record is a damaged one. */
+  /** Reads the records of a range, including damaged records. If damage stops the read, the last page holds one record without a value. */
   async *#pagesDespiteDamage(range: StoreKeys): AsyncGenerator<Page> {
     let last = "";
     try {
@@ -515,7 +521,7 @@ class DurableTables implements Tables, DurableState, TableMemory {
     return error;
   }
 
-  /** Adds a second `meta` record. */
+  /** Marks the database as damaged by adding a second `meta` record, so that the next `open` does not use the data. */
   async #markDamage(): Promise<void> {
     const path = "meta/damaged";
     const mark: TableChange = [path, seal(path, new Uint8Array(0))];
@@ -557,7 +563,7 @@ function* encoded(tables: readonly TableChanges[]): Generator<Change<Uint8Array>
   }
 }
 
-/** Yields the changes of the store for those of tables. Encodes each value when it is needed. `deletion` is the record of a deleted key. */
+/** Converts table changes to store changes, and adds each checksum on demand. `deletion` is the record to write for a deleted key. */
 function* sealed(
   prefix: string,
   changes: Iterable<Change<Uint8Array>>,
@@ -598,7 +604,7 @@ function unseal(path: string, record: Uint8Array): Uint8Array {
   throw new RaftError("RAFT_CORRUPT", `the record ${path} has a wrong checksum`);
 }
 
-/** Returns `undefined` if the checksum is wrong. */
+/** Returns the value of a record without its checksum, or `undefined` if the checksum is wrong. */
 function contentOf(path: string, record: Uint8Array): Uint8Array | undefined {
   const value = record.subarray(CHECKSUM_BYTES);
   const isRight =

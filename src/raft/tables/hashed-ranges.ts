@@ -6,21 +6,21 @@
 import type { KeyRange } from "../interfaces/tables.ts";
 import { compareText } from "../codec/text.ts";
 
-/** The keys from `first` on, up to the first key of the next part. */
+/** One hash map, which holds the keys from `first` up to the first key of the next part. */
 interface Part<Value> {
   readonly first: string;
   readonly values: Map<string, Value>;
-  /** Whether an iteration uses this part, which must not change any more then. */
+  /** Whether an iteration uses this part. If so, the part must be copied before it is changed. */
   isShared: boolean;
 }
 
 export class HashedRanges<Value> {
-  /** In ascending order. The first part begins with the empty string. */
+  /** The parts in ascending order of their keys. The first part begins with the empty string. */
   readonly #parts: Part<Value>[] = [newPart("")];
   readonly #maxKeys: number;
   #size = 0;
 
-  /** A part with more than `maxKeys` keys is divided. */
+  /** Creates an empty map. A part is split when it has more than `maxKeys` keys. */
   constructor(maxKeys: number) {
     this.#maxKeys = maxKeys;
   }
@@ -34,7 +34,7 @@ export class HashedRanges<Value> {
     return this.#parts[this.#positionOf(key)]?.values.get(key);
   }
 
-  /** Returns the former value. */
+  /** Sets the value of a key, and returns the former value. */
   set(key: string, value: Value): Value | undefined {
     const at = this.#positionOf(key);
     const part = this.#ownPart(at);
@@ -48,7 +48,7 @@ export class HashedRanges<Value> {
     return undefined;
   }
 
-  /** Returns the former value. */
+  /** Deletes a key, and returns its former value. */
   delete(key: string): Value | undefined {
     const values = this.#ownPart(this.#positionOf(key))?.values;
     const former = values?.get(key);

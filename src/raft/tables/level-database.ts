@@ -30,13 +30,13 @@ const FREE_DESCRIPTORS = 32;
 
 const READ_BYTES = 1024 * 1024;
 
-/** The open files of this process on Linux, and the arguments of fcntl(2) that close one in child processes. */
+/** The Linux folder that lists this process's open files, and the fcntl(2) arguments that set close-on-exec on a file. */
 const DESCRIPTORS = "/proc/self/fd";
 const F_SETFD = 2;
 const FD_CLOEXEC = 1;
 const DESCRIPTORS_PER_TURN = 256;
 
-/** The types of `level` lack these methods, because they do not exist in browsers. */
+/** A LevelDB database. Adds the methods that the types of `level` leave out because they do not exist in browsers. */
 type Database = Level<string, Uint8Array> & {
   approximateSize<Key>(start: Key, end: Key, options?: { keyEncoding: string }): Promise<number>;
   compactRange<Key>(start: Key, end: Key, options?: { keyEncoding: string }): Promise<void>;
@@ -82,7 +82,7 @@ export async function openLevel(
   }
 }
 
-/** Watches the files that LevelDB keeps open. It does not tell which ones these are. */
+/** Watches the files that LevelDB keeps open. LevelDB itself does not report which files these are. */
 class OpenFiles {
   readonly #path: string;
   readonly #lock: FileId;
@@ -94,7 +94,7 @@ class OpenFiles {
     this.#lock = lock;
   }
 
-  /** Resolves with the path of the folder if it was deleted or replaced, or with that of a missing file. */
+  /** Checks for lost files. Resolves with the folder's path if the folder was deleted or replaced, or with the path of a missing file. */
   async findLost(): Promise<string | undefined> {
     if (await isGone(join(this.#path, LOCK_FILE), this.#lock)) return this.#path;
     // A listing can miss both logs if LevelDB replaces one by the next in the meantime.
@@ -103,8 +103,8 @@ class OpenFiles {
   }
 
   /**
-   * Keeps child processes from inheriting the files, which LevelDB opens without `O_CLOEXEC` (google/leveldb#623). It opens a new log from time
-   * to time, so call this repeatedly. Needs `/proc`, and does nothing without it. Never rejects.
+   * Keeps child processes from inheriting the files, which LevelDB opens without `O_CLOEXEC` (google/leveldb#623). It opens a new log from
+   * time to time, so call this repeatedly. Needs `/proc`, and does nothing without it. Never rejects.
    */
   async hideFromChildren(): Promise<void> {
     if (process.platform !== "linux") return;
@@ -133,7 +133,7 @@ class OpenFiles {
   }
 }
 
-/** Returns "" if the descriptor was closed in the meantime. The call does not touch a disk. */
+/** Returns the path of an open file descriptor, or "" if it was closed in the meantime. The call does not touch a disk. */
 function pathOf(descriptor: string): string {
   try {
     return readlinkSync(join(DESCRIPTORS, descriptor));
@@ -142,7 +142,7 @@ function pathOf(descriptor: string): string {
   }
 }
 
-/** A compaction needs room for up to 25 files, so they are smaller on a small disk. */
+/** Returns LevelDB's size options. Files are smaller if the disk has little free space, because a compaction needs room for up to 25. */
 async function sizesFor(path: string): Promise<object> {
   const { bavail, bsize } = await statfs(path);
   const isSmall = bavail * bsize < 512 * MIB;
@@ -150,10 +150,11 @@ async function sizesFor(path: string): Promise<object> {
 }
 
 /**
- * Returns an iterator that sees the records of this moment, and holds no snapshot of LevelDB. While there is one, a compaction keeps several
- * versions of a key and can put them into different files. LevelDB 1.20 then returns old values and deleted records (google/leveldb#320).
+ * Returns an iterator that sees the records of this moment, and holds no snapshot of LevelDB. While a snapshot exists, a compaction keeps
+ * several versions of a key and can put them into different files. LevelDB 1.20 then returns old values and deleted records
+ * (google/leveldb#320).
  *
- * An iterator keeps its files anyway, so it only needs the snapshot to begin. classic-level would keep its own one until the end.
+ * An iterator keeps its files anyway, so it only needs the snapshot to begin. classic-level would keep its own snapshot until the end.
  */
 export function iteratorOf<Key>(
   database: Database,
@@ -167,7 +168,7 @@ export function iteratorOf<Key>(
   return iterator;
 }
 
-/** Converts an error of an open database. */
+/** Converts an error from an open database to `RAFT_CORRUPT` or `RAFT_STORAGE_FAILED`. */
 export function levelFailure(error: unknown, what: string): RaftError {
   const code = codeOf(error) === "LEVEL_CORRUPTION" ? "RAFT_CORRUPT" : "RAFT_STORAGE_FAILED";
   return new RaftError(code, `${what}: ${messageOf(error)}`, { cause: error });

@@ -1,5 +1,5 @@
 /**
- * Returns the space of deleted and overwritten records in a LevelDB database. LevelDB does so only when much is written near them,
+ * Frees the space of deleted and overwritten records in a LevelDB database. LevelDB itself does so only when many nearby keys are written,
  * which may never happen.
  *
  * The keys are cut into slices where the files of the database begin. A probe compares the first records of a slice with the space that
@@ -14,29 +14,29 @@ import { iteratorOf } from "./level-database.ts";
 import type { Opened } from "./level-database.ts";
 
 const BINARY = { keyEncoding: "buffer" } as const;
-/** No key has this byte, because keys are UTF-8. */
+/** A key that sorts after all real keys. Keys are UTF-8, so they never contain this byte. */
 const END = Buffer.of(0xff);
 
 /** Maximum size of the records of a probe. A single record can be larger. */
 const PROBE_BYTES = 64 * 1024;
 const PROBE_RECORDS = 1000;
-/** LevelDB knows sizes only by the block, in each of its levels. */
+/** Margin of error in bytes for LevelDB's size estimates, which are only accurate to one block per level. */
 const TOLERANCE_BYTES = 32 * 1024;
 
 /** A slice is compacted if this share of it is garbage. */
 const MIN_SLICE_SHARE = 0.3;
-/** Nothing is compacted unless these slices have so much garbage together, and this share of the database. */
+/** Minimum total garbage in the selected slices before any is compacted: in bytes, and as a share of the database. Both must be reached. */
 const MIN_GARBAGE_BYTES = 4 * 1024 * 1024;
 const MIN_DATABASE_SHARE = 0.1;
 
-/** After probes, the next ones wait so many times as long as these took. */
+/** The pause after a round of probes, as a multiple of the duration of that round, for each level of effort. */
 const PAUSE_FACTORS = { usual: 20, urgent: 3, thorough: 0 } as const;
-/** Maximum time in milliseconds that counts for one probe. */
+/** Maximum duration in milliseconds that one probe contributes when the pause after a round of probes is computed. */
 const MAX_PROBE_MS = 2;
-/** Maximum duration in milliseconds of one part of a sweep. Probes find large deletes in between. */
+/** Maximum duration in milliseconds of one step of a sweep, which compacts all slices. Between steps, probes can find large deletes. */
 const SWEEP_MS = 5000;
 
-/** A compaction waits so many times, for so many milliseconds each, until short reads have ended. */
+/** How often a compaction waits for open reads to end, and how many milliseconds it waits each time. */
 const READER_ATTEMPTS = 20;
 const READER_WAIT_MS = 10;
 
@@ -47,7 +47,7 @@ interface Slice {
 
 export class Garbage {
   readonly #database: Opened["database"];
-  /** Number of batches so far, and its value when the last probes and the last sweep began. */
+  /** Number of batches written so far. `#probed` and `#swept` hold this number as of the start of the last probes and the last sweep. */
   #batches = 0;
   #probed = -1;
   #swept = -1;
@@ -100,8 +100,8 @@ export class Garbage {
   }
 
   /**
-   * An iterator keeps all files that the database had when it was opened, so a compaction would only take more space. Waits for the open
-   * ones. Returns `false` if one stays open, such as that of a backup.
+   * Waits until the open iterators are closed. Returns `false` if one stays open, for example during a backup. An iterator keeps the old
+   * files of the database alive, so a compaction would only take more space.
    */
   async #awaitReaders(): Promise<boolean> {
     const open = [...this.#readers];
@@ -152,8 +152,9 @@ export class Garbage {
   }
 
   /**
-   * LevelDB removes a file only at the end of a compaction, and keeps it if a read uses it at that moment. On a full disk, there may never
-   * be another compaction. A file must be unlisted twice, because it could be the output of a compaction that is running.
+   * Makes LevelDB remove files that it no longer uses. LevelDB removes files only at the end of a compaction, and skips any file that a
+   * read is using. On a full disk, there may never be another compaction. A file counts as unused only if two checks in a row find it
+   * unlisted, because it could be the output of a running compaction.
    */
   async #removeLeftovers(): Promise<void> {
     // `checkFiles` reports a folder that is gone.
@@ -168,7 +169,7 @@ export class Garbage {
     if (isLeft && (await this.#awaitReaders())) await this.#database.compactRange(END, END, BINARY);
   }
 
-  /** The list of files is a text for people. If a key in it is misread, only the slices are different. */
+  /** Splits the keys into slices where the files begin. It parses LevelDB's human-readable file list; a misread key only shifts a slice. */
   #slices(): readonly Slice[] {
     const files = this.#database.getProperty("leveldb.sstables");
     const starts = [...files.matchAll(/^ \d+:\d+\['(.*?)' @ \d+ : \d+ \.\. /gm)]
@@ -197,7 +198,7 @@ export class Garbage {
     }
   }
 
-  /** Returns `false` if that is not possible now. */
+  /** Compacts a slice. Returns `false` if the database is closing or an open iterator prevents the compaction. */
   async #compact(slice: Slice): Promise<boolean> {
     if (this.#isClosed) return false;
     // The compaction of an earlier slice has often emptied this one, too.

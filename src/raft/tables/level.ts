@@ -14,7 +14,7 @@ import type { Opened } from "./level-database.ts";
 import { Garbage } from "./level-garbage.ts";
 import type { StoreKeys, TableChange, TableRecord, TableStore } from "./records.ts";
 
-/** The methods that abstract-level demands from the chained batch of an implementation. Unlike the public ones, they work after a write. */
+/** The internal methods of an abstract-level chained batch. Unlike the public methods, they still work after the batch was written. */
 interface NativeBatch {
   _put(key: string, value: Uint8Array): void;
   _del(key: string): void;
@@ -29,8 +29,8 @@ const OPTIONS = { keyEncoding: "utf8", valueEncoding: "view" } as const;
 const DATABASE_FILE = /^(CURRENT|LOCK|LOG|LOG\.old|MANIFEST-\d+|\d+\.(log|ldb|sst|dbtmp))$/;
 
 /**
- * Name of the subfolder with an unusable database. It stays until a new state is written, because it is the last copy if no other
- * member has the state.
+ * Name of the subfolder to which an unusable database is moved. It is kept until a new state is written, because it may be the last copy of
+ * the state.
  */
 const OLD_DATABASE = "damaged";
 
@@ -38,10 +38,10 @@ const OLD_DATABASE = "damaged";
 const PAGE_BYTES = 64 * 1024;
 const PAGE_RECORDS = 256;
 
-/** A value that is too short for a checksum. An empty one would be a staged deletion. */
+/** Stands in for a damaged value: it is too short to hold a checksum. It is not empty, because an empty value means a staged deletion. */
 const INVALID = Uint8Array.of(0);
 
-/** Number of bytes that `batch` adds at a time. A small change takes as long as one of `CHANGE_BYTES`. */
+/** Number of bytes that `batch` adds before it yields to the event loop. Each change counts as its value plus `CHANGE_BYTES`. */
 const SLICE_BYTES = 256 * 1024;
 const CHANGE_BYTES = 1024;
 
@@ -53,7 +53,7 @@ const CLEARED_KEYS = 10_000;
  * changes and a cache are in memory. Like a storage, the tables belong to one node and can be opened only once. Throws
  * `RAFT_INVALID_OPTION`.
  *
- * Use a subfolder of the member's data folder, and do not delete it alone. The log may lack the commands before the last
+ * Use a subfolder of the member's data folder, and never delete this subfolder on its own. The log may lack the commands before the last
  * flush, so another member would have to send the state.
  */
 export function levelTables(folder: string): Tables {
@@ -67,11 +67,11 @@ export class LevelTableStore implements TableStore {
   #opened: Opened | undefined;
   #garbage: Garbage | undefined;
   /**
-   * An empty batch for the next write, which keeps the capacity of the largest one. classic-level 3.0.0 frees a batch only in a garbage
-   * collection, and V8 does not know its size.
+   * An empty batch that the next write reuses. It keeps the capacity of the largest batch so far. New batches would pile up, because
+   * classic-level 3.0.0 frees a batch only in a garbage collection, and V8 does not know the batch's size.
    */
   #spare: NativeBatch | undefined;
-  /** Whether nothing was written since `open` has created a new database. */
+  /** Whether `open` has created a new database and nothing has been written to it yet. */
   #isNew = false;
 
   constructor(path: string) {
@@ -118,8 +118,9 @@ export class LevelTableStore implements TableStore {
   }
 
   /**
-   * Replaces the values that `get` does not find. An iterator needs neither the filters of a file nor the keys of its index, so it misses
-   * damage in them. A record can also have changed since the page was read, and then a new iterator shows this.
+   * Looks up each record of a page with `get`, and replaces the value with `INVALID` if the lookup fails. This finds damage in a file's
+   * filters and index keys, which an iterator does not use. A second iterator rules out records that have just changed since the page was
+   * read.
    */
   async #lookUp(page: readonly TableRecord[]): Promise<readonly TableRecord[]> {
     const isMissed = ([key, value]: TableRecord): boolean => !isSame(this.get(key), value);

@@ -2,7 +2,7 @@
 
 import type { DurableState } from "../interfaces/state-machine.ts";
 
-/** Returns the same durable state, whose `open` also calls `load`. If that fails, the state is closed again. */
+/** Wraps `durable` so that `open` also calls `load`. If `load` fails, the state is closed again. */
 export function loadWhenOpen(
   durable: DurableState,
   load: () => Promise<void> | void,

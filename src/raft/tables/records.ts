@@ -20,7 +20,7 @@ export type TableChange = readonly [key: string, value: Uint8Array | undefined];
 /**
  * A sorted map of strings to bytes on a disk, in which durable tables keep their records.
  *
- * LevelDB in production, and a simulated disk in tests.
+ * The store is LevelDB in production, and a simulated disk in tests.
  *
  * - Batches are atomic: after a crash, all changes of a batch are there or none.
  * - A crash keeps the batches up to some point and loses all later ones. No batch is lost that was synced, or that came before a
@@ -31,11 +31,11 @@ export type TableChange = readonly [key: string, value: Uint8Array | undefined];
  */
 export interface TableStore {
   /**
-   * Opens or creates the store. With `isNew`, it is empty, whatever was there. Rejects with `RAFT_LOCKED` if another process has opened
-   * it, and with `RAFT_CORRUPT` if the data is damaged. Nothing stays open after a rejection.
+   * Opens or creates the store. With `isNew`, any existing data is discarded. Rejects with `RAFT_LOCKED` if another process has opened the
+   * store, and with `RAFT_CORRUPT` if the data is damaged. Nothing stays open after a rejection.
    */
   open(options: { readonly isNew: boolean }): Promise<void>;
-  /** Blocks the event loop while it reads from the disk. */
+  /** Returns the value of a key, or `undefined`. Blocks the event loop while it reads from the disk. */
   get(key: string): Uint8Array | undefined;
   /** Yields the records of a range in pages of a few hundred, as they are when the first page is requested. */
   pages(range: StoreKeys): AsyncGenerator<readonly TableRecord[]>;
@@ -50,38 +50,38 @@ export interface TableStore {
   reclaim?(effort: ReclaimEffort): Promise<void>;
   /** See `DurableState.checkFiles`. */
   checkFiles?(): Promise<string | undefined>;
-  /** Waits for calls in progress. Calls after the first have no effect. */
+  /** Waits for calls in progress and closes the store. Calls after the first have no effect. */
   close(): Promise<void>;
 }
 
 export interface StoreKeys {
-  /** Inclusive. */
+  /** Start of the key range, inclusive. */
   readonly start: string;
-  /** Exclusive. */
+  /** End of the key range, exclusive. */
   readonly end: string;
   readonly reverse: boolean;
-  /** Also looks up each key as `get` does. A record that is not found in this way gets an invalid value. Not for a reverse range. */
+  /** Whether to check each key with `get`, too. A record that `get` does not find gets an invalid value. Not allowed with `reverse`. */
   readonly looksUp?: boolean;
 }
 
 const FORMAT = "quorate-tables";
 const VERSION = 2;
 
-/** The last block. */
+/** The empty block that ends a snapshot. */
 const END = encode([]);
 
 /** Maximum number of records in a block. */
 const BLOCK_RECORDS = 256;
-/** A block ends with the record that makes it at least this large. */
+/** Target size of a block in bytes. A block ends as soon as it reaches this size. */
 const BLOCK_BYTES = 64 * 1024;
 
-/** Code units from here on have another order in UTF-8 than in UTF-16. */
+/** The first UTF-16 code unit from which UTF-8 and UTF-16 sort differently. */
 const FIRST_SPECIAL = 0xd800;
 const HAS_SPECIAL = /[\ud800-\uffff]/;
 
 /**
- * Encodes a key so that the order of its UTF-8 bytes is that of the UTF-16 code units of the key. Only code units from U+D800 on
- * change, which belong to emojis and rare characters. Each of them becomes a character of its own.
+ * Encodes a key so that sorting by UTF-8 bytes gives the same order as sorting the original keys by UTF-16 code units. Only code units from
+ * U+D800 on are changed; they belong to emojis and rare characters. Each such code unit becomes a separate character.
  */
 export function encodeKey(key: string): string {
   if (!HAS_SPECIAL.test(key)) return key;
@@ -117,7 +117,7 @@ export function checkTableName(name: string, tables: ReadonlyMap<string, unknown
     throwIfInvalid([`there is already a table ${format(name)}: choose another name`]);
 }
 
-/** Compares names of tables in the order of the paths. */
+/** Compares two table names in the order in which their records are sorted. */
 export function compareTables(left: string, right: string): number {
   return compareText(`${left}/`, `${right}/`);
 }
@@ -138,7 +138,10 @@ export function unknownTable(name: string): RaftError {
   );
 }
 
-/** Encodes a snapshot. Requests the first page when its first chunk is requested. There must be a page, which can be empty. */
+/**
+ * Encodes a snapshot. The first page is read only when the first chunk is requested. `pages` must have at least one page, which can be
+ * empty.
+ */
 export function encodeSnapshot(
   pages: AsyncIterable<readonly TableRecord[]> | Iterable<readonly TableRecord[]>,
 ): AsyncGenerator<Uint8Array> {

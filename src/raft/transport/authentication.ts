@@ -1,4 +1,4 @@
-/** Authenticates the connections of a transport or a link with a secret or with certificates, and ends those that lose their right. */
+/** Authenticates connections with a secret or with certificates, and closes connections whose credentials are no longer accepted. */
 
 import { constants } from "node:crypto";
 import type { Socket } from "node:net";
@@ -26,13 +26,13 @@ import type { TlsOptions } from "./tls.ts";
 /** A secret or certificates. Either gives encryption and mutual authentication, and all members and clients must use the same kind. */
 export interface Credentials {
   /**
-   * The secret of the cluster from `quorate secret`, with at least 32 characters. A client that has it is an operator, so applications get
-   * a token from `quorate token NAME` instead. During a change, pass two, the new one first: in a list, or separated by a comma or a line
-   * break. Default without `tls`: the content of the file in the environment variable `QUORATE_SECRET_FILE`, or else `QUORATE_SECRET`.
-   * Under Bun and Deno, a secret or a token causes `RAFT_UNSUPPORTED`.
+   * The secret of the cluster from `quorate secret`, with at least 32 characters. A client with the secret is an operator, so give
+   * applications a token from `quorate token NAME` instead. While you change the secret, pass both secrets with the new one first: in a
+   * list, or separated by a comma or a line break. Without `tls`, the default is the content of the file that the environment variable
+   * `QUORATE_SECRET_FILE` names, or else the value of `QUORATE_SECRET`. Under Bun and Deno, a secret or a token causes `RAFT_UNSUPPORTED`.
    */
   readonly secret?: string | readonly string[] | undefined;
-  /** A certificate instead of a secret. The other side needs one of the same authority. */
+  /** A certificate to use instead of a secret. The other side needs a certificate from the same authority. */
   readonly tls?: TlsOptions | undefined;
 }
 
@@ -55,7 +55,7 @@ export interface Proof {
 export interface Way {
   readonly kind: "plain" | "secret" | "certificate";
   readonly options: ConnectionOptions;
-  /** Must be called when the socket is connected. */
+  /** Returns the proof of who the other side is. Must be called when the socket is connected. */
   readonly prove: (socket: Socket) => Proof;
 }
 
@@ -76,7 +76,7 @@ interface Standing {
   readonly hasName: (name: string) => boolean;
 }
 
-/** `secretsIn` checks the secret. */
+/** The rules for the credential options. Any `secret` passes here, because `secretsIn` checks it later. */
 export const credentialRules: Rules<keyof Credentials> = { secret: anything, tls: tlsRule };
 
 export const memberCredentialRules: Rules<keyof MemberCredentials> = {
@@ -90,8 +90,9 @@ export const memberCredentialRules: Rules<keyof MemberCredentials> = {
 };
 
 /**
- * The keys of `pskCallback` only work with SHA-256. With another hash, OpenSSL would skip a key for which it has already called back, so
- * the last identity of a handshake would not be a proven one. TLS 1.3 adds a Diffie-Hellman exchange, so recorded traffic stays secret.
+ * The TLS options for connections that use a secret. The cipher must use SHA-256, because the keys of `pskCallback` only work with that
+ * hash. With another hash, OpenSSL could skip a key after calling back for it, so the last identity of a handshake would be unproven. TLS
+ * 1.3 adds a Diffie-Hellman exchange, so recorded traffic stays secret.
  */
 const WITH_SECRET = {
   minVersion: "TLSv1.3",
@@ -108,7 +109,7 @@ export class Security {
   /** The last identity that each accepted socket has sent. It is proven when the TLS handshake has succeeded. */
   readonly #claims = new WeakMap<Socket, ReturnType<typeof parseIdentity>>();
 
-  /** Throws `RAFT_INVALID_OPTION` or `RAFT_UNSUPPORTED`. The caller has checked the rules. */
+  /** Loads the credentials, which the caller must have checked against the rules. Throws `RAFT_INVALID_OPTION` or `RAFT_UNSUPPORTED`. */
   constructor({ secret, tls, revoked }: MemberCredentials, side: "member" | "client") {
     this.#side = side;
     const found = secretInEnvironment({ secret, tls });
@@ -137,8 +138,8 @@ export class Security {
   }
 
   /**
-   * Replaces the given parts of the credentials, and ends the connections that the new ones would refuse. `member` is the own name.
-   * Throws `RAFT_INVALID_OPTION`, and changes nothing then.
+   * Replaces the given parts of the credentials, and closes the connections that the new credentials would refuse. `member` is this
+   * member's name. Invalid changes throw `RAFT_INVALID_OPTION` and have no effect.
    */
   update(changes: MemberCredentials, member?: string): void {
     checkOptions(changes, this.#side === "member" ? memberCredentialRules : credentialRules);
@@ -205,7 +206,9 @@ export class Security {
     );
   }
 
-  /** Returns the ways to try, in their order. `member` is the own name, or `undefined` for a client. */
+  /**
+   * Returns the ways to open a connection, in the order in which to try them. `member` is this member's name, or `undefined` for a client.
+   */
   waysToDial(member: string | undefined): readonly Way[] {
     const { context: secureContext, secrets, issuers } = this.#loaded;
     if (secureContext === undefined) return [{ kind: "plain", options: {}, prove: unproven }];
@@ -250,7 +253,10 @@ export class Security {
     return this.#watch(socket, standing, "certificate");
   }
 
-  /** `means` is `undefined` for a server that has proved the secret, with which it can have any name. */
+  /**
+   * Tracks an authenticated connection, so that `update` can close it, and returns its proof. `means` says how the other side has proved
+   * its name. It is `undefined` for a server that has proved the secret, because such a server may use any name.
+   */
   #watch(socket: Socket, proven: Standing, means: "key" | "certificate" | undefined): Proof {
     const { caller } = proven;
     const checked = new Set([caller.name]);
@@ -292,7 +298,7 @@ export class Security {
   }
 }
 
-/** Returns the proof of a connection without authentication, which may do everything. */
+/** Returns the proof for an unauthenticated connection. Such a connection has all permissions. */
 export function unproven({ remoteAddress: host = "unknown", remotePort: port = 0 }: Socket): Proof {
   const caller = { name: formatAddress({ host, port }), role: "member" } as const;
   return { caller, checkMember: () => undefined, checkClient: () => undefined };
@@ -324,7 +330,7 @@ function load({ secret, tls, revoked = [] }: MemberCredentials, side: "member" |
   };
 }
 
-/** Bun and Deno ignore `pskCallback`, so a correct secret would look like a wrong one. */
+/** Throws `RAFT_UNSUPPORTED` under Bun and Deno. They ignore `pskCallback`, so a correct secret would look like a wrong secret. */
 function throwIfSecretsFail(source: string): void {
   const runtime = ["Bun", "Deno"].find((name) => name.toLowerCase() in process.versions);
   if (runtime === undefined) return;

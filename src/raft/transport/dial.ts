@@ -17,16 +17,18 @@ const NEXT_ADDRESS_MS = 200;
 
 export interface DialOptions {
   readonly security: Security;
-  /** The name of the member that dials. A client has none. */
+  /** The name of the member that dials. Missing if a client dials. */
   readonly name?: string;
   readonly clock: Clock;
-  /** Aborting it at any time closes the connection. */
+  /** Aborting this controller closes the connection, even after it has been established. */
   readonly controller: AbortController;
   /** Called when the TCP connection is established, and again after the TLS handshake. */
   readonly onProgress?: () => void;
 }
 
-/** Aborts `controller` with `RAFT_ABORTED` when `signal` aborts, or now if it already has. The returned function ends this. */
+/**
+ * Aborts `controller` with `RAFT_ABORTED` when `signal` aborts, or now if it already has. Returns a function that stops watching `signal`.
+ */
 export function abortWith(
   signal: AbortSignal,
   controller: AbortController,
@@ -38,8 +40,8 @@ export function abortWith(
 }
 
 /**
- * Connects to `address` and returns the result of `greet`, which performs the handshake. Rejects with
- * `RAFT_CONNECTION_LOST`, `RAFT_HANDSHAKE_REFUSED`, the reason of `controller`, or the error of `greet`, and closes the connection then.
+ * Connects to `address` and returns the result of `greet`, which performs the handshake. Rejects with `RAFT_CONNECTION_LOST`,
+ * `RAFT_HANDSHAKE_REFUSED`, the abort reason of `controller`, or the error of `greet`. A rejection closes the connection.
  */
 export async function dial<Result>(
   address: string,
@@ -68,8 +70,8 @@ export async function dial<Result>(
 }
 
 /**
- * Like `dial`, for several addresses of one member. The next attempt starts when one has failed, or after `NEXT_ADDRESS_MS` (RFC 8305). The first
- * success ends the other attempts. If all fail, this rejects with the error of the first address.
+ * Like `dial`, for several addresses of one member. The next attempt starts when one has failed, or after `NEXT_ADDRESS_MS` (RFC 8305). The
+ * first success ends the other attempts. If all fail, this rejects with the error of the first address.
  */
 export async function dialAny<Result>(
   addresses: readonly [string, ...string[]],
@@ -101,7 +103,10 @@ export async function dialAny<Result>(
   return await Promise.any(attempts).catch(() => Promise.race(attempts));
 }
 
-/** During a change of the secret, the other side may not have the first of two secrets yet. */
+/**
+ * Tries each way to connect until the other side accepts one. While the secret is being changed, the other side may not have the new secret
+ * yet.
+ */
 async function openAny(
   ways: readonly Way[],
   open: (way: Way) => Promise<FrameSocket>,
@@ -185,9 +190,8 @@ type LookupCallback = (
 const lookups = new Map<string, LookupCallback[]>();
 
 /**
- * Like `lookup` of Node, but equal calls share one lookup in flight. A lookup cannot be cancelled, and the process cannot
- * end before it: if a name server does not respond, repeated attempts to connect would otherwise start more and more
- * lookups.
+ * Like Node's `dns.lookup`, but concurrent calls with the same arguments share one lookup. A lookup cannot be cancelled and keeps the
+ * process alive. Without sharing, lookups would pile up while a name server does not respond.
  */
 function lookUpOnce(host: string, options: LookupOptions, callback: LookupCallback): void {
   const key = JSON.stringify([host, options]);

@@ -45,7 +45,7 @@ export interface FrameSocketLimits {
 const MIB = 1024 * 1024;
 
 /**
- * Limits for the connection to a peer. Beyond those of the queue, messages are dropped, snapshots and entries first.
+ * Limits for the connection to a peer. If the send queue is full, messages are dropped, snapshots and entries first.
  *
  * A transport must carry 8 MiB of entries in one message (see `Transport.send`), plus the other fields. If it did not, such a
  * message would be lost each time, and no later entry could be committed.
@@ -55,7 +55,7 @@ export const PEER_LIMITS: FrameSocketLimits = {
   queue: { maxBytes: 32 * MIB, maxFrames: 4096 },
 };
 
-/** Limits for the connection to a client. Beyond those of the queue, the connection is closed. */
+/** Limits for the connection to a client. If the send queue is full, the connection is closed. */
 export const CLIENT_LIMITS: FrameSocketLimits = {
   maxBodyBytes: 16 * MIB,
   queue: { maxBytes: 64 * MIB, maxFrames: Infinity },
@@ -65,9 +65,9 @@ export const CLIENT_LIMITS: FrameSocketLimits = {
 export const HANDSHAKE_TIMEOUT_MS = 5000;
 
 /**
- * Interval between keep-alive frames to a peer, in milliseconds. If nothing is received for more than three intervals, the
- * connection is closed. A new one is faster after an outage: the operating system doubles the time between its attempts to send
- * data, so the old one could be silent for as long again.
+ * Interval between keep-alive frames to a peer, in milliseconds. If nothing is received for more than three intervals, the connection is
+ * closed. Reconnecting is faster after an outage: TCP doubles the time between retransmissions, so the old connection could stay silent for
+ * as long as the outage lasted.
  */
 export const KEEP_ALIVE_MS = 1000;
 
@@ -159,7 +159,7 @@ export class FrameSocket {
     this.#deliver();
   }
 
-  /** Stops passing frames to the handler, or goes on. */
+  /** Pauses or resumes the delivery of frames to the handler. */
   setPaused(isPaused: boolean): void {
     const goesOn = this.#isPaused && !isPaused;
     this.#isPaused = isPaused;

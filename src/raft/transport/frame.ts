@@ -20,7 +20,7 @@ export const FRAME_HEADER_BYTES = 8;
  */
 const INLINE_BYTES = 4096;
 
-/** The first four bytes of the versions 1 and 2 of the PROXY protocol, read as a length. */
+/** The frame lengths that the parser sees if a load balancer sends a PROXY protocol header (version 1 or 2). */
 const PROXY_HEADERS = ["PROX", "\r\n\r\n"].map((text) => Buffer.from(text).readUInt32BE());
 
 const NOTHING = Buffer.alloc(0);
@@ -71,7 +71,7 @@ export class FrameParser {
   /** Header of a frame that is split across chunks, as far as it has been received. */
   readonly #header: Buffer = Buffer.alloc(FRAME_HEADER_BYTES);
   #headerBytes = 0;
-  /** Body of that frame, once its header is complete. */
+  /** Body of a frame that is split across chunks. It is allocated once the frame's header is complete. */
   #body: Buffer | undefined;
   #bodyBytes = 0;
 

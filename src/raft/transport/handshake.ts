@@ -66,7 +66,7 @@ let processId: string | undefined;
 /** The result of a handshake between members. If the connection is lost instead, the functions below reject. */
 export type PeerResult = Introduced | Refused;
 
-/** `answered`: the other side only wanted to know who is here. */
+/** The result of answering a handshake. The type `answered` means that the other side only asked for this member's identity. */
 export type HandshakeResult = PeerResult | AcceptedClient | { readonly type: "answered" };
 
 /** A client, which has dialled this member itself or through a relay. */
@@ -74,25 +74,24 @@ export interface AcceptedClient extends Origin {
   readonly type: "client";
   readonly caller: Caller;
   readonly relayTo?: string | undefined;
-  /** The address for logs, if it is not that of the socket. */
+  /** The client's address for log messages, if it differs from the socket's address. */
   readonly remote?: string;
 }
 
-/** One side has refused the other one. The connection is still open, so that the refusal can leave. */
+/** The result of a handshake in which one side has refused the other. The connection is still open, so that the refusal can be sent. */
 export interface Refused {
   readonly type: "refused";
   /** Name of the other side, as far as it is known. */
   readonly name: string;
   /** Text for the log. */
   readonly problem: string;
-  /** The refusal of the other side, or `undefined` if this member has refused it. */
+  /** The refusal that the other side has sent, or `undefined` if this member is the side that refused. */
   readonly refusal: PeerRefusal | undefined;
 }
 
 /**
- * Answers the handshake of a member or a client. When this resolves, an accepted client still waits for `welcome` or `refuse`,
- * because there may be no room for it, and only the node knows whether it serves clients. `checkCopy` comes before `admitPeer`,
- * which would note the address of a copy.
+ * Answers the handshake of a member or a client. For an accepted client, the caller must still send `welcome` or `refuse`: the member may
+ * be full, or may not serve clients. `checkCopy` runs before `admitPeer`, so that the address of a copied member is never recorded.
  */
 export async function answerHandshake(
   socket: FrameSocket,
@@ -143,7 +142,7 @@ export async function answerHandshake(
   return { type: "client", host, process: expected ?? "", caller, relayTo: identity[0] };
 }
 
-/** Only a member may speak for another caller. The client has no `relayTo`, so it is never passed on twice. */
+/** Accepts a client that another member relays. Only members may relay. The result has no `relayTo`, so a client is never relayed twice. */
 function relayedClient(
   socket: FrameSocket,
   member = "",
@@ -223,8 +222,8 @@ async function welcomeAt(socket: FrameSocket, address: string): Promise<Introduc
 }
 
 /**
- * Returns the answer to our first frame. If the connection ends instead, the error suggests a cause: a side that requires
- * TLS, or another certificate, closes the connection without an answer. So does one that is killed, and the two cannot be told apart.
+ * Returns the answer to our first frame. If the connection ends instead, the error suggests two possible causes, which cannot be told
+ * apart: the other side was killed, or it requires TLS or a different certificate.
  */
 async function answerTo(socket: FrameSocket): Promise<Answer> {
   try {
@@ -241,7 +240,10 @@ async function answerTo(socket: FrameSocket): Promise<Answer> {
   }
 }
 
-/** A refusal can stop a member. An application could send one, because its certificate also works for a server. */
+/**
+ * Throws `RAFT_WRONG_NODE` unless the other side is a member. Only members' refusals are trusted, because a refusal can stop a member, and
+ * an application could use its certificate to pose as a server.
+ */
 function throwUnlessMember({ proof }: FrameSocket): void {
   const { name, role } = proof.caller;
   const reason =
@@ -258,7 +260,7 @@ function checkPeer(
   return socket.proof.checkMember(peer.name) ?? handler.admitPeer(peer);
 }
 
-/** Sends the reason to the other side. */
+/** Refuses the other side: sends it the reason, and returns the result of the handshake. */
 export function refuse(socket: FrameSocket, name: string, refusal: PeerRefusal): Refused {
   socket.send(message("refused", refusal.code, refusal.reason));
   return refusing(name, refusal);

@@ -8,7 +8,7 @@
  *   only after both have admitted each other.
  * - A member that restarts at its address is a new process.
  *
- * Unlike in a real network, a message can reach the successor of the process that it was sent to.
+ * Unlike in a real network, a message sent before a member's restart can reach the restarted process.
  */
 
 import { RaftError } from "../errors.ts";
@@ -34,16 +34,16 @@ import type {
 } from "../interfaces/transport.ts";
 
 /**
- * Decides what happens to a message: returns the delay of each copy in milliseconds. Without a copy, the message is lost.
- * `from` and `to` are the names of the members.
+ * Decides what happens to a message: returns one delay in milliseconds for each copy to deliver. An empty list drops the message. `from`
+ * and `to` are the names of the members.
  */
 export type DeliveryPolicy = (message: PeerMessage, from: string, to: string) => readonly number[];
 
 /** Options of a `MemoryNetwork`. All of them are optional. */
 export interface MemoryNetworkOptions {
-  /** Default: the clock of the machine. */
+  /** The clock that schedules deliveries. Default: the system clock. */
   readonly clock?: Clock | undefined;
-  /** By default each message arrives once, in the next turn of the event loop. */
+  /** Decides whether and when each message arrives. By default each message arrives once, in the next turn of the event loop. */
   readonly policy?: DeliveryPolicy | undefined;
 }
 
@@ -61,7 +61,7 @@ export class MemoryNetwork {
   /** The members' ends of the client connections. */
   readonly #clients = new Set<MemoryConnection>();
 
-  /** Throws `RAFT_INVALID_OPTION`. */
+  /** Creates an empty network. Throws `RAFT_INVALID_OPTION`. */
   constructor(options: MemoryNetworkOptions = {}) {
     checkOptions(options, rules);
     const { clock = systemClock, policy = () => [0] } = options;
@@ -82,7 +82,7 @@ export class MemoryNetwork {
   }
 
   /**
-   * Loses all messages from `from` to `to`, also those in flight, and breaks client connections between the two. Both are
+   * Drops all messages from `from` to `to`, including messages in flight, and breaks client connections between the two. Both arguments are
    * names of members or clients.
    */
   cut(from: string, to: string): void {
@@ -132,7 +132,7 @@ export class MemoryNetwork {
   }
 
   /**
-   * Stops listening, closes the client connections of the member, and reports it as gone to those that dial it. For transports only.
+   * Stops listening, closes the client connections of the member, and reports it as gone to the peers that dial it. For transports only.
    *
    * @internal
    */
@@ -215,7 +215,7 @@ export class MemoryNetwork {
     return this.#cuts.has(linkOf(from, to));
   }
 
-  /** Returns a member's ends of the connections of its clients, and of those that it has opened for them. */
+  /** Returns the member's ends of its client connections, and of the relay connections that it has opened for clients. */
   #endsOf(name: string): readonly MemoryConnection[] {
     return [...this.#clients]
       .flatMap((end) => [end, end.other])
@@ -265,7 +265,7 @@ export class MemoryNetwork {
     if (to === nodeId || to === name) receiver.receive(decodeMessage(bytes));
   }
 
-  /** Returns the member to which a message to a store or a name needs a connection. It can have another store. */
+  /** Returns the peer that `sender` connects to for a message to `to`. If no peer has that node id, returns a peer with the same name. */
   #receiverOf(sender: MemoryTransport, to: string): MemoryTransport | undefined {
     const connected = [...this.#listening].filter(
       (member) => member !== sender && (sender.dials(member) || member.dials(sender)),
@@ -432,7 +432,7 @@ class MemoryConnection implements Connection {
   #handler: ConnectionHandler | undefined;
   #closed: { readonly error: Error | undefined } | undefined;
 
-  /** Also creates the `other` end, unless it is given. */
+  /** Creates one end of a connection. Also creates the `other` end, unless it is given. */
   constructor(local: string, remote: string, clock: Clock, other?: MemoryConnection) {
     this.local = local;
     this.remote = remote;
@@ -491,7 +491,7 @@ class MemoryConnection implements Connection {
   }
 }
 
-/** Takes the time of an attempt to connect to `address`. Rejects with `RAFT_ABORTED` if `signal` has aborted by then. */
+/** Simulates the delay of connecting to `address` by waiting one turn. Rejects with `RAFT_ABORTED` if `signal` has aborted by then. */
 async function takeTurn(
   clock: Clock,
   address: string,
@@ -509,7 +509,7 @@ export class MemoryClientLink implements ClientLink {
   #closed = false;
 
   /**
-   * `open` returns the client's end of a new connection to the member at an address.
+   * Creates a link. `open` connects to the member at an address and returns the client's end of the connection.
    *
    * @hidden
    */

@@ -47,10 +47,10 @@ const WIRE_TYPE = {
   ReadIndexResponse: 16,
 } as const;
 
-/** The number of each promise on the wire is its position. */
+/** The values of a heartbeat's `promise` field. Each value is sent as its position in this list. */
 const PROMISES = [false, true, "short"] as const;
 
-/** Enough for all messages without a snapshot, unless the ids of the servers are long. */
+/** Initial size in bytes of the buffer for a message. It is enough unless the message has a snapshot or the server ids are long. */
 const USUAL_BYTES = 128;
 
 /** Maximum length of an id in a message, in UTF-16 code units. */
@@ -73,13 +73,13 @@ const foundingRecord = fields({
   members: arrayOf(memberRule, MAX_LISTED_MEMBERS),
 });
 
-/** Only a server that has not seen an election yet is in term 0, and all it can send is a refused PreVote. */
+/** The rule for a term of at least 1. Term 0 occurs only in a refused PreVote from a server that has not seen an election yet. */
 const laterTerm = integer(1);
 
-/** A monotonic clock can begin anywhere. */
+/** The rule for a reading of a monotonic clock, which can be negative. */
 const anyInteger = integer(Number.MIN_SAFE_INTEGER);
 
-/** The messages whose speed does not matter. `readRareMessage` adds the checks that compare fields. */
+/** The MessagePack format of the messages whose speed does not matter. `readRareMessage` adds the checks that compare fields. */
 const rareMessage = variants({
   PreVote: { term: laterTerm, lastLog: entryId },
   PreVoteResponse: { term: natural, voteGranted: trueOrFalse },
@@ -99,7 +99,7 @@ const rareMessage = variants({
     lastApplied: natural,
     refusesSnapshots: trueOrFalse,
   },
-  /** The id in the state is that of the sender. */
+  /** A founding message. The `id` of its state is not sent, because it is always the sender's id. */
   Founding: {
     state: fields({
       names: arrayOf(text, MAX_LISTED_MEMBERS),
@@ -147,9 +147,8 @@ export function decodeMessage(body: Uint8Array): PeerMessage {
 }
 
 /**
- * Whether heartbeats and votes may overtake this message. True for messages that can be large. Also true for an
- * AppendEntries without entries: it finds out whether earlier ones were lost, and if it overtook them, they would be sent
- * again for no reason.
+ * Whether heartbeats and votes may overtake this message. True for messages that can be large. Also true for an AppendEntries without
+ * entries: it checks whether earlier entries were lost. If it overtook those entries, they would be sent again for no reason.
  */
 export function isBulk({ type }: PeerMessage): boolean {
   return type === "SnapshotChunk" || type === "AppendEntries" || type === "ChecksumReport";

@@ -19,7 +19,7 @@ import type {
   TransportHandler,
 } from "../interfaces/transport.ts";
 
-/** A started `TcpTransport`, as its connections see it. */
+/** The parts of a started `TcpTransport` that its connections use. */
 export interface TcpContext extends TransportContext {
   readonly handler: TransportHandler;
   readonly security: Security;
@@ -34,11 +34,11 @@ export interface Introduced {
   readonly peer: PeerIdentity;
   /** Interval at which the member sends keep-alive frames, in milliseconds. */
   readonly keepAliveMs: number;
-  /** Random id of its current start, or `""` if the member is too old to say it. */
+  /** Random id that the member has chosen at its current start. */
   readonly run: string;
 }
 
-/** Number of the peer's keep-alive intervals without received data after which the connection is closed. */
+/** The connection is closed after this many of the peer's keep-alive intervals without any received data. */
 const SILENT_INTERVALS = 3;
 
 /** Body of a keep-alive frame. No peer message starts with this byte. */
@@ -63,7 +63,7 @@ export class PeerLink {
    */
   #receivedBytes = 0;
 
-  /** `onClose` is called once, when the connection has ended. */
+  /** Wraps a socket after its handshake. `onClose` is called once, when the connection has ended. */
   constructor(
     socket: FrameSocket,
     { peer, keepAliveMs, run }: Introduced,

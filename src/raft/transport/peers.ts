@@ -10,7 +10,7 @@ export function nameIn(id: NodeId): string {
   return end === -1 ? id : id.slice(0, end);
 }
 
-/** The refusal of someone who expects the cluster `expected`. */
+/** Returns the refusal for a caller that expects the cluster `expected`, while this member belongs to a different cluster. */
 export function wrongCluster(
   { name, clusterId }: Pick<TransportContext, "name" | "clusterId">,
   expected: string | undefined,

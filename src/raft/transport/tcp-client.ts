@@ -14,9 +14,9 @@ import { CLIENT_LIMITS } from "./frame-socket.ts";
 
 /** Options of a `TcpClientLink`. All of them are optional. */
 export interface TcpClientLinkOptions extends Credentials {
-  /** Default: the system clock. */
+  /** The clock for the handshake timeout. Default: the system clock. */
   readonly clock?: Clock | undefined;
-  /** Refuses to connect to members of other clusters. By default every cluster is accepted. */
+  /** The id of the expected cluster. The link refuses members of other clusters. By default every cluster is accepted. */
   readonly clusterId?: string | undefined;
 }
 
@@ -27,7 +27,7 @@ const rules: Rules<keyof TcpClientLinkOptions> = {
   ...credentialRules,
 };
 
-/** Connects one client to members over TCP. The client closes the link when it is closed itself. */
+/** Connects one client to members over TCP. Closing the client also closes the link. */
 export class TcpClientLink implements ClientLink {
   readonly #options: TcpClientLinkOptions & { readonly clock: Clock };
   readonly #security: Security;
@@ -43,8 +43,8 @@ export class TcpClientLink implements ClientLink {
   }
 
   /**
-   * Replaces the secret, the token or the certificates. Connections that rely on a secret or an authority that is no longer listed end,
-   * and the client connects again. Throws `RAFT_INVALID_OPTION`, and changes nothing then.
+   * Replaces the secret, the token or the certificates. Connections that rely on a removed secret or authority are closed, and the client
+   * reconnects. Invalid changes throw `RAFT_INVALID_OPTION` and have no effect.
    */
   setCredentials(changes: Credentials): void {
     this.#security.update(changes);
@@ -107,7 +107,7 @@ export class TcpConnection implements Connection {
   readonly #clock: Clock;
   #greeting: Frame | undefined;
 
-  /** `greeting` is the last frame of the handshake, if it has not been sent yet. */
+  /** Wraps a socket after its handshake. Pass `greeting` if the last frame of the handshake has not been sent yet. */
   constructor(
     socket: FrameSocket,
     clock: Clock,
@@ -124,7 +124,7 @@ export class TcpConnection implements Connection {
     this.usedAt = clock.now();
   }
 
-  /** Passes all frames to `handler`. At the end, calls `onClose` before the handler. */
+  /** Passes all frames to `handler`. When the connection ends, calls `onClose` and then `handler.onClose`. */
   serve(handler: ConnectionHandler, onClose: (error: Error | undefined) => void): void {
     this.#socket.serve({
       onProgress: () => handler.onProgress?.(),
@@ -152,7 +152,7 @@ export class TcpConnection implements Connection {
     return this.#socket.bufferedBytes;
   }
 
-  /** All frames must arrive. If too many bytes wait, the connection is therefore closed instead of dropping some. */
+  /** Sends a frame. If too many bytes are queued, it closes the connection, because frames to and from clients must never be dropped. */
   send(body: Uint8Array): void {
     this.greet();
     this.usedAt = this.#clock.now();

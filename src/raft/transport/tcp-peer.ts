@@ -2,7 +2,8 @@
  * Keeps a connection to one peer open. Reconnects with exponential backoff and jitter.
  *
  * When a process dies, its operating system closes its connections and refuses new ones. So after a connection has ended, the first attempt
- * is immediate, and the peer is reported as gone if it fails. The end of a connection alone says little: proxies and firewalls close them, too.
+ * is immediate, and the peer is reported as gone if it fails. The end of a connection alone says little: proxies and firewalls close them,
+ * too.
  */
 
 import { messageOf } from "../errors.ts";
@@ -27,7 +28,7 @@ export class TcpPeer {
   link: PeerLink | undefined;
   readonly #name: string;
   readonly #context: TcpContext;
-  /** Closes the connection, or ends the attempt to connect. */
+  /** Aborting this controller closes the connection, or ends the attempt to connect. */
   #controller = new AbortController();
   /** The address of the connection, and when it was opened. */
   #address = "";
@@ -37,7 +38,7 @@ export class TcpPeer {
   #rounds = 0;
   /** The timer of the next round. `undefined` during a round, and while there is a connection. */
   #retry: Timer | undefined;
-  /** The connection that has ended last, until an attempt has shown whether its process still runs. */
+  /** The most recently ended connection. It is kept until a new attempt shows whether the peer's process still runs. */
   #ended: PeerLink | undefined;
   #immediateAt = -Infinity;
   #closed = false;
@@ -62,8 +63,8 @@ export class TcpPeer {
   }
 
   /**
-   * Closes the connection, and tries the other addresses before this one. Has no effect on a new connection, so that two
-   * stores that need it take turns.
+   * Closes the connection, and tries the other addresses first. Does nothing while the connection is new, so that two stores with the same
+   * name take turns.
    */
   tryOtherAddresses(): void {
     if (this.link === undefined || this.addresses.length < 2 || !this.#hasLasted()) return;
@@ -71,7 +72,7 @@ export class TcpPeer {
     this.link.close();
   }
 
-  /** Finds out whether the peer still runs, because a connection has ended. It may be one that the peer has dialled. */
+  /** Checks whether the peer still runs after `link` has ended. `link` can be an incoming or an outgoing connection. */
   onEnded(link: PeerLink): void {
     if (this.#closed || this.link !== undefined) return;
     this.#ended = link;
@@ -97,7 +98,7 @@ export class TcpPeer {
     this.#reportIfGone(undefined);
   }
 
-  /** Reports the process of the connection that has ended, unless it is the one that has answered now. */
+  /** Reports the peer of the last ended connection as gone, unless the same process (`answeringRun`) has just answered. */
   #reportIfGone(answeringRun: string | undefined): void {
     const ended = this.#ended;
     this.#ended = undefined;
@@ -163,7 +164,7 @@ export class TcpPeer {
     this.#retry = clock.setTimer(maxDelayMs * (0.5 + random() / 2), () => void this.#connect());
   }
 
-  /** Returns whether the problem was logged, because it is a new one. */
+  /** Logs a connection problem unless it repeats the previous problem. Returns whether it was logged. */
   #report(address: string, problem: string): boolean {
     const name = this.#name;
     const text = `no connection to ${name} at ${address}: ${problem}`;

@@ -22,13 +22,13 @@ export interface TcpServerOptions {
   readonly maxPending: number;
   readonly clock: Clock;
   /**
-   * Performs the handshake of an accepted socket, and calls `keep` if the connection is there to stay. Otherwise the connection is
-   * closed when its time is over. Rejects if the handshake fails.
+   * Performs the handshake of an accepted socket, and calls `keep` if the connection should stay open. Otherwise the connection is closed
+   * when the handshake timeout expires. Rejects if the handshake fails.
    */
   onSocket(socket: Socket, keep: () => void): Promise<void>;
   /** Called for each handshake that fails, also if it is not logged. */
   onRefusal(): void;
-  /** Returns whether the problem was logged. */
+  /** Reports a problem with a connection from `remoteHost`. Returns whether the problem was logged. */
   onProblem(remoteHost: string, problem: string): boolean;
 }
 
@@ -104,7 +104,7 @@ export class TcpServer {
     return this.#listening;
   }
 
-  /** Uses the current certificates from now on. Secrets need no call, because each handshake asks for them. */
+  /** Uses the current certificates from now on. This is not needed for secrets, because each handshake reads the current secrets. */
   renewCertificates(): void {
     const tls = this.#options.security.serverOptions();
     if (tls === undefined || !(this.#server instanceof TlsServer)) return;
@@ -166,11 +166,13 @@ function tlsReason(error: Error, { authorizationError }: TLSSocket): string {
 /** The source of a client connection. */
 export interface Origin {
   readonly host: string;
-  /** The id that the client's process has chosen. It exposes a process that leaks connections, but not one that lies. */
+  /**
+   * The id that the client's process has chosen for itself. It reveals a process that leaks connections, unless the process fakes its id.
+   */
   readonly process: string;
 }
 
-/** A connection that holds a place. */
+/** A client connection that occupies one of the limited slots. */
 export interface Place extends Origin {
   /** Time of the last frame in either direction, or of the handshake. */
   readonly usedAt: number;
@@ -178,15 +180,15 @@ export interface Place extends Origin {
   readonly isWaiting: boolean;
 }
 
-/** Time without frames after which a connection gives its place to a new one, in milliseconds. Its client reconnects when it has a call. */
+/** Idle time in milliseconds after which a connection may be closed to make room. Its client reconnects on its next call. */
 const IDLE_MS = 2000;
 
 /**
  * Returns the connection that must make room for a new one, or `undefined` if the new one must be refused.
  *
- * A place is taken from the host that has the most, or within the newcomer's host from the process that has the most. It must have at
- * least two more than the newcomer, so that it cannot take the place back. Otherwise an idle connection makes room, unless its process has
- * fewer places than that of the newcomer.
+ * The first choice is a connection of the host with the most connections. Within the newcomer's own host, processes are compared instead.
+ * That host or process must have at least two more connections than the newcomer's, so that it cannot take the slot back. The second choice
+ * is an idle connection whose process has at least as many connections as the newcomer's process.
  */
 export function placeToTake<Held extends Place>(
   places: readonly Held[],

@@ -62,16 +62,16 @@ export interface TcpTransportOptions extends MemberCredentials {
   readonly insecure?: boolean | undefined;
   /**
    * Maximum number of client connections. Default 1000. Clients may also use at most half of the files that the process may open
-   * (`ulimit -n`), because the storage and the peers need some. At the limit, a new client takes the place of a connection of the host
-   * or process that has the most, or of an idle one. If there is none, it is refused with `RAFT_OVERLOADED`.
+   * (`ulimit -n`), because the storage and the peers need some. At the limit, a new client replaces a connection of the host or process
+   * with the most connections, or else an idle connection. If no connection qualifies, the new client is refused with `RAFT_OVERLOADED`.
    */
   readonly maxClients?: number | undefined;
 }
 
-/** Maximum time in milliseconds to find out whether the former process of a member still runs. The new one waits meanwhile. */
+/** Maximum time in milliseconds to find out whether the former process of a member still runs. The new process waits meanwhile. */
 const ORIGINAL_TIMEOUT_MS = 1000;
 
-/** Interval in milliseconds at which the end of the certificate is reported. */
+/** Interval in milliseconds at which the certificate's expiry time is published. */
 const EXPIRY_INTERVAL_MS = 60_000;
 
 const rules: Rules<keyof TcpTransportOptions> = {
@@ -94,22 +94,22 @@ export class TcpTransport implements Transport {
   readonly #security: Security;
   #expiryTimer: Timer | undefined;
   #server: TcpServer | undefined;
-  /** Set as soon as the server listens. */
+  /** The context that all connections share. It is set as soon as the server listens. */
   #context: TcpContext | undefined;
   readonly #limits: ConnectionLimits = connectionLimits();
   #wanted: readonly Peer[] = [];
   /** The peers that this member dials, by name. */
   readonly #peers = new Map<string, TcpPeer>();
-  /** The newest connection that each store has dialled. */
+  /** The newest incoming connection from each peer, by node id. */
   readonly #accepted = new Map<NodeId, PeerLink>();
   readonly #clients = new Map<TcpConnection, Origin>();
   /** One controller for each call of `identify` that is waiting. */
   readonly #questions = new Set<AbortController>();
-  /** One controller for each connection to the leader that is open, or being opened, for a client. */
+  /** One abort controller for each relay connection that is open or being opened on behalf of a client. */
   readonly #relays = new Set<AbortController>();
   #closed: Promise<void> | undefined;
 
-  /** Throws `RAFT_INVALID_OPTION`. */
+  /** Creates a transport, which does not listen until it is started. Throws `RAFT_INVALID_OPTION`. */
   constructor(options: TcpTransportOptions = {}) {
     checkOptions(options, rules);
     this.#options = options;
@@ -121,7 +121,10 @@ export class TcpTransport implements Transport {
     return this.#server?.address;
   }
 
-  /** Also rejects with `RAFT_INSECURE` if other machines could connect without credentials. */
+  /**
+   * Starts listening and dials the peers; see `Transport.start`. Rejects with `RAFT_INSECURE` if other machines could connect without
+   * credentials and the option `insecure` is not set.
+   */
   async start(context: TransportContext, handler: TransportHandler): Promise<void> {
     if (this.#server !== undefined || this.#closed !== undefined) {
       throw new RaftError(
@@ -157,9 +160,9 @@ export class TcpTransport implements Transport {
   }
 
   /**
-   * Replaces the secrets, the certificates or the revoked names. Parts that are left out stay as they are. The connections of revoked names
-   * and of removed secrets end at once. If an authority is removed, all connections end, and those with a valid certificate come back.
-   * Throws `RAFT_INVALID_OPTION`, and changes nothing then.
+   * Replaces the secrets, the certificates or the revoked names. Parts that are left out stay as they are. Connections that use a revoked
+   * name or a removed secret end at once. If an authority is removed, all connections end, and callers with a valid certificate reconnect.
+   * Invalid changes throw `RAFT_INVALID_OPTION` and have no effect.
    */
   setCredentials(changes: MemberCredentials): void {
     this.#security.update(changes, this.#context?.name);
@@ -175,7 +178,7 @@ export class TcpTransport implements Transport {
     this.#reportExpiry();
   }
 
-  /** Publishes the end of the certificate now and at intervals, and warns once a day when it is near. */
+  /** Publishes the certificate's expiry time now and at intervals. Logs a warning once a day when the expiry is near. */
   #reportExpiry(): void {
     const { tls } = this.#security.credentials;
     if (tls === undefined || this.#context === undefined || this.#closed !== undefined) return;
@@ -294,7 +297,9 @@ export class TcpTransport implements Transport {
     return [...[...this.#accepted.values()].toReversed(), ...dialled];
   }
 
-  /** Returns a connection to the store that must receive the message, or to any store of a name, if there is one. */
+  /**
+   * Returns a connection to the receiver of the message, if there is one. If the receiver is only a name, any store of that name will do.
+   */
   #linkFor(message: PeerMessage): PeerLink | undefined {
     const { to: id } = message;
     const dialled = [...this.#peers.values()].find(({ link }) => link?.peer.nodeId === id)?.link;
@@ -345,8 +350,9 @@ export class TcpTransport implements Transport {
   }
 
   /**
-   * Refuses a peer if another process with the same id is connected, and still answers. The two have copies of one disk, and could
-   * both vote in one term. A connection alone proves nothing: it stays open for a while after a power failure.
+   * Refuses a peer if another process with the same id is connected and still answers. The two processes have copies of one disk, and could
+   * both vote in one term. An open connection alone does not prove that the other process runs, because it stays open for a while after a
+   * power failure.
    */
   async #checkCopy(
     { peer, run }: Introduced,
@@ -405,7 +411,10 @@ export class TcpTransport implements Transport {
     link.open();
   }
 
-  /** Returns the oldest connection of a stranger, or else of a member that this one has not reached, or else of any member. */
+  /**
+   * Chooses an incoming peer connection to close. Prefers connections from unknown peers, then from members that this member has not
+   * reached by dialling. Among equals, it takes the oldest.
+   */
   #leastNeeded(newest: PeerLink): PeerLink | undefined {
     const links = [...this.#accepted.values()].filter((link) => link !== newest);
     const isStranger = ({ peer }: PeerLink): boolean => {
@@ -417,7 +426,7 @@ export class TcpTransport implements Transport {
     return links.find(isStranger) ?? links.find(isUnreached) ?? links[0];
   }
 
-  /** Returns the reason if the node refuses the client. */
+  /** Hands a client connection to the node and starts serving it. Returns the reason if the node refuses the client. */
   #openClient(
     socket: FrameSocket,
     context: TcpContext,
@@ -445,7 +454,7 @@ export class TcpTransport implements Transport {
     this.#warn(socket, problem, name);
   }
 
-  /** Logs a problem with a connection, unless it is the same as the last one of this host and `name`. */
+  /** Logs a problem with a connection, unless the same problem was the last one logged for this host and `name`. */
   #warn(socket: FrameSocket, problem: string, name = ""): void {
     const host = socket.remoteHost;
     const { role, name: proven } = socket.proof.caller;
@@ -454,14 +463,17 @@ export class TcpTransport implements Transport {
   }
 }
 
-/** A reset is a normal end: the operating system sends one if the other side closes a connection while data is on its way there. */
+/**
+ * Returns whether a connection's error is worth logging. A reset is not: the operating system sends a reset if the other side closes a
+ * connection while data is on its way there.
+ */
 function isProblem(error: Error | undefined): error is Error {
   return error !== undefined && !["ECONNRESET", "EPIPE"].includes(codeOf(error.cause) ?? "");
 }
 
 /**
- * Returns the IP address of a connected peer with its port, if the peer's own address has a host name. After the peer has moved, name servers
- * return its former IP address for a while, or none.
+ * Returns `ip:port` of a connected peer whose own address uses a host name, or else an empty list. This helps after the peer has moved,
+ * because DNS may return the old IP address, or no address, for a while.
  */
 function seenAddressOf({ peer, remoteHost: host }: PeerLink): readonly string[] {
   const own = addressFrom(peer.address);
@@ -469,7 +481,10 @@ function seenAddressOf({ peer, remoteHost: host }: PeerLink): readonly string[] 
   return [formatAddress({ host, port: own.port })];
 }
 
-/** Behind a NAT, the IP address of a peer can lead to a member of another cluster that has the same name. */
+/**
+ * Throws `RAFT_WRONG_NODE` unless the answer comes from the same process as one of `links`. Behind a NAT, the IP address of a peer can lead
+ * to a member of another cluster that has the same name.
+ */
 function throwUnlessLinked(answer: Introduced, links: readonly PeerLink[], address: string): void {
   if (!links.some(({ run }) => run === answer.run))
     throw new RaftError("RAFT_WRONG_NODE", `another process listens at ${address}`);

@@ -1,6 +1,6 @@
 /**
- * Mutual TLS. Everyone with a certificate of the cluster's own certificate authority may connect. The name in a member's
- * certificate is that of the member and not a host name, so a member can run on any host.
+ * Mutual TLS. Everyone with a certificate of the cluster's own certificate authority may connect. A member's certificate contains the
+ * member's name and not a host name, so a member can run on any host.
  */
 
 import { X509Certificate } from "node:crypto";
@@ -12,8 +12,8 @@ import { group, type Rule } from "../util/check-options.ts";
 /** A certificate with its key and its authority, each in PEM format. */
 export interface TlsOptions {
   /**
-   * The certificate. That of a member must contain its name as a subjectAltName of type DNS, or as the common name if
-   * there is no subjectAltName.
+   * The certificate. A member's certificate must contain the member's name as a subjectAltName of type DNS, or as the common name if there
+   * is no subjectAltName.
    */
   readonly cert: string | Buffer;
   /** The private key of the certificate. */
@@ -27,7 +27,7 @@ export interface TlsOptions {
 
 /**
  * Returns the name and the role that a certificate states. The name is the common name, or else the first DNS name. The role is in an
- * organizational unit. A certificate without one has the lowest role, because it may have been issued without roles in mind.
+ * organizational unit. A certificate that states no role gets the lowest role, because it may have been issued without roles in mind.
  */
 export function callerIn(certificate: X509Certificate): Caller {
   // Unlike the text of the subject, its fields cannot be confused by separators in a value.
@@ -40,7 +40,7 @@ export function callerIn(certificate: X509Certificate): Caller {
   return { name: name ?? certificate.serialNumber, role: role ?? "application" };
 }
 
-/** The error message contains no value, because it could be a private key. */
+/** The rule for a PEM option. Its error message does not show the value, because the value could be a private key. */
 const pem: Rule = (name, value) =>
   (typeof value === "string" || Buffer.isBuffer(value)) && value.length > 0
     ? []
@@ -84,8 +84,8 @@ export function certificatesIn(text: string | Buffer): readonly X509Certificate[
 }
 
 /**
- * Returns the time at which others begin to refuse the certificate, in milliseconds since 1970, and the time from which a warning is due:
- * 30 days earlier, or for a short-lived certificate after four fifths of its life. The end of its authority counts, too.
+ * Returns when the certificate expires (`endsAt`) and when warnings should begin (`warnAt`), in milliseconds since 1970. Warnings begin 30
+ * days before the expiry, or after four fifths of the lifetime if that is later. If the authority expires first, its dates are used.
  */
 export function expiryOf({ cert, ca }: TlsOptions): {
   readonly endsAt: number;

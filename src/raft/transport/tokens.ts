@@ -23,14 +23,16 @@ interface Key {
 
 /** A secret, or a token that was derived from one. */
 export interface Secret {
-  /** Says which secret it is, without revealing it. */
+  /** Identifies the secret without revealing it. */
   readonly id: string;
   readonly isToken: boolean;
-  /** A token always returns its own key. */
+  /** Returns the pre-shared key for `caller`. A token ignores `caller` and always returns its own key. */
   keyFor(caller: Caller): Key;
 }
 
-/** A recorded handshake is enough to test guesses, so a secret must be as hard to guess as a key. */
+/**
+ * Minimum length of a secret in characters. It must be as hard to guess as a key, because a recorded handshake is enough to test guesses.
+ */
 const MIN_SECRET_LENGTH = 32;
 
 export const TOKEN_PREFIX = "quorate-token.";
@@ -41,9 +43,9 @@ export function createSecret(): string {
 }
 
 /**
- * Returns the credential of one client, which uses it in place of the secret. It proves only this name and this role, and it works as long
- * as the members accept the secret. Of two secrets, the first is used. The same arguments give the same token. `name` has 1 to 64 letters,
- * digits and `_.@-`. Throws `RAFT_INVALID_OPTION`.
+ * Returns a token, which a client uses in place of the secret. The token proves only this name and this role, and it works as long as the
+ * members accept the secret. If `secret` contains two secrets, the first is used. The same arguments give the same token. `name` has 1 to
+ * 64 letters, digits and `_.@-`. Throws `RAFT_INVALID_OPTION`.
  */
 export function createToken(
   secret: string | readonly string[],

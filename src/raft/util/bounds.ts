@@ -1,28 +1,30 @@
 /**
- * The large limits of the library that are no options. They are one object, so that the simulator can shrink them. Otherwise the code behind
- * them would never run in a short simulation.
+ * Large internal limits that users cannot configure. They are in one object so that the simulator can lower them. Otherwise the code that
+ * handles these limits would never run in a short simulation.
  */
 
 export const BOUNDS = {
-  /** Bytes of all large results that sessions keep. Results depend on it, so all members must have the same value. */
+  /** Maximum bytes of all large results that sessions keep. Results depend on it, so all members must have the same value. */
   keptResultBytes: 4 * 2 ** 20,
-  /** Sequence numbers whose results are in memory. Beyond them, the sessions are saved. */
+  /** Maximum count of sequence numbers with unsaved results in memory. Above it, the sessions are saved. */
   unsavedNumbers: 100_000,
-  /** Bytes of the changes of tables that are not on the disk yet. In the heap, they can take up almost three times as much. */
+  /** Maximum bytes of table changes that are not on disk yet. On the heap, they can take almost three times as much. */
   changedBytes: 16 * 2 ** 20,
-  /** Bytes of the values of all tables that stay in memory after they were read. */
+  /** Maximum size in bytes of the read cache that all tables share. */
   cacheBytes: 16 * 2 ** 20,
-  /** Keys that a table remembers because `get` has not found them. */
+  /** Maximum number of keys that a table remembers as missing after `get` did not find them. */
   missingKeys: 1000,
-  /** Keys in one hash map of the changes of a table. A larger one is divided. */
+  /** Maximum number of keys in one hash map of a table's changes. A larger map is split. */
   hashedKeys: 256,
-  /** Changes that a range merges with the records on the disk before the event loop handles other events. */
+  /** Maximum number of changes that a range scan merges with the records on disk before it yields to the event loop. */
   mergedChanges: 256,
-  /** Queries of one client that wait for a change, and its calls that wait for a lock. */
+  /** Maximum number of a client's queries that wait for a change. The same limit applies to its calls that wait for a lock. */
   waitingQueries: 32_768,
-  /** Bytes of a client's requests in flight, which must fit into the send queue of its link. Only the last request may exceed them. */
+  /** Maximum bytes of a client's requests in flight, so that they fit in the send queue. Only the last request may exceed the limit. */
   bytesInFlight: 16 * 2 ** 20,
-  /** Polls of a client in flight, and commands of its waiters, in addition to `maxInFlight` other requests. */
+  /**
+   * Maximum number of a client's polls in flight, and likewise of its commands that wait for a lock. Neither counts toward `maxInFlight`.
+   */
   othersInFlight: 256,
 };
 

@@ -23,12 +23,12 @@ export interface MonitoringEvents {
     readonly term: Term;
     readonly commitIndex: LogIndex;
     readonly lastApplied: LogIndex;
-    /** Number of voters in its configuration. */
+    /** Number of voters in the member's configuration. */
     readonly voters: number;
-    /** Whether the member is one of them. */
+    /** Whether the member is a voter. */
     readonly isVoter: boolean;
   };
-  /** A member has answered clients, or one has come or gone. All numbers but `clients` are totals since its start. */
+  /** A member has answered clients, or a client has connected or disconnected. All numbers except `clients` are totals since the start. */
   readonly "quorate:requests": Traffic & {
     readonly member: string;
     /** Number of open connections of clients. */
@@ -38,7 +38,7 @@ export interface MonitoringEvents {
   };
   /** A member has closed a connection because its handshake has failed, for example with a wrong secret. */
   readonly "quorate:refusal": { readonly member: string };
-  /** A record of the log is on the disk. It has everything that was waiting when the write began. */
+  /** A log record was synced to disk. The record contains everything that was waiting when the write began. */
   readonly "quorate:sync": {
     readonly member: string;
     readonly durationMs: number;
@@ -61,7 +61,7 @@ export interface MonitoringEvents {
     readonly member: string;
     /** Whether a majority agrees on the time. */
     readonly isAgreed: boolean;
-    /** Milliseconds by which its clock is ahead of the majority, or behind it if negative. 0 if the difference is at most a second. */
+    /** Milliseconds by which the member's clock is ahead of the majority (negative if behind). 0 if the difference is at most a second. */
     readonly errorMs: number;
   };
   /** A member has taken a snapshot, or has replaced its state by the snapshot of another member. */
@@ -70,28 +70,31 @@ export interface MonitoringEvents {
     readonly type: "taken" | "restored";
     readonly index: LogIndex;
   };
-  /** A member has learned the result of a comparison of all states, has found it on its disk at the start, or has replaced its state since. */
+  /**
+   * The result of the last comparison of the members' states. A member reports it when it receives the result, when it loads the result at
+   * startup, and when it has replaced its state.
+   */
   readonly "quorate:verification": {
     readonly member: string;
     /** See `Verification`. `time` is in milliseconds since 1970. */
     readonly outcome: "equal" | "different" | "no-majority" | "incomplete";
     readonly time: number;
-    /** Whether the present state of this member differs from that of the majority, and whether it answers no clients because of that. */
+    /** Whether this member's current state differs from the majority's, and whether the member therefore answers no clients. */
     readonly differs: boolean;
     readonly isQuarantined: boolean;
-    /** Number of members that were old, slow or absent. */
+    /** Number of members that were not checked, because they run an older version, were too slow, or were absent. */
     readonly unchecked: number;
   };
-  /** The end of a member's certificate or of its authority, in milliseconds since 1970. Reported when it is loaded, and once a minute. */
+  /** When a member's certificate or its CA certificate expires, in milliseconds since 1970. Reported on loading, and once a minute. */
   readonly "quorate:certificate": { readonly member: string; readonly endsAt: number };
   /** A client tries another member after an error with this code, or waits because a member was busy. */
   readonly "quorate:retry": { readonly code: string };
   /** A member has lost its connection to the member `peer`. */
   readonly "quorate:disconnect": { readonly member: string; readonly peer: string };
   /**
-   * The recovery of a two-phase commit has `"committed"` or `"aborted"` a change in a source, or a call of recovery or of `run` has `"failed"`.
-   * Recovery also reports in each round what it must leave prepared: a change in an `"unknown-source"`, which its process lacks, and a
-   * `"foreign"` one, whose record this cluster never had or has lost in a rollback.
+   * An event of a two-phase commit. `"committed"` and `"aborted"`: recovery has finished a change in a source. `"failed"`: a call made by
+   * recovery or by `run` has failed. In each round, recovery also reports the changes that it must leave prepared. `"unknown-source"`: this
+   * process lacks the source. `"foreign"`: this cluster never had the change's record, or lost it in a rollback.
    */
   readonly "quorate:two-phase": {
     readonly type: "committed" | "aborted" | "failed" | "unknown-source" | "foreign";

@@ -12,11 +12,11 @@ export interface Rule<Value = unknown> {
   (name: string, value: unknown): readonly string[];
   /** Never set. It only carries the type of the accepted values. */
   readonly accepted?: [Value];
-  /** The limits of a whole number, for a schema. */
+  /** Minimum and maximum of an integer rule. Used to generate schemas. */
   readonly bounds?: { readonly minimum: number; readonly maximum: number };
   /** All values that the rule accepts, if there are only a few. */
   readonly choices?: readonly unknown[];
-  /** The rules of the parts of nested data. The simulator makes odd commands with them. */
+  /** The rules of the parts of nested data. The simulator uses them to generate unusual commands. */
   readonly parts?:
     | { readonly fields: Rules }
     | { readonly types: Readonly<Record<string, Rules>> }
@@ -26,7 +26,7 @@ export interface Rule<Value = unknown> {
   unpack?(packed: unknown): unknown;
 }
 
-/** All rules return the same list for a valid value, because members check each command. */
+/** The result of a rule for a valid value. It is shared to avoid allocations, because members check every command. */
 export const NO_PROBLEMS: readonly string[] = [];
 
 /** The rules of an options object. Names without a rule are refused. */
@@ -98,7 +98,7 @@ export function must<Value>(expected: string, accepts: (value: unknown) => boole
     accepts(value) ? NO_PROBLEMS : [`${name} must be ${expected}, not ${format(value)}`];
 }
 
-/** Accepts `undefined`, too. */
+/** Returns a rule that accepts `undefined` in addition to the values that `rule` accepts. */
 export function optional<Value>(rule: Rule<Value>): Rule<Value | undefined> {
   const check: Rule = (name, value) => (value === undefined ? NO_PROBLEMS : rule(name, value));
   return Object.assign(check, rule);
@@ -109,7 +109,7 @@ export function oneOf<const Value>(...choices: readonly Value[]): Rule<Value> {
   return Object.assign(must<Value>(choices.map(format).join(" or "), accepts), { choices });
 }
 
-/** Requires a whole number. `min` and `max` are allowed. */
+/** Requires a whole number from `min` to `max`, inclusive. */
 export function integer(min: number, max: number = Number.MAX_SAFE_INTEGER): Rule<number> {
   const range = max === Number.MAX_SAFE_INTEGER ? `of at least ${min}` : `from ${min} to ${max}`;
   const rule = must<number>(
@@ -133,12 +133,12 @@ export function hasMethods(...methods: readonly string[]): Rule {
   };
 }
 
-/** Requires an object that follows the rules of its own options. */
+/** Requires a nested options object that satisfies `rules`. */
 export function group(rules: Rules, required: readonly string[] = []): Rule {
   return (name, value) => validateOptions(name, value, rules, required);
 }
 
-/** Requires a list of different items, at least one. `items` describes them, and `rule` applies to each. */
+/** Requires a non-empty list without duplicates. `rule` checks each item, and `items` names the items in the error message. */
 export function listOf(items: string, rule: Rule): Rule {
   return (name, value) => {
     if (!Array.isArray(value) || value.length === 0) {
@@ -159,7 +159,7 @@ export function duplicatesIn(name: string, values: readonly unknown[]): readonly
     .map((value) => `${name} contains ${format(value)} twice`);
 }
 
-/** For values that are checked elsewhere. */
+/** A rule that accepts everything, for values that are checked elsewhere. */
 export const anything: Rule = () => NO_PROBLEMS;
 
 export const trueOrFalse = oneOf(true, false);
@@ -200,7 +200,7 @@ export function isObject(value: unknown): value is Readonly<Record<string, unkno
   return typeof value === "object" && value !== null;
 }
 
-/** The description of the symbols. It is compared as text, because two copies of the package can be loaded. */
+/** Description of the symbols that mark a `SpreadGroup`. It is compared as text, because two copies of the package can be loaded. */
 const MARK = "quorate.spread";
 
 /**

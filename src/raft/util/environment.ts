@@ -9,8 +9,9 @@ interface Given {
 }
 
 /**
- * Returns the content of the file in `QUORATE_SECRET_FILE`, or else `QUORATE_SECRET`, unless there is a secret or a certificate in `given`.
- * An empty variable counts as absent, because templates of deployments produce those. Throws `RAFT_INVALID_OPTION`.
+ * Returns the secret from the file named in `QUORATE_SECRET_FILE`, or else from `QUORATE_SECRET`. Returns `undefined` if `given` already
+ * has a secret or a certificate. An empty variable counts as unset, because deployment templates often produce empty variables. Throws
+ * `RAFT_INVALID_OPTION`.
  */
 export function secretInEnvironment(
   given: Given,

@@ -1,7 +1,4 @@
-/**
- * Creates folders whose names survive a power failure, and locks them. A lock ends with the process that holds it, and not
- * before the process releases it.
- */
+/** Creates folders whose names survive a power failure, and locks them. A lock lasts until its process releases it or exits. */
 
 import { mkdir, open, stat } from "node:fs/promises";
 import { dirname, join } from "node:path";
@@ -84,7 +81,7 @@ export function lockFolder(
 /** Identifies a file, whatever its name is. */
 export type FileId = Pick<BigIntStats, "dev" | "ino">;
 
-/** Whether `path` no longer leads to `file`. Other errors than a missing name prove nothing. Never rejects. */
+/** Whether `path` is missing or now refers to a different file than `file`. Returns false for any other error, and never rejects. */
 export async function isGone(path: string, file: FileId): Promise<boolean> {
   try {
     const { dev, ino } = await stat(path, { bigint: true });
@@ -104,12 +101,15 @@ async function isFolder(path: string): Promise<boolean> {
   }
 }
 
-/** Ignores that another process has created the folder in the meantime. */
+/** Rethrows the error, unless it means that another process has created the folder in the meantime. */
 function unlessThere(error: unknown): void {
   if (codeOf(error) !== "EEXIST") throw error;
 }
 
-/** Ignores that names in a folder cannot be synced. A folder in it was not created here, because that includes a sync. */
+/**
+ * Rethrows the error, unless it means that the parent folder cannot be synced. Then `createFolder`, which always syncs, did not create the
+ * child.
+ */
 function unlessImpossible(error: unknown): void {
   if (!["EACCES", "EPERM", "EINVAL"].includes(codeOf(error) ?? "")) throw error;
 }

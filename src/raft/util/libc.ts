@@ -9,7 +9,7 @@ import { cannotLoad } from "../errors.ts";
 const M_TRIM_THRESHOLD = -1;
 const TRIM_THRESHOLD_BYTES = 128 * 1024;
 
-/** The functions by declaration. A process that waits for a folder calls one of them many times a second. */
+/** Cache of the loaded C functions, by declaration. A process that waits for a folder calls one of them many times a second. */
 const functions = new Map<string, (...values: readonly unknown[]) => unknown>();
 
 /**

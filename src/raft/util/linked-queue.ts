@@ -63,7 +63,7 @@ export class LinkedQueue<Item extends Queued<Item>> {
     this.#size -= 1;
   }
 
-  /** Do not remove items while iterating. */
+  /** Iterates from the first item to the last. Do not remove items while iterating. */
   *[Symbol.iterator](): Generator<Item> {
     for (let each = this.#first; each !== undefined; each = each.behind) yield each;
   }

@@ -43,7 +43,10 @@ const CONTROL = /[\p{Cc}\p{Bidi_Control}\p{Zl}\p{Zp}]/gu;
 
 const SHORT: Readonly<Record<string, string>> = { "\n": "\\n", "\r": "\\r", "\t": "\\t" };
 
-/** Replaces control characters, except those in `kept`, by escapes of JSON. So the result of `JSON.stringify` keeps its value. */
+/**
+ * Replaces control characters with JSON escapes, except the characters in `kept`. Output of `JSON.stringify` still parses to the same
+ * value.
+ */
 export function visible(text: string, kept: string = ""): string {
   return text.replaceAll(CONTROL, (found) => {
     if (kept.includes(found)) return found;
@@ -51,7 +54,7 @@ export function visible(text: string, kept: string = ""): string {
   });
 }
 
-/** Returns a logger that leaves out frequent repetitions. If the line comes again in a later period, it has their number. */
+/** Returns a logger that drops frequent repetitions of a line. When the line recurs in a later period, it says how many were dropped. */
 export function throttled(logger: Logger, clock: Pick<Clock, "now">): Logger {
   const periods = new Map<string, Period>();
   return loggerOf((level, line) => {

@@ -1,4 +1,7 @@
-/** Helpers for all ports on which a process listens: how many connections they accept, and for how long strangers may stay. */
+/**
+ * Helpers for all ports on which a process listens: how many connections they accept, and how long unauthenticated connections may stay
+ * open.
+ */
 
 import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
@@ -14,22 +17,24 @@ import type { Address } from "./address.ts";
  */
 export const BACKLOG = 4096;
 
-/** Size up to which groups count as equally large. Otherwise strangers with many addresses would displace a client with two connections. */
+/**
+ * Groups of connections up to this size count as equally large when one connection must be closed. Otherwise an attacker with many
+ * addresses could displace a client that has two connections.
+ */
 const SMALL_GROUP = 8;
 
-/** Maximum numbers of incoming connections. Together they leave a quarter of the files of the process to the storage. */
+/** Maximum numbers of incoming connections. Together they leave a quarter of the process's file descriptors for the storage. */
 export interface ConnectionLimits {
   /** Number of files and sockets that this process may have open. */
   readonly files: number;
   readonly clients: number;
-  /** Connections to a member's port that have not completed the handshake. */
+  /** Maximum number of connections to a member's port that have not completed the handshake. */
   readonly pending: number;
   /**
-   * Connections that peers have dialled, in addition to one for each member. Everyone who may connect can do so under many names
-   * or stores.
+   * Maximum number of connections from peers, in addition to one per member. Any peer that may connect could use many names or store ids.
    */
   readonly peers: number;
-  /** Connections of strangers to a port for HTTP. */
+  /** Maximum number of unauthenticated connections to an HTTP port. */
   readonly web: number;
 }
 
@@ -79,7 +84,7 @@ export interface WaitingRoomOptions {
   readonly size: number;
   /** Maximum time for each connection, in milliseconds. Data that arrives does not extend it. */
   readonly timeoutMs: number;
-  /** Returns whether the connection has done more than to be silent or slow. */
+  /** Returns whether the connection has made progress, as opposed to being silent or slow. */
   readonly hasProgressed?: (socket: Socket) => boolean;
   /** Called when a connection was closed because its time was over, or to make room. */
   readonly onClosed?: (host: string, reason: "late" | "full") => void;
@@ -95,12 +100,12 @@ interface Guest {
 }
 
 /**
- * Limits the connections of a port whose other side has not shown yet who it is: their number, and the time for each of them.
+ * Limits a port's unauthenticated connections: how many there are, and how long each may stay open.
  *
- * A full room never refuses a new connection, because strangers that reconnect at once would then keep everybody else out. It closes
- * an old one instead. Connections form groups by their host and by whether they have made progress, and the largest group loses its
- * oldest connection. So strangers displace each other. Even among strangers of its own host, a connection has the time in which
- * they open about as many connections as the room holds.
+ * When the room is full, it closes an old connection instead of refusing the new one. Otherwise attackers that reconnect at once would keep
+ * everybody else out. Connections are grouped by host and by whether they have made progress, and the largest group loses its oldest
+ * connection. So attackers displace each other. Even a connection from an attacker's host survives until about `size` newer connections
+ * have arrived.
  */
 export class WaitingRoom {
   readonly #options: WaitingRoomOptions;
@@ -129,7 +134,7 @@ export class WaitingRoom {
     socket.once("close", () => this.#remove(guest));
   }
 
-  /** Ends the limits for a connection. `socket` is the one that has entered, or the TLS socket on top of it. */
+  /** Ends the limits for a connection. `socket` is the socket that was passed to `enter`, or the TLS socket on top of it. */
   release(socket: Socket): void {
     const guest = this.#guests.get(keyOf(socket));
     if (guest !== undefined) this.#remove(guest);

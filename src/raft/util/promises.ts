@@ -22,8 +22,8 @@ export function orReject<Value>(call: () => Promise<Value>): Promise<Value> {
 }
 
 /**
- * Work that rarely has to wait. It yields a promise to wait for it, and `undefined` to go on. An `async` function would make all callers wait each
- * time.
+ * A generator for work that rarely has to wait. It yields a promise to wait, or `undefined` to continue at once. An `async` function would
+ * make its callers wait every time.
  */
 export type Steps<Value = void> = Generator<PromiseLike<unknown> | undefined, Value, void>;
 

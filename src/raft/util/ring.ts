@@ -1,6 +1,6 @@
 /**
- * Values by consecutive numbers, from the lowest number that is still needed. They are stored in a ring buffer, where
- * each number has a fixed slot.
+ * A map from consecutive numbers to values, starting at the lowest number that is still needed. The values are stored in a ring buffer,
+ * where each number has a fixed slot.
  *
  * A `Map` would cost more memory, because numbers are added and removed all the time. It replaces its internal table
  * from time to time, and each old table references the next one. If one old table has moved to the old generation of
@@ -42,8 +42,8 @@ export class Ring<Value> {
   }
 
   /**
-   * Sets or replaces the value of a number. The number must be at least `lowest`. The memory depends on its
-   * distance from there.
+   * Sets or replaces the value of a number. The number must be at least `lowest`. Memory use grows with the distance between the number and
+   * `lowest`.
    */
   set(number: number, value: Value): void {
     if (number - this.#lowest >= this.#slots.length) this.#grow(number - this.#lowest + 1);

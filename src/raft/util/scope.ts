@@ -6,22 +6,22 @@ interface Timers {
 }
 
 /**
- * The lifetime of some work. It ends for the first of several reasons. Call `dispose` when the work is done.
+ * The lifetime of some work. It ends when a parent ends, its time limit passes, or `end` is called. Call `dispose` when the work is done.
  *
- * Node creates the signal of a controller when it is first read, and that takes longer than all the rest of a scope. So `hasEnded`, `race`
- * and a parent that is a scope do without it.
+ * Node creates a controller's signal on first access, which costs more than the rest of a scope. So `hasEnded`, `race` and child scopes
+ * avoid accessing the signal.
  */
 export class Scope {
   readonly #clock: Timers;
   readonly #ending = new AbortController();
   readonly #detach: (() => void)[] = [];
   #hasEnded = false;
-  /** The callbacks of children and races. */
+  /** Callbacks to run when the scope ends. Child scopes and `race` register them. */
   #callbacks: Set<() => void> | undefined;
   #limit: { readonly delayMs: number; readonly toReason: () => unknown } | undefined;
   #timer: { cancel(): void } | undefined;
 
-  /** The scope ends with each of the `parents`, for the same reason. */
+  /** Creates a scope that ends as soon as any of the `parents` ends, with the same reason. */
   constructor(clock: Timers, ...parents: readonly (Scope | AbortSignal | undefined)[]) {
     this.#clock = clock;
     for (const parent of parents) this.endWith(parent);
@@ -85,7 +85,7 @@ export class Scope {
     return pause(this.#clock, delayMs, this.signal);
   }
 
-  /** Waits for a promise. Rejects with the reason of the scope if that ends first. */
+  /** Waits for a promise. If the scope ends first, rejects with the scope's reason. */
   race<Value>(promise: Promise<Value>): Promise<Value> {
     return new Promise((resolve, reject) => {
       const end = (): void => reject(this.signal.reason as Error);
@@ -95,7 +95,7 @@ export class Scope {
     });
   }
 
-  /** Releases the timer and the other signals. Afterwards, only `end` ends the scope. */
+  /** Cancels the timer and stops listening to the parents. Afterwards, only `end` ends the scope. */
   dispose(): void {
     this.#timer?.cancel();
     this.#limit = undefined;
@@ -126,8 +126,9 @@ export function onAbort(signal: AbortSignal, callback: () => void): () => void {
 }
 
 /**
- * The callbacks of one signal, in the order in which they were added. Many calls can share a signal, for example one for the end of
- * the process. An `EventTarget` searches its list for each removed listener and warns about more than ten, so each signal gets only one.
+ * The callbacks of one signal, in the order in which they were added. Many calls can share a signal, for example one for the end of the
+ * process. An `EventTarget` searches its list for each removed listener and warns about more than ten, so each signal gets only one event
+ * listener.
  */
 class AbortListeners {
   readonly #signal: AbortSignal;

@@ -1,4 +1,4 @@
-/** The keys and lifetimes of the adapters. Keys come from strangers, so each one must be valid, and each one expires. */
+/** Key and lifetime helpers for the adapters. Keys come from untrusted input, so each key must be made valid and must expire. */
 
 import { createHash } from "node:crypto";
 import { integer, must } from "../../raft/util/check-options.ts";
@@ -6,10 +6,10 @@ import { MAX_KEY_TTL_MS } from "../protocol/keys.ts";
 
 export const DAY_MS = 86_400_000;
 
-/** A longer key is replaced. */
+/** Maximum length of a key that is stored unchanged. A longer key is shortened and hashed. */
 const MAX_PLAIN_LENGTH = 256;
 
-/** Without a slash, the keys of one name are never those of another. */
+/** Rule for the name of an adapter. A name has no slash, so the keys of different names never collide. */
 export const nameRule = must(
   "a text of 1 to 64 letters, digits and the signs _ . : -",
   (name) => typeof name === "string" && /^[\w.:-]{1,64}$/.test(name),
@@ -18,8 +18,8 @@ export const nameRule = must(
 export const ttlRule = integer(1, MAX_KEY_TTL_MS);
 
 /**
- * Returns the text itself if it is short and well-formed. Otherwise its SHA-256 follows its beginning. That result is
- * longer than all others, so no two texts share a key.
+ * Converts any value to a valid key. A short, well-formed text is returned unchanged. Any other text is replaced by its beginning plus its
+ * SHA-256. Such a key is longer than any unchanged text, so two different texts never get the same key.
  */
 export function keyFor(given: unknown): string {
   const text = textOf(given);
@@ -29,12 +29,12 @@ export function keyFor(given: unknown): string {
   return beginning + createHash("sha256").update(text, "utf16le").digest("base64url");
 }
 
-/** Rounds a lifetime up to whole milliseconds, and cuts it at 100 years. */
+/** Rounds a lifetime up to whole milliseconds, and caps it at 100 years. */
 export function ttlOf(lifetimeMs: number): number {
   return Math.min(Math.ceil(lifetimeMs), MAX_KEY_TTL_MS);
 }
 
-/** A key from the body of a request can be an object that has no text, such as `{ "toString": 1 }`. All of them share one key. */
+/** Converts a key to a string. Objects that cannot be converted, such as `{ "toString": 1 }` from a request body, all share one key. */
 function textOf(given: unknown): string {
   try {
     return String(given);

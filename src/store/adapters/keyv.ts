@@ -6,14 +6,14 @@ import { partsOf } from "../client/client.ts";
 import type { KvClient } from "../client/client.ts";
 import { DAY_MS, keyFor, nameRule, ttlOf, ttlRule } from "./keys.ts";
 
-/** An entry is hidden so many milliseconds before its end, but for at most a tenth of its lifetime. */
+/** Time in milliseconds by which an entry is hidden before it expires. The margin is at most a tenth of the entry's lifetime. */
 const MARGIN_MS = 50;
 
 /** Options for `keyvStore`. */
 export interface KeyvStoreOptions {
   /** Keeps the entries of several services apart. The keys are `_keyv/NAME/NAMESPACE/KEY`. Default `"default"`. */
   readonly name?: string | undefined;
-  /** Lifetime in milliseconds of an entry without one, because nothing is ever evicted. Default 86,400,000 (a day). */
+  /** Lifetime in milliseconds of entries that have no TTL, because the store never evicts anything. Default 86,400,000 (a day). */
   readonly ttlMs?: number | undefined;
 }
 
@@ -22,13 +22,13 @@ export interface KeyvStore {
   readonly opts: { readonly dialect: string };
   namespace?: string | undefined;
   get<Value>(key: string): Promise<Value | undefined>;
-  /** The value has at most 1 MiB as JSON text. A `ttl` of 0 counts as none. */
+  /** Stores a value of at most 1 MiB as JSON text. A `ttl` of 0 is the same as no `ttl`. */
   set(key: string, value: unknown, ttl?: number): Promise<void>;
   delete(key: string): Promise<boolean>;
   /** Deletes the entries of the `namespace`. */
   clear(): Promise<void>;
   iterator<Value>(namespace?: string): AsyncGenerator<(string | Awaited<Value>)[], void>;
-  /** The store has no events. */
+  /** Does nothing, because the store emits no events. */
   on(): KeyvStore;
 }
 

@@ -1,4 +1,4 @@
-/** The store for express-rate-limit: one counter for each client, which ends with its window. */
+/** The store for express-rate-limit. Each client has one counter, which expires at the end of its window. */
 
 import { RaftError } from "../../raft/errors.ts";
 import { systemClock } from "../../raft/interfaces/clock.ts";
@@ -15,17 +15,20 @@ import { keyFor, nameRule, ttlOf } from "./keys.ts";
 /** Maximum number of blocked keys that a store remembers. */
 const MAX_BLOCKED = 10_000;
 
-/** The second step leaves the safe integers if the count has become negative, which undoes all steps. This needs no read and no retry. */
+/**
+ * The increments of a transaction that subtracts 1 from a counter, without a read or a retry. If the counter becomes negative, the second
+ * increment exceeds the range of safe integers, which aborts the whole transaction.
+ */
 const DECREMENT = [-1, -Number.MAX_SAFE_INTEGER, Number.MAX_SAFE_INTEGER];
 
 /** Options for `rateLimitStore`. */
 export interface RateLimitStoreOptions {
   /**
-   * The `limit` of the limiter. With it, this process remembers up to 10,000 blocked keys until their windows end, so that a flood writes
-   * nothing. It does not notice if another process resets such a key or lowers its count.
+   * The `limit` of the limiter. If it is set, this process remembers up to 10,000 blocked keys until their windows end, so a flood of
+   * requests causes no writes. This process does not notice if another process resets a remembered key or lowers its count.
    */
   readonly limit?: number | undefined;
-  /** Maximum duration of a call in milliseconds. After it, `passOnStoreError` of the limiter decides. Default 1,000. */
+  /** Time limit of a call in milliseconds. After a timeout, the limiter's `passOnStoreError` option applies. Default 1,000. */
   readonly timeoutMs?: number | undefined;
 }
 
@@ -40,7 +43,7 @@ export interface RateLimitStore {
   init(options: { readonly windowMs: number; readonly limit?: unknown }): void;
   get(key: string): Promise<Hits | undefined>;
   increment(key: string): Promise<Hits>;
-  /** Never creates a counter, and never makes one negative. */
+  /** Subtracts 1 from a counter. Never creates a counter and never makes it negative. */
   decrement(key: string): Promise<void>;
   resetKey(key: string): Promise<void>;
   resetAll(): Promise<void>;
@@ -50,7 +53,7 @@ interface Blocked {
   readonly hits: number;
   /** The end of the window, by the clock of the client. */
   readonly until: number;
-  /** Number of requests since then that the cluster has not counted. */
+  /** Number of requests since the key was blocked that the cluster has not counted. */
   uncounted: number;
 }
 
@@ -133,7 +136,7 @@ export function rateLimitStore(
   };
 }
 
-/** The limiter subtracts the time of its own clock, so `Retry-After` is right even if that clock is wrong. */
+/** Builds the result for the limiter. `resetTime` uses the local clock, as the limiter does, so clock skew cannot affect `Retry-After`. */
 function hitsOf(totalHits: number, restMs: number): Hits {
   return { totalHits, resetTime: new Date(systemClock.wallTime() + restMs) };
 }

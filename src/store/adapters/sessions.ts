@@ -12,18 +12,21 @@ import { DAY_MS, keyFor, nameRule, ttlOf, ttlRule } from "./keys.ts";
 export interface SessionStoreOptions {
   /** Keeps the sessions of several services apart. The keys are `_sessions/NAME/ID`. Default `"default"`. */
   readonly name?: string | undefined;
-  /** Lifetime in milliseconds of a session whose cookie has no end. Default 86,400,000 (a day). */
+  /** Lifetime in milliseconds of a session whose cookie has no expiry date. Default 86,400,000 (a day). */
   readonly ttlMs?: number | undefined;
   /**
-   * A request renews its session only after so many milliseconds, or after a tenth of the lifetime if that is less. So an idle session can end
-   * that much before its cookie. Default 60,000.
+   * Minimum time in milliseconds between two renewals of a session, capped at a tenth of the session's lifetime. An idle session can expire
+   * up to this long before its cookie does. Default 60,000.
    */
   readonly touchAfterMs?: number | undefined;
 }
 
 type Callback<Value = void> = (error: unknown, value?: Value) => void;
 
-/** The methods that the libraries call. Each passes the errors of a read or a write to its callback. Only the library knows the type of a session. */
+/**
+ * The methods that the session libraries call. Each method passes read and write errors to its callback. Only the library knows the type of
+ * a session.
+ */
 export interface SessionStore {
   get(id: string, callback: Callback<never>): void;
   set(id: string, session: object, callback?: Callback): void;
@@ -68,7 +71,7 @@ export function sessionStore(db: KvClient, second?: object, third?: object): Ses
   return Store === undefined ? methods : Object.assign(new Store(), methods);
 }
 
-/** Calls back outside of the promise, because an exception of the callback is no error of the store. */
+/** Passes a result to `callback`. The callback runs outside the promise chain, so its exceptions do not count as store errors. */
 function answer<Value>(call: Promise<Value>, callback: Callback<Value> = () => undefined): void {
   call.then(
     (value) => process.nextTick(callback, null, value),
@@ -78,15 +81,18 @@ function answer<Value>(call: Promise<Value>, callback: Callback<Value> = () => u
 
 interface Session {
   cookie?: { expires?: Date | string | false | null; originalMaxAge?: number | null };
-  /** Both libraries copy this field to the session of the request. Nothing else tells a new session from one that has ended meanwhile. */
+  /**
+   * Marks a session that was loaded from the store. Both libraries copy this field to the request's session. It is the only way to
+   * distinguish a new session from a loaded session that has since ended.
+   */
   quorate?: unknown;
   __fastifySessionMetadata?: { generation?: string };
 }
 
-/** The state of a session when a request has loaded it. JSON leaves it out, and no log shows the id. */
+/** The state of a session at the time a request loaded it. This object is omitted from JSON, and logs never show the session id. */
 class Loaded {
   readonly #id: string;
-  /** `undefined` after a write. */
+  /** The session's text as it was loaded, or `undefined` after a write. */
   #text: string | undefined;
   /** The end of the lifetime, by the clock of the client. */
   readonly endsAt: number;
@@ -97,12 +103,12 @@ class Loaded {
     this.endsAt = endsAt;
   }
 
-  /** A session can get the fields of another one after a login, or copies of them. */
+  /** Returns the session's loaded state if it belongs to `id`. After a login, a session can have fields copied from another session. */
   static of({ quorate }: Session, id: string): Loaded | undefined {
     return isObject(quorate) && #id in quorate && quorate.#id === id ? quorate : undefined;
   }
 
-  /** Returns whether the session must be written. After that, it always must. */
+  /** Returns whether the session has changed and must be written. Once the result is true, it stays true. */
   isChangedBy(text: string): boolean {
     if (text !== this.#text) this.#text = undefined;
     return this.#text === undefined;
@@ -165,7 +171,7 @@ class Sessions {
     });
   }
 
-  /** Never writes the data, which a slow request would bring back after a logout. */
+  /** Renews a session's lifetime. Never writes the data, because a slow request could then restore the session after a logout. */
   async touch(id: string, session: Session): Promise<void> {
     const [loaded, ttlMs] = [Loaded.of(session, id), this.#lifetimeOf(session)];
     if (ttlMs <= 0) return await this.destroy(id);
@@ -202,7 +208,7 @@ class Sessions {
     await this.#db.deletePrefix(this.#prefix);
   }
 
-  /** Reads first, because another request may have renewed the session since this one has loaded it. */
+  /** Renews the key if a renewal is still due. Reads the key first, because another request may have renewed it in the meantime. */
   async #renew(key: string, ttlMs: number): Promise<void> {
     const { value, expiresInMs = 0 } = await this.#db.get(key);
     if (value !== undefined && this.#isDue(expiresInMs, ttlMs)) await this.#db.expire(key, ttlMs);
@@ -219,7 +225,7 @@ class Sessions {
   }
 }
 
-/** The rule and the code are those of the README of @fastify/session. */
+/** Throws `ENOENT` unless the stored session has the expected generation, as the README of @fastify/session specifies. */
 function checkGeneration(text: unknown, id: string, expected: string): void {
   if (typeof text === "string") {
     const { __fastifySessionMetadata: metadata } = JSON.parse(text) as Session;
@@ -228,7 +234,10 @@ function checkGeneration(text: unknown, id: string, expected: string): void {
   throw Object.assign(new Error("the session has ended, or was regenerated"), { code: "ENOENT" });
 }
 
-/** Stores only whether the cookie has an end, because each request moves it. The lifetime of the key says when it is. */
+/**
+ * Serializes a session without the cookie's expiry date, which changes with each request. The text only says whether the cookie expires,
+ * and the key's lifetime says when.
+ */
 function textOf(session: Session): string {
   const cookie = JSON.parse(JSON.stringify(session.cookie ?? {})) as Required<Session>["cookie"];
   const ageMs = cookie.originalMaxAge;

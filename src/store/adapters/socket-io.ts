@@ -1,6 +1,6 @@
 /**
- * The adapter for socket.io. All namespaces share one channel: they keep one order, and strangers who open many namespaces start no more watches.
- * A packet that is too large for a message is sent in parts.
+ * The adapter for socket.io. All namespaces share one channel, so their packets stay in order and opening many namespaces starts no extra
+ * watches. A packet that is too large for a message is sent in parts.
  */
 
 import { decode, encode } from "../../raft/codec/msgpack.ts";
@@ -18,7 +18,7 @@ import { partsOf } from "../client/client.ts";
 import type { ClientParts, KvClient } from "../client/client.ts";
 import { keyFor, nameRule } from "./keys.ts";
 
-/** With Base64, a part stays below the limit of a message. */
+/** Maximum size of one part of a packet. Even in Base64, a part stays below the size limit of a message. */
 const PART_BYTES = 128 * 1024;
 
 /** Maximum number of senders whose last packet is incomplete. A sender can die before the last part. */
@@ -46,12 +46,12 @@ interface ClusterAdapter {
   emit(event: "gap"): void;
 }
 
-/** `from` and `to` are ids of adapters. Only a response has `to`. */
+/** One part of a packet. `from` and `to` are adapter ids. Only a response has `to`. */
 interface Part {
   readonly namespace: string;
   readonly from: string;
   readonly to?: string | undefined;
-  /** The number of the packet in its process, and the position of `bytes` in the packet. */
+  /** Sequence number of the packet in the sending process. `start` is the offset of `bytes` in the packet. */
   readonly serial: number;
   readonly start: number;
   readonly isLast: boolean;
@@ -67,8 +67,9 @@ interface Part {
  * io.adapter(socketIoAdapter(db, ClusterAdapterWithHeartbeat));
  * ```
  *
- * A server delivers to its own clients at once, also without the cluster. If it may have missed packets of other servers, the adapter of each
- * namespace emits `"gap"`. The logger of `db` gets a warning then, and for packets that could not be sent. It has no connection state recovery.
+ * A server delivers packets to its own clients at once, even if the cluster is unavailable. If a server may have missed packets from other
+ * servers, the adapter of each namespace emits `"gap"`. The logger of `db` gets a warning about gaps and about packets that could not be
+ * sent. The adapter does not support connection state recovery.
  */
 export function socketIoAdapter<Adapter>(
   db: KvClient,
@@ -91,7 +92,7 @@ export function socketIoAdapter<Adapter>(
       hub.add(this, () => super.init());
     }
 
-    /** The first heartbeat waits for the subscription, because the other servers answer it. */
+    /** Does nothing. The first heartbeat is sent after the subscription has started, so that the replies of other servers arrive. */
     override init(): void {}
 
     // oxlint-disable-next-line typescript/no-misused-promises -- socket.io awaits it.
@@ -116,19 +117,19 @@ export function socketIoAdapter<Adapter>(
   return QuorateAdapter as unknown as (namespace: unknown) => Adapter;
 }
 
-/** Connects the adapters of one process with the channel, as long as there are any. */
+/** Connects the adapters of one process to the channel. Stays subscribed as long as there is at least one adapter. */
 class Hub {
   readonly #channel: KvChannel<Part>;
   readonly #calls: ClientParts["calls"];
   readonly #warn: (text: string, subject?: string) => void;
-  /** By their namespace, each with the function that sends its first heartbeat. */
+  /** The adapters by namespace, each with the function that sends its first heartbeat. */
   readonly #adapters = new Map<string, Map<ClusterAdapter, () => void>>();
   /** The parts of incomplete packets, by their sender. */
   readonly #incomplete = new Map<string, Part[]>();
   #subscription: AbortController | undefined;
   #isSubscribed = false;
   #serial = 0;
-  /** Whether a part was lost that the other servers have not heard of. The next heartbeat tells them at the latest. */
+  /** Whether a part was lost and the other servers have not been notified yet. They learn of it with the next heartbeat at the latest. */
   #hasLoss = false;
   #lastSent: Promise<void> = Promise.resolve();
 
@@ -236,7 +237,7 @@ class Hub {
     return [...this.#adapters.values()].flatMap((adapters) => [...adapters.keys()]);
   }
 
-  /** One listener of the application must not end the subscription of all. */
+  /** Calls `deliver` and logs any exception, so that a failing listener cannot end the shared subscription. */
   #guarded(deliver: () => void): void {
     try {
       deliver();

@@ -30,7 +30,7 @@ export interface CacheOptions extends CallOptions {
 /** Time in milliseconds before a cache tries again after all members have refused the client. */
 const RETRY_MS = 1000;
 
-/** Loads the keys, which are relative to the prefix `base`. Rejects like a read, and with `RAFT_INVALID_OPTION`. */
+/** Creates a cache and loads its keys, which are relative to the prefix `base`. Rejects like a read, and with `RAFT_INVALID_OPTION`. */
 export async function loadCache<Value>(
   calls: Calls,
   logger: Logger | undefined,
@@ -48,7 +48,7 @@ export async function loadCache<Value>(
 
 /**
  * A read-only `Map` of all keys with a prefix. It follows the store, and all changes of one command appear together. All callers share its
- * values, so arrays and objects are frozen. Keys include the `prefix`, but not the name of the table if `KvTable.cache` has made the cache.
+ * values, so arrays and objects are frozen. Keys include the `prefix`. In a cache from `KvTable.cache`, they omit the name of the table.
  *
  * While the cluster is unavailable or cannot be reached, the cache keeps the last values that it has received. Then it continues by
  * itself. If the cluster was replaced or rolled back, the cache loads all keys again.
@@ -80,7 +80,7 @@ export class KvCache<Value = KvValue> implements ReadonlyMap<string, Value>, Dis
   }
 
   /**
-   * Resolves when the cache contains every change up to this log index, for example that of a write. Rejects like a read, and with
+   * Resolves when the cache contains every change up to this log index, such as the index of a write. Rejects like a read, and with
    * `RAFT_STOPPED` if the cache is closed. `timeoutMs` limits the whole call.
    */
   async reached(index: LogIndex, options: CallOptions = {}): Promise<void> {
@@ -162,7 +162,7 @@ export class KvCache<Value = KvValue> implements ReadonlyMap<string, Value>, Dis
     return this.entries();
   }
 
-  /** Calls `warn` for the first error after each success. */
+  /** Applies changes until the cache is closed. Calls `warn` only for the first of several consecutive errors. */
   async #follow(warn: (problem: string) => void): Promise<void> {
     const { signal } = this.#ending;
     let hasWarned = false;
@@ -179,7 +179,7 @@ export class KvCache<Value = KvValue> implements ReadonlyMap<string, Value>, Dis
     }
   }
 
-  /** Requests can overlap, so a part of an event may be known already. */
+  /** Applies an event to the cache. Skips changes that are already applied, because requests can overlap. */
   #apply({ event, position }: Step): void {
     const { index, timeline } = this.#position;
     const isSameTimeline = position.timeline === timeline;

@@ -44,18 +44,21 @@ export interface KvRead<Value = KvValue> extends Lifetime {
 }
 
 /**
- * Sends commands and queries, and returns the results that their declarations name. The calls settle within their time limit, and soon
- * after their signal has aborted. They reject like those of a `KvClient`.
+ * Sends commands and queries, and returns their typed results. Each call settles within its time limit, or soon after its signal aborts.
+ * Calls reject with the same errors as the methods of `KvClient`.
  */
 export interface StoreCalls {
   readonly bounds: StoreBounds;
-  /** Changes if the cluster is replaced or rolled back. Log indexes of different timelines cannot be compared. */
+  /**
+   * Identifies the cluster's history, and changes if the cluster is replaced or rolled back. Log indexes of different timelines cannot be
+   * compared.
+   */
   readonly timeline: string;
   /** Whether any member has ever answered. */
   readonly hasAnswered: boolean;
   /**
-   * Sends a command. `rules` are those of the options. Rejects with `RAFT_FORMAT_VERSION` if the members do not know the command, and with
-   * `RAFT_LOST` instead of sending it to another timeline than `timeline`.
+   * Sends a command. `rules` are used to validate `options`. Rejects with `RAFT_FORMAT_VERSION` if the members do not know the command. If
+   * the cluster's timeline differs from `timeline`, rejects with `RAFT_LOST` instead of sending the command.
    */
   call<Command extends KvCommand>(
     command: Command,
@@ -69,7 +72,7 @@ export interface StoreCalls {
     convert: (value: StoredValue) => Value,
     options?: ReadOptions,
   ): Promise<KvRead<Value>>;
-  /** Sends any other query. */
+  /** Sends any query other than `get`. */
   ask<Query extends Exclude<MachineQuery, { readonly type: "get" }>>(
     query: Query,
     options?: ReadOptions,
@@ -86,7 +89,7 @@ export interface StoreCalls {
 export const MAX_REPEATING_MS = 2000;
 export const REPEAT_AFTER_MS = 50;
 
-/** The commands and queries whose results go to no code of the application. All others take turns at the event loop. */
+/** Commands and queries whose results never reach application code. All other results wait for their turn in the event loop. */
 const INTERNAL: ReadonlySet<(KvCommand | MachineQuery)["type"]> = new Set([
   "grant-lease",
   "renew-lease",
@@ -98,10 +101,12 @@ const INTERNAL: ReadonlySet<(KvCommand | MachineQuery)["type"]> = new Set([
   "leave",
 ] as const);
 
-/** The timeline in which the members have accepted a date of each client. From then on, commands with dates can share log entries. */
+/**
+ * For each client, the timeline in which the members have accepted a `Date` value. After that, commands with dates can share log entries.
+ */
 const datesAccepted = new WeakMap<Calls, string>();
 
-/** Returns whether this has a date, and the cluster may still have format version 1. */
+/** Returns whether `item` contains a `Date` while the cluster may still use format version 1, which does not support dates. */
 function mayBeEarly(calls: Calls, item: unknown): boolean {
   return datesAccepted.get(calls) !== calls.timeline && hasDate(item);
 }
@@ -136,7 +141,7 @@ export function storeCalls(
       const command = { ...given, ...WITH_DATES };
       return propose(calls, command, encode(command), deliver, options, rules, timeline);
     });
-  /** Members of version 0.2.0 ignore unknown fields of a query. So a command without an effect finds out whether they know dates. */
+  /** Runs a machine's query. Members of version 0.2.0 ignore unknown query fields, so a no-op command checks for date support. */
   const askMachine = async (query: MachineQuery, options: ReadOptions | undefined) => {
     const { signal, timeoutMs, consistency } = options ?? {};
     const check = () => call({ type: "get", key: "_dates", ...WITH_DATES }, { signal, timeoutMs });
@@ -171,7 +176,7 @@ export function storeCalls(
   };
 }
 
-/** Adds the rest of a key's lifetime to a new result, if the key has one. */
+/** Adds the key's remaining lifetime to a new result object, if the key expires. */
 export function withLifetime<Result extends object>(
   result: Result,
   expiresInMs: number | undefined,
@@ -179,7 +184,10 @@ export function withLifetime<Result extends object>(
   return expiresInMs === undefined ? result : Object.assign(result, { expiresInMs });
 }
 
-/** Repeats an unknown command for a while, because a new cluster raises its format version only after its first election. */
+/**
+ * Sends a command. Retries for a while if the members do not know it, because a new cluster raises its format version only after its first
+ * election.
+ */
 function propose<Result>(
   calls: Calls,
   command: KvCommand,
@@ -216,9 +224,9 @@ function propose<Result>(
 }
 
 /**
- * Returns a function that sends a plain put without options. That is the most frequent call, and it needs little of `propose`: every
- * member knows the command, and its result is always "ok". The function throws `RAFT_INVALID_COMMAND`. It returns `undefined` if the
- * value has a date that the members may refuse.
+ * Returns a function that sends a put without options. This is a fast path for the most frequent call: it can skip most of `propose`,
+ * because every member knows the command and the result is always "ok". The function throws `RAFT_INVALID_COMMAND`. It returns `undefined`
+ * if the value contains a date that the members may refuse.
  */
 export function plainPuts(calls: Calls) {
   const loop = loopOf(calls.settings.clock);
@@ -270,12 +278,12 @@ interface Refused {
   readonly lease?: { readonly id: LogIndex } | undefined;
 }
 
-/** Returns the error for an operation that has the status "full". The result of a pack does not have the limit of the queue. */
+/** Returns the error for an operation that has the status "full". The result of a batch does not include the queue's limit. */
 export function fullQueueError(operation: JobTarget, result: OperationResult): RaftError {
   return rejection("RAFT_OVERLOADED", fullQueueText(operation, result, "the maximum number of"));
 }
 
-/** Returns the error for the result of a command that the client has checked. The error names the key and the lease of `operation`. */
+/** Returns the error for a valid command that the members have refused. The message names the operation's key and lease. */
 export function refusalError(status: Refusal, { key, lease }: Refused = {}): RaftError {
   const subject = lease === undefined ? "the lease" : `the lease ${lease.id} for ${format(key)}`;
   switch (status) {
@@ -298,7 +306,7 @@ export function isRefusal(status: string): status is Refusal {
   return status === "overloaded" || status === "invalid-command" || status === "lost";
 }
 
-/** Returns the scope of a call that consists of several requests. If its time is over, the error message is the result of `problem`. */
+/** Returns the scope of a call that consists of several requests. `problem` returns the error message for a timeout. */
 export function callScope(
   clock: Clock,
   { signal, timeoutMs }: CallOptions,

@@ -15,14 +15,14 @@ import { Events } from "./events.ts";
 import { ChangeReader } from "./watch.ts";
 import type { Position } from "./watch.ts";
 
-/** Maximum length of a message as JSON text, and of all messages of a client that wait. */
+/** Maximum length of one message as JSON text. The next constant limits the total length of a client's waiting messages. */
 const MAX_MESSAGE_LENGTH = 256 * 1024;
 const MAX_WAITING_LENGTH = 8 * 2 ** 20;
 
-/** A waiting message counts as so much longer, for its promise. */
+/** Overhead that is added to the length of each waiting message, to account for its promise. */
 const ENTRY_LENGTH = 64;
 
-/** Lifetime of the key of a publisher in milliseconds. Subscribers get its changes, and never read it. */
+/** Lifetime of the key of a publisher in milliseconds. Subscribers only watch this key and never read it. */
 const TTL_MS = 10_000;
 
 const nameRule = must("a text of 1 to 256 characters", (name) => isKey(name) && name.length <= 256);
@@ -33,18 +33,20 @@ export type ChannelEvent<Data = KvValue> =
 
 const GAP = Object.freeze({ type: "gap" } as const);
 
-/** Sends messages to all processes that have subscribed. It keeps none for later subscribers. */
+/** Sends messages to all processes that have subscribed. Messages are not kept for later subscribers. */
 export interface KvChannel<Data = KvValue> {
   /**
    * Sends plain data of at most 262,144 characters as JSON text, and resolves when a majority has stored it. The messages of one client
-   * arrive in the order of the calls, which need not await each other. Only a message whose call rejects with the `outcome` `"unknown"` can come late.
+   * arrive in the order of the calls, which need not await each other. A message can arrive out of order only if its call rejects with the
+   * `outcome` `"unknown"`.
    *
    * Rejects like a write, with `RAFT_TOO_LARGE`, and with `RAFT_OVERLOADED` if messages of 8 MiB are waiting in this client.
    */
   publish(data: Data): Promise<void>;
   /**
-   * Resolves when all later messages will arrive. It waits while the cluster is unavailable. All subscribers get the messages in the same order, also
-   * those of their own client. One that falls behind by more than `watchHistoryBytes` gets a `gap`, and then newer messages.
+   * Subscribes to the channel, and resolves once the subscription is active. Waits while the cluster is unavailable. All subscribers get
+   * the messages in the same order, including messages from their own client. A subscriber that falls behind by more than
+   * `watchHistoryBytes` gets a `gap` event and then continues with newer messages.
    *
    * The iteration ends when `signal` aborts or the client is closed. Rejects like a read.
    */
@@ -70,7 +72,7 @@ export class Channels {
   readonly #calls: Calls;
   readonly #keys: Keys;
   #id: string | undefined;
-  /** The packs that wait, for each key with a write in flight. Concurrent writes would have no order. */
+  /** The waiting batches of each key that has a write in flight. They wait because concurrent writes could be reordered. */
   readonly #waiting = new Map<string, Pack[]>();
   #waitingLength = 0;
 
@@ -79,7 +81,7 @@ export class Channels {
     this.#keys = keys;
   }
 
-  /** Throws `RAFT_INVALID_OPTION`. */
+  /** Returns the channel with this name. Throws `RAFT_INVALID_OPTION`. */
   open<Data>(name: string): KvChannel<Data> {
     throwIfInvalid(nameRule("the name of a channel", name));
     const prefix = `_channel/${name.replaceAll(/[%/]/g, encodeURIComponent)}/`;
@@ -133,7 +135,7 @@ function newPack(): Pack {
   return { lines: [], length: 0, written, settle: settle as Pack["settle"] };
 }
 
-/** JSON text has no line break. */
+/** Encodes a message as JSON text, which is always a single line. */
 function lineOf(data: unknown): string {
   const options = { isSorted: false, maxLength: MAX_MESSAGE_LENGTH };
   const line = orInvalid(() => textOf("the message", data, options));

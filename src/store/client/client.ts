@@ -95,15 +95,15 @@ export interface KvClientOptions extends Omit<ClientOptions, "stateMachine"> {
    */
   readonly leaseTtlMs?: number | undefined;
   /**
-   * Gets warnings about work in the background, which no caller would notice: a worker that reaches no member, a job that fails,
-   * a cache that cannot follow the store, or a problem in the recovery of two-phase commit. Default: `console`.
+   * Receives warnings about background work that no caller would otherwise notice: a worker that reaches no member, a job that fails, a
+   * cache that cannot follow the store, or a problem in the recovery of two-phase commit. Default: `console`.
    */
   readonly logger?: Logger | undefined;
 }
 
 const clientRules = { leaseTtlMs: leaseTtlRule, logger: hasMethods("info", "warn", "error") };
 
-/** The parts of a client that the features on top of it use: `quorate/http`, `quorate/two-phase` and the dashboard. */
+/** The client's internal parts, for the features that build on it: `quorate/http`, `quorate/two-phase` and the dashboard. */
 export interface ClientParts {
   readonly calls: Calls;
   readonly ids: JobIds;
@@ -112,7 +112,7 @@ export interface ClientParts {
 
 const allParts = new WeakMap<KvClient, ClientParts>();
 
-/** Throws `RAFT_INVALID_OPTION` if this is no client. */
+/** Returns the internal parts of a client. Throws `RAFT_INVALID_OPTION` if `client` is not a `KvClient`. */
 export function partsOf(client: KvClient): ClientParts {
   const parts = allParts.get(client);
   if (parts === undefined) throwIfInvalid(["the client must be a result of connect or embed"]);
@@ -129,10 +129,9 @@ export function partsOf(client: KvClient): ClientParts {
  * await db.close();
  * ```
  *
- * Calls that do not await each other run concurrently and can take effect in any order. They reject with the same errors as those
- * of a `RaftClient`, and with `RAFT_INVALID_COMMAND` if a key, a value or another argument is invalid. `RaftClient` also describes
- * what happens when the members change. If the members run another state machine than the store, all calls reject with
- * `RAFT_WRONG_STATE_MACHINE`.
+ * Calls that do not await each other run concurrently and can take effect in any order. They reject with the same errors as the calls of a
+ * `RaftClient`, and with `RAFT_INVALID_COMMAND` if a key, a value or another argument is invalid. `RaftClient` also describes what happens
+ * when the members change. If the members run a state machine other than the store, all calls reject with `RAFT_WRONG_STATE_MACHINE`.
  */
 export class KvClient implements AsyncDisposable {
   readonly #calls: Calls;
@@ -148,7 +147,7 @@ export class KvClient implements AsyncDisposable {
   #own: Shortcuts | undefined;
 
   /**
-   * Users call `connect` or `embed`. Throws `RAFT_INVALID_OPTION`.
+   * Creates a client. Applications call `connect` or `embed` instead. Throws `RAFT_INVALID_OPTION`.
    *
    * @internal
    */
@@ -200,8 +199,8 @@ export class KvClient implements AsyncDisposable {
   }
 
   /**
-   * Delivers the entries of all pages of a range. Each page shows another moment, and has the time limit of `options`. A key that exists all
-   * the time comes exactly once.
+   * Iterates over all entries of a range, page by page. Each page is read at a different moment, and the time limit in `options` applies
+   * per page. A key that exists during the whole scan is returned exactly once.
    *
    * ```ts
    * for await (const { key, value } of db.scan({ prefix: "order/" })) console.log(key, value);
@@ -212,9 +211,9 @@ export class KvClient implements AsyncDisposable {
   }
 
   /**
-   * Deletes all keys with a prefix, which must not be empty, and returns their number. It works in parts of up to 1,000 keys or 256 KiB, each
-   * with the time limit of `options`. Keys that are created meanwhile can remain. If it fails after the first part, the `outcome` is
-   * `"unknown"`: call it again.
+   * Deletes all keys with a non-empty prefix, and returns how many were deleted. Works in batches of up to 1,000 keys or 256 KiB, and the
+   * time limit in `options` applies per batch. Keys that are created during the call can remain. If the call fails after the first batch,
+   * the error's `outcome` is `"unknown"`: call it again.
    */
   deletePrefix(prefix: string, options?: CallOptions): Promise<number> {
     return deletePrefix(this.#store, "", prefix, options);
@@ -283,8 +282,8 @@ export class KvClient implements AsyncDisposable {
   }
 
   /**
-   * Lets a key expire `ttlMs` milliseconds from now (1 up to 100 years), instead of its former lifetime or lease. Its value and its
-   * `modifiedIndex` stay, and watches get no event. It never creates a key, so it cannot bring back one that was deleted or has expired.
+   * Makes a key expire in `ttlMs` milliseconds (from 1 ms to 100 years), replacing its previous lifetime or lease. The value and
+   * `modifiedIndex` do not change, and watches get no event. The call never creates a key, so it cannot restore a deleted or expired key.
    */
   async expire(key: string, ttlMs: number, options?: CallOptions): Promise<KvExpire> {
     const { index, result } = await this.#store.call({ type: "expire", key, ttlMs }, options);
@@ -301,7 +300,7 @@ export class KvClient implements AsyncDisposable {
    * ```
    */
   table<Value extends Plain<Value> = KvValue>(name: string): KvTable<Value>;
-  /** Returns a table whose writes are checked by a schema, like those of `table(schema)` in a machine. */
+  /** Returns a table that validates its writes with a schema, as `table(schema)` does in a machine. */
   table<Value extends Plain<Value>, Input = Value>(
     name: string,
     schema: StandardSchema<Input, Value>,
@@ -333,8 +332,8 @@ export class KvClient implements AsyncDisposable {
    * });
    * ```
    *
-   * The `status` is `"committed"` if all conditions held, and `"conflict"` if one did not and `else` was executed. It is `"aborted"` if
-   * an operation failed; then nothing has changed. A transaction has at most 1,024 conditions and operations.
+   * The `status` is `"committed"` if all conditions held. It is `"conflict"` if a condition failed and `else` was executed. It is
+   * `"aborted"` if an operation failed; then nothing has changed. A transaction has at most 1,024 conditions and operations.
    */
   transaction(transaction: Transaction, options?: CallOptions): Promise<KvTransactionResult>;
   /**
@@ -349,14 +348,13 @@ export class KvClient implements AsyncDisposable {
    * });
    * ```
    *
-   * If another client has changed a value that the function has read, nothing is written and the function runs again, until `timeoutMs`
-   * has passed. So it must have no other effects. This also applies if it throws an error: then nothing is written, and the call rejects
-   * with this error only if all values that the function has read were current at the same moment.
+   * If another client changes a value that the function has read, nothing is written and the function runs again, until `timeoutMs` has
+   * passed. So the function must have no other side effects. If the function throws, nothing is written. The call rejects with that error
+   * only if all values that the function read were current at the same moment. Otherwise the function runs again.
    *
-   * Functions of this client that conflict at a key take turns, each for at most a second. The time in the line counts for `timeoutMs`.
+   * If this client's transactions conflict on a key, they take turns of at most a second. Waiting counts towards `timeoutMs`.
    *
-   * The call never settles while the function is running, even if the time has passed or `signal` has aborted. Then the calls of `tx`
-   * reject.
+   * The call never settles while the function is running. After a timeout or an abort, the calls on `tx` reject.
    */
   transaction<Value>(
     run: (tx: TransactionClient) => Value | Promise<Value>,
@@ -383,9 +381,9 @@ export class KvClient implements AsyncDisposable {
    * await db.use(seats).reserve("A1", "ann");
    * ```
    *
-   * If a command or a query throws, the call rejects with an error that has its `name`, `message`, `cause` and fields, and the `outcome`
-   * `"rejected"`. Its `code` is `RAFT_COMMAND_FAILED` unless it has its own. Otherwise calls reject like writes and reads, and with
-   * `RAFT_INVALID_COMMAND` if the leader does not know them.
+   * If a command or a query throws, the call rejects with an error that has the same `name`, `message`, `cause` and fields, plus the
+   * `outcome` `"rejected"`. The `code` is `RAFT_COMMAND_FAILED` unless the thrown error has a code. Calls also reject like writes and
+   * reads, and with `RAFT_INVALID_COMMAND` if the leader does not know the command or query.
    */
   use<Definition extends Machine>(
     machine: Definition,
@@ -395,9 +393,9 @@ export class KvClient implements AsyncDisposable {
   }
 
   /**
-   * Waits until the `version` of a machine is in force, or a higher one, and resolves with the version in force. From then on, no older
-   * version runs, so a migration can begin. It has no time limit by default. Rejects like a read, and with `RAFT_FORMAT_VERSION` while a member
-   * runs quorate 0.2.0.
+   * Waits until the machine's `version` or a higher version is active, and resolves with the active version. From then on, no older version
+   * runs, so a migration can begin. The call has no time limit by default. Rejects like a read, and with `RAFT_FORMAT_VERSION` while a
+   * member runs quorate 0.2.0.
    */
   waitForVersion(machine: Machine, options: CallOptions = {}): Promise<number> {
     return waitForVersion(this.#store, this.#calls.settings.clock, machine, options);
@@ -418,13 +416,13 @@ export class KvClient implements AsyncDisposable {
    * ```
    *
    * The first event is the `state`, which includes all writes that were acknowledged before. Then each change arrives once and in log
-   * order, and all changes of one log index are in one event. The watch moves to another member if its member fails, and waits as
-   * long as there is no leader. If it is interrupted for so long, or its caller is so slow, that no member has all changes in
-   * between, it delivers the state again. So it does if the cluster was replaced or rolled back. With `state: false`, these events are empty.
+   * order, and all changes of one log index are in one event. The watch moves to another member if its member fails, and waits as long as
+   * there is no leader. After a long interruption or with a slow caller, the members may no longer have all missed changes. The watch then
+   * delivers the state again, as it does after the cluster was replaced or rolled back. With `state: false`, state events are empty.
    *
-   * The watch ends without an error when `signal` aborts or the client is closed. It throws `RAFT_INVALID_OPTION`, and the same
-   * errors as a read if all members refuse the client or none has ever answered. It throws `RAFT_OVERLOADED` if the store keeps changing
-   * faster than the client can read the state. If a client has more than 1,000 watches and caches, changes can be 10 seconds late.
+   * The watch ends without an error when `signal` aborts or the client is closed. It throws `RAFT_INVALID_OPTION` for invalid options. It
+   * fails like a read if all members refuse the client or no member has ever answered. It throws `RAFT_OVERLOADED` if the store keeps
+   * changing faster than the client can read the state. If a client has more than 1,000 watches and caches, changes can be 10 seconds late.
    */
   watch(options: WatchOptions): AsyncIterableIterator<KvEvent> {
     return watch(this.#calls, options);
@@ -439,8 +437,8 @@ export class KvClient implements AsyncDisposable {
   }
 
   /**
-   * Creates a lease, which the client renews until it is released. Pass it to `put` and `compareAndSet`: when it ends, its keys are
-   * deleted. Rejects like a write.
+   * Creates a lease, which the client renews until it is released. Pass the lease to `put` or `compareAndSet` to have the key deleted when
+   * the lease ends. Rejects like a write.
    */
   grantLease(options: GrantLeaseOptions = {}): Promise<KvLease> {
     return this.#leases.grant(options);
@@ -488,13 +486,13 @@ export class KvClient implements AsyncDisposable {
 
   /**
    * Registers this process as an instance of a service. If the lease is lost, for example because the process was blocked, the client
-   * registers it again. Resolves when the instance is registered. Rejects like a write.
+   * registers the instance again. Resolves when the instance is registered. Rejects like a write.
    */
   register(service: string, options: RegisterOptions): Promise<KvRegistration> {
     return register(this.#leases, service, options);
   }
 
-  /** Resolves with the instances of a service, which follow the registry like a `cache`. Rejects like a read. */
+  /** Resolves with a view of a service's instances, which stays up to date like a `cache`. Rejects like a read. */
   async service(name: string, options?: CallOptions): Promise<KvService> {
     const prefix = prefixOf(name);
     const cache = await this.cache({ ...options, prefix });
@@ -510,7 +508,7 @@ export class KvClient implements AsyncDisposable {
    * ```
    */
   queue(name: string): KvQueue;
-  /** Returns a queue whose jobs have a type: that of the result of `defineQueue`, or the type argument. */
+  /** Returns a typed queue. The job type comes from the `defineQueue` definition or from the type argument. */
   queue<Data extends Plain<Data>, Result extends PlainResult<Result> = unknown, Output = Data>(
     queue: QueueDefinition<Data, Result, Output> | string,
   ): KvQueue<Data, Result, Output>;
@@ -563,9 +561,9 @@ export class KvClient implements AsyncDisposable {
    * await db.schedule("report", { cron: "30 2 * * *", timeZone: "Europe/Berlin", queue: "reports" });
    * ```
    *
-   * The id of each job is the name of the schedule and the time in UTC, such as `"report/2030-01-01T01:30Z"`. Occurrences are as exact as the
-   * wall clocks of the members. A local time that is skipped when clocks are set forward occurs right after the gap, and one that is repeated
-   * occurs the first time. A schedule with `*` as the hour occurs once in each hour that passes.
+   * The id of each job is the name of the schedule and the time in UTC, such as `"report/2030-01-01T01:30Z"`. Occurrences are as exact as
+   * the wall clocks of the members. If a clock change skips the scheduled local time, the job is added right after the gap. If a clock
+   * change repeats that time, the job is added only the first time. A schedule with `*` as the hour occurs once in each hour that passes.
    */
   schedule<Data extends Writable<Data>>(
     name: string,
@@ -579,7 +577,7 @@ export class KvClient implements AsyncDisposable {
     return deleteSchedule(this.#store, name, options);
   }
 
-  /** Returns the queues with their settings and the numbers of their jobs, in order of their names. Rejects like a read. */
+  /** Returns the queues with their settings and job counts, sorted by name. Rejects like a read. */
   listQueues(options: ListOptions = {}): Promise<readonly KvListedQueue[]> {
     return listQueues(this.#store, options);
   }
@@ -595,27 +593,26 @@ export class KvClient implements AsyncDisposable {
   }
 
   /**
-   * Returns the requests that hold a lock or wait for one, in order of the names of the locks and then of their arrival. Semaphores are
-   * listed, too, and elections as `_election/NAME`. If `limit` is reached, any requests for the last lock can be missing. Rejects like a
-   * read.
+   * Returns the requests that hold or wait for a lock, sorted by lock name and then by arrival. The list includes semaphores, and elections
+   * as `_election/NAME`. If `limit` is reached, any of the requests for the last lock can be missing. Rejects like a read.
    */
   listLocks(options: ListLocksOptions = {}): Promise<readonly KvListedLock[]> {
     return listLocks(this.#store, options);
   }
 
   /**
-   * Returns the leases, oldest first: those of `grantLease`, and those that clients use for their locks and workers. If `limit` is reached,
-   * any leases can be missing, not only the newest. Rejects like a read.
+   * Returns all leases, oldest first. This includes leases from `grantLease` and the leases that clients use for their locks and workers.
+   * If `limit` is reached, the omitted leases are not necessarily the newest. Rejects like a read.
    */
   listLeases(options: ListOptions = {}): Promise<readonly KvListedLease[]> {
     return listLeases(this.#store, options);
   }
 
   /**
-   * Ends the lease with this id, for example one from `listLeases` or `listLocks`. Its keys are deleted, and its client loses all locks,
-   * elections, registrations and jobs that belong to it. That client notices this only at its next renewal, after up to a third of the TTL.
-   * Until then, only fencing tokens protect what it uses. Has no effect if the lease has ended. Rejects like a write, and with
-   * `RAFT_FORBIDDEN` if this client has the role of an application.
+   * Ends the lease with this id, which you can get from `listLeases` or `listLocks`. The lease's keys are deleted, and its owner loses all
+   * locks, elections, registrations and jobs that belong to the lease. The owner notices this only at its next renewal, after up to a third
+   * of the TTL. Until then, only fencing tokens protect the resources that the owner uses. Has no effect if the lease has already ended.
+   * Rejects like a write, and with `RAFT_FORBIDDEN` if this client has the application role.
    */
   async revokeLease(id: LogIndex, options?: CallOptions): Promise<void> {
     await this.#store.call({ type: "revoke-lease", lease: id }, options);

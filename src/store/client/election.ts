@@ -38,7 +38,7 @@ export interface Leader {
   readonly signal: AbortSignal;
 }
 
-/** `KvClient.watch` */
+/** The signature of `KvClient.watch`. */
 type Watch = (options: WatchOptions) => AsyncIterable<KvEvent>;
 
 const PREFIX = "_election/";
@@ -75,15 +75,15 @@ export class KvElection {
   }
 
   /**
-   * Waits until this client is elected, and calls a function. The client leads until the function has ended. Resolves then, or rejects
-   * with the error of the function.
+   * Waits until this client is elected, and calls a function. The client stays leader until the function ends. Then `run` resolves, or
+   * rejects with the function's error.
    *
    * If the leadership is lost, the signal of the function aborts, and its result or error is ignored. After the function has ended, the
    * client is a candidate again. So the function can be called several times, but never while an earlier call is running.
    *
-   * Also resolves when `signal` aborts or the client is closed, after the function has ended. A candidate waits as long as the cluster
-   * is unavailable. Rejects like a read if all members refuse the client or none has ever answered, and with `RAFT_STOPPED` if the client is
-   * closed.
+   * If `signal` aborts or the client is closed, `run` resolves once the function has ended. A candidate keeps waiting while the cluster is
+   * unavailable. Rejects like a read if all members refuse the client or no member has ever answered. Rejects with `RAFT_STOPPED` if the
+   * client is already closed.
    */
   async run(call: (leader: Leader) => unknown, options: ElectionCallOptions = {}): Promise<void> {
     throwIfInvalid(anyFunction("the first argument", call));
@@ -100,8 +100,8 @@ export class KvElection {
   }
 
   /**
-   * Delivers the value of the current leader, and then that of each new leader. It is `undefined` while there is no leader. Ends and
-   * fails like `KvClient.watch`.
+   * Delivers the value of the current leader, and then the value of each new leader. The value is `undefined` while there is no leader.
+   * Ends and fails like `KvClient.watch`.
    */
   watch(options: ElectionCallOptions = {}): AsyncIterableIterator<KvValue | undefined> {
     checkOptions(options, { signal: abortSignal });
@@ -110,7 +110,10 @@ export class KvElection {
     );
   }
 
-  /** Calls the function. Returns false if the client no longer led when the function ended. Otherwise rejects with its error. */
+  /**
+   * Calls the function as leader. Returns false if the leadership ended first. Otherwise returns true, or rejects with the function's
+   * error.
+   */
   async #lead(
     lock: LockHandle,
     call: (leader: Leader) => unknown,

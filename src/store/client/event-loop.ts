@@ -2,22 +2,25 @@
  * Shares the event loop between the code of the application and the renewals of leases. If ten handlers started together, or ten calls
  * resolved together, ten short pieces of blocking code would become one long block, and the process would lose its leases.
  *
- * So each piece gets a callback of its own. Once the pieces of a turn have taken noticeable time, the others wait until timers and sockets
- * were served.
+ * So each piece of application code runs in its own callback. Once the pieces in one event loop turn have taken noticeable time, the
+ * remaining pieces wait until timers and sockets have been served.
  */
 
 import type { Clock } from "../../raft/interfaces/clock.ts";
 
-/** Time in milliseconds after which no further piece starts in the same turn. */
+/** Time in milliseconds after which no more application code is started in the same event loop turn. */
 const SLICE_MS = 20;
 
-/** Time in milliseconds for which results from memory follow each other without a turn. */
+/** Maximum time in milliseconds for which results from memory are returned without yielding to the event loop. */
 const PASSING_MS = 2;
 
-/** Number of turns of a break. A result needs two to reach the socket, and an overdue renewal needs one. */
+/**
+ * Number of event loop turns for which application code pauses. A result needs two turns to reach the socket, and an overdue renewal needs
+ * one.
+ */
 const BREAK_TURNS = 3;
 
-/** Maximum time in milliseconds for which pieces wait for a renewal, because the cluster may be unavailable. */
+/** Maximum time in milliseconds for which application code waits for a lease renewal. The cluster may be unavailable. */
 const MAX_HOLD_MS = 1000;
 const CHECK_AFTER_MS = 2;
 
@@ -39,30 +42,33 @@ export function loopOf(clock: Clock): EventLoop {
 class EventLoop {
   readonly leases: Set<Renewed> = new Set();
   readonly #clock: Clock;
-  /** The pieces from `#next` on have not started. */
+  /** Queue of callbacks that resume application code. The callbacks from index `#next` on have not run yet. */
   #pieces: (() => void)[] = [];
   #next = 0;
-  /** When the first piece of this turn has started. */
+  /** The time at which the first piece of application code started in this event loop turn. */
   #sliceStart: number | undefined;
   /** Total duration of the past slices that took too long. */
   #blockedMs = 0;
   #isOnBreak = false;
-  /** Since when pieces wait for a renewal. */
+  /** The time at which application code began to wait for a lease renewal. */
   #heldSince: number | undefined;
-  /** When the first result from memory of this turn was passed. */
+  /** The time at which the first result from memory was returned in this event loop turn. */
   #passingSince: number | undefined;
 
   constructor(clock: Clock) {
     this.#clock = clock;
   }
 
-  /** Total time in milliseconds for which pieces have blocked the process. */
+  /** Total time in milliseconds for which application code has blocked the process. */
   get blockedMs(): number {
     const now = this.#clock.now();
     return this.#blockedMs + (this.#isSliceOver(now) ? now - (this.#sliceStart ?? now) : 0);
   }
 
-  /** Resolves with `value` when the code that waits for it may run, in the order of the calls. Without leases, returns it at once. */
+  /**
+   * Resolves with `value` when it is the caller's turn to run, in call order. Returns `value` directly if no lease is in use and no other
+   * caller is waiting.
+   */
   admit<Value>(value: Value): Value | Promise<Value> {
     return this.leases.size === 0 && this.#pieces.length === 0 ? value : this.#enqueue(value);
   }
@@ -83,7 +89,10 @@ class EventLoop {
     });
   }
 
-  /** Node runs all promise callbacks between two deferred callbacks. So the previous piece has ended here. */
+  /**
+   * Starts the next piece of application code. The previous piece has ended, because Node runs all promise callbacks between two deferred
+   * callbacks.
+   */
   readonly #startNext = (): void => {
     const piece = this.#pieces[this.#next];
     if (this.#isOnBreak || piece === undefined) return;

@@ -1,10 +1,10 @@
-/** Iterations over events that end with a signal. */
+/** An async iterator of events that an abort signal can end. */
 
 import { onAbort } from "../../raft/util/scope.ts";
 
 /**
- * Iterates over the events of a generator. The iteration ends at once and without an error when a signal aborts or the caller ends it, even if
- * a call of `next` is waiting. A generator alone would only end after its next event, and ask the members until then.
+ * Iterates over the events of a generator. When a signal aborts or the caller stops iterating, the iteration ends at once and without an
+ * error, even if `next` is waiting. A plain generator would keep polling the members until its next event.
  */
 export class Events<Event> implements AsyncIterableIterator<Event, undefined> {
   readonly #closing: AbortSignal;

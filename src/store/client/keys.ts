@@ -1,4 +1,4 @@
-/** The options and results of a client's calls for keys, and how the results are read from the answers of the members. */
+/** Options and results of the client's key operations, and their conversion from the members' answers. */
 
 import { callRules } from "../../raft/client/calls.ts";
 import type { CallOptions } from "../../raft/client/options.ts";
@@ -51,7 +51,7 @@ export interface IncrementOptions extends Omit<WriteOptions, "previous"> {
 
 /** The result of a write. */
 export interface KvWrite<Value = KvValue> extends Pick<KvOperationResult<Value>, "previous"> {
-  /** Log index of the write. Puts of other keys that the client has made at the same time can have the same one. */
+  /** Log index of the write. Concurrent puts of other keys by the same client can share this index. */
   readonly index: LogIndex;
   /** `"ok"`, or the reason why the write has changed nothing. */
   readonly status: Exclude<KvOperationResult["status"], Refusal>;
@@ -75,9 +75,9 @@ export interface KvExpire {
 export interface Transaction {
   /** Conditions for `then`. All of them see the state before the transaction. Default: none. */
   readonly when?: readonly Condition<KvValue>[] | undefined;
-  /** Executed in order if all conditions hold. Each operation sees the effects of those before it. */
+  /** Operations that run in order if all conditions hold. Each operation sees the effects of the earlier operations. */
   readonly then: readonly (KvOperation<KvValue> | KvJobOperation)[];
-  /** Executed in the same way if a condition does not hold. Default: none. */
+  /** Operations that run instead of `then` if a condition does not hold. Default: none. */
   readonly else?: readonly (KvOperation<KvValue> | KvJobOperation)[] | undefined;
 }
 
@@ -88,7 +88,7 @@ export type KvTransactionResult = TransactionResult<KvValue> & {
 };
 
 export const writeRules: Rules<keyof WriteOptions> = { ...callRules, previous: trueOrFalse };
-/** `encodeCommand` has checked the expiry. */
+/** Rules for `PutOptions`. They accept any expiry, because `encodeCommand` checks it. */
 export const putRules: Rules<keyof PutOptions> = {
   ...writeRules,
   ttlMs: anything,
@@ -142,7 +142,7 @@ export function stored(data: unknown): StoredValue {
   return orInvalid(() => toStored(data));
 }
 
-/** Converts the values in an operation. `encodeCommand` refuses all that is malformed. */
+/** Converts the values in an operation. `encodeCommand` rejects malformed operations. */
 export function storedOperation(operation: KvOperation<unknown>): KvOperation {
   if (!isObject(operation)) return operation as never;
   if (operation.type === "put") return { ...operation, value: stored(operation.value) };
@@ -164,8 +164,8 @@ const list = must("an array", Array.isArray);
 const transactionRules: Rules<keyof Transaction> = { when: list, then: list, else: list };
 
 /**
- * Adds the defaults to a transaction, and converts its operations. `ids` has the ids of new jobs. Throws `RAFT_INVALID_COMMAND`
- * or `RAFT_TOO_LARGE`.
+ * Adds the defaults to a transaction, and converts its operations. `ids` generates the ids of new jobs. Throws `RAFT_INVALID_COMMAND` or
+ * `RAFT_TOO_LARGE`.
  */
 export function transactionCommand(transaction: Transaction, ids: JobIds): TransactionCommand {
   const problems = validateOptions("transaction", transaction, transactionRules, ["then"]);

@@ -40,7 +40,7 @@ export interface LeaseSettings {
   readonly timeoutMs: number;
   /** TTL of the client's own lease in milliseconds. */
   readonly leaseTtlMs: number;
-  /** Gets the problems of work in the background. */
+  /** Receives warnings about background work. */
   readonly logger?: Logger | undefined;
 }
 
@@ -67,7 +67,7 @@ const TEMPORARY: ReadonlySet<RaftErrorCode> = new Set([
 /** Maximum time in milliseconds that `close` waits for the members. */
 const CLOSE_MS = 2000;
 
-/** All leases of a client: the one to which its locks, elections and registrations belong, and those that the caller has requested. */
+/** Manages a client's leases: its own lease for locks, elections and registrations, and the leases from `grantLease`. */
 export class ClientLeases {
   readonly settings: LeaseSettings;
   readonly calls: StoreCalls;
@@ -84,12 +84,12 @@ export class ClientLeases {
     this.#closing = new Scope(settings.clock);
   }
 
-  /** Aborts when the client is closed, with the error for all calls that have not finished. */
+  /** Aborts when the client is closed. The abort reason is the error with which unfinished calls reject. */
   get closing(): AbortSignal {
     return this.#closing.signal;
   }
 
-  /** Returns the scope of a call, which also ends when the client is closed. `problem` begins the error message if the time is over. */
+  /** Returns the scope of a call, which also ends when the client is closed. A timeout's error message begins with `problem`. */
   scopeOf(options: CallOptions, problem: string = ""): Scope {
     const cause = (): string =>
       this.#opening === undefined ? "" : ": the cluster has not answered";
@@ -98,8 +98,8 @@ export class ClientLeases {
   }
 
   /**
-   * Repeats work that ends when the lease is lost, with a pause in between: until it returns true or rejects, `signal` aborts, or the
-   * client is closed.
+   * Calls `work` repeatedly with a pause in between, for work that must restart after a lost lease. Stops when `work` returns true or
+   * rejects, when `signal` aborts, or when the client is closed.
    */
   async repeat(
     signal: AbortSignal | undefined,
@@ -114,8 +114,8 @@ export class ClientLeases {
   }
 
   /**
-   * Resolves with `undefined` instead of rejecting if the scope has ended, or if a later attempt can succeed. If no member has ever
-   * answered, the addresses may be wrong, so this rejects.
+   * Awaits `call`, but resolves with `undefined` instead of rejecting if the scope has ended or the error is temporary. A temporary error
+   * still rejects if no member has ever answered, because the addresses may be wrong.
    */
   async attempt<Value>(call: Promise<Value>, scope: Scope): Promise<Value | undefined> {
     try {
@@ -128,8 +128,8 @@ export class ClientLeases {
   }
 
   /**
-   * Returns the lease of the client. Creates one if there is none, or if it is lost or about to end. Waits until the scope ends. If the scope
-   * has no time limit, waits for the client's `timeoutMs`.
+   * Returns the client's own lease. Creates a new lease if the current one is missing, lost or about to end. The call waits until the scope
+   * ends, or for the client's `timeoutMs` if the scope has no time limit.
    */
   async own(scope: Scope): Promise<ClientLease> {
     if (this.#own?.isReusable() === true) return this.#own;
@@ -242,37 +242,38 @@ class LeaseHandle implements KvLease {
   }
 }
 
-/** Parts of the TTL, counted from the moment at which the last successful renewal was sent. */
+/** Fraction of the TTL after which a lease is renewed, counted from when the last successful renewal was sent. */
 const RENEWED_AFTER: number = 1 / 3;
-/** The rest is for clocks of different speeds, and for the holder to stop. */
+/** Fraction of the TTL after which a lease counts as lost. The remainder allows for clock drift and gives the holder time to stop. */
 const LOST_AFTER = 0.9;
 
 /**
- * After this part of the TTL, a renewal could come too late if the process blocks. An unused lease, which is not renewed, gets no new use
- * then.
+ * Fraction of the TTL after which a renewal could come too late if the process blocks. An unused lease is not renewed, so it is not reused
+ * after this point.
  */
 const REUSED_UNTIL = 0.5;
 
-/** Part of the TTL between a failed renewal and the next one. */
+/** Fraction of the TTL to wait before retrying a failed renewal. */
 const RETRIED_AFTER = 0.05;
 
-/** Time in milliseconds between a failed call for something that belongs to the lease and the next one. */
+/** Time in milliseconds before a failed call that depends on the lease is retried. */
 const RETRY_MS = 1000;
 
 const ENDED =
   "the cluster has ended the lease of this client, because it was not renewed in time or an operator has taken a lock away";
 
-/** The use of a lease. */
+/** One use of a lease. The client renews a lease as long as it has at least one use. */
 export interface LeaseUse {
   /** Ends if the lease is lost while it is used. The reason is a `RAFT_LOST` error. */
   readonly scope: Scope;
-  /** Must be called once. */
+  /** Ends this use of the lease. Must be called exactly once. */
   end(): void;
 }
 
 /**
- * The client's side of a lease: it is renewed while it is in use, and counts as lost if that fails for too long. The members may still have
- * it then, because their time stands still without a leader. So the client ends it when its last use has ended.
+ * The client's side of a lease. The lease is renewed while it is in use, and counts as lost if renewals fail for too long. A lost lease may
+ * still exist on the members, because cluster time stands still without a leader. So the client ends a lost lease explicitly after its last
+ * use.
  */
 export class ClientLease {
   readonly id: LogIndex;
@@ -282,8 +283,8 @@ export class ClientLease {
   readonly #closing: AbortSignal;
   readonly #ttlMs: number;
   /**
-   * The timeline in which the lease was granted. In another one, the same id can belong to another client, or the lease can lack locks,
-   * because the cluster was restored from a backup.
+   * The timeline in which the lease was granted. In another timeline, the same id can belong to another client, or the lease can lack
+   * locks, because the cluster was restored from a backup.
    */
   readonly #timeline: string;
   readonly #ending: Scope;
@@ -292,9 +293,9 @@ export class ClientLease {
   /** When the next renewal is due. */
   #renewAt: number;
   #isRenewing = false;
-  /** Whether the client has given up the lease while it was in use, and does not know yet that it has ended. */
+  /** Whether the client has given up the lease while it was in use, and has not yet confirmed that the lease has ended. */
   #isGivenUp = false;
-  /** Number of uses. Without any, there are neither renewals nor timers. */
+  /** Number of active uses. An unused lease has no renewals and no timers. */
   #uses = 0;
   #timers: readonly Timer[] = [];
 
@@ -326,7 +327,7 @@ export class ClientLease {
     return true;
   }
 
-  /** Returns whether something may belong to the lease on the members, even if the client has given it up. */
+  /** Returns whether the lease may still hold keys, locks or jobs on the members, even if the client has given it up. */
   mayHold(): boolean {
     return !this.isLost() || (this.#isGivenUp && !this.#isReplaced);
   }
@@ -336,7 +337,7 @@ export class ClientLease {
     return now >= this.#renewedAt + REUSED_UNTIL * this.#ttlMs;
   }
 
-  /** Returns whether something new can belong to the lease: it is not lost, and there is enough time to renew it. */
+  /** Returns whether the lease can be used for something new: it is not lost, and there is enough time to renew it. */
   isReusable(): boolean {
     const isFresh = this.#clock.now() < this.#renewedAt + REUSED_UNTIL * this.#ttlMs;
     return !this.isLost() && (this.#uses > 0 || isFresh);
@@ -346,14 +347,14 @@ export class ClientLease {
     return this.calls.timeline !== this.#timeline;
   }
 
-  /** Tells all users that the lease is lost. Does nothing if it was lost before. By default, the cluster has ended it. */
+  /** Notifies all users that the lease is lost, unless it was lost before. The default `reason` says that the cluster ended the lease. */
   lose(reason: string = ENDED, isGivenUp: boolean = false): void {
     this.#isGivenUp = isGivenUp && this.#uses > 0;
     this.#rest();
     this.#ending.end(new RaftError("RAFT_LOST", reason));
   }
 
-  /** Keeps the lease until the use ends. */
+  /** Starts a use of the lease. The lease is renewed until the use ends. */
   use(): LeaseUse {
     // This ends a lease whose time is over.
     this.isLost();
@@ -373,10 +374,9 @@ export class ClientLease {
   }
 
   /**
-   * Repeats a call until it succeeds, and returns its value. Returns `undefined` if the lease is lost. Never rejects. If the lease is lost
-   * already, makes the call only once and does not wait for it: the members may still have the lease. The scope of the call ends when
-   * the lease is lost. Makes no call if the timeline has changed, and no further one if `isWanted` returns false
-   * after a failure.
+   * Retries `call` until it succeeds, and returns its value. Never rejects. When the lease is lost, the call's scope ends and the result is
+   * `undefined`. If the lease is already lost, `call` is sent once and not awaited, because the members may still have the lease. If the
+   * timeline has changed, `call` is not sent at all. Retries stop if `isWanted` returns false after a failure.
    */
   async insist<Value>(
     call: (scope: Scope) => Promise<Value>,
@@ -479,7 +479,7 @@ export class ClientLease {
 /** The numbers of the requests that a client makes with a lease. */
 class RequestNumbers {
   #next = 1;
-  /** In ascending order. */
+  /** The numbers of the open requests, in ascending order. */
   readonly #open = new Set<number>();
 
   /** The lowest number for which an `acquire` may still arrive at the members. */
@@ -513,8 +513,8 @@ export class LeasedKey {
   }
 
   /**
-   * Sets the value. Resolves when this has succeeded or the lease is lost. Rejects only with `RAFT_FORMAT_VERSION`. Gives up when
-   * `ending` has aborted, unless the key may exist: only its log index allows to delete it.
+   * Sets the value. Resolves when this has succeeded or the lease is lost. Rejects only with `RAFT_FORMAT_VERSION`. Stops retrying when
+   * `ending` aborts, unless the key may already exist, because deleting the key requires the log index of the write.
    */
   async set(value: StoredValue, ending: AbortSignal): Promise<void> {
     let mayExist = false;
@@ -533,7 +533,7 @@ export class LeasedKey {
     if (refusal !== undefined) throw refusal;
   }
 
-  /** Returns whether the key was deleted, as far as the members answer. Never rejects. */
+  /** Returns whether the key is missing, or false if the read fails. Never rejects. */
   async isMissing(signal: AbortSignal): Promise<boolean> {
     try {
       const { modifiedIndex } = await this.#lease.calls.get(this.#key, () => undefined, { signal });

@@ -24,7 +24,7 @@ export interface ListLocksOptions extends ListOptions {
   readonly name?: string | undefined;
 }
 
-/** A queue with the numbers of its jobs. Its settings have the same names and meanings as in `KvQueue.configure`. */
+/** A queue with its job counts. Its settings have the same names and meanings as in `KvQueue.configure`. */
 export interface KvListedQueue extends Omit<QueueStatus, keyof QueueSettings> {
   readonly maxAttempts: number;
   readonly backoff: { readonly baseMs: number; readonly maxMs: number };
@@ -40,7 +40,7 @@ export interface KvListedQueue extends Omit<QueueStatus, keyof QueueSettings> {
 export interface KvListedSchedule extends Omit<ScheduleStatus, "last" | "next" | "lastSkipped"> {
   /** The last occurrence that has added a job. */
   readonly last: Date | undefined;
-  /** The next occurrence. `undefined` until the leader has computed it. If the settings have changed since, it is that of the old ones. */
+  /** The next occurrence, or `undefined` until the leader has computed it. Just after a change, it can still reflect the old settings. */
   readonly next: Date | undefined;
   /** The latest occurrence that has added no job: the previous job had not ended, the cluster was unavailable, or the queue was full. */
   readonly lastSkipped: { readonly at: Date; readonly reason: SkipReason } | undefined;
@@ -152,7 +152,7 @@ export function listedQueue(queue: QueueStatus): KvListedQueue {
   return { ...others, ...missing, ...settings };
 }
 
-/** `now` is the cluster time in milliseconds. */
+/** Converts a lock entry to a `KvListedLock`. `now` is the cluster time in milliseconds. */
 function listedLock({ since, ...entry }: LockEntry, now: number): KvListedLock {
   return { ...entry, durationMs: Math.max(0, now - since) };
 }

@@ -25,7 +25,7 @@ export interface LockOptions {
 
 /** Options for `semaphore`. */
 export interface SemaphoreOptions {
-  /** Maximum number of holders, at least 1. If calls differ, the most recent one counts. */
+  /** Maximum number of holders, at least 1. If requests specify different numbers, the most recent request wins. */
   readonly permits: number;
 }
 
@@ -77,8 +77,8 @@ export class KvLock {
   }
 
   /**
-   * Waits for the lock like `acquire`, calls a function once, releases the lock, and resolves with the result. Rejects with the error
-   * of the function. If there is none, but the lock was lost before the function had ended, rejects with `RAFT_LOST`.
+   * Waits for the lock like `acquire`, calls a function once, releases the lock, and resolves with the result. Rejects with the function's
+   * error if it throws. Otherwise rejects with `RAFT_LOST` if the lock was lost before the function ended.
    */
   async run<Result>(
     call: (lock: HeldLock) => Result | Promise<Result>,
@@ -175,15 +175,15 @@ export class LockHandle implements HeldLock {
 /** A lock that can be requested. */
 export type LockOfClient = Pick<AcquireCommand, "name" | "mode" | "permits">;
 
-/** Maximum number of times that a lock is requested, if the members have ended the lease or do not accept the request number. */
+/** Maximum number of attempts to request a lock. A request is retried if the members have ended the lease or refuse its number. */
 const MAX_ATTEMPTS = 3;
 
 /** The members have refused the request, but a new request can succeed. */
 const AGAIN = "again";
 
 /**
- * The client's requests for locks. A request that fails for any reason, with any outcome, is released, so that the members keep no
- * place for it.
+ * Sends the client's lock requests. A failed request is always released, whatever its outcome, so that it neither holds the lock nor stays
+ * in the lock's queue.
  */
 export class LockRequests {
   readonly #leases: ClientLeases;
@@ -226,7 +226,7 @@ export class LockRequests {
   ): Promise<LockHandle | undefined | typeof AGAIN> {
     const id = { name: lock.name, lease: lease.id, request: lease.requests.open() };
     const use = lease.use();
-    /** Whether the members may keep a place for this request, now or later. */
+    /** Whether this request may hold the lock or wait for it on the members, now or later. */
     let mayHavePlace = true;
     try {
       const command = { type: "acquire", ...lock, ...id } as const;
@@ -263,7 +263,7 @@ export class LockRequests {
   }
 
   /**
-   * Releases a lock, or makes sure that a request gets no place even if it arrives later. Resolves when this has happened or the lease
+   * Releases a lock, or cancels a request so that it has no effect even if it arrives later. Resolves when this has happened or the lease
    * is lost. Never rejects.
    */
   async #release(lease: ClientLease, id: RequestId): Promise<void> {
@@ -287,7 +287,7 @@ function overloaded(name: string): Error {
   return rejection("RAFT_OVERLOADED", text);
 }
 
-/** Each failed request is released, so it has no effect even if the outcome of its last call is unknown. */
+/** Gives an error the outcome `"rejected"`. A failed request is always released, so it has no effect even if its outcome was unknown. */
 function withoutEffect(error: unknown): unknown {
   if (!isRaftError(error) || error.outcome === "rejected") return error;
   return rejection(error.code, error.message, { cause: error });

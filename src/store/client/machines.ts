@@ -27,9 +27,9 @@ export interface Call {
 export interface Shortcuts {
   /** See `KvClient.get`. */
   get(key: string, options?: ReadOptions): Promise<KvRead>;
-  /** Runs a query of a machine on the kept values, if they are enough. The options are valid. */
+  /** Runs a machine's query on cached values, or returns `undefined` if they are not enough. `options` must already be validated. */
   queryAtOnce(machine: Machine, call: Call, options: ReadOptions): Promise<CallOutcome> | undefined;
-  /** Runs it after it has loaded the missing values. If that is not possible, `send` lets a member run it. */
+  /** Runs a machine's query after loading the missing values. If that is not possible, calls `send` to run the query on a member. */
   query(
     machine: Machine,
     call: Call,
@@ -70,7 +70,7 @@ export function machineClient<Definition extends Machine>(
   ) as MachineClient<Definition>;
 }
 
-/** Copies the arguments. Throws `RAFT_INVALID_COMMAND`. */
+/** Builds the call of a machine's command or query, with a copy of the arguments. Throws `RAFT_INVALID_COMMAND`. */
 export function callOf(machine: string, name: string, given: readonly unknown[]): Call {
   const stored = given.map((each, at) =>
     each === undefined

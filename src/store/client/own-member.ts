@@ -1,4 +1,4 @@
-/** The way from a client to the member in its process, and the values that the client keeps of it (`protocol/board.ts`). */
+/** Connects a client to the member in the same process, and caches the values read from that member (see `protocol/board.ts`). */
 
 import type { LogIndex } from "../../raft/core/types.ts";
 import { DeadlineTimer } from "../../raft/interfaces/clock.ts";
@@ -9,13 +9,13 @@ import type { StoreBounds } from "../protocol/bounds.ts";
 import { lengthOf } from "../protocol/values.ts";
 import type { StoredValue } from "../protocol/values.ts";
 
-/** Each kept value counts as so much longer. */
+/** Overhead that is added to the length of each cached value. */
 const ENTRY_LENGTH = 160;
 
-/** Time in milliseconds for which the member keeps a read lease after a read has wanted it. */
+/** Time in milliseconds for which the member keeps a read lease after a read has requested one. */
 const WANTED_MS = 1000;
 
-/** A kept value is used for this share of its key's remaining lifetime, because the clocks of the members can be faster. */
+/** Fraction of a key's remaining lifetime for which its cached value is used. The members' clocks can run faster than the client's. */
 const SHARE_OF_LIFETIME = 0.8;
 
 /** A value that the member has sent. */
@@ -24,7 +24,7 @@ export interface Found {
   readonly index: LogIndex;
   readonly value: StoredValue | undefined;
   readonly modifiedIndex: LogIndex | undefined;
-  /** See `OwnValue`. It is `Infinity` for a permanent key. */
+  /** First cluster time at which the key can expire unnoticed (see `OwnValue`). `Infinity` for a permanent key. */
   readonly safeUntil: number;
   /** The time of the request, by the clock of the client. */
   readonly askedAt: number;
@@ -38,7 +38,7 @@ interface Asked {
   readonly resolve: (found: Found | undefined) => void;
 }
 
-/** One start of the member. */
+/** The client's connection to the member in this process. Each restart of the member gets a new instance. */
 export class OwnMember {
   /** The cluster of the member, according to its last message. */
   clusterUid = "";
@@ -53,7 +53,7 @@ export class OwnMember {
   #unsent: OwnRequest[] = [];
   #lastId = 0;
   #unanswered = 0;
-  /** Whether the member has not started yet, or owes answers for which no call waits any more. */
+  /** Whether the member has not started yet, or still has unanswered requests that have timed out. */
   #isLate = true;
   #isClosed = false;
   #wantedAt = -Infinity;
@@ -62,7 +62,7 @@ export class OwnMember {
   #former = new Map<string, Found>();
   #recentLength = 0;
 
-  /** A call waits `patienceMs` for the member, which may be catching up or cut off. */
+  /** `patienceMs` is the maximum time that a call waits for the member, which may be catching up or disconnected. */
   constructor(
     clock: Clock,
     board: Board,
@@ -79,7 +79,7 @@ export class OwnMember {
     port.on("message", (message) => this.#onAnswers(message));
   }
 
-  /** Returns whether the member holds a read lease, and lets it ask for one. */
+  /** Returns whether the member holds a read lease, and signals to the member that a lease is wanted. */
   hasLease(now: number): boolean {
     if (now >= this.#wantedAt + WANTED_MS / 10) {
       this.#wantedAt = now;
@@ -96,7 +96,7 @@ export class OwnMember {
     return this.board.spares(index, safeUntil) && now < askedAt + SHARE_OF_LIFETIME * expiresInMs;
   }
 
-  /** Returns the kept value of a key, which may be out of date. */
+  /** Returns the cached value of a key, which may be out of date. */
   kept(key: string): Found | undefined {
     const recent = this.#recent.get(key);
     if (recent !== undefined) return recent;
@@ -150,7 +150,10 @@ export class OwnMember {
     });
   }
 
-  /** Must be called when the member has ended, before another one can start with its data. That one does not know this board. */
+  /**
+   * Closes the connection. Call this when the member has ended and before a new member starts with the same data, because the new member
+   * does not update this board.
+   */
   close(): void {
     this.#isClosed = true;
     this.#timer.cancel();

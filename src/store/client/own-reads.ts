@@ -1,9 +1,9 @@
 /**
- * The reads of a client that has a member in its process. Each takes the shortest way that its consistency allows:
+ * The reads of a client that has a member in its process. Each read takes the fastest path that its consistency allows:
  *
- * 1. With a read lease, a kept value that is still current needs no message at all. A query of a machine then runs in the caller's thread.
- * 2. Otherwise the own member reads the key, after one round trip to the leader if it needs one.
- * 3. If that fails or takes long, the read goes the way of any other client. So only that way has errors.
+ * 1. With a read lease, a cached value that is still current needs no message. A query of a machine then runs in the caller's thread.
+ * 2. Otherwise the local member reads the key, after one round trip to the leader if necessary.
+ * 3. If that fails or is slow, the read is sent like that of any other client. Only this last path reports errors.
  */
 
 import { types } from "node:util";
@@ -30,14 +30,14 @@ import { OwnMember } from "./own-member.ts";
 import type { Found } from "./own-member.ts";
 import { withLifetime } from "./calls.ts";
 
-/** Maximum number of keys that one call of a query loads, with `VERSIONS_KEY`. The next call can load more of them. */
+/** Maximum number of keys that one call of a query loads, including `VERSIONS_KEY`. The next call can load more keys. */
 const MAX_LOADS = 9;
 
-/** A query with more reads, or with longer arguments, runs on a member. It could exceed the limits that members enforce. */
+/** Limits for a query that runs in the caller's thread. A larger query runs on a member, because it could exceed the members' limits. */
 const MAX_READS = 64;
 const MAX_ARGUMENTS_LENGTH = 4096;
 
-/** Ends a query that cannot go on in this thread. */
+/** The error that is thrown to stop a query that cannot continue in this thread. */
 const INTERRUPTED = new Error("this query is interrupted, and runs again");
 
 const NO_OPTIONS: ReadOptions = {};
@@ -55,7 +55,7 @@ export class OwnReads implements Shortcuts {
   /** The queries that have returned a promise without being `async`. */
   readonly #asynchronous = new WeakSet<object>();
   #member: OwnMember | undefined;
-  /** The last value of `VERSIONS_KEY`, and its meaning. */
+  /** The last value of `VERSIONS_KEY`, as text and parsed. */
   #inForce = { text: "", versions: versionsIn("") };
 
   /** Takes over the reads of this client. */
@@ -68,7 +68,7 @@ export class OwnReads implements Shortcuts {
     client.readThrough(this);
   }
 
-  /** Uses one start of the member. Returns a function that must be called when it has ended; see `OwnMember.close`. */
+  /** Connects to a newly started member. Returns a function that must be called when that member has ended; see `OwnMember.close`. */
   attach(board: Board, port: Port<readonly OwnRequest[], OwnAnswers>): () => void {
     const patienceMs = this.#calls.settings.attemptTimeoutMs / 4;
     const member = new OwnMember(this.#clock, board, port, patienceMs, this.#store.bounds);
@@ -125,7 +125,7 @@ export class OwnReads implements Shortcuts {
     return await send(this.#rest(options, deadline));
   }
 
-  /** Returns the member, unless the call must fail, or the client uses another cluster. */
+  /** Returns the member in this process, or `undefined` if the call must fail or the client is connected to another cluster. */
   #memberFor({ signal }: ReadOptions): OwnMember | undefined {
     const { cluster, closing } = this.#calls;
     const member = this.#member;
@@ -152,7 +152,7 @@ export class OwnReads implements Shortcuts {
     return await this.#store.get(key, fromStored, this.#rest(options, deadline));
   }
 
-  /** Resolves with the current value of a key, if the member can tell it without the leader. The value is kept. */
+  /** Loads and caches a key's current value. Resolves with `undefined` if the member cannot provide it without asking the leader. */
   async #load(
     member: OwnMember,
     key: string,
@@ -175,7 +175,10 @@ export class OwnReads implements Shortcuts {
     return member.hasLease(now) && member.isCurrent(found, now) ? found : undefined;
   }
 
-  /** Marks only rise, and each is checked after the lease. So all values were current at that one moment. */
+  /**
+   * Runs a query in this thread, on cached values. All values were current at the moment of the lease check, because each key's change mark
+   * is checked after the lease and marks only increase.
+   */
   #run(machine: Machine, call: Call, options: ReadOptions, now: number): Run {
     const { consistency = this.#calls.settings.consistency } = options;
     const member =
@@ -221,7 +224,7 @@ export class OwnReads implements Shortcuts {
     return end.run;
   }
 
-  /** Returns whether the caller's code of the machine has one of these versions. */
+  /** Returns whether the caller's machine has the version that is active according to `text`, the value of `VERSIONS_KEY`. */
   #isIn(text: string, { name, version }: Machine): boolean {
     if (text !== this.#inForce.text) this.#inForce = { text, versions: versionsIn(text) };
     return this.#inForce.versions.get(name) === version;

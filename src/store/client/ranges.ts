@@ -1,4 +1,4 @@
-/** Reads and deletes ranges of keys. All keys are relative to the prefix `base`, which is that of a table or empty. */
+/** Reads and deletes ranges of keys. All keys are relative to the prefix `base`, which is a table's prefix or empty. */
 
 import { callRules } from "../../raft/client/calls.ts";
 import type { CallOptions, ReadOptions } from "../../raft/client/options.ts";
@@ -39,7 +39,7 @@ export function scanRange(
   );
 }
 
-/** Deletes all parts of a prefix. Returns the number of keys. */
+/** Deletes all keys with a prefix, page by page. Returns the number of deleted keys. */
 export async function deletePrefix(
   store: StoreCalls,
   base: string,

@@ -44,7 +44,7 @@ const addressRule: Rule = must(
 
 const rules: Rules<keyof RegisterOptions> = { address: addressRule, load: anyFunction };
 
-/** Resolves when the instance is registered. Rejects like a write, and with the error of `load`. */
+/** Registers an instance of a service. Rejects like a write, or with the error that `load` throws. */
 export async function register(
   leases: ClientLeases,
   service: string,
@@ -78,8 +78,9 @@ class Registration implements KvRegistration {
   /** The last valid load. */
   #lastLoad: number;
   /**
-   * The key under the present lease, and before it the keys under up to two lost leases. The members may still have such a lease, because their
-   * time stands still without a leader. The client ends it when its last use ends, so that must wait until a new lease has the key.
+   * The instance's key under up to two lost leases, followed by its key under the current lease. A lost lease may still exist on the
+   * members, because cluster time stands still without a leader. Ending its last use would end the lease and delete the key, so the use is
+   * held until a new lease owns the key.
    */
   readonly #held: { readonly key: LeasedKey; readonly use: LeaseUse }[] = [];
   readonly #ending = new AbortController();
@@ -162,7 +163,7 @@ function checkedLoad(load: () => number): number {
 
 /** An instance of a service. */
 export interface ServiceInstance {
-  /** `host:port` */
+  /** The address of the instance as `host:port`. */
   readonly address: string;
   /** The load that the instance has reported last. */
   readonly load: number;
@@ -214,8 +215,8 @@ export class KvService implements Disposable {
   }
 
   /**
-   * Returns the less loaded of two random instances, or `undefined` if the service has no instance. If all clients picked the instance
-   * with the lowest load, it would get all requests until it reports a higher load.
+   * Returns the less loaded of two random instances, or `undefined` if the service has no instance. Always picking the least loaded
+   * instance would send it the requests of all clients until it reports a higher load.
    */
   pick({ except }: PickOptions = {}): ServiceInstance | undefined {
     const instances = [...this.instances.values()].filter(

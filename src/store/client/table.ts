@@ -25,7 +25,7 @@ import type { KvEvent } from "./watch.ts";
 
 /** Options for `KvTable.watch`. Without `key` and `prefix`, it watches the whole table. */
 export interface TableWatchOptions {
-  /** The only key to watch. Not together with `prefix`. */
+  /** The only key to watch. Cannot be combined with `prefix`. */
   readonly key?: string | undefined;
   /** The beginning of all keys to watch. */
   readonly prefix?: string | undefined;
@@ -37,7 +37,7 @@ export interface TableWatchOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-/** The writes of a transaction to a table. They work like those of `TransactionWrites`. */
+/** The writes of a transaction to a table. The methods work as in `TransactionWrites`. */
 export interface TableWrites<Value> {
   /** Sets the value of a key of the table. Without an `expiry`, the key becomes permanent. */
   put(key: string, value: Value, expiry?: Expiry): void;
@@ -68,9 +68,9 @@ interface KeyCalls {
 const nameRule = must("a text of 1 to 512 characters", (name) => isKey(name) && name.length <= 512);
 
 /**
- * The keys of the store that begin with `NAME/`, whose values have one type. All keys in arguments and results are without this prefix, and
- * otherwise the methods work like those of `KvClient`. If the table has a schema, a write stores its output, or rejects with
- * `RAFT_INVALID_COMMAND` and `issues`. `Input` is the type that it accepts. Reads are not checked, and other programs can write other values.
+ * A typed view of the keys that begin with `NAME/`. The methods work as in `KvClient`, but keys in arguments and results omit this prefix.
+ * If the table has a schema, a write stores the schema's output, and an invalid write rejects with `RAFT_INVALID_COMMAND` and `issues`.
+ * `Input` is the type that the schema accepts. Reads are not validated, and other programs can write values of other types.
  */
 export class KvTable<Value, Input = Value> {
   readonly name: string;

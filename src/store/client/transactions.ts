@@ -1,6 +1,6 @@
 /**
  * Transactions as functions. A function takes no locks: its writes are sent as one transaction, on the condition that all values that it
- * has read are still current. If one is not, nothing is written and the function runs again.
+ * has read are still current. If a value has changed, nothing is written and the function runs again.
  */
 
 import { callRules } from "../../raft/client/calls.ts";
@@ -78,7 +78,7 @@ export class CollectedWrites implements TransactionWrites {
   #items = 0;
   #hasEnded = false;
 
-  /** `ids` has the ids of new jobs. */
+  /** `ids` generates the ids of new jobs. */
   constructor(ids: JobIds) {
     this.#ids = ids;
   }
@@ -131,7 +131,7 @@ export class CollectedWrites implements TransactionWrites {
     this.#items += 1;
   }
 
-  /** From now on, all methods throw an error. */
+  /** Ends the collection of writes. After this call, all methods throw. */
   end(): void {
     this.#hasEnded = true;
   }
@@ -157,8 +157,8 @@ export class CollectedWrites implements TransactionWrites {
  */
 export interface TransactionClient extends TransactionWrites {
   /**
-   * Returns the value of a key, or `undefined` if it does not exist. Only keys that the function reads can cause a conflict, also if it uses
-   * `append` and `increment`.
+   * Returns the value of a key, or `undefined` if it does not exist. Only keys that the function reads can cause a conflict. `append` and
+   * `increment` do not count as reads.
    */
   get(key: string): Promise<KvValue | undefined>;
   /** Returns a table, with the type of its values. */
@@ -188,7 +188,7 @@ export class TransactionCall {
   readonly #now: () => number;
   readonly #deadline: number;
   #conflicts = 0;
-  /** A transaction is in at most one line, so two of them never wait for each other. */
+  /** This transaction's place in the waiting line for a key. A transaction joins at most one line, so transactions cannot deadlock. */
   #place: Place | undefined;
 
   /** Throws `RAFT_INVALID_OPTION`. */
@@ -206,7 +206,7 @@ export class TransactionCall {
     this.#deadline = this.#now() + this.#timeoutMs;
   }
 
-  /** Runs the function until its result counts. */
+  /** Runs the function, and runs it again after each conflict. */
   async run<Value>(run: (tx: TransactionClient) => Value | Promise<Value>): Promise<Value> {
     const { calls, ids, turns } = this.#shared;
     try {
@@ -293,7 +293,7 @@ export class TransactionCall {
     return undefined;
   }
 
-  /** Waits for the transactions of this client that conflict at the same key. If there are none, waits for a growing time. */
+  /** Waits for this client's other transactions that conflict on the same key. If there are none, backs off with a growing delay. */
   async #waitAfter({ key }: Conflict): Promise<void> {
     const { turns, settings } = this.#shared;
     const delayMs = retryDelay(this.#conflicts, settings);
@@ -315,7 +315,7 @@ export class TransactionCall {
   }
 }
 
-/** The reason for another run. It has no key if the cluster was replaced. */
+/** A conflict that makes the function run again. `key` is missing if the cluster was replaced. */
 interface Conflict {
   readonly key?: string | undefined;
 }
@@ -330,7 +330,7 @@ class Attempt {
   readonly #reads = new Map<string, Promise<StoredValue | undefined>>();
   /** The conditions that the values of all finished reads are still current. */
   readonly #conditions: Condition[] = [];
-  /** All these values were current at each log index from `#since` to `#until`. There is none if `#since` is higher. */
+  /** All values read so far were current at every log index from `#since` to `#until`. The range is empty if `#since` is higher. */
   #since: LogIndex = 0;
   #until: LogIndex = Infinity;
 
@@ -348,8 +348,8 @@ class Attempt {
   }
 
   /**
-   * Ends the run. Returns the transaction that must succeed before the result of the function counts, or `undefined` if it counts in any
-   * case. A function that has thrown an error writes nothing.
+   * Ends the run. Returns the transaction that must commit for the function's result to be valid, or `undefined` if no commit is needed. A
+   * function that has thrown writes nothing.
    */
   end(hasReturned: boolean): TransactionCommand | undefined {
     this.#writes.end();

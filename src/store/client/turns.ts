@@ -1,6 +1,6 @@
 /**
- * Lets the transaction functions of one client take turns at a key for which they conflict. Otherwise all of them would run again together,
- * and only one would succeed. Turns only save work: safety rests on the conditions of each transaction.
+ * Makes a client's transaction functions take turns when they conflict on a key. Otherwise they would all retry together, and only one
+ * would succeed. Turns only save work: correctness depends on the conditions of each transaction.
  */
 
 import type { Clock } from "../../raft/interfaces/clock.ts";
@@ -8,14 +8,16 @@ import { Scope } from "../../raft/util/scope.ts";
 import type { StoredValue } from "../protocol/values.ts";
 import type { KvRead } from "./calls.ts";
 
-/** Maximum duration of a turn in milliseconds. A function can be slow, or wait for another transaction that is behind it. */
+/** Maximum duration of a turn in milliseconds. A function can be slow, or wait for another transaction that is behind it in the line. */
 const MAX_TURN_MS = 1000;
 
 /** The state of a key, as a request has found or left it. */
 export interface Seen {
   readonly read: KvRead<StoredValue>;
   readonly timeline: string;
-  /** `Turns.started` when the request was sent. The key had this state at some moment after these transactions had started. */
+  /**
+   * The value of `Turns.started` when the request was sent. The key had this state at some point after that many transactions had started.
+   */
   readonly started: number;
 }
 
@@ -24,16 +26,16 @@ export interface Place {
   readonly key: string;
   /** Ends when the transaction need not wait any longer. */
   readonly wait: Scope;
-  /** The state in which the transaction before this one has left the key. It saves a read. */
+  /** The key's state after the previous transaction in the line. Passing it on saves a read. */
   seen: Seen | undefined;
 }
 
-/** The lines of a client. */
+/** The waiting lines of a client's transactions, one line per key. */
 export class Turns {
   /** Number of transactions that have started. */
   started = 0;
   readonly #clock: Clock;
-  /** The first place of a line has the turn. No line is empty. */
+  /** The waiting line for each key. The first transaction in a line has the turn. No line is empty. */
   readonly #lines = new Map<string, Set<Place>>();
   /** The time limit of each turn. */
   readonly #limits = new Map<Place, { cancel(): void }>();
@@ -60,7 +62,7 @@ export class Turns {
     return place;
   }
 
-  /** Removes a place, unless that was done before. If it has the turn, the next one gets it, together with `seen`. */
+  /** Removes a place from its line, if it is still there. If the place had the turn, passes the turn and `seen` to the next place. */
   leave(place: Place | undefined, seen?: Seen): void {
     const line = place && this.#lines.get(place.key);
     if (place === undefined || line?.delete(place) !== true) return;

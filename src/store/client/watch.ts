@@ -55,7 +55,10 @@ const rules: Rules = {
   signal: abortSignal,
 };
 
-/** Throws `RAFT_INVALID_OPTION`, or `RAFT_STOPPED` if the client is closed. Keys in options and events are relative to the prefix `base`. */
+/**
+ * Starts a watch. Throws `RAFT_INVALID_OPTION`, or `RAFT_STOPPED` if the client is closed. Keys in options and events are relative to the
+ * prefix `base`.
+ */
 export function watch(
   calls: Calls,
   options: Partial<Record<"key" | "prefix", string | undefined>> &
@@ -94,7 +97,7 @@ async function* eventsOf(
 /** Keys per page. A page with large values has fewer. */
 const PAGE_KEYS = 1000;
 
-/** Pauses in milliseconds before a state is read again because changes were lost meanwhile. They let a burst of writes pass. */
+/** Delays in milliseconds before the state is read again after changes were missed. The delays let a burst of writes pass. */
 const PAUSES_MS = [0, 100, 200, 400, 800, 1600, 3200, 6400];
 
 /** The state of some keys, or their changes since the last event. */
@@ -103,13 +106,13 @@ export interface KvEvent<Value = KvValue> {
   /** The event covers everything up to this log index. To continue from here, pass it to `watch` as `after`. */
   readonly index: LogIndex;
   /**
-   * If this is the `state`, a `put` for each existing key, in the order of the keys. Otherwise the changes in log order; there are none
-   * if only other keys have changed.
+   * For a `"state"` event: a `put` for each existing key, in key order. For a `"changes"` event: the changes in log order. The list is
+   * empty if only unwatched keys have changed.
    */
   readonly changes: readonly KvChange<Value>[];
 }
 
-/** A log index. It has no meaning in another timeline. */
+/** A log index together with its timeline. The index has no meaning in another timeline. */
 export interface Position {
   readonly index: LogIndex;
   /** `Calls.timeline`, if known. */
@@ -132,9 +135,9 @@ interface Page {
 /**
  * Reads keys and their changes from the cluster, for watches and caches.
  *
- * A large state is read in pages, each at a log index of its own. After each page, all changes since the last one are applied to what
- * was read so far. So the result is the state at one log index, and the member only has to keep the changes between two pages, however long
- * the reading takes.
+ * A large state is read in pages, each at its own log index. After each page, the reader applies all changes since the previous page to the
+ * keys read so far. The result is the state at one log index. However long the read takes, the member only has to keep the changes between
+ * two pages.
  */
 export class ChangeReader {
   readonly #calls: Calls;
@@ -152,8 +155,8 @@ export class ChangeReader {
   }
 
   /**
-   * Returns the state. `options` apply to each request. Rejects with `RAFT_TOO_LARGE` as soon as it has read more than `maxBytes` of it, and
-   * with `RAFT_OVERLOADED` if it cannot keep up with the changes.
+   * Returns the state. `options` apply to each request. Rejects with `RAFT_TOO_LARGE` as soon as more than `maxBytes` were read, and with
+   * `RAFT_OVERLOADED` if the reader cannot keep up with the changes.
    */
   async state(options: CallOptions, maxBytes: number = Infinity): Promise<Step> {
     const { closing, settings } = this.#calls;
@@ -180,7 +183,7 @@ export class ChangeReader {
     return loopOf(this.#calls.settings.clock).admit(found);
   }
 
-  /** Returns `undefined` if changes were lost in the meantime. */
+  /** Makes one attempt to read the state. Returns `undefined` if changes were missed during the read. */
   async #tryState(options: CallOptions, maxBytes: number): Promise<Step | undefined> {
     const found = new Map<string, KvChange<KvValue>>();
     let page = await this.#page(this.#selection.text, options);
@@ -228,7 +231,7 @@ export class ChangeReader {
     return this.#calls.poll(query, accept, options);
   }
 
-  /** Returns `undefined` if the member does not have all changes after `position`. */
+  /** Returns the changes after a position, or `undefined` if the member does not have all of them. */
   async changes(
     { index, timeline }: Position,
     wait: boolean,

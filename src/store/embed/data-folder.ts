@@ -1,7 +1,7 @@
 /**
- * The data folder of a member, and how its content is replaced. A replacement can be interrupted at any moment. Until it has
- * begun to move files, the old data is unchanged. From then on, no member can start with the folder until `finishReplacement`
- * has completed the replacement.
+ * The data folder of a member, and how its content is replaced. A replacement can be interrupted at any moment. Until it has begun to move
+ * files, the old data is unchanged. Once files are being moved, no member can start with the folder until `finishReplacement` has completed
+ * the replacement.
  *
  * ```
  * <folder>/guard, <folder>/log/     the log
@@ -19,10 +19,7 @@ import { RaftError, storageFailure } from "../../raft/errors.ts";
 import { createFolder, isGone, PRIVATE_FOLDER, syncFolder } from "../../raft/util/folders.ts";
 import type { FileId } from "../../raft/util/folders.ts";
 
-/**
- * The file that is moved first. A storage compares it with its log, and does not open a folder in which the two do not belong
- * together.
- */
+/** Name of the guard file, which a replacement moves first. The storage refuses to open a folder whose guard does not match its log. */
 export const GUARD = "guard";
 
 /** Name of the subfolder with the data of the store. */
@@ -74,8 +71,8 @@ function isMoving(folder: string): boolean {
 }
 
 /**
- * Replaces the data in `folder` by what `build` writes to the folder that it gets. Yields after every step that a crash can
- * separate from the next one. Rejects with `RAFT_STORAGE_FAILED`, or with the error of `build`.
+ * Replaces the data in `folder` with the data that `build` writes to a temporary folder. Yields between the steps, at each point where a
+ * crash can interrupt the replacement. Rejects with `RAFT_STORAGE_FAILED`, or with the error of `build`.
  */
 export async function* replaceData(
   folder: string,

@@ -33,7 +33,7 @@ import { reloading } from "./reload.ts";
 import type { Started } from "./reload.ts";
 import type { MemberEvents, Supervisor } from "./supervisor.ts";
 
-/** The member of a data folder, whichever process runs it. */
+/** The member that owns the data folder. It can run in this process or in another process. */
 export interface EmbeddedMember extends EventEmitter<MemberEvents> {
   /** The id of the member, such as `"n1"`. */
   readonly id: string;
@@ -43,21 +43,21 @@ export interface EmbeddedMember extends EventEmitter<MemberEvents> {
   status(): Promise<NodeStatus>;
 }
 
-/** The client of the store, with a member as an addition. */
+/** The result of `embed`: a client of the store that also gives access to the embedded member. */
 export interface Embedded extends KvClient {
   /** The member of the data folder, with its status and its events. */
   readonly member: EmbeddedMember;
   /** A request handler for `node:http` that answers `GET /healthz`, `/readyz` and `/metrics`, and 404 for other paths. */
   readonly handler: (request: IncomingMessage, response: ServerResponse) => void;
   /**
-   * Resolves when the member has caught up with a leader. By default it waits without a limit. Rejects with `RAFT_TIMEOUT`, which says what
-   * the member waits for, with `RAFT_ABORTED`, `RAFT_STOPPED`, or with the error that has stopped the member.
+   * Resolves when the member has caught up with a leader. By default it waits without a limit. Rejects with `RAFT_TIMEOUT`, `RAFT_ABORTED`,
+   * `RAFT_STOPPED` or the error that stopped the member. A timeout error says what the member is waiting for.
    */
   ready(options?: CallOptions): Promise<void>;
   /**
-   * Replaces the secrets, the certificates or the revoked names of the member and its client, like `TcpTransport.setCredentials`. Parts that
-   * are left out stay as they are. Call it in every process of the data folder. Resolves when they are in force in this process. Rejects
-   * with `RAFT_INVALID_OPTION`, and changes nothing then.
+   * Replaces the secrets, the certificates or the revoked names of the member and its client, like `TcpTransport.setCredentials`. Parts
+   * that are left out stay as they are. Call this method in every process that shares the data folder. Resolves when this process uses the
+   * new credentials. Invalid credentials reject with `RAFT_INVALID_OPTION` and change nothing.
    */
   setCredentials(changes: MemberCredentials): Promise<void>;
   /**
@@ -73,14 +73,17 @@ export interface ConnectOptions
 
 /** The client of the store that `connect` returns. */
 export interface Connected extends KvClient {
-  /** Replaces the token, the secret or the certificates. Calls go on meanwhile. Rejects with `RAFT_INVALID_OPTION`, and changes nothing then. */
+  /**
+   * Replaces the token, the secret or the certificates. Calls are not interrupted. Invalid credentials reject with `RAFT_INVALID_OPTION`
+   * and change nothing.
+   */
   setCredentials(changes: Credentials): Promise<void>;
 }
 
 // oxlint-disable-next-line no-underscore-dangle -- webpack defines this name in its bundles.
 declare const __webpack_require__: unknown;
 
-/** Maximum time in milliseconds for the member to answer, which includes a change of its process. */
+/** Maximum time in milliseconds for the member to answer, including the time for another process to take it over. */
 const ANSWER_WITHIN_MS = 3000;
 const RETRY_MS = 50;
 
@@ -88,8 +91,8 @@ const OWN_LINK =
   "setCredentials does not work with the option link: change the credentials of your link";
 
 /**
- * Starts a member of the store in this process, and returns a client of its cluster. If another process has the same data folder, this one
- * is only a client until that one ends.
+ * Starts a member of the store in this process, and returns a client of its cluster. If another process already runs the member of the same
+ * data folder, this process acts only as a client until the other process ends.
  *
  * ```ts
  * const db = await embed({ machines: new URL("./shop.js", import.meta.url) });
@@ -154,8 +157,9 @@ async function start(options: EmbedOptions, given: Settings): Promise<Started<Em
 }
 
 /**
- * Returns a client of the members at one address `host:port`, at several addresses, or with more options. It connects with the first call.
- * Without the options `secret` and `tls`, it uses the secret or the token in `QUORATE_SECRET_FILE` or `QUORATE_SECRET`. Throws `RAFT_INVALID_OPTION`.
+ * Returns a client of a cluster. Pass one `host:port` address, a list of addresses, or an options object. The client connects on its first
+ * call. Without the options `secret` and `tls`, the client uses the secret or token in `QUORATE_SECRET_FILE` or `QUORATE_SECRET`. Throws
+ * `RAFT_INVALID_OPTION`.
  */
 export function connect(options: string | readonly string[] | ConnectOptions): Connected {
   const isShort = !isObject(options) || Array.isArray(options);
@@ -174,8 +178,9 @@ export function connect(options: string | readonly string[] | ConnectOptions): C
 }
 
 /**
- * A program that only calls `connect` must neither load nor bundle the code from here on, which needs native packages. Turbopack and webpack
- * evaluate this condition and skip the import. A comment such as `webpackIgnore` would also keep the files out of the standalone output of Next.js.
+ * Imports the supervisor on demand. It needs native packages, so a program that only calls `connect` must neither load nor bundle it.
+ * Turbopack and webpack evaluate the condition below and skip the import. A comment such as `webpackIgnore` would also keep the files out
+ * of the standalone output of Next.js.
  */
 async function loadSupervisor() {
   if ((process as { turbopack?: boolean }).turbopack || typeof __webpack_require__ === "function") {
@@ -245,7 +250,7 @@ async function untilReady(supervisor: Supervisor, ask: Ask, options: CallOptions
   }
 }
 
-/** Callers that ask for the same path at the same time share the answer, so that requests to the service are no load for the member. */
+/** Returns a function that queries the member. Concurrent requests for the same path share one answer, to keep load off the member. */
 function askingOnce(supervisor: Supervisor): Ask {
   const open = new Map<string, Promise<Answer>>();
   return (path) => {
@@ -255,7 +260,7 @@ function askingOnce(supervisor: Supervisor): Ask {
   };
 }
 
-/** The member may send the same metrics again. Then slow readers of both answers share the bytes. */
+/** Returns a function that fetches the member's metrics. An unchanged answer reuses the previous buffer, so slow readers share memory. */
 function sharedMetrics(supervisor: Supervisor): () => Promise<Answer> {
   let last: Answer | undefined;
   return sharedWork(systemClock, async () => {
@@ -291,7 +296,7 @@ async function answerAt(url: string, signal: AbortSignal): Promise<Answer> {
   return { code, text: await buffer(response), type: headers["content-type"] };
 }
 
-/** Returns a link for a cluster of one, whose member has another port after each start. */
+/** Returns a link for a cluster of one, whose member can have a different port after each start. */
 function following(supervisor: Supervisor, link: ClientLink): ClientLink {
   return {
     async connect(address, ...rest) {
@@ -304,7 +309,7 @@ function following(supervisor: Supervisor, link: ClientLink): ClientLink {
   };
 }
 
-/** A module that awaits `embed` while `embed` imports it would wait forever. */
+/** Returns whether the module of the machines is calling `embed`. That call would wait forever, because `embed` imports the module. */
 function isCalledFrom(machines: Settings["machines"]): boolean {
   if (typeof machines !== "string" || !machines.startsWith("file:")) return false;
   const { stack = "" } = new Error();

@@ -16,12 +16,15 @@ import { GUARD, hasData, STATE } from "./data-folder.ts";
 import { ALONE, assertSameKind, isAlone, NOTE } from "./notes.ts";
 import type { Settings } from "./options.ts";
 
-/** In the order in which they are moved. After a crash, a state without its log would pass for the data of a new member. */
+/**
+ * Names of the member's data files and folders, in the order in which they are moved. The state goes first: after a crash, a state without
+ * its log would look like the data of a new member.
+ */
 const DATA = [STATE, "log", GUARD];
 const GITIGNORE = ".gitignore";
 const UNUSED = "unused-";
 
-/** The commands that a service sends although it is not used. All others count as data, also those of later versions. */
+/** Commands that even an unused service sends. Any other command counts as data, including commands of later versions. */
 const IDLE: ReadonlySet<CommandType> = new Set([
   "format",
   "raise-versions",
@@ -42,11 +45,14 @@ const IDLE: ReadonlySet<CommandType> = new Set([
   "leave",
 ] as const);
 
-/** Number of entries that are read at a time, and maximum length of a log that is read. A longer one counts as used. */
+/** Number of log entries to read at a time. A log with more than `MAX_ENTRIES` entries is not read, and counts as used. */
 const ENTRIES_PER_READ = 1000;
 const MAX_ENTRIES = 20_000;
 
-/** Records whether a new folder is founded alone. Rejects with `RAFT_WRONG_MEMBERS` like `assertSameKind`. */
+/**
+ * Prepares the data folder, and records whether a new folder starts as a cluster of one. Rejects with `RAFT_WRONG_MEMBERS` like
+ * `assertSameKind`.
+ */
 export async function prepareFolder(
   folder: string,
   settings: Settings,
@@ -83,7 +89,7 @@ function isOwnName(name: string): boolean {
   return own.includes(name) || name.startsWith(NOTE) || name.startsWith(UNUSED);
 }
 
-/** Whether the log is intact, has all entries since the founding, and none of them has added a member, a key, a job or a lock. */
+/** Returns whether the cluster was never used: its log is intact and complete, and no entry added a member, a key, a job or a lock. */
 async function isUnused(path: string): Promise<boolean> {
   const folder = readOnlyFolder(path);
   try {
@@ -115,7 +121,10 @@ function isIdle(entry: Entry): boolean {
   return command !== undefined && IDLE.has(command.type);
 }
 
-/** Moves file by file, because a container cannot rename a folder of its image. The data folder itself may be a mount point. */
+/**
+ * Moves the named files and folders. Works file by file, because a container cannot rename a folder of its image. The data folder itself
+ * may be a mount point.
+ */
 async function move(from: string, to: string, names: readonly string[]): Promise<void> {
   await createFolder(to);
   for (const entry of await readdir(from, { withFileTypes: true })) {

@@ -17,7 +17,7 @@ import { limitToOneRequest } from "../util/web.ts";
 import { ALIVE, respond } from "./respond.ts";
 import type { Answer, Paths } from "./respond.ts";
 
-/** Maximum time to wait until the member is ready, before the answer is no. */
+/** Maximum time to wait until the member is ready, before `/readyz` answers "not ready". */
 const READY_WITHIN_MS = 2000;
 
 /** Maximum time for a client to send its request and to read the answer. */
@@ -30,9 +30,9 @@ export class HealthServer {
   /** Returns further metrics. Must not reject. */
   moreMetrics: () => Promise<string> = () => Promise.resolve("");
   #started: Pick<RaftNode, "ready" | "status"> | undefined;
-  /** The question whether the member is ready. All clients wait for the same answer, so that they are no load for the cluster. */
+  /** The pending readiness check. All HTTP clients share this check, so that they put no load on the cluster. */
   #ready: Promise<boolean> | undefined;
-  /** The same answer, but `false` if it takes too long. */
+  /** The result of `#ready`, or `false` if the check takes too long. */
   #readyInTime: Promise<boolean> | undefined;
   readonly #server: Server;
   readonly #metrics = new Metrics();
@@ -68,8 +68,8 @@ export class HealthServer {
   }
 
   /**
-   * Starts to listen on `host:port`. Rejects with `RAFT_ADDRESS_IN_USE` or `RAFT_INVALID_OPTION`. With `secret`, all paths begin with it,
-   * and `/status` has the status of the member.
+   * Starts to listen on `host:port`. Rejects with `RAFT_ADDRESS_IN_USE` or `RAFT_INVALID_OPTION`. If `secret` is given, it is the prefix of
+   * all paths, and `/status` returns the status of the member.
    */
   static async listen(text: string, secret = ""): Promise<HealthServer> {
     const health = new HealthServer(secret);
@@ -115,7 +115,7 @@ export class HealthServer {
     return { code: 503, text: `not ready: ${reason}\n` };
   }
 
-  /** Resolves with `true` when the member is ready, and with `false` if it ends before. */
+  /** Resolves with `true` when the member is ready, and with `false` if the member stops first. */
   async #untilReady(): Promise<boolean> {
     try {
       this.#started = await this.member;

@@ -15,24 +15,27 @@ interface HeapLimits {
 const MIB = 2 ** 20;
 
 /**
- * V8 lets a heap with a limit of several GiB grow to four times its live size between two full collections, and this one to less than twice.
- * The worst attack of `npm run test:memory` needs a fifth of it.
+ * Default heap limit. With a limit of several GiB, V8 lets a heap grow to four times its live size between full collections. With this
+ * limit, the heap grows to less than twice its live size. The worst attack in `npm run test:memory` needs a fifth of this limit.
  */
 const DEFAULT_BYTES = 1000 * MIB;
 
-/** Half of V8's default. */
+/** Size of the young generation in MiB, which is half of V8's default. */
 const YOUNG_MIB = 24;
 
 /** Minimum time between two warnings in milliseconds. */
 const WARNING_MS = 60_000;
 
-/** The default is lower if this thread has a lower limit, which Node derives from the memory of the container. */
+/**
+ * Returns the heap limits for the member's thread. The default is capped at the calling thread's limit, which Node derives from the
+ * container's memory.
+ */
 export function heapLimits(maxHeapBytes: number | undefined): HeapLimits {
   const bytes = maxHeapBytes ?? Math.min(DEFAULT_BYTES, getHeapStatistics().heap_size_limit);
   return { maxOldGenerationSizeMb: Math.ceil(bytes / MIB), maxYoungGenerationSizeMb: YOUNG_MIB };
 }
 
-/** Returns how to get a larger heap. The thread cannot tell, because it may not have the flags of the process. */
+/** Returns advice on how to get a larger heap. The member's thread cannot work this out, because it may lack the process's flags. */
 export function heapAdvice({ maxOldGenerationSizeMb }: HeapLimits): string {
   const flags = [process.env["NODE_OPTIONS"], ...process.execArgv].join(" ");
   const flag = flags.match(/--max[-_]old[-_]space[-_]size\S*/g)?.at(-1);
@@ -42,7 +45,7 @@ export function heapAdvice({ maxOldGenerationSizeMb }: HeapLimits): string {
 }
 
 /**
- * Warns if a full collection leaves more than half of this thread's heap in use. A message at the limit can come too late: Node ends the
+ * Warns if a full collection leaves more than half of this thread's heap in use. A warning at the limit could come too late: Node ends the
  * whole process if a large allocation fails, for example when a `Map` doubles its size.
  */
 export function watchHeap(logger: Logger, advice: string): void {

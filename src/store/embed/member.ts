@@ -37,17 +37,17 @@ export interface MemberSettings {
   readonly commandTimeoutMs: number | undefined;
   readonly watchHistoryBytes: number | undefined;
   readonly member: Omit<MemberOptions, "stateMachine" | "storage" | "transport" | "whileLeading">;
-  /** The way to the client of `embed`. */
+  /** The channel to the client that `embed` returns. */
   readonly own?: OwnChannel | undefined;
 }
 
 /** A running member of the store. */
 export type Member = Pick<RaftNode, "on" | "status">;
 
-/** The connections of a member with its process. */
+/** The resources and callbacks that a process provides to its member. */
 export interface MemberHost {
   readonly transport: Transport;
-  /** The address on which the transport listens, if it is not that of the member. */
+  /** The address on which the transport listens, if it differs from the member's address. */
   readonly listen: string | undefined;
   /** Resolves when the member must stop. */
   readonly stopping: Promise<unknown>;
@@ -61,7 +61,7 @@ export function storeIn(folder: string, options: KvStoreOptions = {}): KvStore {
   return kvStore({ ...options, tables: levelTables(join(folder, STATE)) });
 }
 
-/** Resolves when the member was stopped. Rejects with the error that stopped it. */
+/** Runs a member until it is stopped. Rejects with the error that stopped it. */
 export async function runMember(settings: MemberSettings, host: MemberHost): Promise<void> {
   const { transport, stopping, logger, health } = host;
   const { data, member: options, commandTimeoutMs, watchHistoryBytes } = settings;
@@ -104,7 +104,7 @@ export async function runMember(settings: MemberSettings, host: MemberHost): Pro
   logger.info("stopped");
 }
 
-/** Rejects with `RAFT_INVALID_OPTION` if the module cannot be loaded or has no machines. */
+/** Loads the machines. Rejects with `RAFT_INVALID_OPTION` if the module cannot be loaded or has no machines. */
 async function load(url: Machines | undefined): Promise<readonly Machine[] | undefined> {
   if (typeof url !== "string") return url;
   const exported = (await import(url).catch((cause: unknown) => {
@@ -128,7 +128,7 @@ function adviceFor(error: unknown): string {
   return "";
 }
 
-/** Returns the metrics that are read from the store, without those that cannot be read at the moment. The health server shares them. */
+/** Returns the store's metrics for the health server, omitting any that cannot be read now. Only the leader reports these metrics. */
 async function storeMetrics(member: Pick<RaftNode, "status" | "read">): Promise<string> {
   if (member.status().role !== "leader") return "";
   const texts = [readQueueMetrics, readTwoPhaseMetrics, readBackupMetric].map((read) =>

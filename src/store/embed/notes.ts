@@ -1,5 +1,5 @@
 /**
- * The files with which the processes of one data folder find its member. They are no part of the member's data.
+ * The files that let the processes of one data folder find the running member. These files are not part of the member's data.
  *
  * ```
  * <folder>/flock          locked by the process that runs the member
@@ -29,7 +29,7 @@ export const ALONE = "alone";
 export interface Note {
   readonly id: string;
   readonly address: string;
-  /** URL of its health server. The path is random, so only those who can read the folder can ask. */
+  /** URL of the member's health server. The path is random, so only processes that can read the folder can query the server. */
   readonly health: string;
   readonly role: Role;
   readonly term: Term;
@@ -41,7 +41,7 @@ export interface Note {
   readonly machines?: string | undefined;
 }
 
-/** Returns `undefined` if no member runs. A member that was killed leaves its note behind. */
+/** Reads the running member's note, or returns `undefined` if there is none. A member that was killed leaves its note behind. */
 export function readNote(folder: string): Note | undefined {
   // Each version removes the old note when it starts, but only this one removes the new note.
   for (const name of [OLD_NOTE, NOTE]) {
@@ -54,7 +54,7 @@ export function readNote(folder: string): Note | undefined {
   return undefined;
 }
 
-/** Replaces the note in one step. */
+/** Replaces the member's note file atomically. */
 export async function writeNote(
   folder: string,
   note: Note,
@@ -84,7 +84,7 @@ export function fingerprintOf(machines: Settings["machines"]): string | undefine
   return createHash("sha256").update(code).digest("base64url");
 }
 
-/** With a loader such as tsx, the URL need not name a file. */
+/** Returns a module's source code, or its URL if the file cannot be read. With a loader such as tsx, the URL need not name a file. */
 function sourceOf(url: string): string {
   try {
     return readFileSync(new URL(url), "utf8");
@@ -97,7 +97,10 @@ export function isAlone(folder: string): boolean {
   return existsSync(join(folder, ALONE));
 }
 
-/** Throws `RAFT_WRONG_MEMBERS` if a folder of a cluster of one gets peers, or that of a larger cluster gets none. */
+/**
+ * Throws `RAFT_WRONG_MEMBERS` if the folder of a cluster of one is started with peers, or the folder of a larger cluster is started without
+ * peers or an address.
+ */
 export function assertSameKind(folder: string, { others, member }: Settings): void {
   if (!hasData(folder)) return;
   if (isAlone(folder) && others.length > 0) {

@@ -60,7 +60,7 @@ export interface EmbedOptions
   readonly id?: string | undefined;
   /** `host:port` at which the others reach this member. Default: the address in `peers`. In a cluster of one, a free port on loopback. */
   readonly address?: string | undefined;
-  /** Whether the member asks to be added if the peers have a cluster without it. Default `false`. */
+  /** Whether the member asks to join if its peers already form a cluster that does not include it. Default `false`. */
   readonly join?: boolean | undefined;
   /**
    * The URL or the path of the module that exports the machines, such as `new URL("./shop.js", import.meta.url)` or
@@ -69,17 +69,19 @@ export interface EmbedOptions
    */
   readonly machines?: URL | Machines | undefined;
   /**
-   * Set this under a development server with hot reload, such as that of Next.js or Vite. All calls with this option and the same data folder
-   * then return the same client, on which a new worker, cron job or candidate replaces the one with the same name. Unless `NODE_ENV` is
-   * `production`, each later call also stops all of these, and starts the member again with the new machines. Default `false`.
+   * Set this under a development server with hot reload, such as Next.js or Vite. All `embed` calls with this option and the same data
+   * folder then return the same client. On that client, a new worker, cron job or election candidate replaces the previous one with the
+   * same name. Unless `NODE_ENV` is `production`, each later `embed` call also stops all workers, cron jobs and candidates, and restarts
+   * the member with the new machines. Default `false`.
    */
   readonly reload?: boolean | undefined;
   /** Whether the member runs in a worker thread, where a blocked event loop of the service does not disturb it. Default `true`. */
   readonly thread?: boolean | undefined;
   /**
-   * Limit in bytes for the heap of the member's thread, at least 64 MiB. With a higher limit, V8 collects garbage later. A member warns when it
-   * uses half of it. At the limit, it fails with `RAFT_INTERNAL` and starts again. But Node can end the whole process if one large allocation exceeds
-   * the limit. Node's flag `--max-old-space-size` overrides it. Default: 1000 MiB, or the limit of the calling thread if that is lower.
+   * Heap limit of the member's thread in bytes, at least 64 MiB. With a higher limit, V8 collects garbage later. The member logs a warning
+   * at half the limit. At the limit, the member fails with `RAFT_INTERNAL` and restarts, but one large allocation beyond the limit can end
+   * the whole process. Node's flag `--max-old-space-size` overrides this option. Default: 1000 MiB, or the calling thread's limit if that
+   * is lower.
    */
   readonly maxHeapBytes?: number | undefined;
   /** Receives the log lines of the member, in the process that runs it. By default they are written to standard error. */
@@ -100,7 +102,9 @@ export interface Settings extends MemberSettings {
   /** The addresses of the other peers. */
   readonly others: readonly string[];
   readonly asksToJoin: boolean;
-  /** Whether a process of version 0.2.0 has run the member while this one waited. Others of that version may still need its note. */
+  /**
+   * Whether a process of version 0.2.0 ran the member while this process waited. Other 0.2.0 processes may still need the old note file.
+   */
   readonly sharesWithOld?: boolean;
   readonly maxHeapBytes: number | undefined;
 }
@@ -114,7 +118,7 @@ export const DEFAULT_FOLDER = "quorate-data";
 
 const reachable = must("host:port with a port from 1 to 65535", isReachable);
 
-/** The parts that receive the other options check them. */
+/** Rules for `EmbedOptions`. Options with the rule `anything` are checked by the component that receives them. */
 const rules: Rules<keyof EmbedOptions> = {
   data: folderPath,
   peers: must(
@@ -154,7 +158,7 @@ const rules: Rules<keyof EmbedOptions> = {
   link: hasMethods("connect", "close"),
 };
 
-/** Throws `RAFT_INVALID_OPTION`. */
+/** Checks the options, and applies environment variables and defaults. Throws `RAFT_INVALID_OPTION`. */
 export function settingsOf(given: EmbedOptions, environment = process.env): Settings {
   checkOptions(given, rules);
   // An empty variable counts as absent, because templates of deployments produce those.

@@ -6,13 +6,13 @@ import { systemClock } from "../../raft/interfaces/clock.ts";
 import type { OwnReads } from "../client/own-reads.ts";
 import { Board, BOARD_BYTES } from "../protocol/board.ts";
 
-/** The ends that the member gets. */
+/** The member's side of the channel to the client in the same process. */
 export interface OwnChannel {
   readonly memory: SharedArrayBuffer;
   readonly port: MessagePort;
 }
 
-/** Runs one start of the member. `reads` resolves when the client exists, which is after the first start. */
+/** Calls `run` with a new channel for one run of the member. `reads` resolves when the client exists, which is after the first start. */
 export async function withOwnChannel(
   reads: Promise<OwnReads>,
   run: (channel: OwnChannel) => Promise<void>,
@@ -34,8 +34,8 @@ export async function withOwnChannel(
 }
 
 /**
- * Returns the view of this thread. `systemClock` can have another origin in each thread, but `hrtime` is the same in all of them. If the
- * thread pauses between the two calls, the error makes a lease shorter.
+ * Returns this thread's view of the shared board. `systemClock` can have a different origin in each thread, so times are converted to
+ * `hrtime`, which all threads share. If the thread pauses between the two clock readings, the error only shortens a lease.
  */
 export function boardOf(memory: SharedArrayBuffer, side: "client" | "member"): Board {
   const before = systemClock.now();

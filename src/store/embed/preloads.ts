@@ -15,12 +15,12 @@ type Serve = (service: Service, newThread: NewThread) => Promise<void>;
 
 const PRELOAD = /^(?:-r|--require|--import|--(?:experimental[-_])?loader)(=|$)/;
 
-/** The machines that have only been loaded with the preloads. */
+/** The machines that could only be loaded with the preloads. */
 const needPreloads = new Set<Settings["machines"]>();
 
 const withAllFlags: NewThread = (code, options) => new Worker(code, options);
 
-/** Calls `serve` without the preloads. Calls it again with them if the thread cannot load its code, because one of them may be a loader. */
+/** Calls `serve` without the preloads. Retries with the preloads if the thread cannot load its code, because a preload may be a loader. */
 export async function avoidingPreloads(
   settings: Settings,
   service: Service,

@@ -1,6 +1,6 @@
 /**
- * The option `reload` of `embed`. A development server runs the module with this call again after each change, and Next.js also runs several
- * copies of it at the same time. So all calls get the same client, and only the code of the application is replaced.
+ * Implements the `reload` option of `embed`. After each change, a development server reruns the module that calls `embed`. Next.js also
+ * runs several copies of that module at the same time. So all calls get the same client, and only the code of the application is replaced.
  */
 
 import { isDeepStrictEqual } from "node:util";
@@ -11,7 +11,7 @@ import type { Machine } from "../protocol/machines.ts";
 import type { EmbedOptions, Settings } from "./options.ts";
 import type { Supervisor } from "./supervisor.ts";
 
-/** The result of the first call. */
+/** The client and its parts, as created by the first call of `embed`. */
 export interface Started<Client extends KvClient> {
   readonly db: Client;
   readonly reads: OwnReads;
@@ -22,10 +22,10 @@ export interface Started<Client extends KvClient> {
 type Stoppable = { readonly signal?: AbortSignal | undefined };
 type Calls = Record<string, (...all: unknown[]) => unknown>;
 
-/** Has the clients by data folder. A development server can also load this package again. */
+/** Key of the global map from data folder to client. The map is global because a development server can also reload this package. */
 const CLIENTS = Symbol.for("quorate.reload");
 
-/** Calls `start` unless the folder has an open client in this process. Otherwise replaces the code of that client. Calls take turns. */
+/** Reloads the code of the folder's open client, or calls `start` if this process has no such client. Calls run one at a time. */
 export function reloading<Client extends KvClient>(
   options: EmbedOptions,
   settings: Settings,
@@ -58,12 +58,12 @@ class Reloader<Client extends KvClient> {
   readonly #logger: Logger;
   readonly #options: EmbedOptions;
   #machines: Settings["machines"];
-  /** Stops the last worker, cron job or candidate with each name. */
+  /** The controllers that stop the current worker, cron job or election candidate, by name. */
   readonly #running = new Map<string, AbortController>();
-  /** All machines that `use` has got, and their names. */
+  /** All machines that were passed to `use`, and their names. */
   readonly #seen = new WeakSet<Machine>();
   readonly #names = new Set<string>();
-  /** The last restart, until it has succeeded. */
+  /** The latest restart of the member. Cleared when the restart has succeeded. */
   #restarting: Promise<void> | undefined;
 
   constructor(
@@ -102,7 +102,7 @@ class Reloader<Client extends KvClient> {
     return this.db;
   }
 
-  /** The module that calls these methods can run again without the one that calls `embed`. */
+  /** Wraps the client's methods to handle reloads. A module that calls them can be reloaded without the module that calls `embed`. */
   #intercept(db: KvClient): void {
     const [queue, cron, election] = [db.queue.bind(db), db.cron.bind(db), db.election.bind(db)];
     const [use, close] = [db.use.bind(db), db.close.bind(db)];
@@ -143,7 +143,10 @@ class Reloader<Client extends KvClient> {
     return { ...options, signal } as Options;
   }
 
-  /** A second machine with the same name shows that its module has run again, perhaps because of an import that has changed after the last restart. */
+  /**
+   * Restarts the member if a machine's code may have changed. A second machine with the same name shows that its module was reloaded,
+   * perhaps because an import changed after the last restart.
+   */
   #onMachine(machine: Machine): void {
     if (this.#seen.has(machine) || typeof this.#machines !== "string" || isProduction()) return;
     this.#seen.add(machine);
@@ -165,7 +168,7 @@ class Reloader<Client extends KvClient> {
   }
 }
 
-/** In production, a further call comes from another copy of the same module, which is no reason to stop anything. */
+/** Returns whether `NODE_ENV` is `production`. There, a repeated `embed` call comes from a copy of the same module and stops nothing. */
 function isProduction(): boolean {
   return process.env["NODE_ENV"] === "production";
 }

@@ -3,21 +3,21 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { systemClock } from "../../raft/interfaces/clock.ts";
 
-/** Maximum time to read an answer that is not small. A server of the user may have no limit, and each slow reader keeps its answer in memory. */
+/** Maximum time for a client to read a large response. The user's server may have no limit, and each slow reader holds memory. */
 const READ_WITHIN_MS = 10_000;
 const SMALL_BYTES = 16 * 1024;
 
 export interface Answer {
   readonly code: number;
-  /** All readers share bytes, but each one needs a copy of a string. */
+  /** The response body. All readers can share a `Buffer`, whereas each reader needs its own copy of a string. */
   readonly text: string | Buffer;
-  /** Plain text by default. */
+  /** The content type. Default: plain text. */
   readonly type?: string | undefined;
 }
 
 export type Paths = Readonly<Record<string, () => Answer | Promise<Answer>>>;
 
-/** An answer shows that the event loop works. A member that waits for others must not be restarted. */
+/** The response of `/healthz`. It only shows that the event loop works, because a member that waits for its peers must not be restarted. */
 export const ALIVE: Answer = { code: 200, text: "ok\n" };
 
 /** Answers a GET request for one of the `paths`, whose functions must not reject. */

@@ -1,4 +1,6 @@
-/** Runs an embedded member, in its thread or in that of the service: chooses its port, publishes its note, and asks to be added. */
+/**
+ * Runs an embedded member in its own thread or the service's thread: chooses a port, writes the note file, and asks to join the cluster.
+ */
 
 import { randomUUID } from "node:crypto";
 import { once } from "node:events";
@@ -24,23 +26,23 @@ import { ALONE, fingerprintOf, writeNote } from "./notes.ts";
 import type { Note } from "./notes.ts";
 import type { Settings } from "./options.ts";
 
-/** Time in milliseconds between two requests to be added. */
+/** Time in milliseconds between two requests to join the cluster. */
 const JOIN_PAUSE_MS = 1000;
 
 export type Renew = (credentials: MemberCredentials) => void | Promise<void>;
 
-/** The connections of an embedded member with the service. */
+/** The signal, logger and callbacks that the service provides to its embedded member. */
 export interface Service {
   /** Aborts when the member must stop. */
   readonly signal: AbortSignal;
   readonly logger: Logger;
   /** Called when the member has started, and after each change of its role, its leader or the members. */
   readonly onNote: (note: Note) => void;
-  /** Receives the function that passes valid new credentials to this start of the member. It is called before the first wait. */
+  /** Receives a function that passes new, validated credentials to the running member. Called before the first `await` of each start. */
   readonly onRenewable: (renew: Renew) => void;
 }
 
-/** Resolves when the member was stopped. Rejects with the error that stopped it. */
+/** Runs an embedded member until it is stopped. Rejects with the error that stopped it. */
 export async function serve(
   settings: Settings,
   { signal, logger, onNote, onRenewable }: Service,
@@ -124,7 +126,7 @@ function networkOf(
   return { transport, link };
 }
 
-/** Returns an address for a cluster of one. It keeps its last port if that is free, so that a tool such as the dashboard survives a restart. */
+/** Returns an address for a cluster of one. Reuses the last port if it is free, so that a tool such as the dashboard survives a restart. */
 async function addressAlone(data: Settings["data"]): Promise<string> {
   if (typeof data !== "string") return `127.0.0.1:${await freePort(0)}`;
   const file = join(data, ALONE);
@@ -135,7 +137,10 @@ async function addressAlone(data: Settings["data"]): Promise<string> {
   return `127.0.0.1:${port}`;
 }
 
-/** A member must know its address before it listens. If another program takes the port in between, the start is repeated. */
+/**
+ * Finds a free port, because a member must know its address before it listens. If another program takes the port first, the start is
+ * retried.
+ */
 async function freePort(wanted: number): Promise<number> {
   // Without `exclusive`, all workers of `node:cluster` would get the same port, and their primary would hold it.
   const server = createServer().listen({ host: "127.0.0.1", port: wanted, exclusive: true });
@@ -146,8 +151,8 @@ async function freePort(wanted: number): Promise<number> {
 }
 
 /**
- * Asks the peers to add the member, until it is a voter. That can also happen because the peers found a cluster together with it. If the leader
- * cancels the addition, the member's own log may still list it, so the leader's list decides.
+ * Keeps asking the peers to add this member until it is a voter. The member can also become a voter by founding a cluster with the peers.
+ * The leader's member list is authoritative, because the member's own log may still list it after the leader has cancelled the addition.
  */
 async function askToJoin(
   member: Member,

@@ -31,7 +31,10 @@ export interface ThreadData {
   readonly advice: string;
 }
 
-/** A message to the thread. After `"read"`, the thread may send more reports. It closes `done` to confirm that it uses the new credentials. */
+/**
+ * A message to the thread. After `"read"`, the thread may send more reports. The thread closes `done` to confirm that it uses the new
+ * credentials.
+ */
 export type Order =
   "read" | "stop" | { readonly credentials: MemberCredentials; readonly done: MessagePort };
 
@@ -43,7 +46,10 @@ export type Report =
 /** Maximum time in milliseconds for a member to stop. Then its thread is terminated, which is as safe as a crash. */
 const STOP_WITHIN_MS = 10_000;
 
-/** Registers tsx before the first import. This is valid as CommonJS and as a module, because the thread inherits `--input-type`. */
+/**
+ * The thread's startup code, which registers tsx before the first import. It must be valid both as CommonJS and as an ES module, because
+ * the thread inherits `--input-type`.
+ */
 const BOOTSTRAP = `import("node:worker_threads").then(async ({ workerData: { entry, tsx } }) => {
   if (tsx !== undefined) (await import(tsx)).register();
   await import(entry);
@@ -127,8 +133,8 @@ function entryOfThread(): string {
 }
 
 /**
- * Returns the API of tsx if the process runs under tsx, whose hooks do not apply to threads (privatenumber/tsx #354). Also returns it if
- * Node cannot run one of the `modules` by itself, and tsx is installed.
+ * Returns the URL of the tsx API if the thread must register tsx. This is the case if the process runs under tsx, whose hooks do not apply
+ * to threads (privatenumber/tsx #354). It is also the case if tsx is installed and Node cannot run one of the `modules` by itself.
  */
 function tsxFor(modules: readonly string[]): string | undefined {
   const flags = flagsOfProcess().preloads;

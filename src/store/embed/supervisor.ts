@@ -21,7 +21,10 @@ import type { MemberCredentials } from "../../raft/transport/authentication.ts";
 import type { Renew, Service } from "./serve.ts";
 import { serveInThread } from "./start-thread.ts";
 
-/** Events of the member of a data folder. Processes that do not run it get them a little later, and can miss short states. */
+/**
+ * Events of the member of a data folder. Processes that do not run the member get the events a little later, and can miss short-lived
+ * states.
+ */
 export interface MemberEvents extends Pick<RaftNodeEvents, "role" | "leader" | "members"> {
   /**
    * An error that a restart cannot cure has stopped the member in this process. Without a listener, it is logged. The process continues as a
@@ -33,11 +36,11 @@ export interface MemberEvents extends Pick<RaftNodeEvents, "role" | "leader" | "
 /** Interval in milliseconds at which a process tries to take over the folder. */
 const POLL_MS = 50;
 
-/** Pauses in milliseconds before a restart. They double with each crash, until the member has run for the longest pause. */
+/** Delay in milliseconds before a restart. It doubles with each crash, and resets once the member has run for `MAX_PAUSE_MS`. */
 const FIRST_PAUSE_MS = 50;
 const MAX_PAUSE_MS = 30_000;
 
-/** Errors of a first start that are repeated for a while, because the former process may still be closing its files and its port. */
+/** Errors after which the first start is retried for a while, because the previous process may still be closing its files and its port. */
 const OCCUPIED: ReadonlySet<RaftErrorCode> = new Set(["RAFT_LOCKED", "RAFT_ADDRESS_IN_USE"]);
 const MAX_FIRST_STARTS = 5;
 
@@ -48,7 +51,7 @@ const CURABLE: ReadonlySet<RaftErrorCode> = new Set([
   "RAFT_STORAGE_FAILED",
 ]);
 
-/** Starts to keep a member running, in a thread of its own or in this one. */
+/** Starts a supervisor, which keeps a member running in a worker thread or in the current thread. */
 export async function supervise(
   settings: Settings,
   {
@@ -72,14 +75,14 @@ export class Supervisor {
   readonly events: EventEmitter<MemberEvents> = new EventEmitter();
   /** Resolves with the first note of the member, in this process or another one. Rejects if this process cannot start it. */
   readonly started: Promise<Note>;
-  /** `undefined` while no member runs. */
+  /** Describes the running member. `undefined` while no member runs. */
   note: Note | undefined;
   /** Whether this process holds the folder. */
   isHere = false;
   /** The reason why this process no longer runs a member. */
   failure: RaftError | undefined;
   #settings: Settings;
-  /** Set while this process runs the member. */
+  /** Passes new credentials to the member. Set while this process runs the member. */
   #renew: Renew | undefined;
   readonly #folder: string | undefined;
   readonly #logger: Logger;
@@ -89,13 +92,13 @@ export class Supervisor {
   #isClosed = false;
   #isReload = false;
   #ended: Promise<void> = Promise.resolve();
-  /** Emits each change of `note`. The application can remove the listeners of `events`. */
+  /** Emits each change of `note`. Separate from `events`, whose listeners the application can remove. */
   readonly #notes = new EventEmitter<{ note: [] }>();
-  /** The note that the last events have described. */
+  /** The note from which the most recent events were derived. */
   #last: Note | undefined;
   /** The file that identifies the data of the member, once it has run in this process or another one. */
   #guard: FileId | undefined;
-  /** Set until the member has started. */
+  /** Resolves the pending start. Cleared once the member has started. */
   #onStarted: ((note: Note) => void) | undefined;
 
   constructor(
@@ -122,7 +125,7 @@ export class Supervisor {
     await this.#start();
   }
 
-  /** Returns whether the member has the present code of these machines, as far as `fingerprintOf` shows. True while no member runs. */
+  /** Returns whether the member runs the current code of these machines, according to `fingerprintOf`. True while no member runs. */
   hasSameMachines(machines = this.#settings.machines): boolean {
     return this.note === undefined || this.note.machines === fingerprintOf(machines);
   }
@@ -160,7 +163,7 @@ export class Supervisor {
     return note;
   }
 
-  /** Further processes with the same module are normal, as under `node:cluster`. */
+  /** Logs that this call's machines are ignored. Another process with the same module is normal, as under `node:cluster`. */
   #reportIgnored({ pid }: Note): void {
     const ignored = (owner: string): string =>
       `the machines of this call are ignored as long as ${owner} runs the member of ${this.#folder}`;
@@ -200,7 +203,10 @@ export class Supervisor {
     }
   }
 
-  /** Follows the member in another process until the folder is free, or this process closes. Returns a function that frees the folder. */
+  /**
+   * Waits until this process can lock the folder or is closed, and tracks the member in the other process meanwhile. Returns a function
+   * that unlocks the folder.
+   */
   async #takeFolder(): Promise<() => void> {
     const folder = this.#folder;
     const { signal } = this.#closing;
@@ -253,7 +259,7 @@ export class Supervisor {
     }
   }
 
-  /** Emits the differences to the last note. A member that does not run counts as a follower without a leader. */
+  /** Emits an event for each difference from the last note. A member that does not run counts as a follower without a leader. */
   #onNote(note: Note | undefined): void {
     this.note = note;
     this.#notes.emit("note");
@@ -292,7 +298,7 @@ export class Supervisor {
   }
 }
 
-/** The messages of other errors have their own advice. */
+/** Returns advice on how to replace a member with corrupt data. Other errors already include their own advice. */
 function replacementOf({ member, others }: Settings): string {
   return others.length === 0
     ? 'Stop the service, move its data folder away, and run "quorate restore" with a backup'

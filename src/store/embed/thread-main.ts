@@ -22,7 +22,7 @@ let isUnread = false;
 let hasStarted = false;
 let renew: Renew | undefined;
 
-/** A port has no limit of its own, so only one message is in flight. */
+/** Sends the waiting reports to the service. Only one message is in flight at a time, because a port's queue is unbounded. */
 function send(): void {
   if (isUnread || lines.length + notes.length === 0) return;
   if (dropped > 0) {

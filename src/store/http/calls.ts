@@ -1,4 +1,4 @@
-/** The calls that are more than a method of `KvClient`: those that wait, and those for which a `KvClient` keeps a state. */
+/** Implements the HTTP calls that cannot simply use a `KvClient` method, because they wait or because that method keeps state. */
 
 import { isRaftError, rejection } from "../../raft/errors.ts";
 import type { RaftErrorCode } from "../../raft/errors.ts";
@@ -34,15 +34,15 @@ import type { Place } from "./shapes.ts";
 
 /** Everything that a call can use. */
 export interface Context extends Omit<ClientParts, "leases"> {
-  /** It can have the role of an operator, so it must send no command that belongs to a lease. */
+  /** The server's client. It may have the operator role, so it must not be used for commands that involve a lease. */
   readonly client: KvClient;
   /** Sends commands with the rights of an application. */
   readonly store: StoreCalls;
   /** The address of the caller. */
   readonly address: string | undefined;
-  /** Starts the long poll of the request. It ends after a while, or with the connection. Throws `RAFT_OVERLOADED` if too many polls wait. */
+  /** Starts the request's long poll, which ends on a timeout or a disconnect. Throws `RAFT_OVERLOADED` if too many polls are waiting. */
   readonly startPoll: () => Scope;
-  /** Calls a function that needs much memory, when few others are running. */
+  /** Runs a read that needs a lot of memory. Only a few such reads run at the same time, and the others wait. */
   readonly inTurn: <Value>(read: () => Promise<Value>) => Promise<Value>;
 }
 
@@ -51,12 +51,15 @@ export function clusterOf(timeline: string = ""): string {
   return timeline.replace(/\/.*/, "");
 }
 
-/** Resolves when a leader has confirmed that the member of the client is current. Rejects like a read. */
+/** Resolves when a leader has confirmed that the client's member is up to date. Rejects like a read. */
 export function confirm(client: KvClient, timeoutMs?: number): Promise<unknown> {
   return client.get("_ready", { timeoutMs });
 }
 
-/** Returns whether this is the id of the cluster. The client may have been idle while the cluster was replaced, so it asks before it says no. */
+/**
+ * Returns whether `cluster` is the id of the current cluster. Asks the cluster before returning false, because the cluster may have been
+ * replaced while the client was idle.
+ */
 export async function isOwnCluster({ client, calls }: Context, cluster: string): Promise<boolean> {
   if (cluster !== calls.timeline) await confirm(client);
   return cluster === clusterOf(calls.timeline);
@@ -72,7 +75,7 @@ export async function transact(context: Context, transaction: Transaction) {
   return transactionFrom(await callWithOwnLeases(context, command));
 }
 
-/** Sends a command whose keys may only get the leases of the callers. */
+/** Sends a command with the rights of an application, so it can attach keys only to leases that belong to HTTP callers. */
 async function callWithOwnLeases<Command extends KvCommand>(
   { store, calls }: Context,
   command: Command,
@@ -184,7 +187,7 @@ export async function claimedJobs({ store, startPoll }: Context, worker: WorkerI
   }
 }
 
-/** These errors describe the job, so asking again would not help. */
+/** Maps the errors that describe the job itself to the status in the answer. A retry would not help with these errors. */
 const WITHOUT_RESULT: Partial<Record<RaftErrorCode, "failed" | "not-found" | "no-result">> = {
   RAFT_JOB_FAILED: "failed",
   RAFT_UNKNOWN_JOB: "not-found",
@@ -204,7 +207,10 @@ export async function resultOfJob({ client, startPoll }: Context, queue: string,
   }
 }
 
-/** The server does not have the definition of the machine. So it tries a query, which costs no log entry, and then a command. */
+/**
+ * Calls a query or a command of a machine. The server does not know which of the two `name` is, so it first tries a query, which needs no
+ * log entry.
+ */
 export async function callMachine(
   { store, ids }: Context,
   machine: string,

@@ -18,7 +18,7 @@ const fields = {
 /** The body of all errors. */
 export const FAILURE = object(fields, "Failure");
 
-/** The meaning of each status of an error. */
+/** The meaning of each HTTP error status. */
 export const STATUSES = {
   400: "The request is invalid.",
   401: "The token is missing or wrong.",
@@ -38,7 +38,7 @@ export const STATUSES = {
 
 type Status = keyof typeof STATUSES;
 
-/** An error with the status and the body of its answer. */
+/** An error that carries the HTTP status and the body of the response. */
 export class Failure extends Error {
   readonly status: Status;
   readonly body: ObjectOf<typeof fields>;
@@ -50,7 +50,7 @@ export class Failure extends Error {
   }
 }
 
-/** Maximum length of a message. It can quote the request, which can be large. */
+/** Maximum length of an error message. A message can quote the request, which can be large. */
 const MAX_MESSAGE_LENGTH = 1000;
 
 const REJECTIONS: Partial<Record<RaftErrorCode, Status>> = {
@@ -62,7 +62,7 @@ const REJECTIONS: Partial<Record<RaftErrorCode, Status>> = {
   RAFT_OVERLOADED: 429,
 };
 
-/** Returns the failure of a request that has no effect. */
+/** Creates the `Failure` for a request that was rejected and had no effect. */
 export function refusal(status: Status, code: RaftErrorCode, message: string): Failure {
   return new Failure(status, { code, outcome: "rejected", message });
 }

@@ -1,4 +1,4 @@
-/** Answers requests over HTTP with a client of the store. It checks who asks, limits what requests may use, and keeps nothing between them. */
+/** Answers HTTP requests using a store client. Authenticates callers, limits their resources, and keeps no state between requests. */
 
 import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
@@ -24,16 +24,22 @@ import { jsonIn } from "./shapes.ts";
 
 /** Options for `httpHandler`. */
 export interface HttpOptions {
-  /** Callers must send it as `Authorization: Bearer TOKEN`, and may then make all calls. It has at least 16 characters of ASCII, without spaces. */
+  /**
+   * The token that callers must send as `Authorization: Bearer TOKEN`. It gives access to all calls. It must have at least 16 ASCII
+   * characters and no spaces.
+   */
   readonly token?: string | undefined;
-  /** Without a token: the names in `Host` that are accepted in addition to `localhost` and IP addresses. They have no port. */
+  /** Host names (without a port) that the `Host` header may contain, besides `localhost` and IP addresses. Ignored if `token` is set. */
   readonly allowedHosts?: readonly string[] | undefined;
 }
 
 /** A request handler for `node:http`. */
 export interface HttpHandler {
   (request: IncomingMessage, response: ServerResponse): void;
-  /** Answers waiting polls at once, and further requests with 503. Resolves when all requests are answered. Closes neither the client nor a lease. */
+  /**
+   * Answers waiting polls immediately and new requests with 503. Resolves when all requests are answered. Does not close the client or end
+   * any lease.
+   */
   close(): Promise<void>;
 }
 
@@ -52,20 +58,23 @@ export const httpRules: Rules<keyof HttpOptions> = {
   ),
 };
 
-/** Maximum duration of a long poll in milliseconds. The answer still reaches a caller that waits for 10 seconds. */
+/** Maximum duration of a long poll in milliseconds. It is short enough for a caller with a 10-second timeout. */
 export const POLL_MS = 9_500;
 const MAX_POLLS = 1000;
 
-/** Maximum size of all bodies in progress, those of requests and those of answers. */
+/** Maximum total size in bytes of the request and response bodies in progress. */
 const MAX_BYTES = 64 * 2 ** 20;
 
-/** Size of a body that is never refused, so that large ones cannot delay a renewal. The number of connections limits small ones. */
+/**
+ * Bodies up to this size are never refused, so large bodies cannot delay a lease renewal. The connection limit bounds the total size of
+ * small bodies.
+ */
 const SMALL_BYTES = 16 * 1024;
 
-/** Maximum time in milliseconds for a caller to read an answer that is not small. */
+/** Maximum time in milliseconds for a caller to read a response that is larger than `SMALL_BYTES`. */
 const READ_WITHIN_MS = 60_000;
 
-/** Maximum number of states of watches that are read at the same time. */
+/** Maximum number of watches that read the full state of their keys at the same time. */
 const MAX_STATES = 8;
 
 const READY_WITHIN_MS = 2000;
@@ -73,8 +82,9 @@ const READY_WITHIN_MS = 2000;
 const PATHS = new Map(Object.entries(ROUTES).map(([name, route]) => [`/v1/${name}`, route]));
 
 /**
- * Returns a handler that answers `POST /v1/NAME` and `GET /readyz`; see docs/guides/http.md. It reads the body itself, so no other handler may do
- * so before. Callers have the rights of an application, even if `client` is an operator. Throws `RAFT_INVALID_OPTION`.
+ * Returns a handler that answers `POST /v1/NAME` and `GET /readyz`; see docs/guides/http.md. The handler reads the request body itself, so
+ * no earlier handler may consume it. Callers have the rights of an application, even if `client` is an operator. Throws
+ * `RAFT_INVALID_OPTION`.
  *
  * ```ts
  * const handler = httpHandler(connect("10.0.0.1:7000"));
@@ -87,14 +97,14 @@ export function httpHandler(client: KvClient, options: HttpOptions = {}): HttpHa
   return Object.assign(front.handle, { close: () => front.close() });
 }
 
-/** The resources of a request until its answer. */
+/** The resources that a request holds until it is answered. */
 interface Held {
   bytes: number;
   poll: Scope | undefined;
 }
 
 export class Front {
-  /** Called for each request of a caller that may use the store. */
+  /** Called for each request whose caller is allowed to use the store. */
   onAdmitted: (socket: Socket) => void = () => undefined;
   readonly #client: KvClient;
   readonly #parts: ClientParts;
@@ -105,12 +115,12 @@ export class Front {
   readonly #closing = new AbortController();
   /** Ends when the front is closing and all requests are answered. */
   readonly #closed: Scope;
-  /** The last function of each line of `Context.inTurn`. */
+  /** `Context.inTurn` runs reads in up to `MAX_STATES` queues. This array has the promise of the last read in each queue. */
   readonly #turns: Promise<unknown>[] = [];
   #requests = 0;
   #polls = 0;
   #bytes = 0;
-  /** All callers of `/readyz` wait for the same read, because they need no token. */
+  /** The pending read for `/readyz`. All callers share it, because anyone can call `/readyz` without a token. */
   #ready: Promise<unknown> | undefined;
 
   constructor(client: KvClient, { token, allowedHosts = [] }: HttpOptions) {
@@ -136,7 +146,7 @@ export class Front {
     return this.#closed.ended();
   }
 
-  /** Never rejects. */
+  /** Handles one request and sends the response. Never rejects. */
   async #serve(request: IncomingMessage, response: ServerResponse): Promise<void> {
     const held: Held = { bytes: 0, poll: undefined };
     const stranger = this.#refusalOf(request);
@@ -262,7 +272,9 @@ export class Front {
   }
 }
 
-/** Throws unless the request is a call with JSON. A form of a web page cannot have this content type. */
+/**
+ * Returns the route for a request. Throws unless the request is a JSON POST to a known path. An HTML form cannot send this content type.
+ */
 function routeOf({ url = "", method, headers, readableEnded }: IncomingMessage): Route {
   const route = PATHS.get(url);
   const code = "RAFT_INVALID_COMMAND";

@@ -30,11 +30,11 @@ import { deletePart } from "../client/ranges.ts";
 
 export interface Route<Request = unknown, Answer = unknown> {
   readonly summary: string;
-  /** Says what a repeated request does: it only reads, it does no harm, or it can take effect twice. */
+  /** Whether a retry is safe. `read`: the call only reads. `safe`: a retry does no harm. `unsafe`: the call can take effect twice. */
   readonly repeat: "read" | "safe" | "unsafe";
   readonly request: Shape<Request>;
   readonly answer: Shape<Answer>;
-  /** All leases in the request belong to the cluster. This is only certain until the first `await`. */
+  /** Executes the call. All leases in the request belong to the current cluster, but this is only guaranteed until the first `await`. */
   run(request: Request, context: Context): Promise<Answer>;
 }
 
@@ -134,7 +134,7 @@ const claimedJob = {
   attemptTimeoutMs: maybe(count),
 };
 
-/** The path of a call is `/v1/NAME`. */
+/** All routes by name. The path of a route is `/v1/NAME`. */
 export const ROUTES: Readonly<Record<string, Route>> = {
   "keys/get": route("read", "Returns the value of a key.", {
     request: { key, consistency },
@@ -375,7 +375,7 @@ export const ROUTES: Readonly<Record<string, Route>> = {
   }),
 };
 
-/** The compiler infers the types of the request and of the answer from their shapes. */
+/** Defines a route. The compiler infers the types of the request and the answer from their shapes. */
 function route<Request extends Shapes, Answer extends Shapes>(
   repeat: Route["repeat"],
   summary: string,
@@ -399,7 +399,7 @@ function idOf(given: ObjectOf<typeof requestId>): WorkerId {
   return { lease: given.lease.id, request: given.request };
 }
 
-/** An increment has the same default in a transaction as alone. */
+/** Fills in the default `by: 1` for an increment in a transaction, to match `keys/increment`. */
 function completed(given: ReturnType<typeof operation.read>): Transaction["then"][number] {
   return given.type === "increment" ? { ...given, by: given.by ?? 1 } : given;
 }

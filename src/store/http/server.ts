@@ -18,30 +18,33 @@ import type { HttpOptions } from "./handler.ts";
 
 /** Options for `serveHttp`. */
 export interface HttpServerOptions extends HttpOptions {
-  /** `host:port`. Port 0 selects a free one. Beyond loopback, the server needs `tls` and `token`, or `insecure`. */
+  /**
+   * The address to listen on, as `host:port`. Port 0 selects a free port. A non-loopback address requires either both `tls` and `token`, or
+   * `insecure`.
+   */
   readonly listen: string;
   /** The certificate and the key of this server for HTTPS, as PEM. */
   readonly tls?: { readonly cert: string | Buffer; readonly key: string | Buffer } | undefined;
-  /** Allows listening beyond loopback without `tls` or without `token`. Default `false`. */
+  /** Allows listening on a non-loopback address even if `tls` or `token` is missing. Default `false`. */
   readonly insecure?: boolean | undefined;
 }
 
 /** A server that `serveHttp` has started. */
 export interface HttpServer {
-  /** For example `http://127.0.0.1:7180`. */
+  /** The URL of the server, for example `http://127.0.0.1:7180`. */
   readonly url: string;
   /**
-   * Replaces the token for further requests, and the certificate for new connections. Throws `RAFT_INVALID_OPTION` and changes nothing if one of
-   * them is invalid, or if `tls` is given to a server that has started without it.
+   * Replaces the token for new requests and the certificate for new connections. Throws `RAFT_INVALID_OPTION` and changes nothing if a
+   * value is invalid. A server that was started without `tls` treats any `tls` as invalid.
    */
   setCredentials(changes: Pick<HttpServerOptions, "token" | "tls">): void;
-  /** Stops listening, answers waiting polls at once, and finishes the other requests. Closes neither the client nor a lease. */
+  /** Stops listening, answers waiting polls at once, and finishes the other requests. Does not close the client or end any lease. */
   close(): Promise<void>;
 }
 
 const MAX_CONNECTIONS = 10_000;
 
-/** Maximum time in milliseconds for callers to read their last answers. */
+/** Maximum time in milliseconds that `close` waits for callers to read their last responses. */
 const LAST_ANSWERS_MS = 2000;
 
 const TIMEOUTS = {

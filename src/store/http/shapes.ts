@@ -10,7 +10,7 @@ import type { KvValue } from "../protocol/values.ts";
 import { format, isObject, oneOf } from "../../raft/util/check-options.ts";
 import type { Rule } from "../../raft/util/check-options.ts";
 
-/** A JSON Schema, as OpenAPI 3.1 has it. */
+/** A JSON Schema in the dialect of OpenAPI 3.1. */
 export type Schema = Readonly<Record<string, unknown>>;
 
 export interface Shape<Value = unknown> {
@@ -93,7 +93,10 @@ export function list<Item>(item: Shape<Item>, maxItems?: number): Shape<readonly
   };
 }
 
-/** Requires an object with these fields and no others. If it has the field `value` with `data`, it can have `bytes` instead. */
+/**
+ * Returns the shape of an object with these fields and no others. If the field `value` has the shape `data`, the JSON can have a field
+ * `bytes` in its place.
+ */
 export function object<All extends Shapes>(all: All, title?: string): Shape<ObjectOf<All>> {
   const entries = Object.entries(all);
   const hasValue = all["value"]?.schema === data.schema;
@@ -134,7 +137,7 @@ export function object<All extends Shapes>(all: All, title?: string): Shape<Obje
   };
 }
 
-/** Requires an object whose `type` is in the table, with the fields of this type. */
+/** Returns the shape of a tagged union. The field `type` selects the entry of `table` that defines the other fields. */
 export function variants<Table extends Readonly<Record<string, Shapes>>>(
   title: string,
   table: Table,
@@ -157,7 +160,7 @@ export function variants<Table extends Readonly<Record<string, Shapes>>>(
 
 const AS_GIVEN = { isSorted: false, maxLength: Infinity };
 
-/** Plain data. */
+/** The shape of any value that the store can hold. */
 export const data: Shape<KvValue> = {
   schema: {
     description:
@@ -178,7 +181,7 @@ export const date: Shape<Date> = {
   write: (value) => value.toJSON(),
 };
 
-/** A log index, and the id of the cluster in which it has its meaning. */
+/** A log index (`id`), together with the id of the cluster whose log it refers to. */
 export interface Place {
   readonly cluster: string;
   readonly id: number;
@@ -242,7 +245,7 @@ function dataFrom(name: string, json: unknown, depth: number): unknown {
   );
 }
 
-/** Node skips all characters that are not base64, so a mistake would store other bytes. */
+/** Decodes base64 strictly. Node skips invalid characters, so a typo would otherwise store the wrong bytes. */
 function bytesIn(name: string, json: unknown): Uint8Array {
   const bytes = Buffer.from(typeof json === "string" ? json : "", "base64");
   if (bytes.toString("base64") === json) return bytes;

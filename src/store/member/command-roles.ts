@@ -1,12 +1,14 @@
 /**
  * Says which role may send each command of the store. Every role may send every query.
  *
- * A lease belongs to the application that was granted it. Otherwise any application could end the leases of others, fill them with keys, or release their locks.
- * The leader cannot check that before the log: the entry that grants the lease may not be applied yet. So it puts the name of the application in
- * front of the command, and the state machine compares it. An operator may use any lease. Its name is compared in the same way, so that the
- * leader can log a release that it has forced with the commands of a holder.
+ * A lease belongs to the application to which it was granted. Otherwise any application could end the leases of others, fill them with
+ * keys, or release their locks. The leader cannot check the owner before it appends a command, because the entry that grants the lease may
+ * not be applied yet. So the leader prefixes the command with the application's name, and the state machine compares this name with the
+ * owner. An operator may use any lease. The operator's name is still compared, so that the leader can log when an operator forces a
+ * release.
  *
- * A client with a higher role gives it up for one command by putting the name `http` in front itself. The server for HTTP does so for its callers.
+ * A client with a higher role can drop that role for one command by adding the prefix `http` itself. The HTTP server does this for its
+ * callers.
  */
 
 import type { CommandRights, Privilege } from "../../raft/server/authorization.ts";
@@ -23,7 +25,10 @@ import {
 import type { CommandType, Forced, KvCommand, KvResult } from "../protocol/commands.ts";
 import { OK } from "../protocol/results.ts";
 
-/** "holder": every role, but an application only for its own leases. Each command that can name a lease needs at least this. */
+/**
+ * The role that may send each command. "holder" allows every role, but restricts an application to its own leases. A command that can name
+ * a lease must be "holder" or stricter.
+ */
 const SENDERS: Readonly<Record<CommandType, "anyone" | "holder" | "operator" | "member">> = {
   get: "anyone",
   pack: "anyone",
@@ -77,7 +82,7 @@ const SENDERS: Readonly<Record<CommandType, "anyone" | "holder" | "operator" | "
 
 const senders: ReadonlyMap<string | undefined, string> = new Map(Object.entries(SENDERS));
 
-/** The commands that begin a lease, or take it, a lock or a worker away from its holder. */
+/** The commands that are prefixed with the name of an operator. They grant a lease, or take a lease, a lock or a worker from its holder. */
 const NAMING_OPERATORS: ReadonlySet<string | undefined> = new Set<CommandType>([
   "grant-lease",
   "end-lease",
@@ -88,7 +93,7 @@ const NAMING_OPERATORS: ReadonlySet<string | undefined> = new Set<CommandType>([
 const OF_LEADER: Privilege = { role: "member", action: "send a command of the leader" };
 const OF_OTHERS: Privilege = { role: "operator", action: "use the lease of another client" };
 
-/** The name of the application that callers over HTTP are, unless the client of their server is an application itself. */
+/** The application name for HTTP callers. If the HTTP server's client is itself an application, callers get that client's name instead. */
 const HTTP_APPLICATION = "http";
 
 const FOR_HTTP = attributed(new Uint8Array(), HTTP_APPLICATION);
@@ -128,12 +133,12 @@ export function encodeAsApplication(command: KvCommand): Uint8Array {
   return isNamed ? attributed(payload, HTTP_APPLICATION) : payload;
 }
 
-/** A plain put names no lease. */
+/** Returns whether the command's entry in `SENDERS` is "holder". Returns false for a plain put, which names no lease. */
 function isOfHolder(payload: Uint8Array): boolean {
   return !isFixed(payload) && senders.get(typeIn(payload)) === "holder";
 }
 
-/** Removes the name that `encodeAsApplication` puts in front of a command. Any other name stays, so that only a member may send it. */
+/** Removes the name prefix that `encodeAsApplication` adds. Any other prefix stays, so that only a member may send such a command. */
 function withoutName(payload: Uint8Array): Uint8Array {
   if (payload[0] !== FOR_HTTP[0] || FOR_HTTP.some((byte, at) => payload[at] !== byte))
     return payload;

@@ -40,11 +40,11 @@ import type { RunCommands } from "./machines/time-limit.ts";
 /** Options for `kvStore`. `sessionTimeoutMs` and `maxSessions` must be the same on every member. */
 export interface KvStoreOptions extends ServerOptions {
   /**
-   * The tables for the data: `levelTables(folder)` of `quorate/tables`, or by default in memory. Members of one cluster can
-   * differ in this.
+   * Where the data is kept: in memory by default, or on disk with `levelTables(folder)` from `quorate/tables`. Members of one cluster can
+   * use different kinds of tables.
    */
   readonly tables?: Tables | undefined;
-  /** The results of `defineMachine` that this member can run. Members can differ in this, for example during a deployment. */
+  /** The machines (from `defineMachine`) that this member can run. Members can have different machines, for example during a deployment. */
   readonly machines?: readonly Machine[] | undefined;
   /**
    * Time in milliseconds after which a command or a query of a machine is interrupted, up to 60,000. Default 200. The member does nothing else
@@ -52,12 +52,13 @@ export interface KvStoreOptions extends ServerOptions {
    */
   readonly commandTimeoutMs?: number | undefined;
   /**
-   * Bytes of memory in which this member keeps the latest changes of keys, from 1 MiB to 1 GiB. Default 8 MiB. A change takes 15 bytes more than
-   * its key and its value. A watch or a cache that falls further behind gets the state again.
+   * Bytes of memory in which this member keeps the latest changes of keys, from 1 MiB to 1 GiB. Default 8 MiB. Each change needs the size
+   * of its key and value plus 15 bytes. A watch or a cache that falls behind this history reloads the full state.
    */
   readonly watchHistoryBytes?: number | undefined;
   /**
-   * Wraps the commands and queries of a turn. By default they run with the `timeout` of `node:vm`. Tests replace the clock with it.
+   * Runs the commands and queries of one turn under a time limit. The default uses the `timeout` of `node:vm`. Tests use this option to
+   * replace the real clock.
    *
    * @internal
    */
@@ -88,7 +89,7 @@ export function kvStore(options: KvStoreOptions = {}): KvStore {
   return storeOfBuild(FORMAT_VERSION, options);
 }
 
-/** Like `kvStore`, for a build that supports the format versions up to `formatVersion`, and has these limits. Tests create other builds with it. */
+/** Like `kvStore`, but with a given maximum format version and given limits. Tests use it to simulate other builds. */
 export function storeOfBuild(
   formatVersion: number,
   options: KvStoreOptions = {},

@@ -1,6 +1,6 @@
 /**
- * Delays a read that would return a key after its lifetime, until a log entry has ended the key. The read must not hide the key by itself: a
- * later condition, or a read on another member, could still see the key.
+ * Delays a read that would return a key whose TTL has passed, until a log entry has removed the key. The read must not simply hide the key,
+ * because a later condition, or a read on another member, could still see it.
  */
 
 import type { Clock, Timer } from "../../raft/interfaces/clock.ts";

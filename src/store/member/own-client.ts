@@ -1,4 +1,4 @@
-/** Serves the client in the process of an embedded member: answers its reads of keys, and keeps the board up to date. */
+/** Serves the client in the same process as an embedded member. Answers the client's key reads, and keeps the shared `Board` up to date. */
 
 import type { Entry } from "../../raft/core/types.ts";
 import type { Clock } from "../../raft/interfaces/clock.ts";
@@ -14,7 +14,7 @@ import { copyOf, lengthOf } from "../protocol/values.ts";
 
 type OwnHost = Pick<RaftNode, "setLeaseHolder" | "state" | "submitRead">;
 
-/** The member must run the store. */
+/** Answers the key reads that arrive on `port`, and keeps `board` up to date. `member` must run the key-value store. */
 export function serveOwnClient(
   member: OwnHost,
   clock: Clock,

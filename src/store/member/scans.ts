@@ -4,7 +4,10 @@ import type { Clock, Timer } from "../../raft/interfaces/clock.ts";
 import { Wait } from "../../raft/interfaces/waiting.ts";
 import { isPromise } from "../../raft/util/promises.ts";
 
-/** A query that is cancelled after it was woken does not pass on its turn. So the next ones are also woken after this many milliseconds. */
+/**
+ * Interval in milliseconds at which a timer wakes waiting queries. The timer is needed because a query that is cancelled after being woken
+ * does not wake the next query.
+ */
 const RECHECK_MS = 50;
 
 export class Scans {
@@ -48,7 +51,7 @@ export class Scans {
     return wait;
   }
 
-  /** Wakes so many queries, and keeps the timer running as long as others wait. */
+  /** Wakes up to `count` queries, and keeps the timer running while other queries are waiting. */
   #wake(count: number): void {
     let rest = count;
     for (const [wait, start] of this.#waiting) {

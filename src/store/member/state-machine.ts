@@ -94,7 +94,7 @@ import type { Execute } from "../state/jobs/jobs.ts";
 /** Maximum time between two commands in milliseconds while something can expire. */
 const MAX_IDLE_MS = 60_000;
 
-/** The text is replicated as the reason of a failed job. */
+/** Error text for the use of another client's lease. It is replicated as the reason of a failed job. */
 const FOREIGN_LEASE = "an application may not give a key the lease of another client";
 
 type Obstacle = typeof FOREIGN | typeof EXCESSIVE;
@@ -104,7 +104,7 @@ const NOTHING: MachineAnswer = { type: "get", found: undefined };
 /** Lets the runner of machines read the keys. Clients cannot send this query. */
 export interface VisitQuery {
   readonly type: "visit";
-  /** The range of the keys that it can read. By default, all of them. */
+  /** `start` and `end` limit the keys that `visit` can read. By default, it can read all keys. */
   readonly start?: string;
   readonly end?: string;
   readonly visit: (keys: Keys, views: Views) => Promise<MachineAnswer | Wait> | void;
@@ -156,9 +156,9 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
   readonly #watches: Watches;
   /** Cluster time of the last command since the start of this member. */
   #time = 0;
-  /** The latest cluster time that this member knows, and when it was current, in milliseconds of the clock. */
+  /** The latest cluster time that this member knows (`time`), and the local clock reading at that moment (`at`), in milliseconds. */
   #known = { time: 0, at: 0 };
-  /** The stamp that this member has wanted last as a leader. */
+  /** The wall-time stamp that this member last wanted to add to commands as leader, and whether that stamp has been applied. */
   #wanted = { term: 0, origin: undefined as number | undefined, isApplied: false };
   /** Number of things that have expired because of the current command. */
   #expired = 0;
@@ -225,8 +225,8 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
   }
 
   /**
-   * Applies the commands that `next` returns, until there are no more, or their results and records have `maxBytes`. Returns a promise only if
-   * a command must search the tables or touches very much.
+   * Applies commands from `next` until none is left, or until their results and records reach `maxBytes`. Returns a promise only if a
+   * command must search the tables or touches a lot of data.
    */
   applyEach(
     next: () => AppliedCommand | undefined,
@@ -248,8 +248,8 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
   }
 
   /**
-   * Judges a command by the present state. While the format version is 1, `apply` accepts commands that harm members of version 0.2.0, so the
-   * leader refuses them instead.
+   * Returns the error if the leader should refuse a command in the current state. In format version 1, `apply` accepts commands that harm
+   * members of version 0.2.0, so the leader must refuse them.
    */
   #refusalOf(command: KvCommand, payload: Uint8Array): RaftError | undefined {
     if (command.type === "work" && !this.#attendance.hasRoomFor(command))
@@ -287,7 +287,7 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
     );
   }
 
-  /** Stamps all commands until one of them is applied, because a session does not pass on the copy of a command. */
+  /** Returns a function that stamps commands with `origin`, or `undefined` once a stamp is applied. Sessions can drop duplicates. */
   stamper(term: number, origin: number | undefined): Stamper | undefined {
     if (term !== this.#wanted.term || origin !== this.#wanted.origin)
       this.#wanted = { term, origin, isApplied: false };
@@ -437,14 +437,14 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
     return results;
   }
 
-  /** Ends a batch of commands. Tells the clients that wait for a change. */
+  /** Ends a batch of commands, and notifies the clients that wait for a change. */
   #onApplied(last: AppliedCommand): void {
     this.#tables.save();
     this.#known = { time: this.#time, at: this.#clock.now() };
     this.#watches.onApplied(last.index);
   }
 
-  /** Passes on what has changed. Must be called after each command, because all values of a large key would otherwise fill the memory. */
+  /** Reports the changed keys to the watches. Must be called after each command, or the old values of a large key would fill the memory. */
   #reportChanges(): void {
     this.#watches.onChanges(this.#keys.takeChanges());
   }
@@ -489,7 +489,7 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
     return assigning === undefined ? result : assigning.then(() => result);
   }
 
-  /** Returns the result of conditions and operations that must not be executed. They name the lease of another application, or touch too much. */
+  /** Returns `FOREIGN` if the items name another application's lease, `EXCESSIVE` if they touch too much data, otherwise `undefined`. */
   #obstacleTo(items: readonly KeyItem[], sender: Sender | undefined): Obstacle | undefined {
     if (items.length === 0) return undefined;
     const isForeign = (lease: LogIndex): boolean =>
@@ -691,7 +691,7 @@ function handle<Type extends CommandType>(
   return handlers[type](command, moment);
 }
 
-/** Returns the subject for the state of a request. */
+/** Returns the `Notifier` subject that signals changes of a lock request. */
 function subjectOf({ name, lease, request }: RequestId): string {
   return `${lease}/${request}/${name}`;
 }

@@ -11,7 +11,7 @@ import type { Keys } from "../state/keys.ts";
 /** Maximum length of the former keys and values of a view, in bytes or characters. */
 const MAX_LENGTH = 16 * 2 ** 20;
 
-/** Views share the values, but each needs this much memory for each key. */
+/** Estimated memory in bytes that each view needs per kept key. The values are shared between views. */
 const KEPT_KEY_LENGTH = 48;
 
 export class Views {
@@ -30,7 +30,7 @@ export class Views {
     this.#table = table;
   }
 
-  /** Must not be called while `apply` is running. The caller must close the view. */
+  /** Opens a view of a machine's keys. Must not be called while `apply` is running. The caller must close the view. */
   open(machine: string): View {
     let view = this.#latest.get(machine);
     if (view === undefined || !this.#open.has(view) || !view.isCurrent) {
@@ -43,7 +43,7 @@ export class Views {
     return view;
   }
 
-  /** Must be called before a key is changed. */
+  /** Saves the current value of a key in the views that need it. Must be called before the key is changed. */
   keep(key: string): void {
     if (this.#open.size === 0) return;
     const views = [...this.#open.keys()].filter((view) => view.needs(key));
@@ -60,7 +60,7 @@ export class Views {
     }
   }
 
-  /** Must be called before the state is replaced. */
+  /** Marks all open views as outdated. Must be called before the state is replaced. */
   outdate(): void {
     for (const view of this.#open.keys()) view.isOutdated = true;
     this.#open.clear();
@@ -69,9 +69,9 @@ export class Views {
 
 export class View {
   readers = 0;
-  /** Whether the state was replaced. Then nothing that was read may be used. */
+  /** Whether the state was replaced while the view was open. If so, all data read from the view must be discarded. */
   isOutdated = false;
-  /** The error of a read. A query could catch it, and go on with a wrong answer. */
+  /** The error that made the view fail. It is kept here because a query could catch the error and return a wrong answer. */
   failure: { readonly error: unknown } | undefined;
   readonly #table: Keys["table"];
   readonly #prefix: string;
@@ -99,7 +99,7 @@ export class View {
     }
   }
 
-  /** Calls `take` with each value and key that it has read. An error of `take` ends the range. */
+  /** Reads a range of keys, and calls `take` with each value and key. If `take` throws, the read stops. */
   async range(
     { start, end, limit, reverse }: RangeQuery,
     take: (value: StoredValue, key: string) => void,
@@ -140,7 +140,7 @@ export class View {
     return key.startsWith(this.#prefix) && !this.#former.has(key);
   }
 
-  /** `length` is that of the key and the value. */
+  /** Saves the former value of a key. `length` is the total length of the key and the value. */
   keep(key: string, value: StoredValue | undefined, length: number): void {
     this.#former.set(key, value);
     this.#length += length;

@@ -18,7 +18,10 @@ type Listeners = {
 /** The events of all channels. Workers report the start and the end of each attempt of a job. */
 type AllEvents = MonitoringEvents & { readonly "quorate:job": KvJobEvent };
 
-/** Subscribes to a channel like `subscribe` of `node:diagnostics_channel`, but knows the type of its events. The result unsubscribes. */
+/**
+ * Subscribes to a channel like `subscribe` of `node:diagnostics_channel`, but knows the type of its events. Returns a function that
+ * unsubscribes.
+ */
 export function onEvent<Name extends keyof AllEvents>(
   name: Name,
   listener: (event: AllEvents[Name]) => void,
@@ -176,7 +179,7 @@ export class Metrics {
   );
   /** The labels by member, so that frequent events share them. */
   readonly #labels = new Map<string, Labels>();
-  /** The last totals of each member. They change too often to be converted each time. */
+  /** The latest request totals of each member. They change often, so only `text()` converts them to metrics. */
   readonly #traffic = new Map<string, MonitoringEvents["quorate:requests"]>();
   readonly #listeners: Listeners = {
     "quorate:role": ({ member, role }) => {

@@ -83,7 +83,7 @@ function headOf(type: string, name: string, help: string): string {
   return `# HELP ${name} ${help}\n# TYPE ${name} ${type}\n`;
 }
 
-/** The texts of labels, because creating one takes longer than counting. */
+/** Cache of formatted labels, because formatting takes longer than updating a metric. */
 const texts = new WeakMap<Labels, string>();
 
 function textOf(labels: Labels): string {

@@ -19,10 +19,10 @@ const MAX_QUEUES = 1000;
 const STATES = ["waiting", "delayed", "running", "dead"] as const;
 
 /**
- * Returns the numbers of jobs of up to 1000 queues in the text format of Prometheus. Append them to `Metrics.text()`. `member` must run
+ * Returns the job counts of up to 1000 queues in the Prometheus text format. Append the result to `Metrics.text()`. `member` must run
  * `kvStore`. Only the leader reports them, so that a sum over all members counts each job once. Rejects like `RaftNode.read`.
  *
- * If calls take more than a twentieth of the member's time, they get an earlier result, for at most 5 seconds.
+ * If calls would take more than 5% of the member's time, they return a cached result instead. A result is cached for at most 5 seconds.
  */
 export const queueMetrics: MetricsReader = sharedAtLeader(readQueueMetrics);
 
@@ -45,7 +45,7 @@ export async function readQueueMetrics(member: StoreMember): Promise<string> {
   return `${jobs.toString()}${finished.toString()}${workers.toString()}`;
 }
 
-/** Returns the time that `quorate backup` has noted in the store, or 0. */
+/** Returns the metric for the time of the last backup, which `quorate backup` records in the store. The value is 0 if there was none. */
 export async function readBackupMetric(member: StoreMember): Promise<string> {
   const { answer } = await member.read({ type: "get", key: "_backup" }, { consistency: "local" });
   const { value } = (answer as KvGetAnswer).found ?? {};
@@ -58,7 +58,10 @@ export async function readBackupMetric(member: StoreMember): Promise<string> {
 /** Maximum number of transactions that are counted. */
 const MAX_TRANSACTIONS = 10_000;
 
-/** Maximum size of the records that are read, and maximum number of sources that are reported. Applications can write any number of records. */
+/**
+ * Maximum total size of the records that are read. This limit and `MAX_SOURCES` are needed because applications can write any number of
+ * records.
+ */
 const MAX_BYTES = 8 * 2 ** 20;
 const MAX_SOURCES = 1000;
 

@@ -1,17 +1,18 @@
 /**
- * The memory and the messages that an embedded member shares with the client in its process. With them, the client can tell without any
- * message that a value which it has read before is still current (see docs/background/architecture.md).
+ * The memory and the messages that an embedded member shares with the client in its process. The shared memory lets the client check,
+ * without sending a message, that a cached value is still current (see docs/background/architecture.md).
  *
  * The member posts the end of its read lease on the board. It also marks each key that a new entry of its log may change, before it
  * acknowledges that entry. While the lease lasts, no other entry is committed. So a value is current if its key has no later mark.
  *
- * An entry can also end a key without naming it, if its time is after the key's lifetime. So the member posts the latest time of its entries, too.
+ * An entry can also make a key expire without naming it, if the entry's time is past the key's deadline. So the member also posts the time
+ * of its latest entry.
  */
 
 import type { Entry, LogIndex } from "../../raft/core/types.ts";
 import type { StoredValue } from "./values.ts";
 
-/** One end of a channel between two threads, like a `MessagePort`. Messages arrive in order, and later than the call. */
+/** One end of a channel between two threads, like a `MessagePort`. Messages arrive asynchronously and in order. */
 export interface Port<Sent, Received> {
   postMessage(message: Sent, transfer: []): void;
   on(event: "message", listener: (message: Received) => void): unknown;
@@ -24,7 +25,9 @@ export type OwnRequest = readonly [
   consistency: "linearizable" | "lease" | "local",
 ];
 
-/** The value of a key at a log index. `safeUntil` is the first cluster time at which an entry can end it without a mark. */
+/**
+ * The value of a key at a log index. `safeUntil` is the first cluster time at which an entry can make the key expire without marking it.
+ */
 export type OwnValue = readonly [
   index: LogIndex,
   value: StoredValue | undefined,
@@ -33,27 +36,30 @@ export type OwnValue = readonly [
   expiresInMs: number | undefined,
 ];
 
-/** Each request gets one answer. It has no value if the client must ask another way. The first message has no answers. */
+/**
+ * A message from the member with one answer per request. An answer has no value if the client must read the key another way. The first
+ * message has no answers.
+ */
 export interface OwnAnswers {
   readonly clusterUid: string;
   readonly answers: readonly (readonly [id: number, found?: OwnValue])[];
 }
 
-/** Longer values do not pass the port, which has no limit of its own. */
+/** Maximum length of a value that is sent through the port. The port has no limit of its own. */
 export const MAX_OWN_LENGTH: number = 64 * 1024;
 
 // The positions of the words. The marks follow.
 const LEASE_END = 0;
 const WANTED_UNTIL = 1;
 const COMMITTED = 2;
-/** This counts as the mark of all keys. */
+/** Position of the mark that applies to all keys. */
 const FLOOR = 3;
 const TIME = 4;
-/** The last entry with a stamp. It can move the end of each lifetime. */
+/** Position of the log index of the last entry with a wall-time stamp. Such an entry can change when any key expires. */
 const STAMP = 5;
 const FIRST_MARK = 6;
 
-/** The size of the memory for real members. Keys with the same hash share a mark, which only costs a read. */
+/** Size in bytes of the shared memory of real members. Keys with the same hash share a mark, which only costs an extra read. */
 export const BOARD_BYTES: number = BigInt64Array.BYTES_PER_ELEMENT * (FIRST_MARK + 2 ** 17);
 
 /** One thread's view of the shared memory. Each word has one writer, and never decreases. */
@@ -61,7 +67,7 @@ export class Board {
   readonly #words: BigInt64Array;
   readonly #shiftMs: number;
 
-  /** `shiftMs` converts the time of this thread's clock to one that both threads share. That time must be above 0. */
+  /** Adding `shiftMs` converts a time of this thread's clock to the time base that both threads share. The result must be above 0. */
   constructor(memory: ArrayBufferLike, shiftMs: number) {
     this.#words = new BigInt64Array(memory);
     this.#shiftMs = shiftMs;
@@ -81,12 +87,14 @@ export class Board {
     this.#raise(WANTED_UNTIL, until + this.#shiftMs);
   }
 
-  /** Call it before `isUnchanged`: the other order would miss an entry that is marked in between. */
+  /**
+   * Returns whether the member's read lease is valid. Call it before `isUnchanged`, or an entry that is marked in between would be missed.
+   */
   hasLease(now: number): boolean {
     return now + this.#shiftMs < this.#load(LEASE_END);
   }
 
-  /** A log index that is committed. The entries up to it have their marks. */
+  /** A log index that is committed. The keys of all entries up to this index are already marked. */
   get committed(): LogIndex {
     return this.#load(COMMITTED);
   }
@@ -96,7 +104,7 @@ export class Board {
     return this.#load(slot) <= index && this.#load(FLOOR) <= index;
   }
 
-  /** Returns whether no entry after `index` can end a key that is safe until this cluster time. */
+  /** Returns whether no entry after `index` can have expired a key whose `safeUntil` is this cluster time. */
   spares(index: LogIndex, safeUntil: number): boolean {
     return this.#load(TIME) < safeUntil && this.#load(STAMP) <= index;
   }
@@ -120,7 +128,7 @@ export class Board {
     this.#raise(FLOOR, index);
   }
 
-  /** Call it after the marks. */
+  /** Publishes the commit index and the end of the read lease. Call it after marking the keys of the entries. */
   post(committed: LogIndex, leaseEnd: number): void {
     this.#raise(COMMITTED, committed);
     this.#raise(LEASE_END, leaseEnd + this.#shiftMs);

@@ -1,62 +1,62 @@
-/** The large limits of the store that are no options, together with those of the library. The simulator shrinks them. */
+/** The large limits of the store that users cannot configure, plus the limits of the Raft library. The simulator lowers them. */
 
 import { BOUNDS } from "../../raft/util/bounds.ts";
 import { MAX_ANSWER_BYTES } from "./changes.ts";
 import { MAX_RANGE_LIMIT } from "./keys.ts";
 
-/** All members of a cluster must have the same values of these, because results depend on them. */
+/** The limits that affect the results of commands. They must be the same on all members of a cluster. */
 const REPLICATED = {
-  /** Keys, locks, waiting requests and workers that belong to one lease. */
+  /** Maximum number of keys, locks, waiting requests and workers per lease. */
   leaseReferences: 20_000,
-  /** Gaps between the request numbers that a lease has used. */
+  /** Maximum number of gaps between the request numbers that a lease has used. */
   leaseGaps: 64,
-  /** Requests that wait for one lock. */
+  /** Maximum number of requests that wait for one lock. */
   lockWaiters: 10_000,
-  /** Queues that are subscribed to one topic. */
+  /** Maximum number of queues that are subscribed to one topic. */
   subscriptions: 100,
   schedules: 10_000,
-  /** Jobs that one command redrives or deletes. */
+  /** Maximum number of jobs that one command redrives or deletes. */
   jobsPerCommand: 1000,
-  /** Past origins of the wall time. Each election adds one, because the cluster time stands still for a moment. */
+  /** Maximum number of past offsets between cluster time and wall time. Each election adds one, because cluster time pauses briefly. */
   wallPeriods: 256,
 };
 
 export const STORE_BOUNDS = {
   ...BOUNDS,
   ...REPLICATED,
-  /** Records that are being changed in place. Their size is only counted when they are saved. */
+  /** Maximum number of drafts (records that are being changed in place). Their size is only counted when they are saved. */
   drafts: 256,
-  /** Bytes that a command reads or changes before the event loop handles other events. */
+  /** Number of bytes that a command reads or changes before it yields to the event loop. */
   bytesPerTurn: 4 * 2 ** 20,
-  /** Keys, leases and jobs that expire before the event loop handles other events. */
+  /** Number of keys, leases and jobs that a member expires before it yields to the event loop. */
   expiredPerTurn: 500,
-  /** Names of queues or locks that an agenda keeps in memory. */
+  /** Maximum number of queue or lock names that an `Agenda` keeps in memory. */
   agendaNames: 1000,
-  /** Overdue keys at which a read looks. If there are more, it waits in any case. */
+  /** Maximum number of overdue keys that a read checks. If more keys are overdue, the read always waits. */
   overdueKeys: 1000,
-  /** Queries that read many records at the same time. */
+  /** Maximum number of concurrent queries that read many records. */
   scans: 8,
-  /** Length of the former keys and values that the views of all queries keep, in bytes or characters. */
+  /** Maximum total length of the old keys and values that are kept for the views of all queries, in bytes or characters. */
   viewsLength: 32 * 2 ** 20,
-  /** Bytes of the recent changes, for watches. The option `watchHistoryBytes` replaces this. */
+  /** Maximum size in bytes of the recent changes that are kept for watches. The option `watchHistoryBytes` overrides it. */
   historyBytes: 8 * 2 ** 20,
-  /** Bytes of one block of them. A search reads whole blocks, so they are small. */
+  /** Size in bytes of one block of recent changes. Blocks are small, because a search reads whole blocks. */
   historyBlockBytes: 64 * 1024,
-  /** Bytes of them after which a search ends with the current log index, because the member does nothing else meanwhile. */
+  /** A search of the recent changes stops at the next log index after this many bytes, because searching blocks the member. */
   searchBytes: 2 ** 20,
-  /** Bytes of the changes that are collected for all waiting polls. Further polls search the recent changes themselves. */
+  /** Maximum size in bytes of the changes collected for all waiting polls. Further polls search the recent changes themselves. */
   collectedBytes: 3 * MAX_ANSWER_BYTES,
-  /** Conflicts of the call of a machine, after which the client must send it again. So its time limit ends the call. */
+  /** Maximum number of conflicts per machine call. After that, the client must resend the call, so the client's timeout can end it. */
   conflicts: 20,
-  /** Calls of machines that wait for a run or are in flight. */
+  /** Maximum number of machine calls that are waiting to run or in flight. */
   machineCalls: 16_384,
-  /** Bytes of their entries in flight. Beyond them no call runs, because their writes are in memory. */
+  /** Maximum size in bytes of the in-flight entries of machine calls. Above it, no call runs, because their writes are held in memory. */
   effectsBytes: 16 * 2 ** 20,
-  /** Length of the keys and values that a client keeps of the member in its process. */
+  /** Maximum total length of the keys and values that a client caches from the member in its own process. */
   ownValuesLength: 16 * 2 ** 20,
-  /** Unanswered requests to that member. With `MAX_OWN_LENGTH`, their values have at most 64 MiB. */
+  /** Maximum number of unanswered requests to the member in the same process. With `MAX_OWN_LENGTH`, their values total at most 64 MiB. */
   ownRequests: 1024,
-  /** Items that a client reads, deletes or adds in one part of a long call. */
+  /** Maximum number of items that a client reads, deletes or adds in one part of a long call. */
   itemsPerPart: MAX_RANGE_LIMIT,
 };
 

@@ -6,7 +6,7 @@
  * answer:   | log index (64 bits) | change ... |           empty if the member does not have all changes
  * ```
  *
- * Numbers are big-endian, and text is UTF-8. The size of a change is that of all its fields.
+ * Numbers are big-endian, and text is UTF-8. The field `size` is the total length of all fields of the change.
  */
 
 import type { LogIndex } from "../../raft/core/types.ts";
@@ -43,7 +43,7 @@ export type KvChange<Value = StoredValue> =
       readonly index: LogIndex;
     };
 
-/** All changes of some keys after one log index, up to and including another one. */
+/** All changes of the selected keys after some log index, up to and including `index`. */
 export interface Changes {
   readonly index: LogIndex;
   /** In log order. A key appears at most once per log index. */
@@ -99,7 +99,7 @@ const KEY_AT = 15;
 const NUMBER_BYTES = 8;
 const INDEX_BYTES = 8;
 
-/** Size in bytes after which an answer ends with the current log index. */
+/** Target size of an answer in bytes. A larger answer ends after the changes of the current log index. */
 const TARGET_ANSWER_BYTES: number = 256 * 1024;
 
 /** Maximum size of the changes of one log index, in bytes. */
@@ -108,7 +108,7 @@ const MAX_INDEX_BYTES: number = 8 * 1024 * 1024;
 /** Changes with more bytes than this never fit into an answer, whatever their log indexes are. */
 export const MAX_ANSWER_BYTES: number = TARGET_ANSWER_BYTES + MAX_INDEX_BYTES;
 
-/** The member does not have all changes, or those of one log index are too large. */
+/** The answer if the member does not have all requested changes, or if the changes of one log index are too large. */
 export const LOST: ChangesAnswer = { type: "changes", encoded: new Uint8Array() };
 
 /** Returns the size of the change when it is encoded, in bytes. */
@@ -116,7 +116,7 @@ export function sizeOfChange({ key, value }: KvChange): number {
   return KEY_AT + Buffer.byteLength(key) + sizeOfValue(value, (text) => Buffer.byteLength(text));
 }
 
-/** Returns a size that the encoded change certainly does not exceed. This is much faster. */
+/** Returns an upper bound for the size of the encoded change. This is much faster than `sizeOfChange`. */
 export function maxSizeOfChange({ key, value }: KvChange): number {
   return KEY_AT + maxBytesOf(key) + sizeOfValue(value, maxBytesOf);
 }
@@ -140,7 +140,7 @@ export function writeChange(bytes: Buffer, at: number, change: KvChange): number
   return end;
 }
 
-/** Returns the size and the log index of the change that begins at `at`. */
+/** Returns the size in bytes of the change that begins at `at`. */
 export function sizeAt(bytes: Uint8Array, at: number): number {
   return readUint32(bytes, at);
 }
@@ -149,7 +149,7 @@ export function indexAt(bytes: Uint8Array, at: number): LogIndex {
   return readInteger(bytes, at + INDEX_AT);
 }
 
-/** Returns a function that says whether a change that begins at a position concerns one of these keys. */
+/** Returns a function that tests whether the encoded change at a position affects a selected key. */
 export function selector({
   isPrefix,
   text,
@@ -165,8 +165,8 @@ export function selector({
 }
 
 /**
- * Encodes an answer with the first changes, as many as have room. It has whole log indexes only, because the client may continue after
- * it at another member. `end` is the log index up to which the changes are complete.
+ * Encodes an answer with as many of the first changes as fit. Never splits the changes of one log index, because the client may continue
+ * after that index at another member. `end` is the log index up to which `changes` is complete.
  */
 export function answerWith(changes: readonly EncodedChange[], end: LogIndex): ChangesAnswer {
   /** Number and size of the changes before the current log index. */
@@ -230,7 +230,7 @@ function readChange(reader: ByteReader): KvChange {
   }
 }
 
-/** Removes all changes of a key at one log index except the last one. */
+/** Keeps only the last change of each key at each log index. */
 function lastOfEach(changes: readonly KvChange[]): readonly KvChange[] {
   const later = new Set<string>();
   const last: KvChange[] = [];

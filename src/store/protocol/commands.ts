@@ -11,8 +11,9 @@
  * A plain put has no options. It is the most frequent command, and MessagePack would cost a member 8 % of its time. Numbers are big-endian,
  * and text is UTF-8.
  *
- * A leader can put a stamp in front of a command: `| kind | origin (64-bit float) |`. See `state/wall-time.ts`. Between the two, it can put the
- * application or operator that has sent the command: `| kind | name length (16 bits) | name |`. See `member/command-roles.ts`.
+ * A leader can put a stamp in front of a command: `| kind | origin (64-bit float) |`. See `state/wall-time.ts`. Between the stamp and the
+ * command, the leader can put the name of the application or operator that sent it: `| kind | name length (16 bits) | name |`. See
+ * `member/command-roles.ts`.
  *
  * Clients and members use the same rules. A client throws if a command is invalid and does not send it. If the log
  * contains an invalid command anyway, every member returns the result `invalid-command`. From format version 2 on, a command is also invalid if
@@ -49,7 +50,10 @@ import type { StoredValue } from "./values.ts";
 /** The name of the state machine. It is in every data folder and every backup of the store, so it must never change. */
 export const STORE_NAME = "quorate/kv";
 
-/** The highest format version that this build supports. After a release, a new command needs the next one, and names it in `since`. */
+/**
+ * The highest format version that this build supports. A command that is added after a release needs the next version, and declares that
+ * version in `since`.
+ */
 export const FORMAT_VERSION = 2;
 
 const { key: keyRule, value: valueRule } = keyOperations.put.fields;
@@ -69,7 +73,7 @@ export const commands = {
     whenDiskIsFull: "accept",
   }),
   ...keyOperations,
-  /** The plain puts of several calls of a client, for different keys. Such a put cannot fail, so they need only one result. */
+  /** A batch of plain puts from one client, each for a different key. A plain put cannot fail, so the batch needs only one result. */
   pack: command({
     fields: { puts: arrayOf(plainPut, MAX_PACKED_CALLS) },
     result: resultOf<Bare<"ok">>(),
@@ -80,8 +84,9 @@ export const commands = {
   ...lockCommands,
   ...jobOperations,
   /**
-   * The jobs of several calls of a client, with different ids. Each is added or refused on its own, and the result has the positions of those whose
-   * status is not "added". The place of a call that has ended is empty, so that all copies of the command have the same positions.
+   * A batch of jobs from one client, each with a different id. Each job is added or refused separately. The result lists the positions of
+   * the jobs whose status is not "added". A call that has already ended leaves an empty slot, so the positions are the same in all copies
+   * of the command.
    */
   "job-pack": command({
     fields: {
@@ -97,16 +102,16 @@ export const commands = {
 
 export type CommandType = keyof typeof commands;
 
-/** A command in the log of the store, or one of some types. */
+/** A command in the log of the store. `Type` narrows it to some command types. */
 export type KvCommand<Type extends CommandType = CommandType> = CommandIn<typeof commands, Type>;
 
 /** The result of a valid command of this type. */
 export type ResultOf<Type extends CommandType> = ResultIn<typeof commands, Type>;
 
-/** The result of a command of an application that names the lease of another client. The client gets an error instead. */
+/** The result when an application's command refers to the lease of another client. The client gets an error instead. */
 export const FOREIGN = Object.freeze({ status: "foreign" } as const);
 
-/** The result of a command whose keys have values that are too large together. The client gets an error instead. */
+/** The result when the values of a command's keys are too large in total. The client gets an error instead. */
 export const EXCESSIVE = Object.freeze({ status: "excessive" } as const);
 
 /** The result of an operator's command that has released something of another client. The leader logs it, and the client gets `OK`. */
@@ -138,10 +143,13 @@ const SENDER_HEAD_BYTES = 3;
 const PACK_HEAD_BYTES = 3;
 const NUMBER_BYTES = 8;
 
-/** An origin beyond this counts as unknown, so that all sums are safe integers. */
+/** Maximum absolute value of the origin in a stamp. A larger origin counts as unknown, so that all sums are safe integers. */
 const MAX_ORIGIN = 2 ** 50;
 
-/** `needs` is the format version that the data of the command needs; see `dates.ts`. Fields of later format versions must follow it. */
+/**
+ * The rule for all commands. `needs` is the format version that the data of the command needs; see `dates.ts`. Fields that later format
+ * versions add must come after `needs`.
+ */
 const commandRule = commandIn(commands, { needs: appended(integer(2)) });
 
 const LENIENT: Reading = { isLenient: true };
@@ -237,7 +245,7 @@ export function encodeJobPack(jobs: readonly (Uint8Array | undefined)[]): Uint8A
   return writer.bytes;
 }
 
-/** Returns the number of calls for which an encoded command stands. Never throws. */
+/** Returns the number of client calls in an encoded command: the size of a pack, or otherwise 1. Never throws. */
 export function callsIn(payload: Uint8Array): number {
   const at = afterStamp(payload);
   return payload[at] === PACK || payload[at] === JOB_PACK ? readUint16(payload, at + 1) : 1;
@@ -289,8 +297,8 @@ export function senderOf(payload: Uint8Array): Sender | undefined {
 }
 
 /**
- * Returns the type of a command without decoding it. Returns `undefined` unless the bytes begin exactly as `encodeCommand` writes them:
- * MessagePack has several forms of the same text, with which a client could hide the type. Never throws.
+ * Returns the type of a command without decoding it. Never throws. Returns `undefined` unless the bytes begin exactly as `encodeCommand`
+ * writes them. MessagePack can encode the same text in several ways, and a client could use that to hide the type.
  */
 export function typeIn(payload: Uint8Array): string | undefined {
   const kind = payload[0];
@@ -308,7 +316,9 @@ export function typeIn(payload: Uint8Array): string | undefined {
   return /^[a-z-]+$/.test(type) ? type : undefined;
 }
 
-/** Returns whether an encoded command is not in MessagePack. Only plain puts and packs are valid then. */
+/**
+ * Returns whether an encoded command has a fixed binary layout instead of MessagePack. Only plain puts and packs may have such a layout.
+ */
 export function isFixed(bytes: Uint8Array): boolean {
   const kind = bytes[0];
   return kind !== USUAL && kind !== CAN_WAIT && kind !== CALL;
@@ -319,7 +329,7 @@ export function canWait(bytes: Uint8Array): boolean {
   return bytes[0] === CAN_WAIT;
 }
 
-/** Returns whether an encoded command calls a machine. It can have a sender. */
+/** Returns whether an encoded command calls a machine. The bytes may begin with the name of a sender. */
 export function isCall(bytes: Uint8Array | undefined): bytes is Uint8Array {
   return bytes?.[afterSender(bytes, 0)] === CALL;
 }
@@ -328,7 +338,7 @@ export function callsMachine(given: KvCommand): given is KvCommand<"call" | "fin
   return given.type === "call" || given.type === "finish-call";
 }
 
-/** Says whether a command goes on while a disk is full. */
+/** Returns how to treat a command while a disk is full. */
 export function adviceFor(given: KvCommand): FullDiskAdvice {
   return adviceIn(commands, given);
 }
@@ -368,7 +378,7 @@ function operationsIn(given: KvCommand): readonly TransactionOperation[] {
 
 const NO_OPERATIONS: readonly TransactionOperation[] = [];
 
-/** Returns the first format version that has a command and all operations within it. */
+/** Returns the lowest format version that supports a command and all operations within it. */
 export function versionIn(table: Declarations, given: KvCommand): number {
   const { since: declared = 1 } = declarationOf(table, given);
   let since = typeof declared === "number" ? declared : declared(given);
@@ -416,7 +426,7 @@ function kindOfPut(value: StoredValue): number {
   return value instanceof Uint8Array ? BYTES_PUT : JSON_PUT;
 }
 
-/** Throws `RAFT_BAD_FRAME` or `RAFT_INVALID_COMMAND` if the command is invalid. */
+/** Decodes a command. Throws `RAFT_BAD_FRAME` or `RAFT_INVALID_COMMAND` if the command is invalid. */
 function readCommand(payload: Uint8Array, version: number, reading: Reading): KvCommand {
   const at = afterSender(payload, afterStamp(payload));
   const bytes = at === 0 ? payload : payload.subarray(at);

@@ -2,7 +2,7 @@
 
 import { format } from "../../raft/util/check-options.ts";
 
-/** The values that an expression allows, each once and in ascending order. */
+/** The values that a cron expression allows. Each list is sorted in ascending order and has no duplicates. */
 export interface CronFields {
   readonly seconds: readonly number[];
   readonly minutes: readonly number[];
@@ -65,7 +65,7 @@ const MACROS: ReadonlyMap<string, string> = new Map([
 /** A value, a range, "*" or "?", with an optional step. */
 const RANGE = /^(?:[*?]|(\d+|[A-Z]+)(?:-(\d+|[A-Z]+))?)(?:\/(\d+))?$/;
 
-/** Parses an expression. `name` is its name in the problems, each of which names a field. */
+/** Parses a cron expression. If it is invalid, returns the problems, which refer to the expression as `name`. */
 export function fieldsOf(
   name: string,
   expression: unknown,
@@ -135,13 +135,13 @@ function valuesIn(item: string, field: Field): readonly number[] | undefined {
   return Array.from({ length: Math.floor((to - from) / by) + 1 }, (_, at) => from + at * by);
 }
 
-/** "L" is the last day of the month, and "L-1" the day before it. */
+/** Parses "L" (the last day of the month) or "L-1" (the day before the last), and so on. */
 function dayFromEnd(item: string): DayTest | undefined {
   const match = /^L(?:-([12]?\d|30))?$/.exec(item);
   return match === null ? undefined : (date) => daysLeft(date) === Number(match[1] ?? 0);
 }
 
-/** "5#2" is the second Friday of the month, and "5L" or "5#L" the last one. */
+/** Parses an item such as "5#2" (the second Friday of the month), or "5L" or "5#L" (the last Friday). */
 function weekdayOfMonth(item: string): DayTest | undefined {
   const [, name = "?", position] = /^([0-7]|[A-Z]+)(?:#([1-5])|#?L)$/.exec(item) ?? [];
   const weekday = numberFrom(name, WEEKDAY) % 7;
@@ -159,7 +159,7 @@ function daysLeft(date: Date): number {
   return last.getUTCDate() - date.getUTCDate();
 }
 
-/** Returns `NaN` if the text is neither a number nor a name. */
+/** Converts digits, or the name of a month or weekday, to a number. Returns `NaN` for any other text. */
 function numberFrom(text: string, { min, names = [] }: Field): number {
   const at = text.length < 3 ? -1 : names.findIndex((name) => name.startsWith(text));
   return at === -1 ? Number(text) : min + at;

@@ -1,9 +1,9 @@
 /**
  * The moments at which a cron expression occurs in a time zone.
  *
- * As in the cron of most Linux distributions, a local time that is skipped because clocks are set forward occurs right after the gap, and
- * one that is repeated occurs the first time. Schedules that run in every hour follow the real time instead: they also run in a repeated
- * hour, and lose nothing when an hour is skipped.
+ * Clock changes are handled as in the cron of most Linux distributions. If clocks are set forward, a skipped local time occurs right after
+ * the gap. If clocks are set back, a repeated local time occurs only the first time. Schedules that run in every hour follow the real time
+ * instead: they also run in a repeated hour, and lose nothing when an hour is skipped.
  *
  * Time zone data differs between versions of Node. So members must not use this module when they apply a command.
  */
@@ -18,16 +18,16 @@ const MINUTE = 60 * SECOND;
 const HOUR = 60 * MINUTE;
 const DAY = 24 * HOUR;
 
-/** Clocks are set forward or back by at most two hours. */
+/** Upper bound for the size of a clock change. Real clocks are set forward or back by at most two hours. */
 const LONGEST_CHANGE = 3 * HOUR;
 
 /** Maximum number of days for which a time zone remembers the difference from UTC. */
 const MAX_OFFSETS = 1_000;
 
-/** 29 February falls on each day of the week at least once in this time. */
+/** How far ahead to search for an occurrence. Within this time, 29 February falls on each day of the week at least once. */
 const HORIZON = 41 * 366 * DAY;
 
-/** Requires a cron expression that occurs at some time. A problem names the field. */
+/** Requires a valid cron expression that occurs at least once. Each reported problem names the invalid field. */
 export const cronRule: Rule = (name, value) => {
   const fields = fieldsOf(name, value);
   if ("problems" in fields) return fields.problems;
@@ -73,7 +73,7 @@ export class Cron {
     return this.#nextMinute(after) + (this.#seconds[0] ?? 0) * SECOND;
   }
 
-  /** Returns the first minute with occurrences that begins after a moment. */
+  /** Returns the start of the first minute that begins after `after` and contains an occurrence. */
   #nextMinute(after: number): number {
     if (this.#times.isHourly) {
       const next = this.#nextNearChange(after);
@@ -145,10 +145,10 @@ class LocalTimes {
   }
 }
 
-/** The local time of a time zone, in the form of `LocalTimes`. */
+/** Converts between moments and the local times of a time zone. Local times are in milliseconds, as in `LocalTimes`. */
 class TimeZone {
   readonly #format: Intl.DateTimeFormat;
-  /** The differences from UTC at the beginning of days in UTC, because a `DateTimeFormat` is slow. */
+  /** Caches the offset from UTC at the start of each UTC day, because a `DateTimeFormat` is slow. */
   readonly #offsets = new Map<number, number>();
 
   constructor(name: string) {
@@ -163,7 +163,7 @@ class TimeZone {
     });
   }
 
-  /** Returns the local time at a moment in whole minutes. */
+  /** Returns the local time at a moment, rounded down to a whole minute. */
   localTime(moment: number): number {
     return wholeMinutes(moment) + this.offset(moment);
   }
@@ -207,10 +207,10 @@ class TimeZone {
   }
 }
 
-/** The time zones that were used, because a `DateTimeFormat` takes long to create. There are only a few hundred. */
+/** Cache of time zones, because a `DateTimeFormat` is slow to create. Only a few hundred time zones exist. */
 const zones = new Map<string, TimeZone>();
 
-/** Throws a `RangeError` if this version of Node does not know the time zone. */
+/** Returns the time zone with this name. Throws a `RangeError` if this version of Node does not know the time zone. */
 function zoneOf(name: string): TimeZone {
   const key = name.toLowerCase();
   const zone = zones.get(key) ?? new TimeZone(name);

@@ -1,5 +1,5 @@
 /**
- * Keeps dates out of a cluster with format version 1, whose members could pass them to a machine as objects.
+ * Keeps dates out of a cluster with format version 1, because its members could pass a date to a machine as an ordinary object.
  *
  * `apply` cannot refuse the text of a date, because members of version 0.2.0 accept it. So the sender appends the field `needs` to the
  * command, which makes it invalid for all members until the version is raised.
@@ -11,7 +11,7 @@ import { END_OF_DATE } from "./plain-data.ts";
 /** The first format version with dates. */
 export const WITH_DATES = { needs: 2 } as const;
 
-/** The fields of commands and values that have the text of plain data. */
+/** Names of the fields in commands and values that contain plain data encoded as text. */
 const TEXTS: ReadonlySet<string> = new Set(["json", "data", "result", "progress", "report"]);
 
 /** Removes the field `needs`, because some commands store all their fields. */
@@ -21,7 +21,7 @@ export function withoutNeeds<Command extends object>(command: Command): Command 
   return rest as Command;
 }
 
-/** Returns whether a command, a query or a part of them has a date. */
+/** Returns whether a command, a query or a part of either contains a date. */
 export function hasDate(item: unknown): boolean {
   // An error that a machine has thrown must not be replaced by another one.
   if (!isObject(item) || item instanceof Uint8Array || item["type"] === "thrown") return false;

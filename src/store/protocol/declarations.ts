@@ -1,6 +1,6 @@
 /**
- * The means to declare the commands of the store. Each command is declared once, in the table of its feature. Its type, its check and
- * its encoding follow from this declaration, and the compiler asks for its handler.
+ * Helpers for declaring the commands of the store. Each command is declared once, in the table of its feature. The command's type,
+ * validation and encoding are derived from that declaration, and the compiler requires a handler for it.
  */
 
 import type { FullDiskAdvice } from "../../raft/interfaces/state-machine.ts";
@@ -13,32 +13,35 @@ import type { Accepted, Fields } from "../../raft/codec/rules.ts";
 export interface Declaration<All extends Rules = Rules, Result = unknown> {
   /** The rule of each field. Their order is a part of the format of the log. */
   readonly fields: All;
-  /** Returns the problem if fields exclude each other. It only gets fields that follow their rules. */
+  /** Returns an error text if fields conflict with each other. It is only called if each field is valid on its own. */
   readonly problem?: (command: Fields<All>) => string | undefined;
   /** The type of the result. Write `result: resultOf<Type>()`. */
   readonly result: Rule<Result>;
-  /** Use `"accept"` if the command removes or moves data, or only adds a small record that ends with a lease. */
+  /**
+   * How to treat the command while a disk is full. Use `"accept"` if the command removes or moves data, or only adds a small record that
+   * ends with a lease.
+   */
   readonly whenDiskIsFull: FullDiskAdvice | ((command: Fields<All>) => FullDiskAdvice);
   /** Whether a member can delay the command for a short time, to write it together with others. Default false. */
   readonly canWait?: boolean;
-  /** The first format version that has the command, with the `appended` fields that it uses. Default 1. */
+  /** The lowest format version that supports the command and the `appended` fields that it uses. Default 1. */
   readonly since?: number | ((command: Fields<All>) => number);
 }
 
 /** A table of commands, by their `type`. */
 export type Declarations = Readonly<Record<string, Pick<Declaration, "fields" | "result">>>;
 
-/** The commands in a table, or those of some types. */
+/** The union of the commands in a table. `Type` narrows it to some command types. */
 export type CommandIn<Table extends Declarations, Type extends keyof Table = keyof Table> = {
   [Each in Type]: { readonly type: Each } & Fields<Table[Each]["fields"]>;
 }[Type];
 
-/** The results of the commands in a table, or of those of some types. */
+/** The union of the results of the commands in a table. `Type` narrows it to some command types. */
 export type ResultIn<Table extends Declarations, Type extends keyof Table = keyof Table> = Accepted<
   Table[Type]["result"]
 >;
 
-/** Returns the declaration. The compiler infers the types of its fields and of its result. */
+/** Declares a command. Returns its argument unchanged, so that the compiler infers the types of the fields and of the result. */
 export function command<All extends Rules, Result>(
   declaration: Declaration<All, Result>,
 ): Declaration<All, Result> {
@@ -58,7 +61,7 @@ export function declarationOf(
   return table[type] as Declaration;
 }
 
-/** Requires one of the commands in a table. The fields `last` follow those of each command. */
+/** Returns a rule that accepts any command in a table. The fields in `last` are appended to the fields of each command. */
 export function commandIn<Table extends Declarations>(
   table: Table,
   last?: Rules,
@@ -72,7 +75,7 @@ export function commandIn<Table extends Declarations>(
   return rule as Rule<CommandIn<Table>>;
 }
 
-/** Says whether a valid command goes on while a disk is full. */
+/** Returns how to treat a valid command while a disk is full. */
 export function adviceIn(table: Declarations, given: { readonly type: string }): FullDiskAdvice {
   const { whenDiskIsFull } = declarationOf(table, given);
   return typeof whenDiskIsFull === "string" ? whenDiskIsFull : whenDiskIsFull(given);

@@ -8,7 +8,10 @@ import type { StoredValue } from "./values.ts";
 /** Maximum length of the message of an error, and of its fields together. */
 export const MAX_ERROR_LENGTH = 16_384;
 
-/** The limits for the items of each array or object, for the length of each text, and for the levels. The first with which the fields fit apply. */
+/**
+ * Limits for the number of items per array or object, the length of each text, and the nesting depth. They are tried in order until the
+ * fields fit into `MAX_ERROR_LENGTH`.
+ */
 const LIMITS = [
   { items: MAX_ERROR_LENGTH, length: MAX_ERROR_LENGTH, depth: 20 },
   { items: 100, length: 4096, depth: 10 },
@@ -17,7 +20,7 @@ const LIMITS = [
   { items: 0, length: 256, depth: 1 },
 ] as const;
 
-/** An object keeps so many fields with any limits. */
+/** Number of fields that an object may always keep, even if the limit `items` is lower. */
 const MIN_FIELDS = 30;
 
 /** The client sets these properties of an error itself. */
@@ -26,10 +29,13 @@ const NOT_FIELDS = new Set(["name", "message", "stack", "outcome"]);
 /** JavaScript and zod 4 hide these properties from `Object.keys`. */
 const HIDDEN = ["cause", "errors", "issues"];
 
-/** The field that tells an error within the fields from an object with a name and a message. */
+/** The field that marks a nested error, to distinguish it from an ordinary object with a name and a message. */
 const MARK = "$error";
 
-/** Accepts anything, also getters that throw. A value that is not plain data is left out, or is `null` in an array. */
+/**
+ * Encodes the fields of an error as plain data. Accepts any value, even with getters that throw. A value that is not plain data is left
+ * out, or becomes `null` in an array.
+ */
 export function fieldsOf(error: unknown): StoredValue | undefined {
   if (!isObject(error)) return undefined;
   for (const limits of LIMITS) {
@@ -40,7 +46,10 @@ export function fieldsOf(error: unknown): StoredValue | undefined {
   return undefined;
 }
 
-/** Creates an error from the result of `fieldsOf`. The errors within the fields become errors again. `frames` follow the first line of the stack. */
+/**
+ * Creates an error from the result of `fieldsOf`. Nested errors become `Error` objects again. `frames` is appended to the first line of the
+ * stack.
+ */
 export function errorWith(name: string, message: string, fields: object, frames = ""): Error {
   const error = Object.defineProperty(new Error(message), "name", { value: name, writable: true });
   error.stack = `${name}: ${message}${frames}`;
@@ -48,7 +57,7 @@ export function errorWith(name: string, message: string, fields: object, frames 
   return Object.defineProperties(error, Object.getOwnPropertyDescriptors(revivedFields(fields)));
 }
 
-/** Returns `undefined` if the function throws. */
+/** Calls `get` and returns its result, or `undefined` if it throws. */
 export function attempt<Value>(get: () => Value): Value | undefined {
   try {
     return get();
@@ -57,7 +66,10 @@ export function attempt<Value>(get: () => Value): Value | undefined {
   }
 }
 
-/** Throws as soon as the result cannot fit, because an object can contain another one many times. */
+/**
+ * Converts the fields of an error to plain data. Throws as soon as the result is too large, because an object can refer to another object
+ * many times.
+ */
 function plainFields(error: object, limits: (typeof LIMITS)[number]): object {
   const parents = [error];
   let room = MAX_ERROR_LENGTH;

@@ -15,7 +15,7 @@ export const MAX_DATA_BYTES = 16_384;
 /** Maximum delay of a job in milliseconds: 100 years. */
 export const MAX_DELAY_MS = MAX_KEY_TTL_MS;
 
-/** Default number of waiting and delayed jobs from which on a queue takes no more. Failed and redriven jobs can exceed it. */
+/** Default maximum number of waiting and delayed jobs per queue. Failed and redriven jobs can exceed it. */
 export const MAX_WAITING = 100_000;
 
 /** Maximum number of jobs that the messages of one transaction add, and the maximum total length of their data. */
@@ -33,7 +33,7 @@ export type JobPriority = (typeof PRIORITIES)[number];
 
 const TEXT = `a text of 1 to ${MAX_KEY_LENGTH} characters without`;
 
-/** Names of queues and topics follow the rules for keys, but have no U+0000: it separates them from what follows in a table. */
+/** The rule for names of queues and topics. It is the rule for keys, but forbids U+0000, which tables use as a separator after the name. */
 export const queueRule = must<string>(
   `${TEXT} U+0000 and lone surrogates`,
   (value) => isKey(value) && !value.includes("\0"),
@@ -42,13 +42,13 @@ export const queueRule = must<string>(
 /** Ids and keys of jobs follow the rules for keys. */
 export const jobIdRule = must<string>(`${TEXT} a lone surrogate`, isKey);
 
-/** Members do not parse the data of a job. */
+/** The rule for the data of a job. It does not check that the text is JSON, because members do not parse the data. */
 export const dataRule = must<string>(
   `JSON text of at most ${MAX_DATA_BYTES} bytes`,
   (value) => isWellFormed(value) && Buffer.byteLength(value) <= MAX_DATA_BYTES,
 );
 
-/** The settings of a queue that a single job can replace. */
+/** The settings of a queue that a single job can override. */
 export const limitRules = {
   maxAttempts: optional(integer(1, 1_000)),
   baseMs: optional(integer(1, MAX_DELAY_MS)),
@@ -67,8 +67,8 @@ export const timeRules = {
 };
 
 /**
- * Distinguishes jobs with the same id, for their idempotency keys. The client chooses it, because a counter of the store would repeat its
- * numbers after a backup was restored. A job whose id is unique has none.
+ * Distinguishes jobs with the same id, so that their idempotency keys differ. The client chooses the nonce, because a counter in the store
+ * would repeat its numbers after a backup was restored. A job with a unique id has no nonce.
  */
 const nonce = optional(jobIdRule);
 
@@ -85,7 +85,7 @@ export const jobOperations = {
       /** Default "normal". */
       priority: optional(oneOf(...PRIORITIES)),
       ...timeRules,
-      /** Groups take turns. */
+      /** The group of the job, such as a customer. The groups of a queue take turns to start jobs. */
       group: optional(jobIdRule),
       nonce,
       limits: optional(fields(limitRules)),
@@ -110,7 +110,10 @@ export type JobTarget =
   | Pick<EnqueueOperation, "type" | "queue">
   | Pick<CommandIn<typeof jobOperations, "publish">, "type" | "topic">;
 
-/** Names the queue that has refused an operation with the status "full". The text is replicated as the reason of a failed job. */
+/**
+ * Returns an error text that names the queue that refused an operation with the status "full". The text is replicated as the reason of a
+ * failed job.
+ */
 export function fullQueueText(
   operation: JobTarget,
   result: OperationResult,

@@ -29,13 +29,13 @@ import { adviceForAll, excessOf, operationList } from "./transactions.ts";
 import type { TransactionOperation } from "./transactions.ts";
 import { textUpTo } from "./values.ts";
 
-/** Maximum number of jobs that a worker runs at a time, and so of the ends in one `finish`. */
+/** Maximum number of jobs that a worker runs at a time, and also the maximum number of ends in one `finish`. */
 export const MAX_CONCURRENCY = 1_000;
 
 /** Maximum number of workers in one `attendance`. */
 export const MAX_ATTENDANCE = 100;
 
-/** Default number of dead letters at which a group stops to start jobs. The jobs without a group count as one group. */
+/** Default number of dead letters at which a group stops starting jobs. The jobs without a group count as one group. */
 export const MAX_DEAD_LETTERS = 1_000;
 
 /** Maximum length of a reason in UTF-16 code units. The client cuts longer ones. */
@@ -84,7 +84,7 @@ export const settingsRules = {
   rateLimit: optional(fields(rateRules)),
   /** Time in milliseconds after which the worker ends an attempt. By default, there is no limit. */
   timeoutMs: optional(integer(1, MAX_DELAY_MS)),
-  /** Number of finished jobs that are kept, their size in bytes, and their age in milliseconds. */
+  /** Limits for the finished jobs that are kept: their number, their total size in bytes, and their age in milliseconds. */
   keepJobs: integer(0, MAX_KEPT_JOBS),
   keepBytes: integer(0, MAX_KEPT_BYTES),
   keepMs: integer(1, MAX_DELAY_MS),
@@ -106,9 +106,9 @@ export const DEFAULT_SETTINGS: QueueSettings = Object.freeze({
   keepMs: 86_400_000,
 });
 
-/** The limits for the jobs that a queue stores. They are settings from format version 2 on. */
+/** The limits for the jobs that a queue stores. They can be configured from format version 2 on. */
 export interface QueueCapacity {
-  /** Number of waiting and delayed jobs from which on the queue takes no more. */
+  /** Number of waiting and delayed jobs at which the queue refuses new jobs. */
   readonly maxWaiting: number;
   /** Number of dead letters of one group at which this group starts no more jobs. The jobs without a group count as one group. */
   readonly maxDeadLetters: number;
@@ -148,12 +148,12 @@ export const capacityRules = {
   maxTotalDeadLetters: changeOf(integer(1, 1_000_000)),
 };
 
-/** The number of a claim. If the worker does not have it any more, its end has no effect. */
+/** The number of a claim (the assignment of a job to a worker). Ending a claim that the worker has lost has no effect. */
 const claim = integer(1);
 const reason = textUpTo(MAX_REASON_LENGTH);
 
 const endTypes = {
-  /** The handler has returned. The operations take effect together with the end. If one is refused, the attempt has failed. */
+  /** The handler has returned. The operations take effect as the job ends. If an operation is refused, the attempt fails. */
   done: {
     claim,
     operations: operationList,
@@ -163,7 +163,7 @@ const endTypes = {
   },
   /** The attempt has failed. The job runs again, unless it has had too many attempts. */
   failed: { claim, reason },
-  /** The job becomes a dead letter. If it has recorded progress, it is undone before, unless the end is final. */
+  /** The job becomes a dead letter. Any recorded progress is undone first, unless `isFinal` is set. */
   dead: { claim, reason, isFinal: trueOrFalse },
   /** The progress of the job was undone. The job has ended. */
   undone: { claim },
@@ -175,13 +175,13 @@ const endTypes = {
 
 const endList = arrayOf(variants(endTypes), MAX_CONCURRENCY);
 
-/** The end of a job that is done, unless its command throws. */
+/** The rule for `end` in a `finish-call`. The job is done unless the machine's command throws. */
 export const doneRule = variants({ done: endTypes.done });
 
-/** The end of a job whose command has run. */
+/** The rule for the end of a job after the machine's command has run: the job is done or has failed. */
 export const endAfterCommandRule = variants({ done: endTypes.done, failed: endTypes.failed });
 
-/** The end of a claimed job. */
+/** A worker's report of how its attempt at a claimed job ended. */
 export type JobEnd = Variant<typeof endTypes>;
 
 const reportRules = { claim, report: textUpTo(MAX_REPORT_LENGTH) };
@@ -190,7 +190,7 @@ const reportRules = { claim, report: textUpTo(MAX_REPORT_LENGTH) };
 export type JobReport = Fields<typeof reportRules>;
 
 export const jobCommands = {
-  /** Changes the settings of a queue that are given. */
+  /** Changes the given settings of a queue, and keeps the other settings. */
   "configure-queue": command({
     fields: { queue: queueRule, ...changeRules },
     result: resultOf<Bare<"ok">>(),
@@ -210,28 +210,30 @@ export const jobCommands = {
     whenDiskIsFull: "accept",
   }),
   /**
-   * Registers a worker. It gets jobs of the queue as long as fewer than `concurrency` are claimed by it. If the worker exists, only
-   * its `concurrency` changes; with 0, it gets no more jobs. The status is "lost" if the lease has ended, "refused" if the number
-   * was used before, also for another queue, or "overloaded" if too much belongs to the lease.
+   * Registers a worker, which gets up to `concurrency` jobs of the queue at a time. If the worker exists, only its `concurrency` changes;
+   * with 0, it gets no more jobs. The status is "lost" if the lease has ended. It is "refused" if the request number was used before, even
+   * for another queue. It is "overloaded" if the lease has too many keys, lock requests and workers.
    */
   work: command({
     fields: { ...leaseRequest, queue: queueRule, concurrency: integer(0, MAX_CONCURRENCY) },
     result: resultOf<Bare<"ok" | "lost" | "refused" | "overloaded">>(),
     whenDiskIsFull: "accept",
   }),
-  /** Saves the progress of a claimed job: a text that the next attempt gets. With a new `step`, the present attempt counts as the first one. */
+  /** Saves the progress of a claimed job: a text that the next attempt gets. A new `step` resets the attempt number to 1. */
   record: command({
     fields: { ...leaseRequest, claim, progress: dataRule, step: optional(textUpTo(64)) },
     result: resultOf<Bare<"ok" | "lost">>(),
     whenDiskIsFull: "use-reserve",
   }),
-  /** Saves what handlers have reported about their progress. It is only shown. Reports of claims that have ended are ignored. */
+  /**
+   * Saves what handlers have reported about their progress. Reports are for display only. Reports for claims that have ended are ignored.
+   */
   report: command({
     fields: { ...leaseRequest, reports: arrayOf(fields(reportRules), MAX_CONCURRENCY) },
     result: resultOf<Bare<"ok">>(),
     whenDiskIsFull: "refuse",
   }),
-  /** Saves the stacks of the errors with which attempts are about to end. They are only shown. */
+  /** Saves the stack traces of attempts that are about to be reported as failed. The stacks are for display only. */
   "report-stacks": command({
     fields: {
       ...leaseRequest,
@@ -241,7 +243,9 @@ export const jobCommands = {
     whenDiskIsFull: "refuse",
     since: 2,
   }),
-  /** Ends jobs of a worker, in this order, with at most 1,024 operations together. The result has a status for each. */
+  /**
+   * Ends jobs of a worker in the given order. The ends can have at most 1,024 operations in total. The result has a status for each end.
+   */
   finish: command({
     fields: { ...leaseRequest, ends: endList },
     problem: ({ ends }) => excessOf(writesOf(ends).length),
@@ -257,8 +261,9 @@ export const jobCommands = {
     whenDiskIsFull: "accept",
   }),
   /**
-   * Says which workers are away, because they do not ask for their jobs. They get no more, and their claims after `awayAfter` are returned
-   * without counting the attempt. A worker without `awayAfter` is back. Only the leader sends it.
+   * Marks workers as away because they have stopped asking for their jobs. Such a worker gets no more jobs. Its claims after `awayAfter`
+   * return to the queue, and those attempts do not count. An item without `awayAfter` marks the worker as back. Only the leader sends this
+   * command.
    */
   attendance: command({
     fields: {
@@ -270,7 +275,10 @@ export const jobCommands = {
     result: resultOf<Bare<"ok">>(),
     whenDiskIsFull: "accept",
   }),
-  /** Runs the dead letters with this id again, or all of them, except for those whose id another job uses. It works in parts, like `delete-dead-letters`. */
+  /**
+   * Runs dead letters again: all of them, or only those with `id`. Skips a dead letter if another job uses its id. Works in batches, like
+   * `delete-dead-letters`.
+   */
   redrive: command({
     fields: {
       queue: queueRule,
@@ -281,14 +289,14 @@ export const jobCommands = {
     result: resultOf<{ readonly status: "redriven" } & Omit<Deletion, "status" | "kept">>(),
     whenDiskIsFull: "accept",
   }),
-  /** Changes the time of the jobs with an id that do not run. */
+  /** Changes when the jobs with this id become due. Does not affect a running job. */
   reschedule: command({
     fields: { queue: queueRule, id: jobIdRule, ...timeRules },
     problem: problemOfTime,
     result: resultOf<Bare<"ok" | "not-found">>(),
     whenDiskIsFull: "accept",
   }),
-  /** Cancels the jobs with an id. A running one keeps its claim until its worker ends it. Recorded progress is undone. */
+  /** Cancels the jobs with an id. A running job keeps its claim until its worker ends it. Recorded progress is undone. */
   "cancel-job": command({
     fields: { queue: queueRule, id: jobIdRule },
     result: resultOf<Bare<"ok" | "not-found">>(),
@@ -307,11 +315,11 @@ export const jobCommands = {
   "delete-dead-letters": command({
     fields: {
       queue: queueRule,
-      /** Whether to delete dead letters with progress, too. It is not undone then. */
+      /** Whether to also delete dead letters that have recorded progress. Their progress is not undone. */
       withProgress: trueOrFalse,
       /** The value of `after` in the result of the previous command, or 0. */
       after: integer(0),
-      /** The value of `until` in that result. Default: the position of the latest dead letter. */
+      /** The value of `until` in the result of the previous command. Default: the position of the latest dead letter. */
       until: optional(integer(0)),
     },
     result: resultOf<Deletion>(),
@@ -321,9 +329,9 @@ export const jobCommands = {
   "empty-queue": command({
     fields: {
       queue: queueRule,
-      /** Whether to delete jobs that are running or have progress, too. It is not undone then. */
+      /** Whether to also delete jobs that are running or have recorded progress. Their progress is not undone. */
       withBegun: trueOrFalse,
-      /** The value of `next` in the result of the previous command. Default: all ids that the queue has now. */
+      /** `after` and `until` come from `next` in the result of the previous command. Default: all ids that the queue has now. */
       after: optional(jobIdRule),
       until: optional(jobIdRule),
     },
@@ -335,7 +343,9 @@ export const jobCommands = {
     }>(),
     whenDiskIsFull: "accept",
   }),
-  /** Deletes the settings, counters and finished jobs of a queue, and the queue itself unless it has workers, jobs or dead letters. */
+  /**
+   * Deletes the settings, counters and finished jobs of a queue. Also deletes the queue itself if it has no workers, jobs or dead letters.
+   */
   "remove-queue": command({
     fields: { queue: queueRule },
     result: resultOf<Bare<"ok" | "not-found">>(),
@@ -381,8 +391,8 @@ const limit = integer(1, 1_000);
 
 export const jobQueries = {
   /**
-   * Asks for the jobs that a worker has claimed after the highest claim that it knows, or 0. If there are none, the answer waits for the
-   * next one, or until the worker must abort a job. `aborts` is the number in the previous answer.
+   * Asks for a worker's new jobs. `after` is the highest claim number that the worker knows, or 0. If there are no new jobs, the answer
+   * waits until the worker gets a job or must abort a job. `aborts` is the value of `aborts` in the previous answer.
    */
   worker: { ...leaseRequest, after: integer(0), aborts: optional(integer(0)) },
   /** Asks for the dead letters of a queue, beginning after a position. */
@@ -405,7 +415,10 @@ export const jobQueries = {
     limit,
     state: optional(oneOf(...JOB_STATES)),
   },
-  /** Asks for the job with an id. With `since` of an earlier answer, waits until that job or a later one with its id has ended. */
+  /**
+   * Asks for the job with an id. If `since` is set to the value from an earlier answer, waits until that job, or a later job with the same
+   * id, has ended.
+   */
   job: { queue: queueRule, id: jobIdRule, since: optional(integer(0)) },
   /**
    * Asks for a page of schedules, sorted by name. The page starts after the name `after`. With `name`, asks only for that schedule.
@@ -423,7 +436,7 @@ export type QueryForJobs<Type extends keyof typeof jobQueries = keyof typeof job
 
 /** A job that a worker has claimed. */
 export interface ClaimedJob {
-  /** Numbers rise with each claim of a worker. */
+  /** The number of the claim. It increases with each job that the worker claims. */
   readonly claim: number;
   readonly id: string;
   /** JSON text. */
@@ -431,7 +444,7 @@ export interface ClaimedJob {
   readonly key: string | undefined;
   /** Number of the present attempt, beginning with 1. */
   readonly attempt: number;
-  /** Number of the last attempt. It includes attempts that do not count, because they were lost together with other jobs. */
+  /** The highest attempt number allowed. It includes the attempts that do not count because they were lost together with other jobs. */
   readonly maxAttempts: number;
   /** The last text that `record` has saved for the job. */
   readonly progress: string | undefined;
@@ -439,21 +452,21 @@ export interface ClaimedJob {
   readonly isUndoing: boolean;
   /** Time in milliseconds after which the worker must end the attempt. */
   readonly timeoutMs: number | undefined;
-  /** Identifies the job among those of all queues and all times. */
+  /** An identifier that no other job has, in any queue or at any time. */
   readonly identity: string;
 }
 
-/** The news for a worker. */
+/** The answer to the `worker` query: the jobs that the worker must start or abort. */
 export interface WorkerNews {
-  /** `undefined` if the worker does not exist. */
+  /** The newly claimed jobs, or `undefined` if the worker does not exist. */
   readonly jobs: readonly ClaimedJob[] | undefined;
   /** The claims of the worker whose jobs were cancelled or deleted. */
   readonly aborted?: readonly number[];
-  /** Number of such claims since the worker exists. */
+  /** Total number of aborted claims since the worker was registered. */
   readonly aborts?: number;
 }
 
-/** The step that a saga executes or undoes, and the failure because of which it is undone. */
+/** The step that a saga executes or undoes, and the failure that caused the undo. */
 export interface SagaPosition {
   readonly step: string;
   readonly cause: string | undefined;
@@ -528,14 +541,17 @@ export interface JobStatus {
   readonly id: string;
   readonly state: JobState;
   readonly data: string;
-  /** Since when the job has its state, or when it becomes due if it is delayed. An appointment has `at` instead. */
+  /** When the job entered its state or, for a delayed job, when it becomes due. A job that is due at a fixed date has `at` instead. */
   readonly time: number;
   /** The moment in milliseconds since 1970 at which an appointment becomes due. */
   readonly at?: number | undefined;
   readonly addedAt?: number | undefined;
   /** The start of the last attempt of a job that has finished. */
   readonly startedAt?: number | undefined;
-  /** The date of the time 0, in milliseconds since 1970. Clients of version 0.2.0 need it. From format version 2 on, answers have dates, so it is 0. */
+  /**
+   * The date that the time 0 stands for, in milliseconds since 1970. Clients of version 0.2.0 need it. From format version 2 on, it is 0,
+   * because the times in answers are already dates.
+   */
   readonly epoch?: number | undefined;
   readonly key: string | undefined;
   readonly priority: JobPriority;
@@ -554,7 +570,7 @@ export interface JobStatus {
   readonly group: string | undefined;
 }
 
-/** A part of the jobs of a queue. It can have fewer jobs than its limit, or none, although more follow. */
+/** A page of the jobs of a queue. A page can be short or even empty although more jobs follow. */
 interface JobList {
   /** The current cluster time in milliseconds. */
   readonly time: number;
@@ -568,7 +584,7 @@ interface FoundJob {
   /** The current cluster time in milliseconds. */
   readonly time: number;
   readonly job: JobStatus | undefined;
-  /** If the job has not ended: pass it in the next query, to wait for the last job that was added with this id. */
+  /** Set if the job has not ended. Pass it in the next query to wait for the last job that was added with this id. */
   readonly since: number | undefined;
 }
 

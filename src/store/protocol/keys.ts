@@ -44,13 +44,16 @@ export interface Change {
   readonly previous?: boolean | undefined;
 }
 
-/** Says when a key is deleted by itself. Without these properties, the key is permanent. `lease` excludes the others. */
+/** Options that make a key expire. Without them, the key is permanent. `lease` cannot be combined with `ttlMs` or `keepTtl`. */
 export interface Expiry {
   /** Lifetime of the key in milliseconds, from 1 up to 100 years. */
   readonly ttlMs?: number | undefined;
   /** The key is deleted when this lease ends. */
   readonly lease?: LeaseReference | undefined;
-  /** Whether a key that exists keeps its lifetime or its lease, or stays permanent. `ttlMs` then applies only if the write creates the key. */
+  /**
+   * Whether an existing key keeps its current lifetime or lease, or stays permanent. If so, `ttlMs` applies only when the write creates the
+   * key.
+   */
   readonly keepTtl?: boolean | undefined;
 }
 
@@ -74,8 +77,8 @@ interface DeleteOperation extends Change {
 }
 
 /**
- * Sets or deletes a key if its current state matches `expected`. Otherwise nothing changes, and the result contains the
- * current value. Replaces the expiry of the key. A key that is deleted must not have one.
+ * Sets or deletes a key if its current state matches `expected`. Otherwise nothing changes, and the result contains the current value.
+ * Replaces the expiry of the key. An operation that deletes the key must not specify an expiry.
  */
 interface CompareAndSetOperation<Value = StoredValue> extends Change, Expiry {
   readonly type: "compare-and-set";
@@ -138,10 +141,15 @@ export const condition = { key, expected };
 
 const result = resultOf<KvOperationResult>();
 
-/** Maximum length of a value with a lease that may use the reserve of a full disk, such as the registration of a service. */
+/**
+ * Maximum length of a leased value that may still be written to the reserve of a full disk. An example is the registration of a service.
+ */
 const MAX_LEASED_LENGTH = 1024;
 
-/** The declarations of the types above. These types are public, so they are written out for the people who read them. */
+/**
+ * The declarations of the operations on keys. Their types are public, so they are written out above for readability instead of being
+ * inferred.
+ */
 export const keyOperations = {
   get: command({ fields: { key }, result, whenDiskIsFull: "accept" }),
   put: command({
@@ -227,7 +235,7 @@ export interface RangeQuery {
 /** A query for a key or a range, for `RaftNode.read` on a member that runs `kvStore`. */
 export type KvQuery = GetQuery | RangeQuery;
 
-/** A bound need not be a valid key: it can be empty, or longer than a key. */
+/** The rule for the start or end of a range. A bound need not be a valid key: it can be empty, or longer than a key. */
 const bound = optional(must<string>("a string without a lone surrogate", isWellFormed));
 
 export const keyQueries = {

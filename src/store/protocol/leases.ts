@@ -15,7 +15,10 @@ export const leaseTtlRule = integer(2_000, 24 * 60 * 60 * 1_000);
 export const leaseRequest = {
   /** The lease of the client. When it ends, the lock is released, and the worker is lost. */
   lease: integer(1),
-  /** A number that the client chooses. It must not be used twice with the same lease. The lease stores the number after it. */
+  /**
+   * A number that the client chooses. It must be unique within the lease. The lease stores this number plus 1, which must be a safe
+   * integer.
+   */
   request: integer(1, Number.MAX_SAFE_INTEGER - 1),
 };
 
@@ -29,7 +32,7 @@ export const leaseCommands = {
       host: textUpTo(255),
       /** The id of the process that holds the lease, for operators. */
       process: integer(0),
-      /** The time of its wall clock in milliseconds since 1970. */
+      /** The wall-clock time of that process, in milliseconds since 1970. */
       wallTime: integer(0),
     },
     result: resultOf<Bare<"ok">>(),
@@ -62,14 +65,14 @@ export const leaseCommands = {
     result: resultOf<Bare<"ok">>(),
     whenDiskIsFull: "accept",
   }),
-  /** Changes nothing itself, but everything that is due expires before it, as before every command. Only the leader sends it. */
+  /** A no-op that triggers expiry: before any command, everything that is due expires. Only the leader sends it. */
   tick: command({ fields: {}, result: resultOf<Bare<"ok">>(), whenDiskIsFull: "accept" }),
 };
 
 export type GrantLeaseCommand = CommandIn<typeof leaseCommands, "grant-lease">;
 
 export const leaseQueries = {
-  /** Lists leases in the order of their ids as text. An answer can have fewer than `limit`. Only an empty one ends the list. */
+  /** Lists leases in the order of their ids as text. A page can have fewer than `limit` leases. Only an empty page marks the end. */
   leases: { after: optional(integer(1)), limit: integer(1, 1000) },
 };
 
@@ -85,11 +88,11 @@ export interface KvListedLease {
   readonly process: number;
   /** The lease ends if it is not renewed for this long, in milliseconds. */
   readonly ttlMs: number;
-  /** Number of its keys. */
+  /** Number of keys that belong to the lease. */
   readonly keys: number;
-  /** Number of its requests that hold a lock or wait for one. */
+  /** Number of requests of the lease that hold a lock or wait for a lock. */
   readonly locks: number;
-  /** Number of its workers of queues. */
+  /** Number of queue workers that belong to the lease. */
   readonly workers: number;
 }
 

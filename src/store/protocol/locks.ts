@@ -17,13 +17,13 @@ export const nameRule = nameAfter("");
 const requestId = { name: nameRule, ...leaseRequest };
 
 export const lockCommands = {
-  /** Requests a lock. A copy of the command returns the current state of the request and changes nothing. */
+  /** Requests a lock. A duplicate of the command returns the current state of the request and changes nothing. */
   acquire: command({
     fields: {
       ...requestId,
       /** The holders in the mode "read" share the lock. The mode "write" is exclusive. */
       mode: oneOf("read", "write"),
-      /** For semaphores: the maximum number of holders from now on, with the mode "read". By default, there is no maximum. */
+      /** For semaphores: the new maximum number of holders in the mode "read". By default, there is no maximum. */
       permits: optional(integer(1)),
       /** Whether to wait if the lock is taken. */
       wait: trueOrFalse,
@@ -53,9 +53,9 @@ export type RequestState =
         | "taken"
         /** The lease has ended. */
         | "lost"
-        /** The number was used before, or is lower than those of all open requests. The client must use a new one. */
+        /** The request number was used before, or is lower than the numbers of all open requests. The client must use a new number. */
         | "refused"
-        /** 10,000 requests wait for the lock, or 20,000 things belong to the lease. */
+        /** 10,000 requests already wait for the lock, or the lease already has 20,000 keys, lock requests and workers. */
         | "overloaded";
     };
 
@@ -64,16 +64,16 @@ export const lockQueries = {
   locks: {
     /** Default: all locks. */
     name: optional(nameRule),
-    /** Begins after this request, which need not exist any more. Default: the first one. */
+    /** The list starts after this request, which need not exist any more. By default, the list starts with the first request. */
     after: optional(fields(requestId)),
     /** Maximum number of entries. */
     limit: integer(1, 1000),
   },
-  /** Asks for the state of a request. As long as it waits for its lock, the answer waits, too. */
+  /** Asks for the state of a request. The answer is delayed as long as the request waits for its lock. */
   request: requestId,
 };
 
-/** Selects entries. */
+/** A query for the holders of locks and the waiting requests. */
 export type LockQuery = Fields<typeof lockQueries.locks>;
 
 /** A request that holds a lock or waits for it. */
@@ -89,9 +89,9 @@ export interface LockEntry {
   /** Cluster time in milliseconds since which the request holds the lock or waits for it. */
   readonly since: number;
   /**
-   * The fencing token of a holder: the log index of the grant. It is higher than those of all earlier exclusive holders, and an
-   * exclusive holder has a higher one than all earlier holders. Holders that share the lock have the same token, that of the first of
-   * them. So a resource that rejects lower tokens than the last one accepts all present holders. `undefined` while the request waits.
+   * The fencing token of a holder: the log index of the grant. `undefined` while the request waits. Every holder has a higher token than
+   * all earlier exclusive holders. An exclusive holder has a higher token than all earlier holders. Holders that share the lock all have
+   * the token of the first of them. So a resource that rejects tokens below the last token it saw accepts all current holders.
    */
   readonly token: LogIndex | undefined;
   /** The machine and the process that hold the lease. */
@@ -99,9 +99,9 @@ export interface LockEntry {
   readonly process: number;
 }
 
-/** A part of all holders and waiting requests. */
+/** A page of lock holders and waiting requests. */
 interface LockList {
-  /** Cluster time in milliseconds of the last command. The entries have the same clock. */
+  /** Cluster time in milliseconds of the last command. The times in the entries are cluster times, too. */
   readonly time: number;
   readonly entries: readonly LockEntry[];
 }

@@ -1,6 +1,6 @@
 /**
- * The calls of machines. A client sends a `call`. The leader runs the command of the machine, and proposes its `effects` instead, under the
- * same number of the client's session. So no other member runs the code of an application.
+ * The commands and queries that call machines. A client sends a `call`. The leader runs the machine's command and proposes the resulting
+ * `effects` in place of the call, with the same sequence number in the client's session. So no other member runs the application's code.
  */
 
 import { createHash } from "node:crypto";
@@ -28,7 +28,7 @@ import { leaseRequest } from "./leases.ts";
 /** Maximum number of arguments of a command or a query. */
 const MAX_ARGUMENTS = 64;
 
-/** Maximum length of a value that an entry repeats. Of a longer one it has the hash. */
+/** Maximum length of a read value that a log entry includes in full. For a longer value, the entry includes its hash. */
 const MAX_REPEATED_LENGTH = 64;
 
 const value = optional(ruleOf(valueFrom));
@@ -50,7 +50,7 @@ const outcome = variants({
   thrown: { name: anyText, message: anyText, fields: value },
 });
 
-/** The end of a command or a query. */
+/** The outcome of a machine's command or query: the returned value or the thrown error. */
 export type CallOutcome = Accepted<typeof outcome>;
 
 /** The result of an entry that had no effect, because the command must run again. Sessions do not remember it, and clients never get it. */
@@ -66,9 +66,9 @@ const effects = {
   reads: arrayOf(readRule, MAX_TRANSACTION_ITEMS),
   operations: operationList,
   outcome,
-  /** The job that ends together with the operations. They replace those of its end. */
+  /** The job that ends together with the command. `operations` replaces the operations in `end`. */
   job: appended(fields({ ...leaseRequest, end: endAfterCommandRule })),
-  /** The code that has run. It is missing until any machine has a version in force. */
+  /** The machine and the version that computed these effects. Missing as long as no machine has a version in force. */
   by: appended(fields({ machine: name, version: natural })),
 };
 
@@ -80,8 +80,8 @@ export const machineCommands = {
     whenDiskIsFull: "accept",
   }),
   /**
-   * Like `call`, but a job ends together with the command. The operations of the end follow those of the command. The status `"ended"` says that
-   * no voter has the version in force, and that the worker still has the job.
+   * Like `call`, but also ends a job atomically. The operations in `end` run after the operations of the command. The status `"ended"`
+   * means that no voter has the machine version that is in force. In that case, the worker still has the job.
    */
   "finish-call": command({
     fields: { ...leaseRequest, end: doneRule, ...target, id: name },
@@ -89,7 +89,9 @@ export const machineCommands = {
     whenDiskIsFull: "accept",
     since: 2,
   }),
-  /** Executes the operations if all keys that were read still have their values, and the code is in force. Otherwise its result is `AGAIN`. */
+  /**
+   * Executes the operations if the keys in `reads` are unchanged and the machine version in `by` is in force. Otherwise returns `AGAIN`.
+   */
   effects: command({
     fields: effects,
     problem: ({ reads, operations }) => excessOf(reads.length + operations.length),
@@ -101,7 +103,7 @@ export const machineCommands = {
     },
     since: ({ job, by }) => ((job ?? by) === undefined ? 1 : 2),
   }),
-  /** Brings higher versions of machines into force. See `machine-versions.ts` for the text. Only the leader sends it. */
+  /** Raises the machine versions that are in force. `machine-versions.ts` defines the format of `versions`. Only the leader sends it. */
   "raise-versions": command({
     fields: { versions: anyText },
     result: resultOf<Bare<"ok">>(),
@@ -118,7 +120,7 @@ export const machineQueries = {
 
 export interface VersionAnswer {
   readonly type: "version";
-  /** `undefined` in format version 1. */
+  /** The version of the machine that is in force. `undefined` in format version 1. */
   readonly version: number | undefined;
 }
 

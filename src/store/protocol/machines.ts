@@ -25,7 +25,7 @@ declare const INPUT: unique symbol;
 
 /** The type of the values in a table of a machine. `Input` is the type that its schema accepts. */
 export interface TableDefinition<Value = unknown, Input = Value> {
-  /** These two exist only for the compiler. */
+  /** This property and the next exist only for type checking. */
   readonly [VALUE]: Value;
   readonly [INPUT]: Input;
   /** @internal */
@@ -48,7 +48,7 @@ interface TableReader<Value> {
   has(key: string): boolean;
 }
 
-/** A table within a command. Reads show the command's own writes. */
+/** A table as a command sees it. Reads include the command's own writes. */
 export interface CommandTable<Value, Input = Value> extends TableReader<Value> {
   /** Stores a copy of the value, or the output of the table's schema. Without an `expiry`, the key becomes permanent. */
   set(key: string, value: Input, expiry?: Omit<Expiry, "lease">): void;
@@ -56,15 +56,15 @@ export interface CommandTable<Value, Input = Value> extends TableReader<Value> {
   delete(key: string): void;
 }
 
-/** A table within a query. All reads of one query show the same log index. */
+/** A table as a query sees it. All reads of one query see the state at the same log index. */
 export interface QueryTable<Value> extends TableReader<Value> {
   /** Resolves with a page of keys and their values. */
   range(range?: RangeOptions): Promise<RangePage<{ key: string; value: Value }>>;
-  /** Delivers the keys and values of all pages. */
+  /** Iterates over all keys and values in the range. */
   scan(range?: ScanOptions): AsyncIterableIterator<{ key: string; value: Value }>;
 }
 
-/** The jobs that a command can add. They take effect together with its writes. */
+/** The functions with which a command adds jobs. The jobs take effect together with the command's writes. */
 export interface CommandJobs {
   /** Adds a job to a queue. Returns its id. */
   readonly enqueue: <Data extends Writable<Data>>(
@@ -72,7 +72,7 @@ export interface CommandJobs {
     data: Data,
     options?: JobOptions,
   ) => string;
-  /** Adds a job to each queue that is subscribed to a topic. Returns their id. */
+  /** Adds a job to each queue that is subscribed to a topic. Returns the id that all these jobs share. */
   readonly publish: <Data extends Writable<Data>>(
     topic: string,
     data: Data,
@@ -122,7 +122,7 @@ type Calls<All> = {
     : never;
 };
 
-/** Turns a function into a text that the compiler shows, if its arguments or its result are not plain data. */
+/** Replaces the type of a function with a compiler error message if its arguments or its result are not plain data. */
 type Checked<All, CanWait> = {
   readonly [Name in keyof All]: All[Name] extends (
     context: never,
@@ -141,7 +141,10 @@ type Checked<All, CanWait> = {
 type PlainData =
   "plain data: use null instead of undefined in an array, Uint8Array instead of Buffer, and no Map, Set, class or bigint";
 
-/** An argument without a type is `never`. The compiler would only complain at its callers. */
+/**
+ * Reports an argument that has no type annotation. Such an argument is `never`, so the compiler would otherwise only complain at the
+ * callers.
+ */
 type Typed<Given extends readonly unknown[]> = true extends {
   [At in keyof Given]: At extends `${number}`
     ? [Given[At]] extends [never]
@@ -154,7 +157,7 @@ type Typed<Given extends readonly unknown[]> = true extends {
 
 type IsPlain<Data> = [Data] extends [PlainResult<Data>] ? true : false;
 
-/** Marks the results of `defineMachine`, also those of another copy of the package. */
+/** Marks the results of `defineMachine`. Other copies of this package use the same symbol. */
 const MARK = Symbol.for("quorate.machine");
 
 const NAME = /^[A-Za-z][\w.-]{0,63}$/;
@@ -163,15 +166,15 @@ const nameRule = must(
   (value) => typeof value === "string" && NAME.test(value),
 );
 
-/** `await` would call a command `then`, and the others are properties of every object. */
+/** Names that commands and queries must not have. `await` would call `then`, and the other names have a meaning on every object. */
 const RESERVED_CALLS = ["then", "toJSON", ...Object.getOwnPropertyNames(Object.prototype)];
 const RESERVED_TABLES: readonly (keyof CommandJobs)[] = ["enqueue", "publish"];
 
 /** Declares a table of a machine, whose values have the type `Value`. Its keys are strings. */
 export function table<Value extends Plain<Value>>(): TableDefinition<Value>;
 /**
- * Declares a table whose writes are checked by a schema. It stores the output of the schema, and reads are not checked. A write that does not
- * fit throws `RAFT_INVALID_COMMAND` with `issues`. Throws `RAFT_INVALID_OPTION`.
+ * Declares a table whose writes are checked by a schema. It stores the output of the schema, and reads are not checked. A write that fails
+ * the check throws `RAFT_INVALID_COMMAND` with `issues`. Throws `RAFT_INVALID_OPTION` if the schema is invalid.
  */
 export function table<Value extends Plain<Value>, Input = Value>(
   schema: StandardSchema<Input, Value>,
@@ -181,7 +184,7 @@ export function table(schema?: StandardSchema): TableDefinition {
 }
 
 /**
- * Defines a machine. Members get it with the option `machines`, and clients call it with `use`. Throws `RAFT_INVALID_OPTION`.
+ * Defines a machine. Pass it to members in the option `machines`. Clients call it through `use`. Throws `RAFT_INVALID_OPTION`.
  *
  * ```ts
  * export const seats = defineMachine("seats", {
@@ -196,14 +199,14 @@ export function table(schema?: StandardSchema): TableDefinition {
  * });
  * ```
  *
- * **A command** runs on the leader, and takes effect with all its writes and jobs or with none. It may use the clock and randomness. If it throws,
- * the call rejects with this error, and nothing changes. It can run more than once, so it must have no other effects. It is synchronous,
- * and has at most 1,024 reads, writes and jobs, with 4 MiB together.
+ * **A command** runs on the leader. Its writes and jobs take effect atomically. It may use the clock and randomness. If it throws, the call
+ * rejects with this error, and nothing changes. A command can run more than once, so it must have no other side effects. It must be
+ * synchronous. Its reads, writes and jobs are limited to 1,024 items and 4 MiB in total.
  *
  * **A query** only reads, on any member. It can be `async` for up to 5 seconds.
  *
- * **`version`** is a whole number from 1 to 10^14. Raise it when old code must not run after new code. A higher version comes into force when a
- * majority of the voters has it, and only the version in force runs. No version counts as 0. See docs/guides/machines.md.
+ * **`version`** is a whole number from 1 to 10^14. Raise it when old code must not run after new code. A higher version comes into force
+ * when a majority of the voters has it, and only the version in force runs. A missing version counts as 0. See docs/guides/machines.md.
  *
  * Arguments, results and values are plain data of at most 1 MiB each. The arguments of a query have at most 16 KiB together. The tables are
  * keys of the store with the prefix `MACHINE/TABLE/`.
@@ -235,7 +238,7 @@ export function defineMachine<
   return machine as unknown as Machine<Tables, Declared<Commands>, Declared<Queries>>;
 }
 
-/** Has no functions if the definition has left them out. Otherwise, the client would accept any name. */
+/** The declared commands or queries, or an empty object if the definition omits them. Otherwise, the client would accept any name. */
 type Declared<All> = string extends keyof All ? None : All;
 
 /** Returns the machines that a module exports, each once. */
@@ -245,18 +248,20 @@ export function machinesIn(exported: object): readonly Machine[] {
 
 export const machineRule = must<Machine>("a result of defineMachine", isMachine);
 
-/** Returns the beginning of the keys of a table. */
+/** Returns the prefix that the keys of a table have in the store. */
 export function prefixOfTable(machine: Pick<Machine, "name">, name: string): string {
   return `${machine.name}/${name}/`;
 }
 
-/** Returns the key of the store for a key of the table with this prefix. Throws `RAFT_INVALID_COMMAND`. */
+/** Converts a key of a table to a key of the store by adding the table's prefix. Throws `RAFT_INVALID_COMMAND`. */
 export function keyIn(prefix: string, key: unknown): string {
   // The first check keeps `undefined` from becoming a part of a valid key.
   return orInvalid(() => keyFrom(prefix + keyFrom(key)), `${prefix}: `);
 }
 
-/** Returns the value that a table stores for the data of a write. Throws `RAFT_INVALID_COMMAND`. */
+/**
+ * Returns the value to store for a write: the output of the table's schema, or `data` if there is no schema. Throws `RAFT_INVALID_COMMAND`.
+ */
 export function outputFor(
   { parse }: { readonly parse?: Parse | undefined },
   key: string,

@@ -30,7 +30,7 @@ declare const OUTPUT: unique symbol;
 /** The name of a queue, and the types of the data and the results of its jobs. `Output` is the data that its schema passes to handlers. */
 export interface QueueDefinition<Data, Result = unknown, Output = Data> {
   readonly name: string;
-  /** These three exist only for the compiler. */
+  /** This property and the next two exist only for type checking. */
   readonly [DATA]: (data: Data) => Data;
   readonly [RESULT]: Result;
   readonly [OUTPUT]: Output;
@@ -38,7 +38,7 @@ export interface QueueDefinition<Data, Result = unknown, Output = Data> {
   readonly parse?: Parse | undefined;
 }
 
-/** The definition of a queue with this data, whatever its handlers get and return. */
+/** The definition of a queue whose jobs have the type `Data`, with any input and result types for its handlers. */
 export type QueueOf<Data> = QueueDefinition<Data, unknown, unknown>;
 
 /** The definition of a queue that accepts this data, and perhaps other data. */
@@ -47,12 +47,12 @@ export interface QueueFor<Data> {
   readonly [DATA]: (data: Data) => unknown;
 }
 
-/** A queue or a topic with any data, or its name. */
+/** The name or the definition of a queue or a topic, with any type of data. */
 export type Named = string | { readonly name: string; readonly parse?: Parse | undefined };
 
 /**
- * Defines a queue. Use the result instead of its name, so that the compiler checks the data of its jobs, and with a second type the values
- * of its handlers. Throws `RAFT_INVALID_OPTION`.
+ * Defines a queue. Use the result instead of the queue's name, so that the compiler checks the data of its jobs. With a second type
+ * argument, the compiler also checks what handlers return. Throws `RAFT_INVALID_OPTION`.
  *
  * ```ts
  * const mail = defineQueue<{ order: number }>("mail");
@@ -63,8 +63,9 @@ export function defineQueue<Data extends Plain<Data>, Result extends PlainResult
   name: string,
 ): QueueDefinition<Data, Result>;
 /**
- * Defines a queue whose data is checked by a schema. A job that does not fit is rejected with `RAFT_INVALID_COMMAND` and `issues`. The queue
- * stores the input of the schema. A worker checks it again, and its handler gets the output. If it does not fit there, the attempt fails.
+ * Defines a queue whose data is checked by a schema. A job with invalid data is rejected with `RAFT_INVALID_COMMAND` and `issues`. The
+ * queue stores the input of the schema. The worker checks the data again and passes the schema's output to the handler. If this second
+ * check fails, the attempt fails.
  */
 export function defineQueue<
   Schema extends StandardSchema,
@@ -78,14 +79,14 @@ export function defineQueue(name: string, schema?: StandardSchema): Named {
   return Object.freeze({ name, parse: parserOf(schema) });
 }
 
-/** This is no intersection, because TypeScript 5 finds that too deep for each schema of ArkType. */
+/** Requires a schema whose input is plain data. An intersection type would be too deep for TypeScript 5 with any ArkType schema. */
 type WithPlainInput<Schema extends StandardSchema> = [InputOf<Schema>] extends [
   Plain<InputOf<Schema>>,
 ]
   ? Schema
   : StandardSchema<Plain<InputOf<Schema>>, unknown>;
 
-/** Returns the text of the data of a job. Throws like `jsonFrom`, and if the data does not fit the schema of the queue. */
+/** Encodes the data of a job as text. Throws the errors of `jsonFrom`, and also throws if the data fails the schema of the queue. */
 export function dataFor(queue: Named, data: unknown): string {
   const text = jsonFrom("data", data);
   // The schema must see what the worker will get: for example, a field that is `undefined` is absent.
@@ -101,8 +102,8 @@ export function nameOf(queue: Named): string {
 /** Options for a job. It is due at once, unless it has either `delayMs` or `at`. */
 export interface JobOptions {
   /**
-   * Identifies the job in its queue, which has at most one waiting job with each id. If there is one, it gets the data and the options of this call,
-   * and the defaults of those that are left out. Default: a unique id.
+   * Identifies the job in its queue. A queue has at most one waiting job per id. If such a job exists, this call replaces its data and
+   * options, and omitted options return to their defaults. Default: a unique id.
    */
   readonly id?: string | undefined;
   /** Jobs with the same key run one at a time, in the order in which they became due. */
@@ -118,9 +119,12 @@ export interface JobOptions {
   readonly delayMs?: number | undefined;
   /** The moment at which the job is due, on the clock of the leader. */
   readonly at?: Date | undefined;
-  /** Number of failed attempts after which this job becomes a dead letter, from 1 to 1,000. Default: that of the queue. */
+  /** Number of failed attempts after which this job becomes a dead letter, from 1 to 1,000. Default: the queue's setting. */
   readonly maxAttempts?: number | undefined;
-  /** The time in milliseconds after the first failed attempt, and its maximum. Default: those of the queue, but `maxMs` is at least `baseMs`. */
+  /**
+   * The retry delay in milliseconds: `baseMs` after the first failed attempt, and at most `maxMs` after later attempts. Default: the
+   * queue's settings, but `maxMs` is at least `baseMs`.
+   */
   readonly backoff?:
     { readonly baseMs?: number | undefined; readonly maxMs?: number | undefined } | undefined;
   /** Maximum duration of each attempt of this job in milliseconds. Default: that of the queue. */
@@ -130,7 +134,7 @@ export interface JobOptions {
 /** Adds a job to a queue, as a part of a transaction. */
 export interface KvEnqueue extends JobOptions {
   readonly type: "enqueue";
-  /** A name, or a result of `defineQueue`. Only the second has a schema. */
+  /** The name of the queue, or a result of `defineQueue`. A schema is only checked if you pass the result of `defineQueue`. */
   readonly queue: Named;
   /** Plain data of at most 16 KiB as JSON text. */
   readonly data: unknown;
@@ -153,7 +157,7 @@ interface KvPublish extends MessageOptions {
 /** An operation on jobs that can be a part of a transaction. */
 export type KvJobOperation = KvEnqueue | KvPublish;
 
-/** `encodeCommand` checks the values that have the same name in the operation. */
+/** The rules for `JobOptions`. Options with the rule `anything` are checked later, by `encodeCommand`. */
 export const jobRules: Rules<keyof JobOptions> = {
   id: anything,
   key: anything,
@@ -168,8 +172,8 @@ export const jobRules: Rules<keyof JobOptions> = {
 export const messageRules: Rules<keyof MessageOptions> = { id: anything };
 
 /**
- * Returns the operation that adds a job. `ids` has its id unless the options have one. Throws `RAFT_INVALID_OPTION`, `RAFT_INVALID_COMMAND` or
- * `RAFT_TOO_LARGE`. `encodeCommand` checks the name and the values of the options.
+ * Returns the operation that adds a job. If the options have no id, `ids` generates it. Throws `RAFT_INVALID_OPTION`,
+ * `RAFT_INVALID_COMMAND` or `RAFT_TOO_LARGE`. `encodeCommand` checks the name and the values of the options.
  */
 export function enqueueOperation(
   queue: Named,
@@ -237,23 +241,23 @@ interface IdSources {
 }
 
 /**
- * The ids of jobs for which the application has chosen none. Those of a client rise, so that members can find out without a search that a job
+ * Generates ids for jobs that the application gave no id. The ids of one client increase, so members can tell without a lookup that a job
  * is new.
  */
 export class JobIds {
   readonly #settings: IdSources;
-  /** Distinguishes this client from others, and from those that have used a restored backup. */
+  /** A random id that distinguishes this client from all others, even after a backup was restored. */
   #client: string | undefined;
   /** The highest time so far, because the wall clock can go back. In milliseconds since 1970. */
   #time = 0;
-  /** Number of further ids with this time. */
+  /** Counter that distinguishes ids with the same time. */
   #count = 0;
 
   constructor(settings: IdSources) {
     this.#settings = settings;
   }
 
-  /** Returns 12 hexadecimal digits of the time, 4 of a counter, and 16 random ones that all ids of this client have. */
+  /** Returns a new id of hexadecimal digits: 12 for the time, 4 for a counter, and 16 random digits that identify this client. */
   next(): string {
     const { clock, random } = this.#settings;
     const time = Math.floor(clock.wallTime());

@@ -5,7 +5,7 @@ import type { VersionedValue } from "./results.ts";
 import { copyOf, lengthOf, MAX_VALUE_LENGTH, sameValue } from "./values.ts";
 import type { StoredValue } from "./values.ts";
 
-/** The new value of a key, or `undefined` if the key is deleted; or the reason why it does not change. */
+/** The effect of an operation: the new value of the key (`undefined` if deleted), or the reason why the key is unchanged. */
 type ValueChange =
   | { readonly status: "ok"; readonly value: StoredValue | undefined }
   | { readonly status: "mismatch" | "wrong-type" | "too-large" };

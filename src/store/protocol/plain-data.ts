@@ -1,11 +1,11 @@
 /**
- * The text of plain data, which is JSON, bytes and dates. Values of the store and the data of jobs are plain data.
+ * Encodes plain data as text. Plain data is JSON, bytes and dates. Values of the store and the data of jobs are plain data.
  *
  * The text is JSON, in which bytes are `{"$bytes":"BASE64"}`. A field that an application has named `$bytes`, `$$bytes` and so on gets one
- * more `$`. This is no serialization library, because conditions compare the text, so it must not change with a dependency.
+ * more `$`. We use no serialization library: conditions compare the text, so the text must not change when a dependency changes.
  *
- * A date is `{"$date":"2030-01-31T12:00:00.000Z","$bytes":null}`. The second field tells it from an object with a field `$date`, which
- * version 0.2.0 has stored as it is. That version never wrote such a `$bytes`, and refused it over HTTP.
+ * A date is `{"$date":"2030-01-31T12:00:00.000Z","$bytes":null}`. The second field distinguishes a date from an ordinary object with a
+ * field `$date`, which version 0.2.0 stored without escaping. That version never wrote such a `$bytes`, and refused it over HTTP.
  */
 
 import { isDate } from "node:util/types";
@@ -20,16 +20,19 @@ interface TextOptions {
   readonly maxLength: number;
 }
 
-/** Maximum number of arrays and objects around a value. */
+/** Maximum nesting depth of arrays and objects. */
 const MAX_DEPTH = 100;
 
 const BYTES = "$bytes";
 const LIKE_BYTES = /^\$+bytes$/;
 
-/** The end of each date in a result of `textOf`, and of nothing else: within a string, the quotes would be escaped. */
+/** The suffix of every date that `textOf` encodes. It cannot appear anywhere else, because quotes within a string are escaped. */
 export const END_OF_DATE = ',"$bytes":null}';
 
-/** RFC 3339, and the years with six digits of `toISOString`. Without an offset, the moment would depend on the time zone of the process. */
+/**
+ * Matches an RFC 3339 timestamp, including the six-digit years of `toISOString`. The offset is required, because otherwise the moment would
+ * depend on the time zone of the process.
+ */
 const MOMENT = /^((?:\d{4}|[+-]\d{6})-\d\d-\d\d)T\d\d:\d\d(?::\d\d(?:\.\d+)?)?(?:Z|[+-]\d\d:\d\d)$/;
 
 /** The tokens of JSON (RFC 8259). */
@@ -41,8 +44,8 @@ const FIELD = new RegExp(`${STRING}${SPACE.source}:`, "y");
 const ONLY_BYTES = new RegExp(String.raw`\{"\$bytes":${STRING}\}`, "y");
 
 /**
- * Returns the text of plain data, or `undefined` if it is too long. Throws a `TypeError` with the path of anything that would arrive changed,
- * such as a `Map`. The path begins with `name`.
+ * Encodes plain data as text. Returns `undefined` if the text is too long. Throws a `TypeError` for a value that would not decode
+ * unchanged, such as a `Map`. The error message has the path of that value, beginning with `name`.
  */
 export function textOf(name: string, data: unknown, options: TextOptions): string | undefined {
   const parents: object[] = [];
@@ -101,8 +104,8 @@ export function textOf(name: string, data: unknown, options: TextOptions): strin
 }
 
 /**
- * Reverses `valueToJson`. A field `__proto__` is a field like any other. Throws a `SyntaxError` if the text is not JSON, has more than 100
- * nested arrays and objects, an invalid date, or a number that is not finite, such as 1e999.
+ * Parses the result of `valueToJson`. Treats `__proto__` as an ordinary field. Throws a `SyntaxError` if the text is not JSON, or if it
+ * contains more than 100 levels of nesting, an invalid date, or a number that is not finite, such as 1e999.
  */
 export function valueFromJson(text: string): KvValue {
   // A reviver of `JSON.parse` would be several times slower, and would recurse without a limit.
@@ -115,8 +118,8 @@ export function fieldsFromJson(text: string): KvValue {
 }
 
 /**
- * Returns the data of a stored text. Members do not parse such texts, so it can be invalid. Then the result is the text itself: one bad
- * record must not stop the readers of the others, and every application could have stored a string.
+ * Parses a stored text. The text can be invalid, because members do not parse it. An invalid text is returned as a string: one bad record
+ * must not keep readers from the other records, and any application could have stored a string anyway.
  */
 export function dataIn(text: string): KvValue {
   try {
@@ -129,8 +132,9 @@ export function dataIn(text: string): KvValue {
 }
 
 /**
- * Returns whether `valueFromJson` accepts the text, and would also do so with the fields that it ignores. Creates no objects: for the values of
- * one command, that could block the leader for longer than an election timeout. It does not check dates, because an invalid one harms no reader.
+ * Returns whether `valueFromJson` accepts the text. Also checks the fields that `valueFromJson` ignores. Creates no objects, because doing
+ * so for the values of one command could block the leader for longer than an election timeout. Does not check dates, because an invalid
+ * date harms no reader.
  */
 export function isDataText(text: string): boolean {
   return afterSpace(text, afterValue(text, 0, 1)) === text.length;
@@ -156,7 +160,7 @@ export function dateFor(item: Readonly<Record<string, unknown>>): Date | undefin
   throw new SyntaxError(`a date must have the form {"$date":"2030-01-31T12:00:00Z"${END_OF_DATE}`);
 }
 
-/** Returns whether this is a `Date` with a time. It can come from another realm, or from the fake timers of a test. */
+/** Returns whether this is a valid `Date`. The date can come from another realm, or from the fake timers of a test. */
 export function isValidDate(value: unknown): value is Date {
   return isDate(value) && !Number.isNaN(value.getTime());
 }
@@ -166,7 +170,9 @@ function dateAt(moment: number | string): Date {
   return new Date(moment);
 }
 
-/** Returns the position after the value at `start`, whose level is `depth`. If it is invalid, the position is beyond the end. */
+/**
+ * Returns the position after the JSON value that begins at `start`, or `Infinity` if the value is invalid. `depth` is its nesting level.
+ */
 function afterValue(text: string, start: number, depth: number): number {
   let at = afterSpace(text, start);
   if (text[at] !== "[" && text[at] !== "{") {
@@ -195,7 +201,7 @@ function after(token: RegExp, text: string, at: number): number {
   return token.test(text) ? token.lastIndex : Infinity;
 }
 
-/** Checks parsed JSON, and converts its bytes and dates. Changes `item`, whose level is `depth`. */
+/** Checks parsed JSON, and converts its bytes and dates. May modify `item`. `depth` is its nesting level. */
 function revived(item: unknown, hasBytes: boolean, depth: number): unknown {
   if (item === Infinity || item === -Infinity) throw new SyntaxError("a number is too large");
   if (!isObject(item)) return item;

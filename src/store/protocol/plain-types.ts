@@ -1,9 +1,8 @@
-/** The types of plain data. A type that would come back changed does not compile, and the compiler shows the reason. */
+/** The types of plain data. If the store cannot return a type unchanged, the compiler rejects that type and shows the reason. */
 
 /**
- * A value of the store: a string, a finite number, a boolean, `null`, bytes, a valid `Date`, or an array or an object without a class that
- * consists of such values. A field that is `undefined` is absent. The empty string and `null` are values, so they differ from a key that
- * does not exist.
+ * A value of the store: a string, a finite number, a boolean, `null`, bytes, a valid `Date`, or an array or plain object of such values. A
+ * field that is `undefined` is absent. The empty string and `null` are values, so they differ from a key that does not exist.
  */
 export type KvValue =
   | Primitive
@@ -21,18 +20,21 @@ type Primitive = string | number | boolean | null;
  */
 export type Plain<Data> = Checked<Data, never>;
 
-/** Like `Plain`, for data whose readers do not get its type. So it can contain a `Buffer`. */
+/** Like `Plain`, but also accepts subclasses such as `Buffer`. It is for data whose type is not passed on to the readers. */
 export type Writable<Data> = Plain<Data> | Checked<Data, Uint8Array | Date>;
 
-/** Like `Plain`, for the result of a function, which can be missing. */
+/** Like `Plain`, but for the result of a function, so it also accepts `undefined` and `void`. */
 export type PlainResult<Data> = Checked<Data, never, undefined | void>;
 
-/** No value has this type. */
+/** Makes the compiler reject a type and show `Reason`. No value has this type. */
 interface NotPlain<Reason> {
   readonly notPlainData: Reason;
 }
 
-/** `Also` is allowed anywhere, and `Top` only at the top. Without `infer`, the compiler would find the constraint circular. */
+/**
+ * Checks that `Data` is plain data. `Also` is allowed at any depth, and `Top` only at the top level. Without `infer`, the compiler would
+ * report a circular constraint.
+ */
 type Checked<Data, Also, Top = never> = [Data] extends [infer Each]
   ? unknown extends Each
     ? unknown

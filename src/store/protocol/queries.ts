@@ -1,6 +1,6 @@
 /**
- * All queries that members answer. A query is sent as it is, with the names of its fields. The names are a large part of the cost of reading one
- * key, so this query has a short form: the key alone. Its answer is then a `PackedValue`.
+ * All queries that members answer. A query is sent as an object, including its field names. These names would be a large part of the cost
+ * of reading one key, so that query also has a short form: only the key. The answer to the short form is a `PackedValue`.
  */
 
 import type { LogIndex } from "../../raft/core/types.ts";
@@ -70,7 +70,10 @@ export type OwnGetAnswer = Extract<KvAnswer, { readonly type: "get" }> & {
   readonly safeUntil: number;
 };
 
-/** Checks a query that a client has sent. Leaves out unknown fields, which could fill the memory while it waits. Throws `RAFT_INVALID_COMMAND`. */
+/**
+ * Checks a query that a client has sent. Leaves out unknown fields, which could fill the memory while the query waits. Throws
+ * `RAFT_INVALID_COMMAND`.
+ */
 export function unpackQuery(packed: unknown): MachineQuery | PackedGet {
   if (typeof packed === "string")
     return machineQueryFrom({ type: "get", key: packed, isPacked: true });

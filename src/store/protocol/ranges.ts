@@ -1,4 +1,4 @@
-/** The one form of a range, which clients, tables and the queries of machines share. */
+/** The options and pages of key ranges. Clients, tables and the queries of machines all use these types. */
 
 import { rejection } from "../../raft/errors.ts";
 import { optional, validateOptions } from "../../raft/util/check-options.ts";
@@ -7,11 +7,11 @@ import type { RangeQuery } from "./keys.ts";
 import { endOfPrefix, MAX_KEY_LENGTH, textUpTo } from "./values.ts";
 
 /**
- * Selects keys in the order of their UTF-16 code units. A key must fit all options that are given. Like a key, a text must not contain a
- * lone surrogate.
+ * Selects keys in the order of their UTF-16 code units. A key must match all options that are given. Like keys, the strings in these
+ * options must not contain a lone surrogate.
  */
 export interface ScanOptions {
-  /** The beginning of all keys. */
+  /** Selects only keys that start with this prefix. */
   readonly prefix?: string | undefined;
   /** Lowest key, inclusive. */
   readonly start?: string | undefined;
@@ -33,7 +33,7 @@ export interface RangeOptions extends ScanOptions {
 export interface RangePage<Entry> {
   /** The keys and their values, in the requested order. */
   readonly entries: readonly Entry[];
-  /** Pass it as `after` to get the next page. It is the last key of this page, or `undefined` at the end of the range. */
+  /** The last key of this page, or `undefined` at the end of the range. Pass it as `after` to get the next page. */
   readonly next: string | undefined;
   /** Whether there is a next page. */
   readonly more: boolean;
@@ -58,7 +58,7 @@ export function rangeQuery(range: RangeOptions, base: string = ""): RangeQuery {
   return { type: "range", start, end, limit, reverse };
 }
 
-/** Removes the prefix `base` from the keys. */
+/** Builds a page from the entries, and removes the prefix `base` from their keys. */
 export function pageOf<Entry extends { readonly key: string }>(
   found: readonly Entry[],
   more: boolean,
@@ -68,7 +68,7 @@ export function pageOf<Entry extends { readonly key: string }>(
   return { entries, next: more ? entries.at(-1)?.key : undefined, more };
 }
 
-/** Yields the entries of all pages. It reads a page when the caller has taken all of the page before. */
+/** Yields the entries of all pages. Reads the next page only when the caller has consumed the previous page. */
 export async function* allPages<Entry>(
   range: ScanOptions,
   limit: number,

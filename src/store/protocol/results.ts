@@ -36,31 +36,31 @@ type StatusForJobs =
   | "updated"
   /** The queue has the maximum number of waiting and delayed jobs, or the topic has 100 queues. Nothing has changed. */
   | "full"
-  /** The number of the worker was used before. */
+  /** The worker's request number was used before. */
   | "refused"
   /** There is no job with this id. */
   | "not-found";
 
-/** Tells when a key expires. */
+/** The remaining lifetime of a key. */
 export interface Lifetime {
   /**
    * The rest of the key's lifetime in milliseconds, at least 1. It does not depend on the clock of the caller. It is missing if the key is
-   * permanent or belongs to a lease, and until the cluster has format version 2.
+   * permanent or belongs to a lease. It is always missing in format version 1.
    */
   readonly expiresInMs?: number;
 }
 
-/** The result of an operation on a single key. It has the lifetime after a `get`, an `increment` or an `expire`. */
+/** The result of an operation on a single key. For `get`, `increment` and `expire`, it includes the key's remaining lifetime. */
 export interface KvOperationResult<Value = StoredValue> extends Lifetime {
   readonly status: KeyStatus;
   /**
-   * The value before the operation, or `undefined` if the key did not exist. A successful operation returns it only if
-   * its option `previous` is set, except for `get` and `increment`, which always return it. `undefined` if a lease was the problem.
+   * The value before the operation, or `undefined` if the key did not exist. `get` and `increment` always return it. Other successful
+   * operations return it only if their option `previous` is set. It is `undefined` if the operation failed because of its lease.
    */
   readonly previous: VersionedValue<Value> | undefined;
 }
 
-/** The result of a command for jobs, if it differs from those of operations on keys. */
+/** The result of a job command whose status is not a `KeyStatus`. */
 interface KvJobResult {
   readonly status: StatusForJobs;
   readonly previous: undefined;
@@ -112,7 +112,7 @@ export interface KvConflict<Value = StoredValue> {
   readonly status: "conflict";
   /** Position of the first condition in `when` that did not hold, starting at 0. */
   readonly failedAt: number;
-  /** The value of its key before the transaction, or `undefined` if the key did not exist. */
+  /** The value of the failed condition's key before the transaction, or `undefined` if the key did not exist. */
   readonly current: VersionedValue<Value> | undefined;
   /** The result of each operation of `else`, in order. */
   readonly results: readonly OperationResult<Value>[];

@@ -1,4 +1,4 @@
-/** The commands for schedules and appointments. */
+/** The commands for schedules, and for appointments (jobs that are due at a wall-clock time). */
 
 import { integer, oneOf, optional } from "../../raft/util/check-options.ts";
 import { arrayOf, fields } from "../../raft/codec/rules.ts";
@@ -12,13 +12,13 @@ import type { Bare } from "./results.ts";
 /** The last millisecond of the year 9999. Later moments would have a longer text in the id of a job. */
 const MAX_TIME = 253_402_300_799_999;
 
-/** The name and the time of an occurrence are the id of its job. */
+/** The rule for the name of a schedule. It leaves room for a time, because a job's id is the name plus the time of the occurrence. */
 const name = nameAfter("/2030-01-01T00:00:00.500Z");
 
 const settings = {
   /** A cron expression, unless the schedule has `everyMs`. Only clients and the leader read it; see `cron.ts`. */
   cron: optional(textUpTo(1_000)),
-  /** Members accept every text, because time zone data differs between versions of Node. */
+  /** The name of the time zone. Members accept any text here, because time zone data differs between versions of Node. */
   timeZone: textUpTo(1_000),
   queue: queueRule,
   /** The data of each job. */
@@ -27,24 +27,24 @@ const settings = {
   overlap: oneOf("skip", "allow"),
   /** Maximum delay in milliseconds with which a missed occurrence still adds a job. */
   catchUpMs: integer(0, MAX_DELAY_MS),
-  /** The schedule occurs whenever the number of milliseconds since 1970 is a multiple of this. */
+  /** Interval in milliseconds. The schedule occurs whenever the time since 1970 is a multiple of the interval. */
   everyMs: optional(integer(1_000, MAX_DELAY_MS)),
 };
 
 /** The leader's decision about one schedule. */
 const step = {
   name,
-  /** The revision that the leader has seen. If the schedule has another one now, the step has no effect. */
+  /** The revision of the schedule that the leader saw. The step has no effect if the revision has changed since. */
   revision: integer(1),
   /** The occurrence that adds a job now, if there is one. All moments are in milliseconds since 1970. */
   occurrence: optional(integer(0, MAX_TIME)),
   next: integer(0),
-  /** The latest occurrence that has passed since the previous step and adds no job. */
+  /** The latest occurrence that was missed since the previous step. It adds no job. */
   missed: optional(integer(0, MAX_TIME)),
 };
 
 export const scheduleCommands = {
-  /** Creates or changes a schedule. If it already has these settings, nothing happens. The status is "full" beyond 10,000 schedules. */
+  /** Creates or changes a schedule. Has no effect if the settings are unchanged. Returns "full" if this would exceed 10,000 schedules. */
   "set-schedule": command({
     fields: { name, ...settings },
     problem: problemOfTimes,
@@ -57,7 +57,9 @@ export const scheduleCommands = {
     result: resultOf<Bare<"ok">>(),
     whenDiskIsFull: "accept",
   }),
-  /** Starts the appointments that are due at this time of the wall clock, and carries out steps of schedules. Only the leader sends it. */
+  /**
+   * Makes the appointments due that have passed at the wall-clock `time`, and applies the `steps` of schedules. Only the leader sends it.
+   */
   clock: command({
     fields: { time: integer(0), steps: optional(arrayOf(fields(step), 10_000)) },
     result: resultOf<Bare<"ok">>(),
@@ -65,7 +67,7 @@ export const scheduleCommands = {
   }),
 };
 
-/** Returns the problem unless a schedule has exactly one of the two settings. */
+/** Returns an error text unless the schedule has exactly one of `cron` and `everyMs`. */
 export function problemOfTimes({
   cron,
   everyMs,
@@ -90,11 +92,11 @@ export interface ScheduleStatus extends Omit<ScheduleSettings, "data"> {
   readonly name: string;
   /** The last occurrence that has added a job. */
   readonly last: number | undefined;
-  /** The next occurrence. `undefined` until the leader has computed it. If the settings have changed since, it is that of the old ones. */
+  /** The next occurrence, or `undefined` until the leader has computed it. Right after a change, it can still follow the old settings. */
   readonly next: number | undefined;
-  /** Number of occurrences that have added no job. Those that were missed in a row count as one. */
+  /** Number of occurrences that have added no job. Consecutive missed occurrences count as one. */
   readonly skipped: number;
-  /** The latest of these occurrences. */
+  /** The latest occurrence that added no job, and the reason. */
   readonly lastSkipped: { readonly at: number; readonly reason: SkipReason } | undefined;
   /** Whether the latest occurrence has added no job so far, because the queue is full. */
   readonly isQueueFull: boolean;

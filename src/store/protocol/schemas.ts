@@ -34,10 +34,10 @@ export type OutputOf<Schema extends StandardSchema> = NonNullable<
   Schema["~standard"]["types"]
 >["output"];
 
-/** Returns the output of a schema. Throws `RAFT_INVALID_COMMAND` with `issues`. `name` is the subject of its message. */
+/** Returns the output of a schema. Throws `RAFT_INVALID_COMMAND` with `issues`. The error message refers to the data as `name`. */
 export type Parse = (name: string, data: unknown) => unknown;
 
-/** Maximum number of issues in an error and in its message, and maximum length of each text in them. */
+/** Maximum number of issues in an error, maximum number of issues in its message, and maximum length of each text in an issue. */
 const MAX_ISSUES = 20;
 const MAX_NAMED_ISSUES = 5;
 const MAX_TEXT_LENGTH = 200;
@@ -49,7 +49,7 @@ const schemaRule = must(
     typeof (value as Partial<StandardSchema> | null)?.["~standard"]?.validate === "function",
 );
 
-/** Returns `undefined` if there is no schema. Throws `RAFT_INVALID_OPTION`. */
+/** Returns a function that checks data with the schema, or `undefined` if there is no schema. Throws `RAFT_INVALID_OPTION`. */
 export function parserOf(schema: unknown): Parse | undefined {
   if (schema === undefined) return undefined;
   throwIfInvalid(schemaRule("the schema", schema));

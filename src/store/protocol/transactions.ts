@@ -13,12 +13,12 @@ import type { TransactionResult } from "./results.ts";
 export const MAX_TRANSACTION_ITEMS = 1024;
 
 /**
- * Maximum total length of the values that the keys of a transaction have before it, in bytes or characters. The command of a machine, and the
- * writes of a job, have the same limit. It applies from format version 2 on.
+ * Maximum total length of the existing values of the keys that a transaction reads or writes, in bytes or characters. The same limit
+ * applies to the command of a machine and to the writes of a job. Format version 1 has no limit.
  */
 export const MAX_TOUCHED_LENGTH: number = 16 * 2 ** 20;
 
-/** Says why a command exceeds this limit. The text is replicated as the reason of a failed job. */
+/** The error text for a command that exceeds `MAX_TOUCHED_LENGTH`. The text is replicated as the reason of a failed job. */
 export const TOUCHES_TOO_MUCH =
   "the keys that are read or written together must have values of at most 16 MiB: use fewer keys at a time";
 
@@ -49,7 +49,7 @@ export const transactionCommands = {
 /** A transaction in the log. */
 export type TransactionCommand = CommandIn<typeof transactionCommands>;
 
-/** Returns the strictest advice for any of the operations while a disk is full. */
+/** Returns how to treat a list of operations while a disk is full: the strictest advice of any operation applies. */
 export function adviceForAll(all: readonly TransactionOperation[]): FullDiskAdvice {
   const advice = new Set(all.map((operation) => adviceIn(operations, operation)));
   if (advice.has("refuse")) return "refuse";

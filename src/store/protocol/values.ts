@@ -9,12 +9,15 @@ import type { KvValue } from "./plain-types.ts";
 export type { KvValue, Plain, PlainResult, Writable } from "./plain-types.ts";
 
 /**
- * A value as commands, tables and results hold it. Strings, numbers and bytes stand for themselves. All other data is a text that members
- * never parse, so they never hold an object of an application.
+ * A value in the form that commands, tables and results use. Strings, numbers and bytes are kept unchanged. All other data is encoded as a
+ * text that members never parse, so members never hold an application's objects.
  */
 export type StoredValue = string | number | Uint8Array | StoredText;
 
-/** An array, an object, a date, a boolean or `null`. This is an interface, so that the compiler does not take it for a `KvValue`. */
+/**
+ * An array, an object, a date, a boolean or `null`, encoded as text. As an interface, this type cannot be mistaken for a `KvValue` by the
+ * compiler.
+ */
 interface StoredText {
   /** See `plain-data.ts`. */
   readonly json: string;
@@ -45,8 +48,9 @@ export function keyFrom(value: unknown): string {
 const CANONICAL = { isSorted: true, maxLength: MAX_VALUE_LENGTH };
 
 /**
- * Converts plain data to a value that shares nothing with it. The fields of objects are sorted, so equal data gives the same value, whatever
- * the order of its fields. Throws a `TypeError` if the data is too large or not plain. Its message has the path, which begins with `name`.
+ * Converts plain data to a stored value that shares no memory with the data. Sorts the fields of objects, so that equal data always gives
+ * the same value. Throws a `TypeError` if the data is too large or not plain. The error message has the path of the invalid part, beginning
+ * with `name`.
  */
 export function toStored(data: unknown, name: string = "value"): StoredValue {
   if (typeof data === "string" || typeof data === "number") return valueFrom(data);
@@ -77,7 +81,7 @@ export function sameValue(left: StoredValue, right: StoredValue): boolean {
   return isStoredText(left) && isStoredText(right) ? left.json === right.json : left === right;
 }
 
-/** Returns a value that the state can keep. Bytes in a command are a view of the log entry. */
+/** Returns a copy of a value that is safe to keep in the state. The bytes in a command are only a view of the log entry. */
 export function copyOf(value: StoredValue): StoredValue {
   // MessagePack does not keep the sign of 0, so the state has none.
   if (typeof value !== "object") return value === 0 ? 0 : value;
@@ -88,7 +92,7 @@ export function isStoredText(value: unknown): value is StoredText {
   return isObject(value) && !(value instanceof Uint8Array) && typeof value["json"] === "string";
 }
 
-/** Returns a stored value. Throws a `TypeError` if it is invalid. */
+/** Checks that the argument is a valid `StoredValue`, and returns it. Throws a `TypeError` otherwise. */
 export function valueFrom(value: unknown): StoredValue {
   if (typeof value === "number") {
     if (!Number.isFinite(value)) throw new TypeError(`a number must be finite, not ${value}`);
@@ -133,7 +137,7 @@ export function isWellFormed(value: unknown): value is string {
   return typeof value === "string" && value.isWellFormed();
 }
 
-/** Returns the exclusive end of the keys with this prefix. */
+/** Returns the exclusive upper bound of the range of keys with this prefix. */
 export function endOfPrefix(prefix: string): string {
   const last = prefix.charCodeAt(prefix.length - 1);
   // From here on, the next code unit can be a lone surrogate, or none at all.
@@ -145,7 +149,7 @@ export function isKey(value: unknown): value is string {
   return isWellFormed(value) && value !== "" && value.length <= MAX_KEY_LENGTH;
 }
 
-/** Requires a text that can be empty. */
+/** Returns a rule that accepts a well-formed text of 0 to `maxLength` characters. */
 export function textUpTo(maxLength: number): Rule<string> {
   const expected = `a text of at most ${maxLength} characters without a lone surrogate`;
   return must(expected, (value) => isWellFormed(value) && value.length <= maxLength);

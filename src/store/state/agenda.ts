@@ -1,14 +1,14 @@
-/** The names of queues or locks that a command must look at before it ends. There can be any number of them, so most go to a table. */
+/** The names of the queues or locks that a command must process before it ends. Names that do not fit into memory go to a table. */
 
 import type { Table } from "../../raft/interfaces/tables.ts";
 import type { Steps } from "../../raft/util/promises.ts";
 
-/** It is empty between two commands, and undoing an attempt does not change it. */
+/** A set of names to process. It is empty between commands, and undoing the changes of a transaction does not affect it. */
 export class Agenda {
   readonly #names = new Set<string>();
   readonly #maxInMemory: number;
   readonly #others: Table<true>;
-  /** No name in the table comes before this one. `undefined` if the table is empty. */
+  /** A lower bound for the names in the table. `undefined` if the table is empty. */
   #first: string | undefined;
 
   constructor(others: Table<true>, maxInMemory: number) {
@@ -27,7 +27,7 @@ export class Agenda {
     this.#first = "";
   }
 
-  /** Removes all names, and runs the steps of `handle` for each. These must add none. */
+  /** Removes all names, and runs the steps of `handle` for each. `handle` must not add names. */
   *takeAll(handle: (name: string) => Steps): Steps {
     while (!this.isEmpty) {
       for (const name of this.#names) yield* handle(name);

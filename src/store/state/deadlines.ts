@@ -5,7 +5,10 @@ import { keyOnlyCodec } from "./record-codecs.ts";
 
 /** Something that expires. */
 export interface Deadline {
-  /** The first cluster time in milliseconds at which it has expired. That of an appointment, or the end of a key by the wall clock, is in milliseconds since 1970. */
+  /**
+   * The first cluster time in milliseconds at which the item is expired. For appointments and the wall-clock deadlines of keys, it is in
+   * milliseconds since 1970 instead.
+   */
   readonly time: number;
   readonly kind: "key" | "lease" | "job" | "queue";
   readonly id: string;
@@ -16,7 +19,7 @@ const TIME_DIGITS = 16;
 
 export class Deadlines {
   readonly #table: Table<true>;
-  /** A lower bound. So `delete` need not search, and changes of the table can be undone. */
+  /** A lower bound for the next deadline. It need not be exact, so `delete` need not search, and changes of the table can be undone. */
   #next = Infinity;
 
   /** `table` is the name of the table. Deadlines that follow the wall clock have tables of their own. */
@@ -25,16 +28,16 @@ export class Deadlines {
   }
 
   /**
-   * Before this cluster time, nothing expires. `Infinity` if there are no deadlines. Members can have different values here, so
-   * no result may depend on it.
+   * A cluster time before which nothing expires, or `Infinity` if there are no deadlines. The value can differ between members, so no
+   * result may depend on it.
    */
   get next(): number {
     return this.#next;
   }
 
   /**
-   * Finds the next deadline. Must be called after the tables were opened or restored, because `next` would be too late. There must be none
-   * before `from`.
+   * Finds the next deadline. Must be called after the tables were opened or restored, because otherwise `next` could be too late. No
+   * deadline may be earlier than `from`.
    */
   load(from: number = 0): Promise<void> {
     return this.#findFrom(from);
@@ -57,8 +60,8 @@ export class Deadlines {
   }
 
   /**
-   * Removes and returns everything that has expired at `time`, in order of time, kind and id. The caller can change deadlines
-   * between two steps: one that was deleted is not returned, and a new one that is due is. It must iterate to the end.
+   * Removes and returns everything that has expired at `time`, in order of time, kind and id. The caller must iterate to the end, and may
+   * change deadlines meanwhile. Deleted deadlines are skipped, and new deadlines are returned if they are due.
    */
   async *takeDue(time: number): AsyncGenerator<Deadline> {
     while (this.#next <= time) {
@@ -80,7 +83,7 @@ export class Deadlines {
     for await (const [key] of this.#table.range(range)) yield deadlineFrom(key);
   }
 
-  /** Finds the next deadline if there is none before `time`. A database takes long to skip records that were just deleted. */
+  /** Finds the first deadline at or after `time`. The search starts there because a database is slow to skip recently deleted records. */
   async #findFrom(time: number): Promise<void> {
     this.#next = Infinity;
     for await (const [key] of this.#table.range({ start: sortable(time) })) {

@@ -2,8 +2,8 @@
  * The format version of the store. It is replicated, and decides which commands exist. So all members treat a command in the same
  * way, even while some of them run an older build.
  *
- * When all members support the next version, the leader proposes the command `format`, which raises the version. From then on, the
- * log and the state can contain data that older builds do not know. These builds refuse both, and keep their own data.
+ * When all members support the next version, the leader proposes the command `format`, which raises the version. From then on, the log and
+ * the state can contain data that older builds do not know. Older builds refuse such a log or state, and keep their own data.
  */
 
 import { RaftError } from "../../raft/errors.ts";

@@ -51,7 +51,10 @@ export class Keys {
     this.expiries = new Expiries(tables, deadlines, leases, format);
   }
 
-  /** Must be called after the tables were opened or restored. Forgets the changes that were not taken. */
+  /**
+   * Reloads the expiries, and discards changes that `takeChanges` has not returned. Must be called after the tables were opened or
+   * restored.
+   */
   load(): void {
     this.expiries.load();
     this.#changes.take();
@@ -156,16 +159,19 @@ function ok(previous: VersionedValue | undefined): KvOperationResult {
   return previous === undefined ? OK : { status: "ok", previous };
 }
 
-/** The reason why a key expires. It has either a deadline or a lease. */
+/** Describes when a key expires: either at a deadline or when a lease ends. */
 export interface KeyExpiry {
   /** The first cluster time at which the key has expired. */
   readonly deadline: number | undefined;
   readonly lease: LogIndex | undefined;
-  /** The deadline in milliseconds since 1970, if the clocks agreed at the write. The earlier one of the two ends the key. */
+  /**
+   * The deadline in milliseconds since 1970, if the clocks agreed at the write. The key expires at `deadline` or `end`, whichever comes
+   * first.
+   */
   readonly end?: number | undefined;
 }
 
-/** Key of the only record in the table of the total. Without a record, the total is 0. */
+/** Key of the record that counts the expiring keys. Without that record, the count is 0. */
 const TOTAL = "total";
 
 /** The keys that expire, either at a time or together with a lease. Permanent keys have no record here. */
@@ -209,7 +215,7 @@ export class Expiries {
     return this.#total > 0 && this.#expiries.get(key) !== undefined;
   }
 
-  /** Returns the rest of a key's lifetime at a cluster time and at the same time of the wall clock, if that is known. */
+  /** Returns the remaining lifetime of a key at the cluster time `time`. `wallTime` is the same moment on the wall clock, if known. */
   lifetimeOf(
     key: string,
     time: number,
@@ -224,8 +230,8 @@ export class Expiries {
   }
 
   /**
-   * Returns the first cluster time at which an entry without a stamp ends a key that expires. Returns 0 if it belongs to a lease, or if
-   * `lifetimeOf` is only an estimate, because the wall time is unknown.
+   * Returns the first cluster time at which an entry without a wall-time stamp makes this key expire. Returns 0 if the key belongs to a
+   * lease. Also returns 0 if the wall time is unknown, because `lifetimeOf` is then only an estimate.
    */
   safeUntil(key: string, wallTime: number | undefined): number {
     const { deadline = 0, end = Infinity } = this.#expiries.get(key) ?? {};
@@ -238,7 +244,7 @@ export class Expiries {
     return wallTime >= (this.#expiries.get(key)?.end ?? Infinity);
   }
 
-  /** Like `isOverdue`, for any of the keys that `isRead` accepts. */
+  /** Returns whether any key that `isRead` accepts is overdue. Also returns true if too many keys are overdue to check them all. */
   async hasOverdue(isRead: (key: string) => boolean, wallTime: number): Promise<boolean> {
     let count = 0;
     for await (const { id } of this.ends.due(wallTime))
@@ -247,8 +253,8 @@ export class Expiries {
   }
 
   /**
-   * Replaces the expiry of a key. Without one, the key becomes permanent. Returns "lost" or "full" if the key cannot belong to the
-   * lease, and changes nothing then.
+   * Replaces the expiry of a key. Without `ttlMs` and `lease`, the key becomes permanent. If the key cannot be attached to the lease,
+   * changes nothing and returns "lost" or "full".
    */
   replace(key: string, { ttlMs, lease }: Expiry, moment: Moment): "ok" | "lost" | "full" {
     if (lease !== undefined) {
@@ -272,7 +278,7 @@ export class Expiries {
     this.#count(1);
   }
 
-  /** Removes the expiry of a key, if it has one. The key keeps belonging to the lease `kept`. */
+  /** Removes the expiry of a key, if it has one. If the key belongs to the lease `kept`, it stays attached. */
   #forget(key: string, kept: LogIndex | undefined): void {
     const expiry = this.#total === 0 ? undefined : this.#expiries.get(key);
     if (expiry === undefined) return;
@@ -296,10 +302,10 @@ function deadlineOf(key: string, time: number): Deadline {
 
 const NONE: readonly KvChange[] = [];
 
-/** The changes of one command: the last one of each key. Their values stay in the table, because they could fill the memory. */
+/** Collects the last change of each key within one command. The values stay in the table, because they could fill the memory. */
 class LastChanges {
   readonly #valueOf: (key: string) => StoredValue | undefined;
-  /** The only change of most commands, which need no map. */
+  /** The first change. Most commands have only this change, so they need no map. */
   #first: KvChange | undefined;
   /** The types of all changes, if there is more than one. */
   #all: Map<string, KvChange["type"]> | undefined;

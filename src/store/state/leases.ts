@@ -1,6 +1,7 @@
 /**
- * Leases: a client renews its lease as long as it is alive. What belongs to a lease is released when the lease ends. Leases are
- * replicated state. So a lease only ends when a command is applied: one that ends it, or any command whose time has reached the deadline.
+ * Leases: a client renews its lease as long as it is alive. What belongs to a lease is released when the lease ends. Leases are replicated
+ * state. So a lease only ends when a command is applied. That command either ends the lease explicitly, or has a time at or after the
+ * lease's deadline.
  */
 
 import type { LogIndex } from "../../raft/core/types.ts";
@@ -20,13 +21,13 @@ import type { Moment } from "./moment.ts";
 import { keyOnlyCodec, plainCodec } from "./record-codecs.ts";
 import type { UndoableTables } from "./undoable-tables.ts";
 
-/** Maximum `epoch` of a lease, because a wall clock can be wrong. All later moments are valid dates, too. */
+/** Maximum `epoch` of a lease, because a wall clock can be wrong. The limit is low enough that all later moments are still valid dates. */
 const MAX_EPOCH = 2 ** 52;
 
 /** Something that belongs to a lease. */
 export interface Reference {
   readonly kind: "key" | "lock" | "worker";
-  /** Identifies it among all things of its kind that belong to the same lease. */
+  /** Identifies the key, lock request or worker. It is unique per kind and lease. */
   readonly reference: string;
 }
 
@@ -43,9 +44,9 @@ interface Lease extends LeaseHolder, Pick<GrantLeaseCommand, "ttlMs"> {
   readonly owner?: string;
   /** The name of the operator that was granted the lease. */
   readonly operator?: string;
-  /** The queue that holds the workers of this lease; see `jobs/suspects.ts`. */
+  /** The queue that has reserved the workers of this lease to run a suspect job alone; see `jobs/suspects.ts`. */
   readonly heldBy?: string | undefined;
-  /** Number of references. */
+  /** Number of keys, lock requests and workers that belong to the lease. */
   readonly references: number;
   /** Request numbers that were used or will not be used any more. The first range begins with 0. */
   readonly usedNumbers: NumberSet;
@@ -107,19 +108,19 @@ export class Leases {
     return this.#leases.get(String(id));
   }
 
-  /** Returns the queue that holds the workers of a lease, if there is one. */
+  /** Returns the queue that has reserved the workers of a lease for a suspect job, if any. */
   heldBy(id: LogIndex): string | undefined {
     return this.#leases.get(String(id))?.heldBy;
   }
 
-  /** Has no effect if the lease has ended. */
+  /** Sets or clears the queue that has reserved the workers of a lease. Has no effect if the lease has ended. */
   setHeldBy(id: LogIndex, heldBy: string | undefined): void {
     const lease = this.#leases.get(String(id));
     if (lease !== undefined) this.#leases.set(String(id), { ...lease, heldBy });
   }
 
   /**
-   * Uses the number of a request. Returns false if it was used before, or if the lease has ended. So an old copy of a command is
+   * Marks a request number as used. Returns false if it was used before, or if the lease has ended. So an old copy of a command is
    * recognized, however late it arrives.
    *
    * Numbers can arrive in any order. But if there are more than 64 gaps between them, the numbers in the lowest gap count as used.
@@ -132,8 +133,8 @@ export class Leases {
   }
 
   /**
-   * Uses the number of a request, and makes something new belong to the lease. Returns "used" if the number was used before. Otherwise
-   * returns the same as `attach`, but is much faster, because it does not search for the reference in the database.
+   * Marks a request number as used, and attaches a new reference to the lease. Returns "used" if the number was used before, and otherwise
+   * the same as `attach`. This is much faster than `attach`, because it does not look up the reference in the database.
    */
   attachNew(
     id: LogIndex,
@@ -155,8 +156,8 @@ export class Leases {
   }
 
   /**
-   * Makes something belong to a lease. Returns "lost" if the lease has ended, and "full" if 20,000 other things belong to it. Has no
-   * effect if it already belongs to the lease.
+   * Attaches a key, lock request or worker to a lease. Returns "lost" if the lease has ended, and "full" if the lease already has 20,000
+   * other references. Has no effect if the reference is already attached.
    */
   attach(id: LogIndex, kind: Reference["kind"], reference: string): "ok" | "lost" | "full" {
     const lease = this.#leases.get(String(id));
@@ -169,7 +170,7 @@ export class Leases {
     return "ok";
   }
 
-  /** Has no effect if the reference does not belong to the lease, or if the lease has ended. */
+  /** Removes a reference from a lease. Has no effect if the reference does not belong to the lease, or if the lease has ended. */
   detach(id: LogIndex, kind: Reference["kind"], reference: string): void {
     const lease = this.#leases.get(String(id));
     const key = `${id}/${kind}/${reference}`;
@@ -190,7 +191,7 @@ export class Leases {
     }
   }
 
-  /** Returns a part of the list of leases. Counting takes time, so the part ends when its leases have 20,000 references or more. */
+  /** Returns a page of leases. Counting references takes time, so the page ends as soon as its leases have 20,000 references in total. */
   async list({ after, limit }: LeaseQuery): Promise<AnswerOfLeases> {
     const leases: KvListedLease[] = [];
     const start = after === undefined ? undefined : `${after}\0`;
@@ -232,7 +233,7 @@ function referenceFrom(key: string): Reference {
   return { kind, reference: key.slice(kindEnd + 1) };
 }
 
-/** The first number of a range, the number after its last one, the first number of the next range, and so on. */
+/** A set of numbers, stored as the bounds of its ranges: `[start, end, start, end, ...]`. Each `end` is exclusive. */
 export type NumberSet = readonly number[];
 
 export function hasNumber(set: NumberSet, number: number): boolean {
@@ -252,7 +253,7 @@ export function withNumbers(set: NumberSet, start: number, end: number): NumberS
   return [...before, ...after];
 }
 
-/** Returns the set without its lowest gap. */
+/** Returns a copy of the set in which the lowest gap is filled. */
 export function withoutLowestGap(set: NumberSet): NumberSet {
   return set.filter((_, at) => at !== 1 && at !== 2);
 }

@@ -1,4 +1,4 @@
-/** Lists of records that refer to each other. So each step takes constant time, however long a list is. */
+/** Doubly linked lists of table records. Each operation takes constant time, however long the list is. */
 
 /** The keys of the first and the last record. */
 export interface LinkedList {
@@ -42,7 +42,7 @@ export function removeFrom(
   else relink(next, "previous", previous);
 }
 
-/** Gives the place of a record to another one. The caller must save the links in that record. */
+/** Replaces the record `former` in the list with the record `key`. The caller must save the links in the new record. */
 export function replaceIn(
   list: LinkedList,
   [former, key]: readonly [string, string],

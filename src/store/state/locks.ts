@@ -33,7 +33,7 @@ export interface Lock extends LinkedList {
   token: LogIndex;
   /** Maximum number of holders in the mode "read". */
   permits: number | undefined;
-  /** Number of waiting requests. They are the list. */
+  /** Number of waiting requests. They form the linked list from `first` to `last`. */
   waiters: number;
 }
 
@@ -51,7 +51,7 @@ export class Locks {
   readonly #requests: Table<LockRequest>;
   readonly #leases: LeasesOfLocks;
   readonly #onChange: (request: RequestId) => void;
-  /** Names of the locks of which `removeReference` has removed a request. */
+  /** Names of the locks that lost a request in `removeReference` and still have waiting requests. */
   readonly #released: Agenda;
   readonly #tables: UndoableTables;
 
@@ -109,8 +109,8 @@ export class Locks {
   }
 
   /**
-   * Removes what `Leases.end` has returned for a lease. Call `grantReleased` when all leases that end at this moment are removed.
-   * Otherwise, one of them could get a lock, or share it with another request.
+   * Removes a lock request of a lease that has ended. `reference` comes from `Leases.end`. Call `grantReleased` only after all leases that
+   * end at this moment are removed. Otherwise, an ending lease could get a lock, or share it with another request.
    */
   removeReference(lease: LogIndex, reference: string): void {
     const nameAt = reference.indexOf("/") + 1;
@@ -140,8 +140,8 @@ export class Locks {
   }
 
   /**
-   * Returns holders and waiting requests, sorted only by the name of the lock. If there are fewer than `limit`, these were the last
-   * ones.
+   * Returns holders and waiting requests, sorted only by the name of the lock. A result with fewer than `limit` entries marks the end of
+   * the list.
    */
   async list({ name, after, limit }: LockQuery): Promise<readonly LockEntry[]> {
     const entries: LockEntry[] = [];
@@ -180,7 +180,7 @@ export class Locks {
     lock.waiters -= 1;
   }
 
-  /** Removes a request. If this frees the lock, grants it to the next ones. Returns false if there is no such request. */
+  /** Removes a request. If this frees the lock, grants it to the next requests. Returns false if there is no such request. */
   #release(id: RequestId, moment: Moment): boolean {
     const lock = this.#remove(id);
     if (lock === undefined) return false;

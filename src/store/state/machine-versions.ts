@@ -1,4 +1,4 @@
-/** The versions of machines that are in force. They only rise. `member/machines/deployment.ts` decides when. */
+/** The versions of machines that are in force. Versions only increase. `member/machines/deployment.ts` decides when to raise them. */
 
 import type { Table, Tables } from "../../raft/interfaces/tables.ts";
 import type { KvCommand } from "../protocol/commands.ts";
@@ -10,7 +10,7 @@ import { plainCodec } from "./record-codecs.ts";
 const KEY = "all";
 
 export class VersionsInForce {
-  /** In the order in which they came into force. Each change replaces the map. */
+  /** The versions, in the order in which they came into force. Each change replaces the map. */
   all: Versions = new Map();
   readonly #table: Table<string>;
 
@@ -23,12 +23,14 @@ export class VersionsInForce {
     this.all = versionsIn(this.#table.get(KEY) ?? "");
   }
 
-  /** Returns 0 if no version of the machine is in force. */
+  /** Returns the version of the machine that is in force, or 0 if there is none. */
   of(machine: string): number {
     return this.all.get(machine) ?? 0;
   }
 
-  /** Ignores the versions that are not higher, because a leader may have missed an entry of the former one. */
+  /**
+   * Raises the versions in force. Ignores versions that are not higher, because a leader may have missed an entry of the previous leader.
+   */
   raise(text: string): void {
     const higher = [...versionsIn(text)].filter(([name, version]) => version > this.of(name));
     const others = [...this.all].filter(([name]) => !higher.some(([each]) => each === name));

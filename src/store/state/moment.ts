@@ -3,7 +3,7 @@
 import type { LogIndex } from "../../raft/core/types.ts";
 import type { CommandType, KvCommand, ResultOf } from "../protocol/commands.ts";
 
-/** When a command is applied. It is the same on every member. */
+/** The log index and the time of a command. Both are the same on every member. */
 export interface Moment {
   readonly index: LogIndex;
   /** Cluster time in milliseconds. */
@@ -19,7 +19,7 @@ export type Handlers<Types extends CommandType = CommandType> = {
 };
 
 /**
- * Returns the first cluster time at which `durationMs` have passed for certain. It is one more than the sum, because cluster time is
+ * Returns the first cluster time at which `durationMs` has certainly passed. The result is `time + durationMs + 1`, because cluster time is
  * rounded down.
  */
 export function timeAfter({ time }: Moment, durationMs: number): number {

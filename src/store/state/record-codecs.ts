@@ -9,8 +9,8 @@ import { lengthOf } from "../protocol/values.ts";
 import type { StoredValue } from "../protocol/values.ts";
 
 /**
- * Returns the codec of a table whose records are plain data, with the names of their fields. `sizeOf` runs twice for each change, so records that
- * change with each job have a faster one. It must count all texts and lists that can be long.
+ * Returns a codec that stores records as plain data, including their field names. `sizeOf` runs twice per change, so pass a faster function
+ * for records that change with every job. That function must count all texts and lists that can be long.
  */
 export function plainCodec<Value>(
   sizeOf: (value: Value) => number = roughSizeOf,
@@ -24,7 +24,7 @@ export function lengthOfAll(texts: readonly (string | undefined)[]): number {
   return length;
 }
 
-/** Leaves out the names of the fields, because a store can have very many keys. */
+/** The codec for the values of keys. It leaves out the field names, because a store can have very many keys. */
 export const versionedValueCodec: ValueCodec<VersionedValue> = {
   encode: ({ value, index }) => encode([value, index]),
   decode(bytes) {
@@ -34,7 +34,7 @@ export const versionedValueCodec: ValueCodec<VersionedValue> = {
   sizeOf: ({ value }) => lengthOf(value),
 };
 
-/** For records that have a key, but no value. */
+/** The codec for records that have a key, but no value. */
 export const keyOnlyCodec: ValueCodec<true> = {
   encode: () => new Uint8Array(0),
   decode: () => true,

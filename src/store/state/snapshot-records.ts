@@ -8,7 +8,7 @@ import { versionsIn } from "../protocol/machine-versions.ts";
 import type { Versions } from "../protocol/machine-versions.ts";
 import { RaftError } from "../../raft/errors.ts";
 
-/** Returns the chunks of a snapshot, from their start at each call. */
+/** A function that returns the chunks of a snapshot. Each call starts again at the first chunk. */
 export type Snapshot = () => AsyncIterable<Uint8Array>;
 
 /** Yields the encoded records of one table, in the order of their keys. */
@@ -21,7 +21,7 @@ export async function* recordsOf(snapshot: Snapshot, name: string): AsyncGenerat
     }
 }
 
-/** The small records of a snapshot, and the size of each table. */
+/** A summary of a snapshot: the machine versions, the origin of the wall time, and the number of records in each table. */
 export interface Overview {
   readonly versions: Versions;
   /** The wall time minus the cluster time, if the clocks agreed. */

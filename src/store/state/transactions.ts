@@ -37,7 +37,7 @@ export interface TransactionState {
   readonly tables: UndoableTables;
 }
 
-/** The results of the operations that were executed, and that of the one that has failed, if any. */
+/** The results of the operations that were executed, and the result of the operation that failed, if any. */
 interface Executed {
   readonly results: readonly OperationResult[];
   readonly cause: OperationResult | undefined;
@@ -57,7 +57,7 @@ export function* executeTransaction(
     : { status: "conflict", ...conflict, results };
 }
 
-/** Executes the effects of a command of a machine. Its result or its error counts only if its reads are current, too. */
+/** Applies the effects of a machine's command. If a key that the command read has changed, returns `AGAIN`, even if the command threw. */
 export function* executeEffects(
   { reads, operations, outcome, job }: KvCommand<"effects">,
   moment: Moment,
@@ -96,7 +96,10 @@ export function* executeForJob(
   return cause && operation && refusalOf(operation, cause);
 }
 
-/** The text is replicated, because it is the reason of a failed job. So a change of it needs a new format version. */
+/**
+ * Returns a text that says why an operation was refused. The text is replicated as the reason of a failed job, so changing it needs a new
+ * format version.
+ */
 export function refusalOf(operation: TransactionOperation, cause: OperationResult): string {
   const { type } = operation;
   const target = { publish: "topic", enqueue: "queue" }[type as string] ?? "key";

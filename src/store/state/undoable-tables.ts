@@ -2,8 +2,8 @@
  * Tables whose latest changes can be undone, and that keep the memory of a command within bounds. A transaction changes the records directly, in
  * any number of tables. If one of its operations fails, all of its changes are undone.
  *
- * A command can touch any number of records, for example if they expire. So each loop over records calls `makeRoom`. Members can differ in when
- * it pauses, so no result may depend on that.
+ * A command can touch any number of records, for example if they expire. So each loop over records calls `makeRoom`. That call pauses at
+ * different points on different members, so no result may depend on the pauses.
  */
 
 import type { KeyRange, Table, Tables, ValueCodec } from "../../raft/interfaces/tables.ts";
@@ -91,7 +91,7 @@ export class UndoableTables implements Tables {
     return memory.isFull ? memory.spill() : this.#pause();
   }
 
-  /** Calls a function after each attempt that was undone. It must correct what its owner knows about the tables. */
+  /** Registers a function to call after each undone `attempt`. The function must refresh whatever its owner has cached from the tables. */
   onUndo(reload: () => void): void {
     this.#afterUndo.push(reload);
   }
@@ -126,13 +126,16 @@ interface NamedTable<Value = unknown> {
   readonly table: Table<Value>;
 }
 
-/** The values that records had before the attempt that is running. */
+/** Remembers the values that records had before the current `attempt`, so that its changes can be undone. */
 class UndoLog {
   readonly #tables: Tables;
   readonly #byName = new Map<string, NamedTable>();
   /** The former values for each table. `undefined` if there is no attempt. */
   #former: Map<NamedTable, Map<string, unknown>> | undefined;
-  /** Takes the former values of a large attempt, by table and key: the byte 1 and the record, or nothing. It is empty between two commands. */
+  /**
+   * Holds the former values of a large attempt, by table and key. A value is the byte 1 followed by the record, or is empty if the record
+   * did not exist. This table is empty between commands.
+   */
   readonly #moved: Table<Uint8Array>;
   #hasMoved = false;
 
@@ -151,7 +154,9 @@ class UndoLog {
     this.#former = new Map();
   }
 
-  /** Notes a record that is about to be changed. Keeps only its first value, because a thousand large ones would fill the memory. */
+  /**
+   * Remembers the value of a record before it changes. Keeps only the first value, because a thousand large values would fill the memory.
+   */
   note(named: NamedTable, key: string): void {
     if (this.#former === undefined) return;
     const values = this.#former.get(named) ?? new Map<string, unknown>();
@@ -159,7 +164,7 @@ class UndoLog {
     this.#former.set(named, values.set(key, named.table.get(key)));
   }
 
-  /** Moves the former values to a table, which can take them to the disk. */
+  /** Moves the former values to a table, which can spill them to disk. */
   moveToTable(): void {
     for (const [{ name, codec }, values] of this.#former ?? []) {
       for (const [key, value] of values) {
@@ -172,7 +177,7 @@ class UndoLog {
     this.#former?.clear();
   }
 
-  /** Ends the attempt. Unless it is done, restores the former values. */
+  /** Ends the attempt. If `isDone` is false, restores the former values. */
   end(isDone: boolean, makeRoom: () => Promise<void> | undefined): Promise<void> | undefined {
     for (const [{ table }, values] of isDone ? [] : (this.#former ?? []))
       for (const [key, value] of values) restore(table, key, value);
@@ -233,8 +238,8 @@ class UndoableTable<Value> implements Table<Value> {
 }
 
 /**
- * The records of a table that change several times within a few commands. They are changed in place, and written to the table once.
- * So all functions that change a record see the changes of the others.
+ * Mutable copies of the records of a table that change several times within a few commands. The copies are changed in place and written to
+ * the table only once. All functions that change a record share its copy, so they see each other's changes.
  */
 export class Drafts<Value extends object> {
   readonly #table: Table<Value>;
@@ -267,7 +272,7 @@ export class Drafts<Value extends object> {
     return opened;
   }
 
-  /** Like `open`, for a record that another one refers to. Throws if it does not exist. */
+  /** Like `open`, for a record that must exist because another record refers to it. Throws if it does not exist. */
   linked(key: string): Value {
     return existing(key, this.open(key));
   }

@@ -1,15 +1,16 @@
 /**
- * The wall time of log entries. Cluster time stands still without a leader, so it cannot end a key on time. Each leader therefore stamps
- * its first commands with the origin: the agreed wall time minus the cluster time. The origin holds for all entries until the next stamp.
+ * The wall time of log entries. Cluster time stands still without a leader, so it cannot make a key expire on time. Each leader therefore
+ * stamps its first commands with the origin: the agreed wall time minus the cluster time. The origin holds for all entries until the next
+ * stamp.
  */
 
 import type { Table, Tables } from "../../raft/interfaces/tables.ts";
 import { plainCodec } from "./record-codecs.ts";
 
-/** Key of the records. There is no origin while the clocks do not agree. */
+/** The key of the only record in each table. The record of the origin is missing while the members' clocks disagree. */
 const ORIGIN = "origin";
 
-/** The origin that holds from a cluster time on. */
+/** An origin (wall time minus cluster time), and the cluster time from which it applies. */
 type Period = readonly [from: number, origin: number];
 
 /** The past origins, and the cluster time since which the clocks have not agreed. */
@@ -47,13 +48,16 @@ export class WallTime {
     return this.#origin === undefined ? undefined : Math.max(0, this.#origin + time);
   }
 
-  /** Returns the origin that held at a cluster time, so that its date does not move with later outages. `undefined` if the clocks have never agreed. */
+  /**
+   * Returns the origin that applied at a past cluster time, so that later outages do not shift the date of that time. Returns `undefined`
+   * if the clocks have never agreed.
+   */
   originOf(time: number): number | undefined {
     const { periods = [] } = this.#history ?? {};
     return (periods.findLast(([from]) => from <= time) ?? periods[0])?.[1] ?? this.#origin;
   }
 
-  /** Must be called with the stamp of a command, before the command is executed. Format version 1 has no history. */
+  /** Applies the stamp of a command. Must be called before the command is executed. Format version 1 keeps no history of origins. */
   onStamp(origin: number | undefined, time: number, formatVersion: number): void {
     if (origin === this.#origin) return;
     if (formatVersion > 1) this.#remember(origin, time);
@@ -76,7 +80,10 @@ export class WallTime {
   }
 }
 
-/** Drops the past period whose origin differs least from the one before it. So dates move as little as possible. */
+/**
+ * If there are too many periods, drops the past period whose origin is closest to the previous origin, so dates shift as little as
+ * possible.
+ */
 function withinLimit(periods: readonly Period[], max: number): readonly Period[] {
   if (periods.length <= max) return periods;
   const steps = periods

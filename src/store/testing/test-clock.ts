@@ -7,15 +7,20 @@ import type { Clock, Timer } from "../../raft/interfaces/clock.ts";
 // A test can replace the global functions, and also those of the module, by fake timers.
 const { setTimeout, clearTimeout } = timers;
 
-/** A timer of up to this number of milliseconds is a pause between two attempts, or collects a batch. A call can wait for it. */
+/**
+ * Maximum delay in milliseconds of a timer that counts as a pause. Such timers delay a retry or collect a batch, so a call may be waiting
+ * for them.
+ */
 const MAX_PAUSE_MS = 20;
 
-/** Runs the deferred callbacks of all clocks, and ends their pauses when there is nothing else to do. */
+/** Runs the deferred callbacks of all clocks, and fires their short timers (pauses) when there is nothing else to do. */
 export class TestLoop {
   readonly clocks: Set<TestClock> = new Set();
   /** The time of all wall clocks in milliseconds since 1970. */
   wallTime = 0;
-  /** Must be false while there is no leader. Otherwise a call would use up its time for attempts that cannot succeed. */
+  /**
+   * Whether short timers fire by themselves. Must be false while there is no leader, or calls would use up their time on futile retries.
+   */
   endsPauses = false;
   /** Called when there is nothing else to do. It can defer callbacks. */
   onIdle: () => void = () => undefined;
@@ -105,14 +110,14 @@ export class TestClock implements Clock {
     this.#jumpTo(this.#now + ms);
   }
 
-  /** Returns false if there is no pause. */
+  /** Jumps to the end of a pending short timer (a pause) and fires it. Returns false if there is no such timer. */
   endPause(): boolean {
     const pause = [...this.#timers].find(({ delayMs }) => delayMs <= this.#maxPauseMs);
     if (pause !== undefined) this.#jumpTo(pause.at);
     return pause !== undefined;
   }
 
-  /** Treats all timers as pauses from now on. */
+  /** Makes all timers fire by themselves from now on, as short timers do. */
   hurry(): void {
     this.#maxPauseMs = Infinity;
   }

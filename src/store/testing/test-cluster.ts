@@ -1,4 +1,4 @@
-/** `testCluster`: the store in memory and with a time of its own, for the tests of a service. */
+/** `testCluster`: an in-memory store with simulated time, for the tests of a service. */
 
 import { isDate } from "node:util/types";
 import { Calls } from "../../raft/client/calls.ts";
@@ -50,9 +50,9 @@ export interface TestCluster extends KvClient {
   /** Returns the time of the cluster in milliseconds since 1970. */
   now(): number;
   /**
-   * Lets a whole number of milliseconds pass, up to ten years, and skips those in which nothing happens. Jobs, schedules, TTLs and time limits
-   * that are due take effect in order. Time stands still while a handler runs, and the promise resolves when the handlers have ended. So
-   * `advance(0)` waits for the jobs that are due already. Clients keep their leases and sessions.
+   * Advances the cluster's time by a whole number of milliseconds, up to ten years. Idle periods are skipped. Jobs, schedules, TTLs and
+   * time limits that are due take effect in order. Time stands still while a handler runs, and the promise resolves when the handlers have
+   * ended. So `advance(0)` waits for the jobs that are due already. Clients keep their leases and sessions.
    */
   advance(ms: number): Promise<void>;
   /**
@@ -61,8 +61,9 @@ export interface TestCluster extends KvClient {
    */
   killLeader(): Promise<void>;
   /**
-   * Restarts one member after the other with these machines, like `killLeader`. With `members`, from 1 to 3, it restarts only so many, always
-   * beginning with the same one. So a new `version` comes into force with 2, and not with 1. Rejects with `RAFT_INVALID_OPTION`.
+   * Restarts the members one after the other with these machines, like `killLeader`. `members` (1 to 3) limits how many are restarted,
+   * always starting with the same member. A new `version` becomes active with `members: 2`, but not with `members: 1`. Rejects with
+   * `RAFT_INVALID_OPTION`.
    */
   deploy(machines: readonly Machine[], options?: { readonly members?: number }): Promise<void>;
   /** Returns another client, which acts as another instance of your service. */
@@ -81,7 +82,7 @@ export interface TestInstance extends KvClient {
 const HOUR_MS = 3_600_000;
 const DAY_MS: number = 24 * HOUR_MS;
 
-/** The TTL of all leases, which is the maximum. */
+/** The TTL of all leases in a test cluster. This is the maximum allowed TTL. */
 const LEASE_TTL_MS: number = DAY_MS;
 
 const rules: Rules<keyof TestClusterOptions> = {
@@ -102,7 +103,7 @@ const rules: Rules<keyof TestClusterOptions> = {
  * await db.advance(600_000);
  * ```
  *
- * Calls take no time: it passes only in `advance` and `killLeader`. Rejects with `RAFT_INVALID_OPTION`.
+ * Calls take no time. Time passes only in `advance`, `killLeader` and `deploy`. Rejects with `RAFT_INVALID_OPTION`.
  */
 export async function testCluster(options: TestClusterOptions = {}): Promise<TestCluster> {
   checkOptions(options, rules);
@@ -140,7 +141,7 @@ class World {
     this.#handlerWaitMs = handlerWaitMs;
   }
 
-  /** Runs one control after the other. */
+  /** Runs control operations, such as `advance` and `killLeader`, one at a time. */
   control(run: () => Promise<void>): Promise<void> {
     const done = this.#lastControl.then(() => {
       this.throwIfClosed();
@@ -307,7 +308,7 @@ class Controls extends Instance implements TestCluster {
   }
 }
 
-/** Tells the world which jobs a client runs, and adds the ids of the client's leases to `leases`. */
+/** Wraps `calls` to tell `world` which jobs the client runs, and to add the ids of the client's leases to `leases`. */
 function observed(calls: StoreCalls, world: World, leases: Set<number>): StoreCalls {
   const own: Pick<StoreCalls, "call" | "wait"> = {
     async call(command, options, commandRules, timeline) {

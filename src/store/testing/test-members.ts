@@ -17,7 +17,7 @@ export const MEMBERS: readonly { readonly id: string; readonly address: string }
   (number) => ({ id: `n${number}`, address: `n${number}:7000` }),
 );
 
-/** An election takes 10 to 20 ms, so it hardly moves the time of a test. */
+/** Timing options of the members. An election takes 10 to 20 ms, so it hardly moves the time of a test. */
 const TIMING = {
   heartbeatIntervalMs: 1,
   electionTimeoutMs: 10,
@@ -89,7 +89,9 @@ export class TestMembers {
     await this.#elect();
   }
 
-  /** Lets time pass at once. The followers do not take part, so they start no election. Only the leader's clock counts for cluster time. */
+  /**
+   * Advances time in one jump. The followers' clocks move only 1 ms, so they start no election. Cluster time follows the leader's clock.
+   */
   pass(ms: number): void {
     const leader = this.#leader;
     const followers = [...this.#running].filter((member) => member !== leader);
@@ -108,7 +110,7 @@ export class TestMembers {
     return [...this.#running].find(({ node }) => node.state.role === "leader");
   }
 
-  /** Without time passing, followers would not learn that the last entry is committed. A read makes the leader send heartbeats. */
+  /** Starts a read to make the leader send heartbeats. Otherwise followers would not learn of the last commit while time stands still. */
   #announceCommit(): void {
     const node = this.#leader?.node;
     if (node === undefined || node.state.commitIndex === this.#announced) return;
@@ -169,7 +171,7 @@ export class TestMembers {
   }
 }
 
-/** Reads from the tables of a store when it has something to do next. */
+/** Reads a store's tables to find out when its next deadline or schedule is due. */
 class Agenda {
   readonly #opened = new Map<string, Table<unknown>>();
   readonly #memory = memoryTables();

@@ -36,13 +36,14 @@ type ConnectionOf<Source> = Source extends TwoPhaseSource<infer Connection> ? Co
 export interface TwoPhaseTransaction<
   Sources extends TwoPhaseSources = TwoPhaseSources,
 > extends TransactionWrites {
-  /** The id of the changes in the sources. No other transaction has it. */
+  /** The unique id of the transaction. The sources prepare their changes under this id. */
   readonly id: string;
-  /** Aborts if the transaction is given up before its decision, for example because its time is over. */
+  /** A signal that aborts if the transaction is abandoned before the commit decision, for example after a timeout. */
   readonly signal: AbortSignal;
   /**
-   * Runs `work` in a source and prepares its change. Resolves with the result of `work`. Call it at most once per source, and await it. If it
-   * rejects, so does `run`, even if the function catches the error. Only the error of `run` tells the outcome.
+   * Runs `work` in a source and prepares its change. Resolves with the result of `work`. Call it at most once per source, and await it. If
+   * `prepare` rejects, `run` also rejects, even if your function catches the error. Only the error from `run` has the transaction's
+   * outcome.
    */
   prepare<Name extends keyof Sources & string, Result>(
     source: Name,
@@ -50,17 +51,19 @@ export interface TwoPhaseTransaction<
   ): Promise<Result>;
 }
 
-/** The result of a transaction that is decided. It takes effect in all of its sources. */
+/** The result of a transaction that the coordinator has decided to commit. The transaction takes effect in all of its sources. */
 export interface TwoPhaseResult<Value = unknown> {
-  /** The id of the changes in the sources. */
+  /** The id of the transaction, under which the sources have prepared their changes. */
   readonly id: string;
-  /** The result of the function. */
+  /** The return value of the function that was passed to `run`. */
   readonly value: Value;
   /** The sources that have not confirmed the commit, so the change may not be visible there yet. Recovery commits them. */
   readonly pending: readonly string[];
 }
 
-/** Minimum time in milliseconds for each step after the function, so that a slow function does not leave the rest to recovery. */
+/**
+ * Minimum timeout in milliseconds for each step after the user's function. Without it, a slow function would leave these steps to recovery.
+ */
 const MIN_STEP_MS = 2000;
 
 const sourceRule = hasMethods("prepare", "commit", "abort", "prepared");
@@ -107,7 +110,7 @@ export function twoPhase<Sources extends TwoPhaseSources>(
   return new KvTwoPhase({ leases, ids, records, sources: new Map(Object.entries(sources)) });
 }
 
-/** Transactions that change several databases together or not at all. `twoPhase` returns it. */
+/** Runs transactions that change several databases together or not at all. Create an instance with `twoPhase`. */
 export class KvTwoPhase<Sources extends TwoPhaseSources = TwoPhaseSources> {
   readonly #shared: Shared;
 
@@ -119,13 +122,14 @@ export class KvTwoPhase<Sources extends TwoPhaseSources = TwoPhaseSources> {
   /**
    * Calls a function once, and commits all changes that it has prepared. After the decision, the call does not reject, and ignores `signal`.
    *
-   * The function must return within `timeoutMs`. If this process dies, the changes keep their locks for up to that time. Each of the three later
-   * steps gets the rest of that time, or 2 seconds: the decision, the commits, and the deletion of the record.
+   * The function must return within `timeoutMs`. If this process dies, the changes keep their locks for up to that time. Three steps
+   * follow: the decision, the commits, and the deletion of the record. Each step gets the remaining time, but at least 2 seconds.
    *
-   * If the `outcome` of an error is `"rejected"`, nothing is committed, now or later. If it is `"unknown"`, the cluster has not answered the
-   * decision, and recovery commits all changes or none. The call rejects like a transaction of the store, and with `RAFT_NOT_PREPARED` if the
-   * function throws an error or a source fails to prepare. That error is the `cause`. This code has the outcome `"unknown"` only if a source
-   * may have committed its change by itself: it says so, or it has begun its work and does not answer within 2 seconds after `tx.signal`.
+   * If the `outcome` of an error is `"rejected"`, nothing is committed, now or later. If it is `"unknown"`, the cluster has not answered
+   * the decision, and recovery commits all changes or none. The call rejects like a store transaction. If the function throws or a source
+   * fails to prepare, it rejects with `RAFT_NOT_PREPARED`, and the original error is the `cause`. This code has the outcome `"unknown"`
+   * only if a source may have committed its change by itself. Either the source has reported this, or it has begun its work and has not
+   * answered within 2 seconds after `tx.signal` aborted.
    */
   async run<Value>(
     run: (tx: TwoPhaseTransaction<Sources>) => Value | Promise<Value>,
@@ -159,7 +163,7 @@ class Coordinator {
   readonly #timeoutMs: number;
   readonly #deadline: number;
   readonly #writes: CollectedWrites;
-  /** The sources whose `prepare` was called, and the names of those in which it has not ended. */
+  /** The sources whose `prepare` was called. `#preparing` has the names of the sources where that call is still running. */
   readonly #used = new Map<string, TwoPhaseSource>();
   readonly #preparing = new Set<string>();
   /** The calls of `prepare` in the sources. Each resolves when the source has answered, which can be after the transaction was given up. */
@@ -168,7 +172,7 @@ class Coordinator {
   readonly #working = new Set<string>();
   /** The first failure of a `prepare`. */
   #failure: RaftError | undefined;
-  /** Replaces any other error if a source may have committed by itself. */
+  /** The error to throw instead of any other error if a source may have committed by itself. */
   #doubt: RaftError | undefined;
 
   constructor(shared: Shared, { signal, timeoutMs }: CallOptions) {
@@ -336,7 +340,7 @@ class Coordinator {
     }
   }
 
-  /** Nothing can decide the transaction any more, so the sources need not wait for the cluster. */
+  /** Deletes the record and aborts all used sources. The transaction can no longer commit, so the aborts do not wait for the cluster. */
   async #abort(begun: Begun, cause: RaftError): Promise<void> {
     const discarding = this.#shared.records
       .discard(begun, { timeoutMs: MIN_STEP_MS })
@@ -380,7 +384,7 @@ class Coordinator {
     return confirmed;
   }
 
-  /** Recovery repairs these failures, and warns if it fails, too. */
+  /** Publishes a failure on the diagnostics channel. Does not log it, because recovery retries the step and warns if that fails too. */
   #report(id: string, source: string | undefined, action: string, error: unknown): void {
     const { name } = this.#shared.records;
     const message = `the transaction ${id} of ${format(name)} cannot ${action}: ${messageOf(error)}`;

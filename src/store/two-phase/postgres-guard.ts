@@ -1,6 +1,6 @@
 /**
- * Keeps the function of `prepare` inside of its transaction, and finds out if it has left it nevertheless. PostgreSQL would obey a `COMMIT`,
- * and that cannot be undone.
+ * Prevents the function passed to `prepare` from ending its transaction, and detects if it does so anyway. PostgreSQL would obey a
+ * `COMMIT`, which cannot be undone.
  */
 
 import type { EventEmitter } from "node:events";
@@ -14,21 +14,25 @@ const ENDS_TRANSACTION =
 const TOKEN =
   /--|\/\*|e?'|"|\$(?:[a-z_\x80-\uffff][\w\x80-\uffff]*)?\$|[a-z_\x80-\uffff][\w$\x80-\uffff]*/gi;
 
-/** The `connection` of a client of `pg`. All messages to and from the server pass it, whichever way the function has taken. */
+/** The `connection` property of a `pg` client. All messages to and from the server pass through it, no matter how a query was sent. */
 type Wire = EventEmitter &
   Record<"query" | "parse" | "bind", (request: { statement?: string }) => void> & {
     readonly parsedStatements?: Readonly<Record<string, string>>;
   };
 
 export class Guard<Connection extends { query(...args: unknown[]): unknown }> {
-  /** Whether the server has reported the end of the transaction, or has got a statement that ends it. `undefined` if that cannot be seen. */
+  /**
+   * Whether the transaction has ended: the server has reported the end, or was sent a statement that ends it. `undefined` if the driver
+   * does not expose this.
+   */
   hasLeft: boolean | undefined;
   readonly #db: Connection;
   #mayEscape: boolean;
 
   /**
-   * `mark`: a random text in the statement with which the source will prepare the transaction. If it does not, it must close the connection.
-   * `hasEscapes`: whether a backslash in a text is an escape character, because `standard_conforming_strings` is off.
+   * `mark` is a random string that appears in the source's `PREPARE TRANSACTION` statement. If the source does not send that statement, it
+   * must close the connection. `hasEscapes` says whether a backslash in a string literal is an escape (`standard_conforming_strings` is
+   * off).
    */
   constructor(db: Connection, mark: string, hasEscapes: boolean) {
     this.#db = db;
@@ -38,8 +42,9 @@ export class Guard<Connection extends { query(...args: unknown[]): unknown }> {
   }
 
   /**
-   * Calls `work` with a view of the connection. The view sends no statement that ends the transaction, and none after such an attempt or after
-   * `work` has ended. Its `release` does nothing. Rejects after such an attempt, even if `work` has caught the error.
+   * Calls `work` with a proxy of the connection. The proxy refuses any statement that would end the transaction. After a refusal, or after
+   * `work` has ended, it refuses all statements. Its `release` does nothing. `run` rejects after a refusal, even if `work` caught the
+   * error.
    */
   run<Value>(work: (db: Connection) => Promise<Value>): Promise<Value> {
     const db = this.#db;
@@ -65,8 +70,8 @@ export class Guard<Connection extends { query(...args: unknown[]): unknown }> {
   }
 
   /**
-   * Follows the messages until the source prepares the transaction. `pg_xact_status` could not replace this: it misses what is committed after
-   * a `ROLLBACK`, and the `SELECT` for the id would keep the function from choosing the isolation level.
+   * Follows the messages until the source prepares the transaction. `pg_xact_status` is no alternative, because it misses commits after a
+   * `ROLLBACK`. Also, the `SELECT` for the transaction id would keep the function from choosing the isolation level.
    */
   #watch(wire: Wire, mark: string): void {
     this.hasLeft = false;
@@ -85,7 +90,9 @@ export class Guard<Connection extends { query(...args: unknown[]): unknown }> {
       };
   }
 
-  /** If the setting may have changed, both meanings of a backslash count. */
+  /**
+   * Returns an error if `sql` would end the transaction. If `standard_conforming_strings` may be off, checks both meanings of a backslash.
+   */
   #refusalOf(sql: string): RaftError | undefined {
     const verbIn = (hasEscapes: boolean) => ENDS_TRANSACTION.exec(codeIn(sql, hasEscapes))?.[1];
     this.#mayEscape ||= /standard_conforming_strings/i.test(sql);
@@ -103,7 +110,7 @@ function tooLate(): RaftError {
   return new RaftError("RAFT_NOT_PREPARED", `${text}: await each query`);
 }
 
-/** `query` is SQL, or an object with SQL in `text`. */
+/** Returns the SQL of a query, which is either a string or an object with the field `text`. */
 function sqlIn(query: unknown): string {
   const sql = isObject(query) ? query["text"] : query;
   return typeof sql === "string" ? sql : "";

@@ -8,7 +8,7 @@ import { onAbort, pause, Scope } from "../../raft/util/scope.ts";
 import { Guard } from "./postgres-guard.ts";
 import type { TwoPhaseSource } from "./source.ts";
 
-/** The methods that `postgresSource` uses of a `PoolClient` of the package `pg`. */
+/** The methods of a `pg` `PoolClient` that `postgresSource` uses. */
 export interface PostgresConnection {
   /** Runs SQL. `command` is the tag of the response, such as `"PREPARE"`. */
   query(text: string): Promise<{ readonly command: string; readonly rows: readonly unknown[] }>;
@@ -20,7 +20,7 @@ export interface PostgresConnection {
   off(event: "error", listener: (error: Error) => void): unknown;
 }
 
-/** The parts that `postgresSource` uses of a `Pool` of the package `pg`. */
+/** The parts of a `pg` `Pool` that `postgresSource` uses. */
 export interface PostgresPool<Connection extends PostgresConnection = PostgresConnection> {
   /** `max` is the maximum number of connections. Default 10. */
   readonly options?: { readonly max?: number | undefined };
@@ -32,11 +32,11 @@ export interface PostgresPool<Connection extends PostgresConnection = PostgresCo
   on(event: "error", listener: (error: Error) => void): unknown;
 }
 
-/** The pauses between these attempts add up to a quarter of a second. */
+/** Maximum number of attempts to end a prepared transaction that is busy. The pauses between the attempts add up to 0.25 seconds. */
 const BUSY_ATTEMPTS = 8;
 /** The largest value of a timeout of PostgreSQL. */
 const MAX_SETTING_MS = 2 ** 31 - 1;
-/** The default of `pg`. */
+/** The default pool size of `pg`. */
 const DEFAULT_POOL_SIZE = 10;
 
 const TRANSACTION_HAS_FAILED = "25P02";
@@ -53,10 +53,10 @@ const GID = /^quorate:(.*):[0-9a-f]{16}$/s;
  *
  * The server needs `max_prepared_transactions` above 0. All processes must connect to the primary, as the same user.
  *
- * `work` gets a connection with an open transaction, in which `lock_timeout`, `statement_timeout` and
- * `idle_in_transaction_session_timeout` are the remaining time. It must await its queries. A statement that would end the transaction, such as
- * `COMMIT`, is not sent, and `prepare` rejects. If `work` gets such a statement to the server in another way, the outcome is `"unknown"`.
- * If `work` fails, the connection is closed.
+ * `work` gets a connection with an open transaction, in which `lock_timeout`, `statement_timeout` and `idle_in_transaction_session_timeout`
+ * are the remaining time. It must await its queries. A statement that would end the transaction, such as `COMMIT`, is not sent, and
+ * `prepare` rejects. If `work` bypasses this check and sends such a statement, the outcome is `"unknown"`. If `work` fails, the connection
+ * is closed.
  *
  * Calls of `prepare` leave one connection of the pool free for commits, so the pool should have at least two. The source listens for the
  * event `error` of the pool, so that the loss of an idle connection does not end the process.
@@ -119,7 +119,7 @@ interface Prepared {
 }
 
 /**
- * Returns the statements that begin a transaction. The server must limit it, because it does not notice a deadlock across databases, a
+ * Returns the statements that begin a transaction. They set timeouts, because the server does not notice a deadlock across databases, a
  * paused process, or a closed connection while a statement runs. A `SELECT` here would keep `work` from choosing the isolation level.
  */
 function beginWithin(leftMs: number): string {
@@ -142,7 +142,7 @@ function rolesIn(results: unknown): string {
   return `SET SESSION AUTHORIZATION ${valueOf("session_authorization")}; SET ROLE ${valueOf("role")}`;
 }
 
-/** A prepared transaction belongs to the current role, and the pool could not end that of another role. */
+/** Restores the original roles. A prepared transaction belongs to the current role, and the pool could not end it under another role. */
 async function restoreRoles(db: PostgresConnection, roles: string): Promise<void> {
   const current = await db.query(SHOW_ROLES).catch((cause: unknown) => {
     if (fieldOf(cause, "code") !== TRANSACTION_HAS_FAILED) throw cause;
@@ -156,7 +156,7 @@ async function restoreRoles(db: PostgresConnection, roles: string): Promise<void
   await db.query(triggers + roles);
 }
 
-/** Returns false if the connection is in no transaction. */
+/** Prepares the current transaction under the name `gid`. Returns false if the connection is not in a transaction. */
 async function prepareAs(db: PostgresConnection, gid: string): Promise<boolean> {
   const { command } = await db.query(`PREPARE TRANSACTION ${literal(gid)}`).catch((cause) => {
     if (!String(fieldOf(cause, "hint")).includes("max_prepared_transactions")) throw cause;
@@ -277,7 +277,7 @@ class Permits {
   }
 }
 
-/** Several sources can share a pool. */
+/** The permits of each pool. They are stored per pool because several sources can share a pool. */
 const allPermits = new WeakMap<object, ReturnType<typeof permitsOf>>();
 
 function permitsOf(pool: PostgresPool): Readonly<Record<"prepares" | "others", Permits>> {

@@ -32,17 +32,17 @@ import type { KvClient } from "../client/client.ts";
 
 /** A transaction of `twoPhase` that is decided, but not yet committed in all of its sources. */
 export interface KvListedTwoPhase {
-  /** The id of its changes in the sources. */
+  /** The id of the transaction, under which the sources have prepared their changes. */
   readonly id: string;
   /** The name that was passed to `twoPhase`. */
   readonly name: string;
-  /** The names of all sources that it changes. */
+  /** The names of all sources that the transaction changes. */
   readonly sources: readonly string[];
   /** The sources whose commit has not been recorded yet. */
   readonly pending: readonly string[];
   /** The time of the decision, by the clock of its coordinator. */
   readonly decidedAt: Date;
-  /** Milliseconds since then, by the clock of this process. */
+  /** Milliseconds since the decision, by the clock of this process. */
   readonly ageMs: number;
 }
 
@@ -59,7 +59,7 @@ export interface Decided {
     readonly state: "committed";
     /** Milliseconds since 1970. */
     readonly decidedAt: number;
-    /** Set if a later cluster has found that no source has aborted the transaction. */
+    /** Set if a restored or recovered cluster has confirmed that no source has aborted the transaction. */
     readonly isAdopted?: true;
   };
   readonly index: LogIndex;
@@ -77,7 +77,10 @@ export function keyOf(id: string): string {
   return PREFIX + id.slice(0, STAMP_AT);
 }
 
-/** Returns the transactions that are decided but not finished, oldest first. If `limit` is reached, any of them can be missing. Rejects like a read. */
+/**
+ * Returns the transactions that are decided but not finished, oldest first. If there are more than `limit`, the result is an arbitrary
+ * subset. Rejects like a read.
+ */
 export async function listTwoPhase(
   db: KvClient,
   options: ListOptions = {},
@@ -98,7 +101,9 @@ export class Records {
   readonly name: string;
   readonly #store: StoreCalls;
   readonly #calls: Calls;
-  /** Two names with the same hash do no harm: both abort the same ids, and a decision contains the name. */
+  /**
+   * Hash of the name, with which each id begins. A collision is harmless: both names abort the same ids, and a decision has the full name.
+   */
   readonly #hash: string;
 
   constructor(store: StoreCalls, calls: Calls, name: string) {
@@ -126,7 +131,7 @@ export class Records {
     }
   }
 
-  /** Writes the decision together with `writes`. An error has the outcome "rejected" only if this will never happen. */
+  /** Writes the decision together with `writes`. An error has the outcome "rejected" only if the decision will never be written. */
   async decide(
     { id, index, timeline }: Begun,
     sources: readonly string[],
@@ -169,15 +174,16 @@ export class Records {
   }
 
   /**
-   * Returns whether a source may have aborted a transaction in spite of its decision. `recover` takes over the whole log of a member, also
-   * entries that the old cluster has never committed. A source that has confirmed its commit proves that the decision was not one of them.
+   * Returns whether a source may have aborted a transaction in spite of its decision. `quorate recover` keeps a member's whole log,
+   * including entries that the old cluster never committed. If any source has confirmed its commit, the old cluster did commit the
+   * decision.
    */
   isInDoubt({ decision: { id, sources, pending, isAdopted } }: Decided): boolean {
     const isUnproven = sources.length > 1 && pending.length === sources.length && !isAdopted;
     return isUnproven && !id.startsWith(this.#ownStart);
   }
 
-  /** Ends the doubt about a decision, unless its record has changed. */
+  /** Marks a decision as adopted, so that it is no longer in doubt. Does nothing if the record has changed. */
   async adopt({ decision, index }: Decided, options: CallOptions): Promise<void> {
     const value = stored({ ...decision, isAdopted: true });
     const write = { key: keyOf(decision.id), expected: { type: "index", index }, value } as const;
@@ -190,7 +196,7 @@ export class Records {
     return all.filter(({ decision }) => decision.name === this.name);
   }
 
-  /** Returns whether an id of a source belongs to this name, in any cluster. */
+  /** Returns whether a transaction id from a source was created under this name, by any cluster. */
   hasName(id: string): boolean {
     return id.startsWith(this.#hash) && id.length >= STAMP_AT;
   }
@@ -211,8 +217,8 @@ export class Records {
   }
 
   /**
-   * Returns where the record of an id was written: in the log that has answered since `timeline` was current, in another cluster, or in a part
-   * of the log that this cluster has lost. Returns `undefined` if the client has moved to another log meanwhile.
+   * Returns where the record of an id was written. "here": in the log of `timeline`. "other-cluster": in another cluster. "lost": in a part
+   * of the log that this cluster has lost. Returns `undefined` if the client has since moved to another timeline.
    */
   async originOf(
     id: string,
@@ -234,7 +240,7 @@ export class Records {
     return this.#hash + this.#calls.cluster.uid.padStart(UID_DIGITS, "0").slice(-UID_DIGITS);
   }
 
-  /** Returns the end of an id, or `""` if the cluster has forgotten the fingerprint. */
+  /** Returns the suffix of an id: the log index and its fingerprint. Returns `""` if the cluster no longer has the fingerprint. */
   #stampOf(index: LogIndex): string {
     const fingerprint = this.#calls.cluster.fingerprintAt(index);
     if (fingerprint === undefined) return "";
@@ -261,7 +267,7 @@ export function readDecided(
   });
 }
 
-/** Returns `undefined` unless the value is a valid decision for this key. Every application can write any value there. */
+/** Parses a record. Returns `undefined` unless it is a valid decision for this key, because any application can write any value there. */
 function decidedIn(key: string, found: VersionedValue | undefined): Decided | undefined {
   if (found === undefined) return undefined;
   const value: unknown = fromStored(found.value);

@@ -65,7 +65,7 @@ export class Recovery {
     this.#scope = leases.scopeOf({ signal: options.signal });
   }
 
-  /** Each task has rounds of its own, so a source that hangs delays no other one. */
+  /** Runs all recovery tasks until recovery is stopped. Each task has its own loop, so a source that hangs does not delay other sources. */
   async run(): Promise<void> {
     const tasks = [...this.#sources].flatMap(([name, source]) => [
       () => this.#commitDecided(name, source),
@@ -96,7 +96,10 @@ export class Recovery {
     }
   }
 
-  /** Asks the source, because a `prepare` can arrive after its record is gone. The records are read afterwards, so none of them is too new. */
+  /**
+   * Aborts the prepared changes that have no record. Lists them in the source, because a `prepare` can arrive after its record is gone.
+   * Reads the records after that, so that a transaction that has just begun is not mistaken for an abandoned one.
+   */
   async #abortAbandoned(name: string, source: TwoPhaseSource): Promise<void> {
     const options = { signal: this.#scope.signal };
     const prepared = await this.#prepared(name, source);
@@ -128,7 +131,10 @@ export class Recovery {
     }
   }
 
-  /** Adopts a decision of a former cluster if all sources or none still have the change. Otherwise only a person can tell how it has ended. */
+  /**
+   * Adopts a decision of a former cluster if the change is still prepared in all sources or in none. Otherwise warns, because only an
+   * operator can tell how the transaction ended.
+   */
   async #examine(decided: Decided): Promise<void> {
     const { id, sources } = decided.decision;
     const holders: (readonly [string, TwoPhaseSource])[] = [];
@@ -168,7 +174,7 @@ export class Recovery {
     }
   }
 
-  /** Returns whether the source has confirmed the end. */
+  /** Commits or aborts a change in a source. Returns whether the source has confirmed this. */
   async #end(
     end: "commit" | "abort",
     name: string,
@@ -209,7 +215,7 @@ export class Recovery {
     this.#log(this.#publish(type, subject, text));
   }
 
-  /** Returns the message of the event. */
+  /** Publishes an event on the diagnostics channel, and returns its message. */
   #publish(type: Event["type"], subject: Subject, text: string): string {
     const { name } = this.#records;
     const message = `the recovery of ${format(name)} ${text}`;

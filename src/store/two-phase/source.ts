@@ -1,8 +1,9 @@
 /** The contract between two-phase commit and a database that takes part in it. */
 
 /**
- * A database that can prepare a change, and commit or abort it later, also at the request of another process. `Connection` is what the
- * change is made with. Ids have at most 64 lowercase letters and digits, and all sources of a transaction get the same one.
+ * A database that can prepare a change, and commit or abort it later, also at the request of another process. `Connection` is the type of
+ * the object through which `work` makes the change. Ids have at most 64 lowercase letters and digits, and all sources of a transaction get
+ * the same one.
  *
  * A source must never end a prepared change by itself, for example after a timeout. Each `signal` aborts when the caller stops waiting.
  */
@@ -11,8 +12,8 @@ export interface TwoPhaseSource<Connection = unknown> {
    * Runs `work` and prepares its change. If this resolves, the change survives a crash of the source, and `commit` cannot be refused. Rejects if
    * `work` does. `timeoutMs` is the time that is left, as a positive integer.
    *
-   * It must keep `work` from committing. If `work` may have committed anyway, it rejects with `RAFT_NOT_PREPARED` and the outcome `"unknown"`.
-   * If it has called `work`, it must answer within 2 seconds after `signal` has aborted. Otherwise, the outcome is `"unknown"`, too.
+   * The source must prevent `work` from committing. If `work` may have committed anyway, reject with `RAFT_NOT_PREPARED` and the outcome
+   * `"unknown"`. Once `work` was called, settle within 2 seconds after `signal` aborts. Otherwise the outcome is also `"unknown"`.
    */
   prepare(
     id: string,
@@ -20,7 +21,7 @@ export interface TwoPhaseSource<Connection = unknown> {
     signal: AbortSignal,
     timeoutMs?: number,
   ): Promise<unknown>;
-  /** Commits a change. Resolves when no change with this id is prepared any more, also if none was before. Otherwise rejects. */
+  /** Commits a change. Resolves once no prepared change has this id, even if there never was such a change. Otherwise rejects. */
   commit(id: string, signal?: AbortSignal): Promise<unknown>;
   /** Discards a change. Resolves and rejects like `commit`. */
   abort(id: string, signal?: AbortSignal): Promise<unknown>;

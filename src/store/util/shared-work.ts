@@ -1,23 +1,23 @@
-/** Limits the time for a computation that strangers can ask for as often as they like. */
+/** Limits the time spent on a computation that untrusted callers can request as often as they like. */
 
 import type { Clock } from "../../raft/interfaces/clock.ts";
 
-/** Each millisecond of work is paid for with this many milliseconds, so the work takes a twentieth of the time. */
+/** Each millisecond of work uses up this many milliseconds of budget, so the work takes a twentieth of the time. */
 const PRICE = 20;
 
-/** Maximum time in milliseconds for which a result is used again, and that can be saved up for later computations. */
+/** Maximum time in milliseconds for which a result is reused. It is also the maximum budget that can be saved for later computations. */
 const WINDOW_MS = 5000;
 
 /**
- * Returns a function whose concurrent callers share one call of `compute`. Further callers get the last result if the calls have
- * used up their share of the time. Cheap or rare calls never do, so their results are current.
+ * Returns a function whose concurrent callers share one call of `compute`. While the time budget is used up, callers get the previous
+ * result. Cheap or rare calls never use up the budget, so their results are current.
  */
 export function sharedWork<Result>(
   clock: Pick<Clock, "now">,
   compute: () => Promise<Result>,
 ): () => Promise<Result> {
   let last: Promise<Result> | undefined;
-  /** When all work so far is paid for. `Infinity` during a computation. */
+  /** The time at which the budget allows the next computation. `Infinity` during a computation. */
   let paidAt = -Infinity;
   return () => {
     const begun = clock.now();

@@ -1,4 +1,4 @@
-/** Helpers for servers of HTTP: they read bodies within limits, and keep out the pages of other web sites. */
+/** Helpers for HTTP servers: they read bodies within limits, and block requests from the pages of other web sites. */
 
 import { createHash, timingSafeEqual } from "node:crypto";
 import type { IncomingMessage } from "node:http";
@@ -8,13 +8,13 @@ import { rejection } from "../../raft/errors.ts";
 import type { RaftError } from "../../raft/errors.ts";
 import type { Clock } from "../../raft/interfaces/clock.ts";
 
-/** Maximum size of a body in bytes. A value of the store has at most 1 MiB, and JSON can need six characters for one. */
+/** Maximum size of a body in bytes. A value of the store has at most 1 MiB, and JSON escapes can make it six times longer. */
 export const MAX_BODY_BYTES: number = 8 * 2 ** 20;
 
-/** Maximum time in milliseconds to send a request. */
+/** Maximum time in milliseconds that a client may take to send a request. */
 export const REQUEST_WITHIN_MS = 10_000;
 
-/** Number of chunks of a body that are joined. Each one needs hundreds of bytes of memory, even if it contains only one. */
+/** Number of body chunks that are merged into one buffer. Each chunk needs hundreds of bytes of memory, even if it holds a single byte. */
 const CHUNKS_PER_JOIN = 256;
 
 /**
@@ -58,8 +58,8 @@ export function readBody(
 }
 
 /**
- * Passes only the head of the first request of a new connection to its server, and discards all further data, unless the handler of this
- * request has added the socket to `admitted` at once. The answer to a stranger must therefore close the connection.
+ * Lets the server see only the head of the first request on a new connection, and discards all further data. The handler of that request
+ * can lift the limit by adding the socket to `admitted` synchronously. Otherwise, its response must close the connection.
  *
  * Node parses all requests that arrive together, and keeps kilobytes for each one, even if the handler destroys the socket. So a few
  * megabytes from a stranger would fill the heap.
@@ -68,7 +68,7 @@ export function limitToOneRequest(socket: Socket, admitted?: WeakSet<Socket>): v
   const [parse] = socket.listeners("data") as ((chunk: Buffer) => void)[];
   // Other runtimes do not parse HTTP in a listener.
   if (parse === undefined) return;
-  /** The last characters so far, because the empty line after the head can begin there. `undefined` after the head. */
+  /** The last characters received, in which the empty line that ends the head can begin. `undefined` after the head. */
   let before: string | undefined = "";
   const pass = (chunk: Buffer): void => {
     if (before === undefined) return;
@@ -85,8 +85,8 @@ export function limitToOneRequest(socket: Socket, admitted?: WeakSet<Socket>): v
 }
 
 /**
- * Returns whether `Host` is `localhost`, an IP address or one of `names`, which are in lower case. A web site can let its own name point to
- * this machine, but then the browser sends this name. The port can be another one, because of a tunnel.
+ * Returns whether the `Host` header is `localhost`, an IP address or one of `names` (in lower case). This stops DNS rebinding: a web site
+ * can point its own name to this machine, but the browser then sends that name. The port is ignored, because a tunnel can change it.
  */
 export function hasOwnHost({ headers }: IncomingMessage, names: readonly string[] = []): boolean {
   const [, ipv6, other = ""] = /^(?:\[(.*)\]|([^:]*))(?::\d+)?$/.exec(headers.host ?? "") ?? [];

@@ -24,20 +24,20 @@ import type { ExportCounts } from "./lines.ts";
 
 /** Options for `exportBackup`. */
 export interface ExportOptions {
-  /** The beginning of all keys to export. Default: all keys. */
+  /** Only keys with this prefix are exported. Default: all keys. */
   readonly prefix?: string | undefined;
-  /** Whether jobs, dead letters and schedules are exported. Default: only without a `prefix`. */
+  /** Whether jobs, dead letters and schedules are exported. Default: `true` without a `prefix`, otherwise `false`. */
   readonly jobs?: boolean | undefined;
 }
 
 /** The description of a backup. */
 export interface BackupSummary extends Omit<Backup, "chunks"> {
-  /** Only for the key-value store. */
+  /** The number of records of each kind, or `undefined` if this is not a backup of the key-value store. */
   readonly content:
     Readonly<Record<"keys" | "jobs" | "deadLetters" | "schedules", number>> | undefined;
 }
 
-/** Checks all checksums of a backup, and the order of the records of a store. Rejects like `readBackup`. */
+/** Verifies all checksums of a backup. For the key-value store, also verifies the order of the records. Rejects like `readBackup`. */
 export async function checkBackup(path: string): Promise<BackupSummary> {
   const { chunks, ...description } = await readBackup(path);
   if (description.stateMachine !== STORE_NAME) return { ...description, content: undefined };
@@ -52,8 +52,8 @@ export async function checkBackup(path: string): Promise<BackupSummary> {
 }
 
 /**
- * Yields the lines for the backup of a store, without line breaks, and returns their numbers. Its memory does not grow with the keys, and by
- * a few hundred bytes with each job. Rejects like `readBackup`, and with `RAFT_WRONG_STATE_MACHINE`.
+ * Yields the export of a store's backup line by line, without line breaks, and returns the counts. Memory use does not depend on the number
+ * of keys, but grows by a few hundred bytes per job. Rejects like `readBackup`, and with `RAFT_WRONG_STATE_MACHINE`.
  */
 export async function* exportBackup(
   path: string,
@@ -125,7 +125,7 @@ const NO_EXPIRY: KeyExpiry = { lease: undefined, deadline: undefined };
 /** A line, and the numbers by which it is sorted. */
 type Ranked = readonly [line: string, part: number, order: number];
 
-/** The parts of the jobs. An import adds them in this order, so each key gets the same line again. */
+/** The sections into which exported jobs are sorted. An import adds them in this order, which restores the order of the jobs per key. */
 const [DUE, BLOCKED, LATER] = [0, 1, 2];
 
 /** Yields the jobs. If two have the same id, the later one replaces the other, as with `enqueue`. */
@@ -152,7 +152,10 @@ async function* jobsIn({ snapshot, origin, counts }: Source): AsyncGenerator<Ran
   }
 }
 
-/** Numbers the jobs and successors that wait for a key. Only their links tell their order, because many can be added at one time. */
+/**
+ * Numbers the jobs and successors that wait for a key. The order comes from their linked list, because many jobs can have the same
+ * timestamp.
+ */
 async function placesInLines(snapshot: Snapshot): Promise<ReadonlyMap<string, number>> {
   const links = new Map<string, string | undefined>();
   for await (const [key, bytes] of recordsOf(snapshot, "jobs")) {
@@ -200,7 +203,7 @@ async function* schedulesIn({ snapshot, counts }: Source): AsyncGenerator<string
   }
 }
 
-/** Sorts lines, which wait in a temporary file meanwhile. */
+/** Sorts lines, and buffers them in a temporary file to save memory. */
 async function* inOrder(all: AsyncIterable<Ranked>): AsyncGenerator<string> {
   const folder = mkdtempSync(join(tmpdir(), "quorate-export-"));
   const file = openSync(join(folder, "jobs"), "w+");
@@ -232,7 +235,7 @@ function jobLine(head: object, { data, key, priority, group, limits = {} }: JobC
   return lineOf({ ...head, ...options }, "data", cleaned(data));
 }
 
-/** Returns the data of a job as its readers get it. Members store any text, which could otherwise add lines of its own. */
+/** Parses and re-encodes the data of a job. Members store any text as data, so raw data could inject extra lines into the export. */
 function cleaned(data: string): string {
   return textOf("data", dataIn(data), { isSorted: false, maxLength: Infinity }) ?? "";
 }
@@ -252,7 +255,7 @@ function decoded<Value>(bytes: Uint8Array): Value {
   return plainCodec<Value>().decode(bytes);
 }
 
-/** Members accept later moments than a `Date` can have. */
+/** Formats a time as an ISO date. Caps it at the maximum `Date`, because members accept later times. */
 function dateOf(time: number): string {
   return new Date(Math.min(time, 8.64e15)).toISOString();
 }

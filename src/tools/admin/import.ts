@@ -1,6 +1,6 @@
 /**
- * Reads an export into a running cluster. Each batch is one transaction, which also notes the number of its last line in a key that is named
- * after the content of the file. So a repeated import skips what an earlier one has added.
+ * Reads an export into a running cluster. Each batch is one transaction, which also stores the number of the batch's last line. The key for
+ * this number contains a hash of the file, so a repeated import skips the lines that are already imported.
  */
 
 import { isRaftError, messageOf, RaftError, rejection } from "../../raft/errors.ts";
@@ -23,22 +23,22 @@ import type { Line } from "./lines.ts";
 export interface ImportOptions {
   /** Whether keys, jobs and schedules that exist are replaced. Default false. */
   readonly overwrite?: boolean | undefined;
-  /** Whether dead letters are added as waiting jobs. By default they are left out, and always if a later job had their id. */
+  /** Whether dead letters are added as waiting jobs. Default false. A dead letter is always skipped if a later job had the same id. */
   readonly redrive?: boolean | undefined;
-  /** Called after each batch with the number of its last line, and that of the file. */
+  /** Called after each batch with the number of the batch's last line and the total number of lines. */
   readonly onProgress?: ((line: number, lines: number) => void) | undefined;
 }
 
 /**
- * The numbers of lines by their fate. `kept`: the key, the job or the schedule exists. `repeated`: an earlier import of this file has handled
- * the line. `deadLetters`: they were left out.
+ * The number of lines per result. `kept`: the key, job or schedule already existed. `repeated`: an earlier import of this file has handled
+ * the line. `deadLetters`: dead letters that were skipped.
  */
 export type ImportCounts = Record<
   "keys" | "jobs" | "schedules" | "kept" | "expired" | "repeated" | "deadLetters",
   number
 >;
 
-/** Each item can add a condition and an operation to its transaction. */
+/** Maximum number of items per batch. Each item can add a condition and an operation to the batch's transaction. */
 const MAX_BATCH_ITEMS = 500;
 const MAX_BATCH_BYTES = 512 * 1024;
 
@@ -47,14 +47,14 @@ interface Item {
   readonly number: number;
   readonly kind: "keys" | "jobs" | "deadLetters";
   readonly exists: (db: KvClient, tx: TransactionClient) => Promise<boolean>;
-  /** Returns false if it has expired. */
+  /** Adds the item to the transaction. Returns false and adds nothing if the item has expired. */
   readonly add: (tx: TransactionClient) => boolean;
 }
 
 /**
  * Checks the whole file, and then imports it. Rejects with `RAFT_INVALID_COMMAND` and changes nothing if a line is invalid, if the file is
- * incomplete, or if it has a newer version of a machine than the cluster. Otherwise rejects like a write: then call it again. The `outcome`
- * is `"unknown"` if a part was imported.
+ * incomplete, or if it has a newer version of a machine than the cluster. Later failures reject like a write, and you can call `importFile`
+ * again to resume. The `outcome` is `"unknown"` if a part was imported.
  */
 export async function importFile(
   db: KvClient,
@@ -144,7 +144,7 @@ function checkHeader({ type, fields }: Line): void {
     defineMachine(name, { version: version as number });
 }
 
-/** Old code could misread the data of newer code. */
+/** Rejects if the file has a newer version of a machine than the cluster, because old code could misread the newer data. */
 async function checkVersions(db: KvClient, machines: object): Promise<void> {
   for (const [name, version] of Object.entries(machines)) {
     const inForce = await db.waitForVersion(defineMachine(name, {}));
@@ -154,7 +154,7 @@ async function checkVersions(db: KvClient, machines: object): Promise<void> {
   }
 }
 
-/** Throws if the line is invalid. Returns `undefined` if it is no key and no job. */
+/** Converts a line to an `Item`, or returns `undefined` if the line is not a key, a job or a dead letter. Throws if the line is invalid. */
 function itemOf({ number, type, fields }: Line): Item | undefined {
   if (type === "key") {
     checkOptions(fields, { key: anything, value: anything, expiresAt: anything });
@@ -195,7 +195,7 @@ interface Import {
   readonly db: KvClient;
   readonly overwrite: boolean;
   readonly counts: ImportCounts;
-  /** The beginning of the keys with its progress. */
+  /** The prefix of the keys that store the progress of this import. */
   readonly name: string;
 }
 

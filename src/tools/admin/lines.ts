@@ -9,26 +9,26 @@ import type { KvValue } from "../../store/protocol/values.ts";
 
 export const EXPORT_FORMAT = 1;
 
-/** The keys in which the commands note their progress. They are not exported. */
+/** Matches the keys in which `quorate import` and `quorate backup` record their progress. These keys are not exported. */
 export const OWN_KEYS: RegExp = /^_import\/|^_backup$/;
 
 /** Maximum size of a line. A value of 1 MiB can grow to 6 MiB when it is encoded as JSON. */
 const MAX_LINE_BYTES = 8 * 2 ** 20;
 
-/** The numbers of the lines of an export, and of the things that it leaves out: keys of leases, locks, and sagas that have started a step. */
+/** The number of exported items of each kind. Also counts what an export omits: leased keys, locks, and sagas that have started a step. */
 export type ExportCounts = Readonly<
   Record<"keys" | "jobs" | "deadLetters" | "schedules" | "leasedKeys" | "locks" | "sagas", number>
 >;
 
 export interface Line {
-  /** Its place in the file, from 1. */
+  /** The line number, starting at 1. */
   readonly number: number;
   readonly bytes: Buffer;
   readonly type: unknown;
   readonly fields: Readonly<Record<string, KvValue | undefined>>;
 }
 
-/** Yields the lines of a file that are not empty. Throws `RAFT_INVALID_COMMAND` with the number of one that is no JSON object. */
+/** Yields the non-empty lines of a file. Throws `RAFT_INVALID_COMMAND` with the line number if a line is not a JSON object. */
 export async function* linesIn(path: string): AsyncGenerator<Line> {
   let [number, rest] = [0, Buffer.alloc(0)];
   try {
@@ -46,7 +46,7 @@ export async function* linesIn(path: string): AsyncGenerator<Line> {
   yield* parsed(number + 1, rest);
 }
 
-/** Returns a text that only files with the same content share. */
+/** Returns a hash of the content of a file. */
 export async function hashOf(path: string): Promise<string> {
   const hash = createHash("sha256");
   for await (const chunk of createReadStream(path)) hash.update(chunk as Buffer);

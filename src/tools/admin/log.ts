@@ -14,7 +14,7 @@ import { isObject } from "../../raft/util/check-options.ts";
 
 /** Selects entries of a log. */
 export interface LogRange {
-  /** Index of the first entry. Default: so that the last entry of the log is included. */
+  /** Index of the first entry. By default, the range covers the last `limit` entries of the log. */
   readonly from?: number | undefined;
   /** Maximum number of entries. */
   readonly limit: number;
@@ -29,13 +29,13 @@ export interface LogContent {
   readonly votedFor: string | undefined;
   /** The last entry that is known to be committed. Later ones can be committed, too. */
   readonly commitIndex: number;
-  /** Texts such as `n1=host:port`. */
+  /** The members of the cluster, as strings such as `n1=host:port`. */
   readonly members: readonly string[];
   /** The last entry in the snapshot, or 0. */
   readonly snapshotIndex: number;
   readonly firstIndex: number;
   readonly lastIndex: number;
-  /** If this is not empty, the other fields lack what the damaged records have changed. */
+  /** The damaged parts of the log. If there are any, the other fields do not reflect the damaged records. */
   readonly damage: readonly Damage[];
   readonly entries: readonly DescribedEntry[];
 }
@@ -58,7 +58,7 @@ export interface LogVerdict {
   /** Number of chunks of the snapshot. */
   readonly chunks: number;
   readonly damage: readonly Damage[];
-  /** The error with which the member cannot start. */
+  /** The error that prevents the member from starting, if any. */
   readonly failure: RaftError | undefined;
 }
 
@@ -120,7 +120,10 @@ function summaryOf({ header, state, damage }: LogInspection): Omit<LogContent, "
   };
 }
 
-/** `stateMachine` is the name in the log. The command of another state machine can look like one of the store. */
+/**
+ * Converts an entry to plain data. Decodes a store command only if `stateMachine` is the store, because the commands of other state
+ * machines can look the same.
+ */
 function describeEntry(entry: Entry, stateMachine: string): DescribedEntry {
   const { index, term, kind } = entry;
   switch (kind) {
@@ -141,7 +144,7 @@ function namesIn(configuration: Configuration): readonly string[] {
   );
 }
 
-/** The payload is a command of the store, another command of a client, or has been proposed without `withClients`. */
+/** Describes a payload: a store command, another client command, or bytes that were proposed without `withClients`. */
 function describeCommand(
   payload: Uint8Array,
   isStore: boolean,
@@ -159,7 +162,7 @@ function describeCommand(
   return { type, content: plain(fields) as DescribedEntry["content"] };
 }
 
-/** Number of levels of a command that are shown. Valid ones have fewer, but members of 0.2.0 have accepted further fields with any content. */
+/** Maximum nesting depth shown for a command. Valid commands are less deep, but version 0.2.0 accepted extra fields with any content. */
 const MAX_DEPTH = 20;
 
 /** Converts bytes to text if they are text, and otherwise to hexadecimal digits. Leaves out properties that are `undefined`. */

@@ -18,14 +18,14 @@ export interface Founder {
   readonly clusterId: string;
   /** The option `id` of the member. */
   readonly id: string;
-  /** `host:port` at which members and clients reach it. */
+  /** The address (`host:port`) at which other members and clients reach this member. */
   readonly address: string;
 }
 
 /**
- * Writes a state, such as that of `readBackup`, to an empty storage and closes the storage. A node that is started with it is the only
- * member of a new cluster, which refuses the members of the old one. Rejects with `RAFT_RECOVERY_REFUSED` if the storage has data, which
- * stays as it is, or with an error of the storage or of the chunks.
+ * Writes a state (for example from `readBackup`) to an empty storage, and closes the storage. A node started with this storage is the only
+ * member of a new cluster, and refuses members of the old cluster. If the storage has data, rejects with `RAFT_RECOVERY_REFUSED` and
+ * changes nothing. Also rejects if the storage or the chunks fail.
  */
 export async function foundCluster(
   storage: Storage,
@@ -58,9 +58,9 @@ export class Survivor {
   }
 
   /**
-   * Returns the survivor that has every committed entry that is left. There must be at least one. `lost` has the ids of all other
-   * members, or is `"all"` if the storages are older copies. Throws `RAFT_RECOVERY_REFUSED` if the survivors belong to different
-   * clusters, and unless they are copies, if they can still elect a leader or a member is neither given nor lost.
+   * Returns the survivor whose log has all committed entries that still exist. `survivors` must not be empty. `lost` has the ids of all
+   * other members, or is `"all"` if the storages are older copies. Throws `RAFT_RECOVERY_REFUSED` if the survivors belong to different
+   * clusters. If `lost` is a list, it also throws when the survivors can still elect a leader, or when a member is in neither list.
    */
   static mostRecent(survivors: readonly Survivor[], lost: readonly string[] | "all"): Survivor {
     const all = survivors.map((survivor) => ({
@@ -84,8 +84,8 @@ export class Survivor {
 
   /**
    * Applies the whole log to `machine`, and passes the state to `foundCluster`, with the id and the address of this member. Create
-   * `machine` as for a start of the member: with `withClients`, pass its `stateMachine`. `target` must be empty. Rejects with
-   * `RAFT_RECOVERY_REFUSED` if the state is lost.
+   * `machine` as you would to start the member. If you use `withClients`, pass the `stateMachine` that it returns. `target` must be empty.
+   * Rejects with `RAFT_RECOVERY_REFUSED` if the state is lost.
    */
   async recoverTo(target: Storage, machine: StateMachine): Promise<void> {
     const { state, storeId } = this.#opened;

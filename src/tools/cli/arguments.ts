@@ -1,4 +1,4 @@
-/** Options that several commands share, and their values. An invalid one throws `UsageError` with the option and its value. */
+/** Options that several commands share, and their parsers. An invalid value causes a `UsageError` that names the option and the value. */
 
 import { existsSync, readFileSync } from "node:fs";
 import { createSecureContext } from "node:tls";
@@ -74,7 +74,7 @@ export function secretFileOption(content: string): Option<"--secret-file <FILE>"
   );
 }
 
-/** `other` continues the sentence about the default. */
+/** Returns the option `--timeout`. `other` is appended to the default value in the help text. */
 export function timeoutOption(other = ""): Parsed<"--timeout <MS>", number> {
   const text = `maximum duration of the command in milliseconds (default: ${DEFAULT_TIMEOUT_MS}${other})`;
   return integerOption("--timeout <MS>", text, DURATION);
@@ -125,7 +125,7 @@ export function assertAbsent(path: string): void {
     throw new RaftError("RAFT_INVALID_OPTION", `${path} exists: use --force to replace it`);
 }
 
-/** Parses the members in `id=host:port,...`. `RaftNode.start` checks that they are different. */
+/** Parses the members in `id=host:port,...`. `RaftNode.start` checks for duplicates. */
 export function peers(text: string): readonly { readonly id: string; readonly address: string }[] {
   return itemsOf(text).map((item) => {
     const [, id, address = ""] = /^([^=]+)=(.*)$/.exec(item) ?? [];
@@ -160,7 +160,7 @@ export function clientSettings(flags: ClientFlags): ClientSettings {
   };
 }
 
-/** Returns the addresses of the cluster whose member `embed` runs in the default folder, if it does. */
+/** If an `embed` member is running in the default data folder, returns the addresses of its cluster. Otherwise returns `undefined`. */
 function embeddedEndpoints(): readonly string[] | undefined {
   const note = readNote(process.env["QUORATE_DATA"] || DEFAULT_FOLDER);
   if (note === undefined) return undefined;
@@ -176,7 +176,7 @@ function embeddedEndpoints(): readonly string[] | undefined {
   ];
 }
 
-/** Reads the files of the credentials. Without any, the transport and the link use the environment. */
+/** Reads the credential files. If no file is given, the transport and the link take the credentials from the environment. */
 export function credentialsFrom(flags: CredentialFlags): Credentials {
   return { secret: contentOf("secret-file", flags.secretFile), tls: tlsFrom(flags) };
 }

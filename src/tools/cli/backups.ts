@@ -1,4 +1,4 @@
-/** Gets the state of a cluster, and gives the standard input a file, for the commands that read and write backups and exports. */
+/** Helpers for the backup and export commands: download the state of a cluster, and copy the standard input to a file. */
 
 import {
   createReadStream,
@@ -21,7 +21,7 @@ import type { ClientFlags } from "./arguments.ts";
 import { describeFailure, Exit, UsageError } from "./failures.ts";
 import { printError, showProgress, withStop, writeAll } from "./terminal.ts";
 
-/** The name of the standard input or output. */
+/** The file name that stands for the standard input or output. */
 export const STANDARD = "-";
 
 /** A backup that was written. */
@@ -30,7 +30,7 @@ export interface Saved extends Pick<CapturedState, "stateMachine" | "index"> {
   readonly bytes: number;
 }
 
-/** Writes the state of a cluster to a file, which it replaces if `force` is set, or to the standard output. */
+/** Writes the state of a cluster to a file or to the standard output. Replaces an existing file only if `force` is set. */
 export async function saveState(flags: ClientFlags, path: string, force = false): Promise<Saved> {
   const { endpoints, timeoutMs, credentials } = clientSettings(flags);
   const members = new Map(
@@ -61,7 +61,10 @@ export async function saveState(flags: ClientFlags, path: string, force = false)
   });
 }
 
-/** Calls `use` with the path of a file, or with that of a copy of the standard input or a pipe. Commands read their input more than once. */
+/**
+ * Calls `use` with the path of the input. Copies the standard input or a pipe to a temporary file first, because commands read their input
+ * more than once.
+ */
 export function withInput<Value>(
   path: string,
   use: (path: string) => Promise<Value>,
@@ -78,7 +81,7 @@ export function withInput<Value>(
   });
 }
 
-/** Calls `use` with a new path. Its file is deleted afterwards, also after Ctrl-C, because it holds the data of users. */
+/** Calls `use` with the path of a temporary file. The file holds user data, so it is deleted afterwards, even after Ctrl-C. */
 export async function withTemporaryFile<Value>(
   use: (path: string) => Promise<Value>,
 ): Promise<Value> {

@@ -32,7 +32,10 @@ type Explain = (
   error: RaftError,
 ) => { readonly remark: string; readonly exitCode: number } | undefined;
 
-/** `work` resolves with `undefined` if it has printed its output itself. Rejects with `Exit` unless the exit code is 0. */
+/**
+ * Connects, runs `work` and prints its answer. If `work` prints its own output, it must resolve with `undefined`. Rejects with `Exit`
+ * unless the exit code is 0.
+ */
 export async function call<Client extends { close(): Promise<void> }>(
   flags: ClientFlags,
   connect: Connect<Client>,

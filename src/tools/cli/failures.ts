@@ -14,7 +14,7 @@ export class UsageError extends Error {
   }
 }
 
-/** Ends a command that has printed everything. Actions of commander cannot return an exit code. */
+/** Thrown to set the exit code after a command has printed its output. A commander action cannot return an exit code. */
 export class Exit extends Error {
   readonly code: number;
 
@@ -38,8 +38,8 @@ export function withCause({ message, cause }: RaftError): string {
 }
 
 /**
- * Returns 2 for invalid arguments, 4 if the member was removed or its data is a copy, and 1 for all other errors. A supervisor does not
- * restart a member after 2 and 4, so these mean that a restart cannot help.
+ * Returns 2 for invalid arguments, 4 if the member was removed or its data is a copy, and 1 for all other errors. The codes 2 and 4 tell a
+ * supervisor that restarting the member cannot help.
  */
 export function exitCodeOf(error: unknown): number {
   if (isRaftError(error, "RAFT_REMOVED") || isRaftError(error, "RAFT_COPIED_DATA")) return 4;
@@ -51,7 +51,9 @@ export function exitCodeOf(error: unknown): number {
   return isWrongUsage ? 2 : 1;
 }
 
-/** Whether the operating system has refused something. After a power failure, a machine may not have its address or a name server yet. */
+/**
+ * Returns whether a system call has failed. This can be temporary: after a power failure, a machine may not have its address or DNS yet.
+ */
 function isFromSystem(cause: unknown): boolean {
   return cause instanceof Error && "syscall" in cause;
 }

@@ -1,4 +1,4 @@
-/** Replaces the data in the most recent folder of a lost cluster by that of a new cluster. */
+/** Recovers a cluster that has lost its majority: turns the most recent data folder into the folder of a new cluster. */
 
 import { Survivor } from "../admin/index.ts";
 import { isRaftError, RaftError } from "../../raft/errors.ts";
@@ -21,9 +21,8 @@ export interface MemberFolder {
 }
 
 /**
- * Replaces the data of the member with the most recent log by that of a new cluster. Yields after every step that a crash can
- * separate from the next one. Returns the folder of the new cluster. Rejects with `RAFT_RECOVERY_REFUSED`, or with the error of
- * a storage.
+ * Turns the member with the most recent log into the only member of a new cluster, and returns its folder. Yields between the steps, at
+ * each point where a crash could interrupt the work. Rejects with `RAFT_RECOVERY_REFUSED`, or with a storage error.
  */
 export async function* recoverFolders({
   folders,

@@ -1,4 +1,4 @@
-/** Selects and runs a command. Its module is loaded only then, so that small commands start fast. */
+/** Selects and runs a command. Only the selected command's module is loaded, so that small commands start fast. */
 
 import { Command } from "commander";
 import type { CommanderError, CommandUnknownOpts } from "commander";
@@ -203,7 +203,7 @@ function configure(command: CommandUnknownOpts, path: readonly string[]): void {
   for (const action of command.commands) configure(action, [...path, action.name()]);
 }
 
-/** Says what was expected, which the messages of commander leave out. */
+/** Returns the message for a usage error. Adds what was expected, which commander's own messages leave out. */
 function problemOf(command: CommandUnknownOpts, name: string, error: CommanderError): string {
   const { args, commands, registeredArguments: operands } = command;
   if (!/^commander\.(unknownCommand|missingArgument|excessArguments)$/.test(error.code))

@@ -1,8 +1,8 @@
 /**
  * The terminal of a command: its output, and signals such as Ctrl-C.
  *
- * Applications choose names, keys and values, so all output passes this file, which escapes its control characters. Line breaks and tabs
- * are only escaped in cells. Call `visible` for a text of an application that is a part of a sentence and is not quoted as JSON.
+ * Names, keys and values come from applications, so all output goes through this file, which escapes control characters. Line breaks and
+ * tabs are only escaped in table cells. Call `visible` before you put application text into a sentence, unless it is quoted as JSON.
  */
 
 import { randomUUID } from "node:crypto";
@@ -26,7 +26,7 @@ export function printError(text: string): void {
   printLog(`${text}\n`);
 }
 
-/** Prints a line that has its line break to the standard error. */
+/** Prints a line to the standard error. The line must already end with a line break. */
 export function printLog(line: string): void {
   process.stderr.write(forTerminal(line));
 }
@@ -108,8 +108,8 @@ export function tableWithHeadings(
 }
 
 /**
- * Aborts at the first of these events of this process. Further ones are ignored, because a terminal and npm can both deliver
- * the same Ctrl-C.
+ * Returns a signal that aborts when the process gets one of these events. Later events are ignored, because a terminal and npm can both
+ * deliver the same Ctrl-C.
  */
 export function abortOn(...events: readonly (NodeJS.Signals | "disconnect")[]): AbortSignal {
   const controller = new AbortController();
@@ -118,7 +118,7 @@ export function abortOn(...events: readonly (NodeJS.Signals | "disconnect")[]): 
   return controller.signal;
 }
 
-/** Calls `work` with a signal that aborts if the process is asked to end meanwhile. Afterwards, these requests end it again. */
+/** Calls `work` with a signal that aborts on SIGINT, SIGTERM or SIGHUP. After `work` has ended, these signals end the process again. */
 export async function withStop<Value>(work: (stop: AbortSignal) => Promise<Value>): Promise<Value> {
   const controller = new AbortController();
   const abort = (): void => controller.abort();

@@ -15,7 +15,7 @@ export type View = (typeof VIEWS)[number];
 /** The settings of the page, which are a part of its HTML. */
 export interface PageSettings {
   readonly allowsChanges: boolean;
-  /** The page opens with the first one. */
+  /** The views that the page offers. It opens with the first view. */
   readonly views: readonly View[];
 }
 
@@ -23,7 +23,7 @@ export interface PageSettings {
 export interface Answers {
   readonly state: DashboardState;
   readonly queues: Page<Queue>;
-  /** `queue` is missing if the queue does not exist. */
+  /** A page of jobs, and their queue. `queue` is `undefined` if the queue does not exist. */
   readonly jobs: Page<JobLine> & { readonly queue: Queue | undefined };
   readonly job: { readonly job: Job | undefined };
   readonly schedules: Page<Schedule>;
@@ -62,7 +62,7 @@ export interface Page<Item> {
 /** Number of items in a full page. */
 export const PAGE_SIZE = 50;
 
-/** The fields mean the same as in `KvListedQueue`. */
+/** A queue as the page shows it. The fields mean the same as in `KvListedQueue`. */
 export interface Queue {
   readonly name: string;
   readonly isPaused: boolean;
@@ -85,7 +85,7 @@ export interface Queue {
 export interface JobLine {
   readonly id: string;
   readonly state: string;
-  /** When the job has got its state, or becomes due. */
+  /** When the job entered its current state, or when it becomes due. */
   readonly at: number;
   readonly attempts: number;
   readonly data: string;
@@ -94,7 +94,7 @@ export interface JobLine {
   readonly isSuperseded: boolean;
 }
 
-/** The fields mean the same as in `KvJobInfo`. `data`, `progress` and `result` are texts of `valueToJson`. */
+/** A job as the page shows it. The fields mean the same as in `KvJobInfo`. `data`, `progress` and `result` are JSON from `valueToJson`. */
 export interface Job {
   readonly state: string;
   readonly data: string;
@@ -112,7 +112,7 @@ export interface Job {
   readonly times: Readonly<Record<"Added" | "Due" | "Started" | "Ended", number | undefined>>;
 }
 
-/** The fields mean the same as in `KvListedSchedule`. */
+/** A schedule as the page shows it. The fields mean the same as in `KvListedSchedule`. */
 export interface Schedule {
   readonly name: string;
   readonly queue: string;
@@ -128,7 +128,7 @@ export interface Schedule {
 }
 
 interface TableList {
-  /** The first parts of the keys. A machine has `tables`, and a plain table has none. */
+  /** The first segments of the keys. Each group is either a machine with its `tables`, or a plain table, for which `tables` is empty. */
   readonly groups: readonly { readonly name: string; readonly tables: readonly string[] }[];
   /** Whether the search has left out some keys. */
   readonly isPartial: boolean;
@@ -144,13 +144,13 @@ export interface Row {
   readonly key: string;
   /** The value, unless its fields are in `cells`. */
   readonly value: Cell | undefined;
-  /** One for each column. `null` if the value lacks this field. */
+  /** One cell per column. A cell is `null` if the value lacks that field. */
   readonly cells: readonly (Cell | null)[];
   readonly expiresInMs: number | undefined;
 }
 
 export interface ShownKey {
-  /** The whole value, as a text of `valueToJson`. */
+  /** The whole value, as JSON from `valueToJson`. */
   readonly json: string;
   /** Log index of the last write. */
   readonly index: number;

@@ -1,6 +1,6 @@
 /**
- * Collects the state of a cluster: asks each member twice a second, however many pages are open. The page learns of members that were
- * added, and the endpoints can be a part of the members.
+ * Collects the state of a cluster by asking each member twice a second, no matter how many pages are open. It discovers new members, so the
+ * endpoints need not list all members.
  */
 
 import type { ClientLink, Clock, Connection, Timer } from "../../raft/index.ts";
@@ -20,7 +20,7 @@ const PATIENCE_MS = 100;
 /** Interval at which locks and transactions are read. */
 const STORE_INTERVAL_MS = 2000;
 
-/** Time after the last request for the state in which a page counts as open. */
+/** Time in milliseconds for which a page counts as open after its last request for the state. */
 const OPEN_MS = 2500;
 
 export class Collector {
@@ -31,7 +31,7 @@ export class Collector {
   readonly #link: () => ClientLink;
   readonly #timeline = new Timeline();
   readonly #load = new Load();
-  /** One for each address, and one for each member that is asked through an endpoint. */
+  /** One probe for each address, plus one for each member that is asked through an endpoint. */
   #probes: readonly Probe[];
   #known: readonly MemberStatus[] = [];
   #stateMachine: string | undefined;
@@ -58,7 +58,10 @@ export class Collector {
     void this.#run();
   }
 
-  /** Returns the latest state. The first one waits until each member has answered or counts as silent. `undefined` if it was closed before. */
+  /**
+   * Returns the latest state. The first call waits until each member has answered or counts as silent. Returns `undefined` if the collector
+   * is closed before it has a state.
+   */
   async state(): Promise<DashboardState | undefined> {
     this.#askedAt = this.#clock.now();
     await this.#firstState;
@@ -116,8 +119,8 @@ export class Collector {
   }
 
   /**
-   * Asks new members, and no longer those that were removed and are not an endpoint. A member that does not answer is also asked through
-   * an endpoint, until it answers at its own address: behind a balancer, it never will.
+   * Adds probes for new members, and closes the probes of removed members that are not endpoints. A silent member is also asked through an
+   * endpoint until it answers at its own address. Behind a load balancer, it may never answer there.
    */
   #updateProbes(): void {
     const [clock, endpoints, link] = [this.#clock, this.#endpoints, this.#link];
@@ -153,7 +156,7 @@ export class Collector {
     return new Map(found);
   }
 
-  /** Reads locks and transactions only while a page shows them. While the cluster has no leader, the page keeps the last ones. */
+  /** Reads locks and transactions only while a page shows them. While the cluster has no leader, the page keeps the last results. */
   async #readStore(): Promise<void> {
     const [client, clock] = [this.#client, this.#clock];
     if (this.#stateMachine !== STORE_NAME) return;

@@ -25,7 +25,7 @@ import { TIMELINE_MS } from "./timeline.ts";
 export interface DashboardOptions {
   /** Whether the page may change jobs, queues and keys. Default `false`. */
   readonly allowChanges?: boolean | undefined;
-  /** The views of the page, in this order. The handler refuses the requests of the others. Default: all four, beginning with `"queues"`. */
+  /** The views to show, in this order. The handler refuses requests for other views. Default: all four, beginning with `"queues"`. */
   readonly views?: readonly ("queues" | "schedules" | "tables" | "cluster")[] | undefined;
   /** The origin of the page in the browser, such as `"http://admin.internal:8080"`. It is only needed if the page has no HTTPS and a proxy changes `Host`. */
   readonly origin?: string | undefined;
@@ -71,7 +71,7 @@ export function dashboardHandler(
   return pageHandler({ ...context, state: stateOnDemand(client) }, options.origin);
 }
 
-/** Asks the members only from the first request for the state until some minutes after the last one. */
+/** Returns a function that gets the cluster state. Polling starts with the first call and stops a few minutes after the last call. */
 function stateOnDemand(client: KvClient): Context["state"] {
   const { closing, settings } = partsOf(client).calls;
   let collector: Collector | undefined;
@@ -92,7 +92,7 @@ function stateOnDemand(client: KvClient): Context["state"] {
   };
 }
 
-/** Maximum number of requests in progress. They share the client with the service. */
+/** Maximum number of requests in progress. The limit protects the service, which uses the same client. */
 const MAX_REQUESTS = 32;
 
 const FOREIGN =
@@ -184,7 +184,7 @@ function pageFiles({
   return files;
 }
 
-/** The page loads nothing from elsewhere, and text can never become a part of it as HTML or as a script. */
+/** The Content Security Policy. The page loads nothing from other origins, and strings can never be inserted as HTML or script. */
 const POLICY = [
   "default-src 'none'",
   "script-src 'self'",

@@ -12,10 +12,10 @@ import type { Answers, JobLine, Page } from "./api.ts";
 import { budget, CALL, cellOf, fillPage, jsonOf, shortened, Unchanged } from "./reading.ts";
 import type { Fields } from "./reading.ts";
 
-/** The lists that together have all jobs of a queue. The first one has those that are waiting, delayed or running. */
+/** The lists that together have all jobs of a queue. The first list, `undefined`, has the jobs that are waiting, delayed or running. */
 const ALL_LISTS = [undefined, "dead", "done", "cancelled", "undone"] as const;
 
-/** Time in milliseconds for which a search goes on after it has found the job with exactly this id. */
+/** Time in milliseconds for which a search continues after it has found a job whose id equals the search text. */
 const AFTER_EXACT_MS = 300;
 
 const MOVED_ON = "the state of the job has changed in the meantime";
@@ -31,8 +31,8 @@ export function listSchedules(client: KvClient, fields: Fields): Promise<Answers
 }
 
 /**
- * Returns a page of the jobs in a state, or in all states. `search` selects those that have this text in their id, key, group, data or error. The
- * job with exactly this id comes first, whatever its state is and however long the queue is.
+ * Returns a page of the jobs in a state, or in all states. `search` selects the jobs whose id, key, group, data or error contains the
+ * search text. A job whose id equals the text always comes first, regardless of its state and the length of the queue.
  */
 export async function listJobs(client: KvClient, fields: Fields): Promise<Answers["jobs"]> {
   const name = fields.text("queue");
@@ -151,7 +151,7 @@ async function readQueues(client: KvClient, selection: Omit<QueryForJobs<"queues
   return answer.queues.map(listedQueue);
 }
 
-/** Returns a page of a list that is in order of its names. `search` selects the names that contain it. */
+/** Returns a page of a list that is sorted by name. The field `search` keeps only the names that contain the search text. */
 function listByName<Item extends { readonly name: string }>(
   { optional }: Fields,
   read: (after: string | undefined, limit: number) => Promise<readonly Item[]>,
@@ -179,7 +179,9 @@ function lineOf(job: KvJobInfo): JobLine {
   return { id, state, at, attempts, data: cellOf(job.data as KvValue).text, error, isSuperseded };
 }
 
-/** Waits for a call that sends several commands. If a later one is rejected, the earlier ones have had their effect. */
+/**
+ * Awaits a call that sends several commands. Marks its errors with the outcome "unknown", because earlier commands may have taken effect.
+ */
 async function inParts<Result>(call: Promise<Result>): Promise<Result> {
   try {
     return await call;

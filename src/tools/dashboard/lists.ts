@@ -6,10 +6,10 @@ import { holderOf } from "../../store/util/holders.ts";
 import type { LockHolder, LockList, LockState, TwoPhaseList } from "./state.ts";
 import { listTwoPhase } from "../../store/two-phase/index.ts";
 
-/** Maximum number of holders and waiting processes, or of transactions, that are read at a time. */
+/** Maximum number of entries per read. An entry is a lock holder, a waiting process or a transaction. */
 const MAX_ENTRIES = 1000;
 const MAX_LOCKS = 100;
-/** Maximum number of processes that the page shows for a lock, and of transactions. */
+/** Maximum number of items shown in each list: the holders of a lock, its waiting processes, and the transactions. */
 const MAX_SHOWN = 10;
 
 export async function readLocks(client: KvClient, options: CallOptions): Promise<LockList> {

@@ -20,8 +20,7 @@ export interface Answer {
 }
 
 /**
- * Returns the members according to the leader, or else according to the member that has committed most. `before` are the members that
- * were known before, for the time when none answers.
+ * Returns the leader's member list. Without a leader, uses the member with the highest commit index. Returns `before` if no member answers.
  */
 export function knownMembers(
   answers: readonly Answer[],
@@ -79,8 +78,8 @@ export function answerOf(
 }
 
 /**
- * Returns all members in order of their names, then those that answer without belonging to the cluster. If no member has ever
- * answered, returns one for each address.
+ * Returns all members in order of their names, then the nodes that answer but do not belong to the cluster. If no member has ever answered,
+ * returns one entry per address.
  */
 export function viewOf(
   answers: readonly Answer[],

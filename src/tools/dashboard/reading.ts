@@ -6,19 +6,21 @@ import { systemClock } from "../../raft/index.ts";
 import { PAGE_SIZE } from "./api.ts";
 import type { Cell, Page } from "./api.ts";
 
-/** The fields of a request. Both functions throw `RAFT_INVALID_COMMAND`. */
+/**
+ * The fields of a request. Both functions throw `RAFT_INVALID_COMMAND` for a value that is not a string, `text` also for a missing value.
+ */
 export interface Fields {
   readonly text: (name: string) => string;
   readonly optional: (name: string) => string | undefined;
 }
 
-/** The reason why a change had no effect. */
+/** Thrown when a change had no effect. The message gives the reason. */
 export class Unchanged extends Error {}
 
 /** The options of each call. */
 export const CALL = { timeoutMs: 5000 } as const;
 
-/** Maximum number of reads of one request, and the time in milliseconds after which it starts no further one. */
+/** The limits of one request: the maximum number of reads, and the time in milliseconds after which no new read starts. */
 const BUDGET = { reads: 200, ms: 3000 };
 
 /** Number of items that a search reads at a time. */
@@ -27,7 +29,7 @@ const SEARCH_PART = 500;
 /** Maximum length of a value in a list. */
 const MAX_PREVIEW = 160;
 
-/** Returns a function that says before each read whether the request may make it. */
+/** Returns a function to call before each read. It returns false once the request has used up its reads or its time. */
 export function budget(ms: number = BUDGET.ms): () => boolean {
   const deadline = systemClock.now() + ms;
   let reads = 0;
@@ -35,8 +37,8 @@ export function budget(ms: number = BUDGET.ms): () => boolean {
 }
 
 /**
- * Fills a page with the parts that `read` returns. With `matches`, the page only has those items. If the budget ends before the page is full,
- * the next page continues the search.
+ * Fills a page with the parts that `read` returns. If `matches` is given, only matching items are kept. If the budget ends before the page
+ * is full, the next page continues the search.
  */
 export async function fillPage<Item>(
   after: string | undefined,

@@ -13,9 +13,9 @@ import * as tables from "./tables.ts";
 
 export interface Context extends PageSettings {
   readonly client: KvClient;
-  /** Returns `undefined` if the client is closed. */
+  /** Returns the state of the cluster, or `undefined` if the client is closed. */
   readonly state: () => Promise<DashboardState | undefined>;
-  /** Only for a cluster on this machine. */
+  /** Controls the member processes. Only set for a cluster on this machine. */
   readonly playground?: Playground | undefined;
 }
 
@@ -41,7 +41,7 @@ const QUESTIONS: { readonly [Name in keyof Answers]: Route<Answers[Name]> } = {
   key: ["tables", tables.readKey],
 };
 
-/** Each function returns a sentence about its effect. */
+/** The handler of each change. A handler returns a sentence that describes its effect. */
 const CHANGES: Readonly<Record<Change, Route<string>>> = {
   member: ["cluster", (_client, fields, { playground }) => actOnMember(fields, playground)],
   pause: ["queues", (client, fields) => setPaused(client, fields, true)],
@@ -68,7 +68,7 @@ export async function answerQuestion(context: Context, query: URLSearchParams): 
   }
 }
 
-/** `readBody` is only called if the change is allowed. */
+/** Executes a change and returns the response. Calls `readBody` only if the change is allowed. */
 export async function answerChange(
   context: Context,
   name: string,

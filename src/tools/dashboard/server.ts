@@ -1,6 +1,6 @@
 /**
- * Serves the page of `quorate dashboard` and `quorate start` on this machine. Other programs and web sites on it must not read or change the cluster, so each request needs the secret
- * token in its path, and must come from the page itself.
+ * Serves the page of `quorate dashboard` and `quorate start` on this machine. Other local programs and web sites must not read or change
+ * the cluster. So each request needs the secret token in its path, and must come from the page itself.
  */
 
 import { randomBytes } from "node:crypto";
@@ -22,13 +22,13 @@ import type { Playground } from "./state.ts";
 export interface ServerOptions {
   /** Addresses of members. */
   readonly endpoints: readonly string[];
-  /** For a cluster with a secret or with certificates. */
+  /** The secret or the certificates, if the cluster requires them. */
   readonly credentials?: Credentials;
   /** Whether the page may change keys and jobs. */
   readonly allowsChanges: boolean;
   /** The port of the page, or 0 for a free one. */
   readonly port: number;
-  /** Only for a cluster on this machine. */
+  /** Controls the member processes. Only set for a cluster on this machine. */
   readonly playground?: Playground | undefined;
 }
 

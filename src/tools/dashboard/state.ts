@@ -19,7 +19,7 @@ interface LogPosition {
   readonly first: number;
   readonly last: number;
   readonly applied: number;
-  /** 0 without a snapshot. */
+  /** The last index in the snapshot, or 0 if there is no snapshot. */
   readonly snapshot: number;
 }
 
@@ -35,30 +35,30 @@ export type Control = "running" | "killed" | "paused" | "cut-off" | "ended";
 export interface Member {
   readonly id: string;
   readonly address: string;
-  /** An outsider answers, but does not belong to the cluster. */
+  /** The kind of member. An outsider answers, but does not belong to the cluster. */
   readonly kind: "voter" | "learner" | "outsider";
   readonly state: MemberState;
-  /** 0 if the member has never answered. */
+  /** The member's current term, or 0 if it has never answered. */
   readonly term: number;
   /** The leader according to this member. `undefined` if it knows none, or does not answer. */
   readonly leader: string | undefined;
   readonly log: LogPosition | undefined;
-  /** `undefined` if the member does not measure it. */
+  /** The member's disk usage, or `undefined` if the member does not measure it. */
   readonly disk: Disk | undefined;
   /** Number of entries that the leader has and this member is not known to have. `undefined` if the member does not answer. */
   readonly behind: number | undefined;
   /** Explains why the member does not answer, or what it waits for. */
   readonly problem: string | undefined;
-  /** `undefined` unless the cluster is a local one. */
+  /** The state of the member's process, or `undefined` unless the cluster runs on this machine. */
   readonly control: Control | undefined;
 }
 
 /** The last comparison of the members' states. */
 export interface StateCheck {
   readonly outcome: "equal" | "different" | "no-majority" | "incomplete";
-  /** Its end by the clock of the leader, in milliseconds since 1970. */
+  /** When the comparison ended, by the leader's clock, in milliseconds since 1970. */
   readonly time: number;
-  /** Names of members. */
+  /** The names of the members whose state differs. */
   readonly differing: readonly string[];
   readonly unchecked: readonly string[];
 }
@@ -98,7 +98,7 @@ export interface CounterState {
 export interface LockHolder {
   /** The process and its machine: `4711@host`. */
   readonly process: string;
-  /** Time for which it has held the lock or waited for it. */
+  /** Time for which the process has held the lock or waited for it. */
   readonly durationMs: number;
 }
 
@@ -128,9 +128,9 @@ export interface UnfinishedTransaction {
 }
 
 export interface TwoPhaseList {
-  /** The oldest first. */
+  /** The unfinished transactions, oldest first. */
   readonly transactions: readonly UnfinishedTransaction[];
-  /** Whether there are more. */
+  /** Whether there are more transactions than the list shows. */
   readonly isPartial: boolean;
 }
 
@@ -144,14 +144,14 @@ export interface DashboardState {
   readonly check: StateCheck | undefined;
   /** The last minutes of each member, by its id. */
   readonly spans: Readonly<Record<string, readonly Span[]>>;
-  /** The latest ones, the newest first. */
+  /** The latest events in the cluster, newest first. */
   readonly notes: readonly Note[];
   /** The points of the last minutes, the oldest first. */
   readonly load: readonly LoadPoint[];
-  /** `undefined` if no answer has arrived yet. */
+  /** The locks, or `undefined` if they have not been read yet. */
   readonly locks: LockList | undefined;
   readonly twoPhase: TwoPhaseList | undefined;
-  /** `undefined` unless the cluster is a local one. */
+  /** The state of the test counter, or `undefined` unless the cluster runs on this machine. */
   readonly counter: CounterState | undefined;
 }
 
@@ -172,9 +172,9 @@ export type MemberAction = (typeof MEMBER_ACTIONS)[number];
 export interface Playground {
   /** The state of each process, by the id of the member. */
   readonly controls: ReadonlyMap<string, Control>;
-  /** `undefined` until the first increment. */
+  /** The state of the counter, or `undefined` until the first increment. */
   readonly counter: CounterState | undefined;
-  /** Returns false if the member is not in a state for this action. */
+  /** Performs an action on a member. Returns false if the member's state does not allow the action. */
   act(id: string, action: MemberAction): boolean;
   /** Called when the first page has opened and when the last one was closed. */
   onPages(arePagesOpen: boolean): void;

@@ -101,7 +101,10 @@ export async function listRows(client: KvClient, { optional }: Fields): Promise<
   return { items: rows, next, columns: columns.map(shortened), moreColumns };
 }
 
-/** Keeps only the beginnings of the values, because each can have a megabyte. An object with very many fields is a map, not a record. */
+/**
+ * Summarizes an entry with shortened values, because a value can have a megabyte. An object with very many fields is not split into
+ * columns.
+ */
 function summaryOf({ key, value, expiresInMs }: KvEntry) {
   const all = isPlainObject(value) && !Array.isArray(value) ? Object.entries(value) : [];
   const named = all.length > 10 * MAX_COLUMNS ? [] : all;

@@ -21,7 +21,7 @@ export class Timeline {
     return Object.fromEntries(this.#spans);
   }
 
-  /** The newest first. */
+  /** The latest events in the cluster, newest first. */
   get notes(): readonly Note[] {
     return this.#notes;
   }
@@ -77,7 +77,7 @@ function leaderOf(members: readonly Member[]): Member | undefined {
   return leaders.toSorted((a, b) => b.term - a.term)[0];
 }
 
-/** The event after which a process has this state. */
+/** The text for the event that puts a process into each state. */
 const ACTIONS: Readonly<Record<Exclude<Control, "running">, string>> = {
   killed: "was killed",
   paused: "was paused",
@@ -85,7 +85,7 @@ const ACTIONS: Readonly<Record<Exclude<Control, "running">, string>> = {
   ended: "has ended",
 };
 
-/** The event that ends this state. */
+/** The text for the event that takes a process out of each state. */
 const REMEDIES: typeof ACTIONS = {
   killed: "was started",
   paused: "was resumed",

@@ -33,7 +33,7 @@ export class Founder {
    * `ended`: the core has its first configuration, or receives it from a leader.
    */
   #stage: "opened" | "running" | "recording" | "ended" = "opened";
-  /** The cluster that is on disk, or `""`. */
+  /** The uid of the cluster that is stored on disk, or `""` if there is none. */
   #clusterUid = "";
   #waitingFor: string | undefined;
   /** The last refusal of each listed member that has not been heard from since, by name. */
@@ -55,7 +55,7 @@ export class Founder {
     return refusals.length > 0 ? refusals.join("; ") : this.#waitingFor;
   }
 
-  /** Notes that a listed member refuses this one, so that the operator is not told to start it. */
+  /** Records that a listed member has refused this member, so that the operator is not told to start a member that is running. */
   onRefused(name: string, reason: string): void {
     if (this.#founding.addresses.has(name)) this.#refusals.set(name, reason);
   }
@@ -106,9 +106,8 @@ export class Founder {
   }
 
   /**
-   * Whether the core may handle this message of another member. While a founding record is on disk, it must not: its entry 1
-   * would be missing, or another cluster than the recorded one could take over this disk. Messages before the first turn are
-   * lost.
+   * Whether the core may handle this message from another member. Messages are dropped before the first turn, and while a founding record
+   * is on disk. Otherwise the log would lack entry 1, or a cluster other than the recorded one could take over this disk.
    */
   allows(message: Exclude<PeerMessage, FoundingMessage>): boolean {
     if (this.#stage === "ended") return true;
@@ -127,8 +126,8 @@ export class Founder {
   }
 
   /**
-   * Warns if the members in the options are not those of the cluster. If members are missing there, and this member lost its
-   * disk, it would found a new cluster without asking them. If there are others, the disk may belong to another cluster.
+   * Warns if the option `members` does not match the cluster's members. If the option lacks members, this member could found a new cluster
+   * without them after losing its disk. If the option has extra members, the disk may belong to another cluster.
    */
   #warnOfOtherMembers(state: Readonly<RaftState>): void {
     const { addresses, logger } = this.#context;
@@ -198,8 +197,8 @@ export class Founder {
   }
 
   /**
-   * Finds out from the addresses in the option `join` which cluster must add this member, and repeats that at intervals. This
-   * member then connects to the cluster, which so learns its address, also if that has changed since the cluster began to add it.
+   * Asks the addresses in the option `join`, at intervals, which cluster must add this member. This member then connects to that cluster.
+   * So the cluster learns the member's address, even if the address has changed since the addition began.
    */
   #askForCluster(): void {
     const { clock, raft, track } = this.#context;

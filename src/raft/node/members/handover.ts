@@ -37,7 +37,10 @@ type HandoverDriver = Pick<
   | "verifier"
 >;
 
-/** Election timeouts between two transfers to one voter that the state machine wants. A transfer that fails stops writes for one of them. */
+/**
+ * Minimum number of election timeouts between two transfers that the state machine requests to the same voter. A failed transfer blocks
+ * writes for one election timeout.
+ */
 const TIMEOUTS_BETWEEN_TRANSFERS = 4;
 
 export class Handover {

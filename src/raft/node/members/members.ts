@@ -45,8 +45,8 @@ interface Announcement {
 }
 
 /**
- * The known addresses of all members. Addresses are only hints, so all of them are tried: first the one that the member has
- * announced last, then the one in the options of this member, then the one in the log.
+ * The known addresses of all members. Addresses are only hints, so all of them are tried, in this order: the address that the member
+ * announced last, the address in this member's options, and the address in the log.
  */
 export class Members {
   /** Increases when the members or their addresses may have changed. */
@@ -93,8 +93,8 @@ export class Members {
   }
 
   /**
-   * Notes the address and the format version that a peer has announced. Returns whether one of them is new. `configuration` is the one
-   * in force.
+   * Records the address and the format version that a peer has announced. Returns whether either has changed. `configuration` is the
+   * current configuration.
    */
   announce(peer: PeerIdentity, configuration: Configuration): boolean {
     const { nodeId, address, formatVersion } = peer;
@@ -126,8 +126,8 @@ export class Members {
   }
 
   /**
-   * Returns the addresses that the leader, which is this member, writes to the log with the next change: its own, and the newest ones
-   * of members that have announced theirs. `peers` is what the leader knows about the others.
+   * Returns the addresses that this leader writes to the log with the next change: its own address, and the newest address of each member
+   * that has announced one. `peers` is what the leader knows about the other members.
    */
   addresses(
     configuration: Configuration,
@@ -159,8 +159,8 @@ export class Members {
   }
 
   /**
-   * Returns the lowest format version that the leader, which is this member, and all members to which it replicates support.
-   * `undefined` if one of them has not introduced itself to this member.
+   * Returns the highest format version that this leader and all its followers support, which is the minimum of their versions. `undefined`
+   * if a follower has not introduced itself yet.
    */
   lowestFormatVersion({ progress }: Leadership): number | undefined {
     const versions = [...progress.keys()].map((id) => this.#announced.get(id)?.peer.formatVersion);
@@ -170,9 +170,9 @@ export class Members {
   }
 
   /**
-   * Returns the members to which this one keeps a connection: those in its log. If the log is empty, these are the members in its
-   * options and those that have introduced themselves. A removed member stays in the list for an election timeout, so that it
-   * learns of its removal. Another member of the same name is in the list while one of them replaces the other.
+   * Returns the members that this member stays connected to: the members in its log. If the log is empty, returns the members in the
+   * options and the members that have introduced themselves. A removed member stays in the list for an election timeout, so that it learns
+   * of its removal. During a disk replacement, the list includes the other member with the same name.
    */
   peers(): readonly Peer[] {
     const peers = new Map<string, string[]>();
@@ -211,7 +211,7 @@ export class Members {
     return address === undefined ? undefined : { id: nameOf(id), address };
   }
 
-  /** The options give the address of this member, not that of another one with the same name. */
+  /** Returns a member's address from the options. Returns `undefined` for another member that has this member's name. */
   #configuredFor(id: NodeId): string | undefined {
     const name = nameOf(id);
     const isNamesake = name === nameOf(this.#self.id) && id !== this.#self.id;
@@ -293,7 +293,7 @@ export function introductionOf(
   };
 }
 
-/** Returns the reason why two members cannot belong to one cluster, if they have different state machines. */
+/** Returns a refusal if the two members run different state machines, because they cannot belong to the same cluster. */
 export function otherStateMachine(
   self: Pick<PeerIdentity, "name" | "address" | "stateMachine">,
   { name, address, stateMachine }: PeerIdentity,

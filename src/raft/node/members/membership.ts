@@ -1,6 +1,6 @@
 /**
- * Changes of the members, from the call to the answer. The core carries them out (`core/change.ts`). This file checks a request,
- * translates names to ids, and waits until the new configuration is committed. A member that was removed then stops.
+ * Handles calls that change the members. The core carries out the changes (`core/change.ts`). This file checks a request, translates names
+ * to ids, and waits until the new configuration is committed. A member that was removed then stops.
  */
 
 import { nameOf } from "../../core/founding.ts";
@@ -61,7 +61,7 @@ type MembersDriver = Pick<
   "raft" | "members" | "leaderHint" | "notLeaderError" | "onPeer" | "requestChange"
 >;
 
-/** A new member that makes no progress for so many election timeouts loses its place to the next change. */
+/** Number of election timeouts without progress after which the next change may cancel the addition of a new member. */
 const ABANDONED_AFTER_TIMEOUTS = 20;
 
 const changeRules = {
@@ -139,8 +139,9 @@ export class Membership {
   }
 
   /**
-   * Whether the change in progress only adds members, and waits for one that has long been silent or stored nothing. Members ask to be added by
-   * themselves, so there may be no operator who cancels it. A request that adds the same member (`wanted`) waits for it instead.
+   * Whether the change in progress is abandoned: it only adds members, and a new member has long been silent or has stored nothing. Members
+   * can ask to be added, so there may be no operator to cancel the change. Members in `wanted` do not count, because the new request adds
+   * them too.
    */
   #isAbandoned(wanted: readonly Member[]): boolean {
     const { configuration, waitsFor } = this.#driver.raft.status();
@@ -181,8 +182,8 @@ export class Membership {
   }
 
   /**
-   * Returns the id and the address of a member to add: asks its address, or takes the id from the log if the member is known but does
-   * not answer. `isReplaced`: the member gets a new disk. `repeated`: the request may have been cancelled.
+   * Returns the id and the address of a member to add, by contacting it at its address. If a known member does not answer, takes its id
+   * from the log. `isReplaced`: the member gets a new disk. `repeated`: the request is a retry, and may have been cancelled.
    */
   async #identify(
     { id: name, address }: NewMember,
@@ -262,7 +263,7 @@ export class Membership {
     return members.addressOf(id, configurationOf(raft.state), raft.status().peers);
   }
 
-  /** Returns the id of a member that was already added, also if the same request did that. */
+  /** Returns the id of a member that was already added, possibly by an earlier attempt of the same request. */
   #knownId(
     name: string,
     { isReplaced, repeated }: { readonly isReplaced: boolean; readonly repeated: boolean },

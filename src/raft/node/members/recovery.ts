@@ -2,10 +2,9 @@
  * Founds a new cluster with the state of an old one: from the storages that are left after a majority was lost, or from a
  * backup.
  *
- * The new cluster has another uid, so it refuses the members of the old one. Its terms and log indexes begin at a number that
- * grows with the wall clock, faster than any log. So they are higher than those of all earlier clusters with this data: of the old one,
- * even if it has committed entries that are lost, and of those that were created from the same data before. Otherwise, a fencing token
- * could be given twice.
+ * The new cluster has another uid, so it refuses the members of the old one. Its terms and log indexes begin at a number that grows with
+ * the wall clock, faster than any log. So they exceed the terms and indexes of the old cluster, including its lost entries, and of any
+ * cluster that was created from the same data earlier. Otherwise, a fencing token could be issued twice.
  */
 
 import { nameOf } from "../../core/founding.ts";
@@ -35,7 +34,7 @@ import { Applier } from "../applier.ts";
 import { bytesOf, inChunks } from "../snapshots/chunks.ts";
 import { idOf } from "./members.ts";
 
-/** No cluster commits as many entries per millisecond. */
+/** Upper bound on the number of entries that any cluster can commit per millisecond. */
 const MAX_ENTRIES_PER_MS = 1024;
 
 /** Minimum distance between the log indexes of the old cluster and those of the new one if the wall clock is wrong. */
@@ -43,7 +42,7 @@ const DISTANCE = 2 ** 32;
 
 const MAX_BATCH_BYTES = 1024 * 1024;
 
-/** An opened storage that is left of a cluster. */
+/** The opened storage of a member that has survived the loss of its cluster. */
 export interface Survivor {
   /** The id of its member, which contains the name and the start of the store id. */
   readonly id: string;
@@ -58,9 +57,8 @@ interface Founder {
 }
 
 /**
- * Returns the survivor with the most recent log. It has every committed entry that is left. Throws `RAFT_RECOVERY_REFUSED` if
- * the survivors can still elect a leader, or if a member is neither among them nor in `lost`, which contains names.
- * There must be at least one survivor.
+ * Returns the survivor with the most recent log. It has every committed entry that is left. Throws `RAFT_RECOVERY_REFUSED` if the survivors
+ * can still elect a leader, or if a member is neither a survivor nor named in `lost`. There must be at least one survivor.
  */
 export function mostRecent<Each extends Survivor>(
   survivors: readonly Each[],
@@ -78,8 +76,8 @@ export function mostRecent<Each extends Survivor>(
 }
 
 /**
- * Like `mostRecent`, for copies of any members, which can be from different moments. They may be a majority: it is no longer one that has
- * all committed entries.
+ * Like `mostRecent`, but for copies of members' data that may have been taken at different times. The copies may form a majority, because a
+ * majority of old copies need not have all committed entries.
  */
 export function mostRecentCopy<Each extends Survivor>(copies: readonly Each[]): Each {
   const best = withAllCommitted(copies).reduce((former, each) =>
@@ -206,8 +204,8 @@ function assertAllKnown(
 }
 
 /**
- * Returns the survivors that have every entry that one of them knows to be committed. A log with a later last term can lack such an
- * entry, if the entry was committed in a still later term (figure 8).
+ * Returns the survivors whose logs contain every entry that any survivor knows to be committed. A log with a later last term can lack such
+ * an entry, if the entry was committed in a still later term (figure 8).
  */
 function withAllCommitted<Each extends Survivor>(survivors: readonly Each[]): readonly Each[] {
   const commitOf = ({ state }: Survivor): LogIndex => storedCommit(state);
@@ -222,7 +220,10 @@ function withAllCommitted<Each extends Survivor>(survivors: readonly Each[]): re
   );
 }
 
-/** Whether the survivors can elect this one: it may be a candidate, and a quorum of its voters is left that has no more recent log. */
+/**
+ * Whether the survivors can elect `candidate`. It must be electable, and a quorum of its voters must have survived with logs no newer than
+ * its own.
+ */
 function canWin(candidate: Survivor, survivors: readonly Survivor[]): boolean {
   const { configurations } = candidate.state;
   if (!isElectable(configurations, storedCommit(candidate.state), candidate.id)) return false;

@@ -13,8 +13,8 @@ import { applyError } from "../failures.ts";
 const FIRST_CHUNK_BYTES = 4096;
 
 /**
- * Yields the state at `index` in chunks. Ends early when `isWanted` returns false, so the caller must check that before it uses a
- * chunk. Errors of the state machine are ignored then. Otherwise they become `RAFT_APPLY_FAILED`.
+ * Yields the state at `index` in chunks. Ends early when `isWanted` returns false, so the caller must check that before it uses a chunk. An
+ * error of the state machine becomes `RAFT_APPLY_FAILED`, or is ignored if the snapshot is no longer wanted.
  */
 export function snapshotChunks(
   machine: Pick<StateMachine, "snapshot">,
@@ -83,7 +83,7 @@ export class BackupChunks implements AsyncIterableIterator<Uint8Array> {
   }
 }
 
-/** Yields what `snapshot` yields. Throws a `TypeError` if that is not bytes. */
+/** Yields the output of `machine.snapshot()`. Throws a `TypeError` for a value that is not a `Uint8Array`. */
 export async function* bytesOf(
   machine: Pick<StateMachine, "snapshot">,
 ): AsyncGenerator<Uint8Array> {
@@ -99,8 +99,8 @@ export async function* bytesOf(
 }
 
 /**
- * Combines or splits the bytes of `source` into chunks of the maximum size. Yields at least one chunk, which is empty if there
- * are no bytes. Requests the first bytes as soon as its first chunk is requested.
+ * Combines or splits the bytes of `source` into chunks of the maximum size. Yields at least one chunk, which is empty if there are no
+ * bytes. Starts reading `source` as soon as the first chunk is requested.
  */
 export async function* inChunks(
   source: AsyncIterable<Uint8Array>,

@@ -1,6 +1,6 @@
 /**
- * Takes, sends, receives and drops a node's snapshots. The core decides which one is current. A member whose state is lost asks for
- * one itself.
+ * Takes, sends, receives and drops a node's snapshots. The core decides which snapshot is current. A member that has lost its state
+ * requests a snapshot without the core.
  */
 
 import type { InstallSnapshot } from "../../core/message.ts";
@@ -27,7 +27,7 @@ import { configurationOf } from "../../core/state.ts";
 import { RaftError } from "../../errors.ts";
 import type { Timer } from "../../interfaces/clock.ts";
 
-/** Compaction keeps entries for a follower until the log has grown by so many times the size of the follower's snapshot. */
+/** Compaction keeps the entries that a follower needs after a snapshot, until the log has grown by this many times the snapshot's size. */
 const MAX_KEPT_SIZES = 4;
 
 /** A snapshot that is being sent to another member. */
@@ -49,7 +49,7 @@ interface Latecomer {
   readonly logBytes: number;
 }
 
-/** The members whose state a repair accepts, each with the message that asks for it. */
+/** The members that may supply the state for a repair, each with the type of request to send to it. */
 export type Sources = ReadonlyMap<NodeId, (StateRequest | RepairRequest)["type"]>;
 
 export class Snapshots {
@@ -57,7 +57,7 @@ export class Snapshots {
   readonly #taker: SnapshotTaker;
   readonly #receiver: SnapshotReceiver;
   readonly #transfers = new Map<NodeId, Transfer>();
-  /** The followers that get a snapshot or have got one, until they have caught up. */
+  /** Followers that are receiving or have received a snapshot, and have not caught up yet. */
   readonly #latecomers = new Map<NodeId, Latecomer>();
   readonly #lostState: LostState;
   /**
@@ -65,7 +65,7 @@ export class Snapshots {
    * or refused the snapshot before `settle` deletes the unused ones.
    */
   readonly #kept = new Set<string>();
-  /** The snapshot that is current on disk, then those that the storage is making current, oldest first. */
+  /** Snapshot ids, oldest first: the snapshot that is current on disk, followed by the snapshots that the storage is switching to. */
   readonly #current: string[];
   /** The last applied entry. */
   #applied: { readonly index: LogIndex; readonly time: number } = { index: 0, time: 0 };
@@ -117,7 +117,7 @@ export class Snapshots {
     return this.#lostState.receive(minIndex, state, sources);
   }
 
-  /** The state is about to be replaced. */
+  /** Abandons the snapshot in progress and all outgoing transfers, because the state is about to be replaced. */
   onReplacing(): void {
     this.#taker.onRestoring();
     // Their captured states end now.
@@ -155,7 +155,7 @@ export class Snapshots {
     this.#transfers.get(message.from)?.sender?.onResponse(message);
   }
 
-  /** Sends the current state to a follower. It is at least as new as the snapshot that the core names. */
+  /** Sends the current state to a follower. That state is at least as new as the snapshot that the core names. */
   send(request: SendSnapshot): void {
     this.#begin(request, request);
   }
@@ -178,7 +178,7 @@ export class Snapshots {
         this.#capture(transfer, this.#describe(stateIndex, state));
   }
 
-  /** The state machine starts to restore this snapshot. */
+  /** Called when the state machine starts to restore the snapshot `id`. */
   onRestoring(id: string): void {
     this.#restoring = id;
     this.onReplacing();
@@ -209,14 +209,17 @@ export class Snapshots {
       this.#takeIfDue(stateIndex, state);
   }
 
-  /** Whether a snapshot of another member takes up space next to the state of this one. */
+  /** Whether a snapshot from another member takes up disk space in addition to this member's own state. */
   isReceiving({ snapshot }: Readonly<RaftState>): boolean {
     const isDurable = this.#context.stateMachine.durable !== undefined;
     // Until the next flush, the storage keeps the chunks.
     return this.#receiver.isBusy || (isDurable && snapshot.id === this.#receivedId);
   }
 
-  /** Whether the disk has room for the state in the last received snapshot. After a restart, it can be as large as the folder. */
+  /**
+   * Whether the disk has room for the state in the last received snapshot. After a restart its size is unknown, so the size of the data
+   * folder is used.
+   */
   get hasRoomToRestore(): boolean {
     const usage = this.#context.storage.diskUsage;
     const bytes = this.#receiver.receivedBytes || (usage?.usedBytes ?? 0);
@@ -238,12 +241,12 @@ export class Snapshots {
     track(reported);
   }
 
-  /** The storage was asked to make this snapshot current. */
+  /** Records that the storage was asked to make the snapshot `id` current. */
   onSwitching(id: string): void {
     this.#current.push(id);
   }
 
-  /** This snapshot is current on disk. All earlier requests are done, too. */
+  /** Records that the snapshot `id` is now current on disk, which means that all earlier switches are done too. */
   onSwitched(id: string): void {
     // A later request may have been done first. Then `id` is no longer in the list, and nothing is removed.
     this.#current.splice(0, this.#current.indexOf(id));
@@ -277,7 +280,7 @@ export class Snapshots {
     for (const transfer of this.#transfers.values()) this.#end(transfer);
   }
 
-  /** Begins a transfer in place of an earlier one. It waits until the state machine is idle. */
+  /** Begins a transfer to a peer, and ends any earlier transfer to it. The state is captured once the state machine is idle. */
   #begin(
     { peer, term }: { readonly peer: NodeId; readonly term: Term },
     request: SendSnapshot | undefined,
@@ -360,8 +363,8 @@ export class Snapshots {
   }
 
   /**
-   * Returns the last index up to which the log can be compacted, at most `cut`. Followers need the entries after their snapshot, also
-   * when they have received it: otherwise they would need another one, again and again.
+   * Returns the last index up to which the log can be compacted, at most `cut`. A follower needs the entries after its snapshot until it
+   * has caught up. Without them, it would need one snapshot after another.
    */
   #keepFor({ leadership }: Readonly<RaftState>, cut: LogIndex): LogIndex {
     let last = cut;
@@ -379,13 +382,13 @@ export class Snapshots {
 /** Number of election timeouts without a chunk after which the next member is asked. */
 const PATIENCE = 2;
 
-/** A repair gives up after so many requests. */
+/** Number of requests for a state after which a repair gives up. */
 const MAX_REQUESTS_OF_REPAIR = 20;
 
 /**
- * Gets the state of a durable state machine from another member, if it is lost and the log no longer has all commands. Asks one
- * member after the other until one sends its state. In the meantime, this member votes and stores entries as usual, but applies
- * nothing and answers no clients. If it leads, it hands over the leadership.
+ * Fetches a durable state from another member when this member has lost its own and the log no longer has all commands. Asks one member
+ * after the other until one sends its state. In the meantime, this member votes and stores entries as usual, but applies nothing and
+ * answers no clients. If it leads, it hands over the leadership.
  */
 class LostState {
   readonly #context: NodeContext;
@@ -414,9 +417,9 @@ class LostState {
   }
 
   /**
-   * Resolves when a state at `minIndex` or later is staged in the storage, or with `undefined` after `stop`. Rejects with
-   * `RAFT_CORRUPT` if no other member has such a state or can still reach it. With `sources`, it asks only these, and resolves with `undefined` if
-   * none of them sends its state.
+   * Resolves when a state at `minIndex` or later is staged in the storage, or with `undefined` after `stop`. Rejects with `RAFT_CORRUPT` if
+   * no other member has such a state or can still reach it. If `sources` is given, asks only those members, and resolves with `undefined`
+   * if none of them sends its state.
    */
   receive(
     minIndex: LogIndex,
@@ -442,7 +445,7 @@ class LostState {
     return isWanted;
   }
 
-  /** All chunks of the snapshot are staged. */
+  /** Ends the wait for a state. Call it when all chunks of the snapshot are staged. */
   onComplete({ id, lastIncluded: { index } }: SnapshotMeta): void {
     this.#end({ id, index });
   }
@@ -502,7 +505,10 @@ class LostState {
     this.#timer = clock.setTimer(patienceMs, () => this.#ask(state));
   }
 
-  /** Sends nothing while the current term is not on disk, because the request contains it. A later request takes its place. */
+  /**
+   * Asks a member for its state. Sends nothing until the current term is on disk, because the request contains the term; `#ask` retries
+   * later.
+   */
   #request(to: NodeId, state: Readonly<RaftState>): void {
     if (!isTermDurable(state)) return;
     const { raft, transport } = this.#context;
@@ -526,8 +532,8 @@ class LostState {
 }
 
 /**
- * Whether this member leads and another one, for example a new one, lacks entries that are no longer in the log. Then only the lost state
- * could help that member.
+ * Whether this member is the leader and the member `id` needs entries that are no longer in the log. Such a member, for example a new one,
+ * could only catch up from the state that was lost.
  */
 function needsSnapshot({ leadership, log }: Readonly<RaftState>, id: NodeId): boolean {
   return (leadership?.progress.get(id)?.nextIndex ?? Infinity) <= log.compacted.index;

@@ -24,20 +24,21 @@ const EXPANSION_FACTOR = 4;
 /** A durable state is flushed when the changes since the last flush, which are all in memory, have about this size in bytes. */
 const MAX_FLUSH_BYTES = 4 * 1024 * 1024;
 /**
- * A durable state is also flushed after so many bytes of commands, because a restart applies them again. Commands after that wait until
- * the flush has ended.
+ * Bytes of commands after which a durable state is always flushed, because a restart must apply them again. Above this limit, further
+ * commands wait for the running flush.
  */
 const MAX_UNFLUSHED_BYTES: number = 8 * MAX_FLUSH_BYTES;
 
 /**
- * A durable state is flushed at a random share of the limits, from this one to 1. If all members did it at the same time, no majority
- * could write at full speed.
+ * Each flush of a durable state is due at a random fraction of the limits, between this value and 1. If all members flushed at the same
+ * time, no majority could write at full speed.
  */
 const MIN_FLUSH_SHARE = 0.5;
 
 /**
- * Deletes free no space until they are in a snapshot or flushed, and they are small. So a durable state is also flushed after so many
- * milliseconds: usually, and when space is low. Another state is only written when the disk is full, because all of it is written.
+ * Maximum time in milliseconds between two flushes of a durable state: normally, and when space is low. Deletes are too small to reach the
+ * size limits, but free no space until a flush or snapshot. A state in memory must be written in full, so its timer (`URGENT_SNAPSHOT_MS`)
+ * applies only when the disk is full.
  */
 const FLUSH_MS = 40_000;
 const URGENT_FLUSH_MS = 1000;
@@ -65,7 +66,7 @@ export class SnapshotTaker {
   #taken: Mark = { index: 0, bytes: 0 };
   /** Size in bytes of the last snapshot that this node has taken. */
   #size = 0;
-  /** The next flush is due at this share of the limits. */
+  /** Fraction of the limits at which the next flush is due. See `MIN_FLUSH_SHARE`. */
   #flushShare: number;
   /** The snapshot that is being taken. */
   #taking: Taking | undefined;
@@ -97,8 +98,8 @@ export class SnapshotTaker {
   }
 
   /**
-   * Resolves when more commands may be applied, because the flush in progress has ended. `undefined`: they may be applied now. A
-   * slow disk could otherwise fill the memory. The same goes for the flush of a restored state: there is only one at a time.
+   * A promise for the running flush if further commands must wait for it, otherwise `undefined`. Without this pause, a slow disk could fill
+   * the memory. The flush of a restored state also waits, because only one flush runs at a time.
    */
   get pause(): Promise<unknown> | undefined {
     const { durable } = this.#context.stateMachine;
@@ -134,7 +135,9 @@ export class SnapshotTaker {
     return this.#take(last, compactTo(this.#cut()));
   }
 
-  /** With little space, the log keeps fewer old entries, but still those that a follower is about to get. */
+  /**
+   * Returns the index up to which to compact. If space is low, the log keeps fewer old entries, but keeps those that a follower needs next.
+   */
   #cut(): LogIndex {
     const { space } = this.#context;
     const usual = this.#marks.cut();
@@ -142,7 +145,7 @@ export class SnapshotTaker {
     return Math.max(usual, Math.min(this.#marks.within(space.logBytes), space.slowestIndex));
   }
 
-  /** Whether the space on the disk calls for a snapshot. */
+  /** Whether a snapshot is due in order to free disk space. */
   #savesSpace(entries: number): boolean {
     const { space, stateMachine } = this.#context;
     if (!space.isMeasured) return false;
@@ -245,7 +248,7 @@ export class SnapshotTaker {
   }
 }
 
-/** There is a mark after so many entries, or after an eighth of `keepBytes`, whichever comes first. */
+/** A mark is set after this many entries, or after an eighth of `keepBytes`, whichever comes first. */
 const ENTRIES_PER_MARK = 64;
 const MARKS_PER_TAIL = 8;
 
@@ -266,7 +269,7 @@ export class LogMarks {
   #index: LogIndex = 0;
   #bytes = 0;
   #newest: Mark = { index: 0, bytes: 0 };
-  /** In ascending order; the last one is `#newest`. */
+  /** The marks in ascending order. The last mark is `#newest`. */
   #marks: Mark[] = [this.#newest];
   /** Obsolete marks are removed once there are more than this many. */
   #limit = FEW_MARKS;
@@ -285,7 +288,7 @@ export class LogMarks {
     return this.#marks.length;
   }
 
-  /** The log starts again after `index`. */
+  /** Discards all marks, because the log starts again after `index`. */
   restart(index: LogIndex): void {
     this.#index = index;
     this.#marks = [];

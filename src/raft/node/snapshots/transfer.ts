@@ -18,7 +18,7 @@ import type { InstallSnapshot } from "../../core/message.ts";
 /** Maximum number of times that a chunk is sent. */
 const MAX_ATTEMPTS = 5;
 
-/** Maximum time to wait for a response, as a multiple of the election timeout, which is the minimum. */
+/** Maximum time to wait for a response, in election timeouts. The minimum is one election timeout. */
 const MAX_PATIENCE = 8;
 
 /** Maximum number of chunks in flight, which take 4 MiB of memory on each side. */
@@ -33,9 +33,9 @@ interface Addressed {
 /** A chunk that the receiver has not confirmed yet. */
 interface Unconfirmed {
   readonly message: SnapshotChunk;
-  /** When it was sent. `undefined` after a timeout, because a response may then belong to any copy. */
+  /** When the chunk was sent. `undefined` after a timeout, because a response may then belong to any copy. */
   sentAt: number | undefined;
-  /** Number of chunks that were in flight then, including this one. */
+  /** Number of chunks in flight when this chunk was sent, including this chunk. */
   readonly inFlight: number;
 }
 
@@ -120,8 +120,8 @@ export class SnapshotSender {
   }
 
   /**
-   * Chooses the window with which chunks wait for about one heartbeat interval on their way, like TCP Vegas (Brakmo and Peterson,
-   * 1995). A window that grew until a timeout would fill the buffers of a slow line, and heartbeats would wait behind megabytes.
+   * Sizes the window so that chunks are queued in the network for about one heartbeat interval, like TCP Vegas (Brakmo and Peterson, 1995).
+   * A window that grew until a timeout would fill the buffers of a slow line, and heartbeats would wait behind megabytes.
    */
   #adaptWindow({ sentAt, inFlight }: Unconfirmed): void {
     const { clock, raft, introductionOf } = this.#context;
@@ -186,13 +186,13 @@ type Context = Pick<NodeContext, "storage" | "track"> & {
 };
 
 export interface ReceiverOptions {
-  /** The first chunk of a snapshot has arrived. */
+  /** Called when the first chunk of a snapshot has arrived. */
   readonly onBegin?: (message: SnapshotChunk) => void;
-  /** All chunks are durable. From now on the caller decides when to drop the snapshot. */
+  /** Called when all chunks are durable. From then on, the caller decides when to drop the snapshot. */
   readonly onComplete: (message: InstallSnapshot) => void;
   /** Removes the chunks of an incomplete snapshot that is no longer needed. */
   readonly drop: (id: string) => void;
-  /** Returns whether the disk has room for a snapshot of which so many bytes have arrived. */
+  /** Returns whether the disk has room to continue receiving a snapshot. `bytes` is the size received so far. */
   readonly hasRoomFor?: (bytes: number) => boolean;
 }
 
@@ -204,7 +204,7 @@ interface Incoming {
   /** Number of durable chunks. */
   next: number;
   isComplete: boolean;
-  /** The chunks that have arrived before their turn, by number. Each function handles its chunk anew. */
+  /** Chunks that arrived out of order, by chunk number. Each value is a function that handles the chunk again. */
   readonly early: Map<number, () => void>;
 }
 
@@ -213,7 +213,7 @@ interface Incoming {
  * After the last chunk the core gets an InstallSnapshot.
  */
 export class SnapshotReceiver {
-  /** Size in bytes of the chunks of the last snapshot so far. */
+  /** Number of bytes received so far for the latest snapshot. */
   receivedBytes = 0;
   readonly #context: Context;
   readonly #options: ReceiverOptions;
@@ -225,14 +225,14 @@ export class SnapshotReceiver {
     this.#options = options;
   }
 
-  /** Whether a snapshot is incomplete. */
+  /** Whether a snapshot is being received. */
   get isBusy(): boolean {
     return this.#incoming?.isComplete === false;
   }
 
   /**
-   * Handles a chunk of the current term with entries that this member does not have. If the chunk is early, `retry` is called when its
-   * turn has come. The caller must then check it again, because the term may have changed.
+   * Handles a chunk of a snapshot from the current term that this member needs. If the chunk arrives out of order, `retry` is called once
+   * the earlier chunks are written. The caller must then check the chunk again, because the term may have changed.
    */
   onChunk(message: SnapshotChunk, retry: () => void): void {
     const { chunk, snapshot, term } = message;
@@ -259,7 +259,7 @@ export class SnapshotReceiver {
     this.#context.track(this.#write(message, incoming));
   }
 
-  /** The snapshot was installed or dropped. If it is sent again, it starts with chunk 0. */
+  /** Forgets a snapshot that was installed or dropped. If it is sent again, the transfer starts with chunk 0. */
   forget(id: string): void {
     if (this.#incoming?.id === id) this.#incoming = undefined;
   }
@@ -271,7 +271,7 @@ export class SnapshotReceiver {
     if (incoming.index <= commitIndex) this.#discard();
   }
 
-  /** Drops the chunks that wait for their turn. */
+  /** Drops the chunks that arrived out of order. */
   stop(): void {
     this.#incoming?.early.clear();
   }

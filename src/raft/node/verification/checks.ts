@@ -22,27 +22,29 @@ import { MISSED } from "./reading.ts";
 import { isMajority, verdictFor, verdictOf, withoutKeys } from "./verdict.ts";
 import type { Finding } from "./verdict.ts";
 
-/** Times in election timeouts: for which a member may be silent or make no progress, and between two repetitions of the result. */
+/**
+ * Durations in election timeouts: how long a member may be silent, how long it may make no progress, and how often the result is resent.
+ */
 export const SILENT_TIMEOUTS = 10;
 const STUCK_TIMEOUTS = 60;
 const REPEAT_TIMEOUTS = 20;
 
-/** A member may take this many times as long as the majority, if that is more than the time without progress. */
+/** A member may take this many times as long as the majority to compute its checksum, but always gets at least `STUCK_TIMEOUTS`. */
 const SLOW_FACTOR = 5;
 
 const MAX_RESTARTS = 3;
 
-/** Maximum time in milliseconds until the first check of a cluster, and after one that has left a question open. */
+/** Maximum time in milliseconds until a cluster's first check, and until the next check after an inconclusive result. */
 const SOON_MS = 600_000;
 
 /** The rest of the node, as far as the leader needs it. */
 export interface CheckHost {
   readonly state: Readonly<RaftState>;
-  /** The last result that this member knows. */
+  /** Returns the result of the last check that this member knows of. */
   readonly last: () => Verification | undefined;
   /** Returns the reason if a member cannot be asked. */
   readonly obstacleOf: (id: NodeId) => string | undefined;
-  /** Also delivers to this member itself. */
+  /** Sends a message to any member, including this member itself. */
   readonly send: (message: ChecksumRequest | VerdictMessage) => void;
 }
 
@@ -69,7 +71,7 @@ export class Checks {
   readonly #startedAt: number;
   #check: Check | undefined;
   #number = 0;
-  /** The callers of the check in progress, and those that have come after its start. */
+  /** The callers that wait for the check in progress. Callers that arrive after its start wait in `#nextCallers`. */
   #callers: Caller[] = [];
   #nextCallers: Caller[] = [];
   #isWanted = false;
@@ -86,7 +88,7 @@ export class Checks {
     return new Promise((resolve, reject) => void this.#nextCallers.push({ resolve, reject }));
   }
 
-  /** Must be called after each turn. A leader has at least one per heartbeat interval. */
+  /** Starts or continues a check. Call it after each turn; a leader has at least one turn per heartbeat interval. */
   onTurn(): void {
     const { leadership, currentTerm, now } = this.#host.state;
     if (leadership === undefined || currentTerm !== (this.#check?.request.term ?? currentTerm))
@@ -114,7 +116,7 @@ export class Checks {
     if (finding !== undefined) settle(check, from, finding);
   }
 
-  /** A member has connected. After a restart, it may need the last result. */
+  /** Schedules the last result to be sent again. Call it when a member connects, because it may have lost the result in a restart. */
   onPeer(): void {
     this.#sentAt = -Infinity;
   }
@@ -149,7 +151,7 @@ export class Checks {
     return ageMs >= (isOpen ? soonMs : everyMs) || ageMs < -everyMs;
   }
 
-  /** Whether all members that have differed were removed, or all others. The result is then out of date. */
+  /** Whether the last result is out of date, because all members that differed, or all members that agreed, have been removed. */
   #hasLostOneSide(last: Verification): boolean {
     if (!hasBothSides(last.members)) return false;
     const members = membersOf(configurationOf(this.#host.state));
@@ -218,7 +220,7 @@ export class Checks {
     this.#announce(withoutKeys(verification), now);
   }
 
-  /** The result is repeated, for members that have lost the message or were restarted. */
+  /** Sends the result to all members. It is called repeatedly, for members that have missed the message or were restarted. */
   #announce(verification: Verification | undefined, now: number): void {
     this.#sentAt = now;
     if (verification === undefined) return;

@@ -36,7 +36,7 @@ export class ChecksumBuilder {
   #prefix: string | undefined;
   #tables = 0;
 
-  /** Throws if the state has too many tables. Until `finish`, the parts have paths instead of keys. */
+  /** Adds a record to the checksum. Throws if the state has too many tables. Until `finish`, the parts hold paths instead of keys. */
   add([path, value]: StateRecord): void {
     const ofPath = crc32(path);
     const isInTable =
@@ -68,7 +68,7 @@ export class ChecksumBuilder {
     return { level: this.#level, parts };
   }
 
-  /** Paths without a slash belong to the table without a name. */
+  /** Starts the table that contains `path`, and returns the level of its first part. Paths without a slash belong to the unnamed table. */
   #beginTable(path: string): number {
     const prefix = path.slice(0, path.indexOf("/") + 1);
     this.#prefix = prefix;
@@ -77,7 +77,7 @@ export class ChecksumBuilder {
   }
 }
 
-/** Returns a text that is equal for equal states, whatever the order of their records, and the number of the records. */
+/** Returns the overall checksum and the number of records. Equal states have the same checksum, whatever the order of their records. */
 export function totalOf({ parts }: Checksum): {
   readonly checksum: string;
   readonly records: number;
@@ -113,7 +113,7 @@ function only(parts: readonly Part[], others: readonly Part[]): readonly Part[] 
   return parts.filter(({ sum, records }) => !known.has(`${sum}/${records}`));
 }
 
-/** Joins each part below a level with the one before it. */
+/** Merges each part whose level is below `level` into the preceding part. */
 function coarsened(parts: readonly ChecksumPart[], level: number): Part[] {
   const joined: Part[] = [];
   for (const part of parts) {

@@ -16,14 +16,14 @@ const TURN_MS = 4;
 /** While commands are being applied, the computation rests this many times as long as it has worked. */
 const REST = 9;
 
-/** The problem of a member that has applied later commands before it got the request. */
+/** The reason that a member reports if it had already applied later commands when the request arrived. */
 export const MISSED = "it had passed the log index of the check";
 
 export class Reading {
   readonly request: ChecksumRequest;
-  /** When the leader has last asked. */
+  /** When the leader last asked for this checksum. */
   askedAt = 0;
-  /** The end of the work. */
+  /** The checksum, or the reason why there is none. `undefined` until the computation has ended. */
   result: Pick<ChecksumReport, "checksum" | "problem"> | undefined;
   readonly #builder = new ChecksumBuilder();
   readonly #clock: Clock;
@@ -42,18 +42,18 @@ export class Reading {
     return this.#hasBegun || this.result !== undefined ? undefined : this.request.index;
   }
 
-  /** A number that rises as long as the work goes on. */
+  /** A counter that increases while this member makes progress on the check. */
   get progress(): number {
     return Math.min(this.#stateIndex(), this.request.index) + this.#builder.records;
   }
 
-  /** Ends the work, unless it has ended. */
+  /** Stops the computation and records `problem` as its result, unless it already has a result. */
   giveUp(problem: string): void {
     this.result ??= { checksum: undefined, problem };
     this.#ending.abort();
   }
 
-  /** Captures the state, so the state machine must be idle. Resolves when there is a result, and never rejects. */
+  /** Captures the state and computes its checksum. The state machine must be idle. Resolves when `result` is set, and never rejects. */
   async begin(machine: Pick<StateMachine, "records">): Promise<void> {
     this.#hasBegun = true;
     try {

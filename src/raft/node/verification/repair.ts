@@ -1,6 +1,6 @@
 /**
- * Replaces the state of a running member by that of another one. The log, the term and the vote stay, so the member goes on voting and storing
- * entries. It applies nothing and answers no clients in the meantime. Until the new state has arrived, a failure changes nothing.
+ * Replaces a running member's state with another member's state. The log, the term and the vote stay, so the member goes on voting and
+ * storing entries. It applies nothing and answers no clients in the meantime. Until the new state has arrived, a failure changes nothing.
  */
 
 import { nameOf } from "../../core/founding.ts";
@@ -37,7 +37,7 @@ export class Repair {
   #resolve: (repaired: Repaired) => void = () => undefined;
   #reject: (error: unknown) => void = () => undefined;
 
-  /** `from` names the members whose state may be taken, by default the majority of the last check. Throws `RAFT_INVALID_OPTION`. */
+  /** `from` names the members that may supply the state. Default: the majority of the last check. Throws `RAFT_INVALID_OPTION`. */
   constructor(
     context: NodeContext,
     host: RepairHost,
@@ -78,13 +78,13 @@ export class Repair {
     return `${this.#context.name} is being repaired with the state of ${this.#names.join(" or ")}`;
   }
 
-  /** Returns the result for a further caller. Throws if this repair can take a state that the caller does not want. */
+  /** Lets another caller wait for this repair. Throws `RAFT_OVERLOADED` if the repair may use a member that is not in `from`. */
   join(from: readonly string[] = this.#names): Promise<Repaired> {
     if (this.#names.every((name) => from.includes(name))) return this.result;
     throw rejection("RAFT_OVERLOADED", `${this.waitingFor}: wait until that has ended`);
   }
 
-  /** The state machine must be idle. Rejects only with errors that must stop the node. */
+  /** Starts the repair. The state machine must be idle. Rejects only with errors that must stop the node. */
   begin(): Promise<void> {
     this.hasBegun = true;
     const work = this.#run().finally(() => this.#host.onEnd());
@@ -164,7 +164,7 @@ export class Repair {
     });
   }
 
-  /** Deletes the copy, because repeated attempts would otherwise fill the disk. */
+  /** Rejects the repair and deletes the backup `kept` of the old state, because repeated attempts would otherwise fill the disk. */
   async #fail(error: RaftError, kept?: string): Promise<void> {
     if (kept !== undefined) await this.#context.storage.dropAside?.(kept).catch(() => undefined);
     if (!this.#isStopped)

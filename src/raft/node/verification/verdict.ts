@@ -9,7 +9,7 @@ import { differencesOf, totalOf } from "./checksum.ts";
 /** The checksum of a member, or the reason why it has none. */
 export type Finding = Checksum | string;
 
-/** `before` is the result of the previous check. */
+/** Compares the checksums of a check, and returns the outcome and a verdict per member. `before` is the result of the previous check. */
 export function verdictOf(
   configuration: Configuration,
   findings: ReadonlyMap<NodeId, Finding>,
@@ -71,7 +71,7 @@ export function verdictFor(
   );
 }
 
-/** Returns whether these members are a majority of the voters, during a change also of the former ones. */
+/** Returns whether `ids` are a majority of the voters. During a membership change, they must also be a majority of the old voters. */
 export function isMajority(
   { voters, votersOutgoing }: Configuration,
   ids: readonly NodeId[],
@@ -81,7 +81,7 @@ export function isMajority(
   return hasMost(voters) && (votersOutgoing.length === 0 || hasMost(votersOutgoing));
 }
 
-/** Leaves out the keys, which must not appear in a status or a bug report. */
+/** Returns the result of a check without the keys that differ. Keys must not appear in a status or a bug report. */
 export function withoutKeys(verification: Verification): Verification {
   const members = verification.members.map((member) => {
     const tables = new Set(member.differences.map(({ table }) => table));
@@ -91,7 +91,7 @@ export function withoutKeys(verification: Verification): Verification {
   return { ...verification, members };
 }
 
-/** Returns a line for the log. */
+/** Describes the result of a check in one line for the log. */
 export function describeVerification({ outcome, index, members }: Verification): string {
   const namesOf = (result: MemberVerdict["result"]): string =>
     members.flatMap((each) => (each.result === result ? each.id : [])).join(", ");

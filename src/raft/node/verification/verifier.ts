@@ -27,11 +27,11 @@ interface VerifierHost {
   readonly wantTurn: () => void;
 }
 
-/** A durable state keeps this, so that a restart ends no quarantine and does not delay the next check. */
+/** Format of the note in which a durable state saves the last result. So a restart neither ends a quarantine nor delays the next check. */
 const noteRule = namedFields({ verification: verificationRule, isOwn: trueOrFalse });
 
 export class Verifier {
-  /** The last result that this member knows, without keys. */
+  /** Result of the last check that this member knows of, without the keys that differ. */
   last: Verification | undefined;
   /** Explains why this member answers no clients, if it is in quarantine. */
   quarantine: string | undefined;
@@ -39,9 +39,9 @@ export class Verifier {
   readonly #context: NodeContext;
   readonly #host: VerifierHost;
   #reading: Reading | undefined;
-  /** Whether the strikes of this member in the last result are those of its present state. */
+  /** Whether this member's strikes (failed checks) in the last result apply to its current state, and not to a state that was replaced. */
   #isOwn = false;
-  /** Whether that is only assumed. A state in memory has no note, and a restart may or may not have brought back its fault. */
+  /** Whether `#isOwn` is only assumed. A state in memory saves no note, so it is unknown whether its fault survived a restart. */
   #isAssumed = false;
 
   constructor(context: NodeContext, host: VerifierHost) {
@@ -94,14 +94,14 @@ export class Verifier {
       this.#reading?.giveUp("the leader has stopped asking");
   }
 
-  /** Must be called before the state is replaced. */
+  /** Abandons the checksum of a state that was already captured. Call it before the state is replaced. */
   onRestoring(): void {
     if (this.awaitedIndex !== undefined) return;
     this.#reading?.giveUp("its state was replaced");
     this.#reading = undefined;
   }
 
-  /** Must be called after another state has taken the place of the present one. */
+  /** Records that the last result no longer applies to this member's state. Call it after the state was replaced. */
   onReplaced(): void {
     if (this.last !== undefined) this.#save(this.last, false);
   }
@@ -159,7 +159,10 @@ export class Verifier {
     }
   }
 
-  /** A leader that has missed earlier results counts too few strikes. That must not end a quarantine. */
+  /**
+   * Keeps this member's strike count during a quarantine. A leader that missed earlier results counts too few, which would end the
+   * quarantine.
+   */
   #withOwnStrikes(verification: Verification): Verification {
     const own = verdictFor(this.#context.raft.id, verification);
     const isOpen = own?.result === "differs" || own?.result === "unchecked";
@@ -202,7 +205,9 @@ export class Verifier {
     verificationChannel.publish({ member: name, outcome, time, differs, isQuarantined, unchecked });
   }
 
-  /** Older members close the connection if they get these messages. */
+  /**
+   * Returns why a member cannot be asked for a checksum, if anything prevents it. Older versions close the connection on such a request.
+   */
   #obstacleOf(id: NodeId): string | undefined {
     if (id === this.#context.raft.id) return undefined;
     const introduction = this.#context.introductionOf(id);

@@ -17,17 +17,17 @@ import type { DiskGauge, LogFolder } from "./folder.ts";
 const MIB = 1024 * 1024;
 const BALLAST = "log/ballast";
 
-/** The default reserve is a third of a small disk. */
+/** Upper limit of the default reserve in bytes. On a small disk, the default reserve is a third of the disk. */
 const MAX_RESERVE_BYTES = 256 * MIB;
 const MIN_SEGMENT_BYTES = MIB / 4;
 
 /** Time between two measurements in milliseconds: usually, and when little room is left. */
 const INTERVAL_MS = 1000;
 const NEAR_INTERVAL_MS = 200;
-/** Maximum age of the size of the folder. A database can have thousands of files, so they are counted less often. */
+/** Maximum time in milliseconds between measurements of the folder size. It is long because a database can have thousands of files. */
 const COUNT_INTERVAL_MS = 10_000;
 
-/** See `FileStorageOptions`. */
+/** The settings for disk space. `FileStorageOptions` describes each of them. */
 export interface SpaceSettings {
   readonly segmentBytes: number;
   readonly reserveBytes?: number | undefined;
@@ -37,7 +37,7 @@ export interface SpaceSettings {
 /** Sizes in bytes of the files of snapshots. */
 export interface SnapshotSizes {
   readonly current: number;
-  /** The snapshots that are being written, or will be dropped. */
+  /** Total size of the snapshots that are being written or will be dropped. */
   readonly others: number;
 }
 
@@ -51,7 +51,7 @@ export class DiskMeter {
   readonly #folder: LogFolder;
   readonly #gauge: DiskGauge;
   readonly #settings: SpaceSettings;
-  /** The size of the folder, the part of it that does not count for the quota, the free space at that time, and when to count again. */
+  /** The last measurement of the folder: its size, the bytes exempt from the quota, the free space, and when to measure again. */
   #counted = { usedBytes: 0, passingBytes: 0, freeBytes: 0, expiresAt: 0 };
   /** Size of the ballast, or 0 if there is none. */
   #ballastBytes = 0;
@@ -61,7 +61,7 @@ export class DiskMeter {
   #timer: Timer | undefined;
   #isClosed = false;
 
-  /** `member` is the name of the member in the events. */
+  /** Creates a meter for `folder`. `member` is the name that appears in the published events. */
   constructor(member: string, folder: LogFolder, gauge: DiskGauge, settings: SpaceSettings) {
     this.#member = member;
     this.#folder = folder;
@@ -84,7 +84,7 @@ export class DiskMeter {
     this.#run();
   }
 
-  /** Measures early if much was written, because a fast disk can fill up between two regular measurements. */
+  /** Counts written bytes, and measures early after many of them, because a fast disk can fill up between two regular measurements. */
   onWritten(bytes: number): void {
     this.#untilNext -= bytes;
     if (this.#untilNext <= 0) this.#run();

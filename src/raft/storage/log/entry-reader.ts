@@ -9,9 +9,9 @@ import type { EntryPlace, LogState } from "./log-state.ts";
 import type { Segments } from "./segments.ts";
 
 /**
- * Returns the first entries of a range, from a single segment. Looks up all places before it reads, so that it does not matter
- * what happens to the entries in the meantime. Throws `RAFT_COMPACTED` if the first entry is not in the log or is being
- * replaced, and `RAFT_CORRUPT`.
+ * Returns the first entries of a range, from a single segment. It looks up all locations before it reads, so concurrent writes do not
+ * affect the result. Throws `RAFT_COMPACTED` if the first entry is not in the log or is being replaced, and `RAFT_CORRUPT` if an entry is
+ * damaged or missing.
  */
 export async function readEntries(
   segments: Segments,

@@ -11,27 +11,27 @@ import type { FileId } from "../../util/folders.ts";
 import type { DiskGauge, LogFile, LogFolder } from "./folder.ts";
 
 /**
- * With this flag, a write is also a sync, without a second task for another thread. Used only on Linux, where it is known to do
- * the same as `fdatasync`.
+ * The open flag that makes each write durable, which saves a separate sync call. It is used only on Linux, where it is known to be
+ * equivalent to `fdatasync`.
  */
 const SYNCED = process.platform === "linux" ? constants.O_DSYNC : 0;
 
 /** Number of zeros that are written at a time to a new file. */
 const ZEROS = 1024 * 1024;
 
-/** The subfolder with the segments and snapshots. Its name is a part of the names of its files. */
+/** The subfolder with the segments and snapshots. The names of these files include it as a prefix, as in `log/snapshot-1`. */
 const LOG = "log";
 
 export class FileFolder implements LogFolder {
   readonly gauge: DiskGauge;
   readonly #path: string;
-  /** `undefined` if other threads do all writes. */
+  /** Decides which writes are synchronous. `undefined` if all writes are asynchronous. */
   readonly #pace: WritePace | undefined;
   #unlock: (() => void) | undefined;
   /** The open files with their paths. The log closes a file before it renames or removes it. */
   readonly #opened = new Map<FileId, string>();
 
-  /** `inlineWrites`: see `FileStorageOptions`. */
+  /** Creates the object for the folder at `path`, without opening it. For `inlineWrites`, see `FileStorageOptions`. */
   constructor(path: string, { inlineWrites }: { readonly inlineWrites: boolean }) {
     this.#path = absolute(path);
     this.gauge = gaugeOf(this.#path);
@@ -123,9 +123,8 @@ export class FileFolder implements LogFolder {
 }
 
 /**
- * Returns the files of a stopped member, for programs that must not change them. They can be on a read-only file system. Changes
- * have no effect, so that a log can be opened as at the start of its member. `open` rejects with `RAFT_LOCKED` while a member uses
- * the folder.
+ * Returns a read-only view of a stopped member's files, which can be on a read-only file system. Changes are silently ignored, so the log
+ * can be opened in the same way as at startup. `open` rejects with `RAFT_LOCKED` while a member uses the folder.
  */
 export function readOnlyFolder(path: string): LogFolder {
   let unlock: (() => void) | undefined;
@@ -172,7 +171,7 @@ async function read(file: FileHandle, position: number, length: number): Promise
   return bytes;
 }
 
-/** Uses callbacks, because a promise for each write costs more. */
+/** Writes all bytes at `position`. Uses callbacks, because a promise for each write costs more. */
 function writeAll({ fd }: FileHandle, bytes: Uint8Array, position: number): Promise<void> {
   return new Promise((resolve, reject) => {
     const writeFrom = (at: number): void => {
@@ -201,7 +200,7 @@ function gaugeOf(path: string): DiskGauge {
   };
 }
 
-/** Leaves out subfolders that cannot be read, such as `lost+found` at the root of a volume. */
+/** Returns the total size in bytes of the files in a folder and its subfolders. Skips unreadable subfolders, such as `lost+found`. */
 async function sizeOfFolder(path: string): Promise<number> {
   let bytes = 0;
   // One after the other, so that other tasks of the process never wait for all threads.
@@ -212,7 +211,7 @@ async function sizeOfFolder(path: string): Promise<number> {
   return bytes;
 }
 
-/** Returns 0 if the file was removed in the meantime. */
+/** Returns the size of a file in bytes, or 0 if the file was removed in the meantime. */
 async function sizeOf(path: string): Promise<number> {
   const found = await stat(path).catch(() => undefined);
   return found?.size ?? 0;
@@ -232,8 +231,8 @@ const MAX_PAUSE_FACTOR = 128;
 export class WritePace {
   #notBefore = -Infinity;
   /**
-   * After a slow write, other threads do the next writes for this many times its duration. The factor doubles with each slow
-   * write, and halves with each fast one.
+   * After a slow write, writes are asynchronous for that write's duration times this factor. The factor doubles with each slow write, and
+   * halves with each fast write.
    */
   #pauseFactor = 1;
 
@@ -242,7 +241,7 @@ export class WritePace {
     return bytes <= MAX_INLINE_BYTES && now >= this.#notBefore;
   }
 
-  /** Must be called after each synchronous write. */
+  /** Records how long a synchronous write took. Must be called after each such write. */
   onWritten(start: number, end: number): void {
     const duration = end - start;
     if (duration <= SLOW_MS) {

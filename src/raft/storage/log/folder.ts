@@ -28,16 +28,16 @@ export interface LogFolder {
   /** Creates the folder if necessary, and locks it. Rejects with `RAFT_LOCKED` if it is in use. */
   open(): Promise<void>;
   list(): Promise<readonly string[]>;
-  /** Creates a file of `size` zeros, in place of one with the same name. The zeros are durable. */
+  /** Creates a file of `size` zero bytes, and replaces any file with the same name. The zeros are durable. */
   create(name: string, size: number): Promise<void>;
   openFile(name: string): Promise<LogFile>;
-  /** Replaces a file that has the new name. */
+  /** Renames a file, and replaces any file that already has the new name. */
   rename(from: string, to: string): Promise<void>;
-  /** Has no effect if the file does not exist, for example because it was deleted by hand. */
+  /** Removes a file. Has no effect if the file does not exist, for example because it was deleted by hand. */
   remove(name: string): Promise<void>;
-  /** Makes all names durable that were changed before the call. */
+  /** Makes all earlier calls of `create`, `rename` and `remove` durable. */
   sync(): Promise<void>;
-  /** Missing if the files are not on a disk. */
+  /** Measures the disk space. Missing if the files are not on a disk. */
   readonly gauge?: DiskGauge;
   /** Unlocks the folder. Calls after the first have no effect. */
   close(): Promise<void>;
@@ -48,7 +48,7 @@ export interface DiskGauge {
   space(): Promise<{ readonly freeBytes: number; readonly totalBytes: number }>;
   /** Returns the size of all files in the folder, including those of a state machine. */
   usedBytes(): Promise<number>;
-  /** Returns 0 if the file does not exist. */
+  /** Returns the size of a file, or 0 if the file does not exist. */
   sizeOf(name: string): Promise<number>;
 }
 
@@ -68,12 +68,12 @@ export async function withFile<Value>(
 
 /** Suffix of files that are not complete yet. */
 export const UNFINISHED = ".new";
-/** The names of these files. A start removes them, but does not touch other files in the data folder. */
+/** Matches the names of unfinished files. They are removed at startup; other files in the data folder are not touched. */
 export const UNFINISHED_NAME: RegExp = /^(guard|log\/.+)\.new$/;
 
 /**
- * Writes the first bytes of an unfinished file, and then gives it its name. So a file with this name always has its first
- * bytes, whatever a crash interrupts.
+ * Writes `head` to the start of an unfinished file, and then renames the file to `name`. So even after a crash, a file with the final name
+ * always contains `head`.
  */
 export async function publish(folder: LogFolder, name: string, head: Uint8Array): Promise<void> {
   const unfinished = `${name}${UNFINISHED}`;

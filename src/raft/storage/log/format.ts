@@ -1,13 +1,13 @@
 /**
- * The bytes of a segment: a header in a page of its own, then records up to the first bytes that are not one.
+ * The bytes of a segment: a header in a page of its own, then records. The first bytes that are not a valid record end the list.
  *
  * ```
  * header:  a block with [version, number, cluster, member, store id, state machine]
  * record:  | crc32 | crc32 of the rest | length | number (8) | position of the entries | changes | entries | zeros up to 8 bytes |
  * ```
  *
- * The first checksum of a record covers its other numbers, and starts with the checksum of the segment's header. So records
- * that a reused file had before are not valid, and the start of a record can be recognized without reading the rest.
+ * The first checksum of a record covers its other numbers, and starts with the checksum of the segment's header. So old records in a reused
+ * file are not valid, and the start of a record can be recognized without reading the rest.
  *
  * Each write makes one `Change`, and a record has one or more.
  */
@@ -28,9 +28,9 @@ import type {
   TermRun,
 } from "../../core/types.ts";
 
-/** The header has a page of its own, so that no later write touches it. */
+/** Space in bytes for the header of a segment. It is a whole page, so that no later write touches the header. */
 export const HEADER_BYTES = 4096;
-/** Version of the files of the log. A build that raises it must still read this one; see docs/reference/versions.md. */
+/** Version of the files of the log. A build with a higher version must still read this version; see docs/reference/versions.md. */
 const VERSION = 13;
 const RECORD_HEADER_BYTES = 24;
 const ALIGNMENT = 8;
@@ -56,7 +56,7 @@ export interface SnapshotMark {
   readonly chunks: number;
 }
 
-/** Everything that a start needs to know about the log besides its entries. */
+/** The state of the log without its entries. It is all that a member needs at startup in addition to the entries. */
 export interface Checkpoint {
   readonly hardState: HardState;
   readonly founding: FoundingRecord | undefined;
@@ -92,7 +92,7 @@ export function encodeHeader(header: SegmentHeader): Uint8Array {
   return bytes;
 }
 
-/** Returns `undefined` if the header is damaged. Throws `RAFT_FORMAT_VERSION` if another version of the library has written it. */
+/** Decodes a segment header, or returns `undefined` if it is damaged. Throws `RAFT_FORMAT_VERSION` if it has another format version. */
 export function decodeHeader(bytes: Uint8Array): SegmentHeader | undefined {
   const body = bodyIn(bytes);
   if (body === undefined) return undefined;
@@ -117,7 +117,7 @@ export function seedOf(header: Uint8Array): number {
   return readUint32(header, 0);
 }
 
-/** Encodes a record, which is not valid before `seal`. Uses `buffer` if the record fits. */
+/** Encodes a record, into `buffer` if it fits. The record becomes valid only when `seal` is called on it. */
 export function encodeRecord(buffer: Buffer, number: number, changes: readonly Change[]): Buffer {
   const fields = encode(changes.map(fieldsOf));
   const entriesAt = RECORD_HEADER_BYTES + fields.length;
@@ -144,7 +144,7 @@ export function entriesOffset(record: Uint8Array): number {
   return readUint32(record, 20);
 }
 
-/** Makes an encoded record valid in the segment with this start value. */
+/** Writes the header checksum of an encoded record. This makes the record valid in the segment that has this `seed`. */
 export function seal(record: Uint8Array, seed: number): void {
   writeUint32(record, 0, crc32(record.subarray(4, RECORD_HEADER_BYTES), seed));
 }
@@ -172,9 +172,9 @@ export function recordAt(bytes: Uint8Array, at: number, seed: number): FoundReco
 }
 
 /**
- * Returns the position of a record that begins behind `from`, where the record after `last` is missing or incomplete. Only its
- * header is known to be intact. Records are written one at a time, so a crash cannot cause this. Compares numbers first, so that
- * few checksums are computed. `last` is 0 if it is unknown.
+ * Searches for an intact record header after `from`, the position of a missing or incomplete record. Returns the header's position, or
+ * `undefined`. Records are written one at a time, so a match means damage and not a crash. `last` is the number of the last good record, or
+ * 0 if unknown. Record numbers are compared first, so that few checksums are computed.
  */
 export function nextHeaderAfter(
   bytes: Uint8Array,
@@ -191,8 +191,8 @@ export function nextHeaderAfter(
 }
 
 /**
- * Returns a position after which there are only zeros, which contain no header. Most of a new segment is zeros, and native code skips
- * them much faster.
+ * Returns a position after which the segment contains only zeros. Most of a new segment is zeros, and native code skips them much faster
+ * than the search for a header would.
  */
 function endOfData(bytes: Uint8Array): number {
   let end = bytes.length;
@@ -227,7 +227,7 @@ function fieldsOf(change: Change): Fields {
   return [size, hardState, truncateFrom, compactTo, snapshot, founding, checkpoint];
 }
 
-/** The checksum has shown that these are the bytes of `encodeRecord`, so the types are not checked again. */
+/** Decodes the changes of a record. Their types are not checked, because the checksum has shown that `encodeRecord` wrote these bytes. */
 function changesIn(fields: Uint8Array, allEntries: Uint8Array): readonly Change[] {
   let end = 0;
   return (decode(fields) as readonly Fields[]).map(

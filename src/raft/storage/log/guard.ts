@@ -1,13 +1,13 @@
 /**
- * The guard: a file with the number of a record that was durable.
+ * The guard is a file that detects lost writes. It holds the number of a record that is known to have been durable.
  *
- * A damaged last record looks like one that a crash has interrupted, so a start removes it. The guard shows if it had been
- * acknowledged. It is saved after the first record of each segment and after each record with a new term, vote or founding
- * record, before the write is acknowledged, and otherwise now and then. So a guard that is behind the log is normal, and a guard
- * that is ahead of it means that the log has lost data.
+ * A damaged last record looks like a write that a crash has interrupted, so it is dropped at startup. The guard shows whether that record
+ * had been acknowledged. The guard is saved from time to time, and always before acknowledging the first record of a segment or a record
+ * with a new term, vote or founding record. So it is normal for the guard to be behind the log. If the guard is ahead of the log, the log
+ * has lost data.
  *
- * The file has two slots, which are written in turn. If a crash interrupts a write, the other slot still has the number before
- * it. A slot is a block with [store id, number].
+ * The file has two slots, which are written in turn. If a crash interrupts a write, the other slot still has the previous number. A slot is
+ * a block with [store id, number].
  */
 
 import { arrayFrom, decode, encode, naturalFrom, stringFrom } from "../../codec/msgpack.ts";
@@ -18,7 +18,7 @@ import type { LogFile, LogFolder } from "./folder.ts";
 import type { RecoveredLog } from "./recovery.ts";
 
 export const GUARD = "guard";
-/** A page is at least one sector, so writing a slot never touches the other one. */
+/** Size of a slot in bytes. It is at least one disk sector, so writing one slot never touches the other slot. */
 const SLOT_BYTES = 4096;
 
 export class Guard {
@@ -27,7 +27,7 @@ export class Guard {
   /** Number of the last record that is known to be durable, or 0 if the log is new. */
   number: number;
   readonly #file: LogFile;
-  /** Position of the slot with this number. */
+  /** File position of the slot that holds `number`. */
   #position: number;
 
   private constructor(file: LogFile, storeId: string, number: number, position: number) {
@@ -90,7 +90,7 @@ function encodeSlot(storeId: string, number: number): Uint8Array {
   return encodeBlock(encode([storeId, number]));
 }
 
-/** Returns `undefined` if the slot is damaged, or was never written. */
+/** Decodes the slot at `position`. Returns `undefined` if the slot is damaged or was never written. */
 function slotAt(bytes: Uint8Array, position: number) {
   const body = bodyIn(bytes.subarray(position, position + SLOT_BYTES));
   if (body === undefined) return undefined;

@@ -1,6 +1,6 @@
 /**
- * Reads the log of a stopped member for operators. A member refuses a damaged log. This reads everything that is intact, and says
- * what is damaged.
+ * Reads the log of a stopped member for operators. A member refuses to start with a damaged log, but this code reads everything that is
+ * intact and reports the damage.
  */
 
 import type { Entry, LogIndex } from "../../core/types.ts";
@@ -38,7 +38,7 @@ export class LogInspection {
     },
   });
 
-  /** Changes to `folder` must have no effect. */
+  /** Creates an inspection of `folder`, which must ignore all changes (see `readOnlyFolder`). */
   constructor(folder: LogFolder) {
     this.#folder = folder;
   }
@@ -61,7 +61,7 @@ export class LogInspection {
     );
   }
 
-  /** Reads the log again. Returns the intact ones of `limit` entries, which begin at the index `from` or with the log. */
+  /** Reads the log again, and returns the intact entries among the first `limit` entries of the log at or after the index `from`. */
   async entries(from: LogIndex, limit: number): Promise<readonly Entry[]> {
     const { compacted, lastIndex } = this.state;
     const first = Math.max(from, compacted.index + 1);
@@ -79,10 +79,7 @@ export class LogInspection {
     return [...found.values()].toSorted((a, b) => a.index - b.index);
   }
 
-  /**
-   * Does the same as a start of the member, and reads the snapshot. Returns the error with which the member cannot start, if
-   * there is one.
-   */
+  /** Runs the checks of a member's startup, and reads the snapshot. Returns the error that would keep the member from starting, if any. */
   async verify(): Promise<RaftError | undefined> {
     const { clusterId, name, storeId, stateMachine } = this.header;
     const folder = this.#folder;

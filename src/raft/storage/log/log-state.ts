@@ -1,6 +1,6 @@
 /**
- * The state of a log without its entries. It follows from the records alone: a start reads the same changes from the disk
- * that were applied when they were written.
+ * The state of a log without its entries. It is computed from the records alone: at startup, the changes on the disk are applied again,
+ * just as when they were written.
  *
  * It includes the places of the entries in the segments. Entries that were written together share a place.
  */
@@ -19,10 +19,10 @@ import { decodeEntries, EntryHeads } from "../../codec/log-entries.ts";
 import { assertContract } from "../checks.ts";
 import type { Change, Checkpoint, SnapshotMark } from "./format.ts";
 
-/** Entries share a place up to this size in bytes, so that a read need not start far before the entry that it wants. */
+/** Size in bytes up to which adjacent entries share one `EntryPlace`. It limits how far before the wanted entry a read must start. */
 const MAX_SHARED_BYTES = 64 * 1024;
 
-/** Entries that are adjacent in a segment. Later ones can have replaced some of them. */
+/** The location of a run of adjacent entries in a segment. Some of these entries may have been replaced by later entries. */
 export interface EntryPlace {
   /** Index of the first entry. */
   readonly index: LogIndex;
@@ -155,7 +155,7 @@ export class LogState implements Checkpoint {
     this.hardState = hardState;
   }
 
-  /** Returns the term of the entry at `index`, also at `compacted`, or `undefined` if the log does not have it. */
+  /** Returns the term of the entry at `index`, or `undefined` if the log does not have the entry. The last compacted entry counts, too. */
   #termAt(index: LogIndex): Term | undefined {
     if (index === this.compacted.index) return this.compacted.term;
     if (index < this.compacted.index || index > this.lastIndex) return undefined;
@@ -163,7 +163,7 @@ export class LogState implements Checkpoint {
   }
 }
 
-/** Places in ascending order of index and address. Later entries with the same indexes replace earlier ones. */
+/** The locations of all entries, in ascending order of index and address. A later entry replaces an earlier entry with the same index. */
 class EntryPlaces {
   /** Index, address and length of each place. This takes 24 bytes, and an object would take four times as much. */
   readonly #fields: number[] = [];
@@ -172,7 +172,7 @@ class EntryPlaces {
     return this.#fields.length / 3;
   }
 
-  /** Returns the place number `nth`, from 0. It must exist. */
+  /** Returns the `nth` place, counting from 0. The place must exist. */
   at(nth: number): EntryPlace {
     const [index = 0, address = 0, length = 0] = this.#fields.slice(3 * nth, 3 * nth + 3);
     return { index, address, length };

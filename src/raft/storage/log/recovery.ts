@@ -21,7 +21,7 @@ export interface RecoveredLog extends Pick<LogReader, "segments" | "header" | "n
   readonly state: LogState;
 }
 
-/** Throws `RAFT_CORRUPT` if records are damaged or missing, except at the end of the log. */
+/** Reads all segments and rebuilds the state of the log. Throws `RAFT_CORRUPT` if a record is damaged or missing before the log's end. */
 export async function recoverLog(
   folder: LogFolder,
   names: readonly string[],
@@ -75,9 +75,11 @@ function compareIdentity(
 
 /** Receives the content of the segments in order. */
 export interface LogVisitor {
-  /** Throws if the record is invalid. The segment ends before the record. */
+  /**
+   * Called for each intact record. Throws if the record is invalid. At the time of the call, `segment.end` does not yet include the record.
+   */
   readonly onRecord: (record: FoundRecord, segment: Segment) => void;
-  /** Reading continues with the next intact record, unless this function throws the error. */
+  /** Called for each damaged place. Reading continues with the next intact record, unless this function throws. */
   readonly onDamage: (error: unknown, file: string, position: number) => void;
 }
 
@@ -150,7 +152,7 @@ export class LogReader {
     }
   }
 
-  /** Reports that a record is missing after the last one, although a later one is there. */
+  /** Reports a gap in the log: the next record is damaged or missing, but a later record exists. */
   #reportGap({ number, end }: Segment): void {
     const text = `record ${this.number + 1} of the log is damaged or missing, and more records follow`;
     this.number = 0;

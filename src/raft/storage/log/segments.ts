@@ -10,7 +10,7 @@ import { publish, UNFINISHED, withFile } from "./folder.ts";
 import type { LogFile, LogFolder } from "./folder.ts";
 
 const NAME = /^log\/segment-[0-9a-f]{14}$/;
-/** A segment of another size than usual is a multiple of this. */
+/** If a record is too large for a normal segment, the size of its segment is rounded up to a multiple of this many bytes. */
 const PAGE_BYTES = 4096;
 
 export interface Segment {
@@ -28,7 +28,7 @@ export interface Segment {
 }
 
 export interface SegmentSettings {
-  /** Returns the size for a new segment. One for a longer record is larger. */
+  /** Returns the size for a new segment. A segment is made larger if a record would not fit. */
   readonly segmentBytes: () => number;
   /** Identifies the log in the header of each segment. */
   readonly log: Omit<SegmentHeader, "number">;
@@ -39,14 +39,14 @@ export class Segments {
   readonly #settings: SegmentSettings;
   readonly #list: Segment[];
   #prepared: Promise<Segment> | undefined;
-  /** The last segment that is not needed any more. Its file becomes the next segment. */
+  /** The most recently retired segment. Its file is reused for the next segment. */
   #retired: Segment | undefined;
   /** The file of the current segment. All others are only open during a read, because a long log has many. */
   #file: LogFile | undefined;
-  /** The changes of files, one after the other. None follows one that has failed. */
+  /** The chain of file operations, which run one after the other. After one operation has failed, no later operation runs. */
   #steps: Promise<unknown> = Promise.resolve();
 
-  /** `found`: the segments that a start has found. Only the last one can be without records. */
+  /** Creates the list from `found`, the segments that were read at startup. Only the last segment may be empty. */
   constructor(folder: LogFolder, settings: SegmentSettings, found: readonly Segment[]) {
     this.#folder = folder;
     this.#settings = settings;
@@ -102,14 +102,14 @@ export class Segments {
   }
 
   /**
-   * Prepares the segment after the current one, unless it exists. Must not be called before the current one has a record:
-   * otherwise, two segments without records would be no sign of lost data.
+   * Prepares the next segment, unless it already exists. Must not be called before the current segment has a record, because recovery
+   * treats two empty segments in a row as lost data.
    */
   prepare(): void {
     this.#prepared ??= this.#make(this.#settings.segmentBytes());
   }
 
-  /** Removes the segments that end before `address`, unless they are being read. The last one remains until its file is reused. */
+  /** Removes the segments that end before `address`, unless they are being read. The file of the last removed segment is kept for reuse. */
   retire(address: number): void {
     for (;;) {
       const [first, next] = this.#list;
@@ -121,7 +121,7 @@ export class Segments {
     }
   }
 
-  /** Changes files after all earlier changes. If one fails, the next call of `advance` rejects. */
+  /** Runs a file operation after all earlier operations. If any operation fails, the next call of `advance` rejects. */
   later<Value>(change: () => Promise<Value>): Promise<Value> {
     const step = this.#steps.then(change);
     this.#steps = step;

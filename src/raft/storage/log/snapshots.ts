@@ -1,6 +1,6 @@
 /**
- * The snapshots of a log. Each one has a file with its chunks, which are blocks at fixed distances. A record in the log makes a
- * snapshot the current one, so a start removes all other files.
+ * The snapshots of a log. Each one has a file with its chunks, which are blocks at fixed distances. A record in the log makes a snapshot
+ * the current one, and all other snapshot files are removed at startup.
  */
 
 import type { SnapshotMeta } from "../../core/types.ts";
@@ -20,14 +20,14 @@ interface StoredSnapshot {
   readonly number: number;
   /** Number of durable chunks. */
   chunks: number;
-  /** Open until the snapshot is dropped. `undefined` until the file exists. */
+  /** The snapshot's file, which stays open until the snapshot is dropped. `undefined` until the file exists. */
   file: LogFile | undefined;
 }
 
 export interface SnapshotSettings {
   readonly folder: LogFolder;
   readonly storeId: string;
-  /** Changes files after all earlier changes. */
+  /** Runs a file operation after all earlier operations have ended. */
   readonly later: (change: () => Promise<void>) => Promise<void>;
 }
 
@@ -121,7 +121,7 @@ export class Snapshots {
     return { meta, number: snapshot?.number ?? 0, chunks: snapshot?.chunks ?? 0 };
   }
 
-  /** Must be called when the record of a snapshot is durable. */
+  /** Records that this snapshot is now current on the disk. Must be called when its log record is durable. */
   onSwitched(meta: SnapshotMeta): void {
     this.#onDisk = meta.id;
   }

@@ -31,7 +31,7 @@ import { encodeRecord, entriesOffset } from "./format.ts";
 /** Size in bytes of the buffer for records. Longer records get a buffer of their own. */
 const BUFFER_BYTES = 64 * 1024;
 
-/** Maximum number of records by which the guard is behind the log. */
+/** Maximum number of records that are written before the guard file is updated. */
 const MAX_LAG = 256;
 
 interface WriterContext {
@@ -52,7 +52,7 @@ interface Session extends WriterContext {
 export class LogStorage implements Storage {
   readonly #folder: LogFolder;
   readonly #settings: SpaceSettings;
-  /** Ends when `open` has ended. */
+  /** Resolves when `open` has succeeded or failed. */
   #opening: Promise<unknown> | undefined;
   /** Everything that must be closed, in the order in which it was opened. */
   readonly #parts: { close(): Promise<void> }[] = [];
@@ -62,7 +62,7 @@ export class LogStorage implements Storage {
   #meter: DiskMeter | undefined;
   #closing: Promise<void> | undefined;
 
-  /** Opens and closes the folder itself. */
+  /** Creates a storage in `folder`. The storage opens and closes the folder itself. */
   constructor(folder: LogFolder, settings: SpaceSettings) {
     this.#folder = folder;
     this.#settings = settings;
@@ -225,9 +225,9 @@ class Writer {
   readonly #buffer = Buffer.allocUnsafeSlow(BUFFER_BYTES);
   /** The changes of the next record. */
   readonly #changes: Change[] = [];
-  /** Ends when these changes are durable. */
+  /** Resolves when the changes in `#changes` are durable. */
   #next: Promise<void> | undefined;
-  /** Ends with the last record. */
+  /** Settles when the last scheduled record has been written or has failed. */
   #last: Promise<void> = Promise.resolve();
   /** The reason why no more changes are accepted, if there is one. */
   failure: RaftError | undefined;
@@ -253,7 +253,7 @@ class Writer {
     if (this.failure === undefined) await this.#context.guard.save(this.number);
   }
 
-  /** Rejects all waiting and later changes. Returns the error of the call that has failed. */
+  /** Rejects all waiting and later changes. Returns `error` as a `RaftError`, for the failed call to throw. */
   fail(error: unknown): RaftError {
     const cause = storageFailure(error, "a write failed");
     const message = `the storage does not write after an earlier failure: ${cause.message}`;

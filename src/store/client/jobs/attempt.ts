@@ -16,7 +16,7 @@ import type { JobWrites } from "./job-writes.ts";
 
 /** A job, as its handler sees it. */
 export interface KvJob<Data = unknown> {
-  /** The id that `enqueue` has set, or a unique one. Later jobs, and those of other queues, can have the same id. */
+  /** The id that was passed to `enqueue`, or a generated unique id. Later jobs and jobs in other queues can have the same id. */
   readonly id: string;
   /**
    * A UUID that no other job has. It is the same in all attempts, also after `redrive`. Pass it to other services, so that they recognize a
@@ -27,9 +27,10 @@ export interface KvJob<Data = unknown> {
   /** Number of this attempt, starting at 1. */
   readonly attempt: number;
   /**
-   * Aborts if the attempt ends before the handler. Then the result of a handler that has read this property has no effect. The reason is a `RaftError`. Its code is
-   * `RAFT_LOST` if the client has lost the job, for example because the cluster was unavailable, `RAFT_TIMEOUT` if the `attemptTimeoutMs` of the
-   * queue have passed, `RAFT_ABORTED` if the job was cancelled or deleted, and `RAFT_STOPPED` if the worker stops.
+   * Aborts if the attempt ends while the handler is still running. If the handler has read this property, its result is then ignored. The
+   * abort reason is a `RaftError` with one of four codes. `RAFT_LOST`: the client has lost the job, for example because the cluster was
+   * unavailable. `RAFT_TIMEOUT`: the queue's `attemptTimeoutMs` has passed. `RAFT_ABORTED`: the job was cancelled or deleted.
+   * `RAFT_STOPPED`: the worker is stopping.
    */
   readonly signal: AbortSignal;
   /**
@@ -44,13 +45,14 @@ export interface KvJob<Data = unknown> {
    */
   retryAfter(delayMs: number): NoResult;
   /**
-   * Reports how far the job has come, for `KvQueue.get` and the page. Call it as often as you like: only the last value is sent, four times
-   * per second. It is plain data of at most 1,000 characters as JSON text. Otherwise this throws `RAFT_INVALID_COMMAND` or `RAFT_TOO_LARGE`.
+   * Reports the job's progress, which `KvQueue.get` and the dashboard show. Call it as often as you like: only the latest value is sent,
+   * four times per second. `value` must be plain data of at most 1,000 characters as JSON text. Otherwise the call throws
+   * `RAFT_INVALID_COMMAND` or `RAFT_TOO_LARGE`.
    */
   progress(value: unknown): void;
 }
 
-/** Processes a job. The job is done when the function has returned, and runs again if it throws an error. Its value is the result of the job. */
+/** Processes a job. If the function returns, the job is done and the return value is its result. If it throws, the job runs again. */
 export type JobHandler<Data = unknown, Result = unknown> = (
   job: KvJob<Data>,
   tx: JobWrites,
@@ -58,7 +60,10 @@ export type JobHandler<Data = unknown, Result = unknown> = (
 
 declare const NO_RESULT: unique symbol;
 
-/** A handler must return the result that its queue declares, or else `job.deadLetter(reason)` or `job.retryAfter(ms)`. At run time, this is `undefined`. */
+/**
+ * The return type of `job.deadLetter(reason)` and `job.retryAfter(ms)`. A handler must return either this type or the result that its queue
+ * declares. At run time, the value is `undefined`.
+ */
 type NoResult = void & { readonly [NO_RESULT]: true };
 
 const NO_VALUE = undefined as unknown as NoResult;
@@ -66,7 +71,7 @@ const NO_VALUE = undefined as unknown as NoResult;
 /** The value that a handler has returned, or the error that it has thrown. */
 export type Outcome = { readonly value: unknown } | { readonly error: unknown };
 
-/** Time in milliseconds for which an aborted attempt waits for its handler if the worker stops. Otherwise, this is the minimum. */
+/** Minimum time in milliseconds that an aborted attempt waits for its handler. When the worker stops, the attempt waits only this long. */
 export const ABORTED_MS = 1000;
 
 const LOST =
@@ -92,15 +97,15 @@ export class JobAttempt implements KvJob {
   #attempt: number;
   /** Why the attempt was aborted. */
   #reason: RaftError | undefined;
-  /** Only created if the handler reads `signal`. */
+  /** The controller of `signal`. It is created only if the handler reads `signal`. */
   #ending: AbortController | undefined;
   #data: { readonly parsed: unknown } | undefined;
-  /** The end of the attempt that the handler has chosen. It also counts if the handler throws an error afterwards. */
+  /** How the handler has chosen to end the attempt. The choice applies even if the handler throws afterwards. */
   #end: JobEnd | undefined;
   #hasHandlerEnded = false;
-  /** Whether the handler waits for `record`, or was stopped by it. Then no step is to blame if the lease is given up. */
+  /** Whether the handler is waiting for `record` or was stopped by it. Losing the lease at this point does not fail a step. */
   #isBetweenSteps = false;
-  /** Ends the time of the handler. */
+  /** Timer for the attempt's time limit or, after an abort, for the grace period. */
   #timer: Timer | undefined;
   /** When an aborted attempt stops waiting for its handler, in milliseconds of the clock. */
   #waitUntil = Infinity;
@@ -167,7 +172,7 @@ export class JobAttempt implements KvJob {
     return this.#ending.signal;
   }
 
-  /** If the attempt has recorded progress, this is undone before, unless `isFinal` is set. */
+  /** Makes the job a dead letter. Any recorded progress is undone first, unless `isFinal` is set. */
   deadLetter(reason: string, isFinal: boolean = false): NoResult {
     this.#end = { claim: this.job.claim, type: "dead", reason: reasonFrom(reason), isFinal };
     return NO_VALUE;
@@ -185,14 +190,14 @@ export class JobAttempt implements KvJob {
     if (!this.#hasHandlerEnded) this.onReport?.(this.job.claim, report);
   }
 
-  /** The job ends when the handler has returned, because its progress was undone. */
+  /** Marks the job's progress as undone, so that the job ends when the handler returns. */
   undone(): void {
     this.#end = { claim: this.job.claim, type: "undone" };
   }
 
   /**
-   * Saves progress for the next attempts. `step` names a step that begins now, with its own attempts and time limit. Rejects if the signal has
-   * aborted, but even then tries to save the progress.
+   * Saves progress for the next attempts. `step` names a step that begins now, with its own attempts and time limit. If the signal has
+   * aborted, the call still tries to save the progress and then rejects.
    */
   async record(progress: string, step: string | undefined): Promise<void> {
     this.#isBetweenSteps = true;
@@ -229,7 +234,7 @@ export class JobAttempt implements KvJob {
     this.#timer = this.#clock.setTimer(timeoutMs, () => this.abort(late, this.#graceMs));
   }
 
-  /** Aborts the signal of the handler, unless it has ended, and waits for it for up to `graceMs`. Later calls can only shorten this time. */
+  /** Aborts the signal of a running handler, and waits up to `graceMs` for the handler to end. Later calls can only shorten the wait. */
   abort(reason: RaftError, graceMs: number = 0): void {
     const waitMs = Math.max(graceMs, ABORTED_MS);
     if (this.#hasHandlerEnded || this.#clock.now() + waitMs >= this.#waitUntil) return;
@@ -258,7 +263,7 @@ export class JobAttempt implements KvJob {
     return { claim, type: "done", operations, ...resultFrom(outcome.value) };
   }
 
-  /** Returns what has become of the attempt. `result` is the answer of the members to `end`. */
+  /** Returns the event type and the reason that describe how the attempt ended. `result` is the members' answer to `end`. */
   newsAfter(end: JobEnd, result: EndResult): Pick<KvJobEvent, "type" | "reason"> {
     if (result.status === "lost" || end.type === "returned") {
       return { type: "lost", reason: this.#reason?.message ?? LOST };
@@ -273,15 +278,18 @@ export class JobAttempt implements KvJob {
 }
 
 /**
- * Derives a UUID from a text. It has the form of version 4, because some services accept no other keys. The result must never change, because
- * the attempts of a job can run in different versions.
+ * Derives a UUID from a text. The UUID has the format of version 4, because some services accept no other keys. The result must never
+ * change, because the attempts of a job can run under different versions of quorate.
  */
 export function uuidOf(text: string): string {
   const hex = createHash("sha256").update(text).digest("hex");
   return hex.replace(/^(.{8})(.{4})(.{3})(.{3})(.{12}).*/, "$1-$2-4$3-8$4-$5");
 }
 
-/** Converts the value of a handler. Many handlers return something by chance, such as a `Response`, so no value makes the job fail. */
+/**
+ * Encodes a handler's return value. An invalid value never fails the job, because many handlers return something by accident, such as a
+ * `Response`.
+ */
 function resultFrom(value: unknown): { result?: string; resultProblem?: string } | undefined {
   if (value === undefined) return undefined;
   try {
@@ -301,7 +309,7 @@ export function reasonFrom(value: unknown): string {
   }
 }
 
-/** Returns the stack of the error that a handler has thrown. A long one loses its middle, because its message comes before its frames. */
+/** Returns the stack of the error that a handler has thrown. A long stack is cut in the middle, to keep both message and frames. */
 export function stackFrom(outcome: Outcome | undefined): string | undefined {
   try {
     const error = outcome !== undefined && "error" in outcome ? outcome.error : undefined;
@@ -331,7 +339,7 @@ function textOf(value: unknown): string {
   return texts.filter((text) => text !== "").join(": ");
 }
 
-/** A message of the channel. Each attempt has one with the type `"started"`, and one of another type when it has ended. */
+/** An event on the diagnostics channel `quorate:job`. Each attempt publishes `"started"`, and one more event when it ends. */
 export interface KvJobEvent {
   readonly type:
     | "started"
@@ -339,7 +347,9 @@ export interface KvJobEvent {
     | "done"
     /** The attempt has failed. The job runs again, or the steps of the saga are undone. */
     | "failed"
-    /** The worker has stopped, or has lost the job before the members confirmed its end. The job runs again, unless its end had reached them. */
+    /**
+     * The worker stopped or lost the job before the members confirmed its end. The job runs again, unless the members had received the end.
+     */
     | "lost"
     /** The handler has called `retryAfter`. The job runs again. */
     | "postponed"

@@ -1,4 +1,7 @@
-/** Cron jobs: a schedule, a queue of its own and a worker. Every process declares all three, and the cluster has the first two once. */
+/**
+ * Cron jobs. Each consists of a schedule, a queue and a worker. Every process runs its own worker, but all processes share the schedule and
+ * the queue.
+ */
 
 import { isRaftError, messageOf } from "../../../raft/errors.ts";
 import {
@@ -34,11 +37,11 @@ export type CronTimes = string | { readonly everyMs: number };
 
 /** One occurrence of a cron job, as its handler sees it. */
 export interface CronJob extends Omit<KvJob, "data"> {
-  /** The moment of the occurrence. Unlike the current time, it is the same in all attempts, and if the job starts late. */
+  /** The moment of the occurrence. It is the same in all attempts, and does not change if the job starts late. */
   readonly scheduledAt: Date;
 }
 
-/** Runs one occurrence. It runs again if the function throws an error. The writes to `tx` take effect when it has returned. */
+/** Runs one occurrence of a cron job. If the function throws, the occurrence runs again. Writes to `tx` take effect when it returns. */
 export type CronHandler = (job: CronJob, tx: JobWrites) => unknown;
 
 const cronRules: Rules<keyof CronOptions> = {
@@ -52,13 +55,13 @@ const cronRules: Rules<keyof CronOptions> = {
   signal: workRules.signal,
 };
 
-/** Time in milliseconds between a failed declaration and the next one. */
+/** Time in milliseconds before a failed attempt to declare the queue and the schedule is retried. */
 const RETRY_MS = 1000;
 
 /** Time in milliseconds between two checks of whether the cluster was replaced. */
 const CHECK_MS = 60_000;
 
-/** Number of dead letters that remain. A queue stops if they pile up, but a cron job must go on after a long series of failures. */
+/** Number of dead letters that a cron job keeps. Too many would stop the queue, but a cron job must go on after many failures. */
 const KEPT_DEAD_LETTERS = 100;
 
 /** The cron jobs of one client. */
@@ -72,7 +75,7 @@ export class CronJobs {
     this.#ids = ids;
   }
 
-  /** Throws instead of rejecting if an argument is invalid, because callers rarely await the result. */
+  /** Starts a cron job. Throws instead of rejecting if an argument is invalid, because callers rarely await the result. */
   run(name: string, cron: CronTimes, handler: CronHandler, options: CronOptions): Promise<void> {
     throwIfInvalid(queueRule("the name of a cron job", name));
     checkName(name);
@@ -158,7 +161,10 @@ class RunningCron {
     await setSchedule(this.#leases.calls, name, schedule);
   }
 
-  /** Removes the limit of an earlier declaration without overlap, but keeps one that `configure` has set. */
+  /**
+   * Returns `maxRunning` for `overlap: "allow"`: `null` removes the limit of an earlier `"skip"` declaration, and `undefined` keeps a limit
+   * that `configure` has set.
+   */
   async #limitWithOverlap(): Promise<null | undefined> {
     const all = await listSchedules(this.#leases.calls, { signal: this.#scope.signal });
     const found = all.find(({ name }) => name === this.#definition.name);

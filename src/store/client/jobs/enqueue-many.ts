@@ -19,11 +19,11 @@ export interface NewJob<Data = unknown> extends JobOptions {
 
 /** The result of `enqueue`. */
 export interface KvEnqueued {
-  /** The option `id`, or the unique id that the job got instead. */
+  /** The job's id: the `id` option if it was given, or else a generated unique id. */
   readonly id: string;
   /** Log index at which the queue has accepted the job. */
   readonly index: LogIndex;
-  /** `"updated"` if a job with this `id` was waiting, which now has the new data and options. */
+  /** `"updated"` if a job with this `id` was already waiting. That job now has the new data and options. */
   readonly status: "added" | "updated";
 }
 

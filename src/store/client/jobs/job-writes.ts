@@ -1,4 +1,4 @@
-/** The argument `tx` of a job's handler: its writes, and the command of a machine with which the job can end. */
+/** The `tx` argument of a job handler. It collects the handler's writes and, optionally, one machine command that ends the job. */
 
 import { rejection } from "../../../raft/errors.ts";
 import { throwIfInvalid } from "../../../raft/util/check-options.ts";
@@ -12,9 +12,9 @@ import type { TransactionWrites } from "../transactions.ts";
 /** The writes of a handler. They take effect together with the end of its job, or not at all. */
 export interface JobWrites extends TransactionWrites {
   /**
-   * Returns the commands of a machine. A handler can call one of them, which runs after the handler has returned, and before its other writes.
-   * The command has no effect unless this attempt still holds the job. If it throws, the attempt fails. If it conflicts with another write,
-   * it runs again, and the handler does not. A second call throws `RAFT_INVALID_COMMAND`.
+   * Returns the commands of a machine. A handler can call one command, which runs after the handler has returned and before the handler's
+   * other writes. The command takes effect only if this attempt still holds the job. If the command throws, the attempt fails. If it
+   * conflicts with another write, only the command runs again, not the handler. Calling a second command throws `RAFT_INVALID_COMMAND`.
    *
    * ```ts
    * await db.queue(payments).work(async (job, tx) => {

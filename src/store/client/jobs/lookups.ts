@@ -31,7 +31,7 @@ export interface KvJobInfo<Data = unknown, Result = unknown> {
   readonly progress: unknown;
   /** The value that the handler has returned, if the job is done. */
   readonly result: Result | undefined;
-  /** Says why `result` is missing, if this value was too large or not plain data. */
+  /** The reason why `result` is missing: the handler's return value was too large or was not plain data. */
   readonly resultProblem: string | undefined;
   /** The reason of the last failure, even if a later attempt has succeeded. For a saga that was undone: at which step it stopped, and why. */
   readonly error: string | undefined;
@@ -39,25 +39,25 @@ export interface KvJobInfo<Data = unknown, Result = unknown> {
   readonly stack: string | undefined;
   /** The last five failed attempts since the job was added or redriven, the oldest first. */
   readonly failures: readonly { readonly at: Date; readonly error: string }[];
-  /** When the job was added or redriven. `undefined` for a dead letter. All dates follow the clocks on which a majority of the members agrees. */
+  /** When the job was added or redriven, or `undefined` for a dead letter. All dates use the time that a majority of members agrees on. */
   readonly addedAt: Date | undefined;
-  /** When a delayed job becomes due, or a waiting one became due. */
+  /** When a delayed job becomes due, or when a waiting job became due. */
   readonly dueAt: Date | undefined;
   /** The start of the attempt that is running or has finished the job. */
   readonly startedAt: Date | undefined;
   /** When the job has finished or become a dead letter. */
   readonly endedAt: Date | undefined;
-  /** The name of the machine that runs or has run that attempt. */
+  /** Host name of the worker that is running the job or has finished it. */
   readonly host: string | undefined;
-  /** The id of its process. */
+  /** Process id of the worker that is running the job or has finished it. */
   readonly process: number | undefined;
-  /** Whether this is a dead letter in a list, and a later job had its id. */
+  /** Whether this job is a dead letter whose id was reused by a later job. Only set in lists. */
   readonly isSuperseded: boolean;
 }
 
 /** Options for `KvQueue.list`. `timeoutMs` limits each of its reads. */
 export interface ListJobsOptions extends ReadOptions {
-  /** Default: all jobs that are waiting, delayed or running. */
+  /** Lists only the jobs in this state. Default: all jobs that are waiting, delayed or running. */
   readonly state?: JobState | undefined;
   /** The value of `next` in the previous page of the same list. */
   readonly after?: string | undefined;
@@ -68,11 +68,11 @@ export interface ListJobsOptions extends ReadOptions {
 /** A page of a list of jobs. */
 export interface KvJobPage<Data = unknown, Result = unknown> {
   readonly jobs: readonly KvJobInfo<Data, Result>[];
-  /** Pass it as `after` to get the next page, which can be empty. `undefined` at the end of the list. */
+  /** Cursor to pass as `after` to get the next page, which can be empty. `undefined` at the end of the list. */
   readonly next: string | undefined;
 }
 
-/** The last moment that a `Date` can have. Members accept later ones. */
+/** The latest time that a `Date` can represent. Members also accept later times. */
 const MAX_DATE_MS = 8.64e15;
 
 const listRules = {
@@ -110,7 +110,7 @@ export class JobLookups {
     return { jobs, next };
   }
 
-  /** Makes one read. The member looks at up to 1,000 jobs, so the result can be empty although more jobs follow. */
+  /** Reads part of a list with one request. The member looks at up to 1,000 jobs, so the result can be empty although more jobs follow. */
   async part(
     selection: Pick<QueryForJobs<"jobs">, "state" | "after" | "limit">,
     options: ReadOptions,
@@ -137,7 +137,7 @@ export class JobLookups {
     }
   }
 
-  /** `now` is the cluster time of the answer in milliseconds. */
+  /** Converts a job's status to a `KvJobInfo`. `now` is the cluster time of the answer in milliseconds. */
   #infoOf(job: JobStatus, now: number): KvJobInfo {
     const { id, state, key, priority, attempt, resultProblem, error, host, process, time } = job;
     // Only members in format version 1 leave it to the client to find the dates.

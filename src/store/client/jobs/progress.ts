@@ -1,4 +1,4 @@
-/** Sends the values of `job.progress`, which the protocol calls reports. Only the last value of each job is sent, and all of them in one command. */
+/** Sends the values of `job.progress`, which the protocol calls reports. One command carries the latest value of every job. */
 
 import type { Clock, Timer } from "../../../raft/interfaces/clock.ts";
 import type { JobReport } from "../../protocol/jobs.ts";

@@ -47,30 +47,30 @@ import { Worker } from "./worker.ts";
 import type { ResultOf } from "../../protocol/commands.ts";
 import { listSchedules, listSubscriptions } from "../lists.ts";
 
-/** The settings of a queue. One that is left out keeps its value, and `null` selects its default, which removes a limit. */
+/** The settings of a queue. An omitted setting keeps its value. `null` resets a setting to its default, which may be no limit. */
 export interface QueueOptions {
   /** Number of failed attempts after which a job becomes a dead letter, from 1 to 1,000. Default 5. */
   readonly maxAttempts?: number | null | undefined;
-  /** The time until a job that has failed runs again. */
+  /** The delay before a failed job runs again. Jitter shortens each delay by up to half. */
   readonly backoff?:
     | {
-        /** Time in milliseconds after the first failed attempt. It doubles with each further one. Default 1,000. */
+        /** Delay in milliseconds after the first failed attempt. The delay doubles with each further failure. Default 1,000. */
         readonly baseMs?: number | null | undefined;
-        /** Maximum time in milliseconds. Default 3,600,000 (an hour). A higher `baseMs` raises it, unless both are given. */
+        /** Maximum delay in milliseconds. Default 3,600,000 (an hour). Setting only `baseMs` to a higher value also raises this maximum. */
         readonly maxMs?: number | null | undefined;
       }
     | null
     | undefined;
   /** Maximum number of jobs that run at the same time, on all workers together, from 1 to 10,000. Default 100. */
   readonly maxRunning?: number | null | undefined;
-  /** Number of waiting and delayed jobs from which on the queue refuses further ones, from 1 to 10,000,000. Default 100,000. */
+  /** Maximum number of waiting and delayed jobs, from 1 to 10,000,000. A full queue refuses new jobs. Default 100,000. */
   readonly maxWaiting?: number | null | undefined;
   /**
-   * Number of dead letters of one group at which this group starts no more jobs, from 1 to 100,000. The jobs without a group count as one
-   * group. Default 1,000.
+   * A group stops starting jobs when it has this many dead letters, from 1 to 100,000. All jobs without a group count as one group. Default
+   * 1,000.
    */
   readonly maxDeadLetters?: number | null | undefined;
-  /** Number of dead letters of all groups at which the queue starts no more jobs, from 1 to 1,000,000. Default: ten times `maxDeadLetters`. */
+  /** The queue stops starting jobs when it has this many dead letters in total, from 1 to 1,000,000. Default: 10 x `maxDeadLetters`. */
   readonly maxTotalDeadLetters?: number | null | undefined;
   /**
    * At most `max` attempts start within any `perMs` milliseconds (up to 100 years), on all workers together. Starts from before the limit was set
@@ -80,16 +80,16 @@ export interface QueueOptions {
   /** Maximum duration of an attempt in milliseconds, from 1 up to 100 years. An attempt that takes longer has failed. Default: no limit. */
   readonly attemptTimeoutMs?: number | null | undefined;
   /**
-   * The finished jobs that the queue keeps for `get`, `list` and `result`. Despite these limits, it keeps a job for 10 seconds, unless it then
-   * has more than 10,000 finished jobs or 32 MiB.
+   * Limits on the finished jobs that the queue keeps for `get`, `list` and `result`. The queue exceeds these limits to keep each job for at
+   * least 10 seconds, but never keeps more than 10,000 finished jobs or 32 MiB.
    */
   readonly keep?:
     | {
-        /** Maximum number, from 0 to 10,000. Default 1,000. */
+        /** Maximum number of finished jobs, from 0 to 10,000. Default 1,000. */
         readonly jobs?: number | null | undefined;
-        /** Maximum size of their data, results and errors, from 0 to 32 MiB. Default 4 MiB. */
+        /** Maximum total size of the data, results and errors of finished jobs, from 0 to 32 MiB. Default 4 MiB. */
         readonly bytes?: number | null | undefined;
-        /** Time in milliseconds after which a job is deleted, or up to a tenth later. Default 86,400,000 (a day). */
+        /** Time in milliseconds for which a finished job is kept. Deletion can be up to 10 % late. Default 86,400,000 (a day). */
         readonly ageMs?: number | null | undefined;
       }
     | null
@@ -108,8 +108,8 @@ export interface WorkOptions {
   /** Maximum number of jobs that this worker runs at the same time, from 1 to 1,000. Default 10. */
   readonly concurrency?: number | undefined;
   /**
-   * Time in milliseconds for which running handlers can continue after `signal` has aborted. Default 10,000. A job that has timed out or was
-   * cancelled waits as long for its handler to end, but at least a second.
+   * Time in milliseconds for which running handlers can continue after `signal` has aborted. Default 10,000. The handler of a job that
+   * timed out or was cancelled gets the same time to end, but at least a second.
    */
   readonly graceMs?: number | undefined;
   /** Stops the worker. */
@@ -144,7 +144,7 @@ export interface KvDeadLetter<Data = unknown> {
   readonly attempts: number;
   /** When the last attempt failed. */
   readonly diedAt: Date;
-  /** Whether a later job had the same id. Then `redrive` does not run this one, except to undo the steps of a saga. */
+  /** Whether a later job reused this id. If so, `redrive` does not run this dead letter, except to undo the steps of a saga. */
   readonly isSuperseded: boolean;
 }
 
@@ -192,7 +192,10 @@ export const workRules: Rules<keyof WorkOptions> = {
   signal: abortSignal,
 };
 
-/** A queue, which all clients share. It exists without having been created. All calls reject with the same errors as a write. `Output` is the data of its handlers. */
+/**
+ * A queue that all clients share. You do not need to create it first. All calls reject with the same errors as a write. `Output` is the
+ * type of the data that handlers receive.
+ */
 export class KvQueue<Data = unknown, Result = unknown, Output = Data> {
   readonly name: string;
   readonly #queue: Named;
@@ -254,10 +257,11 @@ export class KvQueue<Data = unknown, Result = unknown, Output = Data> {
   }
 
   /**
-   * Adds jobs in this order, and returns the result for each. If one is invalid, none is added. Rejects like `enqueue`.
+   * Adds jobs in the given order, and returns a result for each job. If any job is invalid, no job is added. Rejects like `enqueue`.
    *
-   * Up to 1,000 jobs with 1 MiB together are added all at once, or not at all. More jobs are added in parts of this size, each with its own time
-   * limit. If a later part fails, the earlier ones remain: the error says how many jobs they have, and its `outcome` is `"unknown"`.
+   * Up to 1,000 jobs with a total size of 1 MiB are added atomically. Longer lists are added in batches of this size, each with its own
+   * time limit. If a later batch fails, the earlier batches remain. The error then says how many jobs were added, and its `outcome` is
+   * `"unknown"`.
    */
   enqueueMany(
     jobs: readonly NewJob<Data>[],
@@ -290,28 +294,28 @@ export class KvQueue<Data = unknown, Result = unknown, Output = Data> {
   }
 
   /**
-   * Returns the job with this id, or `undefined` if it was never added, was deleted, or has finished and is not kept any more. If the id was
-   * used again, this is the job that runs next, or else the one that has ended last. Rejects like a read.
+   * Returns the job with this id, or `undefined` if it was never added, was deleted, or has finished and is not kept any more. If the id
+   * was reused, returns the job that runs next, or else the job that ended last. Rejects like a read.
    */
   get(id: string, options?: ReadOptions): Promise<KvJobInfo<Data, Result> | undefined> {
     return this.#lookups.get(id, options) as Promise<KvJobInfo<Data, Result> | undefined>;
   }
 
   /**
-   * Returns a page of the jobs in a state. Jobs that are waiting, delayed or running are in order of their ids. Dead letters begin with the
-   * oldest one, and finished jobs with the newest one. A page can be read in parts, at different moments. Rejects like a read.
+   * Returns a page of the jobs in a state. Jobs that are waiting, delayed or running are in order of their ids. Dead letters are listed
+   * oldest first, and finished jobs newest first. A page can be read in parts, at different moments. Rejects like a read.
    */
   list(options: ListJobsOptions = {}): Promise<KvJobPage<Data, Result>> {
     return this.#lookups.list(options) as Promise<KvJobPage<Data, Result>>;
   }
 
   /**
-   * Waits until a job is done, and returns the value of its handler. By default, there is no time limit. If the id is used again, this is the
-   * result of the last job that was added before the call, or of a later one.
+   * Waits until a job is done, and returns the value of its handler. By default, there is no time limit. If the id is reused, the result
+   * comes from the last job that was added before the call, or from a later job.
    *
-   * Rejects with `RAFT_JOB_FAILED` if the job is a dead letter, was cancelled or was undone, with `RAFT_UNKNOWN_JOB` if `get` would not find
-   * it, and with `RAFT_NO_RESULT` if it is done, but the value was not plain data of at most 16 KiB. Otherwise rejects like a read, or with
-   * `RAFT_LOST` if the cluster is replaced. The job goes on if the call is aborted or times out.
+   * Rejects with `RAFT_JOB_FAILED` if the job is a dead letter, was cancelled or was undone. Rejects with `RAFT_UNKNOWN_JOB` if `get` would
+   * not find the job, and with `RAFT_NO_RESULT` if the handler's value was not plain data of at most 16 KiB. Also rejects like a read, and
+   * with `RAFT_LOST` if the cluster is replaced. The job continues if the call is aborted or times out.
    */
   result(id: string, options: CallOptions = {}): Promise<Result> {
     return this.#lookups.result(id, options) as Promise<Result>;
@@ -328,12 +332,13 @@ export class KvQueue<Data = unknown, Result = unknown, Output = Data> {
    * }, { signal: shutdown });
    * ```
    *
-   * A job can run more than once, for example if its process has died before the end was replicated. So `handler` must be able to repeat it.
+   * A job can run more than once, for example if its process has died before the end was replicated. So `handler` must be safe to repeat.
    *
-   * When `signal` aborts, the worker starts no more jobs, and lets handlers run for `graceMs`. Then it aborts their signals and returns their
-   * jobs to the queue. The call resolves when all handlers have ended, but does not wait for those that ignore their signal. It also
-   * resolves when the client is closed. While the cluster is unavailable or not founded yet, it waits. If no member has ever answered, it also
-   * tells the `logger` of the client. Rejects like a read if all members refuse the client, and with `RAFT_STOPPED` if the client is closed already.
+   * When `signal` aborts, the worker starts no more jobs and gives running handlers `graceMs` to finish. Then it aborts their signals and
+   * returns their jobs to the queue. The call resolves when all handlers have ended, but does not wait for handlers that ignore their
+   * signal. The call also resolves when the client is closed. The worker waits while the cluster is unavailable or not founded yet, and
+   * logs a warning to the client's `logger` if no member has ever answered. Rejects like a read if all members refuse the client, and with
+   * `RAFT_STOPPED` if the client is already closed.
    */
   async work(handler: JobHandler<Output, Result>, options: WorkOptions = {}): Promise<void> {
     throwIfInvalid(anyFunction("the first argument", handler));
@@ -362,10 +367,11 @@ export class KvQueue<Data = unknown, Result = unknown, Output = Data> {
   }
 
   /**
-   * Runs all dead letters again, or only the one with this `id`, with a new number of attempts. Returns their number. A dead letter remains if
-   * a later job had its id, so that older data never runs after newer data. Jobs that die during the call, also for the second time, remain dead letters.
+   * Runs all dead letters again with a fresh attempt count, or only the dead letter with this `id`. Returns how many were redriven. A dead
+   * letter is skipped if a later job reused its id, so that older data never runs after newer data. Jobs that become dead letters during
+   * the call stay dead letters, even if this call has just redriven them.
    *
-   * The time limit is for each 1,000 dead letters, or 1 MiB. If the call rejects, some may be running already.
+   * The time limit applies to each batch of 1,000 dead letters or 1 MiB. If the call rejects, some jobs may already be running.
    */
   async redrive(options: CallOptions & { readonly id?: string | undefined } = {}): Promise<number> {
     checkOptions(options, { ...callRules, id: anything });
@@ -381,10 +387,10 @@ export class KvQueue<Data = unknown, Result = unknown, Output = Data> {
   }
 
   /**
-   * Deletes all dead letters that the queue has now. If sagas are among them, steps may have started that were not undone. So they remain,
-   * unless `sagas` is true. Then these steps are never undone. Other jobs with the same ids also remain.
+   * Deletes the queue's current dead letters. Sagas are kept by default, because they may have steps that were not undone. With `sagas:
+   * true`, sagas are deleted too, and their steps are never undone. Other jobs with the same ids are not affected.
    *
-   * The time limit is for each 1,000 dead letters, or 1 MiB. If the call rejects, some may be deleted already.
+   * The time limit applies to each batch of 1,000 dead letters or 1 MiB. If the call rejects, some may already be deleted.
    */
   async deleteDeadLetters(
     options: CallOptions & { readonly sagas?: boolean | undefined } = {},
@@ -403,14 +409,14 @@ export class KvQueue<Data = unknown, Result = unknown, Output = Data> {
   }
 
   /**
-   * Starts no more jobs, on any worker, until `resume` is called. Jobs that are running continue. Rejects with `RAFT_INVALID_COMMAND` if the
-   * queue does not exist, because its name may be misspelled. A queue is created by its first job, worker or call of `configure`.
+   * Pauses the queue: no worker starts a job until `resume` is called. Jobs that are running continue. Rejects with `RAFT_INVALID_COMMAND`
+   * if the queue does not exist, because its name may be misspelled. A queue is created by its first job, worker or call of `configure`.
    */
   pause(options?: CallOptions): Promise<void> {
     return this.#pause(true, options);
   }
 
-  /** Starts jobs again. Rejects like `pause`. */
+  /** Resumes a paused queue. Rejects like `pause`. */
   resume(options?: CallOptions): Promise<void> {
     return this.#pause(false, options);
   }
@@ -418,8 +424,8 @@ export class KvQueue<Data = unknown, Result = unknown, Output = Data> {
   /**
    * Cancels the job with this id. Returns false if the job does not exist or is a dead letter. The steps of a saga are undone.
    *
-   * If the job is running, its signal aborts, and its result has no effect. The call does not wait for the handler, but jobs with the same
-   * key or id do, for up to the `graceMs` of the worker. Until then, the job counts as running.
+   * If the job is running, its signal aborts, and its result has no effect. The call does not wait for the handler. Jobs with the same key
+   * or id wait until the handler ends, for up to the worker's `graceMs`. Until then, the job counts as running.
    */
   async cancel(id: string, options?: CallOptions): Promise<boolean> {
     const command = { type: "cancel-job", queue: this.name, id } as const;
@@ -439,7 +445,7 @@ export class KvQueue<Data = unknown, Result = unknown, Output = Data> {
    * Deletes all jobs that are waiting or delayed. Running jobs, dead letters and sagas that have started a step remain. Jobs that are added
    * during the call can remain, too. Workers go on meanwhile, unless the queue is paused.
    *
-   * The time limit is for each 1,000 jobs, or 1 MiB. If the call rejects, some may be deleted already.
+   * The time limit applies to each batch of 1,000 jobs or 1 MiB. If the call rejects, some jobs may already be deleted.
    */
   empty(options?: CallOptions): Promise<KvEmptied> {
     return emptyQueue(this.#calls, this.name, false, options);
@@ -449,8 +455,8 @@ export class KvQueue<Data = unknown, Result = unknown, Output = Data> {
    * Deletes the queue with all its jobs, dead letters, finished jobs, settings, subscriptions and schedules. The signals of running jobs
    * abort, and sagas are not undone. Returns false if there was nothing to delete.
    *
-   * Workers do not stop. If the queue has a worker or gets a new job, it exists again with the default settings. The time limit is for each of
-   * several steps. If the call rejects, the queue can be paused and partly deleted: call it again.
+   * Workers do not stop. If the queue has a worker or gets a new job, it exists again with the default settings. The call takes several
+   * steps, and the time limit applies to each step. If the call rejects, the queue can be paused and partly deleted: call it again.
    */
   async remove(options?: CallOptions): Promise<boolean> {
     const queue = this.name;
@@ -516,7 +522,7 @@ function deadLetterFrom(letter: DeadLetter): KvDeadLetter {
 /** Options for `publish`. */
 export interface PublishOptions extends MessageOptions, CallOptions {}
 
-/** A topic, which all clients share. It exists without having been created. All calls reject with the same errors as a write. */
+/** A topic that all clients share. You do not need to create it first. All calls reject with the same errors as a write. */
 export class KvTopic<Data = unknown> {
   readonly name: string;
   readonly #calls: StoreCalls;
@@ -534,7 +540,10 @@ export class KvTopic<Data = unknown> {
     this.#ids = ids;
   }
 
-  /** Adds all later messages to a queue as jobs. Every process can call this. Rejects with `RAFT_INVALID_OPTION` beyond 100 queues. */
+  /**
+   * Subscribes a queue, so that each later message becomes a job in that queue. Every process can call this. Rejects with
+   * `RAFT_INVALID_OPTION` if the topic would have more than 100 queues.
+   */
   subscribe(queue: QueueFor<Data> | string, options?: CallOptions): Promise<void> {
     return this.#subscribe(nameOf(queue), true, options);
   }

@@ -29,26 +29,27 @@ export interface SagaContext {
   readonly idempotencyKey: string;
   /** Like `KvJob.signal`. */
   readonly signal: AbortSignal;
-  /** The values that the earlier steps have returned, by name. Reading one that could not be recorded throws `RAFT_NO_RESULT`. */
+  /** The values that the earlier steps have returned, by name. Reading an unrecorded value throws `RAFT_NO_RESULT`. */
   readonly results: Readonly<Record<string, unknown>>;
   /** Number of this attempt, starting at 1. Each `run` and each `undo` has its own count. */
   readonly attempt: number;
-  /** Like `KvJob.retryAfter`: this function is called again later, and its value is ignored. */
+  /** Like `KvJob.retryAfter`: the current `run` or `undo` is called again later, and its return value is ignored. */
   readonly retryAfter: (delayMs: number) => void;
   /**
-   * Makes the step fail for good when its function has returned or thrown. In `run`, the saga is undone without further attempts. In `undo`, it
-   * becomes a dead letter.
+   * Makes the step fail for good when its function has returned or thrown. If you call this in `run`, the saga is undone without further
+   * attempts. If you call it in `undo`, the job becomes a dead letter.
    */
   readonly fail: (reason: string) => void;
 }
 
 /** A step of a saga. */
 export interface SagaStep<Data = unknown> {
-  /** A text of 1 to 64 characters. Do not rename a step while jobs are running: they become dead letters then. */
+  /** The step's name, 1 to 64 characters. Do not rename a step while jobs are running, or those jobs become dead letters. */
   readonly name: string;
   /**
-   * Executes the step. It can run more than once, but not after its end was recorded. Later steps get its value if it is plain data, and
-   * if all results of the job have at most 16 KiB together. With any other value, the step has succeeded, too.
+   * Executes the step. The function can run more than once, but never after its end was recorded. Later steps can read its return value,
+   * which must be plain data and fit into the 16 KiB that all results of the job share. Any other value is not recorded, but the step still
+   * succeeds.
    */
   readonly run: (data: Data, context: SagaContext) => unknown;
   /** Undoes the step, even if it was interrupted or has not had any effect yet. It is retried like a job. Default: there is nothing to undo. */
@@ -67,7 +68,7 @@ interface RecordedStep {
 const MAX_STEPS = 100;
 const MAX_PROBLEM_LENGTH = 100;
 
-/** Number of bytes that results leave for the record of each later step. */
+/** Number of bytes reserved for the record of each remaining step. Results cannot use this space. */
 const ROOM_OF_STEP = 150;
 
 const stepRule = group({ name: identifier, run: anyFunction, undo: anyFunction }, ["name", "run"]);
@@ -86,8 +87,8 @@ const listRule = must(
  * ]), { signal: shutdown });
  * ```
  *
- * Each step has the `maxAttempts` and the `attemptTimeoutMs` of the job. If one fails for the last time, the steps are undone in reverse order. If an `undo` fails as often, the job becomes a dead letter, and
- * `redrive` continues with this `undo`.
+ * Each step has the `maxAttempts` and the `attemptTimeoutMs` of the job. If a step uses up its attempts, the steps are undone in reverse
+ * order. If an `undo` uses up its attempts, the job becomes a dead letter, and `redrive` continues with this `undo`.
  */
 export function saga<Data = unknown>(steps: readonly SagaStep<Data>[]): JobHandler<Data> {
   throwIfInvalid(listRule("steps", steps));
@@ -113,7 +114,7 @@ export function saga<Data = unknown>(steps: readonly SagaStep<Data>[]): JobHandl
   };
 }
 
-/** Every worker of the queue can record any text. */
+/** Validates a recorded step. This is needed because any worker of the queue can record arbitrary text. */
 function isRecordedStep(step: unknown): step is RecordedStep {
   if (!isObject(step)) return false;
   const { name, hasEnded, problem = "" } = step;
@@ -143,8 +144,8 @@ async function run<Data>(
 }
 
 /**
- * Returns the record of a step that has succeeded. Many steps return something by chance, such as a `Response`, so no value makes a step
- * fail. `remaining` is the number of steps from this one on, whose records need room, too.
+ * Returns the record of a step that has succeeded. An invalid result never fails the step, because many steps return something by accident,
+ * such as a `Response`. `remaining` counts this step and all later steps, whose records also need space.
  */
 function endOf(
   name: string,

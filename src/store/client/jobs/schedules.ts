@@ -31,20 +31,20 @@ export type ScheduleOptions<Data = KvValue> = ScheduleTimes &
 /** The occurrences of a schedule. */
 interface ScheduleTimes extends CallOptions {
   /**
-   * A cron expression with five fields: minute, hour, day of month, month and day of week. For example, `"30 2 * * MON-FRI"` occurs at 2:30 from
-   * Monday to Friday. With six fields, the first is the second. See docs/guides/cron.md for `@daily`, `L`, `#` and `?`. If neither field for days begins
-   * with `*` or `?`, one of them is enough.
+   * A cron expression with five fields: minute, hour, day of month, month and day of week. For example, `"30 2 * * MON-FRI"` occurs at 2:30
+   * from Monday to Friday. With six fields, the first is the second. See docs/guides/cron.md for `@daily`, `L`, `#` and `?`. If neither day
+   * field begins with `*` or `?`, a day needs to match only one of the two fields.
    */
   readonly cron?: string | undefined;
-  /** Instead of `cron`: the time between two occurrences in milliseconds, at least 1,000. They are at the multiples of it since 1970. */
+  /** Interval in milliseconds, at least 1,000, as an alternative to `cron`. Occurrences fall on multiples of the interval since 1970. */
   readonly everyMs?: number | undefined;
   /** The name of the time zone of `cron`, such as `"Europe/Berlin"`. Default `"UTC"`. */
   readonly timeZone?: string | undefined;
   /** With `"skip"`, an occurrence adds no job while the previous job is waiting or running. With `"allow"`, it always does. Default `"skip"`. */
   readonly overlap?: "skip" | "allow" | undefined;
   /**
-   * If the cluster was unavailable, the latest missed occurrence adds a job if it is not older than this, in milliseconds. Default 3,600,000 (an
-   * hour). An occurrence that is less than a minute late always adds a job.
+   * Maximum age in milliseconds of a missed occurrence that still adds a job after the cluster was unavailable. Only the latest missed
+   * occurrence counts. Default 3,600,000 (an hour). An occurrence that is less than a minute late always adds a job.
    */
   readonly catchUpMs?: number | undefined;
 }
@@ -80,7 +80,7 @@ export async function setSchedule(
 
 type AnyOptions = ScheduleTimes & { readonly queue: Named; readonly data?: unknown };
 
-/** Throws if the name or an option is invalid. */
+/** Returns the command that sets a schedule. Throws if the name or an option is invalid. */
 export function scheduleCommand(name: string, options: AnyOptions): SetScheduleCommand {
   checkName(name);
   checkOptions(options, scheduleRules, ["queue"]);
@@ -110,7 +110,7 @@ export async function deleteSchedule(
   await calls.call({ type: "delete-schedule", name }, options);
 }
 
-/** Refuses a time zone next to `everyMs`. The caller would expect a day to begin at local midnight. */
+/** Throws if `everyMs` is combined with a time zone other than UTC. The caller would wrongly expect days to begin at local midnight. */
 export function checkZoneOfInterval(timeZone: string = "UTC"): void {
   if (timeZone === "UTC") return;
   const problem = "timeZone has no effect with everyMs, which counts from 1970 in UTC";

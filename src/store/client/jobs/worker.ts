@@ -1,10 +1,10 @@
 /**
  * Runs the jobs of a queue. A worker registers with the lease of its client, and the members assign jobs to it. If the lease is lost, the
- * worker aborts its handlers and registers again. The old registration still returns its results and its jobs, because the members may
- * have the lease for longer.
+ * worker aborts its handlers and registers again. The old registration still returns its results and its jobs, because the lease may still
+ * exist on the members.
  *
- * A handler can still run although its attempt has ended or is lost, because it does not react to its signal. Until it has ended, the
- * worker asks for fewer jobs. So the number of running handlers does not exceed the concurrency.
+ * A handler that ignores its signal can keep running after its attempt has ended or was lost. Until that handler ends, the worker asks for
+ * fewer jobs, so the number of running handlers never exceeds the concurrency.
  */
 
 import { isRaftError, RaftError, rejection } from "../../../raft/errors.ts";
@@ -40,13 +40,13 @@ export interface WorkerSettings {
 /** Time in milliseconds until a worker asks for jobs again after an error. */
 const RETRY_MS = 1000;
 
-/** Minimum time in milliseconds between two queries if the first one brings no news, as at a leader that has not applied its first entry. */
+/** Minimum time in milliseconds between two queries that return nothing new, as when a leader has not applied its first entry yet. */
 const NO_NEWS_MS = 20;
 
-/** Maximum time in milliseconds for which a worker that stops waits for an answer of the members. */
+/** Maximum time in milliseconds that a stopping worker waits for the members to answer. */
 const ANSWER_MS = 2000;
 
-/** Minimum time in milliseconds between two lines about failed attempts that run again. */
+/** Minimum time in milliseconds between two log lines about failed attempts that will be retried. */
 const LOG_EVERY_MS = 10_000;
 
 /** The rules for the options of a call that can have an infinite time limit. */
@@ -61,7 +61,7 @@ const UNACCEPTABLE: ReadonlySet<RaftErrorCode> = new Set([
   "RAFT_FORMAT_VERSION",
 ]);
 
-/** The end of an attempt that waits for its result. */
+/** The end of an attempt, which the members have not confirmed yet. */
 interface PendingEnd {
   readonly end: JobEnd;
   readonly resolve: (result: EndResult) => void;
@@ -73,7 +73,7 @@ export class Worker {
   /** The handlers that are still running although their attempts have ended or are lost. */
   readonly #abandoned = new Set<Promise<unknown>>();
   #registration: Registration | undefined;
-  /** When a failed attempt was last logged, and the number of those since then. */
+  /** When a failed attempt was last logged, and the number of failures since then. */
   #failures = { loggedAt: -Infinity, count: 0 };
 
   constructor(leases: ClientLeases, settings: WorkerSettings) {
@@ -86,7 +86,7 @@ export class Worker {
     return this.settings.concurrency - this.#abandoned.size;
   }
 
-  /** Resolves after `signal` has aborted or the client was closed. Rejects if the members refuse the client. */
+  /** Runs the worker until `signal` aborts or the client is closed. Rejects if the members refuse the client. */
   run(signal: AbortSignal | undefined): Promise<void> {
     let hasWarned = false;
     return this.leases.repeat(signal, async (scope) => {
@@ -125,7 +125,7 @@ export class Worker {
     logger?.warn(`${name} has failed in attempt ${attempt}: ${reason}${others}`);
   }
 
-  /** Notes that a handler continues after its attempt. Resolves when the members know that the worker can have one job less. */
+  /** Records that a handler is still running after its attempt ended. Resolves when the members know the worker's lower capacity. */
   async abandon(handler: Promise<unknown>): Promise<void> {
     this.#abandoned.add(handler);
     void handler.then(() => {
@@ -151,14 +151,14 @@ class Registration {
   readonly #attempts = new Map<JobAttempt, Promise<unknown> | undefined>();
   /** The claims whose jobs were cancelled or deleted. */
   #aborted: ReadonlySet<number> = new Set();
-  /** Whether no further attempts start. */
+  /** Whether the worker has stopped starting new attempts. */
   #isStopping = false;
-  /** Aborts when no further attempts start and all have ended. */
+  /** Aborts when the worker is stopping and all attempts have ended. */
   readonly #idle = new AbortController();
-  /** The concurrency that the members know. */
+  /** The concurrency that was last reported to the members. */
   #known = 0;
   #announced: Promise<void> = Promise.resolve();
-  /** These are sent at the end of the turn. */
+  /** The ends of attempts that will be sent together at the end of this event loop turn. */
   readonly #ends: PendingEnd[] = [];
   readonly #reports: ProgressReports;
   readonly #stacks: ProgressReports;
@@ -183,10 +183,10 @@ class Registration {
     this.#lost.endWith(this.#use.scope.signal).endWith(this.#over.signal);
   }
 
-  /** Resolves when the worker has stopped or is lost. Rejects if it cannot be registered. */
+  /** Registers the worker and runs it until it stops or is lost. Rejects if the registration fails. */
   async run(stopping: AbortSignal): Promise<void> {
     const limit = new Scope(this.#clock, stopping, this.#lost.signal);
-    /** Whether the members may have the worker, now or later. */
+    /** Whether the worker may be registered on the members, now or later. */
     let mayExist = true;
     try {
       const registered = this.#register(limit.signal);
@@ -219,8 +219,8 @@ class Registration {
   }
 
   /**
-   * Sends a command without a time limit. A second command after an unanswered one could not tell whether the first one has succeeded, but
-   * all attempts to send the same command get the same result.
+   * Sends a command without a time limit. Retries of one call all get the same result, whereas a new call after a timeout could not tell
+   * whether the first call had succeeded.
    */
   async #call<Command extends KvCommand>(
     command: Command,
@@ -285,7 +285,7 @@ class Registration {
         attempt.abort(reason, this.#worker.settings.graceMs);
   }
 
-  /** Runs a job when the event loop has time for it. Returns the job instead if it must not start any more. */
+  /** Runs a job when the event loop has time for it. Gives the job back to the queue instead if it may no longer start. */
   async #start(job: ClaimedJob): Promise<void> {
     const { claim } = job;
     await loopOf(this.#clock).admit(undefined);
@@ -352,7 +352,7 @@ class Registration {
     });
   }
 
-  /** Like `#finish`, together with the command of a machine. Until a member can run that, the attempt keeps its job. */
+  /** Like `#finish`, but also runs a machine's command. The attempt keeps its job until a member can run the command. */
   async #finishWith(end: JobEnd & { readonly type: "done" }, call: Call): Promise<EndResult> {
     const id = this.#worker.settings.ids.next();
     this.#reports.flush();
@@ -368,7 +368,7 @@ class Registration {
     return LOST;
   }
 
-  /** Resolves with the error if the command would be refused again and again, and with `undefined` if the lease has ended. */
+  /** Sends a command, with retries. Resolves with the error if retrying cannot help, and with `undefined` if the lease has ended. */
   #deliver<Command extends KvCommand>(
     command: Command,
   ): Promise<ResultOf<Command["type"]> | RaftError | undefined> {
@@ -380,7 +380,7 @@ class Registration {
     );
   }
 
-  /** Lets an attempt fail whose end the members do not accept. */
+  /** Marks an attempt as failed because the members did not accept its end. */
   async #refuse({ claim }: JobEnd, problem: RaftError): Promise<EndResult> {
     const reason = reasonFrom(problem);
     const { status } = await this.#finish({ claim, type: "failed", reason });
@@ -397,7 +397,7 @@ class Registration {
     for (const [at, { resolve }] of ends.entries()) resolve(answer?.ends[at] ?? LOST);
   }
 
-  /** Sends ends that were too many or too large for one command. */
+  /** Sends the ends of attempts in smaller batches, because they were too many or too large for one command. */
   async #sendApart(ends: readonly PendingEnd[], problem: RaftError): Promise<void> {
     const half = Math.floor(ends.length / 2);
     if (half > 0) {
@@ -416,7 +416,7 @@ class Registration {
     }
   }
 
-  /** Lets the handlers continue for a while, then aborts them. Resolves when all attempts have ended, or after a while. */
+  /** Gives the handlers their grace period, then aborts them. Resolves when all attempts have ended, or after a time limit. */
   async #stop(): Promise<void> {
     if (this.#lost.hasEnded) return pause(this.#clock, ABORTED_MS, this.#idle.signal);
     this.#startNoMore();
@@ -436,7 +436,7 @@ class Registration {
     if (this.#isStopping && this.#attempts.size === 0) this.#idle.abort();
   }
 
-  /** Returns the remaining jobs to the queue. Waits for all attempts before, because their results would not count afterwards. */
+  /** Returns the remaining jobs to the queue. First waits for all attempts to end, because later results would be ignored. */
   async #leave(mayExist: boolean): Promise<void> {
     this.#startNoMore();
     const { signal } = this.#idle;

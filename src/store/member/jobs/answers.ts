@@ -30,7 +30,7 @@ export class JobAnswers {
   readonly #subscribers: Subscribers;
   readonly #notifier: Notifier;
 
-  /** `notifier` must learn of each worker that gets a job or is removed, and of each queue with a new dead letter. */
+  /** `notifier` must be notified when a worker gets a job or is removed, and when a queue gets a dead letter. */
   constructor(
     state: JobsState & { readonly topics: Subscribers },
     leases: Leases,
@@ -78,7 +78,7 @@ export class JobAnswers {
     }
   }
 
-  /** Returns the news for a worker, or waits for some. */
+  /** Returns the newly claimed or aborted jobs of a worker. Waits if there are none. */
   newsFor(query: QueryForJobs<"worker">): AnswerOfJobs | Wait {
     const jobs = this.#claimedNow(query);
     const { aborted = [], aborts = 0 } = this.#records.workers.get(keyOfWorker(query)) ?? {};
@@ -87,7 +87,7 @@ export class JobAnswers {
       : { type: "worker", jobs, aborted, aborts };
   }
 
-  /** Returns the jobs of a worker after a claim, or `undefined` if the worker does not exist. */
+  /** Returns the worker's jobs whose claim number is above `query.after`, or `undefined` if the worker does not exist. */
   #claimedNow(query: QueryForJobs<"worker">): readonly ClaimedJob[] | undefined {
     const worker = this.#records.workers.get(keyOfWorker(query));
     if (worker === undefined) return undefined;
@@ -147,7 +147,7 @@ export class JobAnswers {
   }
 }
 
-/** Returns the subject for the dead letters. It differs from those of workers and locks, which begin with a number. */
+/** Returns the `Notifier` subject for a queue's dead letters. It cannot clash with worker and lock subjects, which begin with a number. */
 export function subjectOfDeadLetters(queue: string): string {
   return `dead/${queue}`;
 }

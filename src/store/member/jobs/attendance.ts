@@ -1,5 +1,5 @@
 /**
- * The leader's knowledge of which workers ask for their jobs. Nothing of it is replicated.
+ * Tracks on the leader which workers are polling for their jobs. This state is not replicated.
  *
  * Only the leader sends claims to workers. So it knows which claims of its own term were never sent, and can take them back from a worker
  * that has stopped asking. Claims of earlier terms count as sent.
@@ -14,21 +14,24 @@ import type { AnswerOfJobs, QueryForJobs } from "../../protocol/jobs.ts";
 import { keyOfWorker } from "../../state/jobs/records.ts";
 import type { JobRecords, Worker } from "../../state/jobs/records.ts";
 
-/** Time in milliseconds without a query after which a worker is away. A mistake costs two commands, and no attempt. */
+/**
+ * Time in milliseconds without a query after which a worker counts as away. A false alarm costs two commands, but does not use up a job
+ * attempt.
+ */
 const AWAY_AFTER_MS = 500;
 
-/** Maximum number of workers that a term knows, and that a queue has. Each member keeps them in memory. */
+/** Maximum number of workers tracked in one term, and also per queue. Each member keeps the workers in memory. */
 export const MAX_WORKERS = 100_000;
 
-/** The knowledge of this member about a worker in the present term. */
+/** What this member knows about a worker in the current term. */
 interface Contact {
   /** The highest claim that the worker may have received. */
   sent: number;
-  /** A copy of the replicated value. */
+  /** A copy of `isAway` from the worker's replicated record. */
   isAway: boolean;
-  /** Whether a command takes back the claims after `sent`. They must not be sent any more. */
+  /** Whether the leader is taking back the claims after `sent`. If so, these claims must not be sent to the worker. */
   isWithheld: boolean;
-  /** Cluster time at which the leader first noticed that no query waits. */
+  /** Cluster time at which the leader first noticed that the worker has no waiting query. */
   missedSince: number | undefined;
 }
 
@@ -59,13 +62,13 @@ export class Attendance {
     return count < MAX_WORKERS || workers.get(keyOfWorker(command)) !== undefined;
   }
 
-  /** Must be called when a snapshot replaces the state. Only followers do this. */
+  /** Forgets all workers. Must be called when a snapshot replaces the state, which only happens on followers. */
   reset(): void {
     this.#isLeading = false;
     this.#contacts.clear();
   }
 
-  /** Must be called before a worker gets a claim, and when it has changed. Without `worker`, it was removed. */
+  /** Must be called before a worker gets a claim, and after a worker has changed. `worker` is `undefined` if the worker was removed. */
   onWorker(workerKey: string, worker: Readonly<Worker> | undefined): void {
     if (worker === undefined) return void this.#contacts.delete(workerKey);
     const contact = this.#contactOf(workerKey, worker);
@@ -73,7 +76,7 @@ export class Attendance {
     if (worker.isAway) contact.isWithheld = false;
   }
 
-  /** Decides whether a worker gets the answer that the state has for it. An answer without news makes it look for the leader. */
+  /** Filters the answer to a worker's query. A follower removes the jobs, and the empty answer makes the worker look for the leader. */
   screen(query: QueryForJobs<"worker">, answer: AnswerOfJobs | Wait): AnswerOfJobs | Wait {
     const workerKey = keyOfWorker(query);
     const worker = this.#records.workers.get(workerKey);
@@ -97,7 +100,7 @@ export class Attendance {
     this.#isLeading = true;
   }
 
-  /** Returns the command for the workers that have gone away or are back, if there are any. */
+  /** Returns a command that records which workers have gone away or come back, or `undefined` if there are none. */
   commandDue({ time }: Pick<LedCluster, "time">): KvCommand<"attendance"> | undefined {
     const workers = [];
     for (const [workerKey, contact] of this.#contacts) {

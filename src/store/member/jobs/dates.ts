@@ -25,7 +25,7 @@ export class JobDates {
     this.#timeNow = timeNow;
   }
 
-  /** In format version 1, the job stays as it is, because a member must answer like one of version 0.2.0. */
+  /** Converts the times of a job to dates. In format version 1, returns the job unchanged, to match the answers of version 0.2.0. */
   ofJob(job: JobStatus): JobStatus {
     if (this.#format.version === 1) return job;
     const [addedAt, startedAt] = [job.addedAt, job.startedAt].map((time) =>
@@ -35,7 +35,7 @@ export class JobDates {
     return { ...job, epoch: 0, time: this.#dateOf(job.time), addedAt, startedAt, failures };
   }
 
-  /** A dead letter from format version 1 has its date already. */
+  /** Converts the times of a dead letter to dates. A dead letter from format version 1 already has `diedAt`. */
   ofLetter<Each extends Letter>({
     time = 0,
     ...letter
@@ -48,7 +48,7 @@ export class JobDates {
     return failures.map((failure) => ({ ...failure, time: this.#dateOf(failure.time) }));
   }
 
-  /** Returns milliseconds since 1970. Until the clocks of the members have agreed for the first time, that of this member must do. */
+  /** Converts a cluster time to milliseconds since 1970. Uses this member's clock until the members have first agreed on the time. */
   #dateOf(time: number): number {
     const origin =
       this.#wallTime.originOf(time) ?? Math.floor(this.#clock.wallTime()) - this.#timeNow();

@@ -11,7 +11,7 @@ import type { Job, JobRecords } from "../../state/jobs/records.ts";
 import { lengthOfFailures } from "../../state/jobs/failures.ts";
 import type { JobDates } from "./dates.ts";
 
-/** The state that the answers show. */
+/** The replicated state that job queries read. */
 export interface JobsState {
   readonly records: JobRecords;
   readonly deadLetters: DeadLetters;
@@ -20,10 +20,10 @@ export interface JobsState {
 
 type Found<Type> = Omit<Extract<AnswerOfJobs, { readonly type: Type }>, "type" | "time">;
 
-/** A job, and the value of `after` that continues a list with the next one. */
+/** A job, and the cursor to pass as `after` to get the jobs that follow it. */
 type Listed = readonly [job: JobStatus, cursor: string];
 
-/** Maximum number of jobs that a query reads, including those in other states, and the maximum total length of their texts. */
+/** Limits for one list query: the number of jobs read and the total length of their texts. Jobs that the state filter skips also count. */
 const MAX_READ = { jobs: 1_000, length: 4 * MAX_ANSWER_LENGTH };
 
 export class JobLookups {
@@ -32,7 +32,7 @@ export class JobLookups {
   readonly #notifier: Notifier;
   readonly #dates: JobDates;
 
-  /** `notifier` must learn the key of each job that ends. */
+  /** `notifier` must be notified with the key of each job that ends. */
   constructor(state: JobsState, leases: Leases, notifier: Notifier, dates: JobDates) {
     this.#dates = dates;
     this.#state = state;
@@ -96,7 +96,7 @@ export class JobLookups {
       ];
   }
 
-  /** Reads all candidates at once, because their pages change with each command. */
+  /** Lists finished jobs, newest first. Reads them all at once, because the pages that store them change with each command. */
   #finished(queue: string, before: number | undefined): readonly Listed[] {
     const found: Listed[] = [];
     let length = 0;

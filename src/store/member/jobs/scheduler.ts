@@ -1,11 +1,11 @@
-/** The leader's half of schedules: it finds out with its time zones which occurrences are due. Nothing of it is replicated. */
+/** The leader's part of schedules: uses the leader's time zone data to find the occurrences that are due. This state is not replicated. */
 
 import { Cron } from "../../protocol/cron.ts";
 import type { ClockCommand, ScheduleStep } from "../../protocol/schedules.ts";
 import { MINUTE } from "../../state/jobs/schedules.ts";
 import type { Schedule, Schedules } from "../../state/jobs/schedules.ts";
 
-/** Maximum number of schedules that the leader checks at a time. It can do nothing else meanwhile, so this must not take long. */
+/** Maximum number of schedules that the leader checks in one pass. A pass blocks the leader, so it must be short. */
 const MAX_CHECKS = 100;
 
 /** An occurrence that is late by less than this always adds a job. Otherwise, an election could cause its loss. */
@@ -14,16 +14,16 @@ const MIN_CATCH_UP_MS = MINUTE;
 /** If the clocks are set back by more than this, a schedule repeats occurrences instead of waiting. */
 const MAX_SETBACK_MS = 60 * MINUTE;
 
-/** The agreed time can go back by so much if another clock begins to count. */
+/** How far the agreed time can move back, in milliseconds, when it starts to follow the clock of another member. */
 const CLOCK_NOISE_MS = 2_000;
 
 export class Scheduler {
   readonly #schedules: Pick<Schedules, "get">;
   /** For each schedule, the wall time at which the leader must look at it. */
   readonly #checkAt = new Map<string, number>();
-  /** The schedules that the leader will check although they are not due. */
+  /** Cycles through all schedules, so that each pass also checks one schedule that need not be due. */
   #checks: Iterator<string> = this.#checkAt.keys();
-  /** The latest wall time that this member has seen, until the clocks are set back. */
+  /** The latest wall time that this member has seen. It is reset when the clocks are set back. */
   #latestTime = 0;
 
   constructor(schedules: Pick<Schedules, "get">) {
@@ -78,7 +78,7 @@ export class Scheduler {
   }
 }
 
-/** Returns what must happen to a schedule now: it is due, or its next occurrence must be computed. */
+/** Returns the step for a schedule that is due or whose next occurrence has changed. Otherwise returns `undefined`. */
 function stepOf(schedule: Schedule, now: number): ScheduleStep | undefined {
   const { name, revision, catchUpMs, last = 0, next: expected = Infinity } = schedule;
   const begin = isPast(schedule, now) ? last : 0;
@@ -102,8 +102,8 @@ function stepOf(schedule: Schedule, now: number): ScheduleStep | undefined {
 }
 
 /**
- * Returns whether the occurrences up to `last` are over. If the clocks were set back, they are over only if the schedule has gone through
- * them. A clock that was ahead for a moment has jumped over them.
+ * Returns whether the occurrences up to `last` count as done. After the clocks were set back, they count only if the schedule really ran
+ * through them. They do not count if a clock jumped ahead briefly and skipped them.
  */
 function isPast({ last = 0, since = last }: Schedule, now: number): boolean {
   return now >= since - CLOCK_NOISE_MS && now >= last - MAX_SETBACK_MS;

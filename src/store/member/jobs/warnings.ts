@@ -1,10 +1,13 @@
-/** Warnings about queues that are about to stop or that no worker uses, and about jobs whose process was lost. They are not replicated, and only the leader logs them. */
+/**
+ * Warnings about queues that are close to a limit or have no worker, and about jobs whose process was lost. The warnings are not
+ * replicated, and only the leader logs them.
+ */
 
 import { format } from "../../../raft/util/check-options.ts";
 import { capacityOf } from "../../state/jobs/records.ts";
 import type { Job, JobRecords, Queue } from "../../state/jobs/records.ts";
 
-/** The parts of a limit at which the leader warns. */
+/** The fractions of a limit at which the leader warns. */
 const LEVELS = [0.5, 0.9, 1];
 
 const CHECK_MS = 10_000;
@@ -19,12 +22,12 @@ const MAX_QUEUES = 10;
 /** Maximum number of queues that are observed, because their names are in memory. */
 const MAX_CONCERNS = 5000;
 
-/** Maximum number of lines about lost jobs at a time, and of queues whose further dead letters are counted apart. */
+/** Maximum number of buffered log lines about lost jobs. Also the maximum number of queues with a separate count of dropped lines. */
 const MAX_LOSSES = 100;
 
 /** The observations of this member about a queue. Times are cluster time in milliseconds. */
 interface Concern {
-  /** Since when jobs have been waiting without a worker. */
+  /** The time since which jobs have been waiting without a worker. */
   aloneSince?: number | undefined;
   /** The time and the severity of the last warning. */
   warned?: { readonly time: number; readonly severity: number };
@@ -40,12 +43,12 @@ interface Loss {
 
 export class QueueWarnings {
   readonly #queues: JobRecords["queues"];
-  /** Has only queues that may need a warning, so that a check does not read all of them. */
+  /** The queues that may need a warning. A check reads only these queues. */
   readonly #concerns = new Map<string, Concern>();
   #checkedAt = -Infinity;
   /** Lines about lost jobs. Followers collect them, too. */
   readonly #losses: Loss[] = [];
-  /** Numbers of the dead letters whose lines were dropped since `#droppedSince`, by queue. `undefined` stands for all further queues. */
+  /** Number of dead letters per queue whose log lines were dropped since `#droppedSince`. The key `undefined` counts all other queues. */
   readonly #dropped = new Map<string | undefined, number>();
   #droppedSince = -Infinity;
   #lostAt = -Infinity;
@@ -68,7 +71,7 @@ export class QueueWarnings {
       this.#concerns.set(name, {});
   }
 
-  /** Notes each dead letter, and otherwise one attempt per `CHECK_MS`. */
+  /** Records a log line for a job whose process was lost. Records every dead letter, but at most one other loss per `CHECK_MS`. */
   onLoss({ queue, id, attempt, error }: Readonly<Job>, dies: boolean, time: number): void {
     if (!dies && time < this.#lostAt + CHECK_MS) return;
     if (!dies) this.#lostAt = time;
@@ -119,7 +122,7 @@ export class QueueWarnings {
   }
 }
 
-/** An earlier leader has logged the older losses. */
+/** Returns whether a loss is recent enough to log. An earlier leader has already logged the older losses. */
 function isRecent(lostAt: number, time: number): boolean {
   return lostAt > time - CHECK_MS;
 }

@@ -5,10 +5,10 @@ import { MAX_TOUCHED_LENGTH } from "../../protocol/transactions.ts";
 import { isStoredText, lengthOf } from "../../protocol/values.ts";
 import type { StoredValue } from "../../protocol/values.ts";
 
-/** An array or an object counts as so many characters, because it needs much more memory than its text. */
+/** Extra characters charged for each array or object, because it needs much more memory than its JSON text. */
 const CONTAINER_LENGTH = 16;
 
-/** The limit of one call. */
+/** Counts how much one call has read, and enforces the limit. */
 export class Allowance {
   /** Total length of all that the call has read. */
   length = 0;
@@ -18,7 +18,7 @@ export class Allowance {
     this.#label = label;
   }
 
-  /** Counts a value that the call gets. Throws `RAFT_TOO_LARGE` if it has got too much. */
+  /** Counts a value that the call reads. Throws `RAFT_TOO_LARGE` if the call has read too much. */
   take(value: StoredValue | undefined, key: string = ""): void {
     if (value !== undefined) this.length += key.length + weightOf(value);
     if (this.length <= MAX_TOUCHED_LENGTH) return;
@@ -27,7 +27,7 @@ export class Allowance {
   }
 }
 
-/** Any single value is within the limit. */
+/** Returns how much a value counts against the limit. A single value never exceeds the limit. */
 function weightOf(value: StoredValue): number {
   let weight = lengthOf(value);
   if (!isStoredText(value)) return weight;

@@ -2,18 +2,19 @@
  * Decides how many `async` queries may run at the same time. After an `await`, their code continues whenever its promise resolves, and nothing
  * can make it wait for a turn. So a query must first show that it does not block the member, like a connection in the slow start of TCP.
  *
- * Each query of a machine begins with one place, and gets another one with each call that ends or waits without a stall of the event loop. All
- * queries that were running during a stall share a single place, until one of their calls ends without a recent one.
+ * A "place" lets one call run. Each query of a machine starts with one place. It can gain another place whenever one of its calls ends or
+ * waits without stalling the event loop. After a stall, all queries that were running share a single place. A query gets its own place back
+ * when one of its calls ends without a recent stall.
  */
 
 import type { Clock, Timer } from "../../../raft/interfaces/clock.ts";
 import { SLOW_MS, TURN_MS } from "./time-limit.ts";
 import type { Task, TimeLimit } from "./time-limit.ts";
 
-/** A call gives up its place after this many milliseconds without a stall, because it may wait for long. */
+/** Time in milliseconds without a stall after which a running call frees its place, because the call may wait for a long time. */
 const PLACE_MS = 200;
 
-/** Stands for the label of all queries that share a place. */
+/** The key under which the calls in the shared place are counted. */
 const SHARED = "";
 
 interface Call {
@@ -28,14 +29,17 @@ export class AsyncQueries {
   readonly #timeLimit: TimeLimit;
   readonly #onRoom: () => void;
   readonly #running = new Map<Task, Call>();
-  /** Number of places by label: 1 by default, 0 for the shared one, and `Infinity` if the query is not `async`. */
+  /**
+   * Number of concurrent calls allowed per query label. The default is 1. 0 means that the query uses the shared place, and `Infinity` that
+   * it is not `async`.
+   */
   readonly #places = new Map<string, number>();
-  /** The labels of the calls that have found no place. */
+  /** The labels of the waiting calls that the last `admit` had no place for. */
   readonly #crowded = new Set<string>();
   /** The time at which each label has last got the shared place. */
   readonly #sharedAt = new Map<string, number>();
   #timer: Timer | undefined;
-  /** The value of `#timeOutsideTurns` at the last look. */
+  /** The value of `#timeOutsideTurns` at the last check for a stall. */
   #seenAt = 0;
   #stalledAt = -Infinity;
 
@@ -77,7 +81,7 @@ export class AsyncQueries {
     return waiting.filter((task) => admitted.has(task));
   }
 
-  /** The queries take turns in the shared place, so that an innocent one soon leaves it. */
+  /** Picks the next call for the shared place. Queries take turns, so a query that did not cause the stall soon gets its own place back. */
   #nextToShare<Each extends Task>(waiting: readonly Each[]): Each | undefined {
     const lastOf = ({ label }: Task): number => this.#sharedAt.get(label) ?? -Infinity;
     let next: Each | undefined;
@@ -104,7 +108,7 @@ export class AsyncQueries {
     this.#running.set(task, { placeEndsAt: this.#clock.now() + PLACE_MS, hasSeenStall: false });
   }
 
-  /** Must be called when a call has returned something else. */
+  /** Must be called when a call has returned a value that is not a promise. */
   onResult({ label }: Task): void {
     if (!this.#places.has(label)) this.#places.set(label, Infinity);
   }
@@ -130,7 +134,7 @@ export class AsyncQueries {
     });
   }
 
-  /** Notices a stall since the last look. Its cause is unknown, so all running calls get the blame. */
+  /** Checks whether the event loop has stalled since the last check. The cause is unknown, so all running calls are blamed. */
   #look(): void {
     const elapsedMs = this.#timeOutsideTurns - this.#seenAt;
     this.#seenAt += elapsedMs;

@@ -7,11 +7,11 @@
  *            +---- a read was not current --+
  * ```
  *
- * A run sees the applied state, and the writes of the runs in flight. This is only a guess, which makes many commands on one key fast. Safety
- * rests on the entry alone: it has no effect unless all its reads are current when it is applied.
+ * A run sees the applied state, and the writes of the runs in flight. This is only a guess, which makes many commands on one key fast.
+ * Safety depends only on the log entry, which has no effect unless all its reads are still current when it is applied.
  *
- * If an entry has no effect, the guesses of those behind it may be wrong. So nothing runs until all of them are applied. Then the calls run
- * again in the order of their arrival.
+ * If an entry has no effect, the guesses of later entries may be wrong. So nothing runs until all entries in flight are applied. Then the
+ * calls run again in the order of their arrival.
  */
 
 import type { LogIndex } from "../../../raft/core/types.ts";
@@ -40,7 +40,7 @@ import { Run } from "./recorded-effects.ts";
 import type { RunState } from "./recorded-effects.ts";
 import type { Task } from "./time-limit.ts";
 
-/** After this many conflicts of a call, the other commands of clients wait for its next run. */
+/** Number of conflicts after which a call gets priority: other client commands are held back until the call has run again. */
 const CONFLICTS_BEFORE_HOLDING = 2;
 
 /** Maximum size of the calls that wait for a run or are in flight. */
@@ -67,7 +67,7 @@ export class CommandRunner implements Rewriter {
   #bytes = 0;
   /** For each key, the writes of the last run in flight that has written it. */
   readonly #writers = new Map<string, Writes>();
-  /** Whether nothing may run until no entry is in flight. */
+  /** Whether new runs must wait until all entries in flight have completed. */
   #isDraining = false;
   #isTurnDue = false;
   /** Other commands of clients that wait for the next run. `undefined` if they need not wait. */
@@ -157,7 +157,7 @@ export class CommandRunner implements Rewriter {
     for (const call of abandoned) this.#fail(call, error);
   }
 
-  /** Returns calls to their clients if another member or another version will soon run them. */
+  /** Rejects the waiting calls that must wait for a deployment or a new leader. Their clients retry them. */
   #dropEarly(): void {
     const { deployment, host } = this.#runner;
     for (const call of this.#waiting.splice(0)) {

@@ -1,4 +1,4 @@
-/** The things that the runners of commands and of queries need. */
+/** The dependencies that the command runner and the query runner share. */
 
 import type { Clock } from "../../../raft/interfaces/clock.ts";
 import type { ClientHost } from "../../../raft/server/server.ts";

@@ -1,8 +1,9 @@
 /**
- * Decides which version of a machine runs while the members have different ones.
+ * Decides which version of a machine runs while the members have different versions.
  *
- * The leader brings a higher version into force when a quorum has it. So every later quorum has a member with this version. Only such a member
- * runs the machine, and a leader without it hands over. Safety does not rest on the leader: `apply` refuses the effects of any other version.
+ * The leader brings a higher version into force when a quorum has it. So every later quorum has a member with this version. Only such a
+ * member runs the machine, and a leader without it hands over. Safety does not depend on the leader: `apply` refuses the effects of any
+ * other version.
  */
 
 import { rejection } from "../../../raft/errors.ts";
@@ -16,7 +17,7 @@ import type { Versions } from "../../protocol/machine-versions.ts";
 import type { Machine } from "../../protocol/machines.ts";
 import type { VersionsInForce } from "../../state/machine-versions.ts";
 
-/** Maximum length of the versions of a member as a text. It must fit into a handshake. */
+/** Maximum length of the text that lists a member's machine versions. The text must fit into a handshake. */
 const MAX_LABEL_LENGTH = 2048;
 
 /** Time in milliseconds for which calls wait for a silent member, which may be restarting with the version that they need. */
@@ -26,11 +27,11 @@ interface Host {
   status(): Pick<RemoteStatus, "id" | "role" | "currentTerm" | "leaderHint">;
 }
 
-/** A time in which this member leads without all versions in force, and can do nothing about it. */
+/** A period in which this leader lacks a machine version that is in force, and has no better member to hand over to. */
 interface Impasse {
   readonly term: number;
   readonly inForce: Versions;
-  /** A cluster time. */
+  /** The cluster time at which the impasse began. */
   readonly since: number;
   /** Whether calls fail, instead of waiting. */
   isFinal: boolean;
@@ -63,8 +64,8 @@ export class Deployment {
   }
 
   /**
-   * Returns the error for a call of a machine whose version in force this member lacks, otherwise `undefined`. Clients repeat the call after
-   * `RAFT_NOT_LEADER` and `RAFT_OVERLOADED`.
+   * Returns the error for a call if this member lacks the machine version that is in force, otherwise `undefined`. Clients retry the call
+   * after `RAFT_NOT_LEADER` and `RAFT_OVERLOADED`.
    */
   refusalOf(machine: string, host: Host): RaftError | undefined {
     if (this.has(machine)) return undefined;
@@ -96,7 +97,10 @@ export class Deployment {
     return parts.length === 0 ? undefined : parts.join("; ");
   }
 
-  /** Does the work of the leader. Returns a command that it should propose now. */
+  /**
+   * Returns the command that brings newer machine versions into force, if one is due. Also hands over leadership if another member is a
+   * better match for the versions in force.
+   */
   commandDue(cluster: LedCluster): KvCommand | undefined {
     const { voters, logger, formatVersion = 0 } = cluster;
     if (voters === undefined) return undefined;
@@ -122,7 +126,9 @@ export class Deployment {
     return [...new Set([...this.#own.keys(), ...this.#inForce.all.keys()])];
   }
 
-  /** Returns the higher versions that a quorum has. They come into force together, so that the new members have all of them. */
+  /**
+   * Returns the higher versions that a quorum has. They come into force together, so that an updated member matches all versions in force.
+   */
   #higherIn({ labels, isQuorum }: Voters): Versions {
     const announced = labels.flatMap((label) => [...versionsIn(label)]);
     return new Map(
@@ -135,8 +141,8 @@ export class Deployment {
   }
 
   /**
-   * Returns a text that sorts first for the best leader. If no member has all versions in force, the latest one counts most. The order depends
-   * on the log alone, so the leadership never moves in a circle.
+   * Returns a sort key for a member's versions: the best leader sorts first. If no member has all versions in force, the most recently
+   * raised version counts most. The order depends only on the log, so members never pass leadership around in a circle.
    */
   #rankOf(label: string): string {
     const versions = versionsIn(label);

@@ -47,13 +47,13 @@ export function invoke(
   return all[target.name]?.(context as never, ...(given as never[]));
 }
 
-/** Throws `RAFT_INVALID_COMMAND` if the result is not plain data. */
+/** Converts a return value to a `CallOutcome`. Throws `RAFT_INVALID_COMMAND` if the value is not plain data. */
 export function returned(label: string, result: unknown): CallOutcome {
   if (result === undefined) return { type: "returned" };
   return { type: "returned", value: orInvalid(() => toStored(result), `the result of ${label}: `) };
 }
 
-/** Accepts anything, also an object whose getters throw. */
+/** Converts a thrown value to a `CallOutcome`. Accepts any value, even an object whose getters throw. */
 export function thrown(error: unknown): CallOutcome {
   const property = (name: string): string | undefined =>
     attempt(() => {

@@ -25,20 +25,25 @@ import type { Task } from "./time-limit.ts";
 /** Maximum duration of an `async` query in milliseconds. */
 const MAX_QUERY_MS = 5000;
 
-/** A query looks at the time of the event loop after so many reads. Short queries are never blamed for the time that others take. */
+/**
+ * Number of reads after which a query checks how long the event loop has been blocked. Short queries never check, so they are not blamed
+ * for the time that other queries take.
+ */
 const READS_PER_CHECK = 1024;
 
-/** Maximum total length of all that the running queries have read. Beyond it, only the first of them goes on, and clients repeat the others. */
+/**
+ * Maximum total length of the data that running queries have read. Above it, only the first query continues, and clients retry the rest.
+ */
 const MAX_LENGTH_OF_ALL = MAX_TOUCHED_LENGTH;
 
 const CROWDED = rejection("RAFT_OVERLOADED", "the running queries have read too much together");
 
-/** Another version has come into force since the query arrived. The client repeats it. */
+/** The error for a query whose machine changed its version after the query arrived. The client retries the query. */
 const OUTDATED = rejection("RAFT_OVERLOADED", "the version of the machine has just changed");
 
 interface Query extends Task {
   allowance: Allowance;
-  /** Whether other queries have left no room for this one. */
+  /** Whether this query was stopped because the running queries together have read too much. */
   isCrowded?: boolean;
   readonly machine: Machine;
   readonly target: Target;
@@ -54,10 +59,10 @@ export class QueryRunner {
   readonly #waiting = new Set<Query>();
   readonly #async: AsyncQueries;
   #isTurnDue = false;
-  /** The queries that have read something and have not ended, and the total length of it. */
+  /** The running queries that have read data. `#length` is the total length of that data. */
   readonly #readers = new Set<Query>();
   #length = 0;
-  /** Number of ranges that are being read, and the functions that start further ones. */
+  /** Number of range scans in progress. `#nextScans` has the functions that start the waiting scans. */
   #scans = 0;
   readonly #nextScans = new Set<() => void>();
 
@@ -201,7 +206,7 @@ export class QueryRunner {
     }
   }
 
-  /** Counts a value that a query has got. Throws if the query, or all queries together, have got too much. */
+  /** Counts a value that a query has read. Throws if this query, or all queries together, have read too much. */
   #take(query: Query, value: StoredValue | undefined, key?: string): void {
     const { allowance } = query;
     const before = allowance.length;
@@ -223,7 +228,7 @@ export class QueryRunner {
     query.allowance = new Allowance(query.label);
   }
 
-  /** Calls `scan` when few others are running. */
+  /** Calls `scan` as soon as fewer than `bounds.scans` scans are running. */
   async #inTurn<Value>(scan: () => Promise<Value>): Promise<Value> {
     // The time limit can interrupt the caller without running `finally`, and the turn would then never end.
     await Promise.resolve();

@@ -24,10 +24,10 @@ import { bugIn, invoke, returned, thrown } from "./outcomes.ts";
 import { expiryIn } from "../../protocol/keys.ts";
 import { MAX_REASON_LENGTH } from "../../protocol/jobs.ts";
 
-/** Maximum size of the reads, writes and jobs of a command. With its result, the entry is smaller than the 8 MiB that a member accepts. */
+/** Maximum size of a command's reads, writes and jobs. It keeps the log entry, including the result, below a member's limit of 8 MiB. */
 const MAX_BYTES = 4 * 2 ** 20;
 
-/** A longer value counts against the allowance each time that it is read. */
+/** A value above this length counts against the allowance on every read, not only on the first. */
 const LARGE_LENGTH = 256 * 1024;
 
 /** The state as a run sees it. */
@@ -40,7 +40,7 @@ export interface RunState {
 export class Run {
   /** The last value of each key that the command has written. `undefined` stands for a deletion. */
   readonly writes = new Map<string, StoredValue | undefined>();
-  /** See `bugIn`. */
+  /** The line to log if the command threw an error that is probably a bug. See `bugIn`. */
   bug: string | undefined;
   /** Whether the job of the call stays with its worker, which then sends the call again. */
   keepsJob = false;
@@ -52,7 +52,7 @@ export class Run {
   readonly #allowance: Allowance;
   /** The operations by their key, and jobs by their number. */
   readonly #operations = new Map<string | number, TransactionOperation>();
-  /** The writes of the job that ends with the command. */
+  /** The writes of the job that this command finishes, if any. */
   readonly #ofJob: readonly TransactionOperation[];
   #jobs = 0;
   #bytes = 0;

@@ -1,6 +1,6 @@
 /**
- * Runs the code of an application with a time limit, so that an endless loop cannot stop a member. A limit of `node:vm` starts a thread each
- * time, so one limit covers all commands or queries of a turn. Commands and queries take turns, so that neither can starve the other.
+ * Runs the code of an application with a time limit, so that an endless loop cannot stop a member. `node:vm` starts a thread for each time
+ * limit, so one limit covers all commands or queries of a turn. Commands and queries take turns, so that neither can starve the other.
  */
 
 import { createContext, Script } from "node:vm";
@@ -9,21 +9,21 @@ import type { Clock } from "../../../raft/interfaces/clock.ts";
 import type { Logger } from "../../../raft/interfaces/logger.ts";
 import { isObject } from "../../../raft/util/check-options.ts";
 
-/** Calls `run`. If that takes longer than `timeoutMs`, it may interrupt it and throw an error with the code `ERR_SCRIPT_EXECUTION_TIMEOUT`. */
+/** Calls `run`. After `timeoutMs`, it may interrupt `run` and throw an error with the code `ERR_SCRIPT_EXECUTION_TIMEOUT`. */
 export type RunCommands = (run: () => void, timeoutMs: number) => void;
 
 /** A command or a query. */
 export interface Task {
-  /** Such as `seats.reserve`. */
+  /** The name of the machine and of the command or query, such as `seats.reserve`. */
   readonly label: string;
   /** Whether an earlier run has exceeded the limit. */
   wasSlow: boolean;
 }
 
-/** No further task starts after this many milliseconds, so that the member can send its heartbeats. */
+/** Length of a turn in milliseconds. No new task starts after this time, so that the member can send its heartbeats. */
 export const TURN_MS = 10;
 
-/** A task that takes longer is logged. This is the default interval of heartbeats. */
+/** A task that takes more than this many milliseconds is logged. The value equals the default heartbeat interval. */
 export const SLOW_MS = 50;
 
 /**
@@ -48,15 +48,21 @@ export class TimeLimit {
   #restUntil = -Infinity;
   /** Time of the first `checkAsync` since the event loop has last turned. */
   #busySince: number | undefined;
-  /** Processor time of the process at `#busySince`, and at the start of the last turn. It only decides the advice in messages. */
+  /**
+   * CPU time of the process at `#busySince`. `#turnCpuMs` is the same at the start of the last turn. Both only affect the advice in
+   * messages.
+   */
   #busyCpuMs = 0;
   #turnCpuMs = 0;
-  /** The functions that start a turn: at most one each for commands, for new queries and for `#paused`. The first has the turn. */
+  /**
+   * Queue of the functions that start a turn. The first entry has the current turn. Commands, new queries and `#paused` each have at most
+   * one entry.
+   */
   readonly #line: (() => void)[] = [];
-  /** The functions that continue `async` queries, and whether a turn for them is due. */
+  /** The functions that resume paused `async` queries. `#isResuming` says whether a turn for them is scheduled. */
   readonly #paused: (() => void)[] = [];
   #isResuming = false;
-  /** Time in milliseconds that these queries have taken since the start of their last turn. */
+  /** Time in milliseconds that resumed `async` queries have taken since the start of their last turn. */
   #resumedMs = 0;
 
   constructor(clock: Clock, limitMs: number, runCommands: RunCommands) {
@@ -70,7 +76,7 @@ export class TimeLimit {
     if (this.#clock.now() > this.#deadline) throw this.error("the call");
   }
 
-  /** Calls `start` when the earlier turns and the rest after them are over. The caller must then call `endTurn`. */
+  /** Calls `start` after all earlier turns, and any pause after them, have ended. The caller must then call `endTurn`. */
   waitForTurn(start: () => void): void {
     if (this.#line.push(start) > 1) return;
     if (this.#isResting) this.defer(start);
@@ -124,7 +130,7 @@ export class TimeLimit {
     return this.#clock.now() < this.#restUntil;
   }
 
-  /** Calls back when the event loop has turned, and the rest is over. */
+  /** Calls `callback` in a later iteration of the event loop, once the pause after a slow turn has ended. */
   defer(callback: () => void): void {
     if (this.#isResting) this.#clock.setTimer(this.#restUntil - this.#clock.now(), callback);
     else this.#clock.defer(callback);
@@ -144,7 +150,7 @@ export class TimeLimit {
     throw this.error(label, this.#busyCpuMs);
   }
 
-  /** Lets the member rest if it has been blocked since `startedAt`. */
+  /** Pauses all tasks briefly if the member has been blocked since `startedAt` for more than `SLOW_MS`. */
   restAfter(startedAt: number): void {
     const now = this.#clock.now();
     // A longer time was a pause of the process.
@@ -161,8 +167,8 @@ export class TimeLimit {
   }
 
   /**
-   * Runs as many tasks as fit into a turn, and returns their results. The task after them is `late` if it has exceeded the limit for the second
-   * time. The first time is forgiven, because the process may have been paused.
+   * Runs as many tasks as fit into a turn, and returns their results. If the next task has exceeded the limit for the second time, it is
+   * returned as `late`. The first time is forgiven, because the process may have been paused.
    */
   runSome<Each extends Task, Result>(
     tasks: readonly Each[],

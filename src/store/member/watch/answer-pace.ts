@@ -3,10 +3,10 @@
 import type { Clock } from "../../../raft/interfaces/clock.ts";
 import type { ChangesAnswer } from "../../protocol/changes.ts";
 
-/** Size of an answer in bytes from which on it is large. */
+/** Minimum size in bytes at which an answer counts as large. */
 const LARGE_BYTES: number = 16 * 1024;
 
-/** Total size in bytes of the large answers after which the event loop handles other events. */
+/** Number of bytes of large answers to send before yielding to the event loop. */
 const BYTES_PER_TURN: number = 4 * 1024 * 1024;
 
 export class AnswerPace {

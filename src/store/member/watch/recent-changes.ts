@@ -2,7 +2,7 @@
  * The recent changes of one member, in memory. They are neither replicated nor part of snapshots. After a restart or a restore there
  * are none, and only later changes are known.
  *
- * They are encoded, so that they take up no more memory than their content, and the garbage collector has no work with them.
+ * The changes are stored encoded, so they need no more memory than their content and cause no work for the garbage collector.
  */
 
 import type { LogIndex } from "../../../raft/core/types.ts";
@@ -38,7 +38,7 @@ export class RecentChanges {
   #blocks: Block[] = [];
   /** Size of all blocks. */
   #bytes = 0;
-  /** Total size of all changes so far, including forgotten ones, and the size of the last one. */
+  /** Total size of all changes so far, including discarded changes. `#lastSize` is the size of the last change. */
   #totalBytes = 0;
   #lastSize = 0;
   /** All changes after this log index are known. `undefined` until the log index of the state is known. */
@@ -54,12 +54,12 @@ export class RecentChanges {
     return this.#end;
   }
 
-  /** Returns a mark for `isOld`. */
+  /** The current position in the history, to pass to `isOld` later. */
   get mark(): number {
     return this.#totalBytes;
   }
 
-  /** Whether so much has changed since `mark` was taken that the changes from then could soon be forgotten. */
+  /** Returns whether the changes at `mark` could soon be discarded, because more than half of the history has been written since. */
   isOld(mark: number): boolean {
     return 2 * (this.#totalBytes - mark) > this.#bounds.historyBytes;
   }
@@ -74,7 +74,7 @@ export class RecentChanges {
     this.#totalBytes += this.#lastSize;
   }
 
-  /** The last change. Throws if there is none. Its bytes are valid until `add` is called after the next `reach`. */
+  /** The last change. Throws if there is none. Its bytes stay valid until the first `add` that follows the next `reach`. */
   get last(): EncodedChange {
     const block = this.#blocks.at(-1);
     if (block === undefined) throw new TypeError("there are no changes");
@@ -126,8 +126,8 @@ export class RecentChanges {
   }
 
   /**
-   * Returns a block that has room for the change. Forgets the oldest blocks if necessary, and uses their memory again, because new memory
-   * takes much more time.
+   * Returns a block that has room for the change. Discards the oldest blocks if necessary, and reuses their memory, because allocating is
+   * much slower.
    */
   #blockFor(change: KvChange): Block {
     const current = this.#blocks.at(-1);

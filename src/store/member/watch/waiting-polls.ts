@@ -1,6 +1,6 @@
 /**
- * Polls that wait for the next change of their keys. Polls for the same keys wait together and get the same answer. The time to find
- * those that a change concerns does not depend on their number.
+ * Polls that wait for the next change of their keys. Polls for the same keys wait together and get the same answer. The time to find the
+ * polls that a change affects does not depend on the number of polls.
  */
 
 import { DeadlineTimer } from "../../../raft/interfaces/clock.ts";
@@ -24,15 +24,15 @@ class Group implements Queued<Group> {
   ahead: Group | undefined = undefined;
   behind: Group | undefined = undefined;
   readonly selection: Selection;
-  /** When the polls end without a change, in milliseconds of the clock. */
+  /** Clock time in milliseconds at which the polls end if no key has changed. */
   readonly deadline: number;
-  /** Mark in the recent changes from when the polls began to wait. */
+  /** The value of `RecentChanges.mark` when the polls began to wait. */
   readonly mark: number;
   /** Changes that no poll has received yet. */
   readonly changes: EncodedChange[] = [];
   /** Size of `changes`. */
   bytes = 0;
-  /** Whether `changes` lacks one that had no room. */
+  /** Whether a change was left out of `changes` because of the memory limit. */
   isIncomplete = false;
   readonly waits = new Set<Wait>();
 
@@ -146,7 +146,7 @@ export class WaitingPolls {
     }
   }
 
-  /** Without an answer, the queries are repeated. */
+  /** Ends all polls of a group. If `answer` is `undefined`, their queries run again. */
   #end(group: Group, answer: ChangesAnswer | undefined): void {
     // The timer can end polls while a command is being applied that has already changed their keys.
     if (!group.isQueued) return;

@@ -1,7 +1,7 @@
 /**
  * The member's side of watches and caches. It remembers the recent changes of keys, and answers the polls of clients.
  *
- * Nothing of this is replicated, and no result of a command depends on it.
+ * This state is not replicated, and no command result depends on it.
  */
 
 import type { LogIndex } from "../../../raft/core/types.ts";

@@ -7,10 +7,10 @@ import { ReadyJobs } from "./ready.ts";
 import { isSuspect, keyOfJob } from "./records.ts";
 import type { DueTime, Job, JobContent, JobRecords, Queue, Successor } from "./records.ts";
 
-/** Number of digits of every safe integer, with leading zeros. */
+/** Numbers are padded with zeros to this many digits, which is enough for every safe integer. */
 const ORDER_DIGITS = 16;
 
-/** In the line of a key and in a deadline, this prefix names the successor of a job. No name of a queue contains it. */
+/** The prefix that distinguishes a successor from its job in the waiting line of a key and in deadlines. Queue names cannot contain it. */
 export const SUCCESSOR = "\0";
 
 /** The new content and time of a job. */
@@ -22,7 +22,7 @@ export class Backlog {
   readonly #deadlines: Deadlines;
   readonly #appointments: Deadlines;
 
-  /** `deadlines` have cluster times, and `appointments` those of the wall clock. */
+  /** `deadlines` uses cluster time, and `appointments` uses wall-clock time. */
   constructor(records: JobRecords, deadlines: Deadlines, appointments: Deadlines) {
     this.#records = records;
     this.#ready = new ReadyJobs(records);
@@ -90,8 +90,8 @@ export class Backlog {
   }
 
   /**
-   * Gives another content and time to a job that does not run. A job that stays due keeps its place if it stays in the same list. A job that
-   * is postponed gives up its key, unless it is a saga that has begun.
+   * Changes the content and the due time of a job that is not running. The job keeps its place if it remains due and in the same list. A
+   * postponed job gives up its key, unless the job is a saga that has begun.
    */
   change(queue: Queue, jobKey: string, { dueAt, at, ...content }: Change, time: number): void {
     const job = this.#records.jobs.linked(jobKey);
@@ -110,7 +110,10 @@ export class Backlog {
     else this.delay(queue, jobKey, job, dueAt);
   }
 
-  /** Gives a content and a time to a successor, and a place in the line of its key. If it stays due and has the same key, it keeps its place. */
+  /**
+   * Sets the content and the due time of a successor, and places it in the waiting line of its key. The successor keeps its old place if it
+   * remains due and has the same key.
+   */
   placeSuccessor(queue: Queue, jobKey: string, change: Change, time: number): void {
     const successor = this.#records.successors.linked(jobKey);
     const isDue = change.at === undefined && change.dueAt <= time;
@@ -124,7 +127,7 @@ export class Backlog {
     this.#deadlinesOf(successor).add(deadlineOfSuccessor(jobKey, successor));
   }
 
-  /** Takes away the place of a successor. */
+  /** Removes a successor from the waiting line of its key, or cancels its deadline. Releases the key if the successor holds it. */
   removeSuccessor(queue: Queue, jobKey: string, successor: Successor): void {
     const { place, key = "", previous, next } = successor;
     if (place === undefined) return;
@@ -137,7 +140,7 @@ export class Backlog {
     removeFrom(blocked, SUCCESSOR + jobKey, { previous, next }, this.#relink);
   }
 
-  /** Adds the job that a successor has become, at the place that the successor had in the line of its key. */
+  /** Adds a job that was a successor until now. The job takes over the successor's place in the waiting line of its key. */
   addInPlace(queue: Queue, jobKey: string, job: Job, successor: Successor, time: number): void {
     const { place, key = "", previous, next } = successor;
     job.holdsKey = place === "holding";
@@ -148,7 +151,7 @@ export class Backlog {
     replaceIn(blocked, [SUCCESSOR + jobKey, jobKey], job, this.#relink);
   }
 
-  /** Makes a job that has ended give its key to the next job that waits for it. */
+  /** Passes the key of a job that has ended to the next job that waits for this key. */
   releaseKey(queue: Queue, { holdsKey, key: name = "" }: Pick<Job, "holdsKey" | "key">): void {
     if (!holdsKey) return;
     const key = keyOfJob(queue.name, name);
@@ -173,7 +176,7 @@ export class Backlog {
     successor.place = this.#lineUp(key, SUCCESSOR + jobKey, successor) ? "holding" : "blocked";
   }
 
-  /** Takes a key and returns true if it is free. Otherwise adds a job or a successor at the end of its line. */
+  /** If the key is free, takes it and returns true. Otherwise appends the job or successor to the key's waiting line and returns false. */
   #lineUp(key: string, name: string, entry: Partial<Links>): boolean {
     const blocked = this.#records.keys.open(key);
     if (blocked === undefined) this.#records.keys.add(key, { first: undefined, last: undefined });
@@ -210,7 +213,10 @@ function deadlineOfSuccessor(jobKey: string, { dueAt, at, order = 0 }: Successor
   return deadlineOf(SUCCESSOR + jobKey, { time: dueAt, at, order });
 }
 
-/** The deadlines of jobs that become due at the same time are in the order in which the jobs were added. */
+/**
+ * Returns the deadline of a delayed job. The deadlines of jobs that become due at the same time are in the order in which the jobs were
+ * added.
+ */
 function deadlineOf(
   jobKey: string,
   { time, at = time, order }: Pick<Job, "time" | "at" | "order">,

@@ -17,7 +17,7 @@ export const DEFAULT_CAPACITY: Changes = {
   maxTotalDeadLetters: null,
 };
 
-/** If a queue takes no more jobs, returns the result for a further one. */
+/** Returns the result "full" if the queue cannot take another job, and otherwise `undefined`. */
 export function refusalBy(queue: Readonly<Queue> | undefined): typeof FULL | undefined {
   if (queue === undefined || queue.waiting + queue.delayed < capacityOf(queue).maxWaiting)
     return undefined;
@@ -36,7 +36,10 @@ export class Capacities {
     this.#ready = new ReadyJobs(records);
   }
 
-  /** Changes the limits that are given, if the queue exists and has any. `null` selects the default. The caller must not hold a draft. */
+  /**
+   * Changes the given limits of a queue. `null` selects the default. Has no effect if the queue does not exist or has no `capacity` (format
+   * version 1). The caller must not hold a draft.
+   */
   async change(name: string, changes: Changes): Promise<void> {
     const { queues, deadGroups } = this.#records;
     const queue = queues.open(name);
@@ -52,7 +55,7 @@ export class Capacities {
     }
   }
 
-  /** Adds to the number of dead letters of a group. Stops the group, or lets it continue. */
+  /** Adds `added` to a group's number of dead letters. Stops the group at its limit, and resumes it below the limit. */
   countDead(queue: Queue, group: string | undefined, added: number): void {
     if (queue.capacity === undefined) return;
     const { deadGroups } = this.#records;

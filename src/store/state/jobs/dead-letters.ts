@@ -14,19 +14,19 @@ import { lengthOfFailures } from "./failures.ts";
 /** Maximum total length of the texts in an answer, in characters. The answer can exceed it only if it has a single job. */
 export const MAX_ANSWER_LENGTH: number = 256 * 1024;
 
-/** Maximum total length of the texts of the jobs that one command redrives or deletes. All members must have the same. */
+/** Maximum total length of the texts of the jobs that one command redrives or deletes. It must be the same on all members. */
 export const PART_LENGTH = 1_048_576;
 
-/** Number of digits of every safe integer, with leading zeros. */
+/** Numbers are padded with zeros to this many digits, which is enough for every safe integer. */
 const NUMBER_DIGITS = 16;
 
-/** A dead letter with its key, which is for `delete`. */
+/** A dead letter and its table key, which `delete` needs. */
 type Found = readonly [letterKey: string, letter: Letter];
 
 /** Dead letters that one command can handle, the oldest first. There may be more of them if `last` is lower than the requested end. */
 interface Part {
   readonly found: readonly Found[];
-  /** The position up to which the search has come. */
+  /** The last position that the search has covered. */
   readonly last: number;
 }
 
@@ -45,7 +45,7 @@ type Listed = Letter & Pick<DeadLetter, "isSuperseded">;
 export interface Namesakes {
   /** Their positions, in ascending order. */
   readonly positions: readonly number[];
-  /** Those up to this position are older than another job with the id. */
+  /** The dead letters up to this position are superseded: a newer job had the same id. */
   readonly supersededUpTo: number;
 }
 
@@ -67,7 +67,7 @@ export class DeadLetters {
     return this.#ids.get(jobKey) !== undefined;
   }
 
-  /** Notes that there is a newer job than all dead letters with its id. */
+  /** Marks all dead letters with this job's id as superseded by a newer job. */
   supersede(queue: Queue, jobKey: string): void {
     const found = queue.dead > 0 ? this.#ids.get(jobKey) : undefined;
     if (found !== undefined) this.#ids.set(jobKey, { ...found, supersededUpTo: queue.deaths });
@@ -79,8 +79,8 @@ export class DeadLetters {
   }
 
   /**
-   * Adds a dead letter. It replaces the previous one with its id if that has the same data, because a program that adds a job again and again
-   * would otherwise stop the queue.
+   * Adds a dead letter. It replaces the previous dead letter with the same id if both have the same data and no progress. Otherwise, a
+   * program that adds the same job again and again would stop the queue.
    */
   add(queue: Queue, jobKey: string, job: Job, reason: string, death: Death): void {
     const { id, attempt, progress, saga, isUndoing, failures } = job;
@@ -108,7 +108,7 @@ export class DeadLetters {
     return position === undefined ? undefined : this.#letters.get(letterKey(queue, position));
   }
 
-  /** Returns the first dead letters of a queue after a position, up to another one. With `id`, returns only those that have it. */
+  /** Returns a batch of dead letters with positions above `after` and up to `until`. With `id`, returns only dead letters with this id. */
   async between(queue: string, after: number, until: number, id?: string): Promise<Part> {
     const found: Found[] = [];
     let [last, length] = [after, 0];
@@ -171,7 +171,7 @@ export class DeadLetters {
     open().dead -= positions.length;
   }
 
-  /** Returns the dead letters after a position. `deaths`: number of jobs that have become dead letters in this queue. */
+  /** Returns the dead letters after a position. `deaths` is the position of the queue's latest dead letter. */
   async list(
     { queue, after }: Pick<QueryForJobs<"dead-letters">, "queue" | "after">,
     deaths: number,

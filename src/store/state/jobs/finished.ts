@@ -1,6 +1,6 @@
 /**
- * The jobs that have finished recently, with their results. Those of a queue are in the order of their ends. The oldest ones are deleted when
- * they exceed the settings of the queue.
+ * The jobs that have finished recently, with their results. Each queue lists its jobs in the order in which they ended. The oldest jobs are
+ * deleted when the list exceeds the limits in the queue's settings.
  *
  * They are stored in pages, because a record for each job would double the cost of applying a job on disk. Each page has a second, small
  * record with its ids, so that a search reads no data and results.
@@ -19,8 +19,8 @@ import type { Job, Queue } from "./records.ts";
 import { lengthOfFailures } from "./failures.ts";
 
 /**
- * Minimum time in milliseconds for which a job is kept despite the settings, as long as the list is within their maximums. So a caller
- * gets its result even if many jobs end together, or it has to find a new leader.
+ * Minimum time in milliseconds to keep a finished job, whatever the queue's settings are. Only `MAX_KEPT_JOBS` and `MAX_KEPT_BYTES`
+ * override it. So a caller gets its result even if many jobs end together, or if the caller has to find a new leader.
  */
 const GRACE_MS = 10_000;
 
@@ -31,8 +31,8 @@ const STEPS = 10;
 const PAGE = { jobs: 100, bytes: 64 * 1024 };
 
 /**
- * The size of a finished job without its texts, as `roughSizeOf` counts it for other records. A higher estimate is costly: the last 10,000
- * small jobs alone would make a flush due, so that each page is written shortly before it is deleted.
+ * The size of a finished job without its texts, as `roughSizeOf` counts it for other records. A higher estimate would be costly: the last
+ * 10,000 small jobs alone would trigger a flush, so each page would be written shortly before it is deleted.
  */
 const FIXED_BYTES = 90;
 
@@ -68,7 +68,7 @@ interface Head {
   time: number;
 }
 
-/** JSON is several times faster than MessagePack for many small objects. */
+/** The codec for pages. It uses JSON, which is several times faster than MessagePack for many small objects. */
 export const pageCodec: ValueCodec<FinishedJob[]> = {
   encode: (jobs) => Buffer.from(JSON.stringify(jobs)),
   decode: (bytes) => JSON.parse(new TextDecoder().decode(bytes)) as FinishedJob[],
@@ -171,7 +171,7 @@ export class FinishedJobs {
     this.#lists.delete(queue);
   }
 
-  /** Deletes the jobs that a queue does not keep at this cluster time, and sets the deadline for the next one. */
+  /** Deletes the finished jobs that exceed the queue's limits at this cluster time, and sets the deadline for the next deletion. */
   trim(queue: Readonly<Queue>, time: number): void {
     const { name } = queue;
     for (let list = this.#lists.get(name); list !== undefined; list = this.#lists.get(name)) {
@@ -185,7 +185,7 @@ export class FinishedJobs {
     }
   }
 
-  /** Returns the key of the page for the last position of a list. */
+  /** Returns the key of the page that takes the newest job of a list. Creates a page if the last page is full or missing. */
   #pageWithRoom(queue: string, list: List, time: number): string {
     const last = keyOf(queue, list.pages.at(-1) ?? 0);
     const head = list.pages.length === 0 ? undefined : this.#heads.read(last);
@@ -258,7 +258,7 @@ function keyOf(queue: string, page: number): string {
   return `${queue}\0${page}`;
 }
 
-/** Returns the cluster time from which on the first job of a list is not kept. It has finished at the cluster time `end`. */
+/** Returns the cluster time at which the oldest job of a list must be deleted. `end` is the cluster time at which that job finished. */
 function dueTime(queue: Readonly<Queue>, { count, bytes }: Readonly<List>, end: number): number {
   const graceEnd = roundUp(end + GRACE_MS, GRACE_MS);
   if (count > queue.keepJobs || bytes > queue.keepBytes) return graceEnd;

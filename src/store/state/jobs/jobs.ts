@@ -63,18 +63,18 @@ interface Failure {
   readonly isFinal: boolean;
   /** The process that ran the job. */
   readonly holder: LeaseHolder | undefined;
-  /** Only set if the process was lost: whether it ran other jobs, too. */
+  /** Whether the lost process also ran other jobs. Only set if the process was lost. */
   readonly isShared?: boolean;
 }
 
 const CANCELLED: Failure = { reason: "the job was cancelled", isFinal: false, holder: undefined };
 
-/** Learns about changes. It must not change the state. */
+/** Callbacks that are notified of changes to jobs, workers and queues. They must not change the state. */
 export interface JobListener {
   /** Gets the key of each worker that changes, and of each job that ends. */
   readonly onChange: OnChange;
   readonly onDeadLetter: (queue: string) => void;
-  /** Gets each job whose attempt has failed because its process was lost. No worker knows of that. */
+  /** Gets each job whose attempt has failed because its process was lost. No worker reports such a failure. */
   readonly onLoss: (job: Readonly<Job>, dies: boolean, time: number) => void;
   /** Gets each queue that has changed, or `undefined` if it was removed. */
   readonly onQueue: (name: string, queue: Readonly<Queue> | undefined) => void;
@@ -130,7 +130,7 @@ export class Jobs {
     this.#listener = listener;
   }
 
-  /** Adds jobs. If the result is no success, nothing has changed. */
+  /** Adds jobs. If the operation fails, nothing has changed. */
   operate(operation: JobOperation, moment: Moment): OperationResult {
     if (operation.type === "enqueue") return this.#enqueue(operation, moment);
     return this.#publish(operation, moment);
@@ -255,7 +255,7 @@ export class Jobs {
     else this.#backlog.placeSuccessor(this.#openQueue(queue, moment), jobKey, change, moment.time);
   }
 
-  /** Ends a job that is in no list, if it was cancelled or deleted. Returns whether it was. */
+  /** Ends a released job if it was cancelled or deleted. Returns false if it was neither. */
   #endWithdrawn(released: ReleasedJob, moment: Moment): boolean {
     const job = this.records.jobs.linked(released.jobKey);
     const { withdrawal } = job;
@@ -276,7 +276,7 @@ export class Jobs {
     this.#touched.add(kind === "job" ? this.#backlog.addDue(id, moment.time).name : id);
   }
 
-  /** Returns whether several jobs share the loss of a lease. In format version 1, each of them gets the blame. */
+  /** Returns whether the workers of a lost lease ran several jobs. Always false in format version 1, where each job's attempt counts. */
   async isShared(lease: LogIndex): Promise<boolean> {
     return this.#format.version > 1 && (await this.#workers.countJobs(lease)) > 1;
   }
@@ -315,8 +315,8 @@ export class Jobs {
   }
 
   /**
-   * Starts jobs in all queues that have changed. Must be called after each command, and when everything that expires at this moment was
-   * removed. Otherwise, a worker whose lease ends now could get a job.
+   * Starts jobs in all queues that have changed. Must be called after each command. After expiries, call it only when everything that
+   * expires at this moment is removed. Otherwise, a worker whose lease ends now could get a job.
    */
   assign({ time }: Moment): Promise<void> | void {
     if (!this.#touched.isEmpty)
@@ -393,8 +393,8 @@ export class Jobs {
   }
 
   /**
-   * Replaces the job that runs last. So if the first one is retried, older data does not run after newer data. With the same data, it stays
-   * the same job. Returns false if the job has begun and has no successor.
+   * Updates the last job with this id: the successor if there is one, or else the job itself. So a retry never runs older data after newer
+   * data. With unchanged data, the job keeps its identity. Returns false if the job has begun and has no successor.
    */
   #update(
     queue: Queue,
@@ -435,7 +435,7 @@ export class Jobs {
     return OK;
   }
 
-  /** `due` is a cluster time, or a successor whose place in the line of its key the job gets. */
+  /** Adds a job. `due` is a cluster time, or a successor whose place in the waiting line of its key the job takes over. */
   #add(
     queue: Queue,
     jobKey: string,
@@ -555,7 +555,7 @@ export class Jobs {
     return ENDED;
   }
 
-  /** Adds a job again whose attempt does not count. */
+  /** Puts a job back into its queue without counting the attempt. */
   #return(released: ReleasedJob, moment: Moment): void {
     if (this.#endWithdrawn(released, moment)) return;
     const { queue, jobKey } = released;

@@ -1,6 +1,7 @@
 /**
- * The jobs that can start, and their order. Each priority has a lane for each group, and one for the jobs without a group. Its lanes take turns.
- * Each step takes constant time, and a job without a group needs no record but that of its queue.
+ * The jobs that can start, and their order. Each priority has one lane (a list of jobs) per group, and one lane for the jobs without a
+ * group. The lanes of a priority take turns. Each step takes constant time. The lane for jobs without a group is stored in the record of
+ * the queue.
  */
 
 import { PRIORITIES } from "../../protocol/job-operations.ts";
@@ -9,7 +10,7 @@ import type { LinkedList, Links, Relink } from "../linked-records.ts";
 import { isSuspect, keyOfJob } from "./records.ts";
 import type { Job, JobRecords, Lane, Level, Queue } from "./records.ts";
 
-/** One of so many jobs that a queue starts is from the priority whose next job is ready for the longest time. */
+/** Every eighth job that a queue starts is taken from the priority whose next job has been ready the longest. */
 const OLDEST_EVERY = 8;
 
 /** Identifies a lane. */
@@ -22,7 +23,7 @@ export class ReadyJobs {
     this.#records = records;
   }
 
-  /** Adds a job at the end of its lane. If the lane was empty, its turn is after those of all others. */
+  /** Adds a job at the end of its lane. If the lane was empty, it gets the last turn. */
   add(queue: Queue, jobKey: string, job: Job): void {
     job.state = "ready";
     job.order = queue.order += 1;
@@ -66,7 +67,7 @@ export class ReadyJobs {
     return lane;
   }
 
-  /** Takes the lanes of a group out of their turns, or gives them the last turn. */
+  /** Stops or resumes the lanes of a group. A stopped lane gets no turns, and a resumed lane gets the last turn. */
   setStopped(queue: Queue, group: string | undefined, isStopped: boolean): void {
     for (const priority of PRIORITIES) {
       const id = { queue: queue.name, priority, group };
@@ -79,7 +80,7 @@ export class ReadyJobs {
     }
   }
 
-  /** Returns the lane of a job. Creates that of a group if it has none. */
+  /** Returns the lane of a job. Creates the lane if the job's group has none yet. */
   #laneOf(queue: Queue, job: Job): Lane {
     if (job.group === undefined) return levelOf(queue, job);
     const key = keyOfGroup(job);
@@ -151,7 +152,9 @@ function isWaiting({ first, isStopped }: Lane): boolean {
   return first !== undefined && isStopped !== true;
 }
 
-/** Returns the list of suspects, which the caller can change. It is a copy, because the saved record of the queue has the same object. */
+/**
+ * Returns a list of the queue's suspects that the caller can change. Copies the list first, because the saved record shares the original.
+ */
 function openSuspects(queue: Queue): LinkedList {
   const suspects = { first: queue.suspects?.first, last: queue.suspects?.last };
   queue.suspects = suspects;

@@ -24,10 +24,10 @@ type Mutable<Value> = { -readonly [Name in keyof Value]: Value[Name] };
 
 const NO_RECORDS: Readonly<LinkedList> = { first: undefined, last: undefined };
 
-/** By default, a queue stops if it has as many dead letters as this number of stopped groups. */
+/** The default `maxTotalDeadLetters` of a queue is this multiple of its `maxDeadLetters`. */
 const GROUPS_IN_TOTAL = 10;
 
-/** The parts of the status of a queue that its record does not have in the same form. */
+/** The fields of `QueueStatus` that are computed from the record of a queue instead of being copied. */
 type Derived = "freeWorkers" | "stoppedGroups" | keyof QueueCapacity;
 
 /** A queue. It exists from the first command that names it, until it is removed. */
@@ -42,7 +42,7 @@ export interface Queue extends Mutable<Omit<QueueStatus, Derived>>, Pace {
   highestId: string;
   /** The position of the latest dead letter. It rises by one with each job that dies. */
   deaths: number;
-  /** The last cluster time in milliseconds for which the queue has set a deadline, to start further jobs then. */
+  /** The cluster time in milliseconds of the last deadline that the queue set to start further jobs. */
   wakeAt: number;
   /** The limits that were configured. From format version 2 on, each queue has this field, and counts its dead letters by group. */
   capacity?: { readonly [Name in keyof QueueCapacity]?: number | undefined };
@@ -66,9 +66,9 @@ export interface Hold {
 
 /** Jobs that can start, and have the same priority and group. */
 export interface Lane extends LinkedList {
-  /** The lane of a priority that has jobs and the lowest turn starts the next job. */
+  /** The lane's place in the rotation. Within a priority, the non-empty lane with the lowest turn starts the next job. */
   turn: number;
-  /** Whether its group has too many dead letters. It has no turn then. */
+  /** Whether the lane's group has too many dead letters. A stopped lane gets no turns. */
   isStopped?: boolean;
 }
 
@@ -78,7 +78,7 @@ export interface DeadGroup {
   readonly isStopped: boolean;
 }
 
-/** The jobs of a priority that can start. The level itself is the lane of those without a group. */
+/** The jobs of a priority that can start. The level itself is the lane of the jobs without a group. */
 export interface Level extends Lane {
   /** The lanes of the groups, in the order of their turns. */
   readonly groups: LinkedList;
@@ -118,13 +118,16 @@ export interface Job extends JobContent, Links {
   at: number | undefined;
   /** The value of `order` of the queue when the job was added or became ready. */
   order: number;
-  /** Whether the job holds its key. It does from the moment at which it is due and no other job holds the key, until its end. */
+  /** Whether the job holds its key. A job takes its key as soon as the job is due and the key is free, and keeps the key until it ends. */
   holdsKey: boolean;
   /** Number of attempts, including the present one. */
   attempt: number;
-  /** Number of these attempts that do not count, because their process was lost while it ran other jobs, too. */
+  /** Number of attempts that do not count, because their process was lost while it also ran other jobs. */
   sharedLosses?: number | undefined;
-  /** Whether it has postponed itself since the last of these losses. It is no suspect then, because it could hold a process any number of times. */
+  /**
+   * Whether the job has postponed itself since its last shared loss. Such a job is not a suspect, because it could otherwise hold a process
+   * any number of times.
+   */
   isCleared?: boolean | undefined;
   /** Key of the worker that runs the job. */
   worker: string | undefined;
@@ -138,24 +141,24 @@ export interface Job extends JobContent, Links {
   /** The log index and the cluster time at which the job was added or redriven. A successor gets them when the job before it ends. */
   index: number;
   addedAt: number;
-  /** The last progress that a handler has reported, as JSON text. Unlike `progress`, it is only shown. */
+  /** The last progress that a handler has reported, as JSON text. Unlike `progress`, it is for display only. */
   report: string | undefined;
   /** The reason of the last failure. */
   error: string | undefined;
   /** The last failed attempts, the oldest first. */
   failures?: readonly JobFailure[] | undefined;
-  /** The stack of the error of the present attempt, which its worker sends before the end. */
+  /** The stack trace of the current attempt's error. The worker sends it before it reports the failure. */
   stack?: string | undefined;
 }
 
 /** A job that waits until another one with the same id has ended. */
 export interface Successor extends JobContent, DueTime, Partial<Links> {
   /**
-   * Its place in the line of its key. It has none without a key, or if it was added in format version 1. "due": it enters the line right
-   * after the job before it, which is still delayed.
+   * The successor's state in the waiting line of its key. `undefined` if the successor has no key or was added in format version 1. "due"
+   * means that the preceding job is still delayed, and that the successor enters the line right after that job.
    */
   place?: "delayed" | "due" | "blocked" | "holding" | undefined;
-  /** The value of `order` of the queue when it was delayed. */
+  /** The value of `order` of the queue when the successor was delayed. */
   order?: number;
 }
 
@@ -168,17 +171,17 @@ export interface Worker {
   readonly running: number[];
   /** The keys of these jobs, in the same order. */
   readonly jobs: string[];
-  /** Those of the claims whose jobs were cancelled or deleted. */
+  /** The claims in `running` whose jobs were cancelled or deleted. */
   aborted: readonly number[];
-  /** Number of such claims so far. */
+  /** Total number of aborted claims so far. */
   aborts: number;
-  /** Whether the leader has found that the worker does not ask for its jobs. It gets none then. */
+  /** Whether the leader has noticed that the worker stopped asking for its jobs. Such a worker gets no new jobs. */
   isAway: boolean;
   /** The queue that holds the process of this worker for a suspect. */
   heldBy?: string | undefined;
 }
 
-/** Number of shared losses from which on a job runs alone. Most processes are lost without the fault of a job, so the first loss is not enough. */
+/** Number of shared losses after which a job runs alone. One loss is not enough, because most lost processes are not the fault of a job. */
 export const SUSPECT_FROM = 2;
 
 export function isSuspect({ sharedLosses = 0, isCleared }: Readonly<Job>): boolean {
@@ -258,10 +261,10 @@ export function newQueue(name: string, time: number): Queue {
 export class JobRecords {
   readonly queues: Drafts<Queue>;
   readonly jobs: Drafts<Job>;
-  /** They have the same keys as the jobs before them. */
+  /** The jobs that wait for an earlier job with the same id. A successor has the same record key as that job. */
   readonly successors: Drafts<Successor>;
   readonly workers: Drafts<Worker>;
-  /** For each key of a job that is held, the jobs that wait for it. */
+  /** For each key that a job holds, the list of jobs that wait for this key. */
   readonly keys: Drafts<LinkedList>;
   /** The lanes of the groups that have jobs which can start. */
   readonly groups: Drafts<Lane & Links>;

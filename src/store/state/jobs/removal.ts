@@ -27,8 +27,8 @@ export class QueueRemoval {
   }
 
   /**
-   * The highest position that a dead letter of a removed queue had. New queues continue from there, because a client can still wait for
-   * the dead letters after it.
+   * The highest position of a dead letter in any removed queue. New queues continue counting from this position, because a client may still
+   * be waiting for later positions.
    */
   get deaths(): number {
     return this.#marks.get(DEATHS) ?? 0;

@@ -3,24 +3,27 @@
 import { crc32 } from "node:zlib";
 import type { QueueSettings, QueueStatus } from "../../protocol/jobs.ts";
 
-/** Number of jobs that a queue runs at first. The limit doubles every second. */
+/** Maximum number of running jobs when a queue begins to ramp up. The limit doubles every second. */
 const FIRST_LIMIT = 8;
 const DOUBLE_AFTER_MS = 1_000;
 
-/** A queue begins with few jobs again if none has finished for this long, or after so many failures in a row. */
+/** A queue ramps up again if no job has finished for `MAX_IDLE_MS`, or after `MAX_FAILURES` failures in a row. */
 const MAX_IDLE_MS = 60_000;
 const MAX_FAILURES = 10;
 
-/** Starts in the same part of the window of a rate limit are counted together. So the state is small, whatever the limit. */
+/** Number of parts of a rate limit's window. Starts in the same part are counted together, so the state stays small for any limit. */
 const PARTS = 32;
 
-/** Jobs reach their handlers with different delays. So a start counts a tenth longer than the window, but at most this much. */
+/**
+ * Maximum safety margin of a rate limit. A start counts a tenth longer than the window, because jobs reach their handlers with different
+ * delays.
+ */
 const MAX_MARGIN_MS = 100;
 
-/** A number of starts. All of them count as long as the latest one. */
+/** A group of job starts. All of them count against the rate limit until the latest start stops counting. */
 type Starts = readonly [latest: number, count: number];
 
-/** The starts and ends of a queue. Times are in milliseconds. */
+/** The state of a queue's rate limit and ramp-up. Times are in milliseconds. */
 export interface Pace {
   /** Number of jobs that were started since the queue exists. */
   started: number;
@@ -28,24 +31,25 @@ export interface Pace {
   starts: readonly Starts[];
   /** When the last job finished. */
   finishedAt: number;
-  /** When the queue began to run few jobs only. */
+  /** When the queue last began to ramp up from a small number of running jobs. */
   rampSince: number;
   /** Number of failed attempts since the last job finished or the last ramp began. */
   failures: number;
 }
 
 /**
- * A queue saves one start while a suspect waits for its process. "own": the suspect is about to use it. A number: another job must leave it,
- * and this is the end of the wait.
+ * Describes the start that a queue reserves while a suspect job waits for its process. "own" means that the suspect is about to use this
+ * start. A number means that another job wants to start and must leave the reserved start unused. The number is the time at which the wait
+ * ends.
  */
 export type SavedStart = "own" | number | undefined;
 
 type PacedQueue = Pace & Pick<QueueStatus, "isPaused" | "running" | "maxRunning" | "rateLimit">;
 
 /**
- * Returns the first time at which a queue with jobs and free workers may start another job. It is not after `time` if the queue may do so
- * now, and `Infinity` if this depends on more than time. If nothing has finished for a while, the queue begins with few jobs again.
- * That does not delay a start that was `saved` for this job, because the wait for it can be longer than this while.
+ * Returns the earliest time at which a queue with ready jobs and free workers may start another job. The result is at most `time` if a job
+ * may start now, and `Infinity` if waiting alone is not enough. If no job has finished for `MAX_IDLE_MS`, the queue ramps up again. The
+ * ramp-up does not delay a suspect that uses its `saved` start, because the suspect's wait can itself be longer than `MAX_IDLE_MS`.
  */
 export function nextStart(queue: PacedQueue, time: number, saved?: SavedStart): number {
   const { isPaused, running, maxRunning } = queue;
@@ -108,7 +112,7 @@ export function retryDelay(
   return Math.ceil(half + (half * crc32(seed)) / 2 ** 32);
 }
 
-/** Returns the time from which on fewer starts count than the rate limit allows, with `left` further ones. */
+/** Returns the earliest time at which the rate limit allows one start and still has room for `left` more starts. */
 function nextPacedStart({ rateLimit, starts }: PacedQueue, left: number): number {
   if (rateLimit === undefined) return 0;
   if (left >= rateLimit.max) return Infinity;
@@ -117,7 +121,7 @@ function nextPacedStart({ rateLimit, starts }: PacedQueue, left: number): number
   return blocking === undefined ? 0 : endOfCount(blocking[0], rateLimit.perMs);
 }
 
-/** Returns the first time at which a start does not count any more. */
+/** Returns the first time at which a start no longer counts against the rate limit. */
 function endOfCount(start: number, perMs: number): number {
   return start + perMs + Math.min(MAX_MARGIN_MS, Math.ceil(perMs / 10));
 }

@@ -1,4 +1,4 @@
-/** Notes at which step a saga is, and why it is undone. The texts are replicated, so a change of them needs a new format version. */
+/** Records at which step a saga is, and why it is undone. The texts are replicated, so a change of them needs a new format version. */
 
 import type { Job } from "./records.ts";
 

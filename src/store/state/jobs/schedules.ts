@@ -1,7 +1,8 @@
 /**
- * Schedules: they add a job to a queue at each occurrence of a cron expression. The leader decides with the agreed wall time which occurrence is
- * due and computes the next one, and all members apply its decision. Each decision names the revision of the schedule that the leader has seen.
- * So each occurrence adds one job, even if two leaders have decided about it or the schedule has changed in the meantime.
+ * Schedules: they add a job to a queue at each occurrence of a cron expression. The leader uses the agreed wall time to decide which
+ * occurrence is due, and computes the next occurrence. All members apply this decision. Each decision names the revision of the schedule
+ * that the leader has seen. So each occurrence adds one job, even if two leaders have decided about it or the schedule has changed in the
+ * meantime.
  */
 
 import type { LogIndex } from "../../../raft/core/types.ts";
@@ -28,9 +29,9 @@ export const MINUTE = 60_000;
 export interface Schedule extends ScheduleStatus, ScheduleSettings {
   /** Log index of the last change of this record. */
   readonly revision: LogIndex;
-  /** The highest occurrence that has added a job, if the clocks were set back since. */
+  /** The highest occurrence that has added a job. Only set if it is later than `last`, because the clocks were set back. */
   readonly highest?: number | undefined;
-  /** From this occurrence up to `last`, none was missed. */
+  /** The first occurrence of the unbroken run that ends at `last`: no occurrence between the two was missed. */
   readonly since?: number | undefined;
 }
 
@@ -67,7 +68,10 @@ export class Schedules {
     return this.#table.get(name);
   }
 
-  /** Creates or changes a schedule. A changed one keeps `next`: if that has just passed, the new settings also apply to the time since then. */
+  /**
+   * Creates or changes a schedule. A changed schedule keeps `next`. If `next` has just passed, the new settings also apply to the time
+   * since `next`.
+   */
   set(command: SetScheduleCommand, { index }: Moment): ResultOf<"set-schedule"> {
     const { type: _, ...settings } = command;
     const { name } = settings;

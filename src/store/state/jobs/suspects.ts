@@ -1,8 +1,10 @@
 /**
- * Finds the job that kills its process. If a process is lost while it runs several jobs, any of them can be the cause, so their attempts do not
- * count. A job to which this happens again is a suspect, and runs alone: its queue holds a process, which then gets no other jobs from any queue.
+ * Finds a job that crashes its process. If a process is lost while it runs several jobs, any of them can be the cause, so their attempts do
+ * not count. This is a shared loss. After a second shared loss, a job is a suspect and runs alone: its queue holds (reserves) a process,
+ * which then gets no other jobs from any queue.
  *
- * A queue holds one process at a time, so all others go on. A handler may never end, or wait for another job. So each wait has a time limit.
+ * A queue holds only one process at a time, so all other processes keep working. Each wait has a time limit, because a handler may never
+ * end, or may wait for another job.
  */
 
 import type { Steps } from "../../../raft/util/promises.ts";
@@ -14,10 +16,13 @@ import type { Hold, Job, JobRecords, Queue } from "./records.ts";
 import { isAvailable } from "./workers.ts";
 import type { Workers } from "./workers.ts";
 
-/** Maximum time in milliseconds for the other jobs of a process to end, and then for the suspect. It doubles with each further shared loss. */
+/**
+ * Maximum time in milliseconds to wait for the other jobs of a held process, and then again for the suspect. The time doubles with each
+ * further shared loss.
+ */
 const FIRST_WAIT_MS = 60_000;
 
-/** Maximum number of attempts that do not count. So the culprit dies even if it never runs alone. */
+/** Maximum number of attempts that do not count. So a job that crashes processes becomes a dead letter even if it never runs alone. */
 const MAX_SHARED_LOSSES = 8;
 
 /** The state that suspects use. */
@@ -29,7 +34,10 @@ interface Context {
   readonly touched: Agenda;
 }
 
-/** Returns the reason of a loss that a job has shared with others. This text is replicated, so a change of it needs a new format version. */
+/**
+ * Returns the failure reason for a job that was lost together with other jobs. The text is replicated, so changing it needs a new format
+ * version.
+ */
 export function reasonOfSharedLoss(reason: string, maxAttempts: number): string {
   if (maxAttempts > 1) return reason;
   return `${reason}. The job was interrupted together with others and may be innocent. It was not repeated, because it allows only one attempt`;
@@ -55,8 +63,8 @@ export class Suspects {
   }
 
   /**
-   * Starts jobs in all queues that have changed. `assign` starts those that are no suspects. Queues compete for the processes that their suspects
-   * need, so these queues come last, in order of their names. Each of them has a worker, which limits their number.
+   * Starts jobs in all queues that have changed. `assign` starts the jobs that are not suspects. Queues that need a process for a suspect
+   * compete with each other, so they are handled last, in order of their names. Each such queue has a worker, so their number is bounded.
    */
   *assignAll(time: number, assign: (queue: string) => Steps): Steps {
     const { touched } = this.#context;
@@ -127,7 +135,7 @@ export class Suspects {
     return claim === undefined && worker !== undefined && isAvailable(worker);
   }
 
-  /** Returns the end of a wait that begins now, and makes sure that the queue is looked at then. */
+  /** Returns the end of a wait that begins now, and sets a deadline to check the queue at that time. */
   #endOfWait(queue: string, jobKey: string, time: number): number {
     const { sharedLosses = 0 } = this.#context.records.jobs.read(jobKey);
     const until = time + FIRST_WAIT_MS * 2 ** (sharedLosses - SUSPECT_FROM);

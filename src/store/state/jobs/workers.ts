@@ -32,7 +32,9 @@ interface Context {
   readonly touched: Pick<Agenda, "add">;
 }
 
-/** Called before a worker gets a job, and when it must abort one, goes away or is back. Without `worker`, it was removed. */
+/**
+ * Called before a worker gets a job, and when a worker must abort a job, goes away or comes back. `worker` is missing if it was removed.
+ */
 export type OnChange = (key: string, worker?: Readonly<Worker>) => void;
 
 const REFUSALS = { lost: LOST, used: REFUSED, full: OVERLOADED } as const;
@@ -83,7 +85,7 @@ export class Workers {
     return released;
   }
 
-  /** Notes that a worker is back, or that it is away. Then returns the jobs of its claims after `awayAfter`. */
+  /** Marks a worker as away, or as back if `awayAfter` is `undefined`. Releases and returns the jobs of its claims after `awayAfter`. */
   attend(id: WorkerId, awayAfter: number | undefined): readonly ReleasedJob[] {
     const workerKey = keyOfWorker(id);
     if (this.#records.workers.get(workerKey) === undefined) return [];
@@ -154,7 +156,7 @@ export class Workers {
     return this.#records.workers.range({ start: `${lease}/`, end: `${lease}0` });
   }
 
-  /** Starts a job if there is one, a worker is free, and no limit of the queue is reached. Returns whether it has. */
+  /** Starts the next ready job if a worker is free and the limits of the queue allow it. Returns whether a job was started. */
   startNext(queue: Queue, time: number): boolean {
     if (queue.free.length === 0 || !queue.ready.some(hasJobs)) return false;
     const saved = queue.hold?.claim === undefined ? queue.hold?.until : undefined;
@@ -165,7 +167,10 @@ export class Workers {
     return true;
   }
 
-  /** Returns the cluster time from which on the limits of a queue allow a start, like `nextStart`. The queue is looked at again then. */
+  /**
+   * Returns the earliest cluster time at which the queue's limits allow a start, like `nextStart`. If that time is in the future, sets a
+   * deadline for it.
+   */
   startTime(queue: Queue, time: number, saved?: SavedStart): number {
     if (queue.dead >= capacityOf(queue).maxTotalDeadLetters) return Infinity;
     const startAt = nextStart(queue, time, saved);
@@ -173,7 +178,9 @@ export class Workers {
     return startAt;
   }
 
-  /** Gives a job that is in no list to a worker that is not in the list of free ones. Returns the claim. */
+  /**
+   * Assigns a job to a worker, and returns the claim number. The job must not be in any list, and the worker must not be in `queue.free`.
+   */
   start(queue: Queue, jobKey: string, workerKey: string, time: number): number {
     const worker = this.#records.workers.linked(workerKey);
     this.#onChange(workerKey, worker);
@@ -192,7 +199,7 @@ export class Workers {
     return worker.claims;
   }
 
-  /** Makes sure that the queue is looked at again at a cluster time, unless this depends on more than time. */
+  /** Sets a deadline to check the queue again at a cluster time. Does nothing if the time is `Infinity`. */
   #wake(queue: Queue, time: number): void {
     if (time === Infinity || time === queue.wakeAt) return;
     queue.wakeAt = time;

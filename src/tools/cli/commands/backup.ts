@@ -26,9 +26,9 @@ import { saveState, STANDARD, withInput } from "../backups.ts";
 import { UsageError } from "../failures.ts";
 import { counted, print, printError } from "../terminal.ts";
 
-/** The names of the files of `--keep`. Their order is that of their times. */
+/** Matches the names of the backups that `--keep` writes. Sorting them by name also sorts them by time. */
 const KEPT = /^quorate-\d{8}T\d{9}Z\.backup$/;
-/** The file of such a backup whose process was killed. */
+/** Matches the incomplete file that a killed `backup --keep` leaves behind. */
 const KILLED = /^quorate-\d{8}T\d{9}Z\.backup\.\d+\.incomplete$/;
 
 export function backup(command: Command): void {
@@ -113,7 +113,7 @@ async function save(
   if (saved.stateMachine === STORE_NAME) await noteTime(flags, saved.createdAt);
 }
 
-/** The backup is good even if this fails, for example because a disk is full. */
+/** Records the time of the backup in the store, for the metrics. A failure, such as a full disk, does not affect the backup. */
 async function noteTime(flags: ClientFlags, createdAt: number): Promise<void> {
   const { credentials, ...options } = clientSettings(flags);
   const db = connect({ ...options, link: new TcpClientLink(credentials) });

@@ -90,7 +90,7 @@ async function phase(
   }
 }
 
-/** Returns the id of the killed member when another one leads and has acknowledged a write. */
+/** Kills the leader. Resolves with its id once a new leader has acknowledged a write. */
 async function killLeader(cluster: LocalCluster, load: CounterLoad): Promise<string> {
   // On a busy machine, this may be another one than at the start.
   const { id, term } = await cluster.leaderAfter(0, PATIENCE_MS);

@@ -113,7 +113,7 @@ async function serve(
   }
 }
 
-/** A server must survive a file that is missing or half written. */
+/** Reloads credentials. Logs a failure instead of throwing, because the server must survive a missing or half-written file. */
 function reload(side: string, load: () => void): void {
   const logger = lineLogger("http", printLog);
   try {
@@ -124,7 +124,7 @@ function reload(side: string, load: () => void): void {
   }
 }
 
-/** Replaces a secret by the token of an application. All servers use the same name, because a lease belongs to a name. */
+/** Replaces each secret with an application token. All HTTP servers use the name "http", so that they can use each other's leases. */
 function asApplication(credentials: ClientSettings["credentials"]): ClientSettings["credentials"] {
   const { secret, tls } = withEnvironment(credentials);
   const all = tls === undefined ? String(secret ?? "").match(/[^\s,]+/g) : null;

@@ -5,7 +5,7 @@ import type { KvClient } from "../../../index.ts";
 import type { Answer } from "../call.ts";
 import { counted, tableWithHeadings } from "../terminal.ts";
 
-/** With `isEmpty`, the command fails if the queue does not exist. */
+/** The output of an action. If `isEmpty` is set, the command checks that the queue exists, and fails otherwise. */
 type Output = Answer & { readonly isEmpty?: boolean };
 
 export function addUpkeep(

@@ -103,7 +103,7 @@ const QUEUE_HEADINGS = [
   "UNDONE",
 ];
 
-/** Says why no job starts, or that jobs can start. */
+/** Returns the STATE column of a queue: "active", or the reason why jobs are held back. */
 function stateOf(queue: KvListedQueue): string {
   const { isPaused, dead: deadLetters, running, freeWorkers, waiting, rateLimit } = queue;
   if (isPaused) return "paused";
@@ -126,7 +126,7 @@ async function allJobs(client: KvClient, queue: string, state?: JobState): Promi
   return all;
 }
 
-/** Returns a job with `null` for each field that it does not have. Its plain data has the same form as the value of a key. */
+/** Converts a job to JSON, with `null` for missing fields. Its data, progress and result are encoded like the value of a key. */
 function jsonOf(job: KvJobInfo): object {
   const json: Record<string, unknown> = Object.fromEntries(
     Object.entries(job).map(([name, value]) => [name, value ?? null]),
@@ -152,7 +152,7 @@ async function show(client: KvClient, queue: string, id: string): Promise<Output
   return { text: lines.join("\n"), json: jsonOf(job) };
 }
 
-/** The fields that can have several lines. These are indented, so that they cannot pose as other fields. */
+/** The fields that can span several lines. Their extra lines are indented, so that they cannot be mistaken for other fields. */
 const MULTILINE = new Set(["Stack", "Failures"]);
 
 function outputOfJobs(queue: string, all: readonly KvJobInfo[]): Output {

@@ -177,7 +177,7 @@ function argumentFor(key: string): string {
   return `'${visible(JSON.stringify(key)).replaceAll("'", String.raw`\u0027`)}'`;
 }
 
-/** Reverses `argumentFor`, after the shell. */
+/** Decodes a key that `argumentFor` has encoded, after the shell has removed the outer quotes. */
 function keyIn(argument: string | undefined): string | undefined {
   try {
     return argument?.startsWith('"') === true ? (JSON.parse(argument) as string) : argument;

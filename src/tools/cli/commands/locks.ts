@@ -65,7 +65,7 @@ const HEADINGS = ["LOCK", "MODE", "STATE", "TOKEN", "PROCESS"];
 interface Holder {
   readonly name: string;
   readonly token: number;
-  /** The process, in the form of the list. Only needed if several processes share the lock. */
+  /** The process as `quorate locks` lists it, such as `4711@host`. Only needed if several processes share the lock. */
   readonly owner: string | undefined;
 }
 

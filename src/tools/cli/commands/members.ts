@@ -19,7 +19,7 @@ import { remarksOnCheck } from "./verify.ts";
 /** Maximum duration of a change unless `--timeout` is given. New members first have to receive the log. */
 const CHANGE_TIMEOUT_MS = 60_000;
 
-/** Maximum time in milliseconds for each further question about a member that does not take part. */
+/** Timeout in milliseconds for each follow-up status request about an unresponsive member. */
 const QUESTION_MS = 2000;
 
 interface Done extends MembersChanged {
@@ -234,16 +234,16 @@ function namesOf(named: readonly { readonly id: string }[]): string {
 /** Asks a member for its status, once. */
 type Ask = (member: Pick<MemberStatus, "id" | "address">) => Promise<Report>;
 
-/** The process at the address of a member. */
+/** What the command found at the address of a member. */
 type Finding =
-  /** `empty`: the process has the name of the member, but no cluster. */
+  /** `empty` means that the process has the member's name, but does not belong to a cluster. */
   | { readonly type: "running" | "silent" | "empty" }
   | { readonly type: "other"; readonly text: string };
 
 /** Time in milliseconds after which a member that has not answered the leader is reported as silent. */
 const SILENT_MS = 3000;
 
-/** Returns the status of an endpoint that knows a leader, or else has a cluster, or else answers at all. */
+/** Returns the most useful status among the endpoints. Prefers an endpoint that knows a leader, then an endpoint that has a cluster. */
 async function bestInformed({
   endpoints,
   timeoutMs,
@@ -271,7 +271,7 @@ async function remarksOnSilent(leader: RemoteStatus, askAt: Ask): Promise<readon
   return (await Promise.all(remarks)).flat();
 }
 
-/** Returns lines that say why no leader has answered the command. `status` is the present one of another member. */
+/** Returns lines that say why no leader has answered the command. `status` is the current status of a member that is not the leader. */
 async function remarksWithoutLeader(status: RemoteStatus, askAt: Ask): Promise<readonly string[]> {
   const { id, leaderHint: leader, members: known } = status;
   if (leader !== undefined) {

@@ -54,7 +54,7 @@ export interface NodeSettings extends MemberSettings {
   readonly readCredentials: () => MemberCredentials;
 }
 
-/** The connections of a member with its process. */
+/** What a member needs from the process that runs it. */
 export interface NodeHost {
   readonly transport: Transport;
   /** Resolves when the member must stop. */
@@ -113,7 +113,7 @@ async function runProcess(settings: NodeSettings): Promise<void> {
   }
 }
 
-/** A member must survive a file that is missing or half written. */
+/** Reloads the credentials. Logs a failure instead of throwing, because a member must survive a missing or half-written file. */
 function reload({ member, readCredentials }: NodeSettings, transport: TcpTransport): void {
   try {
     transport.setCredentials(withEnvironment(readCredentials()));
@@ -123,7 +123,7 @@ function reload({ member, readCredentials }: NodeSettings, transport: TcpTranspo
   }
 }
 
-/** These settings apply to the whole process, so a member in the process of a service must not make them. */
+/** Reduces memory use. The settings affect the whole process, so a member that is embedded in a service must not apply them. */
 function saveMemory(): void {
   returnFreedMemory();
   // By default, V8 lets the heap grow to four times its live size between two full collections.
@@ -298,8 +298,8 @@ export function declareSettings(command: Command): () => NodeSettings {
 }
 
 /**
- * Returns the members of a new cluster, or how to reach an existing one. A member that is missing in `--peers` joins the cluster
- * of the members there, but only with `--address`, because its id may be misspelled.
+ * Returns the members of a new cluster, or how to reach an existing one. If `--peers` does not list this member, the member joins the
+ * cluster of those peers. This requires `--address`, so that a misspelled id is an error.
  */
 function clusterFrom(
   id: string,

@@ -116,8 +116,8 @@ function showLog(cluster: LocalCluster, isVerbose: boolean): void {
 }
 
 /**
- * Compares the members of an existing cluster with those that run here. Adds missing ones if `wanted` asks for them, and
- * otherwise says what to do. `before` are the members that had data at the start.
+ * Compares the members of an existing cluster with the local processes. Adds members to reach the number `wanted`, and prints advice for
+ * other differences. `before` lists the members that had data at the start.
  */
 async function adjust(
   { addresses, endpoints, ids }: LocalCluster,

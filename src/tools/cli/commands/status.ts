@@ -28,19 +28,21 @@ import { durationOf, print, printError, styled, table } from "../terminal.ts";
 import { remarksOnCheck } from "./verify.ts";
 import { listTwoPhase } from "../../../store/two-phase/index.ts";
 
-/** The answer of an endpoint, or of a member with its own address as `endpoint`. */
+/**
+ * The status that an endpoint has returned, or the error. For a member that was not given as an endpoint, `endpoint` is its own address.
+ */
 export type Report =
-  /** `through`: the endpoint that has passed the question on. */
+  /** `through` is the endpoint that has relayed the request, if any. */
   | { readonly endpoint: string; readonly status: RemoteStatus; readonly through?: string }
   | { readonly endpoint: string; readonly error: RaftError; readonly id?: string };
 
 /** Maximum time to wait for a member to become ready unless `--timeout` is given. It first has to read its data. */
 const READY_TIMEOUT_MS = 60_000;
 
-/** Maximum time in milliseconds for a further question to a member, such as why it is not ready. */
+/** Timeout in milliseconds for a follow-up request to a member, for example to find out why it is not ready. */
 const LAST_QUESTION_MS = 2000;
 
-/** Time in milliseconds for which an answer that was passed on waits for one from the member's own address. */
+/** Time in milliseconds to wait for a member's direct answer after a relayed answer has arrived. */
 const PREFERENCE_MS = 100;
 
 /** Age in milliseconds from which a decided transaction is late. Recovery has had two rounds by then. */
@@ -120,7 +122,7 @@ function obstacleIn({ waitingFor, leaderHint, lastApplied }: RemoteStatus): stri
     : `it has applied the log up to ${lastApplied}`;
 }
 
-/** Asks the endpoints, and then the members that have not answered there. Those can be the ones with a problem. */
+/** Asks the endpoints for their status. Then asks the members that no endpoint has answered for, because they may have a problem. */
 async function askAll(settings: ClientSettings): Promise<readonly Report[]> {
   const { endpoints, timeoutMs, credentials } = settings;
   const asked = await Promise.all(endpoints.map((each) => ask(each, timeoutMs, credentials)));
@@ -145,8 +147,8 @@ async function askAll(settings: ClientSettings): Promise<readonly Report[]> {
 }
 
 /**
- * Asks a member of a cluster at its own address and through all endpoints, at the same time. From here, its address may lead nowhere or to
- * another process, so an answer there that does not fit only counts if there is no other.
+ * Asks a member for its status, both at its own address and through all endpoints. From this machine, the address may be unreachable or
+ * lead to another process. So an answer from the wrong member or cluster is used only if there is no other answer.
  */
 export async function askMember(
   { id, address }: Pick<MemberStatus, "id" | "address">,
@@ -182,7 +184,7 @@ export async function askMember(
   }
 }
 
-/** Asks once without retries, because the status is about this moment. */
+/** Asks an endpoint for its status. Does not retry, because the result should show the current situation. */
 export async function ask(
   endpoint: string,
   timeoutMs: number,
@@ -350,7 +352,7 @@ no keys and no values. The exit code is 1 if no endpoint responds.`,
     .action(write);
 }
 
-/** Writes the file even if no member has answered. */
+/** Writes the report, even if no member has answered. */
 async function write(path: string, flags: ClientFlags & { readonly force?: true }): Promise<void> {
   const settings = clientSettings(flags);
   const { timeoutMs, credentials } = settings;

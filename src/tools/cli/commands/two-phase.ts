@@ -14,7 +14,7 @@ import type { KvClient } from "../../../index.ts";
 export function twoPhase(command: Command): void {
   asClient(command)
     .description(
-      `Lists the transactions of client.twoPhase that are decided, but not yet committed in all of their sources. The oldest
+      `Lists the transactions of two-phase commit that are decided, but not yet committed in all of their sources. The oldest
 comes first. Its age is the time since the decision, by the clocks of its coordinator and of this machine.
 
 A transaction is normally listed for milliseconds. If one stays, its rows are locked in the sources that it waits for: start

@@ -101,7 +101,7 @@ async function heal(client: RaftClient, id: string, flags: RepairFlags): Promise
   return { json: { before, repaired, after }, text, exitCode: isHealed ? 0 : 1 };
 }
 
-/** Asks through the first endpoint that reaches the member. */
+/** Tells the member `id` to replace its state. Sends the request through the first endpoint that reaches the member. */
 async function replaceState(
   id: string,
   from: readonly string[],

@@ -14,7 +14,7 @@ import type { Role, Term } from "../../../raft/index.ts";
 import { systemRandom } from "../../../raft/util/random.ts";
 import { onAbort } from "../../../raft/util/scope.ts";
 
-/** The members of a cluster unless another number is given. */
+/** The default member ids of a local cluster. */
 export const MEMBER_IDS: readonly NodeId[] = memberIds(3);
 
 /** Returns the ids of `count` members: n1, n2 and so on. */
@@ -22,7 +22,7 @@ export function memberIds(count: number): readonly NodeId[] {
   return Array.from({ length: count }, (_, offset) => `n${offset + 1}`);
 }
 
-/** Another program can take a free port before the member does. */
+/** Maximum number of attempts to start a cluster. Another program can take a free port before the member binds it. */
 const START_ATTEMPTS = 5;
 
 export interface LocalClusterOptions {
@@ -30,7 +30,7 @@ export interface LocalClusterOptions {
   readonly folder: string;
   /** First of the consecutive ports. */
   readonly basePort: number;
-  /** Default: three members. */
+  /** The ids of the members. Default: n1, n2 and n3. */
   readonly ids?: readonly NodeId[];
   /** Additional arguments for each member. */
   readonly nodeArguments?: readonly string[];
@@ -46,7 +46,7 @@ export interface Leadership {
 export interface LocalClusterEvents {
   /** A member leads in a higher term than any leader before it. */
   leader: [leadership: Leadership];
-  /** A member waits for something before it has a cluster, as `text` explains, or it has a cluster now. */
+  /** A member without a cluster is waiting, and `text` says for what. `text` is `undefined` once the member has a cluster. */
   waiting: [id: NodeId, text: string | undefined];
   /** A member has logged a line. */
   log: [id: NodeId, line: string];
@@ -186,7 +186,7 @@ export type MemberEvent =
   /** The member listens. */
   | { readonly type: "started" }
   | { readonly type: "role"; readonly role: Role; readonly term: Term }
-  /** The member has no cluster yet, as `text` explains, or has one now. */
+  /** The member has no cluster yet, and `text` says what it waits for. `text` is `undefined` once the member has a cluster. */
   | { readonly type: "waiting"; readonly text: string | undefined }
   /** The member will exit because of this error. */
   | { readonly type: "failed"; readonly code: RaftErrorCode; readonly message: string };
@@ -216,7 +216,7 @@ export interface MemberExit {
 export class MemberProcess {
   /** Resolves when the member listens. Rejects if it ends before that. */
   readonly started: Promise<void>;
-  /** Never rejects. */
+  /** Resolves when the process has ended. Never rejects. */
   readonly exited: Promise<MemberExit>;
   readonly #child: ChildProcess;
   #failure: RaftError | undefined;
@@ -297,7 +297,10 @@ export class MemberProcess {
   }
 }
 
-/** Operating systems use higher ports for outgoing connections. Such a connection could take the port of a member that is down. */
+/**
+ * Start of the port range for members. The range is below the ephemeral ports, so that no outgoing connection takes the port of a stopped
+ * member.
+ */
 const LOWEST_PORT = 20_000;
 const HIGHEST_PORT = 32_000;
 const PORT_ATTEMPTS = 100;

@@ -20,7 +20,7 @@ export class LocalPlayground implements Playground {
   readonly #cluster: LocalCluster;
   readonly #controls: Map<string, Control>;
   readonly #counter: PlaygroundCounter;
-  /** Resolves the promises of `mayStart`, by the id of the member. */
+  /** The functions that resolve the pending calls of `started`, by member id. */
   readonly #starts = new Map<string, () => void>();
 
   constructor(cluster: LocalCluster) {
@@ -84,7 +84,7 @@ export class LocalPlayground implements Playground {
     this.#starts.delete(id);
   }
 
-  /** Notes that a process has ended. `isFinal`: it is not restarted. */
+  /** Records that a member's process has ended. `isFinal` means that it will not be restarted. */
   onExit(id: string, isFinal: boolean): void {
     if (isFinal) this.#controls.set(id, "ended");
     // A new process is neither paused nor cut off.
@@ -101,10 +101,10 @@ export class LocalPlayground implements Playground {
 
 const KEY = "playground/counter";
 
-/** Pause between two increments. All members write each of them to their disks. */
+/** Pause in milliseconds between two increments. Each increment causes a disk write on every member. */
 const INTERVAL_MS = 50;
 
-/** Maximum time for one increment. The user can take the majority away for as long. */
+/** Timeout of one increment. It is long because the user may keep a majority of the members down for a long time. */
 const TIMEOUT_MS = 24 * 60 * 60_000;
 
 export class PlaygroundCounter {
@@ -125,7 +125,7 @@ export class PlaygroundCounter {
     this.#client = connect({ endpoints, timeoutMs: TIMEOUT_MS, retryMaxMs: 50 });
   }
 
-  /** `undefined` until the first acknowledgement. */
+  /** The state of the counter, or `undefined` until the first increment is acknowledged. */
   get state(): CounterState | undefined {
     if (this.#value === undefined) return undefined;
     return {

@@ -45,8 +45,8 @@ export async function change(name: Change, fields: Fields): Promise<boolean> {
 }
 
 /**
- * Calls `read` now, after each change, and after the pause in milliseconds that `read` has returned. The result ends this. A hidden page reads
- * nothing.
+ * Calls `read` now and after each change. `read` returns the pause in milliseconds until its next call. Nothing is read while the page is
+ * hidden. Returns a function that stops the calls.
  */
 export function repeat(read: (signal: AbortSignal) => Promise<number>): () => void {
   let current = new AbortController();
@@ -80,7 +80,9 @@ export function textOf(error: unknown): string {
   return error instanceof Error ? error.message : String(error);
 }
 
-/** `doubt` is added to the error if the dashboard may have got the request. */
+/**
+ * Sends a request and returns its JSON. If no answer arrives, appends `doubt` to the error, because the server may have got the request.
+ */
 async function send(query: string, options: RequestInit, doubt: string): Promise<unknown> {
   const response = await fetch(`?${query}`, { ...options, redirect: "manual" }).catch(() => {});
   const answer: unknown = await response?.json().catch(() => {});

@@ -1,11 +1,11 @@
 /** Creates and updates elements, and formats their texts. Text from the cluster only becomes text, never HTML. */
 
-/** Returns the element that a selector of the page's own HTML describes. */
+/** Returns the element that matches a selector. Throws if the page has no such element. */
 export function find(selector: string): HTMLElement {
   return findAs(HTMLElement, selector);
 }
 
-/** The same for an element of a certain type. */
+/** Like `find`, but also checks the type of the element. */
 export function findAs<Found extends HTMLElement>(type: new () => Found, selector: string): Found {
   const found = document.querySelector(selector);
   if (found instanceof type) return found;
@@ -31,7 +31,7 @@ export function button(text: string, onClick: () => void): HTMLButtonElement {
   return element;
 }
 
-/** Sets the text only if it is another one, so that a selection by the user survives. */
+/** Sets the text of an element only if it has changed, so that the user's selection survives. */
 export function setText(element: Element, text: string): void {
   if (element.textContent !== text) element.textContent = text;
 }

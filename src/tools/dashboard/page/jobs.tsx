@@ -12,7 +12,7 @@ import { editable, Editor, Value } from "./value.tsx";
 
 const STATES = [...COUNTED, "done", "cancelled", "undone"] as const;
 
-/** The fields that a new job takes from another one. */
+/** The fields that a new job copies from an existing job. */
 type Template = Partial<Pick<Job, "data" | "key" | "group" | "priority">>;
 
 export function QueueView({ name }: { name: string }) {

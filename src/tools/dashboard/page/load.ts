@@ -9,7 +9,7 @@ const HEIGHT = 40;
 
 type Measure = (point: LoadPoint) => number | undefined;
 
-/** A number with its course over the last minutes. */
+/** Shows the current value of a measure, and a graph of its last minutes. */
 class Graph {
   readonly element: HTMLElement;
   readonly #measure: Measure;

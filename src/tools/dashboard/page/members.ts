@@ -43,7 +43,7 @@ const CONTROL_NAMES: Readonly<Record<Control, string | undefined>> = {
   ended: "ended",
 };
 
-/** A member stops when its disk is full, so an operator must know before. */
+/** Free disk space in bytes below which the page warns, so that an operator can act before the disk is full. */
 const LOW_BYTES = 1e9;
 
 export function isDiskAlmostFull({ disk }: Member): boolean {

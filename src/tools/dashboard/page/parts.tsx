@@ -15,7 +15,7 @@ const INTERVAL_MS = 2000;
 const PAUSE_FACTOR = 10;
 const MAX_PAUSE_MS = 60_000;
 
-/** Maximum number of requests with which a search goes on by itself while it has found nothing. */
+/** Maximum number of requests that a search sends automatically while it has found nothing. */
 const MAX_SEARCHES = 10;
 
 /** Time to wait for further input. */
@@ -32,7 +32,7 @@ export function linkTo(view: View, fields: Fields): string {
   return `#${view}?${queryOf(fields)}`.replace(/\?$/, "");
 }
 
-/** Returns a link to the present view with some other fields. */
+/** Returns a link to the current view, with the fields in `others` replaced. */
 export function linkWith(others: Fields): string {
   const { view, fields } = route();
   return linkTo(view, { ...fields, ...others });
@@ -41,7 +41,7 @@ export function linkWith(others: Fields): string {
 interface Loaded<Answer> {
   readonly answer?: Answer | undefined;
   readonly problem?: string | undefined;
-  /** Whether `answer` still belongs to earlier fields. */
+  /** Whether `answer` is for an earlier query, because the fields have changed since. */
   readonly isStale: boolean;
 }
 
@@ -91,12 +91,12 @@ async function askUntilFound<Name extends keyof Answers>(
 type ListName = "queues" | "jobs" | "schedules" | "rows";
 
 interface Paged<Answer> extends Loaded<Answer> {
-  /** The field `after` of each page up to the present one, without the first. */
+  /** The `after` cursors of the pages from the second page to the current page. */
   readonly trail: readonly string[];
   readonly turn: (trail: readonly string[]) => void;
 }
 
-/** Reads a page of a list. Other fields lead back to the first page. */
+/** Reads a page of a list. Goes back to the first page when `fields` changes. */
 export function usePages<Name extends ListName>(name: Name, fields: Fields): Paged<Answers[Name]> {
   const query = queryOf(fields);
   const [place, setPlace] = useState({ query, trail: [] as readonly string[] });
@@ -184,7 +184,7 @@ export function Problem({ text }: { text: string | undefined }) {
   );
 }
 
-/** A field whose text is the field `search` of the route. */
+/** A search box that is bound to the `search` field of the route. */
 export function Search({ label }: { label: string }) {
   const { search = "" } = route().fields;
   const [typed, setTyped] = useState(search);
@@ -287,7 +287,7 @@ export function Panel(props: { title: string; onClose: () => void; children: Com
   );
 }
 
-/** A moment, as the distance from now. With `isExact`, also as a date in the time zone of the browser. */
+/** Shows a time relative to now. With `isExact`, also shows the date in the browser's time zone. */
 export function Time({ at, isExact = false }: { at: number | undefined; isExact?: boolean }) {
   const date = new Date(at ?? NaN);
   if (Number.isNaN(date.getTime())) return <span class="dim">–</span>;
@@ -303,7 +303,7 @@ export function Time({ at, isExact = false }: { at: number | undefined; isExact?
   );
 }
 
-/** Replaces the characters that are invisible or would reverse the text around them by escapes, except those in `kept`. */
+/** Escapes characters that are invisible or would reverse the surrounding text. Characters in `kept` stay unchanged. */
 export function visible(text: string, kept = ""): string {
   return text.replaceAll(/[\p{Cc}\p{Bidi_Control}\p{Zl}\p{Zp}\u200B\uFEFF]/gu, (found) => {
     if (kept.includes(found)) return found;
@@ -312,7 +312,7 @@ export function visible(text: string, kept = ""): string {
   });
 }
 
-/** Returns a name for a list. It leaves out the middle of a long one, because names often differ only at their end. */
+/** Shortens a name to `max` characters. Removes the middle, because names often differ only at the end. */
 export function brief(name: string, max = 64): string {
   const letters = Array.from(visible(name));
   if (letters.length <= max) return letters.join("");

@@ -8,7 +8,7 @@ import { Action, brief, LinkedRow, linkTo, linkWith, List, Panel, plural } from 
 import { Problem, route, Search, Time, useAnswer, usePages, visible } from "./parts.tsx";
 import { editable, Editor, Value } from "./value.tsx";
 
-/** Interval at which the names of the tables are read, which needs many reads. */
+/** Interval at which the table names are refreshed. It is long because finding the names takes many reads. */
 const NAMES_INTERVAL_MS = 30_000;
 
 /** Maximum length of a value that the page edits. A larger one would exceed the limit that many servers have for a body. */
@@ -180,7 +180,7 @@ function KeyPanel({ name }: { name: string }) {
   );
 }
 
-/** Edits the key `name`. Without `found`, it creates a key, and `name` is its beginning. */
+/** A form that edits the key `name`. Without `found`, the form creates a key, and `name` prefills the key field. */
 function KeyForm({ name, found, onDone }: { name: string; found?: ShownKey; onDone: () => void }) {
   const [key, setKey] = useState(name);
   const [json, setJson] = useState(() => (found === undefined ? "" : editable(found.json)));

@@ -10,10 +10,12 @@ type Token = readonly [type: string, text: string];
 /** Number of characters that are shown at first, and at most. The download has the rest. */
 const SHOWN = { first: 4000, most: 100_000 };
 
-/** Maximum length of a text or of bytes within an object, until the user asks for more. Otherwise one field would hide all later ones. */
+/**
+ * Maximum length shown of a nested string or byte array until the user asks for more. Otherwise one long field would hide all later fields.
+ */
 const FIRST_OF_FIELD = 400;
 
-/** `json` is a text of `valueToJson`. */
+/** Shows a value. `json` is the output of `valueToJson`. */
 export function Value({ json }: { json: string }) {
   const [isExpanded, setExpanded] = useState(false);
   const { parts, isCut } = useMemo(() => {
@@ -73,7 +75,7 @@ function download(json: string): void {
   URL.revokeObjectURL(href);
 }
 
-/** Yields a value with one field in each line. `newline` includes the indentation, and `max` limits each text. */
+/** Yields the tokens that display a value with one field per line. `newline` includes the indentation, and `max` limits each string. */
 function* tokensOf(value: unknown, newline: string, max: number): Generator<Token> {
   if (typeof value === "string") {
     yield ["string", visible(JSON.stringify(value.slice(0, max)))];
@@ -104,7 +106,7 @@ function* bytesOf(bytes: string, max: number): Generator<Token> {
   if (bytes.length > max) yield ["gap", " …"];
 }
 
-/** In JSON, a field of the application named `$bytes` has one more `$`. */
+/** Returns a field name for display. Removes the extra `$` that the JSON encoding adds to an application's field named `$bytes`. */
 function nameOf(field: string): string {
   const name = /^\$+bytes$/.test(field) ? field.slice(1) : field;
   return /^[\w$]+$/.test(name) ? name : visible(JSON.stringify(name));
