@@ -23,7 +23,7 @@ import { onAbort, Scope } from "../util/scope.ts";
 /** The time limit for an answer grows by one millisecond for every this many bytes of the request. */
 const BYTES_PER_MS = 1024;
 
-/** How long a request may stay unanswered while the node still answers pings, as a multiple of the normal time limit. */
+/** Maximum wait for the answer to a request while the node still answers pings, as a multiple of the normal time limit. */
 const MAX_PATIENCE = 30;
 
 /** The target and the time limits of one connection attempt. */

@@ -46,7 +46,7 @@ const BRIEF_PART = 1 / 4;
 const MAX_BRIEF_MOVES = 10;
 
 /**
- * How long the client returns to short connection attempts after a full-length attempt at a learned address has failed, as a multiple of
+ * After a full-length connection attempt at a learned address has failed, the client makes only short attempts for this many times
  * that attempt's duration. This applies only if another address still answers. That address may be a load balancer, which can need many
  * attempts to pick a working member.
  */

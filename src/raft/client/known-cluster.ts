@@ -6,7 +6,7 @@ import { UNNAMED } from "../interfaces/state-machine.ts";
 import { MAX_ADDRESSES, MAX_MARKS } from "../protocol/responses.ts";
 import type { ClusterInfo, Mark, TimelineInfo } from "../protocol/responses.ts";
 
-/** How much of the log the client has seen: the highest index that a node has reported, and the last `Mark` up to that index. */
+/** The client's position in the log: the highest index that a node has reported, and the last `Mark` up to that index. */
 export interface Seen {
   readonly uid: string;
   readonly timeline: string;

@@ -21,7 +21,7 @@ import type { KnownCluster } from "./known-cluster.ts";
 import { connectOnce } from "./member-connection.ts";
 import type { ClientSettings, LeaderAfter } from "./options.ts";
 
-/** How long a member may be silent before the client asks for a new leader, as a fraction of `attemptTimeoutMs`. */
+/** Time for which a member may be silent before the client asks for a new leader, as a fraction of `attemptTimeoutMs`. */
 const SILENCE_PART = 0.1;
 
 /** Time in milliseconds after which false alarms are forgotten. Until then, each false alarm doubles the silence that is tolerated. */

@@ -31,7 +31,7 @@ export const PROMISE_PART = 0.4;
 /** The fraction of a promise's duration on which a server relies. The rest is a margin for clocks that run at different speeds. */
 const LEASE_PART = 0.9;
 
-/** How long a leader keeps renewing its lease after the last read that asked for a lease, in minimum election timeouts. */
+/** Time for which a leader keeps renewing its lease after the last read that asked for a lease, in minimum election timeouts. */
 const WANTED_FOR_TIMEOUTS = 2;
 
 /**

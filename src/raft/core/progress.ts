@@ -35,7 +35,7 @@ interface Health {
   wasBusy: boolean;
   /** Whether the member has reported receiving or writing entries since the leader last had to resend entries. */
   isTransferring: boolean;
-  /** How often the leader had to resend entries that the member was already receiving or writing. Reset when the member stores entries. */
+  /** Counts the resends of entries that the member was already receiving or writing. Reset when the member stores entries. */
   brokenTransfers: number;
   /** Number of checks in a row in which the member has responded, but made no progress. */
   idleChecks: number;

@@ -21,10 +21,10 @@ export interface MemberStatus {
    * reach the member, or its disk hangs. Only the leader knows this; other members report `false`.
    */
   readonly stalled: boolean;
-  /** How full the member's disk is. Only the leader knows this, and only if the member has reported it recently. */
+  /** The fill level of the member's disk. Only the leader knows this, and only if the member has reported it recently. */
   readonly space?: SpaceLevel | undefined;
   /**
-   * How far the member's wall clock is ahead of the majority's clocks, in milliseconds. Negative if it is behind. `undefined` if the
+   * Milliseconds by which the member's wall clock is ahead of the majority's clocks. Negative if it is behind. `undefined` if the
    * difference is unknown or at most a second. If no majority agrees on the time, the clock is compared with the clock of the reporting
    * member.
    */

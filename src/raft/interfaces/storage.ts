@@ -42,7 +42,7 @@ export interface DiskUsage {
 export const SPACE_LEVELS = ["ok", "low", "full", "exhausted"] as const;
 
 /**
- * How full a disk is. `"low"` is a warning. While a voter's disk is `"full"`, the cluster refuses new data with `RAFT_NO_SPACE`.
+ * The fill level of a disk. `"low"` is a warning. While a voter's disk is `"full"`, the cluster refuses new data with `RAFT_NO_SPACE`.
  * `"exhausted"` means that the disk is full and three quarters of its reserve are in use.
  */
 export type SpaceLevel = (typeof SPACE_LEVELS)[number];

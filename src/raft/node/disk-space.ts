@@ -59,7 +59,7 @@ interface Known extends SpaceReport {
 }
 
 export class Space {
-  /** How full this member's disk is. */
+  /** The space level of this member's disk. */
   level: SpaceLevel = "ok";
   /** On the leader, the lowest applied index among the voters that are not stalled. `Infinity` on other members. */
   slowestIndex: LogIndex = Infinity;

@@ -42,7 +42,7 @@ export interface NodeStatus extends Omit<RaftStatus, "configuration" | "waitsFor
   readonly leaderHint: LeaderHint | undefined;
   /** Disk usage as measured in the last few seconds. `undefined` if the storage does not measure it. */
   readonly disk: DiskUsage | undefined;
-  /** How full the disk is. `undefined` if the storage does not measure it. */
+  /** The fill level of the disk. `undefined` if the storage does not measure it. */
   readonly space: SpaceLevel | undefined;
   /** Result of the last comparison of the members' states that this member knows of. The keys that differ are left out. */
   readonly verification: Verification | undefined;

@@ -46,7 +46,7 @@ export interface RemoteStatus {
   readonly traffic: Traffic;
   /** The space on the disk a few seconds ago. `undefined` if the node does not measure it. */
   readonly disk?: DiskUsage | undefined;
-  /** How full the disk is, as a `SpaceLevel`. `undefined` if the node does not measure its disk. */
+  /** The fill level of the disk, as a `SpaceLevel`. `undefined` if the node does not measure its disk. */
   readonly space?: SpaceLevel | undefined;
   /** The result of the last state comparison (`verify`) that the node knows of. It does not list the keys that differ. */
   readonly verification?: Verification | undefined;

@@ -36,7 +36,7 @@ const MAX_PROBE_MS = 2;
 /** Maximum duration in milliseconds of one step of a sweep, which compacts all slices. Between steps, probes can find large deletes. */
 const SWEEP_MS = 5000;
 
-/** How often a compaction waits for open reads to end, and how many milliseconds it waits each time. */
+/** Maximum number of times that a compaction waits for open reads to end, and the milliseconds of each wait. */
 const READER_ATTEMPTS = 20;
 const READER_WAIT_MS = 10;
 

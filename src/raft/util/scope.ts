@@ -21,7 +21,7 @@ export class Scope {
   #limit: { readonly delayMs: number; readonly toReason: () => unknown } | undefined;
   #timer: { cancel(): void } | undefined;
 
-  /** Creates a scope that ends as soon as any of the `parents` ends, with the same reason. */
+  /** Creates a scope that ends when one of the `parents` ends, with the same reason. */
   constructor(clock: Timers, ...parents: readonly (Scope | AbortSignal | undefined)[]) {
     this.#clock = clock;
     for (const parent of parents) this.endWith(parent);

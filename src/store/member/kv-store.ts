@@ -40,7 +40,7 @@ import type { RunCommands } from "./machines/time-limit.ts";
 /** Options for `kvStore`. `sessionTimeoutMs` and `maxSessions` must be the same on every member. */
 export interface KvStoreOptions extends ServerOptions {
   /**
-   * Where the data is kept: in memory by default, or on disk with `levelTables(folder)` from `quorate/tables`. Members of one cluster can
+   * The storage for the data: in memory by default, or on disk with `levelTables(folder)` from `quorate/tables`. Members of one cluster can
    * use different kinds of tables.
    */
   readonly tables?: Tables | undefined;

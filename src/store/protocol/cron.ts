@@ -24,7 +24,7 @@ const LONGEST_CHANGE = 3 * HOUR;
 /** Maximum number of days for which a time zone remembers the difference from UTC. */
 const MAX_OFFSETS = 1_000;
 
-/** How far ahead to search for an occurrence. Within this time, 29 February falls on each day of the week at least once. */
+/** Maximum time to search ahead for an occurrence. Within this time, 29 February falls on each day of the week at least once. */
 const HORIZON = 41 * 366 * DAY;
 
 /** Requires a valid cron expression that occurs at least once. Each reported problem names the invalid field. */

@@ -18,7 +18,7 @@ export interface Declaration<All extends Rules = Rules, Result = unknown> {
   /** The type of the result. Write `result: resultOf<Type>()`. */
   readonly result: Rule<Result>;
   /**
-   * How to treat the command while a disk is full. Use `"accept"` if the command removes or moves data, or only adds a small record that
+   * Treatment of the command while a disk is full. Use `"accept"` if the command removes or moves data, or only adds a small record that
    * ends with a lease.
    */
   readonly whenDiskIsFull: FullDiskAdvice | ((command: Fields<All>) => FullDiskAdvice);

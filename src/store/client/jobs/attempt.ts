@@ -100,7 +100,7 @@ export class JobAttempt implements KvJob {
   /** The controller of `signal`. It is created only if the handler reads `signal`. */
   #ending: AbortController | undefined;
   #data: { readonly parsed: unknown } | undefined;
-  /** How the handler has chosen to end the attempt. The choice applies even if the handler throws afterwards. */
+  /** The outcome that the handler has chosen for the attempt. The choice applies even if the handler throws afterwards. */
   #end: JobEnd | undefined;
   #hasHandlerEnded = false;
   /** Whether the handler is waiting for `record` or was stopped by it. Losing the lease at this point does not fail a step. */

@@ -23,7 +23,7 @@ const AWAY_AFTER_MS = 500;
 /** Maximum number of workers tracked in one term, and also per queue. Each member keeps the workers in memory. */
 export const MAX_WORKERS = 100_000;
 
-/** What this member knows about a worker in the current term. */
+/** This member's knowledge of a worker in the current term. */
 interface Contact {
   /** The highest claim that the worker may have received. */
   sent: number;

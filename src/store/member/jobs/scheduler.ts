@@ -14,7 +14,7 @@ const MIN_CATCH_UP_MS = MINUTE;
 /** If the clocks are set back by more than this, a schedule repeats occurrences instead of waiting. */
 const MAX_SETBACK_MS = 60 * MINUTE;
 
-/** How far the agreed time can move back, in milliseconds, when it starts to follow the clock of another member. */
+/** Maximum number of milliseconds that the agreed time can move back when it starts to follow the clock of another member. */
 const CLOCK_NOISE_MS = 2_000;
 
 export class Scheduler {

@@ -234,7 +234,7 @@ function namesOf(named: readonly { readonly id: string }[]): string {
 /** Asks a member for its status, once. */
 type Ask = (member: Pick<MemberStatus, "id" | "address">) => Promise<Report>;
 
-/** What the command found at the address of a member. */
+/** The result of checking the address of a member. */
 type Finding =
   /** `empty` means that the process has the member's name, but does not belong to a cluster. */
   | { readonly type: "running" | "silent" | "empty" }

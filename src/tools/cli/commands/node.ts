@@ -54,7 +54,7 @@ export interface NodeSettings extends MemberSettings {
   readonly readCredentials: () => MemberCredentials;
 }
 
-/** What a member needs from the process that runs it. */
+/** The resources that a member needs from the process that runs it. */
 export interface NodeHost {
   readonly transport: Transport;
   /** Resolves when the member must stop. */
