@@ -404,7 +404,7 @@ test.each([
   },
 );
 
-test("a member that returns to an old build after the format version was raised is refused and keeps its data", async () => {
+test("a member that returns to an old build just after the format version was raised does not start, and keeps its data", async () => {
   const cluster = await Builds.start(2, { isDurable: true });
   await cluster.settle(cluster.client.put("k", "v"));
   await cluster.untilVersion(2);
@@ -412,22 +412,10 @@ test("a member that returns to an old build after the format version was raised 
     ...(cluster.states.get(id)?.records.pages({ start: "", end: "~", reverse: false }) ?? []),
   ];
 
-  // The state on disk is older than the version, so the log says which one it is.
   await cluster.stop("n2");
-  const early = contentOf("n2");
-  await cluster.boot("n2", 1);
-  expect(await cluster.failureOf("n2")).toMatchObject(REFUSAL);
-  expect(contentOf("n2")).toEqual(early);
-
-  await cluster.boot("n2", 2, { snapshot: { everyEntries: 1 } });
-  await cluster.settle(cluster.client.put("k", "w"));
-  await cluster.settle(cluster.node("n2").ready());
-  await cluster.clock.advance(1000);
-  await cluster.stop("n2");
-  const late = contentOf("n2");
-  expect(late).not.toEqual(early);
+  const before = contentOf("n2");
   await expect(cluster.boot("n2", 1)).rejects.toMatchObject(REFUSAL);
-  expect(contentOf("n2")).toEqual(late);
+  expect(contentOf("n2")).toEqual(before);
 
   await cluster.boot("n2", 2);
   await cluster.settle(cluster.node("n2").ready());

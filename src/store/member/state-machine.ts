@@ -211,7 +211,9 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
     );
     this.#scheduler = new Scheduler(this.#schedules);
     this.#handlers = this.#createHandlers();
-    this.durable = tables.durable && loadWhenOpen(tables.durable, () => this.#load());
+    this.durable =
+      tables.durable &&
+      this.#format.flushWhenRaised(loadWhenOpen(tables.durable, () => this.#load()));
     this.formatVersion = formatVersion;
   }
 

@@ -180,27 +180,20 @@ async function checkJobs(client: KvClient, ids: readonly string[]): Promise<void
   expect(new Set((await effectsOf(client)).values())).toEqual(new Set([1]));
 }
 
-/** Starts the old build on upgraded data: at once, and when the database has the new format version, too. */
+/** Starts the old build on the data of an upgraded member that was killed, and of one that was stopped. */
 async function checkRefusals(deployment: Deployment, client: KvClient): Promise<void> {
   const results = async () => (await client.verify()).members.map(({ result }) => result);
-  const refuses = async (id: string): Promise<void> =>
+  for (const [id, signal] of [
+    ["n2", "SIGKILL"],
+    ["n1", "SIGTERM"],
+  ] as const) {
+    await deployment.end(id, signal);
+    const before = await contentOf(join(deployment.folder, id));
     expect((await deployment.start(id, "old")).log).toContain("RAFT_FORMAT_VERSION");
-  const recovers = async (id: string): Promise<void> => {
+    expect(await contentOf(join(deployment.folder, id))).toEqual(before);
     void deployment.start(id, "new");
     await expect.poll(results, PATIENT).toEqual(IDS.map(() => "equal"));
-  };
-  await deployment.end("n2", "SIGKILL");
-  await refuses("n2");
-  await recovers("n2");
-
-  const n1 = await clientOf("new", deployment.endpoints.slice(0, 1));
-  const { index } = await client.get("kept");
-  await expect.poll(async () => (await n1.status()).snapshotIndex, PATIENT).toBeGreaterThan(index);
-  await deployment.end("n1", "SIGTERM");
-  const before = await contentOf(join(deployment.folder, "n1"));
-  await refuses("n1");
-  expect(await contentOf(join(deployment.folder, "n1"))).toEqual(before);
-  await recovers("n1");
+  }
 }
 
 const sumOf = (bytes: Uint8Array): string => createHash("sha256").update(bytes).digest("hex");
