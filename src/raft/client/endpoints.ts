@@ -279,10 +279,7 @@ export class Endpoints {
     );
   }
 
-  /**
-   * Returns failures by address in ascending order of time. Includes earlier failures of addresses that were still
-   * avoided at `time`.
-   */
+  /** Returns the last error of each address that has failed since `time`, or was still avoided then. The oldest error comes first. */
   #failuresSince(time: number): ReadonlyMap<string, RaftError> {
     const failures = [...this.#failures].filter(([, { avoidedUntil }]) => avoidedUntil > time);
     return new Map(failures.map(([address, { error }]) => [address, error]));

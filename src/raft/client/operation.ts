@@ -268,7 +268,7 @@ export class Operation {
 /** The receiver of a response: a call, a pack of calls, or the name of a request that the client has made by itself. */
 export type RequestOwner = Operation | SharedCommand | "session" | "check" | "ping" | "cancel";
 
-/** Returns the calls among these owners. */
+/** Returns the calls in `owners`, including those inside a `SharedCommand`. Skips the client's own requests, such as pings. */
 export function callsOf(owners: readonly RequestOwner[] = []): Operation[] {
   return owners.flatMap((owner) => {
     if (typeof owner === "string") return [];

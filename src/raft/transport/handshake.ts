@@ -47,7 +47,7 @@ const IDENTITY = {
   /** Interval between keep-alive frames. */
   keepAliveMs: digits,
   stateMachine: anyText,
-  /** Random id of this start. */
+  /** Random id that the transport creates when it starts. Peers use it to tell apart two processes with the same node id. */
   run: anyText,
   revision: optional(digits),
   label: optional(anyText),

@@ -53,7 +53,7 @@ interface Blocked {
   readonly hits: number;
   /** The end of the window, by the clock of the client. */
   readonly until: number;
-  /** Number of requests since the key was blocked that the cluster has not counted. */
+  /** Number of requests that only this process has counted, because the key was already blocked. */
   uncounted: number;
 }
 

@@ -19,7 +19,7 @@ import { RaftError, storageFailure } from "../../raft/errors.ts";
 import { createFolder, isGone, PRIVATE_FOLDER, syncFolder } from "../../raft/util/folders.ts";
 import type { FileId } from "../../raft/util/folders.ts";
 
-/** Name of the guard file, which a replacement moves first. The storage refuses to open a folder whose guard does not match its log. */
+/** Name of the guard file. `moveData` moves it first, because the storage refuses a folder whose guard does not match its log. */
 export const GUARD = "guard";
 
 /** Name of the subfolder with the data of the store. */

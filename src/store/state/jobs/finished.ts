@@ -91,7 +91,7 @@ export class FinishedJobs {
     this.#pages = tables.drafts("finished-jobs", pageCodec, (jobs) => jobs.slice());
   }
 
-  /** Returns the last job with an id. */
+  /** Returns the most recently finished job with this `id`, if the queue keeps one. */
   latest(queue: string, id: string): FinishedJob | undefined {
     const pages = this.#lists.get(queue)?.pages;
     const page = pages?.findLast((each) => this.#heads.read(keyOf(queue, each)).ids.includes(id));

@@ -138,8 +138,8 @@ export class Workers {
   }
 
   /**
-   * Reserves the workers of a lease for the queue `heldBy`, so that they get no further jobs. `undefined` releases them. The caller
-   * must not hold a draft.
+   * Reserves the workers of a lease, so that the queue `heldBy` can run a suspect job alone. Releases the workers if `heldBy` is
+   * `undefined`. The caller must not keep a draft across this call.
    */
   async hold(lease: LogIndex, heldBy: string | undefined): Promise<void> {
     const { leases, tables, touched } = this.#context;
