@@ -21,7 +21,6 @@ import type { Tables } from "../../raft/interfaces/tables.ts";
 import { Notifier } from "../../raft/interfaces/waiting.ts";
 import type { Wait } from "../../raft/interfaces/waiting.ts";
 import { roughSizeOf } from "../../raft/protocol/responses.ts";
-import { loadWhenOpen } from "../../raft/tables/load-when-open.ts";
 import { memoryTables } from "../../raft/tables/memory.ts";
 import { isPromise, runSteps } from "../../raft/util/promises.ts";
 import type { Steps } from "../../raft/util/promises.ts";
@@ -84,6 +83,7 @@ import { Scans } from "./scans.ts";
 import { executeEffects, executeForJob, executeTransaction } from "../state/transactions.ts";
 import type { TransactionState } from "../state/transactions.ts";
 import { UndoableTables } from "../state/undoable-tables.ts";
+import { flushingFormat } from "./flush-format.ts";
 import { Watches } from "./watch/watches.ts";
 import { Scheduler } from "./jobs/scheduler.ts";
 import { JobDates } from "./jobs/dates.ts";
@@ -212,8 +212,7 @@ export class KvMachine implements StateMachine<KvResult, StoreQuery, StoreAnswer
     this.#scheduler = new Scheduler(this.#schedules);
     this.#handlers = this.#createHandlers();
     this.durable =
-      tables.durable &&
-      this.#format.flushWhenRaised(loadWhenOpen(tables.durable, () => this.#load()));
+      tables.durable && flushingFormat(tables.durable, this.#format, () => this.#load());
     this.formatVersion = formatVersion;
   }
 

@@ -7,7 +7,6 @@
  */
 
 import { RaftError } from "../../raft/errors.ts";
-import type { DurableState } from "../../raft/interfaces/state-machine.ts";
 import type { Table, Tables } from "../../raft/interfaces/tables.ts";
 import { decode, encode, naturalFrom } from "../../raft/codec/msgpack.ts";
 
@@ -19,8 +18,6 @@ export class Format {
   version = 1;
   readonly #highest: number;
   readonly #table: Table<number>;
-  /** Whether the version has risen since the last flush. */
-  #needsFlush = false;
 
   /** `highest`: the highest version that this build supports. */
   constructor(tables: Tables, highest: number) {
@@ -45,24 +42,7 @@ export class Format {
     if (version !== this.version + 1) return false;
     this.version = this.#supported(version);
     this.#table.set(KEY, version);
-    this.#needsFlush = true;
     return true;
-  }
-
-  /**
-   * Wraps a durable state so that the node flushes it as soon as the version rises. An older build then refuses the data at its start,
-   * before it votes or appends entries.
-   */
-  flushWhenRaised(durable: DurableState): DurableState {
-    return {
-      ...durable,
-      flush: (index) => {
-        this.#needsFlush = false;
-        return durable.flush(index);
-      },
-      unflushedBytes: (bytes) =>
-        this.#needsFlush ? Infinity : (durable.unflushedBytes?.(bytes) ?? bytes),
-    };
   }
 
   #supported(version: number): number {
