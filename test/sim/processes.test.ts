@@ -57,8 +57,10 @@ test("the same seeds give the same hashes in this process and in two workers of 
 test("quorate sim shrinks a violation, writes below the current folder, and prints a command that replays it", async () => {
   // In this copy of the package, a single member counts as a majority.
   const program = await installedCopy();
-  const core = join(dirname(program), "../../raft/core/raft.bundle.js");
-  await writeFile(core, (await readFile(core, "utf8")).replace("Math.floor(count / 2) + 1", "1"));
+  // The name of a bundle depends on the sizes of its modules.
+  const core = join(dirname(program), "../../raft/core");
+  for (const path of (await readdir(core)).map((name) => join(core, name)))
+    await writeFile(path, (await readFile(path, "utf8")).replace("Math.floor(count / 2) + 1", "1"));
   const cwd = await temporaryFolder();
   const sim = (args: string) =>
     run(process.execPath, [program, "sim", ...args.split(" ")], { cwd }).catch(
