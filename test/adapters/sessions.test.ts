@@ -132,6 +132,20 @@ test("store rule 183: a session is written if a request changes it back, or copi
   ]);
 });
 
+test("store rule 183: the request that has created a session cannot undo its logout", async () => {
+  await using db = await testCluster();
+  const store = promisesOf(db);
+  const created = { cookie: {}, n: 1 };
+  await store.set("a", created);
+  await store.set("a", Object.assign(created, { n: 2 }));
+  expect(await store.get("a")).toMatchObject({ n: 2 });
+  await promisify(sessionStore(db.connect()).destroy)("a");
+
+  await store.set("a", Object.assign(created, { n: 3 }));
+
+  expect(await store.get("a")).toBeNull();
+});
+
 test("store rule 183: a millisecond that express-session loses of originalMaxAge is no change", async () => {
   await using db = await testCluster();
   const store = promisesOf(db);

@@ -127,6 +127,8 @@ class Sessions {
   readonly #touchAfterMs: number;
   /** The renewals in flight, by key. */
   readonly #renewing = new Map<string, Promise<void>>();
+  /** The id under which each new session was stored. Its request can save it again after a logout. */
+  readonly #created = new WeakMap<Session, string>();
 
   constructor(db: KvClient, options: SessionStoreOptions) {
     checkOptions(options, { name: nameRule, ttlMs: ttlRule, touchAfterMs: integer(0) });
@@ -151,8 +153,12 @@ class Sessions {
     const [key, value] = [this.#prefix + keyFor(id), textOf(session)];
     const [loaded, ttlMs] = [Loaded.of(session, id), this.#lifetimeOf(session)];
     if (ttlMs <= 0) return await this.destroy(id);
-    if (loaded === undefined) return void (await this.#db.put(key, value, { ttlMs }));
-    if (!loaded.isChangedBy(value)) return await this.touch(id, session);
+    if (loaded === undefined && this.#created.get(session) !== id) {
+      await this.#db.put(key, value, { ttlMs });
+      this.#created.set(session, id);
+      return;
+    }
+    if (loaded?.isChangedBy(value) === false) return await this.touch(id, session);
     const when = [{ key, expected: { type: "absent" } }] as const;
     await this.#db.transaction({ when, then: [], else: [{ type: "put", key, value, ttlMs }] });
   }
