@@ -37,7 +37,7 @@ const NESTING = /^(table\.|channel\.|election\.|service)|\.(run|remove)$|^transa
 
 const READS =
   /(^|\.)(get|range|list\w*|status|cache|service|result|reached|look|scan|watch|waitFor\w+)$/;
-const IN_PARTS = /enqueueMany|deletePrefix/;
+const IN_PARTS = /enqueueMany|deletePrefix|^queue\.(redrive|deleteDeadLetters|empty|remove)$/;
 
 /** These methods write a date or use another part of format version 2, in any simulated client. */
 const NEEDS_NEW_FORMAT = /^(expire|use\.)/;

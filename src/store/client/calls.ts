@@ -5,8 +5,7 @@ import type { Packer, WriteConditions } from "../../raft/client/operation.ts";
 import type { CallOptions, ReadOptions } from "../../raft/client/options.ts";
 import { arrayFrom, detached } from "../../raft/codec/msgpack.ts";
 import type { LogIndex } from "../../raft/core/types.ts";
-import { rejection } from "../../raft/errors.ts";
-import type { RaftError } from "../../raft/errors.ts";
+import { isRaftError, RaftError, rejection } from "../../raft/errors.ts";
 import type { Clock } from "../../raft/interfaces/clock.ts";
 import type { Answered, Applied } from "../../raft/interfaces/results.ts";
 import { format } from "../../raft/util/check-options.ts";
@@ -304,6 +303,15 @@ export function refusalError(status: Refusal, { key, lease }: Refused = {}): Raf
 /** Returns whether a client reports a result with this status as an error. */
 export function isRefusal(status: string): status is Refusal {
   return status === "overloaded" || status === "invalid-command" || status === "lost";
+}
+
+/** Returns the error for a call that has failed after some of its commands took effect. `done` describes their effect. */
+export function partialFailure(done: string, cause: unknown): unknown {
+  if (!isRaftError(cause)) return cause;
+  return new RaftError(cause.code, `${done}, but then: ${cause.message}`, {
+    cause,
+    outcome: "unknown",
+  });
 }
 
 /** Returns the scope of a call that consists of several requests. `problem` returns the error message for a timeout. */

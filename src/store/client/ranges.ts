@@ -3,12 +3,13 @@
 import { callRules } from "../../raft/client/calls.ts";
 import type { CallOptions, ReadOptions } from "../../raft/client/options.ts";
 import type { LogIndex } from "../../raft/core/types.ts";
-import { isRaftError, RaftError, rejection } from "../../raft/errors.ts";
+import { rejection } from "../../raft/errors.ts";
 import { checkOptions, format } from "../../raft/util/check-options.ts";
 import { allPages, pageOf, rangeQuery } from "../protocol/ranges.ts";
 import type { RangeOptions, RangePage, ScanOptions } from "../protocol/ranges.ts";
 import type { KvEntry } from "../protocol/results.ts";
 import type { KvValue } from "../protocol/values.ts";
+import { partialFailure } from "./calls.ts";
 import type { StoreCalls } from "./calls.ts";
 import { decoded } from "./keys.ts";
 
@@ -54,9 +55,7 @@ export async function deletePrefix(
     } while (after !== undefined);
     return total;
   } catch (cause) {
-    if (total === 0 || !isRaftError(cause)) throw cause;
-    const text = `${total} keys were deleted, but then: ${cause.message}`;
-    throw new RaftError(cause.code, text, { cause, outcome: "unknown" });
+    throw total === 0 ? cause : partialFailure(`${total} keys were deleted`, cause);
   }
 }
 

@@ -5,6 +5,7 @@
 
 import { isRaftError, messageOf, RaftError, rejection } from "../../raft/errors.ts";
 import { anything, checkOptions, format, isObject } from "../../raft/util/check-options.ts";
+import { partialFailure } from "../../store/client/calls.ts";
 import type { KvClient } from "../../store/client/client.ts";
 import { scheduleCommand } from "../../store/client/jobs/schedules.ts";
 import type { ScheduleOptions } from "../../store/client/jobs/schedules.ts";
@@ -21,7 +22,7 @@ import type { Line } from "./lines.ts";
 
 /** Options for `importFile`. */
 export interface ImportOptions {
-  /** Whether keys, jobs and schedules that exist are replaced. Default false. */
+  /** Whether keys, jobs and schedules that exist are replaced. Default false. Only the first import of a file replaces jobs. */
   readonly overwrite?: boolean | undefined;
   /** Whether dead letters are added as waiting jobs. Default false. A dead letter is always skipped if a later job had the same id. */
   readonly redrive?: boolean | undefined;
@@ -102,9 +103,8 @@ export async function importFile(
       `${path} is a pipe, or has changed during the import`,
     );
   } catch (cause) {
-    if (counts.keys + counts.jobs + counts.schedules === 0 || !isRaftError(cause)) throw cause;
-    const text = `a part of the file was imported, but then: ${cause.message}`;
-    throw new RaftError(cause.code, text, { cause, outcome: "unknown" });
+    if (counts.keys + counts.jobs + counts.schedules === 0) throw cause;
+    throw partialFailure("a part of the file was imported", cause);
   }
 }
 
@@ -150,7 +150,9 @@ async function checkVersions(db: KvClient, machines: object): Promise<void> {
     const inForce = await db.waitForVersion(defineMachine(name, {}));
     if (inForce >= Number(version)) continue;
     const text = `the file has version ${version} of the machine ${format(name)}, but the cluster has ${inForce || "none"}`;
-    throw rejection("RAFT_INVALID_COMMAND", `${text}: deploy this version first`);
+    const advice =
+      "deploy this version first, or delete the machine from line 1 if you no longer use it";
+    throw rejection("RAFT_INVALID_COMMAND", `${text}: ${advice}`);
   }
 }
 

@@ -1,6 +1,6 @@
 /** Reads and changes queues, jobs and schedules for the page. */
 
-import { isRaftError, RaftError, valueFromJson } from "../../index.ts";
+import { valueFromJson } from "../../index.ts";
 import type { JobPriority, JobState, KvClient, KvJobInfo, KvValue } from "../../index.ts";
 import { systemClock } from "../../raft/index.ts";
 import { partsOf } from "../../store/client/client.ts";
@@ -86,14 +86,14 @@ export async function readJob(client: KvClient, { text }: Fields): Promise<Answe
 }
 
 export async function retryDeadLetters(client: KvClient, { text }: Fields): Promise<string> {
-  const count = await inParts(client.queue(text("queue")).redrive(CALL));
+  const count = await client.queue(text("queue")).redrive(CALL);
   if (count === 0)
     throw new Unchanged("there is no dead letter without a newer job of the same id");
   return `${deadLetters(count)} will run again.`;
 }
 
 export async function deleteDeadLetters(client: KvClient, { text }: Fields): Promise<string> {
-  const { deleted, kept } = await inParts(client.queue(text("queue")).deleteDeadLetters(CALL));
+  const { deleted, kept } = await client.queue(text("queue")).deleteDeadLetters(CALL);
   const rest = kept === 0 ? "" : ` Kept ${deadLetters(kept)} of sagas whose steps were not undone.`;
   return `Deleted ${deadLetters(deleted)}.${rest}`;
 }
@@ -121,7 +121,7 @@ export async function cancelJob(client: KvClient, { text }: Fields): Promise<str
   throw new Unchanged(MOVED_ON);
 }
 
-/** Deletes a job if it still has the state that the user has seen. */
+/** Deletes a job if it still has the state that the user has seen. The check and the deletion are not atomic. */
 export async function deleteJob(client: KvClient, { text }: Fields): Promise<string> {
   const [queue, id] = [client.queue(text("queue")), text("id")];
   const isSame = (await queue.get(id, CALL))?.state === text("state");
@@ -177,18 +177,6 @@ function lineOf(job: KvJobInfo): JobLine {
   const at = Number(job.endedAt ?? job.startedAt ?? job.dueAt);
   const error = job.error === undefined || state === "done" ? undefined : shortened(job.error);
   return { id, state, at, attempts, data: cellOf(job.data as KvValue).text, error, isSuperseded };
-}
-
-/**
- * Awaits a call that sends several commands. Marks its errors with the outcome "unknown", because earlier commands may have taken effect.
- */
-async function inParts<Result>(call: Promise<Result>): Promise<Result> {
-  try {
-    return await call;
-  } catch (cause) {
-    if (!isRaftError(cause)) throw cause;
-    throw new RaftError(cause.code, cause.message, { cause, outcome: "unknown" });
-  }
 }
 
 function deadLetters(count: number): string {

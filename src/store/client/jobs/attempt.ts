@@ -27,10 +27,14 @@ export interface KvJob<Data = unknown> {
   /** Number of this attempt, starting at 1. */
   readonly attempt: number;
   /**
-   * Aborts if the attempt ends while the handler is still running. If the handler has read this property, its result is then ignored. The
-   * abort reason is a `RaftError` with one of four codes. `RAFT_LOST`: the client has lost the job, for example because the cluster was
-   * unavailable. `RAFT_TIMEOUT`: the queue's `attemptTimeoutMs` has passed. `RAFT_ABORTED`: the job was cancelled or deleted.
-   * `RAFT_STOPPED`: the worker is stopping.
+   * Aborts if the attempt ends while the handler is still running. The reason is a `RaftError` with one of these codes:
+   *
+   * - `RAFT_LOST`: the client has lost the job, for example because the cluster was unavailable.
+   * - `RAFT_TIMEOUT`: the queue's `attemptTimeoutMs` has passed.
+   * - `RAFT_ABORTED`: the job was cancelled or deleted.
+   * - `RAFT_STOPPED`: the worker is stopping.
+   *
+   * The handler's result is then ignored. After `RAFT_LOST`, the result can still count if the handler has never read `signal`.
    */
   readonly signal: AbortSignal;
   /**

@@ -3,13 +3,13 @@
 import { callRules } from "../../../raft/client/calls.ts";
 import type { CallOptions } from "../../../raft/client/options.ts";
 import type { LogIndex } from "../../../raft/core/types.ts";
-import { isRaftError, RaftError, rejection } from "../../../raft/errors.ts";
+import { isRaftError, rejection } from "../../../raft/errors.ts";
 import { anything, checkOptions, must, throwIfInvalid } from "../../../raft/util/check-options.ts";
 import { encodeCommand } from "../../protocol/commands.ts";
 import type { EnqueueOperation } from "../../protocol/job-operations.ts";
 import { jobOperation, jobRules, nameOf } from "../../protocol/new-jobs.ts";
 import type { JobIds, JobOptions, Named } from "../../protocol/new-jobs.ts";
-import { fullQueueError } from "../calls.ts";
+import { fullQueueError, partialFailure } from "../calls.ts";
 import type { StoreCalls } from "../calls.ts";
 
 /** A job for `enqueueMany`. */
@@ -58,9 +58,8 @@ export async function enqueueMany(
     }
     return added;
   } catch (cause) {
-    if (added.length === 0 || !isRaftError(cause)) throw cause;
-    const text = `the first ${added.length} of ${jobs.length} jobs were added, but then: ${cause.message}`;
-    throw new RaftError(cause.code, text, { cause, outcome: "unknown" });
+    if (added.length === 0) throw cause;
+    throw partialFailure(`the first ${added.length} of ${jobs.length} jobs were added`, cause);
   }
 }
 

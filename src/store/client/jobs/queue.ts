@@ -27,7 +27,7 @@ import type { DeadLetter, DeadLetterList, SettingsChanges } from "../../protocol
 import { dataIn } from "../../protocol/plain-data.ts";
 import { loopOf } from "../event-loop.ts";
 import { Events } from "../events.ts";
-import { fullQueueError } from "../calls.ts";
+import { fullQueueError, partialFailure } from "../calls.ts";
 import type { StoreCalls } from "../calls.ts";
 import type { ClientLeases } from "../leases.ts";
 import type { JobHandler } from "./attempt.ts";
@@ -371,26 +371,30 @@ export class KvQueue<Data = unknown, Result = unknown, Output = Data> {
    * letter is skipped if a later job reused its id, so that older data never runs after newer data. Jobs that become dead letters during
    * the call stay dead letters, even if this call has just redriven them.
    *
-   * The time limit applies to each batch of 1,000 dead letters or 1 MiB. If the call rejects, some jobs may already be running.
+   * The time limit applies to each batch of 1,000 dead letters or 1 MiB. If a later batch fails, the `outcome` is `"unknown"`.
    */
   async redrive(options: CallOptions & { readonly id?: string | undefined } = {}): Promise<number> {
     checkOptions(options, { ...callRules, id: anything });
     const { id, ...rest } = options;
     const command = { type: "redrive", queue: this.name, id } as const;
     let [count, after] = [0, 0];
-    for (let until: number | undefined; until === undefined || after < until;) {
-      const { result } = await this.#calls.call({ ...command, after, until }, rest);
-      count += result.count;
-      ({ after, until } = result);
+    try {
+      for (let until: number | undefined; until === undefined || after < until;) {
+        const { result } = await this.#calls.call({ ...command, after, until }, rest);
+        count += result.count;
+        ({ after, until } = result);
+      }
+      return count;
+    } catch (cause) {
+      throw count === 0 ? cause : partialFailure(`${count} dead letters were redriven`, cause);
     }
-    return count;
   }
 
   /**
    * Deletes the queue's current dead letters. Sagas are kept by default, because they may have steps that were not undone. With `sagas:
    * true`, sagas are deleted too, and their steps are never undone. Other jobs with the same ids are not affected.
    *
-   * The time limit applies to each batch of 1,000 dead letters or 1 MiB. If the call rejects, some may already be deleted.
+   * The time limit applies to each batch of 1,000 dead letters or 1 MiB. If a later batch fails, the `outcome` is `"unknown"`.
    */
   async deleteDeadLetters(
     options: CallOptions & { readonly sagas?: boolean | undefined } = {},
@@ -399,13 +403,17 @@ export class KvQueue<Data = unknown, Result = unknown, Output = Data> {
     const { sagas: withProgress = false, ...rest } = options;
     const deletion = { type: "delete-dead-letters", queue: this.name, withProgress } as const;
     let [deleted, kept, after] = [0, 0, 0];
-    for (let until: number | undefined; until === undefined || after < until;) {
-      const { result } = await this.#calls.call({ ...deletion, after, until }, rest);
-      deleted += result.count;
-      kept += result.kept;
-      ({ after, until } = result);
+    try {
+      for (let until: number | undefined; until === undefined || after < until;) {
+        const { result } = await this.#calls.call({ ...deletion, after, until }, rest);
+        deleted += result.count;
+        kept += result.kept;
+        ({ after, until } = result);
+      }
+      return { deleted, kept };
+    } catch (cause) {
+      throw deleted === 0 ? cause : partialFailure(`${deleted} dead letters were deleted`, cause);
     }
-    return { deleted, kept };
   }
 
   /**
@@ -445,7 +453,7 @@ export class KvQueue<Data = unknown, Result = unknown, Output = Data> {
    * Deletes all jobs that are waiting or delayed. Running jobs, dead letters and sagas that have started a step remain. Jobs that are added
    * during the call can remain, too. Workers go on meanwhile, unless the queue is paused.
    *
-   * The time limit applies to each batch of 1,000 jobs or 1 MiB. If the call rejects, some jobs may already be deleted.
+   * The time limit applies to each batch of 1,000 jobs or 1 MiB. If a later batch fails, the `outcome` is `"unknown"`.
    */
   empty(options?: CallOptions): Promise<KvEmptied> {
     return emptyQueue(this.#calls, this.name, false, options);
@@ -462,11 +470,15 @@ export class KvQueue<Data = unknown, Result = unknown, Output = Data> {
     const queue = this.name;
     // Otherwise, waiting jobs would start in the places of those that are deleted.
     await this.#calls.call({ type: "pause-queue", queue, isPaused: true }, options);
-    const hadSources = await endSources(this.#calls, queue, options);
-    await emptyQueue(this.#calls, queue, true, options);
-    await this.deleteDeadLetters({ ...options, sagas: true });
-    const { result } = await this.#calls.call({ type: "remove-queue", queue }, options);
-    return hadSources || result.status === "ok";
+    try {
+      const hadSources = await endSources(this.#calls, queue, options);
+      await emptyQueue(this.#calls, queue, true, options);
+      await this.deleteDeadLetters({ ...options, sagas: true });
+      const { result } = await this.#calls.call({ type: "remove-queue", queue }, options);
+      return hadSources || result.status === "ok";
+    } catch (cause) {
+      throw partialFailure("the queue was paused for its removal", cause);
+    }
   }
 
   async #pause(isPaused: boolean, options: CallOptions | undefined): Promise<void> {
@@ -595,16 +607,20 @@ async function emptyQueue(
 ): Promise<KvEmptied> {
   let [deleted, kept] = [0, 0];
   let next: ResultOf<"empty-queue">["next"];
-  do {
-    const { result } = await calls.call(
-      { type: "empty-queue", queue, withBegun, ...next },
-      options,
-    );
-    deleted += result.count;
-    kept += result.kept;
-    ({ next } = result);
-  } while (next !== undefined);
-  return { deleted, kept };
+  try {
+    do {
+      const { result } = await calls.call(
+        { type: "empty-queue", queue, withBegun, ...next },
+        options,
+      );
+      deleted += result.count;
+      kept += result.kept;
+      ({ next } = result);
+    } while (next !== undefined);
+    return { deleted, kept };
+  } catch (cause) {
+    throw deleted === 0 ? cause : partialFailure(`${deleted} jobs were deleted`, cause);
+  }
 }
 
 /** Deletes the subscriptions and the schedules of a queue. Returns whether it had any. */
