@@ -2,8 +2,10 @@
 
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
-import { readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { readdirSync, readFileSync, utimesSync, writeFileSync } from "node:fs";
+import { createConnection, createServer } from "node:net";
 import { join } from "node:path";
+import { pipeline } from "node:stream";
 import { buffer, text } from "node:stream/consumers";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
@@ -233,6 +235,19 @@ test("an import keeps what exists unless it overwrites, and skips expired keys",
   expect((await db.get("old")).value).toBeUndefined();
 });
 
+test("an import adds a job whose id has ended in the cluster only if it overwrites", async () => {
+  const store = await startStore();
+  const queue = store.db.queue("mails");
+  await queue.enqueue(1, { id: "a" });
+  await queue.cancel("a");
+  const fileOf = (data: number) =>
+    fileWith(store, [{ type: "job", queue: "mails", id: "a", data }]);
+
+  expect(await importFile(store.db, fileOf(2))).toMatchObject({ jobs: 0, kept: 1 });
+  expect(await importFile(store.db, fileOf(3), { overwrite: true })).toMatchObject({ jobs: 1 });
+  expect(await queue.get("a")).toMatchObject({ state: "waiting", data: 3 });
+});
+
 test("an import keeps values that are too large for one transaction together", async () => {
   const store = await startStore();
   for (let at = 0; at < 20; at += 1) await store.db.put(`k${at}`, "x".repeat(1_000_000));
@@ -331,6 +346,7 @@ test("--keep deletes only its own oldest backups, and those that were killed", a
     "quorate-20220101T000000000Z.backup.7.incomplete",
   ];
   for (const name of others) writeFileSync(join(folder, name), "");
+  for (const name of others) utimesSync(join(folder, name), 0, 0);
   expect(
     await quorate(
       "backup",
@@ -353,6 +369,29 @@ test("--keep deletes only its own oldest backups, and those that were killed", a
   expect(readdirSync(folder).toSorted()).toEqual([
     "notes",
     others[2],
+    expect.stringMatching(/backup$/),
+  ]);
+});
+
+test("--keep leaves the files of backups that run at the same time", async () => {
+  const port = await freePorts();
+  await startStore(undefined, port);
+  const folder = await temporaryFolder();
+  const running = "quorate-20200101T000000000Z.backup.7.incomplete";
+  const faster = "quorate-20210101T000000000Z.backup";
+  writeFileSync(join(folder, running), "");
+  // Another backup ends when this one has begun.
+  const proxy = createServer((socket) =>
+    pipeline(socket, createConnection(port, "127.0.0.1"), socket, () => undefined),
+  ).once("connection", () => writeFileSync(join(folder, faster), ""));
+  onTestFinished(() => void proxy.close());
+  await once(proxy.listen(port + 1, "127.0.0.1"), "listening");
+
+  await quorate("backup", folder, "--keep", "1", "--endpoints", `127.0.0.1:${port + 1}`);
+
+  expect(readdirSync(folder).toSorted()).toEqual([
+    running,
+    faster,
     expect.stringMatching(/backup$/),
   ]);
 });

@@ -28,8 +28,10 @@ import { counted, print, printError } from "../terminal.ts";
 
 /** Matches the names of the backups that `--keep` writes. Sorting them by name also sorts them by time. */
 const KEPT = /^quorate-\d{8}T\d{9}Z\.backup$/;
-/** Matches the incomplete file that a killed `backup --keep` leaves behind. */
-const KILLED = /^quorate-\d{8}T\d{9}Z\.backup\.\d+\.incomplete$/;
+/** Matches the file of a `backup --keep` that is running or was killed. */
+const INCOMPLETE = /^quorate-\d{8}T\d{9}Z\.backup\.\d+\.incomplete$/;
+/** A backup counts as killed if its incomplete file has not changed for this many milliseconds. */
+const KILLED_AFTER_MS = 600_000;
 
 export function backup(command: Command): void {
   const keep = "FILE is a folder: add a backup to it, and delete all but the last N";
@@ -98,19 +100,26 @@ async function save(
   const name = `quorate-${new Date().toISOString().replaceAll(/[-:.]/g, "")}.backup`;
   const file = keep === undefined ? given : join(given, name);
   if (!force && file !== STANDARD) assertAbsent(file);
+  // The list comes first. Otherwise two backups that run at the same time could delete each other.
+  const outdated = keep === undefined ? [] : outdatedIn(given, keep);
   const saved = await saveState(flags, file, force);
-  if (keep !== undefined) {
-    const all = readdirSync(given).toSorted().toReversed();
-    // The new file stays even if the clock was set back.
-    const old = all.filter((each) => KEPT.test(each) && each !== name).slice(keep - 1);
-    const killed = all.filter((each) => KILLED.test(each) && each < name);
-    for (const each of [...old, ...killed]) rmSync(join(given, each), { force: true });
-  }
+  for (const each of outdated) if (each !== name) rmSync(join(given, each), { force: true });
   const report = file === STANDARD ? printError : print;
   const place = file === STANDARD ? "the standard output" : file;
   if (flags.json) report(JSON.stringify({ file, ...saved }));
   else report(`Wrote the state at log index ${saved.index} to ${place} (${saved.bytes} bytes).`);
   if (saved.stateMachine === STORE_NAME) await noteTime(flags, saved.createdAt);
+}
+
+/** Returns the names of the files to delete after the next backup: the oldest backups, and the files of killed backups. */
+function outdatedIn(folder: string, keep: number): readonly string[] {
+  const all = readdirSync(folder).toSorted().toReversed();
+  const isKilled = (name: string): boolean => {
+    const changedAt = statSync(join(folder, name), { throwIfNoEntry: false })?.mtimeMs ?? 0;
+    return Date.now() - changedAt > KILLED_AFTER_MS;
+  };
+  const old = all.filter((name) => KEPT.test(name)).slice(keep - 1);
+  return [...old, ...all.filter((name) => INCOMPLETE.test(name) && isKilled(name))];
 }
 
 /** Records the time of the backup in the store, for the metrics. A failure, such as a full disk, does not affect the backup. */
