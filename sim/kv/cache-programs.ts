@@ -17,10 +17,13 @@ const SERVICE_KEYS = `_service/${SERVICE}/`;
 /** Time in milliseconds in which a copy must catch up after the faults. A connection that is half open delays a poll by ten seconds. */
 const CATCH_UP_MS = 25_000;
 
-/** Rebuilds the store from a watch of all keys. Halfway, another client continues the watch. */
+/** Time in milliseconds for which a watch continues after a pause. */
+const SHORT_WATCH_MS = 200;
+
+/** Rebuilds the store from a watch of all keys. Halfway, another client continues the watch, and later repeats it from earlier indexes. */
 export async function* watch(process: Process): AsyncGenerator<Step, Step> {
-  const { kv, store, clock, timeoutMs, note } = process;
-  const copy = new Map<string, KvValue>();
+  const { kv, store, clock, rng, timeoutMs, ending, note } = process;
+  let copy = new Map<string, KvValue>();
   let after: LogIndex | undefined;
   const apply = ({ type, index, changes }: KvEvent): void => {
     if (type === "state") copy.clear();
@@ -39,13 +42,21 @@ export async function* watch(process: Process): AsyncGenerator<Step, Step> {
     const { type, index } = event;
     yield { index, answer: `delivers the ${type}`, isState: type === "state", copy };
   }
-  const second = new Scope(clock).endAfter(timeoutMs / 2);
-  for await (const event of store.watch({ prefix: "", after, signal: second.signal })) {
-    // The log index of another cluster has no meaning.
-    if (process.onlyCluster() !== clusterUid) break;
-    apply(event);
-    const view = { prefix: "", keys: copy, from: event.index, until: event.index };
-    yield { ...says(`delivers the ${event.type}`), view };
+  const earlier: { after: LogIndex | undefined; copy: typeof copy }[] = [];
+  for (let forMs = timeoutMs / 2; !ending.aborted; forMs = SHORT_WATCH_MS) {
+    earlier.push({ after, copy });
+    const start = rng.pick(earlier);
+    [after, copy] = [start.after, new Map(start.copy)];
+    const { signal } = new Scope(clock).endAfter(forMs);
+    for await (const event of store.watch({ prefix: "", after, signal })) {
+      // The log index of another cluster has no meaning.
+      if (process.onlyCluster() !== clusterUid) return says("ends");
+      apply(event);
+      const view = { prefix: "", keys: copy, from: event.index, until: event.index };
+      yield { ...says(`delivers the ${event.type}`), view };
+    }
+    // Meanwhile, the next leader can restart, install a snapshot, or forget the changes.
+    await pause(clock, rng.between(500, 2000), ending);
   }
   return says("ends");
 }

@@ -154,6 +154,24 @@ export const runningJobs: Tour = async ({ store, clock }, name, signal) => {
   expect("the number of all idempotency keys", all.size, keys.size);
 };
 
+/** One command adds jobs to more queues than a small agenda keeps in memory. */
+export const manyQueues: Tour = async ({ store }, name, signal) => {
+  const names = ["a", "b", "c", "d"].map((each) => `${name}/${each}`);
+  for (const each of names)
+    store
+      .queue(each)
+      .work(() => each, { signal, graceMs: 0 })
+      .catch(() => undefined);
+  // In the second round, all workers are idle, so only this command can start the jobs.
+  for (const id of ["first", "second"]) {
+    await store.transaction((tx) => {
+      for (const each of names) tx.enqueue(each, null, { id, maxAttempts: 50 });
+    });
+    for (const each of names)
+      expect("the result of a job", await store.queue(each).result(id, { signal }), each);
+  }
+};
+
 /** One saga is done, and another one is undone. */
 export const sagas: Tour = async ({ store }, name, signal) => {
   const queue = store.queue<boolean>(name);

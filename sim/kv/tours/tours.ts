@@ -8,7 +8,7 @@ import { Scope } from "../../../src/raft/util/scope.ts";
 import { broken, says } from "../process.ts";
 import type { Process, Step } from "../process.ts";
 import { impatience } from "./impatience.ts";
-import { cronJobs, runningJobs, sagas, settings, waitingJobs } from "./jobs.ts";
+import { cronJobs, manyQueues, runningJobs, sagas, settings, waitingJobs } from "./jobs.ts";
 import { channels, elections, leases, ranges, values } from "./keys.ts";
 import { machines } from "./machine.ts";
 import { Mismatch } from "./tour.ts";
@@ -26,6 +26,7 @@ const TOURS = Object.entries({
   sagas,
   cronJobs,
   impatience,
+  manyQueues,
 });
 
 /** Time in milliseconds after which a tour stops waiting for events. */
