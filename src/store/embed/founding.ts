@@ -96,8 +96,8 @@ async function isUnused(path: string): Promise<boolean> {
     await folder.open();
     const log = new LogInspection(folder);
     await log.read();
-    const { snapshot, lastIndex } = log.state;
-    if (snapshot.meta.lastIncluded.index > 0 || lastIndex > MAX_ENTRIES) return false;
+    const { compacted, lastIndex } = log.state;
+    if (compacted.index > 0 || lastIndex > MAX_ENTRIES) return false;
     if ((await log.verify()) !== undefined || log.damage.length > 0) return false;
     for (let from = 1; from <= lastIndex; from += ENTRIES_PER_READ)
       if (!(await log.entries(from, ENTRIES_PER_READ)).every(isIdle)) return false;
