@@ -58,7 +58,8 @@ export default defineConfig({
     exclude: Object.values(SEPARATE)
       .flat()
       .filter((pattern) => !SEPARATE[process.env["npm_lifecycle_event"] ?? ""]?.includes(pattern)),
-    testTimeout: 60_000,
+    // This limit only ends tests that hang. Some need almost a minute when they share two cores with the others.
+    testTimeout: 180_000,
     // Some hooks delete thousands of files, which takes long if the machine is busy.
     hookTimeout: 60_000,
     // Test files of one worker share the modules that they import, because loading them again takes longer than most tests.

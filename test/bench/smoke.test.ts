@@ -88,7 +88,7 @@ test("HTTP, locks, jobs, watches, busy clusters, embedded members and the core a
 
   expect(failures).toEqual([]);
   expect([...new Set(figures.map(({ section }) => section))]).toEqual(sections);
-}, 180_000);
+}, 480_000);
 
 test("another build is reached only through its package.json, and each build has two clusters", async () => {
   const args = "--only log,store --entries 100 --json --against .";
