@@ -31,7 +31,7 @@ export class QuietWatch {
 
   /** Notes the cores that other programs used during a measurement, and measures the disk. */
   measured(cores: number | undefined): void {
-    if (cores !== undefined) this.#others.push(cores / availableParallelism());
+    if (cores !== undefined) this.#others.push(Math.min(1, cores / availableParallelism()));
     this.#syncs.push(syncTimeMs(9));
   }
 

@@ -171,7 +171,7 @@ export interface SendSnapshot {
 export interface Ready {
   /** Messages to send now. The core holds back each message that must wait for a write. */
   readonly messages: readonly Message[];
-  /** Pass this to the storage. Answered by the input `persisted`. */
+  /** The changes to pass to the storage. When they are stored, give the core the input `persisted`. */
   readonly write: Write | undefined;
   /** One answer for each `propose` input, in the same order. */
   readonly proposed: readonly Proposed[];

@@ -20,8 +20,8 @@ export interface RaftNodeEvents {
   /** Members were added or removed, or have another role or address. The change may not be committed yet. */
   members: [members: readonly MemberStatus[]];
   /**
-   * An error has stopped the node. As with every emitter, Node ends the process if there is no listener, so that a supervisor can
-   * restart it. If the files of the node were deleted, it keeps them open, and `stopped` only follows after `stop()`.
+   * An error has stopped this member. Without a listener, the process exits, so that a supervisor can restart it. If the member's files
+   * were deleted, they stay open, and `stopped` is not emitted until you call `stop()`.
    */
   error: [failure: RaftError];
   /** The node has stopped. `failure` is the error that stopped it, or `undefined` after `stop()`. */

@@ -111,7 +111,7 @@ export interface MemberOptions<
    * within ten minutes. 0 turns the comparisons off. Only the leader's value is used. Default: one day.
    */
   readonly verifyEveryMs?: number | undefined;
-  /** Bounds of the waiting calls and messages. Each value that is left out has its default. */
+  /** Limits on the number and size of queued calls and messages. Omitted fields use their defaults. */
   readonly limits?: Defaulted<NodeLimits> | undefined;
   /** Advanced options of the Raft core. Each value that is left out is taken from `defaultRaftOptions` of `quorate/core`. */
   readonly tuning?: RaftTuning | undefined;

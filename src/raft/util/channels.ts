@@ -28,7 +28,7 @@ export interface MonitoringEvents {
     /** Whether the member is a voter. */
     readonly isVoter: boolean;
   };
-  /** A member has answered clients, or a client has connected or disconnected. All numbers except `clients` are totals since the start. */
+  /** Published when a member answers requests, or a client connects or disconnects. All numbers except `clients` are running totals. */
   readonly "quorate:requests": Traffic & {
     readonly member: string;
     /** Number of open connections of clients. */

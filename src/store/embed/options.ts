@@ -90,7 +90,7 @@ export interface EmbedOptions
   readonly storage?: Storage | undefined;
   /** A transport instead of TCP. Needs `link` and `thread: false`. A member that fails is not started again. */
   readonly transport?: Transport | undefined;
-  /** Connects the client to members that use `transport`. */
+  /** The client's link to the members. Set it if you pass your own `transport`. */
   readonly link?: ClientLink | undefined;
 }
 

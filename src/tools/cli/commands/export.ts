@@ -53,7 +53,7 @@ are kept, and expired keys are skipped. If it fails or is interrupted, run it ag
           const remarks = [
             `Imported ${counted(keys, "key")}, ${counted(jobs, "job")} and ${counted(schedules, "schedule")}.`,
             kept > 0 &&
-              `Kept ${kept} that the cluster has already. Another import with --overwrite replaces keys and schedules, but no jobs.`,
+              `Skipped ${counted(kept, "item")} that the cluster already has. Another import with --overwrite replaces keys and schedules, but no jobs.`,
             expired > 0 && `Skipped ${counted(expired, "expired key")}.`,
             deadLetters > 0 &&
               `Left out ${counted(deadLetters, "dead letter")}. --redrive runs them again, unless a later job had their id.`,
