@@ -6,7 +6,7 @@
 import type { StateMachine } from "../../src/raft/interfaces/state-machine.ts";
 import { valueText } from "./operation.ts";
 
-/** A value whose equality is obvious: text, a number or bytes. */
+/** A summary of a state machine's state that `simulate` can compare directly: a string, a number or bytes. */
 export type Digest = string | number | bigint | Uint8Array;
 
 /** Computes the digest of the current state. Throws a `TypeError` if `digest` returns a value of another type. */

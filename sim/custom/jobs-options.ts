@@ -21,8 +21,9 @@ export interface SimulateStoreOptions<Model = undefined> extends Omit<
   /** The machines that the members run. */
   readonly machines?: readonly Machine[] | undefined;
   /**
-   * The machines of your next deployment. In each run, one member after the other restarts with them, so that both versions run side by side. Three
-   * of four runs leave out the faults of the `profile`, because those often stop the calls that would show the harm.
+   * The machines of your next deployment. In each run, the members restart with these machines one by one, so both versions run side by
+   * side. Three out of four runs omit the faults of the `profile`, because faults often stop the calls that would reveal an
+   * incompatibility.
    */
   readonly deploy?: readonly Machine[] | undefined;
   /**
@@ -34,11 +35,12 @@ export interface SimulateStoreOptions<Model = undefined> extends Omit<
    */
   readonly jobs?: Readonly<Record<string, SimulatedHandler<Model>>> | undefined;
   /**
-   * One call of a client, which uses keys, locks, commands or queues. `simulate` calls it `callsPerSecond` times per simulated second at random times, so calls
-   * overlap. Its process, too, can die or be paused at any `await`. A pause can be so long that the process loses its locks.
+   * A function that acts as a client and uses keys, locks, commands or queues. `simulate` calls it `callsPerSecond` times per simulated
+   * second at random times, so calls overlap. The process that runs the function can die or be paused at any `await`. A pause can be so
+   * long that the process loses its locks.
    *
-   * A call must end. An error that it throws is a violation, unless `db` rejected with it, or with its `cause`, because of a fault.
-   * So catch the errors that your commands throw on purpose.
+   * A call must end. A thrown error counts as a violation, unless the error or its `cause` comes from a `db` call that failed because of a
+   * fault. So catch the errors that your commands throw on purpose.
    */
   readonly workload: (process: SimulatedProcess<Model>) => unknown;
   /** Throws an error if the data of the store is invalid. Called after each committed log entry. Must be synchronous. */
@@ -61,7 +63,7 @@ export interface SimulatedProcess<Model = undefined> {
   readonly sleep: (ms: number) => Promise<void>;
 }
 
-/** A handler, as for `KvQueue.work`. It is declared as a method, so that the type of its data can be any. */
+/** A job handler like the one for `KvQueue.work`, with the simulated process as a third argument. The job's data can have any type. */
 export type SimulatedHandler<Model = undefined> = {
   handle(job: KvJob, tx: JobWrites, process: SimulatedProcess<Model>): unknown;
 }["handle"];
@@ -85,7 +87,7 @@ export type TablesSeen<Definition extends Machine> = {
 
 /** The argument of `atEnd`. */
 export interface StoreEnd<Model = undefined> extends StoreSeen<Model> {
-  /** All jobs that have failed for the last time. */
+  /** The dead letters of all queues: jobs that have failed and will not be retried. */
   readonly deadLetters: readonly (Omit<KvDeadLetter, "diedAt" | "stack"> & {
     readonly queue: string;
   })[];

@@ -32,18 +32,17 @@ import type { Digest } from "./digest.ts";
 /** Options of `simulate`. Only `machine` and `workload` are required. */
 export interface SimulateOptions<Machine extends StateMachine, Model = undefined> {
   /**
-   * Creates a new, empty state machine. Called for each start of each member, and for the machines that members are
-   * compared with. Some of those apply commands again while they write a snapshot, which must not change it. Use the
-   * same code as in production, but its promises must settle without timers and I/O, because simulated time has
-   * neither.
+   * Creates a new, empty state machine. Called whenever a member starts, and to create the reference machines that members are compared
+   * with. Some reference machines apply commands while they write a snapshot, and these commands must not change the snapshot. Use the same
+   * code as in production, but the machine's promises must settle without timers and I/O, because simulated time has neither.
    */
   readonly machine: () => Machine;
   /**
-   * One call of a client, which proposes commands and reads. `simulate` calls it `callsPerSecond` times per simulated
-   * second at random times, so calls overlap.
+   * A function that acts as a client and calls `propose` and `read`. `simulate` calls it `callsPerSecond` times per simulated second at
+   * random times, so calls overlap.
    *
-   * A call must end, and may use `propose`, `read` and `sleep` at most 500 times in total. An error that it throws is a
-   * violation, unless `propose` or `read` rejected with it, or with its `cause`, because of a fault.
+   * A call must end, and may use `propose`, `read` and `sleep` at most 500 times in total. A thrown error counts as a violation, unless the
+   * error or its `cause` comes from a `propose` or `read` that failed because of a fault.
    */
   readonly workload: (client: SimulatedClient<Machine, Model>) => unknown;
   /**
@@ -77,7 +76,7 @@ export interface SimulateOptions<Machine extends StateMachine, Model = undefined
    * `runs`: only that seed is run.
    */
   readonly seed?: number | undefined;
-  /** Number of members: 1 to 7. By default each seed chooses it, but there are 3 with `deploy`. */
+  /** Number of members: 1 to 7. Default: 3 if `deploy` is set, and otherwise a number that depends on the seed. */
   readonly members?: number | undefined;
   /** The kinds of faults. Default: `"default"`, which includes all kinds; each seed chooses some of them. */
   readonly profile?: FaultProfile | undefined;
@@ -167,9 +166,11 @@ export interface SimulationSummary {
   readonly faults: Readonly<Partial<Record<ActionType, number>>>;
   /** Number of committed log entries. */
   readonly committed: number;
-  /** Number of calls of `propose` and `read` that succeeded, or of calls of `db` and of handlers that have returned. */
+  /**
+   * Number of successful calls of `propose` and `read`. In a simulation of the store, it counts the `db` calls and handlers that returned.
+   */
   readonly answered: number;
-  /** Number of calls with an unknown outcome, or of handlers that have failed or were interrupted. */
+  /** Number of calls with an unknown outcome. In a simulation of the store, it also counts handlers that failed or were interrupted. */
   readonly unknown: number;
   readonly elections: number;
   readonly restarts: number;

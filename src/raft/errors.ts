@@ -94,7 +94,9 @@ export class RaftError extends Error {
   override readonly name: string;
   /** Says what has happened. Unlike the message, it stays the same in later versions. */
   readonly code: RaftErrorCode;
-  /** For commands: whether they can still take effect. `undefined` if the error is not about a command. */
+  /**
+   * Whether the failed command can still take effect (`"unknown"`) or not (`"rejected"`). `undefined` if the error is not about a command.
+   */
   readonly outcome: Outcome | undefined;
   /** The member to ask instead. Only set if the code is `RAFT_NOT_LEADER` and the leader is known. */
   readonly leader: LeaderHint | undefined;

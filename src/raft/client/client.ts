@@ -141,8 +141,8 @@ export class RaftClient<Machine extends StateMachine = StateMachine> implements 
   }
 
   /**
-   * Adds and removes members. Resolves when the new members are in force: the data of removed members may then be deleted. To
-   * give a member a new disk, name it in both lists.
+   * Adds and removes members. Resolves when the new membership is committed: the data of removed members may then be deleted. To give a
+   * member a new disk, name it in both lists.
    *
    * A change that has begun goes on if this call ends early, for example with `RAFT_TIMEOUT` and the outcome `"unknown"`. To
    * wait for its end, repeat the call: a change in progress is not started twice, but a cancelled one is started again.
@@ -161,8 +161,8 @@ export class RaftClient<Machine extends StateMachine = StateMachine> implements 
   }
 
   /**
-   * Cancels the change of the members that is in progress. Resolves when the former members are in force again. Rejects like
-   * `changeMembers`, and with `RAFT_INVALID_OPTION` if there is no such change.
+   * Cancels the membership change in progress. Resolves when the previous membership is restored. Rejects like `changeMembers`, and with
+   * `RAFT_INVALID_OPTION` if there is no such change.
    */
   cancelMemberChange(options?: CallOptions): Promise<MembersChanged> {
     return this.#changeMembers({ type: "cancel" }, options);

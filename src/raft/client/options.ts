@@ -64,8 +64,8 @@ export interface ClientOptions {
    */
   readonly attemptTimeoutMs?: number | undefined;
   /**
-   * Maximum wait before the first retry, in milliseconds. It doubles with each further retry. The first five moves to another node need no
-   * wait. Default 20.
+   * Maximum wait before the first retry, in milliseconds. This maximum doubles with each further retry. The client does not wait the first
+   * five times that it switches to another node. Default 20.
    */
   readonly retryBaseMs?: number | undefined;
   /**

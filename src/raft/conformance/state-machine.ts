@@ -19,8 +19,8 @@ export interface StateMachineFixture<Result, Query, Answer> {
   /** Returns a new, empty machine. */
   create(): StateMachine<Result, Query, Answer>;
   /**
-   * Returns the payloads of a history of commands, the same ones for the same seed. There must be at least 20, with every
-   * kind of command and also invalid ones. The first command has log index 1. There are gaps between later indexes.
+   * Returns the payloads of a sequence of commands. The same seed must give the same payloads. Return at least 20, and include every kind
+   * of command and some invalid commands. The first command gets log index 1, and later indexes have gaps.
    */
   commands(seed: number): readonly Uint8Array[];
   /** Returns queries. Their answers should depend on every part of the state. */
@@ -47,7 +47,10 @@ export interface DurableStateFixture<Result, Query, Answer> extends StateMachine
   createPlace(): Promise<StatePlace<Result, Query, Answer>>;
 }
 
-/** Returns the tests that every `StateMachine` must pass. Each of them tries `seeds` histories. Results and answers are compared deeply. */
+/**
+ * Returns the tests that every `StateMachine` must pass. `seeds` is the number of command sequences that each test tries. Results and
+ * answers are compared deeply.
+ */
 export function stateMachineConformance<Result, Query, Answer>(
   fixture: StateMachineFixture<Result, Query, Answer>,
   seeds: number = 10,
@@ -58,8 +61,8 @@ export function stateMachineConformance<Result, Query, Answer>(
 }
 
 /**
- * Returns the cases for a state machine that keeps its state on disk (`DurableState`). Each of them tries `seeds` histories.
- * Also run `stateMachineConformance`, because the rules for all state machines hold, too.
+ * Returns the cases for a state machine that keeps its state on disk (`DurableState`). `seeds` is the number of command sequences that each
+ * case tries. Also run `stateMachineConformance`, because the rules for all state machines hold, too.
  */
 export function durableStateConformance<Result, Query, Answer>(
   fixture: DurableStateFixture<Result, Query, Answer>,

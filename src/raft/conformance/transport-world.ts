@@ -18,7 +18,7 @@ import type {
 } from "../interfaces/transport.ts";
 import { CONFIGURATION, command, EVERY_BYTE, reconfiguration, snapshotAt } from "./cases.ts";
 
-/** Creates the transports and client links of one case. They share a network of their own. */
+/** Creates the transports and client links for one test case. They must share a network that no other test case uses. */
 export interface TransportFixture {
   /** The clock that the transports get. It must advance by itself. */
   readonly clock: Clock;

@@ -37,7 +37,7 @@ export interface Log {
   /** The index of `tail[0]`; `lastIndex + 1` if the tail is empty. */
   tailFirst: LogIndex;
   tailBytes: number;
-  /** The last entry that is on this server's disk with the same content as here. */
+  /** Index up to which the log on this server's disk matches this log in memory. */
   durableIndex: LogIndex;
 }
 

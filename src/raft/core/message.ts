@@ -75,12 +75,12 @@ export interface AppendEntriesRefusal extends MessageHeader {
 export type AppendEntriesResponse = AppendEntriesSuccess | AppendEntriesRefusal;
 
 /**
- * Keeps the sender in office and confirms its reads (thesis 6.4). The paper uses an empty AppendEntries instead. This
- * message needs no check of the log, so its response never waits for entries that are being written.
+ * Maintains the sender's leadership and confirms its reads (thesis 6.4). The paper uses an empty AppendEntries instead. This message needs
+ * no check of the log, so its response never waits for entries that are being written.
  */
 export interface Heartbeat extends MessageHeader {
   readonly type: "Heartbeat";
-  /** At most the receiver's match index, so that the receiver can adopt it without checking its log. */
+  /** The leader's commit index, capped at the receiver's match index so that the receiver can adopt it without checking its log. */
   readonly leaderCommit: LogIndex;
   /**
    * Whether the receiver must promise not to vote, so that the leader gets a lease (thesis 6.4.1). A `"short"` promise lasts 0.4 of the
@@ -144,7 +144,7 @@ export interface ReadIndexResponse extends MessageHeader {
   readonly request: number;
   /** The read index; 0 if too many reads wait for the leader. */
   readonly index: LogIndex;
-  /** At most the receiver's match index, as in a heartbeat. */
+  /** The leader's commit index, capped at the receiver's match index as in a heartbeat. */
   readonly leaderCommit: LogIndex;
 }
 

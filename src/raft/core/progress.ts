@@ -57,26 +57,26 @@ export interface Progress {
    */
   paused: boolean;
   /**
-   * In `replicate`: maximum number of unanswered appends, in addition to `maxInflightAppends`. It starts small and
-   * grows by one with each answered append. With a large window from the start, a network that reorders messages would
-   * cause most appends to be refused and sent again.
+   * Maximum number of unanswered appends in `replicate` mode; `maxInflightAppends` also applies. The window starts small and grows by one
+   * with each answered append. With a large window from the start, a network that reorders messages would cause most appends to be refused
+   * and sent again.
    */
   window: number;
-  /** In `replicate`: the appends with entries that have not been answered, oldest first. */
+  /** The unanswered appends that carry entries, oldest first. Only used in `replicate` mode. */
   inflight: InflightAppend[];
   inflightBytes: number;
   /** When the last append was sent, with or without entries. */
   sentAt: number;
   /** The commit index that the member learns from the last append or heartbeat. */
   sentCommit: LogIndex;
-  /** In `snapshot`: the snapshot that is being sent. */
+  /** The snapshot that is being sent. Only used in `snapshot` mode. */
   snapshot: SnapshotMeta | undefined;
   /**
    * The first index of the storage read that is in progress for this member; `undefined` if no read is in progress. There is
    * at most one such read per member.
    */
   reading: LogIndex | undefined;
-  /** Whether the member has responded since the last quorum check (thesis 6.2). True for a new leader's members. */
+  /** Whether the member has responded since the last quorum check (thesis 6.2). Starts as `true`. */
   active: boolean;
   /** When the last response arrived; `-Infinity` if none has arrived since this leader took office. */
   heardAt: number;
@@ -85,8 +85,8 @@ export interface Progress {
   /** The highest heartbeat round that the member has answered. */
   round: number;
   /**
-   * The heartbeat whose send time becomes `promisedAt` when the member answers it or a later one. Cleared if a heartbeat asks for no
-   * promise.
+   * The heartbeat that the leader is timing for its lease. When the member answers this round or a later round, `sentAt` becomes
+   * `promisedAt`. Cleared when the leader sends a heartbeat that does not ask for a promise.
    */
   timedHeartbeat: { readonly round: number; readonly sentAt: number } | undefined;
   /**

@@ -104,11 +104,13 @@ export type Input =
  */
 export type Refusal = "not leader" | "transferring" | "overloaded";
 
-/** The first `accepted` commands of a `propose` input are in the log, starting at `first`. The others were refused. */
+/**
+ * The result of a `propose` input. `accepted` commands were appended to the log, starting at `first`. The remaining commands were refused.
+ */
 export interface Proposed {
   readonly first: EntryId;
   readonly accepted: number;
-  /** `undefined` if all commands were accepted. */
+  /** The reason why commands were refused, or `undefined` if all commands were accepted. */
   readonly refusal: Refusal | undefined;
 }
 
@@ -131,7 +133,7 @@ export type ReadOutcome =
   | { readonly batch: number; readonly index: LogIndex; readonly refusal: undefined }
   | { readonly batch: number; readonly index: undefined; readonly refusal: Refusal };
 
-/** Work for the state machine. There is never more than one task at a time; the input `applied` ends it. */
+/** A task for the state machine. When the task is done, pass the input `applied` to `step`. The core issues only one task at a time. */
 export type ApplyTask =
   /** Replace the state with this snapshot. */
   | { readonly type: "restore"; readonly snapshot: SnapshotMeta }
@@ -147,20 +149,23 @@ export type ApplyTask =
     };
 
 /**
- * Read entries from the storage for a follower that needs older entries than the core has in memory. The input
- * `entriesRead` answers it and contains this same object.
+ * A request to read entries from the storage, because a follower needs entries that the core no longer has in memory. Pass the result to
+ * `step` in the input `entriesRead`, with this same object as `request`.
  */
 export interface ReadEntries {
   readonly peer: NodeId;
   readonly term: Term;
   readonly from: LogIndex;
-  /** Inclusive. */
+  /** Index of the last entry to read (inclusive). */
   readonly to: LogIndex;
   /** Maximum total size of the entries in bytes. Return the first entry even if it is larger. */
   readonly maxBytes: number;
 }
 
-/** Send this snapshot to `peer`, which needs entries that have been compacted. Answered by the input `snapshotSent`. */
+/**
+ * A request to send a snapshot to `peer`, which needs entries that have been compacted. When the transfer has succeeded or failed, pass the
+ * input `snapshotSent` to `step`.
+ */
 export interface SendSnapshot {
   readonly peer: NodeId;
   readonly term: Term;

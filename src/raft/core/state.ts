@@ -46,7 +46,7 @@ export interface RaftState {
   /** The last index of the current `ApplyTask`; `undefined` while the state machine is idle. */
   applying: LogIndex | undefined;
   electionDeadline: number;
-  /** Number of elections in which this server has voted, also for itself, since it last knew a leader. */
+  /** Number of elections in which this server has voted since it last knew a leader. Votes for itself count too. */
   elections: number;
   /**
    * When the last message from a leader of any term arrived; `-Infinity` if none has arrived. After a restart it is the
@@ -85,7 +85,7 @@ export interface RaftState {
    * once.
    */
   votes: Set<NodeId>;
-  /** `undefined` unless this server is the leader. */
+  /** The state that only a leader has, or `undefined` if this server is not the leader. */
   leadership: Leadership | undefined;
   /** Why this server last gave up its leadership after a failed health check; `undefined` if it never has. */
   resignation: Resignation | undefined;
@@ -130,7 +130,9 @@ export interface Leadership {
   quorumCheckDeadline: number;
   /** The value of `lastApplied` at the last health check. */
   checkedApplied: LogIndex;
-  /** Number of checks in a row in which the state machine was busy with entries that another voter had applied. */
+  /**
+   * Number of consecutive health checks in which the leader's state machine was stuck on entries that another voter had already applied.
+   */
   idleApplyChecks: number;
   /** The number of the last heartbeat round. A read waits until a majority has responded to its round (thesis 6.4). */
   round: number;
@@ -142,7 +144,7 @@ export interface Leadership {
   readonly holders: Map<NodeId, Holder>;
   /** The time at which the last read lease that this leader has granted ends. */
   grantedUntil: number;
-  /** The time by which all read leases have ended that this leader granted before it appended the last configuration. */
+  /** The value of `grantedUntil` when this leader appended the last configuration. All earlier read leases have ended by this time. */
   formerGrantsUntil: number;
   /** Reads that wait for their confirmation, oldest first. */
   reads: PendingRead[];

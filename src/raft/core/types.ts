@@ -59,7 +59,7 @@ export interface Configuration {
 
 /** A change of the members (thesis, chapter 4). Any number of members can be added and removed in one change. */
 export interface MembershipChange {
-  /** New members, and present ones that get another role: a learner that becomes a voter, or the reverse. */
+  /** The members to add, and existing members that change from learner to voter or from voter to learner. */
   readonly add: readonly { readonly member: Member; readonly learner: boolean }[];
   readonly remove: readonly NodeId[];
 }
@@ -127,7 +127,7 @@ export interface HardState {
 
 /** Describes a snapshot (section 7). The storage keeps its bytes under `id`. */
 export interface SnapshotMeta {
-  /** Unique for each snapshot that any member takes; `""` is the empty snapshot at index 0. */
+  /** The id of the snapshot, unique across all members. `""` is the empty snapshot at index 0. */
   readonly id: string;
   /** The last entry that the snapshot replaces. */
   readonly lastIncluded: EntryId;
@@ -149,8 +149,8 @@ export interface Write {
   /** Append these consecutive entries. The first one follows the end of the truncated log, or the snapshot. */
   readonly entries: readonly Entry[];
   /**
-   * Switch to this snapshot, which has no chunks if it was not staged. If the truncated log does not contain `lastIncluded`,
-   * remove all its entries; the log then starts after the snapshot.
+   * Make this snapshot the current snapshot. If it was never staged, it has no chunks. If the truncated log does not contain
+   * `lastIncluded`, remove all log entries; the log then starts after the snapshot.
    */
   readonly snapshot: SnapshotMeta | undefined;
   /** The storage may delete the entries up to and including this one. It is never above the snapshot's `lastIncluded`. */

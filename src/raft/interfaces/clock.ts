@@ -2,7 +2,7 @@
 
 /** A pending callback. */
 export interface Timer {
-  /** Prevents the callback. Has no effect if it was called already. */
+  /** Cancels the timer. Has no effect if the callback has already run. */
   cancel(): void;
 }
 

@@ -12,9 +12,9 @@ export interface MemberStatus {
   readonly address: string;
   /** Whether the member receives the log, but does not vote. */
   readonly learner: boolean;
-  /** Number of entries that the leader has and this member is not known to have. Only the leader knows it. */
+  /** Number of entries that the leader has and this member is not known to have. Only set in the leader's status. */
   readonly entriesBehind: number | undefined;
-  /** Time since this member last answered the leader, in milliseconds. Only the leader knows it. */
+  /** Time since this member last answered the leader, in milliseconds. Only set in the leader's status. */
   readonly lastHeardMs: number | undefined;
   /**
    * Whether this member answers the leader, but has not stored any missing entry for three election timeouts. Either large packets do not

@@ -38,8 +38,8 @@ export type AnswerOf<Machine> =
   Machine extends StateMachine<unknown, unknown, infer Answer> ? Answer : never;
 
 /**
- * Receives the results of commands and reads. One handler can serve any number of them, each with an id that the caller has
- * chosen. This avoids a promise and a closure per command.
+ * Receives the results of commands and reads. One handler can serve many requests, which it tells apart by the `requestId` that the caller
+ * has chosen. This avoids a promise and a closure per command.
  *
  * For each id the node calls either `completed` or `failed`, once. It does so before `submit` returns if the node is too
  * busy or has stopped. The methods must not throw.

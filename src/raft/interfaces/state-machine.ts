@@ -96,8 +96,9 @@ export interface StateMachine<
   /** Opens, flushes and closes the state on disk. Only needed if the state machine keeps its state on disk. */
   readonly durable?: DurableState | undefined;
   /**
-   * The highest version of its commands and its state that this build supports. Default 1. Members announce it to each other, so
-   * that the leader can raise the version of the cluster when all of them support the next one (see `LeaderTask`).
+   * The highest format version of commands and state that this build of the state machine supports. Default 1. Members announce their
+   * versions to each other, so that the leader can raise the cluster's version when all members support the next version (see
+   * `LeaderTask`).
    */
   readonly formatVersion?: number | undefined;
   /**
@@ -121,9 +122,9 @@ export interface StateMachine<
    */
   checkCommand?(payload: Uint8Array): void;
   /**
-   * Says whether the leader accepts a command although a disk is full. `payload` is what `apply` would receive. Only the leader calls
-   * it, and only if space is low. By default, commands of up to 1 KiB use the reserve, because they may delete something, and longer
-   * ones are refused. If it throws, the command is rejected with `RAFT_INVALID_COMMAND`.
+   * Says whether the leader accepts a command although a disk is full. `payload` is what `apply` would receive. Only the leader calls it,
+   * and only if space is low. By default, commands of up to 1 KiB may use the reserved disk space, because they may delete something.
+   * Longer commands are refused. If it throws, the command is rejected with `RAFT_INVALID_COMMAND`.
    */
   whenDiskIsFull?(payload: Uint8Array): FullDiskAdvice;
   /**
@@ -187,10 +188,9 @@ export interface DurableState {
    */
   open(storeId: string): Promise<LogIndex>;
   /**
-   * Makes the state durable as it is at the moment of the call, together with `index`: after a crash, `open` finds both or
-   * neither. Resolves when they are on disk. Later commands are applied in the meantime. The node calls it again only after
-   * the last call has resolved, and always after `restore`, before it applies another command. A `restore` can begin during a
-   * flush.
+   * Writes the current state and `index` to disk atomically: after a crash, `open` finds both or neither. Resolves when they are on disk.
+   * Later commands are applied in the meantime. The node never runs two flushes at once. After `restore`, the node always calls `flush`
+   * before it applies another command. A `restore` can begin during a flush.
    */
   flush(index: LogIndex): Promise<void>;
   /**
@@ -314,12 +314,12 @@ export interface Voters {
 }
 
 /**
- * Returns a command that no client has sent, for example because something expires. The node proposes it, and `apply` receives its
- * bytes unchanged. Usually there is nothing to do, and the function returns `undefined`.
+ * A function with which the leader creates its own commands, for example to expire data. The node proposes the returned command, and
+ * `apply` receives its bytes unchanged. Usually there is nothing to do, and the function returns `undefined`.
  *
- * The node calls it about once per heartbeat interval, beginning when the state machine has applied all commands of former leaders. If the
- * function returns a command, the next call waits until that command has been applied or has failed. A command can be proposed twice,
- * because the former leader may have proposed it, too.
+ * The node calls the function about once per heartbeat interval, beginning when the state machine has applied all commands of former
+ * leaders. If the function returns a command, the next call waits until that command has been applied or has failed. A command can be
+ * proposed twice, because the former leader may have proposed it, too.
  *
  * An exception stops the node with `RAFT_APPLY_FAILED`.
  */

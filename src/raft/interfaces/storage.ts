@@ -19,7 +19,7 @@ export interface StorageIdentity {
 
 /** Content of an opened storage. */
 export interface OpenedStorage {
-  /** A new storage has an empty log, term 0 and `emptySnapshot`. */
+  /** The state found in the storage. A new storage has an empty log, term 0 and `emptySnapshot`. */
   readonly state: StoredState;
   readonly storeId: string;
   /** The last record that `recordFounding` has stored. */
@@ -88,7 +88,10 @@ export interface Storage {
    */
   open(identity: StorageIdentity): Promise<OpenedStorage>;
 
-  /** Resolves when this write and all earlier ones are durable. See "Writes" above for rejections. */
+  /**
+   * Stores a write atomically. Resolves when this write and all earlier writes are durable. If it rejects, the node stops without a retry
+   * and calls only `close`.
+   */
   write(write: Write): Promise<void>;
 
   /** Returns the first entries of the range, at least one. Rejects with `RAFT_COMPACTED` if `from` was removed. */

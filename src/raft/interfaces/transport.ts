@@ -20,7 +20,7 @@ export interface SnapshotChunk {
   readonly chunk: number;
   /** Whether this is the last chunk. */
   readonly done: boolean;
-  /** At most `MAX_CHUNK_BYTES` long. */
+  /** The bytes of this chunk, at most `MAX_CHUNK_BYTES`. */
   readonly data: Uint8Array;
 }
 
@@ -62,7 +62,7 @@ export interface SpaceReport {
   readonly to: NodeId;
   readonly term: Term;
   readonly level: SpaceLevel;
-  /** Total size in bytes of the commands after `lastApplied` for which the sender has room, whatever the commands do. */
+  /** Maximum total size in bytes of the commands after `lastApplied` that the sender has disk space for, whatever those commands do. */
   readonly windowBytes: number;
   readonly lastApplied: LogIndex;
   /** Whether the disk of the sender was recently too full for a snapshot. If so, the leader sends no snapshot. */
@@ -81,7 +81,7 @@ export interface ClockQuestion {
 /** Answers a `ClockQuestion`, and repeats its `askedAt`. */
 export interface ClockReport extends Omit<ClockQuestion, "type"> {
   readonly type: "ClockReport";
-  /** Milliseconds since 1970. */
+  /** The time of the sender's wall clock, in milliseconds since 1970. */
   readonly wallTime: number;
 }
 
@@ -101,7 +101,7 @@ export interface ChecksumRequest {
   readonly type: "ChecksumRequest";
   readonly from: NodeId;
   readonly to: NodeId;
-  /** The term of the leader, and the number of the check, from 1. */
+  /** The term of the leader. Together with `number`, which counts the checks from 1, it identifies the check. */
   readonly term: Term;
   readonly number: number;
   readonly index: LogIndex;
@@ -150,15 +150,15 @@ export type PeerMessage =
 export interface PeerIdentity {
   /** The name that people use, for example `n1`. A TLS certificate of a member contains it. */
   readonly name: string;
-  /** Name and store, for example `n1/6f2a91c0`. A member with a new disk has another id. */
+  /** The member's name and the start of its store id, for example `n1/6f2a91c0`. The id changes when the member gets a new disk. */
   readonly nodeId: NodeId;
   /** The cluster that the member belongs to, or `""` if it belongs to none yet. */
   readonly clusterUid: string;
   /** The address at which the member can be reached, according to itself. */
   readonly address: string;
-  /** The highest format version that its state machine supports, at least 1. */
+  /** The highest format version that the member's state machine supports, at least 1. */
   readonly formatVersion: number;
-  /** The name of its state machine. */
+  /** The name of the member's state machine. */
   readonly stateMachine: string;
   /**
    * The protocol revision, which says what messages the member understands. Default 1. Members of version 0.3.0 or later have revision 2,
@@ -180,7 +180,10 @@ export interface Peer {
 /** The other side of a connection, according to its certificate or its key. */
 export interface Caller {
   readonly name: string;
-  /** A member speaks Raft, an operator also changes the members and takes backups, and an application only uses the store. */
+  /**
+   * The caller's permissions. A `"member"` may do everything, including sending Raft messages. An `"operator"` may use the store, change
+   * the members and take backups. An `"application"` may only use the store.
+   */
   readonly role: "member" | "operator" | "application";
 }
 
@@ -188,11 +191,17 @@ export interface Caller {
 export interface Connection {
   /** Address of the other side, for logs. */
   readonly remote: string;
-  /** The other side. Without authentication, its name is `remote`, and its role is `"member"`, which may do everything. */
+  /**
+   * The identity of the other side. Without authentication, `name` is the `remote` address and `role` is `"member"`, which may do
+   * everything.
+   */
   readonly caller: Caller;
   /** The `relayTo` argument that the client has passed to `ClientLink.connect`. Only set on the member's side. */
   readonly relayTo?: string | undefined;
-  /** Number of bytes that were sent but have not left yet. If it grows large, a sender can wait for `onDrained`. */
+  /**
+   * Number of bytes that were passed to `send` but are still buffered. If this number grows large, wait for `onDrained` before sending
+   * more.
+   */
   readonly bufferedBytes: number;
   /** Sends a frame, which must not be changed afterwards. Never throws or blocks, and has no effect after `close`. */
   send(frame: Uint8Array): void;
@@ -202,8 +211,8 @@ export interface Connection {
    */
   setPaused?(isPaused: boolean): void;
   /**
-   * Closes the connection. Frames that were already sent still leave if this needs no waiting. `onClose` is called on this
-   * side too. Idempotent.
+   * Closes the connection. Buffered frames are still transmitted if that is possible without waiting. `onClose` is called on this side too.
+   * Idempotent.
    */
   close(): void;
 }
@@ -217,7 +226,7 @@ export interface ConnectionHandler {
   onProgress?(): void;
   /** Called for each received frame, which the handler may keep. An exception closes the connection. */
   onFrame(frame: Uint8Array): void;
-  /** Called whenever `bufferedBytes` has dropped to 0, even if the frame could leave immediately. Never called during `send`. */
+  /** Called whenever `bufferedBytes` has dropped to 0, even if the frame was transmitted immediately. Never called during `send`. */
   onDrained?(): void;
   /** Called exactly once, when the connection has ended. */
   onClose(error: Error | undefined): void;
@@ -262,7 +271,7 @@ export interface TransportHandler {
    * does not depend on it. A transport need not notice a machine that dies silently.
    */
   onPeerGone?(id: NodeId): void;
-  /** Returns what this member currently says about itself. The transport sends it in each handshake. */
+  /** Returns this member's current identity, which the transport sends in each handshake. */
   introduce(): PeerIdentity;
   /**
    * Decides whether a peer may talk to this member. Returns `undefined` to admit the peer, or the reason for refusing it. The transport
@@ -317,8 +326,8 @@ export interface TransportContext {
  */
 export interface Transport {
   /**
-   * Starts listening. Rejects with `RAFT_ADDRESS_IN_USE` if the address is taken. If this rejects, it has opened nothing,
-   * and the node does not call `close`, because another node may be using this transport.
+   * Starts listening. Rejects with `RAFT_ADDRESS_IN_USE` if the address is taken. A failed call must leave nothing open. The node does not
+   * call `close` after a failure, because another node may be using this transport.
    */
   start(context: TransportContext, handler: TransportHandler): Promise<void>;
   /**

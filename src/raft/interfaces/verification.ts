@@ -18,7 +18,7 @@ export interface Verification {
   readonly index: LogIndex;
   /** The time at which the check ended, in milliseconds since 1970 on the leader's clock. */
   readonly time: number;
-  /** The term of the leader, and the number of the check within it. A later check has a higher term or a higher number. */
+  /** The leader's term during the check. `number` counts the checks within this term, so a later check has a higher `term` or `number`. */
   readonly term: Term;
   readonly number: number;
   readonly members: readonly MemberVerdict[];
@@ -26,7 +26,7 @@ export interface Verification {
 
 /** The result of a check for one member. */
 export interface MemberVerdict {
-  /** The name of the member, and the start of its store id. */
+  /** The name of the member. */
   readonly id: string;
   readonly storeId: string;
   /** Whether the member has the same state as a majority of the voters. `"undecided"` means that no majority has the same state. */
@@ -51,7 +51,8 @@ export interface MemberVerdict {
 export interface Difference {
   readonly table: string;
   /**
-   * The first and the last key of the range, truncated to 200 characters. They are set in the result of `verify`, but not in the status.
+   * The first key of the range. `first` and `last` are truncated to 200 characters, and are set in the result of `verify` but not in the
+   * status.
    */
   readonly first: string | undefined;
   readonly last: string | undefined;

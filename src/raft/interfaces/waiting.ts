@@ -15,7 +15,9 @@ export class Wait {
   #early: { readonly answer: (() => unknown) | undefined } | undefined;
   #isOver = false;
 
-  /** `onCancel` is called if the query ends without a `wake`: its caller has given up or is gone, or the node stops. */
+  /**
+   * Creates a wait. `onCancel` is called if the query ends before `wake`, because the caller gave up or disconnected, or the node stopped.
+   */
   constructor(onCancel: () => void) {
     this.#onCancel = onCancel;
   }
@@ -85,7 +87,7 @@ export class Notifier {
     return wait;
   }
 
-  /** Repeats the queries that wait for `subject`, after the current `apply`. */
+  /** Wakes the queries that wait for `subject`. The node runs them again after the current `apply`. */
   notify(subject: string): void {
     const waits = this.#waits.size === 0 ? undefined : this.#waits.get(subject);
     if (waits === undefined) return;

@@ -36,9 +36,9 @@ export interface NodeReadOptions extends NodeCallOptions {
    * `"linearizable"` (default): the answer reflects every command that was acknowledged before the read began. The leader
    * first asks a majority.
    *
-   * `"lease"`: the same, but faster, because the leader need not ask while it holds a lease. This is only safe if the clocks
-   * of the members differ in speed by less than 10 %, which includes pauses of a virtual machine that its clock does not
-   * show. Without `checkQuorum` it is the same as `"linearizable"`.
+   * `"lease"`: the same, but faster, because the leader need not ask while it holds a lease. This is only safe if the clocks of the members
+   * differ in speed by less than 10 %. A virtual machine whose clock stops during a pause can exceed this limit. Without `checkQuorum`,
+   * `"lease"` is the same as `"linearizable"`.
    *
    * `"local"`: the answer reflects what this member has applied, however old. It needs no leader.
    */

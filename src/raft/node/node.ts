@@ -64,7 +64,7 @@ export interface NodeOptions<
 > extends MemberOptions<Result, Query, Answer> {
   /** The state machine that the cluster replicates. */
   readonly stateMachine: StateMachine<Result, Query, Answer, Command>;
-  /** Handles client connections. Without it they are rejected. */
+  /** Handles client connections. Without this option, the node refuses all clients. */
   readonly onClient?: ClientService<Result, Query, Answer> | undefined;
 }
 
@@ -115,9 +115,8 @@ export class RaftNode<
   readonly #events: Events;
 
   /**
-   * Opens the storage and starts the transport. Resolves before the cluster is founded: `waitForLeader` also waits for that.
-   * Rejects with `RAFT_INVALID_OPTION`, or with an error of `Storage.open` or `Transport.start`. In that case everything is
-   * closed again.
+   * Opens the storage and starts the transport. Does not wait until the cluster is founded; call `waitForLeader` for that. Rejects with
+   * `RAFT_INVALID_OPTION`, or with an error of `Storage.open` or `Transport.start`. A failed start closes everything that it has opened.
    */
   static async start<Result, Query, Answer, Command extends Uint8Array = Uint8Array>(
     options: NodeOptions<Result, Query, Answer, Command>,
@@ -372,7 +371,7 @@ export class RaftNode<
   }
 
   /**
-   * Cancels the change of the members that is in progress. Resolves when the former members are committed again. Rejects like
+   * Cancels the membership change in progress. Resolves when the previous membership is restored and committed. Rejects like
    * `changeMembers`, and with `RAFT_INVALID_OPTION` if there is no such change.
    */
   cancelMemberChange(options: NodeCallOptions = {}): Promise<MembersChanged> {
@@ -427,9 +426,9 @@ export class RaftNode<
   }
 
   /**
-   * Stops this member. A leader first hands over the leadership, which takes at most an election timeout. Then this rejects all
-   * waiting calls, waits for running writes and for a running `apply`, and closes the transport and the storage. Resolves when
-   * everything is closed. Calls after the first return the same promise.
+   * Stops this member. A leader first hands over the leadership, which takes at most an election timeout. Then the node rejects all waiting
+   * calls, waits for running writes and for a running `apply`, and closes the transport and the storage. Resolves when everything is
+   * closed. Calls after the first return the same promise.
    */
   stop(): Promise<void> {
     const end = (): Promise<void> =>

@@ -35,18 +35,18 @@ import type { LeaderTask, StateMachine } from "../interfaces/state-machine.ts";
 import { stateMachineMethods, UNNAMED } from "../interfaces/state-machine.ts";
 
 /**
- * When to take a snapshot, and how much of the log to keep for slow followers. After a snapshot of more than 1 MiB, the log
- * must also grow by four times its size before the next one. So snapshots are at most a fifth of all written bytes, whatever
- * the size of the state (thesis 5.1.2).
+ * When to take a snapshot, and how much of the log to keep for slow followers. After a snapshot of more than 1 MiB, the log must also grow
+ * by four times that snapshot's size before the next snapshot. So snapshots are at most a fifth of all written bytes, whatever the size of
+ * the state (thesis 5.1.2).
  */
 export interface SnapshotPolicy {
   /** Take a snapshot after this number of entries. Minimum 1. Default 200,000. */
   readonly everyEntries: number;
   /** Also take a snapshot after this number of bytes of commands. Minimum 1. Default 64 MiB. */
   readonly everyBytes: number;
-  /** Maximum number of entries to keep that the snapshot already covers. Minimum 0. Default 10,000. */
+  /** Maximum number of log entries to keep for slow followers, although a snapshot already covers them. Minimum 0. Default 10,000. */
   readonly keepEntries: number;
-  /** Maximum size in bytes of the kept entries that the snapshot already covers. Minimum 0. Default 16 MiB. */
+  /** Maximum bytes of log entries to keep for slow followers, although a snapshot already covers them. Minimum 0. Default 16 MiB. */
   readonly keepBytes: number;
 }
 
@@ -98,11 +98,13 @@ export interface MemberOptions<
   readonly clusterId?: string | undefined;
   /** The state machine, new and empty. The node restores its state from the log. */
   readonly stateMachine: StateMachine<Result, Query, Answer>;
-  /** Proposes commands that no client has sent. Called while this member leads. */
+  /** A function that the node calls regularly while it is the leader. If the function returns a command, the node proposes that command. */
   readonly whileLeading?: LeaderTask | undefined;
-  /** A new storage for this node, which opens and closes it. A storage can be opened only once. */
+  /** The storage of this node. The node opens and closes it. Create a new storage for each start, because it can be opened only once. */
   readonly storage: Storage;
-  /** A new transport for this node, which starts and closes it. A transport can be started only once. */
+  /**
+   * The transport of this node. The node starts and closes it. Create a new transport for each start, because it can be started only once.
+   */
   readonly transport: Transport;
   /** When to take snapshots. Each value that is left out has its default. */
   readonly snapshot?: Defaulted<SnapshotPolicy> | undefined;

@@ -29,7 +29,7 @@ export interface ServerOptions extends Omit<
   SessionOptions<unknown>,
   "keep" | "isProvisional" | "applyEach"
 > {
-  /** Used to send the responses of one turn together. Default: the system clock. */
+  /** The clock that the server uses for its timers and to batch responses. Default: the system clock. */
   readonly clock?: Clock | undefined;
   /**
    * Maximum number of unanswered requests per client connection. Default 1024.
@@ -67,7 +67,7 @@ export interface MachineWithClients<
   Answer = unknown,
   Command extends Uint8Array = Uint8Array,
 > {
-  /** The state machine with the sessions of clients, which make a repeated command take effect once. */
+  /** Your state machine, wrapped with client sessions so that a retried command takes effect only once. */
   readonly stateMachine: StateMachine<Result, Query, Answer, Command>;
   /** Serves the connection of a client. */
   readonly onClient: (host: ClientHost<Query>, connection: Connection) => ConnectionHandler;

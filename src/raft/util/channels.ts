@@ -13,7 +13,7 @@ type Traffic = Readonly<Record<"writes" | "writeMs" | "reads" | "readMs", number
 export interface MonitoringEvents {
   /** The role or the term of a member has changed. An election begins when a member becomes a candidate. */
   readonly "quorate:role": { readonly member: string; readonly role: Role; readonly term: Term };
-  /** A member has handled the inputs that were waiting. */
+  /** Published after each turn, in which a member processes its queued inputs, such as messages and commands. */
   readonly "quorate:turn": {
     readonly member: string;
     readonly durationMs: number;
@@ -87,7 +87,7 @@ export interface MonitoringEvents {
   };
   /** When a member's certificate or its CA certificate expires, in milliseconds since 1970. Reported on loading, and once a minute. */
   readonly "quorate:certificate": { readonly member: string; readonly endsAt: number };
-  /** A client tries another member after an error with this code, or waits because a member was busy. */
+  /** Published when a client tries another member after an error, or waits because a member is busy. `code` is the error code. */
   readonly "quorate:retry": { readonly code: string };
   /** A member has lost its connection to the member `peer`. */
   readonly "quorate:disconnect": { readonly member: string; readonly peer: string };

@@ -11,13 +11,16 @@ const MARGIN_MS = 50;
 
 /** Options for `keyvStore`. */
 export interface KeyvStoreOptions {
-  /** Keeps the entries of several services apart. The keys are `_keyv/NAME/NAMESPACE/KEY`. Default `"default"`. */
+  /**
+   * A name that separates this service's entries from those of other services. The keys are `_keyv/NAME/NAMESPACE/KEY`. Default
+   * `"default"`.
+   */
   readonly name?: string | undefined;
   /** Lifetime in milliseconds of entries that have no TTL, because the store never evicts anything. Default 86,400,000 (a day). */
   readonly ttlMs?: number | undefined;
 }
 
-/** The methods that Keyv calls. They reject like reads and writes. */
+/** The methods that Keyv calls. They reject with the same errors as the reads and writes of `KvClient`. */
 export interface KeyvStore {
   readonly opts: { readonly dialect: string };
   namespace?: string | undefined;

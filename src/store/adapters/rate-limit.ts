@@ -24,8 +24,9 @@ const DECREMENT = [-1, -Number.MAX_SAFE_INTEGER, Number.MAX_SAFE_INTEGER];
 /** Options for `rateLimitStore`. */
 export interface RateLimitStoreOptions {
   /**
-   * The `limit` of the limiter. If it is set, this process remembers up to 10,000 blocked keys until their windows end, so a flood of
-   * requests causes no writes. This process does not notice if another process resets a remembered key or lowers its count.
+   * The same `limit` that you pass to express-rate-limit. If this option is set, this process remembers up to 10,000 blocked keys until
+   * their windows end, so a flood of requests causes no writes. This process does not notice if another process resets a remembered key or
+   * lowers its count.
    */
   readonly limit?: number | undefined;
   /** Time limit of a call in milliseconds. After a timeout, the limiter's `passOnStoreError` option applies. Default 1,000. */
@@ -37,7 +38,7 @@ interface Hits {
   resetTime: Date;
 }
 
-/** The methods that express-rate-limit calls. They reject like reads and writes. */
+/** The methods that express-rate-limit calls. They reject with the same errors as the reads and writes of `KvClient`. */
 export interface RateLimitStore {
   readonly prefix: string;
   init(options: { readonly windowMs: number; readonly limit?: unknown }): void;
@@ -58,8 +59,8 @@ interface Blocked {
 }
 
 /**
- * Returns a store for one limiter of express-rate-limit. All processes share the counters of a `name`, which are the keys `_limits/NAME/KEY`.
- * Throws `RAFT_INVALID_OPTION`.
+ * Returns a store for one limiter of express-rate-limit. Processes that use the same `name` share their counters, which are stored under
+ * `_limits/NAME/KEY`. Throws `RAFT_INVALID_OPTION`.
  *
  * ```ts
  * app.use(rateLimit({ store: rateLimitStore(db, "login"), windowMs: 60_000, limit: 20 }));

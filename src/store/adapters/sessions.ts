@@ -10,7 +10,7 @@ import { DAY_MS, keyFor, nameRule, ttlOf, ttlRule } from "./keys.ts";
 
 /** Options for `sessionStore`. */
 export interface SessionStoreOptions {
-  /** Keeps the sessions of several services apart. The keys are `_sessions/NAME/ID`. Default `"default"`. */
+  /** A name that separates this service's sessions from those of other services. The keys are `_sessions/NAME/ID`. Default `"default"`. */
   readonly name?: string | undefined;
   /** Lifetime in milliseconds of a session whose cookie has no expiry date. Default 86,400,000 (a day). */
   readonly ttlMs?: number | undefined;
@@ -34,14 +34,14 @@ export interface SessionStore {
   compareAndSet(id: string, generation: string, session: object, callback?: Callback): void;
   touch(id: string, session: object, callback?: Callback): void;
   destroy(id: string, callback?: Callback): void;
-  /** Returns each session with its `id`. This method and `length` read all sessions. */
+  /** Passes all sessions to `callback`, each with its `id`. Like `length`, this method reads every stored session. */
   all(callback: Callback<never[]>): void;
   length(callback: Callback<number>): void;
   clear(callback?: Callback): void;
 }
 
 /**
- * Returns a store for express-session, whose module is the second argument. Throws `RAFT_INVALID_OPTION`.
+ * Returns a store for express-session. Pass the express-session module as the second argument. Throws `RAFT_INVALID_OPTION`.
  *
  * ```ts
  * app.use(session({ store: sessionStore(db, session), secret, resave: false, saveUninitialized: false }));

@@ -29,7 +29,7 @@ const WARN_EVERY_MS = 10_000;
 
 /** Options for `socketIoAdapter`. */
 export interface SocketIoAdapterOptions {
-  /** Keeps the servers of several services apart. The channel is `socket.io/NAME`. Default `"default"`. */
+  /** A name that separates this service's servers from those of other services. The channel is `socket.io/NAME`. Default `"default"`. */
   readonly name?: string | undefined;
 }
 

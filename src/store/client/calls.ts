@@ -36,7 +36,7 @@ import { loopOf } from "./event-loop.ts";
 export interface KvRead<Value = KvValue> extends Lifetime {
   /** The result reflects all writes up to this log index. */
   readonly index: LogIndex;
-  /** `undefined` if the key does not exist. */
+  /** The value of the key, or `undefined` if the key does not exist. */
   readonly value: Value | undefined;
   /** Log index of the key's last write, or `undefined` if the key does not exist. */
   readonly modifiedIndex: LogIndex | undefined;

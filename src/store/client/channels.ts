@@ -40,7 +40,7 @@ export interface KvChannel<Data = KvValue> {
    * arrive in the order of the calls, which need not await each other. A message can arrive out of order only if its call rejects with the
    * `outcome` `"unknown"`.
    *
-   * Rejects like a write, with `RAFT_TOO_LARGE`, and with `RAFT_OVERLOADED` if messages of 8 MiB are waiting in this client.
+   * Rejects like a write, with `RAFT_TOO_LARGE`, and with `RAFT_OVERLOADED` if a total of 8 MiB of messages is waiting in this client.
    */
   publish(data: Data): Promise<void>;
   /**

@@ -89,9 +89,9 @@ import type { KvEntry } from "../protocol/results.ts";
 /** Options of a client of the store. */
 export interface KvClientOptions extends Omit<ClientOptions, "stateMachine"> {
   /**
-   * TTL in milliseconds of this client's lease, from 2,000 to 86,400,000 (24 hours). Default 15,000. The locks, elections and
-   * registrations of the client belong to this lease. If the process dies, they end after this time. If the cluster is unavailable for
-   * about as long, the client loses them.
+   * TTL in milliseconds of this client's lease, from 2,000 to 86,400,000 (24 hours). Default 15,000. The locks, elections and registrations
+   * of the client belong to this lease. If the process dies, the lease ends after this time. The client also loses the lease if the cluster
+   * is unavailable for about as long.
    */
   readonly leaseTtlMs?: number | undefined;
   /**
@@ -268,7 +268,7 @@ export class KvClient implements AsyncDisposable {
    * Adds `by`, a safe integer, to the value of a key. A key that does not exist counts as 0. The `status` is
    * `"wrong-type"` if the current value is not a safe integer, and `"too-large"` if the sum would not be one.
    *
-   * With `ttlMs`, a key that this call creates expires. Later increments do not extend its lifetime, so it counts within a window:
+   * `ttlMs` applies only if this call creates the key. Later increments do not extend the lifetime, so you can count within a time window:
    *
    * ```ts
    * const { value = Infinity, expiresInMs } = await db.increment(`requests/${user}`, 1, { ttlMs: 60_000 });
@@ -500,7 +500,7 @@ export class KvClient implements AsyncDisposable {
   }
 
   /**
-   * Returns a queue. Its workers, in any process, run the jobs that are added to it. Throws `RAFT_INVALID_OPTION`.
+   * Returns a queue. Add jobs with `enqueue`, and run them in any process with `work`. Throws `RAFT_INVALID_OPTION`.
    *
    * ```ts
    * await db.queue("mail").enqueue({ order: 7 });
@@ -633,7 +633,7 @@ export class KvClient implements AsyncDisposable {
     return this.#client.changeMembers(change, options);
   }
 
-  /** Cancels the change of the members that is in progress; see `RaftClient.cancelMemberChange`. */
+  /** Cancels the membership change in progress; see `RaftClient.cancelMemberChange`. */
   cancelMemberChange(options?: CallOptions): Promise<MembersChanged> {
     return this.#client.cancelMemberChange(options);
   }

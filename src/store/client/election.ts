@@ -32,7 +32,7 @@ export interface ElectionCallOptions {
 
 /** The leadership of this client. */
 export interface Leader {
-  /** The fencing token, like that of a lock. It is higher than the tokens of all earlier leaders. */
+  /** The fencing token, which is higher than the tokens of all earlier leaders. Use it like `HeldLock.token`. */
   readonly token: LogIndex;
   /** Aborts when the leadership is lost, or when the `signal` of `run` aborts. */
   readonly signal: AbortSignal;

@@ -22,8 +22,8 @@ export interface KvLease extends AsyncDisposable {
   /** Log index of the grant. It identifies the lease. */
   readonly id: LogIndex;
   /**
-   * Aborts if the lease is lost, because it could not be renewed for 90 % of its TTL or the client was closed. The reason is a
-   * `RaftError` with the code `RAFT_LOST`.
+   * Aborts if the lease is lost, for example because it was revoked, it could not be renewed for 90 % of its TTL, or the client was closed.
+   * The reason is a `RaftError` with the code `RAFT_LOST`.
    */
   readonly signal: AbortSignal;
   /**

@@ -29,9 +29,9 @@ export interface KvListedQueue extends Omit<QueueStatus, keyof QueueSettings> {
   readonly maxAttempts: number;
   readonly backoff: { readonly baseMs: number; readonly maxMs: number };
   readonly maxRunning: number;
-  /** `undefined` if there is no limit. */
+  /** The queue's rate limit: at most `max` attempts start within `perMs` milliseconds. `undefined` if there is no limit. */
   readonly rateLimit: { readonly max: number; readonly perMs: number } | undefined;
-  /** `undefined` if there is no limit. */
+  /** Maximum duration of an attempt in milliseconds, or `undefined` if there is no limit. */
   readonly attemptTimeoutMs: number | undefined;
   readonly keep: { readonly jobs: number; readonly bytes: number; readonly ageMs: number };
 }

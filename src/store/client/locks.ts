@@ -59,18 +59,18 @@ export class KvLock {
   }
 
   /**
-   * Waits until this client gets the lock. Requests are served in the order of their arrival, so a client that requests a lock twice
-   * waits for itself.
+   * Waits until this client gets the lock. Requests are served in the order of their arrival. Locks are not reentrant: a second request
+   * from the same client waits like any other request.
    *
-   * By default the call waits as long as the lock is taken, and rejects with `RAFT_TIMEOUT` only if the cluster does not answer within
-   * the client's `timeoutMs`. Rejects with `RAFT_LOST` if the client could not keep its place, because the cluster was unavailable for
+   * By default the call waits as long as the lock is taken, and rejects with `RAFT_TIMEOUT` only if the cluster does not answer within the
+   * client's `timeoutMs`. Rejects with `RAFT_LOST` if the client could not keep its place in line, because the cluster was unavailable for
    * too long. After any error, the client neither holds the lock nor waits for it.
    */
   acquire(options?: CallOptions): Promise<HeldLock> {
     return this.#acquire(options);
   }
 
-  /** Returns the lock if it is free, or `undefined` if it is taken. Rejects like `acquire`. */
+  /** Acquires the lock if it is free. Resolves with `undefined` instead of waiting if the lock is taken. Rejects like `acquire`. */
   async tryAcquire(options: CallOptions = {}): Promise<HeldLock | undefined> {
     checkOptions(options, callRules);
     return this.#requests.request(this.#lock, false, options);
@@ -103,7 +103,7 @@ export class KvLock {
   }
 }
 
-/** A lock or a permit of a semaphore, until it is released or lost. */
+/** A lock or a semaphore permit that this client holds. It is valid until it is released or lost. */
 export interface HeldLock extends AsyncDisposable {
   /**
    * The fencing token: the log index of the grant. Pass it with every read and write, and let the resource reject a token that is lower
@@ -111,8 +111,8 @@ export interface HeldLock extends AsyncDisposable {
    */
   readonly token: LogIndex;
   /**
-   * Aborts if the lock is lost, because its lease could not be renewed for 90 % of the TTL or the client was closed. The reason is a
-   * `RaftError` with the code `RAFT_LOST`.
+   * Aborts if the lock is lost, for example because its lease was revoked, the lease could not be renewed for 90 % of the TTL, or the
+   * client was closed. The reason is a `RaftError` with the code `RAFT_LOST`.
    */
   readonly signal: AbortSignal;
   /**

@@ -186,7 +186,7 @@ export function prefixOf(service: string, address: string = ""): string {
   return `${PREFIX}${service}/`;
 }
 
-/** Follows the instances of a service. */
+/** A view of a service's instances that stays up to date. `KvClient.service` creates it. */
 export class KvService implements Disposable {
   readonly #cache: Cache;
   readonly #prefix: string;
@@ -203,7 +203,7 @@ export class KvService implements Disposable {
     this.#random = random;
   }
 
-  /** The current instances by address. Keys whose value is not a load are left out. */
+  /** The current instances by address. Registry keys with an invalid address or load are ignored. */
   get instances(): ReadonlyMap<string, ServiceInstance> {
     const instances = new Map<string, ServiceInstance>();
     for (const [key, load] of this.#cache) {
@@ -215,8 +215,8 @@ export class KvService implements Disposable {
   }
 
   /**
-   * Returns the less loaded of two random instances, or `undefined` if the service has no instance. Always picking the least loaded
-   * instance would send it the requests of all clients until it reports a higher load.
+   * Returns the less loaded of two random instances, or `undefined` if the service has no instance. The random choice keeps clients from
+   * all picking the same instance between two load reports.
    */
   pick({ except }: PickOptions = {}): ServiceInstance | undefined {
     const instances = [...this.instances.values()].filter(

@@ -27,11 +27,11 @@ import type { KvEvent } from "./watch.ts";
 export interface TableWatchOptions {
   /** The only key to watch. Cannot be combined with `prefix`. */
   readonly key?: string | undefined;
-  /** The beginning of all keys to watch. */
+  /** Watches only the keys that start with this prefix. */
   readonly prefix?: string | undefined;
-  /** See `WatchOptions`. */
+  /** The `index` of an earlier event, after which the watch resumes. See `WatchOptions`. */
   readonly after?: LogIndex | undefined;
-  /** See `WatchOptions`. */
+  /** Whether `"state"` events contain the current keys and values. Default `true`. See `WatchOptions`. */
   readonly state?: boolean | undefined;
   /** Ends the watch, without an error. */
   readonly signal?: AbortSignal | undefined;

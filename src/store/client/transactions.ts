@@ -34,8 +34,8 @@ import { pause } from "../../raft/util/scope.ts";
 import { expiryIn } from "../protocol/keys.ts";
 
 /**
- * Writes that take effect together when the function has returned, or not at all. All methods throw `RAFT_INVALID_COMMAND` if an argument is
- * invalid.
+ * Writes that take effect together after your transaction function or job handler has returned, or not at all. All methods throw
+ * `RAFT_INVALID_COMMAND` if an argument is invalid.
  */
 export interface TransactionWrites {
   /** Sets the value of a key. Without an `expiry`, the key becomes permanent. */
@@ -44,9 +44,9 @@ export interface TransactionWrites {
   delete(key: string): void;
   /** Appends to a string or to bytes, or creates the key. The writes fail if the value has another type or becomes too long. */
   append(key: string, value: string | Uint8Array): void;
-  /** Adds `by`, a safe integer, to the value of a key, or to 0 if it does not exist. `ttlMs` applies only if this creates the key. */
+  /** Adds `by`, a safe integer, to the value of a key. A missing key counts as 0. `ttlMs` applies only if this call creates the key. */
   increment(key: string, by?: number, expiry?: Pick<Expiry, "ttlMs">): void;
-  /** Adds a job to a queue, like `KvQueue.enqueue`. Returns its id. */
+  /** Adds a job to a queue, like `KvQueue.enqueue`. Returns the job's id. */
   enqueue<Data extends Writable<Data>>(
     queue: QueueOf<Data> | string,
     data: Data,
@@ -58,7 +58,7 @@ export interface TransactionWrites {
     data: Data,
     options?: MessageOptions,
   ): string;
-  /** Returns the writes to a table. */
+  /** Returns typed `put` and `delete` methods that write to `table` as part of this transaction. */
   table<Value, Input>(table: KvTable<Value, Input>): TableWrites<Input>;
 }
 
@@ -152,7 +152,7 @@ export class CollectedWrites implements TransactionWrites {
 }
 
 /**
- * The store as the function of a transaction sees it. Each call sees the calls before it. The writes take effect together when the
+ * The `tx` argument of a transaction function. Each call sees the writes of earlier calls on `tx`. The writes take effect together when the
  * function has returned, or not at all. If `append` or `increment` is impossible, the transaction rejects with `RAFT_INVALID_COMMAND`.
  */
 export interface TransactionClient extends TransactionWrites {
@@ -161,7 +161,7 @@ export interface TransactionClient extends TransactionWrites {
    * `increment` do not count as reads.
    */
   get(key: string): Promise<KvValue | undefined>;
-  /** Returns a table, with the type of its values. */
+  /** Returns typed `get`, `put` and `delete` methods that access `table` as part of this transaction. */
   table<Value, Input>(table: KvTable<Value, Input>): TableInTransaction<Value, Input>;
 }
 

@@ -32,8 +32,8 @@ export type WatchOptions = (
   | { readonly prefix: string; readonly key?: undefined }
 ) & {
   /**
-   * The `index` of an earlier event of the same cluster. The watch continues after it, without the state. If the member no longer has
-   * all changes since then, the watch begins with the state.
+   * The `index` of an earlier event of the same cluster. The watch resumes after that event, without an initial `"state"` event. If the
+   * member no longer has all changes since then, the watch begins with a `"state"` event anyway.
    */
   readonly after?: LogIndex | undefined;
   /**

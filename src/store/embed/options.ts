@@ -54,11 +54,14 @@ export interface EmbedOptions
    */
   readonly peers?: string | Readonly<Record<string, string>> | undefined;
   /**
-   * Name of this member. Default: `QUORATE_ID`, or else the only peer that has the name or an address of this machine. In a cluster of
-   * one, `"n1"`.
+   * Name of this member. Default: `QUORATE_ID`, or else the one entry in `peers` that matches this host's name or one of its IP addresses.
+   * In a single-member cluster, the default is `"n1"`.
    */
   readonly id?: string | undefined;
-  /** `host:port` at which the others reach this member. Default: the address in `peers`. In a cluster of one, a free port on loopback. */
+  /**
+   * The `host:port` at which peers and clients reach this member. Default: this member's address in `peers`, or a free loopback port in a
+   * single-member cluster.
+   */
   readonly address?: string | undefined;
   /** Whether the member asks to join if its peers already form a cluster that does not include it. Default `false`. */
   readonly join?: boolean | undefined;
@@ -86,9 +89,12 @@ export interface EmbedOptions
   readonly maxHeapBytes?: number | undefined;
   /** Receives the log lines of the member, in the process that runs it. By default they are written to standard error. */
   readonly logger?: Logger | undefined;
-  /** A storage instead of `data`. The state is then kept in memory. Needs `thread: false`. A member that fails is not started again. */
+  /**
+   * A custom storage to use instead of the `data` folder. The store's state is then kept in memory, and the member is not restarted after a
+   * failure. Requires `thread: false`.
+   */
   readonly storage?: Storage | undefined;
-  /** A transport instead of TCP. Needs `link` and `thread: false`. A member that fails is not started again. */
+  /** A custom transport to use instead of TCP. The member is then not restarted after a failure. Requires `link` and `thread: false`. */
   readonly transport?: Transport | undefined;
   /** The client's link to the members. Set it if you pass your own `transport`. */
   readonly link?: ClientLink | undefined;

@@ -27,8 +27,8 @@ import { serveInThread } from "./start-thread.ts";
  */
 export interface MemberEvents extends Pick<RaftNodeEvents, "role" | "leader" | "members"> {
   /**
-   * An error that a restart cannot cure has stopped the member in this process. Without a listener, it is logged. The process continues as a
-   * client of the other members.
+   * The member in this process has stopped with an error that a restart cannot fix. Without a listener, the error is logged. The process
+   * continues as a client of the other members.
    */
   error: [failure: RaftError];
 }

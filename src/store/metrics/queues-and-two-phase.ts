@@ -20,7 +20,8 @@ const STATES = ["waiting", "delayed", "running", "dead"] as const;
 
 /**
  * Returns the job counts of up to 1000 queues in the Prometheus text format. Append the result to `Metrics.text()`. `member` must run
- * `kvStore`. Only the leader reports them, so that a sum over all members counts each job once. Rejects like `RaftNode.read`.
+ * `kvStore`. Members other than the leader return an empty string, so that a sum over all members counts each job once. Rejects like
+ * `RaftNode.read`.
  *
  * If calls would take more than 5% of the member's time, they return a cached result instead. A result is cached for at most 5 seconds.
  */
@@ -67,8 +68,8 @@ const MAX_SOURCES = 1000;
 
 /**
  * Returns the number of transactions of `twoPhase` that are decided but not finished, up to 10,000, and the sources that they wait for. The
- * result has the text format of Prometheus: append it to `Metrics.text()`. `member` must run `kvStore`. Only the leader reports them. Rejects
- * like `RaftNode.read`. Frequent calls share their results, like those of `queueMetrics`.
+ * result has the text format of Prometheus: append it to `Metrics.text()`. `member` must run `kvStore`. Members other than the leader
+ * return an empty string. Rejects like `RaftNode.read`. Frequent calls share their results, like those of `queueMetrics`.
  */
 export const twoPhaseMetrics: MetricsReader = sharedAtLeader(readTwoPhaseMetrics);
 

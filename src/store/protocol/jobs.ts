@@ -515,7 +515,7 @@ export interface DeadLetterList {
 /** A queue with its settings and the numbers of its jobs. */
 export interface QueueStatus extends QueueSettings, QueueCapacity {
   readonly name: string;
-  /** Whether the queue is paused. It also starts no jobs while it has `maxTotalDeadLetters` dead letters. */
+  /** Whether the queue is paused. Even if it is not paused, a queue starts no jobs while it has `maxTotalDeadLetters` dead letters. */
   readonly isPaused: boolean;
   /** Number of jobs that could run now, or that wait for another job with the same key or id. */
   readonly waiting: number;

@@ -51,8 +51,8 @@ export interface Expiry {
   /** The key is deleted when this lease ends. */
   readonly lease?: LeaseReference | undefined;
   /**
-   * Whether an existing key keeps its current lifetime or lease, or stays permanent. If so, `ttlMs` applies only when the write creates the
-   * key.
+   * Whether the write leaves the expiry of an existing key (a TTL, a lease or none) unchanged. If `true`, `ttlMs` applies only when the
+   * write creates the key.
    */
   readonly keepTtl?: boolean | undefined;
 }

@@ -82,7 +82,7 @@ export type LeaseQuery = Variant<typeof leaseQueries>;
 export interface KvListedLease {
   /** The id, for `revokeLease`. */
   readonly id: LogIndex;
-  /** The name of the machine that holds the lease. */
+  /** Host name of the process that holds the lease. */
   readonly host: string;
   /** The id of the process that holds the lease. */
   readonly process: number;
@@ -90,7 +90,7 @@ export interface KvListedLease {
   readonly ttlMs: number;
   /** Number of keys that belong to the lease. */
   readonly keys: number;
-  /** Number of requests of the lease that hold a lock or wait for a lock. */
+  /** Number of lock requests that belong to the lease, both granted and waiting. */
   readonly locks: number;
   /** Number of queue workers that belong to the lease. */
   readonly workers: number;

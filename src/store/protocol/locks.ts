@@ -80,7 +80,7 @@ export type LockQuery = Fields<typeof lockQueries.locks>;
 export interface LockEntry {
   /** The name of the lock. */
   readonly name: string;
-  /** The id of the lease of the client, and the number of the request within this lease. */
+  /** The id of the client's lease. `request` is the number of the request within this lease. */
   readonly lease: LogIndex;
   readonly request: number;
   readonly mode: LockMode;
@@ -94,7 +94,7 @@ export interface LockEntry {
    * the token of the first of them. So a resource that rejects tokens below the last token it saw accepts all current holders.
    */
   readonly token: LogIndex | undefined;
-  /** The machine and the process that hold the lease. */
+  /** Host name of the process that holds the lease. */
   readonly host: string;
   readonly process: number;
 }

@@ -25,7 +25,7 @@ declare const INPUT: unique symbol;
 
 /** The type of the values in a table of a machine. `Input` is the type that its schema accepts. */
 export interface TableDefinition<Value = unknown, Input = Value> {
-  /** This property and the next exist only for type checking. */
+  /** Carries the value type. Like `[INPUT]`, this property exists only for type checking. */
   readonly [VALUE]: Value;
   readonly [INPUT]: Input;
   /** @internal */
@@ -52,7 +52,7 @@ interface TableReader<Value> {
 export interface CommandTable<Value, Input = Value> extends TableReader<Value> {
   /** Stores a copy of the value, or the output of the table's schema. Without an `expiry`, the key becomes permanent. */
   set(key: string, value: Input, expiry?: Omit<Expiry, "lease">): void;
-  /** Has no effect if the key does not exist. */
+  /** Deletes a key. Has no effect if the key does not exist. */
   delete(key: string): void;
 }
 
@@ -66,7 +66,7 @@ export interface QueryTable<Value> extends TableReader<Value> {
 
 /** The functions with which a command adds jobs. The jobs take effect together with the command's writes. */
 export interface CommandJobs {
-  /** Adds a job to a queue. Returns its id. */
+  /** Adds a job to a queue. Returns the job's id. */
   readonly enqueue: <Data extends Writable<Data>>(
     queue: QueueOf<Data> | string,
     data: Data,

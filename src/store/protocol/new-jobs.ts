@@ -27,10 +27,13 @@ declare const RESULT: unique symbol;
 
 declare const OUTPUT: unique symbol;
 
-/** The name of a queue, and the types of the data and the results of its jobs. `Output` is the data that its schema passes to handlers. */
+/**
+ * A queue's name, with the types of its job data and results. `Output` is the type that handlers receive after the schema has parsed the
+ * data.
+ */
 export interface QueueDefinition<Data, Result = unknown, Output = Data> {
   readonly name: string;
-  /** This property and the next two exist only for type checking. */
+  /** Carries the type of the job data. Like `[RESULT]` and `[OUTPUT]`, this property exists only for type checking. */
   readonly [DATA]: (data: Data) => Data;
   readonly [RESULT]: Result;
   readonly [OUTPUT]: Output;
@@ -99,7 +102,7 @@ export function nameOf(queue: Named): string {
   return isObject(queue) && "name" in queue ? queue.name : queue;
 }
 
-/** Options for a job. It is due at once, unless it has either `delayMs` or `at`. */
+/** Options for a job. The job is due at once, unless you set either `delayMs` or `at`. */
 export interface JobOptions {
   /**
    * Identifies the job in its queue. A queue has at most one waiting job per id. If such a job exists, this call replaces its data and

@@ -44,8 +44,8 @@ type StatusForJobs =
 /** The remaining lifetime of a key. */
 export interface Lifetime {
   /**
-   * The rest of the key's lifetime in milliseconds, at least 1. It does not depend on the clock of the caller. It is missing if the key is
-   * permanent or belongs to a lease. It is always missing in format version 1.
+   * The key's remaining lifetime in milliseconds, at least 1, independent of the caller's clock. Missing if the key is permanent or belongs
+   * to a lease, and always missing while the cluster uses format version 1.
    */
   readonly expiresInMs?: number;
 }

@@ -16,16 +16,16 @@ const MAX_TIME = 253_402_300_799_999;
 const name = nameAfter("/2030-01-01T00:00:00.500Z");
 
 const settings = {
-  /** A cron expression, unless the schedule has `everyMs`. Only clients and the leader read it; see `cron.ts`. */
+  /** The cron expression, or `undefined` if the schedule uses `everyMs`. Only clients and the leader parse it. */
   cron: optional(textUpTo(1_000)),
   /** The name of the time zone. Members accept any text here, because time zone data differs between versions of Node. */
   timeZone: textUpTo(1_000),
   queue: queueRule,
   /** The data of each job. */
   data: dataRule,
-  /** "skip": an occurrence adds no job while the previous job has not ended. */
+  /** What an occurrence does if the previous job has not ended: `"skip"` adds no job, and `"allow"` adds a job anyway. */
   overlap: oneOf("skip", "allow"),
-  /** Maximum delay in milliseconds with which a missed occurrence still adds a job. */
+  /** Maximum time in milliseconds by which an occurrence can be late and still add a job. Values below a minute count as a minute. */
   catchUpMs: integer(0, MAX_DELAY_MS),
   /** Interval in milliseconds. The schedule occurs whenever the time since 1970 is a multiple of the interval. */
   everyMs: optional(integer(1_000, MAX_DELAY_MS)),

@@ -27,8 +27,8 @@ interface StoredText {
 export const MAX_KEY_LENGTH = 1024;
 
 /**
- * Maximum length of a value, in bytes or UTF-16 code units. The length of an array or an object is that of its JSON text, with bytes in base64.
- * An `append` that would exceed it returns `too-large`.
+ * Maximum length of a value, in bytes or UTF-16 code units. The length of an array or an object is that of its JSON text, with bytes in
+ * base64. An `append` that would exceed this limit returns `too-large`.
  */
 export const MAX_VALUE_LENGTH: number = 1024 * 1024;
 

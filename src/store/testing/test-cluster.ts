@@ -39,8 +39,8 @@ export interface TestClusterOptions extends Pick<KvStoreOptions, "commandTimeout
   /** The date at which the cluster starts, for tests of schedules. Default: the current one. */
   readonly now?: Date | undefined;
   /**
-   * Maximum real time in milliseconds for which `advance` waits for running handlers, from 0 to 3,600,000. After that they count as hanging,
-   * and time passes while they run. Default 1000.
+   * Maximum real time in milliseconds for which `advance` waits for running handlers, from 0 to 3,600,000. After that, `advance` moves the
+   * cluster's time forward even though the handlers are still running. Default 1000.
    */
   readonly handlerWaitMs?: number | undefined;
 }
@@ -73,8 +73,8 @@ export interface TestCluster extends KvClient {
 /** Another instance of a service in a test cluster. */
 export interface TestInstance extends KvClient {
   /**
-   * Ends this client like a process that dies: it releases nothing, and the attempts of its jobs fail. Its signals abort, and its calls reject
-   * with `RAFT_STOPPED`. Resolves when the cluster has ended its leases, which takes no time here.
+   * Simulates a crash of this client's process: the client releases nothing, and its running job attempts fail. Its signals abort, and its
+   * calls reject with `RAFT_STOPPED`. Resolves when the cluster has ended the client's leases; you do not need to call `advance` for that.
    */
   crash(): Promise<void>;
 }

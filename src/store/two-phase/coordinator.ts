@@ -120,16 +120,18 @@ export class KvTwoPhase<Sources extends TwoPhaseSources = TwoPhaseSources> {
   }
 
   /**
-   * Calls a function once, and commits all changes that it has prepared. After the decision, the call does not reject, and ignores `signal`.
+   * Calls a function once, and commits all changes that it has prepared. Once the decision to commit is stored, the call does not reject,
+   * and ignores `signal`.
    *
-   * The function must return within `timeoutMs`. If this process dies, the changes keep their locks for up to that time. Three steps
-   * follow: the decision, the commits, and the deletion of the record. Each step gets the remaining time, but at least 2 seconds.
+   * The function must return within `timeoutMs`. If this process dies, the changes keep their locks for up to that time. After the function
+   * returns, three steps follow: storing the decision, committing in the sources, and deleting the transaction's record. Each step gets the
+   * remaining time, but at least 2 seconds.
    *
-   * If the `outcome` of an error is `"rejected"`, nothing is committed, now or later. If it is `"unknown"`, the cluster has not answered
-   * the decision, and recovery commits all changes or none. The call rejects like a store transaction. If the function throws or a source
-   * fails to prepare, it rejects with `RAFT_NOT_PREPARED`, and the original error is the `cause`. This code has the outcome `"unknown"`
-   * only if a source may have committed its change by itself. Either the source has reported this, or it has begun its work and has not
-   * answered within 2 seconds after `tx.signal` aborted.
+   * If the `outcome` of an error is `"rejected"`, nothing is committed, now or later. If it is `"unknown"`, the cluster has not confirmed
+   * that it stored the decision, and recovery commits all changes or none. The call rejects like a store transaction. If the function
+   * throws or a source fails to prepare, it rejects with `RAFT_NOT_PREPARED`, and the original error is the `cause`. This code has the
+   * outcome `"unknown"` only if a source may have committed its change by itself. Either the source has reported this, or it has begun its
+   * work and has not answered within 2 seconds after `tx.signal` aborted.
    */
   async run<Value>(
     run: (tx: TwoPhaseTransaction<Sources>) => Value | Promise<Value>,

@@ -18,7 +18,7 @@ import { warningEvery } from "../../raft/util/logging.ts";
 export interface RecoverOptions {
   /** Ends the recovery. */
   readonly signal?: AbortSignal | undefined;
-  /** Time in milliseconds between two rounds, from 1 up to an hour. The first one starts at once. Default 2000. */
+  /** Time in milliseconds between two recovery rounds, from 1 up to an hour. The first round starts at once. Default 2000. */
   readonly intervalMs?: number | undefined;
 }
 

@@ -21,7 +21,10 @@ export interface TwoPhaseSource<Connection = unknown> {
     signal: AbortSignal,
     timeoutMs?: number,
   ): Promise<unknown>;
-  /** Commits a change. Resolves once no prepared change has this id, even if there never was such a change. Otherwise rejects. */
+  /**
+   * Commits the prepared change with this id. Must resolve once the change is no longer prepared, even if the id is unknown. Must reject if
+   * the change may still be prepared.
+   */
   commit(id: string, signal?: AbortSignal): Promise<unknown>;
   /** Discards a change. Resolves and rejects like `commit`. */
   abort(id: string, signal?: AbortSignal): Promise<unknown>;

@@ -20,7 +20,7 @@ export interface LogRange {
   readonly limit: number;
 }
 
-/** The state that a member would start with, and entries of its log. */
+/** The result of `readLog`: the state that the member would start with, and the selected log entries. */
 export interface LogContent {
   readonly id: string;
   readonly clusterId: string;
@@ -63,8 +63,9 @@ export interface LogVerdict {
 }
 
 /**
- * Returns everything that is intact in the folder of a `fileStorage`. Commands of the key-value store are decoded. Rejects with
- * `RAFT_LOCKED` while the member runs, and with `RAFT_FORMAT_VERSION` if another version has written the log.
+ * Reads the stored state and a range of log entries from the folder of a `fileStorage`, leaving out damaged records. Commands of the
+ * key-value store are decoded. Rejects with `RAFT_LOCKED` while the member runs, and with `RAFT_FORMAT_VERSION` if another version has
+ * written the log.
  */
 export function readLog(path: string, { from, limit }: LogRange): Promise<LogContent> {
   return inspect(path, async (found) => {

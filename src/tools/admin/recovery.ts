@@ -38,7 +38,7 @@ export async function foundCluster(
 
 /** The member to which a storage belongs. */
 export interface SurvivorIdentity extends Omit<Founder, "address"> {
-  /** The name of its state machine, or "unnamed". */
+  /** The name of the member's state machine, or "unnamed". */
   readonly stateMachine: string;
 }
 
@@ -58,8 +58,8 @@ export class Survivor {
   }
 
   /**
-   * Returns the survivor whose log has all committed entries that still exist. `survivors` must not be empty. `lost` has the ids of all
-   * other members, or is `"all"` if the storages are older copies. Throws `RAFT_RECOVERY_REFUSED` if the survivors belong to different
+   * Returns the survivor whose log has all committed entries that still exist. `survivors` must not be empty. As `lost`, pass the ids of
+   * all other members, or `"all"` if the storages are older copies. Throws `RAFT_RECOVERY_REFUSED` if the survivors belong to different
    * clusters. If `lost` is a list, it also throws when the survivors can still elect a leader, or when a member is in neither list.
    */
   static mostRecent(survivors: readonly Survivor[], lost: readonly string[] | "all"): Survivor {

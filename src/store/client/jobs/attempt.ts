@@ -38,14 +38,14 @@ export interface KvJob<Data = unknown> {
    */
   readonly signal: AbortSignal;
   /**
-   * Makes the job a dead letter when the handler has returned or thrown: it does not run again. The writes of the handler have no effect. Reasons are
-   * cut after 1,000 characters.
+   * Marks the job as a dead letter, so that it is not retried. This takes effect when the handler returns or throws, and the handler's
+   * writes are discarded. `reason` is truncated to 1,000 characters.
    */
   deadLetter(reason: string): NoResult;
   /**
-   * Runs the job again `delayMs` milliseconds (0 to 100 years) after the handler has returned or thrown, for example if a service has asked for
-   * a pause. This attempt does not count, later jobs with the same key keep waiting, and the writes of the handler have no effect. Throws
-   * `RAFT_INVALID_OPTION`.
+   * Runs the job again `delayMs` milliseconds (0 to 100 years) after the handler has returned or thrown, for example if a service has asked
+   * for a pause. This attempt does not count towards `maxAttempts`, later jobs with the same key keep waiting, and the writes of the
+   * handler have no effect. Throws `RAFT_INVALID_OPTION`.
    */
   retryAfter(delayMs: number): NoResult;
   /**

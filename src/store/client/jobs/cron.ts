@@ -25,7 +25,7 @@ import type { QueueOptions, WorkOptions } from "./queue.ts";
 import { checkName, checkZoneOfInterval, scheduleRules, setSchedule } from "./schedules.ts";
 import type { ScheduleOptions } from "./schedules.ts";
 
-/** Options for `cron`. They mean the same as for a schedule, a queue and a worker. */
+/** Options for `cron`. Each option has the same meaning as in `ScheduleOptions`, `QueueOptions` or `WorkOptions`. */
 export interface CronOptions
   extends
     Pick<ScheduleOptions, "timeZone" | "overlap" | "catchUpMs">,

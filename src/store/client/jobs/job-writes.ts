@@ -9,7 +9,7 @@ import type { Call } from "../machines.ts";
 import { CollectedWrites } from "../transactions.ts";
 import type { TransactionWrites } from "../transactions.ts";
 
-/** The writes of a handler. They take effect together with the end of its job, or not at all. */
+/** The `tx` argument of a job handler. Its writes take effect atomically when the job is recorded as done, or not at all. */
 export interface JobWrites extends TransactionWrites {
   /**
    * Returns the commands of a machine. A handler can call one command, which runs after the handler has returned and before the handler's

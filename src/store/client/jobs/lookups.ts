@@ -19,7 +19,10 @@ import type { ClientLeases } from "../leases.ts";
 /** A job as `get` and `list` return it. */
 export interface KvJobInfo<Data = unknown, Result = unknown> {
   readonly id: string;
-  /** `"delayed"`: the job is not due yet, or waits for its next attempt. `"dead"`: a dead letter. `"undone"`: a saga that was undone. */
+  /**
+   * The state of the job. `"delayed"`: the job is not due yet, or waits for its next attempt. `"dead"`: the job is a dead letter.
+   * `"undone"`: the job is a saga whose steps were undone.
+   */
   readonly state: JobState;
   readonly data: Data;
   readonly key: string | undefined;
@@ -35,7 +38,7 @@ export interface KvJobInfo<Data = unknown, Result = unknown> {
   readonly resultProblem: string | undefined;
   /** The reason of the last failure, even if a later attempt has succeeded. For a saga that was undone: at which step it stopped, and why. */
   readonly error: string | undefined;
-  /** The stack of the error of the last failed attempt, if its handler has thrown one. It has at most 2,000 characters. */
+  /** The stack trace from the last failed attempt, if the handler threw an error. It has at most 2,000 characters. */
   readonly stack: string | undefined;
   /** The last five failed attempts since the job was added or redriven, the oldest first. */
   readonly failures: readonly { readonly at: Date; readonly error: string }[];
@@ -43,7 +46,7 @@ export interface KvJobInfo<Data = unknown, Result = unknown> {
   readonly addedAt: Date | undefined;
   /** When a delayed job becomes due, or when a waiting job became due. */
   readonly dueAt: Date | undefined;
-  /** The start of the attempt that is running or has finished the job. */
+  /** When the current attempt started. For a finished job, this is the start of its last attempt. */
   readonly startedAt: Date | undefined;
   /** When the job has finished or become a dead letter. */
   readonly endedAt: Date | undefined;

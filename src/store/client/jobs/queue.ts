@@ -66,15 +66,15 @@ export interface QueueOptions {
   /** Maximum number of waiting and delayed jobs, from 1 to 10,000,000. A full queue refuses new jobs. Default 100,000. */
   readonly maxWaiting?: number | null | undefined;
   /**
-   * A group stops starting jobs when it has this many dead letters, from 1 to 100,000. All jobs without a group count as one group. Default
-   * 1,000.
+   * Number of dead letters at which a group (see `JobOptions.group`) stops starting jobs, from 1 to 100,000. All jobs without a group count
+   * as one group. Default 1,000.
    */
   readonly maxDeadLetters?: number | null | undefined;
-  /** The queue stops starting jobs when it has this many dead letters in total, from 1 to 1,000,000. Default: 10 x `maxDeadLetters`. */
+  /** Total number of dead letters at which the whole queue stops starting jobs, from 1 to 1,000,000. Default: 10 x `maxDeadLetters`. */
   readonly maxTotalDeadLetters?: number | null | undefined;
   /**
-   * At most `max` attempts start within any `perMs` milliseconds (up to 100 years), on all workers together. Starts from before the limit was set
-   * do not count. Default: no limit.
+   * At most `max` attempts start within any `perMs` milliseconds (up to 100 years), on all workers together. Attempts that started before
+   * the limit was set do not count. Default: no limit.
    */
   readonly rateLimit?: { readonly max: number; readonly perMs: number } | null | undefined;
   /** Maximum duration of an attempt in milliseconds, from 1 up to 100 years. An attempt that takes longer has failed. Default: no limit. */
@@ -96,10 +96,13 @@ export interface QueueOptions {
     | undefined;
 }
 
-/** Options for `enqueue`. `timeoutMs` limits the call, and `attemptTimeoutMs` each attempt of the job. */
+/** Options for `enqueue`. `timeoutMs` limits the call, and `attemptTimeoutMs` limits each attempt of the job. */
 export interface EnqueueOptions extends JobOptions, CallOptions {}
 
-/** The new time of a job: in `delayMs` milliseconds, or `at` a moment on the clock of the leader. */
+/**
+ * Options for `reschedule`. Set the job's new due time with either `delayMs` (milliseconds from now) or `at` (a date on the leader's
+ * clock).
+ */
 export type RescheduleOptions = CallOptions &
   ({ readonly delayMs: number } | { readonly at: Date });
 
@@ -132,7 +135,7 @@ export interface KvQueueStatus {
   readonly isPaused: boolean;
 }
 
-/** A job that has failed for the last time. */
+/** A job that has failed and is no longer retried. Use `KvQueue.redrive` to run it again. */
 export interface KvDeadLetter<Data = unknown> {
   readonly id: string;
   readonly data: Data;
@@ -271,8 +274,8 @@ export class KvQueue<Data = unknown, Result = unknown, Output = Data> {
   }
 
   /**
-   * Changes the time of a job that is waiting or delayed, also between two attempts. `{ delayMs: 0 }` makes it due now. Returns false if there is
-   * no such job, for example because it is running or has ended.
+   * Changes the due time of a waiting or delayed job, including a job that waits for a retry. `{ delayMs: 0 }` makes the job due now.
+   * Returns false if there is no such job, for example because it is running or has ended.
    */
   async reschedule(id: string, options: RescheduleOptions): Promise<boolean> {
     checkOptions(options, { ...callRules, delayMs: anything, at: anything });
@@ -310,8 +313,8 @@ export class KvQueue<Data = unknown, Result = unknown, Output = Data> {
   }
 
   /**
-   * Waits until a job is done, and returns the value of its handler. By default, there is no time limit. If the id is reused, the result
-   * comes from the last job that was added before the call, or from a later job.
+   * Waits until a job is done, and resolves with the handler's return value. By default, there is no time limit. If the id is reused, the
+   * result comes from the last job that was added before the call, or from a later job.
    *
    * Rejects with `RAFT_JOB_FAILED` if the job is a dead letter, was cancelled or was undone. Rejects with `RAFT_UNKNOWN_JOB` if `get` would
    * not find the job, and with `RAFT_NO_RESULT` if the handler's value was not plain data of at most 16 KiB. Also rejects like a read, and

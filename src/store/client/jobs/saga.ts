@@ -25,9 +25,12 @@ import { jsonFrom } from "../../protocol/new-jobs.ts";
 export interface SagaContext {
   /** The id of the job and the name of the step, for logs. A later job can have the same id. */
   readonly id: string;
-  /** A UUID that only this step of this job has. It is the same in all attempts, and for `undo`. */
+  /**
+   * A UUID that is unique to this step of this job. It is the same in all attempts of `run` and `undo`. Pass it to other services, so that
+   * they recognize a repeated call.
+   */
   readonly idempotencyKey: string;
-  /** Like `KvJob.signal`. */
+  /** Aborts if the attempt ends while the step is still running. See `KvJob.signal` for the reasons. */
   readonly signal: AbortSignal;
   /** The values that the earlier steps have returned, by name. Reading an unrecorded value throws `RAFT_NO_RESULT`. */
   readonly results: Readonly<Record<string, unknown>>;
@@ -52,7 +55,10 @@ export interface SagaStep<Data = unknown> {
    * succeeds.
    */
   readonly run: (data: Data, context: SagaContext) => unknown;
-  /** Undoes the step, even if it was interrupted or has not had any effect yet. It is retried like a job. Default: there is nothing to undo. */
+  /**
+   * Undoes the step. The function must also work if `run` was interrupted or has had no effect yet. It is retried like a job. Omit it if
+   * there is nothing to undo.
+   */
   readonly undo?: ((data: Data, context: SagaContext) => unknown) | undefined;
 }
 

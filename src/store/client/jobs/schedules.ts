@@ -19,8 +19,8 @@ import { dataFor, nameOf } from "../../protocol/new-jobs.ts";
 import type { Named, QueueOf } from "../../protocol/new-jobs.ts";
 
 /**
- * A schedule, which adds a job to a queue at each occurrence. `data` is the data of each job: plain data of at most 16 KiB. Its default is `{}`
- * if `queue` is a name.
+ * A schedule, which adds a job to a queue at each occurrence. `data` is the data of each job: plain data of at most 16 KiB. `data` defaults
+ * to `{}` if `queue` is a string.
  */
 export type ScheduleOptions<Data = KvValue> = ScheduleTimes &
   (
@@ -32,19 +32,22 @@ export type ScheduleOptions<Data = KvValue> = ScheduleTimes &
 interface ScheduleTimes extends CallOptions {
   /**
    * A cron expression with five fields: minute, hour, day of month, month and day of week. For example, `"30 2 * * MON-FRI"` occurs at 2:30
-   * from Monday to Friday. With six fields, the first is the second. See docs/guides/cron.md for `@daily`, `L`, `#` and `?`. If neither day
-   * field begins with `*` or `?`, a day needs to match only one of the two fields.
+   * from Monday to Friday. An optional sixth field at the start gives the seconds. See docs/guides/cron.md for `@daily`, `L`, `#` and `?`.
+   * If neither day field begins with `*` or `?`, a day needs to match only one of the two fields.
    */
   readonly cron?: string | undefined;
   /** Interval in milliseconds, at least 1,000, as an alternative to `cron`. Occurrences fall on multiples of the interval since 1970. */
   readonly everyMs?: number | undefined;
   /** The name of the time zone of `cron`, such as `"Europe/Berlin"`. Default `"UTC"`. */
   readonly timeZone?: string | undefined;
-  /** With `"skip"`, an occurrence adds no job while the previous job is waiting or running. With `"allow"`, it always does. Default `"skip"`. */
+  /**
+   * With `"skip"`, an occurrence adds no job while the previous job is waiting or running. With `"allow"`, an occurrence adds a job
+   * regardless. Default `"skip"`.
+   */
   readonly overlap?: "skip" | "allow" | undefined;
   /**
-   * Maximum age in milliseconds of a missed occurrence that still adds a job after the cluster was unavailable. Only the latest missed
-   * occurrence counts. Default 3,600,000 (an hour). An occurrence that is less than a minute late always adds a job.
+   * Maximum time in milliseconds by which an occurrence can be late and still add a job, for example after a cluster outage. Only the
+   * latest missed occurrence counts. Default 3,600,000 (an hour). An occurrence that is less than a minute late always adds a job.
    */
   readonly catchUpMs?: number | undefined;
 }
