@@ -2,7 +2,8 @@
  * Interrupts a user's function at an `await`, as if its process died or was paused there.
  *
  * `await` reads the property `constructor` of a promise. If this is not `Promise`, `await` calls the method `then` of the promise instead of
- * waiting for it directly (ECMAScript, PromiseResolve). That method can call back later, or never.
+ * waiting for it directly (ECMAScript, PromiseResolve). That method can call back later, or never. Code that calls `then` itself is
+ * interrupted in the same way. An `await` of anything but a promise cannot be interrupted.
  */
 
 import { AsyncLocalStorage } from "node:async_hooks";
@@ -20,6 +21,12 @@ export interface Running {
 
 const contexts = new AsyncLocalStorage<Running | undefined>();
 
+type Then = Promise<unknown>["then"];
+
+const nativeThen: Then = Reflect.get(Promise.prototype, "then");
+/** Whether `nativeThen` is running. It reads `constructor`, too. */
+let isInThen = false;
+
 /** Calls a function. `onAwait` is called at each `await` in it, and in the functions that it calls. With `undefined`, nothing is called. */
 export function within<Value>(running: Running | undefined, call: () => Value): Value {
   return contexts.run(running, call);
@@ -33,6 +40,7 @@ export function runningNow(): Running | undefined {
 /** Makes `within` work. Returns the function that restores promises. */
 export function watchAwaits(): () => void {
   const before = Reflect.getOwnPropertyDescriptor(Promise.prototype, "constructor") ?? {};
+  const thenBefore: Then = Reflect.get(Promise.prototype, "then");
   Reflect.defineProperty(Promise.prototype, "constructor", {
     get: constructorOf,
     // Old code sets it on the prototype of its own kind of promise.
@@ -41,7 +49,9 @@ export function watchAwaits(): () => void {
         Reflect.defineProperty(this, "constructor", { ...before, value });
     },
   });
+  Reflect.set(Promise.prototype, "then", watchedThen);
   return () => {
+    Reflect.set(Promise.prototype, "then", thenBefore);
     Reflect.defineProperty(Promise.prototype, "constructor", before);
     // Otherwise, all promises stay slower.
     contexts.disable();
@@ -60,17 +70,35 @@ export function placeInCode(): string | undefined {
 }
 
 function constructorOf(this: Promise<unknown>): unknown {
-  const interruption = contexts.getStore()?.onAwait();
+  const interruption = isInThen ? undefined : contexts.getStore()?.onAwait();
   if (interruption === undefined) return Promise;
-  const then: Promise<unknown>["then"] = (...handlers) => {
+  const then = (...handlers: Parameters<Then>): Promise<unknown> => {
     Reflect.deleteProperty(this, "then");
-    within(undefined, () => {
-      // Without another handler, an error of this promise would count as uncaught.
-      this.catch(() => undefined);
-      interruption(() => void this.then(...handlers));
-    });
-    return this as Promise<never>;
+    return plainThen(heldUp(this, interruption), ...handlers);
   };
   Reflect.defineProperty(this, "then", { value: then, configurable: true });
   return undefined;
+}
+
+function watchedThen(this: Promise<unknown>, ...handlers: Parameters<Then>): Promise<unknown> {
+  const interruption = contexts.getStore()?.onAwait();
+  return plainThen(interruption === undefined ? this : heldUp(this, interruption), ...handlers);
+}
+
+function plainThen(promise: Promise<unknown>, ...handlers: Parameters<Then>): Promise<unknown> {
+  isInThen = true;
+  try {
+    return nativeThen.apply(promise, handlers);
+  } finally {
+    isInThen = false;
+  }
+}
+
+/** Returns a promise that settles like `promise`, but not before the interruption has ended. */
+function heldUp(promise: Promise<unknown>, interruption: Interruption): Promise<unknown> {
+  // Without another handler, an error of this promise would count as uncaught.
+  void plainThen(promise, undefined, () => undefined);
+  return new Promise((resolve, reject) =>
+    within(undefined, () => interruption(() => void plainThen(promise, resolve, reject))),
+  );
 }

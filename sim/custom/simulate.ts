@@ -70,7 +70,8 @@ export async function simulate<Machine extends StateMachine, Model = undefined>(
 ): Promise<SimulationSummary>;
 /**
  * Tests a service that uses keys, locks, machines or queues. It runs the key-value store, and processes that call your workload and your handlers.
- * These processes die or are paused at any `await`. Then a job runs again in another process. In the end, each job must be done or a dead letter.
+ * These processes die or are paused at any `await` of a promise. Then a job runs again in another process. In the end, each job must be
+ * done or a dead letter.
  *
  * ```ts
  * await simulate({
