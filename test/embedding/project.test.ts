@@ -139,6 +139,10 @@ describe("a cluster of one that gets peers (embedding rule 25)", () => {
   test.each<[string, (db: Embedded) => Promise<unknown>]>([
     ["a key that was deleted", (db) => db.put("key", 1).then(() => db.delete("key"))],
     ["a job", (db) => db.queue("mail").enqueue(1)],
+    [
+      "a schedule with data",
+      (db) => db.schedule("invoice", { cron: "0 0 29 2 *", queue: "mail", data: 42 }),
+    ],
     ["a lock that was released", (db) => db.lock("report").run(() => undefined)],
     [
       "a job of a schedule",

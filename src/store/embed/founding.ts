@@ -34,7 +34,6 @@ const IDLE: ReadonlySet<CommandType> = new Set([
   "renew-lease",
   "end-lease",
   "revoke-lease",
-  "set-schedule",
   "delete-schedule",
   "configure-queue",
   "configure-capacity",
@@ -116,6 +115,8 @@ function isIdle(entry: Entry): boolean {
   if (session?.type === "open" || session?.type === "close") return true;
   const command = session && decodeCommand(session.payload, FORMAT_VERSION);
   if (command?.type === "effects") return command.operations.length === 0;
+  // A service sets its cron jobs at each start, but the data of a schedule may exist only here.
+  if (command?.type === "set-schedule") return command.data === "{}";
   if (command?.type === "clock")
     return (command.steps ?? []).every(({ occurrence }) => occurrence === undefined);
   return command !== undefined && IDLE.has(command.type);
