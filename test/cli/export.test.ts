@@ -359,7 +359,8 @@ test("--keep deletes only its own oldest backups, and those that were killed", a
       "100",
     ),
   ).toMatchObject({ stdout: "" });
-  expect(readdirSync(folder).toSorted()).toEqual(others);
+  // The file of a killed backup may be the reason why the disk has no room.
+  expect(readdirSync(folder).toSorted()).toEqual(others.slice(0, 3));
   for (const name of ["notes", "missing"])
     expect(await quorate("backup", join(folder, name), "--keep", "2", ...at)).toMatchObject({
       code: 2,

@@ -114,6 +114,11 @@ describe("the documented commands for machines", () => {
 
       await launch("n1", "1");
       await execute("quorate kv put greeting hello");
+      const backupUnit = textOf("deploy/quorate-backup.service").replaceAll(/\\\n\s*/g, "");
+      mkdirSync(join(folder, "n1-backups"));
+      expect(await execute(/^ExecStart=(.*)$/m.exec(backupUnit)?.[1] ?? "")).toContain(
+        "n1-backups/",
+      );
       await Promise.all([launch("n2", "123"), launch("n3", "123")]);
       const grow = documented("grow");
       await execute(grow.replaceAll("4", "2").replaceAll("5", "3"));

@@ -101,7 +101,7 @@ async function save(
   const file = keep === undefined ? given : join(given, name);
   if (!force && file !== STANDARD) assertAbsent(file);
   // The list comes first. Otherwise two backups that run at the same time could delete each other.
-  const outdated = keep === undefined ? [] : outdatedIn(given, keep);
+  const outdated = keep === undefined ? [] : tidyBackups(given).slice(keep - 1);
   const saved = await saveState(flags, file, force);
   for (const each of outdated) if (each !== name) rmSync(join(given, each), { force: true });
   const report = file === STANDARD ? printError : print;
@@ -111,15 +111,16 @@ async function save(
   if (saved.stateMachine === STORE_NAME) await noteTime(flags, saved.createdAt);
 }
 
-/** Returns the names of the files to delete after the next backup: the oldest backups, and the files of killed backups. */
-function outdatedIn(folder: string, keep: number): readonly string[] {
+/** Deletes the files of killed backups, which could fill the disk. Returns the names of the complete backups, newest first. */
+function tidyBackups(folder: string): readonly string[] {
   const all = readdirSync(folder).toSorted().toReversed();
-  const isKilled = (name: string): boolean => {
-    const changedAt = statSync(join(folder, name), { throwIfNoEntry: false })?.mtimeMs ?? 0;
-    return Date.now() - changedAt > KILLED_AFTER_MS;
-  };
-  const old = all.filter((name) => KEPT.test(name)).slice(keep - 1);
-  return [...old, ...all.filter((name) => INCOMPLETE.test(name) && isKilled(name))];
+  for (const path of all
+    .filter((name) => INCOMPLETE.test(name))
+    .map((name) => join(folder, name))) {
+    const changedAt = statSync(path, { throwIfNoEntry: false })?.mtimeMs ?? 0;
+    if (Date.now() - changedAt > KILLED_AFTER_MS) rmSync(path, { force: true });
+  }
+  return all.filter((name) => KEPT.test(name));
 }
 
 /** Records the time of the backup in the store, for the metrics. A failure, such as a full disk, does not affect the backup. */
