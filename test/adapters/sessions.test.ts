@@ -139,7 +139,7 @@ test("store rule 183: the request that has created a session cannot undo its log
   await store.set("a", created);
   await store.set("a", Object.assign(created, { n: 2 }));
   expect(await store.get("a")).toMatchObject({ n: 2 });
-  await promisify(sessionStore(db.connect()).destroy)("a");
+  await new Promise((resolve) => sessionStore(db.connect()).destroy("a", resolve));
 
   await store.set("a", Object.assign(created, { n: 3 }));
 

@@ -23,7 +23,7 @@ const settings = {
   queue: queueRule,
   /** The data of each job. */
   data: dataRule,
-  /** What an occurrence does if the previous job has not ended: `"skip"` adds no job, and `"allow"` adds a job anyway. */
+  /** The effect of an occurrence if the previous job has not ended: `"skip"` adds no job, and `"allow"` adds a job anyway. */
   overlap: oneOf("skip", "allow"),
   /** Maximum time in milliseconds by which an occurrence can be late and still add a job. Values below a minute count as a minute. */
   catchUpMs: integer(0, MAX_DELAY_MS),
