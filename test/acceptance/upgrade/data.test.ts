@@ -190,7 +190,9 @@ async function checkRefusals(deployment: Deployment, client: KvClient): Promise<
     await deployment.end(id, signal);
     const before = await contentOf(join(deployment.folder, id));
     expect((await deployment.start(id, "old")).log).toContain("RAFT_FORMAT_VERSION");
-    expect(await contentOf(join(deployment.folder, id))).toEqual(before);
+    // After a crash, each start brings the guard up to date with the log.
+    const expected = signal === "SIGKILL" ? { ...before, guard: expect.any(String) } : before;
+    expect(await contentOf(join(deployment.folder, id))).toEqual(expected);
     void deployment.start(id, "new");
     await expect.poll(results, PATIENT).toEqual(IDS.map(() => "equal"));
   }
