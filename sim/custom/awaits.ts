@@ -81,7 +81,9 @@ function constructorOf(this: Promise<unknown>): unknown {
 }
 
 function watchedThen(this: Promise<unknown>, ...handlers: Parameters<Then>): Promise<unknown> {
-  const interruption = contexts.getStore()?.onAwait();
+  // For a subclass, `then` must return a promise of that class.
+  const isPlain = Object.getPrototypeOf(this) === Promise.prototype;
+  const interruption = isPlain ? contexts.getStore()?.onAwait() : undefined;
   return plainThen(interruption === undefined ? this : heldUp(this, interruption), ...handlers);
 }
 

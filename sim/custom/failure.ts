@@ -75,7 +75,7 @@ const HINTS: Readonly<Partial<Record<string, string>>> = {
   determinism:
     "a run must depend only on its seed; look for variables that outlive a run, such as a counter in a module (keep them in `model`), and for clocks, randomness or I/O",
   effect: "the workload must call `db`, or `propose` or `read` if there is a `machine`",
-  L13: "look for a timer or I/O in the handler: simulated time has neither",
+  L13: "look for a timer or I/O in the handler: simulated time has neither. A fake can also wait forever for a promise of a process that has died",
   S0: "a member stops if `apply`, `snapshot` or `restore` throws, or if `apply` does not return one result per command",
   S13: "`apply` must return the same result on every member; look for clocks, randomness, or fields that `snapshot` leaves out",
   S14: "`snapshot` must contain the state at the moment of the call; look for fields that it or `restore` leaves out, or that later commands change",
@@ -83,7 +83,7 @@ const HINTS: Readonly<Partial<Record<string, string>>> = {
   S18: "look for code in `apply` that changes the bytes of a command; `apply` must copy them first, because the log still uses them",
   S19: "the result of `query` must depend only on the applied commands; look for clocks, randomness, or fields that `snapshot` leaves out",
   S27: "look for a promise that is not awaited, in the workload or in the machine",
-  L2: "look for a timer or I/O in the machine or in the workload: simulated time has neither",
+  L2: "look for a timer or I/O in the machine or in the workload: simulated time has neither. A fake can also wait forever for a promise of a process that has died",
   L3: "look for a timer or I/O in the machine: simulated time has neither",
 };
 

@@ -2,8 +2,8 @@
 
 /**
  * A database that can prepare a change, and commit or abort it later, also at the request of another process. `Connection` is the type of
- * the object through which `work` makes the change. Ids have at most 64 lowercase letters and digits, and all sources of a transaction get
- * the same one.
+ * the object through which `work` makes the change. Each transaction has an id of at most 64 lowercase letters and digits. All its sources
+ * get this id.
  *
  * A source must never end a prepared change by itself, for example after a timeout. Each `signal` aborts when the caller stops waiting.
  */

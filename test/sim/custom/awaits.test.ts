@@ -33,3 +33,11 @@ test.each<[string, (promise: Promise<number>) => Promise<unknown>]>([
   await nextTurn();
   expect(seen).toEqual(["other code", 7]);
 });
+
+test("a subclass of Promise keeps its class in a process that dies", () => {
+  onTestFinished(watchAwaits());
+  class Reply extends Promise<void> {}
+  const dying = { task: {} as Task, onAwait: () => () => undefined };
+
+  expect(within(dying, () => Reply.resolve().then(() => 1))).toBeInstanceOf(Reply);
+});
