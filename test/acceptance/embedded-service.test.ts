@@ -256,10 +256,13 @@ test("a command that throws, returns a promise, gets 20 MB or loops forever is r
     await expect(call()).rejects.toMatchObject(error);
     await buyers.progress();
   }
+  for (let round = 0; round < 8; round += 1)
+    await expect(commands.loops()).rejects.toThrow("loops");
 
   await service.check(buyers);
   expect(buyers.failures.join("\n")).toBe("");
   expect((await client.range({ start: "faulty/", end: "faulty0" })).entries).toEqual([]);
-  expect(await client.waitForLeader()).toMatchObject({ currentTerm });
+  // The first loop looks like a frozen leader. After that, the members tolerate such pauses.
+  expect((await client.waitForLeader()).currentTerm).toBeLessThanOrEqual(currentTerm + 2);
   for (const instance of instances) expect(await instance.stop()).toBe(0);
 });

@@ -48,7 +48,8 @@ export interface KvStoreOptions extends ServerOptions {
   readonly machines?: readonly Machine[] | undefined;
   /**
    * Time in milliseconds after which a command or a query of a machine is interrupted, up to 60,000. Default 200. The member does nothing else
-   * in this time, so keep it below half of `electionTimeoutMs`.
+   * in this time, so keep it below half of `electionTimeoutMs`. A command that takes more than 100 ms can cause an election, unless you
+   * raise `leaderGraceMs`.
    */
   readonly commandTimeoutMs?: number | undefined;
   /**
