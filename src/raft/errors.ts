@@ -95,7 +95,8 @@ export class RaftError extends Error {
   /** Says what has happened. Unlike the message, it stays the same in later versions. */
   readonly code: RaftErrorCode;
   /**
-   * Whether the failed command can still take effect (`"unknown"`) or not (`"rejected"`). `undefined` if the error is not about a command.
+   * Whether the failed command can still take effect (`"unknown"`) or not (`"rejected"`). Other calls, such as reads and membership
+   * changes, can have an outcome too. Otherwise it is `undefined`.
    */
   readonly outcome: Outcome | undefined;
   /** The member to ask instead. Only set if the code is `RAFT_NOT_LEADER` and the leader is known. */

@@ -65,7 +65,7 @@ export interface ClientOptions {
   readonly attemptTimeoutMs?: number | undefined;
   /**
    * Maximum wait before the first retry, in milliseconds. This maximum doubles with each further retry. The client does not wait the first
-   * five times that it switches to another node. Default 20.
+   * five times that it switches to another node, unless a member is too full to accept it. Default 20.
    */
   readonly retryBaseMs?: number | undefined;
   /**

@@ -35,12 +35,12 @@ export type Input =
    * configuration does this once; the first voter then starts the first election.
    */
   | { readonly type: "found"; readonly configuration: Configuration }
-  /** Append these commands to the log, in this order. Answered by one element of `Ready.proposed`, in the same turn. */
+  /** Append these commands to the log, in this order. The core answers in the same turn, with one element of `Ready.proposed`. */
   | { readonly type: "propose"; readonly commands: readonly Uint8Array[] }
   /**
-   * Confirm an index at which queries return current data (thesis 6.4). A follower asks its leader for it. Answered in `Ready.reads` with
-   * the same `batch`, possibly many turns later. If `lease` is true, the leader may rely on its lease instead of a round of heartbeats
-   * (thesis 6.4.1).
+   * Confirm an index at which queries return current data (thesis 6.4). A follower asks its leader for it. The core answers in
+   * `Ready.reads` with the same `batch`, possibly many turns later. If `lease` is true, the leader may rely on its lease instead of a
+   * round of heartbeats (thesis 6.4.1).
    */
   | { readonly type: "read"; readonly batch: number; readonly lease: boolean }
   /**
@@ -55,7 +55,7 @@ export type Input =
    */
   | { readonly type: "transfer"; readonly target: NodeId | undefined }
   /**
-   * Add and remove members (thesis, chapter 4). Answered by one element of `Ready.changes`, in the same turn. The change
+   * Add and remove members (thesis, chapter 4). The core answers in the same turn, with one element of `Ready.changes`. The change
    * has ended when `change` of the last committed configuration says so. A repeated request is not carried out again, but a
    * new request can start a cancelled change again. `repeated`: an earlier request may already have started the change.
    * `addresses`: the newest known addresses of members. They are written to the log, so that new members find the others.
@@ -66,7 +66,7 @@ export type Input =
       readonly repeated: boolean;
       readonly addresses?: ReadonlyMap<NodeId, string>;
     }
-  /** Cancel the change in progress. Answered by one element of `Ready.changes`, in the same turn. */
+  /** Cancel the change in progress. The core answers in the same turn, with one element of `Ready.changes`. */
   | { readonly type: "cancelChange" }
   /** The write with this sequence number and all earlier writes are durable. */
   | { readonly type: "persisted"; readonly sequence: number }

@@ -188,9 +188,9 @@ export interface DurableState {
    */
   open(storeId: string): Promise<LogIndex>;
   /**
-   * Writes the current state and `index` to disk atomically: after a crash, `open` finds both or neither. Resolves when they are on disk.
-   * Later commands are applied in the meantime. The node never runs two flushes at once. After `restore`, the node always calls `flush`
-   * before it applies another command. A `restore` can begin during a flush.
+   * Writes `index` and the state at the moment of the call to disk atomically: after a crash, `open` finds both or neither. Resolves when
+   * they are on disk. Later commands are applied in the meantime, and must not become part of this flush. The node never runs two flushes
+   * at once. After `restore`, the node always calls `flush` before it applies another command. A `restore` can begin during a flush.
    */
   flush(index: LogIndex): Promise<void>;
   /**

@@ -38,7 +38,7 @@ export interface DiskUsage {
   readonly roomBytes: number;
 }
 
-/** The values of `SpaceLevel`. Do not reorder them: messages between members encode a level by its position. */
+/** The values of `SpaceLevel`. Do not rename them: messages between members and the status contain these strings. */
 export const SPACE_LEVELS = ["ok", "low", "full", "exhausted"] as const;
 
 /**

@@ -18,7 +18,7 @@ export interface Verification {
   readonly index: LogIndex;
   /** The time at which the check ended, in milliseconds since 1970 on the leader's clock. */
   readonly time: number;
-  /** The leader's term during the check. `number` counts the checks within this term, so a later check has a higher `term` or `number`. */
+  /** The leader's term during the check. A later check has a higher `term`, or the same `term` and a higher `number`. */
   readonly term: Term;
   readonly number: number;
   readonly members: readonly MemberVerdict[];
@@ -28,10 +28,11 @@ export interface Verification {
 export interface MemberVerdict {
   /** The name of the member. */
   readonly id: string;
+  /** The first characters of the member's store id. */
   readonly storeId: string;
   /** Whether the member has the same state as a majority of the voters. `"undecided"` means that no majority has the same state. */
   readonly result: "equal" | "differs" | "undecided" | "unchecked";
-  /** The reason why the member was not checked: it runs an old version, is slow, or is absent. */
+  /** The reason why the member was not checked, for example that it runs an old version, is slow, or is absent. */
   readonly reason: string | undefined;
   /** The checksum of the member's state. Equal states have equal checksums. `undefined` if the member was not checked. */
   readonly checksum: string | undefined;

@@ -70,7 +70,7 @@ export class Space {
   #reported = { at: -Infinity, to: "", lastApplied: 0, level: "ok" as SpaceLevel };
   /** The voter with the least space, if it has no room for new data. */
   #fullest: { readonly name: string; readonly level: SpaceLevel } | undefined;
-  /** Total bytes of accepted commands. Above `#limitBytes`, the leader refuses commands until the members have caught up. */
+  /** Total bytes of accepted commands. Above `#limitBytes`, the leader refuses most commands until the members have caught up. */
   #acceptedBytes = 0;
   #limitBytes = Infinity;
   /** Log indexes with the value of `#acceptedBytes`, in ascending order. */

@@ -671,7 +671,7 @@ async function openData({
 }
 
 /**
- * Raises the stored commit index to `stateIndex`. This is safe because only committed commands are flushed. Otherwise a leader and a
+ * Raises the stored commit index to `stateIndex`. This is safe because only committed commands are flushed. Without it, a leader and a
  * follower could wait for each other: the follower needs a snapshot, and a snapshot must not be older than the leader's state.
  */
 function withCommit(state: StoredState, stateIndex: LogIndex): StoredState {

@@ -31,7 +31,7 @@ const MIN_DATABASE_SHARE = 0.1;
 
 /** The pause after a round of probes, as a multiple of the duration of that round, for each level of effort. */
 const PAUSE_FACTORS = { usual: 20, urgent: 3, thorough: 0 } as const;
-/** Maximum duration in milliseconds that one probe contributes when the pause after a round of probes is computed. */
+/** When the pause after a round of probes is computed, the round counts as at most this many milliseconds per slice, plus 250. */
 const MAX_PROBE_MS = 2;
 /** Maximum duration in milliseconds of one step of a sweep, which compacts all slices. Between steps, probes can find large deletes. */
 const SWEEP_MS = 5000;

@@ -139,7 +139,7 @@ export function unknownTable(name: string): RaftError {
 }
 
 /**
- * Encodes a snapshot. The first page is read only when the first chunk is requested. `pages` must have at least one page, which can be
+ * Encodes a snapshot. The first page is read as soon as the first chunk is requested. `pages` must have at least one page, which can be
  * empty.
  */
 export function encodeSnapshot(

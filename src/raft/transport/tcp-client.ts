@@ -16,7 +16,7 @@ import { CLIENT_LIMITS } from "./frame-socket.ts";
 export interface TcpClientLinkOptions extends Credentials {
   /** The clock for the handshake timeout. Default: the system clock. */
   readonly clock?: Clock | undefined;
-  /** The id of the expected cluster. The link refuses members of other clusters. By default every cluster is accepted. */
+  /** The name of the expected cluster. The link refuses members of other clusters. By default every cluster is accepted. */
   readonly clusterId?: string | undefined;
 }
 

@@ -354,7 +354,7 @@ export class KvClient implements AsyncDisposable {
    *
    * If this client's transactions conflict on a key, they take turns of at most a second. Waiting counts towards `timeoutMs`.
    *
-   * The call never settles while the function is running. After a timeout or an abort, the calls on `tx` reject.
+   * The call never settles while the function is running. After a timeout or an abort, `tx.get` rejects if it must read from the store.
    */
   transaction<Value>(
     run: (tx: TransactionClient) => Value | Promise<Value>,

@@ -55,12 +55,12 @@ export interface EmbedOptions
   readonly peers?: string | Readonly<Record<string, string>> | undefined;
   /**
    * Name of this member. Default: `QUORATE_ID`, or else the one entry in `peers` that matches this host's name or one of its IP addresses.
-   * In a single-member cluster, the default is `"n1"`.
+   * Without peers and `QUORATE_ID`, the default is `"n1"`.
    */
   readonly id?: string | undefined;
   /**
-   * The `host:port` at which peers and clients reach this member. Default: this member's address in `peers`, or a free loopback port in a
-   * single-member cluster.
+   * The `host:port` at which peers and clients reach this member. Default: this member's address in `peers`, or a free loopback port if
+   * there are no peers.
    */
   readonly address?: string | undefined;
   /** Whether the member asks to join if its peers already form a cluster that does not include it. Default `false`. */

@@ -126,7 +126,7 @@ export interface JobOptions {
   readonly maxAttempts?: number | undefined;
   /**
    * The retry delay in milliseconds: `baseMs` after the first failed attempt, and at most `maxMs` after later attempts. Default: the
-   * queue's settings, but `maxMs` is at least `baseMs`.
+   * queue's settings, but `maxMs` is at least `baseMs`. Jitter shortens each delay by up to half.
    */
   readonly backoff?:
     { readonly baseMs?: number | undefined; readonly maxMs?: number | undefined } | undefined;

@@ -38,7 +38,7 @@ const MIN_FLUSH_SHARE = 0.5;
 /**
  * Maximum time in milliseconds between two flushes of a durable state: normally, and when space is low. Deletes are too small to reach the
  * size limits, but free no space until a flush or snapshot. A state in memory must be written in full, so its timer (`URGENT_SNAPSHOT_MS`)
- * applies only when the disk is full.
+ * applies only when the disk is full. All three times apply only if there are new entries and the storage measures its disk.
  */
 const FLUSH_MS = 40_000;
 const URGENT_FLUSH_MS = 1000;

@@ -204,7 +204,7 @@ interface Incoming {
   /** Number of durable chunks. */
   next: number;
   isComplete: boolean;
-  /** Chunks that arrived out of order, by chunk number. Each value is a function that handles the chunk again. */
+  /** Chunks that wait until earlier chunks are written, by chunk number. Each value is a function that handles the chunk again. */
   readonly early: Map<number, () => void>;
 }
 
@@ -231,7 +231,7 @@ export class SnapshotReceiver {
   }
 
   /**
-   * Handles a chunk of a snapshot from the current term that this member needs. If the chunk arrives out of order, `retry` is called once
+   * Handles a chunk of a snapshot from the current term that this member needs. If the chunk arrives early, `retry` is called once
    * the earlier chunks are written. The caller must then check the chunk again, because the term may have changed.
    */
   onChunk(message: SnapshotChunk, retry: () => void): void {
@@ -271,7 +271,7 @@ export class SnapshotReceiver {
     if (incoming.index <= commitIndex) this.#discard();
   }
 
-  /** Drops the chunks that arrived out of order. */
+  /** Drops the chunks that wait for earlier chunks. */
   stop(): void {
     this.#incoming?.early.clear();
   }

@@ -35,7 +35,7 @@ export interface LogFolder {
   rename(from: string, to: string): Promise<void>;
   /** Removes a file. Has no effect if the file does not exist, for example because it was deleted by hand. */
   remove(name: string): Promise<void>;
-  /** Makes all earlier calls of `create`, `rename` and `remove` durable. */
+  /** Makes each `create`, `rename` and `remove` durable that has resolved before this call. */
   sync(): Promise<void>;
   /** Measures the disk space. Missing if the files are not on a disk. */
   readonly gauge?: DiskGauge;

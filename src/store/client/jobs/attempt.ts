@@ -30,7 +30,7 @@ export interface KvJob<Data = unknown> {
    * Aborts if the attempt ends while the handler is still running. The reason is a `RaftError` with one of these codes:
    *
    * - `RAFT_LOST`: the client has lost the job, for example because the cluster was unavailable.
-   * - `RAFT_TIMEOUT`: the queue's `attemptTimeoutMs` has passed.
+   * - `RAFT_TIMEOUT`: the `attemptTimeoutMs` of the job or of its queue has passed.
    * - `RAFT_ABORTED`: the job was cancelled or deleted.
    * - `RAFT_STOPPED`: the worker is stopping.
    *

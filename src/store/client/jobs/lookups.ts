@@ -54,7 +54,7 @@ export interface KvJobInfo<Data = unknown, Result = unknown> {
   readonly host: string | undefined;
   /** Process id of the worker that is running the job or has finished it. */
   readonly process: number | undefined;
-  /** Whether this job is a dead letter whose id was reused by a later job. Only set in lists. */
+  /** Whether this job is a dead letter whose id was reused by a later job. Always `false` in the result of `get`. */
   readonly isSuperseded: boolean;
 }
 

@@ -63,7 +63,7 @@ export interface QueueOptions {
     | undefined;
   /** Maximum number of jobs that run at the same time, on all workers together, from 1 to 10,000. Default 100. */
   readonly maxRunning?: number | null | undefined;
-  /** Maximum number of waiting and delayed jobs, from 1 to 10,000,000. A full queue refuses new jobs. Default 100,000. */
+  /** Number of waiting and delayed jobs at which the queue refuses new jobs, from 1 to 10,000,000. Default 100,000. */
   readonly maxWaiting?: number | null | undefined;
   /**
    * Number of dead letters at which a group (see `JobOptions.group`) stops starting jobs, from 1 to 100,000. All jobs without a group count
@@ -372,7 +372,8 @@ export class KvQueue<Data = unknown, Result = unknown, Output = Data> {
   /**
    * Runs all dead letters again with a fresh attempt count, or only the dead letter with this `id`. Returns how many were redriven. A dead
    * letter is skipped if a later job reused its id, so that older data never runs after newer data. Jobs that become dead letters during
-   * the call stay dead letters, even if this call has just redriven them.
+   * the call stay dead letters, even if this call has just redriven them. A saga that has started a step is undone instead of skipped,
+   * once no job with its id is waiting, delayed or running.
    *
    * The time limit applies to each batch of 1,000 dead letters or 1 MiB. If a later batch fails, the `outcome` is `"unknown"`.
    */

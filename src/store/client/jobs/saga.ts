@@ -27,7 +27,7 @@ export interface SagaContext {
   readonly id: string;
   /**
    * A UUID that is unique to this step of this job. It is the same in all attempts of `run` and `undo`. Pass it to other services, so that
-   * they recognize a repeated call.
+   * they recognize a repeated call. Add a suffix in `undo` if a service could take that call for a repeat of `run`.
    */
   readonly idempotencyKey: string;
   /** Aborts if the attempt ends while the step is still running. See `KvJob.signal` for the reasons. */

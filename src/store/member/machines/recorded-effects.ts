@@ -27,7 +27,7 @@ import { MAX_REASON_LENGTH } from "../../protocol/jobs.ts";
 /** Maximum size of a command's reads, writes and jobs. It keeps the log entry, including the result, below a member's limit of 8 MiB. */
 const MAX_BYTES = 4 * 2 ** 20;
 
-/** A value above this length counts against the allowance on every read, not only on the first. */
+/** A value above this length counts against the allowance on every read, not only on the first. Strings count only once. */
 const LARGE_LENGTH = 256 * 1024;
 
 /** The state as a run sees it. */

@@ -60,7 +60,7 @@ export interface Hold {
   readonly running: number;
   /** The worker's claim on the suspect job. `undefined` until that job has started. */
   readonly claim: number | undefined;
-  /** Cluster time in milliseconds at which the queue stops waiting for the other jobs or, after they have ended, for the suspect. */
+  /** Cluster time in milliseconds at which the queue stops waiting for the other jobs or, once the suspect has started, for the suspect. */
   readonly until: number;
 }
 
