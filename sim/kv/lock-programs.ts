@@ -188,6 +188,6 @@ export async function settle(process: Process, keptLease?: number): Promise<Step
   }
   return {
     ...says("has released everything"),
-    idle: { lease: keptLease, live: process.liveLeases().filter((id) => !process.hasGivenUp(id)) },
+    idle: { lease: keptLease, live: process.liveLeases() },
   };
 }
