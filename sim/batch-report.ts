@@ -163,6 +163,10 @@ export class BatchReport {
     const realS = Math.max(1, summary.realMs) / 1000;
     const cpuS = Math.max(1, summary.cpuMs) / 1000;
     const threads = this.#workers === 1 ? "one thread" : `${this.#workers} threads`;
+    const caveat =
+      this.#states.get("operationsOk") === 0
+        ? ", but no client operation succeeded: use more --runs or --seconds"
+        : "";
     return [
       ...this.bad.map(violationText),
       `seeds     ${seeds}${this.isComplete ? "" : ` of ${this.#runs}: stopped`}`,
@@ -174,7 +178,7 @@ export class BatchReport {
       `lost      messages: ${listText(lost)}`,
       `reached   ${listText(states)}`,
       verdict === "ok"
-        ? "verdict   all properties held"
+        ? `verdict   all properties held${caveat}`
         : verdict === "violation"
           ? `verdict   ${this.#bad.length} of ${seeds} seeds violated a property`
           : `verdict   not reached in any run: ${unreached.map(words).join(", ")}; this batch has tested too little`,
