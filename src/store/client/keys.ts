@@ -142,9 +142,16 @@ export function stored(data: unknown): StoredValue {
   return orInvalid(() => toStored(data));
 }
 
-/** Converts the values in an operation. `encodeCommand` rejects malformed operations. */
+/** The lease behind each result of `grantLease`. */
+export const leasesOfHandles: WeakMap<object, { readonly isReplaced: boolean }> = new WeakMap();
+
+/** Converts the values in an operation. Throws `RAFT_LOST` for a lease of a former cluster. `encodeCommand` rejects malformed operations. */
 export function storedOperation(operation: KvOperation<unknown>): KvOperation {
   if (!isObject(operation)) return operation as never;
+  // In another timeline, the same id can belong to the lease of another client.
+  const { lease } = operation as Expiry;
+  if (lease !== undefined && leasesOfHandles.get(lease)?.isReplaced === true)
+    throw refusalError("lost", operation);
   if (operation.type === "put") return { ...operation, value: stored(operation.value) };
   if (operation.type !== "compare-and-set") return operation;
   const value = operation.value === undefined ? undefined : stored(operation.value);

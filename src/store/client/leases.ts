@@ -7,14 +7,17 @@ import type { LogIndex } from "../../raft/core/types.ts";
 import { isRaftError, RaftError, rejection } from "../../raft/errors.ts";
 import type { Clock, Timer } from "../../raft/interfaces/clock.ts";
 import type { Logger } from "../../raft/interfaces/logger.ts";
+import type { Applied } from "../../raft/interfaces/results.ts";
 import { checkOptions } from "../../raft/util/check-options.ts";
+import type { Rules } from "../../raft/util/check-options.ts";
+import type { KvCommand, ResultOf } from "../protocol/commands.ts";
 import { leaseTtlRule } from "../protocol/leases.ts";
 import type { StoredValue } from "../protocol/values.ts";
 import type { RaftErrorCode } from "../../raft/errors.ts";
 import { callScope } from "./calls.ts";
 import type { StoreCalls } from "./calls.ts";
 import { loopOf } from "./event-loop.ts";
-import { writeFrom } from "./keys.ts";
+import { leasesOfHandles, writeFrom } from "./keys.ts";
 import { pause, Scope } from "../../raft/util/scope.ts";
 
 /** A lease that the client renews until it is released. */
@@ -171,8 +174,8 @@ export class ClientLeases {
     const leases = [...this.#granted].filter((lease) => lease.mayHold());
     for (const lease of leases) lease.lose("the client was closed");
     await Promise.allSettled(
-      leases.map(({ id }) =>
-        this.calls.call({ type: "end-lease", lease: id }, { timeoutMs: CLOSE_MS }),
+      leases.map((lease) =>
+        lease.call({ type: "end-lease", lease: lease.id }, { timeoutMs: CLOSE_MS }),
       ),
     );
   }
@@ -210,7 +213,7 @@ export class ClientLeases {
   }
 
   async #release(lease: ClientLease): Promise<void> {
-    await lease.insist(() => this.calls.call({ type: "end-lease", lease: lease.id }));
+    await lease.insist(() => lease.call({ type: "end-lease", lease: lease.id }));
     this.#granted.delete(lease);
   }
 }
@@ -227,6 +230,7 @@ class LeaseHandle implements KvLease {
     this.#end = end;
     this.id = lease.id;
     this.signal = this.#use.scope.signal;
+    leasesOfHandles.set(this, lease);
   }
 
   release(): Promise<void> {
@@ -317,10 +321,19 @@ export class ClientLease {
     this.#renewAt = grantedAt + RENEWED_AFTER * ttlMs;
   }
 
+  /** Sends a command that depends on the lease. Rejects with `RAFT_LOST` instead of sending it into another timeline. */
+  call<Command extends KvCommand>(
+    command: Command,
+    options?: CallOptions,
+    rules?: Rules,
+  ): Promise<Applied<ResultOf<Command["type"]>>> {
+    return this.calls.call(command, options, rules, this.#timeline);
+  }
+
   /** Returns whether the lease is lost. It looks at the clock, because a blocked event loop delays timers and signals. */
   isLost(): boolean {
     if (this.#ending.hasEnded) return true;
-    if (this.#isReplaced)
+    if (this.isReplaced)
       this.lose("the cluster that this client has used was replaced or rolled back");
     else if (this.#clock.now() < this.#renewedAt + LOST_AFTER * this.#ttlMs) return false;
     else this.lose("this process was blocked, or did not reach the cluster for too long", true);
@@ -329,7 +342,7 @@ export class ClientLease {
 
   /** Returns whether the lease may still hold keys, locks or jobs on the members, even if the client has given it up. */
   mayHold(): boolean {
-    return !this.isLost() || (this.#isGivenUp && !this.#isReplaced);
+    return !this.isLost() || (this.#isGivenUp && !this.isReplaced);
   }
 
   /** Returns whether the lease must be renewed before the process blocks. */
@@ -343,7 +356,8 @@ export class ClientLease {
     return !this.isLost() && (this.#uses > 0 || isFresh);
   }
 
-  get #isReplaced(): boolean {
+  /** Whether the client has left the timeline in which the lease was granted. */
+  get isReplaced(): boolean {
     return this.calls.timeline !== this.#timeline;
   }
 
@@ -382,7 +396,7 @@ export class ClientLease {
     call: (scope: Scope) => Promise<Value>,
     isWanted: () => boolean = () => true,
   ): Promise<Value | undefined> {
-    if (this.#isReplaced) return undefined;
+    if (this.isReplaced) return undefined;
     const use = this.use();
     try {
       for (;;) {
@@ -423,7 +437,7 @@ export class ClientLease {
   async #end(): Promise<void> {
     // This use never ends, so there is no second call.
     this.#uses += 1;
-    await this.deliver(() => this.calls.call({ type: "end-lease", lease: this.id }));
+    await this.deliver(() => this.call({ type: "end-lease", lease: this.id }));
     this.#isGivenUp = false;
   }
 
@@ -464,7 +478,7 @@ export class ClientLease {
         lease: this.id,
         lowestRequest: this.requests.lowest,
       } as const;
-      const { result } = await this.calls.call(command, { signal });
+      const { result } = await this.call(command, { signal });
       if (result.status === "lost") this.lose();
       this.#renewedAt = sentAt;
       this.#renewAt = sentAt + RENEWED_AFTER * this.#ttlMs;
@@ -522,7 +536,7 @@ export class LeasedKey {
     const put = async ({ signal }: Scope): Promise<void> => {
       try {
         const command = { type: "put", key: this.#key, value, lease: this.#lease } as const;
-        this.#index = writeFrom(await this.#lease.calls.call(command, { signal }), command).index;
+        this.#index = writeFrom(await this.#lease.call(command, { signal }), command).index;
       } catch (error) {
         mayExist ||= !isRaftError(error) || error.outcome !== "rejected";
         if (!isRaftError(error, "RAFT_FORMAT_VERSION")) throw error;
@@ -548,7 +562,7 @@ export class LeasedKey {
     const index = this.#index;
     if (index === undefined) return;
     await this.#lease.insist(() =>
-      this.#lease.calls.call({
+      this.#lease.call({
         type: "compare-and-set",
         key: this.#key,
         expected: { type: "index", index },

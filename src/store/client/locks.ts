@@ -230,7 +230,7 @@ export class LockRequests {
     let mayHavePlace = true;
     try {
       const command = { type: "acquire", ...lock, ...id } as const;
-      const { result } = await lease.calls.call(command, limit).catch((error: unknown) => {
+      const { result } = await lease.call(command, limit).catch((error: unknown) => {
         mayHavePlace = !isRaftError(error) || error.outcome !== "rejected";
         throw error;
       });
@@ -267,7 +267,7 @@ export class LockRequests {
    * is lost. Never rejects.
    */
   async #release(lease: ClientLease, id: RequestId): Promise<void> {
-    const done = lease.insist(() => lease.calls.call({ type: "release", ...id }));
+    const done = lease.insist(() => lease.call({ type: "release", ...id }));
     const release = { name: id.name, done };
     this.#releases.add(release);
     await done;

@@ -8,11 +8,13 @@ import type { CallOptions, ClientSettings } from "../../raft/client/options.ts";
 import { retryDelay } from "../../raft/client/operation.ts";
 import { detached } from "../../raft/codec/msgpack.ts";
 import type { LogIndex } from "../../raft/core/types.ts";
-import { rejection } from "../../raft/errors.ts";
+import { isRaftError, rejection } from "../../raft/errors.ts";
 import type { RaftError } from "../../raft/errors.ts";
+import type { Applied } from "../../raft/interfaces/results.ts";
 import { anything, checkOptions, format } from "../../raft/util/check-options.ts";
 import type { Rules } from "../../raft/util/check-options.ts";
 import { decodeCommand, encodeCommand, FORMAT_VERSION } from "../protocol/commands.ts";
+import type { ResultOf } from "../protocol/commands.ts";
 import { isJobOperation, TOO_MANY_COPIES } from "../protocol/job-operations.ts";
 import type { Condition, Expiry, KvOperation } from "../protocol/keys.ts";
 import { keyIn, outputFor } from "../protocol/machines.ts";
@@ -27,7 +29,7 @@ import type { KvRead, StoreCalls } from "./calls.ts";
 import { loopOf } from "./event-loop.ts";
 import { enqueueOperation, jobOperation, messageRules, nameOf } from "../protocol/new-jobs.ts";
 import type { Named, JobIds, JobOptions, MessageOptions, QueueOf } from "../protocol/new-jobs.ts";
-import { stored } from "./keys.ts";
+import { storedOperation } from "./keys.ts";
 import type { KvTable, TableInTransaction, TableWrites } from "./table.ts";
 import type { Place, Seen, Turns } from "./turns.ts";
 import { pause } from "../../raft/util/scope.ts";
@@ -85,7 +87,7 @@ export class CollectedWrites implements TransactionWrites {
 
   put(key: string, value: unknown, expiry: Expiry = {}): void {
     checkOptions(expiry, expiryRules);
-    this.#add({ type: "put", key, value: stored(value), ...expiryIn(expiry) });
+    this.#add(storedOperation({ type: "put", key, value, ...expiryIn(expiry) }));
   }
 
   delete(key: string): void {
@@ -213,6 +215,7 @@ export class TransactionCall {
       for (;;) {
         this.#rest();
         const seen = new Map<string, Seen>();
+        const startedIn = calls.timeline;
         const attempt = new Attempt(async (key) => {
           const found = await this.#read(key);
           seen.set(key, found);
@@ -225,7 +228,8 @@ export class TransactionCall {
         );
         const transaction = attempt.end(hasReturned);
         let conflict: Conflict | undefined;
-        if ([...seen.values()].some(({ timeline }) => timeline !== calls.timeline)) conflict = {};
+        const timelines = [startedIn, ...Array.from(seen.values(), ({ timeline }) => timeline)];
+        if (timelines.some((each) => each !== "" && each !== calls.timeline)) conflict = {};
         else if (transaction !== undefined) conflict = await this.#commit(transaction, seen);
         if (conflict === undefined) {
           turns.leave(this.#place, this.#place && seen.get(this.#place.key));
@@ -266,8 +270,8 @@ export class TransactionCall {
   }
 
   /**
-   * Returns the conflict if a condition did not hold, and otherwise updates `seen`. An error is final: if its outcome is unknown, the writes
-   * may have taken effect, so the function must not run again.
+   * Returns a conflict if a condition did not hold or the cluster was replaced, and otherwise updates `seen`. An error is final: if its
+   * outcome is unknown, the writes may have taken effect, so the function must not run again.
    */
   async #commit(
     transaction: TransactionCommand,
@@ -277,7 +281,15 @@ export class TransactionCall {
     const { started } = turns;
     // A read that the function has not awaited can end later, and has no condition.
     const checked = transaction.when.find(({ key }) => key === this.#place?.key)?.key;
-    const { index, result } = await calls.call(transaction, this.#rest());
+    let applied: Applied<ResultOf<"transaction">>;
+    try {
+      // In another timeline, a key can have another value with the same log index.
+      applied = await calls.call(transaction, this.#rest(), undefined, calls.timeline);
+    } catch (error) {
+      if (isRaftError(error, "RAFT_LOST") && error.outcome === "rejected") return {};
+      throw error;
+    }
+    const { index, result } = applied;
     if (result.status === "conflict") return { key: transaction.when[result.failedAt]?.key };
     if (result.status === "aborted")
       throw abortError(transaction.then[result.failedAt], result.cause);

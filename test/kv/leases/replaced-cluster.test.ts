@@ -2,7 +2,8 @@
 
 import { expect, test } from "vitest";
 import { KvClient } from "../../../src/store/client/client.ts";
-import { outcome, setUp } from "../support/client.ts";
+import type { KvLease } from "../../../src/store/client/leases.ts";
+import { failure, outcome, setUp } from "../support/client.ts";
 import type { Setup } from "../support/client.ts";
 
 interface Replaced extends Setup {
@@ -39,4 +40,79 @@ test("a client loses its lock with the next renewal if a new cluster has replace
   expect(await outcome(clock, client.lock("l").tryAcquire())).toBeUndefined();
   await outcome(clock, lock.release());
   expect(await outcome(clock, client.lock("l").tryAcquire())).toBeDefined();
+});
+
+test("a release that is repeated in a new cluster does not release the lock of another client", async () => {
+  const { clock, cluster, client, other } = start();
+  const former = await outcome(clock, client.lock("l").acquire());
+  const { token } = former;
+  cluster.script.push("too large");
+  const released = former.release();
+  await clock.advance(100);
+
+  cluster.replace();
+  const lock = await outcome(clock, other.lock("l").acquire());
+  await outcome(clock, client.get("k"));
+  await outcome(clock, released);
+
+  expect(lock.token).toBe(token);
+  expect(await outcome(clock, client.lock("l").tryAcquire())).toBeUndefined();
+});
+
+test.each<[string, (client: KvClient, lease: KvLease) => Promise<unknown>]>([
+  ["put", (client, lease) => client.put("k", 1, { lease })],
+  ["compareAndSet", (client, lease) => client.compareAndSet("k", { type: "absent" }, 1, { lease })],
+  ["a table", (client, lease) => client.table("t").put("k", 1, { lease })],
+  [
+    "a transaction",
+    (client, lease) => client.transaction({ then: [{ type: "put", key: "k", value: 1, lease }] }),
+  ],
+  [
+    "a transaction function",
+    (client, lease) => client.transaction((tx) => tx.put("k", 1, { lease })),
+  ],
+])(
+  "%s refuses a lease of a former cluster, before and after the client has met the new one",
+  async (_, write) => {
+    const { clock, cluster, client, other } = start();
+    const former = await outcome(clock, client.grantLease());
+    cluster.replace();
+    expect((await outcome(clock, other.grantLease())).id).toBe(former.id);
+
+    const before = await failure(clock, write(client, former));
+    const after = await failure(clock, write(client, former));
+
+    expect(before).toMatchObject({ code: "RAFT_LOST" });
+    expect(after).toMatchObject({ code: "RAFT_LOST", outcome: "rejected" });
+  },
+);
+
+test("a transaction function is refused if the cluster of its lease is replaced after its write", async () => {
+  const { clock, cluster, client, other } = start();
+  const lease = await outcome(clock, client.grantLease());
+
+  const written = client.transaction(async (tx) => {
+    tx.put("k", 1, { lease });
+    cluster.replace();
+    expect((await other.grantLease()).id).toBe(lease.id);
+    await client.get("k");
+  });
+
+  expect(await failure(clock, written)).toMatchObject({ code: "RAFT_LOST", outcome: "rejected" });
+});
+
+test("a transaction function runs again if the key that it has read has the same index in a new cluster", async () => {
+  const { clock, cluster, client, other } = start();
+  const { index } = await outcome(clock, client.put("k", 1));
+
+  const doubled = client.transaction(async (tx) => {
+    const value = Number(await tx.get("k"));
+    tx.put("k", 2 * value);
+    if (value !== 1) return;
+    cluster.replace();
+    expect((await other.put("k", 50)).index).toBe(index);
+  });
+  await outcome(clock, doubled);
+
+  expect((await outcome(clock, other.get("k"))).value).toBe(100);
 });

@@ -226,8 +226,7 @@ class Registration {
     command: Command,
     signal?: AbortSignal,
   ): Promise<ResultOf<Command["type"]>> {
-    return (await this.#lease.calls.call(command, { signal, timeoutMs: Infinity }, UNLIMITED))
-      .result;
+    return (await this.#lease.call(command, { signal, timeoutMs: Infinity }, UNLIMITED)).result;
   }
 
   #work(concurrency: number, signal?: AbortSignal): Promise<ResultOf<"work">> {
@@ -450,7 +449,7 @@ class Registration {
   }
 
   #sendLeave(): Promise<unknown> {
-    return this.#lease.deliver(() => this.#lease.calls.call({ type: "leave", ...this.#id }));
+    return this.#lease.deliver(() => this.#lease.call({ type: "leave", ...this.#id }));
   }
 
   #onLost(): void {
