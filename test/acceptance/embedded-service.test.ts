@@ -252,6 +252,7 @@ test("a command that throws, returns a promise, gets 20 MB or loops forever is r
     [() => commands.loops(), /loops.*\d+ ms/],
   ];
   for (const [call, message] of calls) {
+    expect(await client.waitForLeader()).toMatchObject({ currentTerm });
     const error = { outcome: "rejected", message: expect.stringMatching(message) as unknown };
     await expect(call()).rejects.toMatchObject(error);
     await buyers.progress();

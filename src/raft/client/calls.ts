@@ -59,7 +59,9 @@ export class Calls {
   }
 
   /** The cluster that has answered last. */
-  get cluster(): Readonly<Pick<KnownCluster, "uid" | "rollback" | "fingerprintAt">> {
+  get cluster(): Readonly<
+    Pick<KnownCluster, "uid" | "rollback" | "timelineChanges" | "fingerprintAt">
+  > {
     return this.#cluster;
   }
 

@@ -46,6 +46,8 @@ export class KnownCluster {
    * Log indexes, and so the ids of leases, have no meaning in another timeline.
    */
   timeline = "";
+  /** Number of times that the client has left a timeline for another one. */
+  timelineChanges = 0;
   /** The error message if the cluster has lost writes that the client has seen. Otherwise `undefined`. */
   rollback: string | undefined;
   #index: LogIndex = 0;
@@ -119,6 +121,7 @@ export class KnownCluster {
   }
 
   #begin(timeline: string): void {
+    if (this.timeline !== "") this.timelineChanges += 1;
     this.timeline = timeline;
     this.#index = 0;
     this.#marks = [];

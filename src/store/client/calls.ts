@@ -53,6 +53,8 @@ export interface StoreCalls {
    * compared.
    */
   readonly timeline: string;
+  /** Number of times that `timeline` has changed. The first contact with a cluster does not count. */
+  readonly timelineChanges: number;
   /** Whether any member has ever answered. */
   readonly hasAnswered: boolean;
   /**
@@ -76,12 +78,15 @@ export interface StoreCalls {
     query: Query,
     options?: ReadOptions,
   ): Promise<Answered<AnswerTo<Query>>>;
-  /** Sends a query that waits for a change. It has no time limit by default, and rejects with `RAFT_LOST` unless the cluster has this `timeline`. */
+  /**
+   * Sends a query that waits for a change. It has no time limit by default, and rejects with `RAFT_LOST` unless the cluster has this
+   * `timeline`. The result names its own timeline, because the client can move to another one while the result waits for its turn.
+   */
   wait<Query extends MachineQuery>(
     query: Query,
     options: ReadOptions,
     timeline: string | undefined,
-  ): Promise<Answered<AnswerTo<Query>>>;
+  ): Promise<Answered<AnswerTo<Query>> & { readonly timeline: string }>;
 }
 
 /** Maximum time in milliseconds for which a command is repeated because the members do not know it. */
@@ -119,7 +124,7 @@ export function storeCalls(
   const deliver = <Value>({ type }: KvCommand | MachineQuery, value: Value) =>
     INTERNAL.has(type) ? value : loop.admit(value);
   const acceptFor = (query: MachineQuery) => (index: LogIndex, value: unknown) =>
-    deliver(query, { index, answer: detached(value as never) });
+    deliver(query, { index, answer: detached(value as never), timeline: calls.timeline });
   const acceptValue =
     <Value>(convert: (value: StoredValue) => Value) =>
     (index: LogIndex, packed: unknown) => {
@@ -154,6 +159,9 @@ export function storeCalls(
     bounds,
     get timeline() {
       return calls.timeline;
+    },
+    get timelineChanges() {
+      return calls.cluster.timelineChanges;
     },
     get hasAnswered() {
       return calls.hasAnswered;

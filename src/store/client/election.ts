@@ -146,14 +146,14 @@ export class KvElection {
 async function* valuesIn(
   events: AsyncIterable<KvEvent>,
 ): AsyncGenerator<KvValue | undefined, undefined> {
-  /** Log index of the value that was delivered last, or `undefined` if there was no key. */
-  let last: LogIndex | undefined | "none yet" = "none yet";
+  /** Identifies the write that was delivered last. It includes the value, because a new cluster can use the same log index again. */
+  let last: string | undefined;
   for await (const { type, changes } of events) {
     const change = changes.at(-1);
     // Only other keys have changed.
     if (type === "changes" && change === undefined) continue;
-    const index = change?.type === "put" ? change.index : undefined;
-    if (index !== last) yield change?.value;
-    last = index;
+    const write = change?.type === "put" ? JSON.stringify([change.index, change.value]) : "no key";
+    if (write !== last) yield change?.value;
+    last = write;
   }
 }

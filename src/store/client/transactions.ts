@@ -215,7 +215,7 @@ export class TransactionCall {
       for (;;) {
         this.#rest();
         const seen = new Map<string, Seen>();
-        const startedIn = calls.timeline;
+        const { timelineChanges } = calls;
         const attempt = new Attempt(async (key) => {
           const found = await this.#read(key);
           seen.set(key, found);
@@ -228,8 +228,7 @@ export class TransactionCall {
         );
         const transaction = attempt.end(hasReturned);
         let conflict: Conflict | undefined;
-        const timelines = [startedIn, ...Array.from(seen.values(), ({ timeline }) => timeline)];
-        if (timelines.some((each) => each !== "" && each !== calls.timeline)) conflict = {};
+        if (calls.timelineChanges !== timelineChanges) conflict = {};
         else if (transaction !== undefined) conflict = await this.#commit(transaction, seen);
         if (conflict === undefined) {
           turns.leave(this.#place, this.#place && seen.get(this.#place.key));

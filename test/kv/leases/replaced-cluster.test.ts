@@ -1,10 +1,11 @@
-/** Tests of leases whose cluster is replaced by a new one. There, another client can have a lease with the same id. */
+/** Tests of clients whose cluster is replaced by a new one. There, the same log index can belong to another lease or value. */
 
 import { expect, test } from "vitest";
 import { KvClient } from "../../../src/store/client/client.ts";
 import type { KvLease } from "../../../src/store/client/leases.ts";
 import { failure, outcome, setUp } from "../support/client.ts";
 import type { Setup } from "../support/client.ts";
+import { FakeCluster } from "../support/fake-cluster.ts";
 
 interface Replaced extends Setup {
   readonly other: KvClient;
@@ -13,10 +14,23 @@ interface Replaced extends Setup {
 /** Returns a client, and another one that will send the same commands to a new cluster. */
 function start(): Replaced {
   const setup = setUp();
-  const { clock, cluster } = setup;
+  return { ...setup, other: connect(setup.cluster, 0.5) };
+}
+
+function connect(link: FakeCluster, random: number): KvClient {
   const endpoints = ["n1:1", "n2:1", "n3:1"];
-  const other = KvClient.connect({ endpoints, link: cluster, clock, random: () => 0.5 });
-  return { ...setup, other };
+  return KvClient.connect({ endpoints, link, clock: link.clock, random: () => random });
+}
+
+/** Makes the results of all clients wait for a second, because a lease in the same process is overdue. */
+async function delayResults(clock: Setup["clock"]): Promise<void> {
+  const unrelated = new FakeCluster(clock);
+  await outcome(clock, connect(unrelated, 0.9).grantLease());
+  for (const node of unrelated.members) {
+    unrelated.down.add(node);
+    unrelated.cut(node);
+  }
+  await clock.advance(8000);
 }
 
 test("the release of a lock in a former cluster does not release the lock of another client", async () => {
@@ -115,4 +129,46 @@ test("a transaction function runs again if the key that it has read has the same
   await outcome(clock, doubled);
 
   expect((await outcome(clock, other.get("k"))).value).toBe(100);
+});
+
+test("a transaction function runs again if the cluster is replaced while its client's first result waits", async () => {
+  const { clock, cluster, client, other } = start();
+  await outcome(clock, connect(cluster, 0.7).put("k", 1));
+  await delayResults(clock);
+  const doubled = client.transaction(async (tx) => tx.put("k", 2 * Number(await tx.get("k"))));
+  await clock.advance(50);
+
+  cluster.replace();
+  await outcome(clock, Promise.all([other.put("k", 50), client.get("x"), doubled]));
+
+  expect((await outcome(clock, other.get("k"))).value).toBe(100);
+});
+
+test("result does not wait for a job with the same id in a new cluster", async () => {
+  const { clock, cluster, client, other } = start();
+  await outcome(clock, client.queue("q").enqueue(1, { id: "j" }));
+  await delayResults(clock);
+  const result = client.queue("q").result("j");
+  await clock.advance(50);
+
+  cluster.replace();
+  const calls = Promise.all([client.get("x"), other.queue("q").enqueue(2, { id: "j" }), result]);
+
+  expect(await failure(clock, calls)).toMatchObject({ code: "RAFT_LOST" });
+});
+
+test("the watch of an election reports the leader of a new cluster, although its key has the same index", async () => {
+  const { clock, cluster, client, other } = start();
+  const former = connect(cluster, 0.7);
+  const lead = (): Promise<never> => new Promise(() => undefined);
+  void former.election("e", { value: "old" }).run(lead);
+  await clock.advance(100);
+  const leaders = client.election("e").watch();
+  expect((await outcome(clock, leaders.next())).value).toBe("old");
+
+  cluster.replace();
+  void other.election("e", { value: "new" }).run(lead);
+  await clock.advance(100);
+
+  expect((await outcome(clock, leaders.next())).value).toBe("new");
 });

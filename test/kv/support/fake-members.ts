@@ -144,6 +144,7 @@ export class FakeMembers {
 export class TestClient implements StoreCalls {
   readonly bounds = STORE_BOUNDS;
   readonly timeline = "uid";
+  readonly timelineChanges = 0;
   readonly hasAnswered = true;
   readonly clock: ProcessClock;
   readonly leases: ClientLeases;
@@ -212,8 +213,12 @@ export class TestClient implements StoreCalls {
   ask: StoreCalls["ask"] = (query, options = {}) =>
     this.#call(query.type, options, () => this.#answer(query));
 
-  wait: StoreCalls["wait"] = (query, options) =>
-    this.#call(query.type, { timeoutMs: Infinity, ...options }, () => this.#answer(query));
+  wait: StoreCalls["wait"] = async (query, options) => ({
+    ...(await this.#call(query.type, { timeoutMs: Infinity, ...options }, () =>
+      this.#answer(query),
+    )),
+    timeline: this.timeline,
+  });
 
   async *watch(): AsyncGenerator<KvEvent> {
     yield* this.events;

@@ -130,12 +130,13 @@ class RunningCron {
    * would bring back the old expression.
    */
   async #keepDeclared(): Promise<void> {
-    let declaredIn: string | undefined;
+    let declaredAfter: number | undefined;
     let reported: string | undefined;
     while (!this.#scope.hasEnded) {
       try {
-        if (declaredIn !== this.#leases.calls.timeline) await this.#declare();
-        declaredIn = this.#leases.calls.timeline;
+        const { timelineChanges } = this.#leases.calls;
+        if (declaredAfter !== timelineChanges) await this.#declare();
+        declaredAfter = timelineChanges;
         await this.#scope.sleep(CHECK_MS);
       } catch (error) {
         // Waiting for a leader is normal, and the worker reports if no member answers.

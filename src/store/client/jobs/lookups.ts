@@ -131,9 +131,10 @@ export class JobLookups {
     const scope = this.#leases.scopeOf(options, `${name} has not ended`);
     const { signal } = scope;
     try {
-      const { job, since } = (await scope.race(calls.wait(query, { signal }, undefined))).answer;
+      const { answer, timeline } = await scope.race(calls.wait(query, { signal }, undefined));
+      const { job, since } = answer;
       if (since === undefined) return resultOf(name, job);
-      const ended = calls.wait({ ...query, since }, { signal }, calls.timeline);
+      const ended = calls.wait({ ...query, since }, { signal }, timeline);
       return resultOf(name, (await scope.race(ended)).answer.job);
     } finally {
       scope.dispose();

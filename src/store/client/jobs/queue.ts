@@ -500,14 +500,14 @@ export class KvQueue<Data = unknown, Result = unknown, Output = Data> {
       const query = { type: "dead-letters", queue: this.name, after, wait: true } as const;
       let list: DeadLetterList;
       try {
-        list = (await this.#calls.wait(query, { signal }, timeline)).answer;
+        ({ answer: list, timeline } = await this.#calls.wait(query, { signal }, timeline));
       } catch (error) {
         if (!isRaftError(error, "RAFT_LOST")) throw error;
         // The positions of another timeline are different.
         [after, timeline] = [0, undefined];
         continue;
       }
-      [after, timeline] = [list.position, this.#calls.timeline];
+      after = list.position;
       for (const letter of list.letters) {
         await loopOf(this.#leases.settings.clock).admit(undefined);
         if (signal.aborted) return undefined;
