@@ -9,7 +9,7 @@ import {
   checkOptions,
   throwIfInvalid,
 } from "../../raft/util/check-options.ts";
-import { nameAfter, toStored } from "../protocol/values.ts";
+import { nameAfter, toStored, valueToJson } from "../protocol/values.ts";
 import type { KvValue, StoredValue } from "../protocol/values.ts";
 import { Events } from "./events.ts";
 import { LeasedKey } from "./leases.ts";
@@ -152,7 +152,8 @@ async function* valuesIn(
     const change = changes.at(-1);
     // Only other keys have changed.
     if (type === "changes" && change === undefined) continue;
-    const write = change?.type === "put" ? JSON.stringify([change.index, change.value]) : "no key";
+    const write =
+      change?.type === "put" ? `${change.index} ${valueToJson(change.value)}` : "no key";
     if (write !== last) yield change?.value;
     last = write;
   }

@@ -22,6 +22,8 @@ function connect(link: FakeCluster, random: number): KvClient {
   return KvClient.connect({ endpoints, link, clock: link.clock, random: () => random });
 }
 
+const lead = (): Promise<never> => new Promise(() => undefined);
+
 /** Makes the results of all clients wait for a second, because a lease in the same process is overdue. */
 async function delayResults(clock: Setup["clock"]): Promise<void> {
   const unrelated = new FakeCluster(clock);
@@ -160,7 +162,6 @@ test("result does not wait for a job with the same id in a new cluster", async (
 test("the watch of an election reports the leader of a new cluster, although its key has the same index", async () => {
   const { clock, cluster, client, other } = start();
   const former = connect(cluster, 0.7);
-  const lead = (): Promise<never> => new Promise(() => undefined);
   void former.election("e", { value: "old" }).run(lead);
   await clock.advance(100);
   const leaders = client.election("e").watch();
@@ -171,4 +172,17 @@ test("the watch of an election reports the leader of a new cluster, although its
   await clock.advance(100);
 
   expect((await outcome(clock, leaders.next())).value).toBe("new");
+});
+
+test("a cron job that meets the new cluster during its declaration does not undo a later expression", async () => {
+  const { clock, cluster, client, other } = start();
+  await outcome(clock, client.get("k"));
+  cluster.replace();
+
+  void client.cron("c", "0 1 * * *", () => undefined);
+  await clock.advance(5000);
+  void other.cron("c", "0 2 * * *", () => undefined);
+  await clock.advance(130_000);
+
+  expect(await outcome(clock, other.listSchedules())).toMatchObject([{ cron: "0 2 * * *" }]);
 });

@@ -135,9 +135,9 @@ class RunningCron {
     while (!this.#scope.hasEnded) {
       try {
         const { timelineChanges } = this.#leases.calls;
-        if (declaredAfter !== timelineChanges) await this.#declare();
+        if (declaredAfter === timelineChanges) await this.#scope.sleep(CHECK_MS);
+        else await this.#declare();
         declaredAfter = timelineChanges;
-        await this.#scope.sleep(CHECK_MS);
       } catch (error) {
         // Waiting for a leader is normal, and the worker reports if no member answers.
         const code = isRaftError(error) ? error.code : "";
