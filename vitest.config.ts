@@ -11,18 +11,18 @@ const isBuilt = process.env["npm_lifecycle_event"] === "test";
 /** Patterns of the tests that only a script of their own runs, because they take long, build another commit, install packages or need other programs. */
 const SEPARATE: Readonly<Record<string, readonly string[]>> = {
   acceptance: [
-    "test/acceptance/embedded-service.test.ts",
-    "test/acceptance/http/**",
-    "test/acceptance/postgres/**",
+    "test/system/acceptance/embedded-service.test.ts",
+    "test/system/acceptance/http/**",
+    "test/system/acceptance/postgres/**",
   ],
-  "test:dashboard": ["test/dashboard/browser.test.ts"],
-  "test:memory": ["test/acceptance/memory.test.ts"],
+  "test:dashboard": ["test/tools/dashboard/browser.test.ts"],
+  "test:memory": ["test/system/acceptance/memory.test.ts"],
   "test:playground": ["test/sim/playground/browser.test.ts"],
-  "test:postgres": ["test/acceptance/postgres/**"],
-  "test:upgrade": ["test/acceptance/upgrade/**"],
-  "check:setups": ["test/setups/installed.test.ts"],
-  "check:frameworks": ["test/setups/frameworks.test.ts"],
-  "check:kubernetes": ["test/kubernetes/drills.test.ts"],
+  "test:postgres": ["test/system/acceptance/postgres/**"],
+  "test:upgrade": ["test/system/acceptance/upgrade/**"],
+  "check:setups": ["test/package/installed.test.ts"],
+  "check:frameworks": ["test/package/frameworks.test.ts"],
+  "check:kubernetes": ["test/system/kubernetes/drills.test.ts"],
 };
 
 /** Loads the built modules instead of the sources. Node loads and runs them faster than modules that Vitest has transformed. */
@@ -44,7 +44,7 @@ const builtModules: Plugin = {
 class LongestFirst extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
     const isLongest = ({ moduleId }: TestSpecification): boolean =>
-      moduleId.endsWith("test/node/large-log.test.ts");
+      moduleId.endsWith("test/raft/node/snapshots/large-log.test.ts");
     const sorted = await super.sort(files);
     return sorted.toSorted((a, b) => Number(isLongest(b)) - Number(isLongest(a)));
   }

@@ -3,7 +3,7 @@
 import { closeSync, fdatasyncSync, openSync, readFileSync, statSync, writeSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { removeScratch, scratchFolder } from "../sim/util/scratch.ts";
+import { removeScratch, scratchFolder } from "../sim/simulator/util/scratch.ts";
 import { median } from "./statistics.ts";
 
 const BLOCK = Buffer.alloc(4096, 120);

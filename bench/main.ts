@@ -3,9 +3,9 @@
 import { accessSync, constants } from "node:fs";
 import { availableParallelism, cpus, release, tmpdir, totalmem, type } from "node:os";
 import { resolve } from "node:path";
-import { invocation } from "../sim/util/invocation.ts";
-import { shellWord } from "../sim/util/shell-quote.ts";
-import { mustBeWritable, writeOutput } from "../sim/util/writable.ts";
+import { invocation } from "../sim/simulator/util/invocation.ts";
+import { shellWord } from "../sim/simulator/util/shell-quote.ts";
+import { mustBeWritable, writeOutput } from "../sim/simulator/util/writable.ts";
 import { messageOf } from "../src/raft/errors.ts";
 import { describeFailure, exitCodeOf } from "../src/tools/cli/failures.ts";
 import { printError } from "../src/tools/cli/terminal.ts";

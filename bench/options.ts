@@ -1,8 +1,8 @@
 /** Command-line options of the benchmark, and the plans that they choose. */
 
 import { parseArgs } from "node:util";
-import { invocation, IS_PACKAGED } from "../sim/util/invocation.ts";
-import { parseInteger } from "../sim/util/parse-integer.ts";
+import { invocation, IS_PACKAGED } from "../sim/simulator/util/invocation.ts";
+import { parseInteger } from "../sim/simulator/util/parse-integer.ts";
 import type { Credentials } from "../src/index.ts";
 import { messageOf } from "../src/raft/errors.ts";
 import { withEnvironment } from "../src/raft/util/environment.ts";

@@ -12,15 +12,21 @@
 import { join } from "node:path";
 import { Worker } from "node:worker_threads";
 import { isRaftError, messageOf } from "../src/raft/errors.ts";
-import { BatchReport } from "./batch-report.ts";
-import { optionsFrom, taskOf, USAGE } from "./command-line.ts";
-import type { Options } from "./command-line.ts";
-import { GuidedSearch } from "./guided/search.ts";
-import type { Schedule } from "./schedule/schedule.ts";
-import { commandOf, commandOfFile, optionsOf, runSeed, scheduleOf } from "./seed-run.ts";
-import type { SeedResult } from "./seed-run.ts";
-import { invocation } from "./util/invocation.ts";
-import { writeOutput } from "./util/writable.ts";
+import { BatchReport } from "./simulator/batch/batch-report.ts";
+import { optionsFrom, taskOf, USAGE } from "./simulator/batch/command-line.ts";
+import type { Options } from "./simulator/batch/command-line.ts";
+import { GuidedSearch } from "./simulator/guided/search.ts";
+import type { Schedule } from "./simulator/schedule/schedule.ts";
+import {
+  commandOf,
+  commandOfFile,
+  optionsOf,
+  runSeed,
+  scheduleOf,
+} from "./simulator/batch/seed-run.ts";
+import type { SeedResult } from "./simulator/batch/seed-run.ts";
+import { invocation } from "./simulator/util/invocation.ts";
+import { writeOutput } from "./simulator/util/writable.ts";
 
 /**
  * A run creates many short-lived objects. With a larger young generation, the garbage collector copies fewer of them.
@@ -80,7 +86,7 @@ async function explainEach(options: Options, bad: readonly SeedResult[]): Promis
   if (bad.length === 0) return;
   const properties = new Set<string>();
   // Only loaded if there is a violation.
-  const { explain } = await import("./report/explain.ts");
+  const { explain } = await import("./simulator/report/explain.ts");
   for (const { seed, violation, file = options.schedule } of bad) {
     if (violation === undefined || properties.has(violation.property)) continue;
     properties.add(violation.property);
@@ -98,7 +104,7 @@ async function explainEach(options: Options, bad: readonly SeedResult[]): Promis
 /** Returns the reason if a file cannot be written. */
 async function writeFiles(options: Options): Promise<string | undefined> {
   if (options.report === undefined && options.history === undefined) return undefined;
-  const { writeRun } = await import("./report/explain.ts");
+  const { writeRun } = await import("./simulator/report/explain.ts");
   const task = taskOf(options, options.seed);
   const { schedule: source, seed } = options;
   const run = {

@@ -1,8 +1,8 @@
 /** A worker thread of `main.ts`, which runs one task after the other. */
 
 import { parentPort } from "node:worker_threads";
-import { runSeed } from "./seed-run.ts";
-import type { SeedTask } from "./seed-run.ts";
+import { runSeed } from "./simulator/batch/seed-run.ts";
+import type { SeedTask } from "./simulator/batch/seed-run.ts";
 
 parentPort?.on("message", (task: SeedTask) => {
   runSeed(task).then(

@@ -8,7 +8,7 @@ import { describe, expect, test } from "vitest";
 const root = fileURLToPath(new URL("..", import.meta.url));
 const MAX_FILE_LINES = 700;
 const MAX_FUNCTION_LINES = 70;
-const PARTS = ["raft/", "store/", "tools/"];
+const PARTS = ["raft/", "store/", "tools/", "simulator/"];
 
 interface Source {
   readonly path: string;
@@ -86,7 +86,7 @@ describe.each(["src", "sim"])("the table of folders in %s/README.md", (folder) =
   const entriesIn = (part: string): string[] =>
     readdirSync(join(root, folder, part), { withFileTypes: true })
       .map((entry) => part + entry.name + (entry.isDirectory() ? "/" : ""))
-      .flatMap((name) => (folder === "src" && PARTS.includes(name) ? entriesIn(name) : name));
+      .flatMap((name) => (PARTS.includes(name) ? entriesIn(name) : name));
 
   test("the table of folders lists all folders and files, and no others", () => {
     expect(rows.flatMap(({ names }) => names).toSorted()).toEqual(
@@ -221,33 +221,33 @@ function citationsOf(name: string): readonly { readonly path: string; readonly n
 }
 
 test.each([
-  ["test/core/RULES.md", "(?<!store |embedding |http |two-phase )\\brules?"],
-  ["test/embedding/RULES.md", "embedding rules?"],
-  ["test/http/RULES.md", "http rules?"],
-  ["test/kv/RULES.md", "store rules?"],
-  ["test/kv/two-phase/RULES.md", "two-phase rules?"],
+  ["test/raft/core/RULES.md", "(?<!store |embedding |http |two-phase )\\brules?"],
+  ["test/store/embed/RULES.md", "embedding rules?"],
+  ["test/store/http/RULES.md", "http rules?"],
+  ["test/store/RULES.md", "store rules?"],
+  ["test/store/two-phase/RULES.md", "two-phase rules?"],
 ])("all rules of %s that tests cite exist", (list, name) => {
   const known = rulesIn(list);
   expect(citationsOf(name).filter(({ number }) => !known.includes(number))).toEqual([]);
 });
 
 test.each([
-  ["test/http/RULES.md", "http rules?"],
-  ["test/kv/RULES.md", "store rules?"],
-  ["test/kv/two-phase/RULES.md", "two-phase rules?"],
-  ["test/embedding/RULES.md", "embedding rules?"],
+  ["test/store/http/RULES.md", "http rules?"],
+  ["test/store/RULES.md", "store rules?"],
+  ["test/store/two-phase/RULES.md", "two-phase rules?"],
+  ["test/store/embed/RULES.md", "embedding rules?"],
 ])("a test cites each rule in %s", (list, name) => {
   const cited = new Set(citationsOf(name).map(({ number }) => number));
   expect(rulesIn(list).filter((number) => !cited.has(number))).toEqual([]);
 });
 
-test("all tests that test/core/RULES.md names exist", () => {
-  const rules = readFileSync(join(root, "test/core/RULES.md"), "utf8");
+test("all tests that test/raft/core/RULES.md names exist", () => {
+  const rules = readFileSync(join(root, "test/raft/core/RULES.md"), "utf8");
   const rows = [...rules.matchAll(/^\| .* \| +([./\w-]+): (.*?) +\|$/gm)];
   expect(rows).toHaveLength(33);
   const missing = rows.filter(
     ([, file = "", name = ""]) =>
-      !readFileSync(join(root, "test/core", `${file}.test.ts`), "utf8").includes(name),
+      !readFileSync(join(root, "test/raft/core", `${file}.test.ts`), "utf8").includes(name),
   );
   expect(missing.map(([row]) => row)).toEqual([]);
 });

@@ -1,7 +1,7 @@
 /** The bare line: replication without consensus, which shows what this machine can do. */
 
 import { join } from "node:path";
-import { removeScratch, scratchFolder } from "../../sim/util/scratch.ts";
+import { removeScratch, scratchFolder } from "../../sim/simulator/util/scratch.ts";
 import { freeBasePort } from "../../src/tools/cli/local-cluster/cluster.ts";
 import { Child } from "../child.ts";
 import type { Job } from "../load/job.ts";

@@ -4,7 +4,7 @@ import { execFile } from "node:child_process";
 import type { ChildProcess } from "node:child_process";
 import { join } from "node:path";
 import { promisify } from "node:util";
-import { removeScratch, scratchFolder } from "../../sim/util/scratch.ts";
+import { removeScratch, scratchFolder } from "../../sim/simulator/util/scratch.ts";
 import { freeBasePort } from "../../src/tools/cli/local-cluster/cluster.ts";
 import { Child, killServer, spawnServer } from "../child.ts";
 import { PACKAGE_FOLDER } from "../files.ts";

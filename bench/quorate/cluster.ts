@@ -3,7 +3,7 @@
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
-import { removeScratch, scratchFolder } from "../../sim/util/scratch.ts";
+import { removeScratch, scratchFolder } from "../../sim/simulator/util/scratch.ts";
 import { freeBasePort } from "../../src/tools/cli/local-cluster/cluster.ts";
 import { Child } from "../child.ts";
 import { programPath } from "../files.ts";

@@ -1,7 +1,7 @@
 /** A cluster of processes that each embed a member, and create the load themselves. */
 
 import { join } from "node:path";
-import { removeScratch, scratchFolder } from "../../sim/util/scratch.ts";
+import { removeScratch, scratchFolder } from "../../sim/simulator/util/scratch.ts";
 import { freeBasePort } from "../../src/tools/cli/local-cluster/cluster.ts";
 import { Child } from "../child.ts";
 import { UNLIMITED_MS } from "../load/job.ts";

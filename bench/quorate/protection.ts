@@ -4,7 +4,7 @@ import { execFile } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
-import { scratchFolder } from "../../sim/util/scratch.ts";
+import { scratchFolder } from "../../sim/simulator/util/scratch.ts";
 import { createSecret, createToken } from "../../src/raft/transport/tokens.ts";
 import type { Credentials } from "../../src/raft/transport/authentication.ts";
 

@@ -2,8 +2,8 @@
 
 import { randomBytes } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
-import { plural } from "../../sim/util/plural.ts";
-import { shellWord } from "../../sim/util/shell-quote.ts";
+import { plural } from "../../sim/simulator/util/plural.ts";
+import { shellWord } from "../../sim/simulator/util/shell-quote.ts";
 import type { KvClient } from "../../src/index.ts";
 import { describeFailure } from "../../src/tools/cli/failures.ts";
 import { Child } from "../child.ts";

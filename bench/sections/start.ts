@@ -2,7 +2,7 @@
 
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
-import { removeScratch, scratchFolder } from "../../sim/util/scratch.ts";
+import { removeScratch, scratchFolder } from "../../sim/simulator/util/scratch.ts";
 import type { Clusters } from "../clusters.ts";
 import { programPath } from "../files.ts";
 import type { Build } from "../quorate/build.ts";

@@ -1,6 +1,6 @@
 /** The known bugs that a visitor can switch on, each with a short schedule that shows it. Their code is in `test/mutants`. */
 
-import type { Schedule } from "../schedule/schedule.ts";
+import type { Schedule } from "../simulator/schedule/schedule.ts";
 import { figure8, splitVote, staleRead } from "./lessons.ts";
 import { crash, isolate, n1, n2, n3, script, stall, timeOut, write } from "./script.ts";
 

@@ -1,4 +1,4 @@
-/** Builds the playground as one HTML file. `build.mjs` runs this program in the root of the repository. */
+/** Builds the playground as one HTML file. `scripts/build.mjs` runs this program in the root of the repository. */
 
 import { createHash } from "node:crypto";
 import { readFileSync, writeFileSync } from "node:fs";
@@ -7,8 +7,8 @@ import { deflateSync } from "node:zlib";
 import { build } from "esbuild";
 import type { BuildOptions, Plugin } from "esbuild";
 import { messageOf } from "../../src/raft/errors.ts";
-import { changed, readMutants, textOf, WITHOUT_ASSERTIONS } from "../mutants/mutant.ts";
-import type { Change } from "../mutants/mutant.ts";
+import { changed, readMutants, textOf, WITHOUT_ASSERTIONS } from "../tools/mutants/mutant.ts";
+import type { Change } from "../tools/mutants/mutant.ts";
 import { BUGS } from "./bugs.ts";
 import type { BugCode, PageData, Patch } from "./engine-code.ts";
 
@@ -29,7 +29,7 @@ interface Variant {
 
 const read = (path: string): string => readFileSync(path, "utf8");
 const reportFiles = Object.fromEntries(
-  ["script.js", "style.css"].map((name) => [name, read(`sim/report/page/${name}`)]),
+  ["script.js", "style.css"].map((name) => [name, read(`sim/simulator/report/page/${name}`)]),
 );
 
 function optionsFor(entry: string, files: object, ...plugins: Plugin[]): BuildOptions {

@@ -1,6 +1,6 @@
 /** The code of the engine as the page carries it, and the messages of the worker that runs it. */
 
-import type { Schedule } from "../schedule/schedule.ts";
+import type { Schedule } from "../simulator/schedule/schedule.ts";
 import { unpacked } from "./link.ts";
 import type { PlayEvent } from "./recording.ts";
 

@@ -1,6 +1,6 @@
 /** The lessons. Each step appears when its claims about the picture hold, so a test notices if a text is no longer true. */
 
-import type { Schedule } from "../schedule/schedule.ts";
+import type { Schedule } from "../simulator/schedule/schedule.ts";
 import { Picture } from "./picture.ts";
 import type { PlayEvent } from "./recording.ts";
 import { after, answers, has, is, isCut, isDown, sends, stores } from "./script.ts";

@@ -1,6 +1,6 @@
 /** Links to a run. Everything is in the fragment, so no server sees it. A link is untrusted input. */
 
-import type { Schedule } from "../schedule/schedule.ts";
+import type { Schedule } from "../simulator/schedule/schedule.ts";
 import { refusalOf } from "./schedules.ts";
 
 export const MAX_LINK_CHARACTERS = 32_000;

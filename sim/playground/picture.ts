@@ -1,8 +1,8 @@
 /** The picture of a cluster at one time. It depends only on the events up to that time. */
 
-import type { ClientOperation, Violation } from "../engine/trace.ts";
-import type { Action } from "../schedule/action.ts";
-import { idOf } from "../schedule/schedule.ts";
+import type { ClientOperation, Violation } from "../simulator/engine/trace.ts";
+import type { Action } from "../simulator/schedule/action.ts";
+import { idOf } from "../simulator/schedule/schedule.ts";
 import type { NodeState, PlayEvent } from "./recording.ts";
 import { beginText, callName, endText, resultTexts } from "./words.ts";
 import type { Sent } from "./words.ts";

@@ -4,15 +4,15 @@ import { nameOf } from "../../src/raft/core/founding.ts";
 import { configurationOf } from "../../src/raft/core/state.ts";
 import type { RaftState } from "../../src/raft/core/state.ts";
 import type { Entry, Role, TermRun } from "../../src/raft/core/types.ts";
-import { runLiveness } from "../cluster/liveness.ts";
-import type { Outcome } from "../cluster/outcome.ts";
-import type { SimProcess } from "../cluster/process.ts";
-import { Simulation } from "../cluster/simulation.ts";
-import type { TraceEvent } from "../engine/trace.ts";
-import { raftApplication } from "../raft/application.ts";
-import { numberIn } from "../raft/machine.ts";
-import type { Action } from "../schedule/action.ts";
-import type { Schedule } from "../schedule/schedule.ts";
+import { runLiveness } from "../simulator/cluster/liveness.ts";
+import type { Outcome } from "../simulator/cluster/outcome.ts";
+import type { SimProcess } from "../simulator/cluster/process.ts";
+import { Simulation } from "../simulator/cluster/simulation.ts";
+import type { TraceEvent } from "../simulator/engine/trace.ts";
+import { raftApplication } from "../simulator/raft/application.ts";
+import { numberIn } from "../simulator/raft/machine.ts";
+import type { Action } from "../simulator/schedule/action.ts";
+import type { Schedule } from "../simulator/schedule/schedule.ts";
 import { writeName } from "./words.ts";
 
 /** The state of a node. Members have their names, such as `n1`. */

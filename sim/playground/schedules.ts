@@ -1,12 +1,12 @@
 /** The schedules of the playground: their limits, how they begin, and how a click changes them. */
 
-import { newOperation } from "../engine/trace.ts";
-import type { Action } from "../schedule/action.ts";
-import { generate } from "../schedule/generate.ts";
-import { allowsLeases } from "../schedule/leases.ts";
-import { problemIn } from "../schedule/schedule-file.ts";
-import { idOf } from "../schedule/schedule.ts";
-import type { Fault, OperationType, Schedule } from "../schedule/schedule.ts";
+import { newOperation } from "../simulator/engine/trace.ts";
+import type { Action } from "../simulator/schedule/action.ts";
+import { generate } from "../simulator/schedule/generate.ts";
+import { allowsLeases } from "../simulator/schedule/leases.ts";
+import { problemIn } from "../simulator/schedule/schedule-file.ts";
+import { idOf } from "../simulator/schedule/schedule.ts";
+import type { Fault, OperationType, Schedule } from "../simulator/schedule/schedule.ts";
 import type { PlayEvent } from "./recording.ts";
 
 export const MAX_DURATION_MS = 60_000;

@@ -1,8 +1,8 @@
 /** The words in which lessons and bugs are written: actions at times, and statements about a picture. */
 
 import type { Role } from "../../src/raft/core/types.ts";
-import type { Action, MessageType } from "../schedule/action.ts";
-import type { OperationType, Schedule } from "../schedule/schedule.ts";
+import type { Action, MessageType } from "../simulator/schedule/action.ts";
+import type { OperationType, Schedule } from "../simulator/schedule/schedule.ts";
 import { termIn } from "./picture.ts";
 import type { Picture } from "./picture.ts";
 import { calmSchedule, FOREVER_MS, withAdded } from "./schedules.ts";

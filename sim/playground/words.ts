@@ -1,9 +1,9 @@
 /** Describes faults, calls and messages for students. */
 
-import type { ClientOperation, TraceEvent } from "../engine/trace.ts";
-import { faultText } from "../report/fault-words.ts";
-import type { Action } from "../schedule/action.ts";
-import { idOf } from "../schedule/schedule.ts";
+import type { ClientOperation, TraceEvent } from "../simulator/engine/trace.ts";
+import { faultText } from "../simulator/report/fault-words.ts";
+import type { Action } from "../simulator/schedule/action.ts";
+import { idOf } from "../simulator/schedule/schedule.ts";
 
 /** A jump of a clock by this time lets an election timer run out, even after many failed elections. */
 export const TIME_OUT_MS = 20_000;

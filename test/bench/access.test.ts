@@ -3,7 +3,7 @@
 import { expect, test } from "vitest";
 import { clientsFor } from "../../bench/quorate/access.ts";
 import { THIS_BUILD } from "../../bench/quorate/build.ts";
-import { clusterArguments, freePorts, startMember, temporaryFolder } from "../cli/support.ts";
+import { clusterArguments, freePorts, startMember, temporaryFolder } from "../tools/cli/support.ts";
 
 test("a client that gets the address of a relay connects to the member behind it", async () => {
   const port = await freePorts();

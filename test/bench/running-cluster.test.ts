@@ -12,7 +12,7 @@ import {
   Program,
   startMember,
   temporaryFolder,
-} from "../cli/support.ts";
+} from "../tools/cli/support.ts";
 
 /** Starts a cluster with a secret and one key. The benchmark gets the token of an application. */
 async function setUp() {

@@ -10,8 +10,8 @@ import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { expect, onTestFinished, test } from "vitest";
 import type { Results } from "../../bench/results.ts";
-import { PROGRAM } from "../cli/support.ts";
-import { installedCopy } from "../setups/bundles.ts";
+import { PROGRAM } from "../tools/cli/support.ts";
+import { installedCopy } from "../package/bundles.ts";
 
 const ROOT = fileURLToPath(new URL("../..", import.meta.url));
 

@@ -7,7 +7,7 @@ import { expect, test } from "vitest";
 import { problemsOf } from "../../docs/.vitepress/check.ts";
 import { sectionsIn } from "../../docs/.vitepress/contents.ts";
 import type { Item } from "../../docs/.vitepress/contents.ts";
-import { temporaryFolder } from "../cli/support.ts";
+import { temporaryFolder } from "../tools/cli/support.ts";
 
 const docs = fileURLToPath(new URL("../../docs", import.meta.url));
 const linksOf = ({ link, items = [] }: Item): string[] =>

@@ -18,7 +18,7 @@ import { appendFileSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } f
 import { join } from "node:path";
 import { expect, test, vi } from "vitest";
 import { freeBasePort } from "../../src/tools/cli/local-cluster/cluster.ts";
-import { PATIENCE_MS, temporaryFolder } from "../cli/support.ts";
+import { PATIENCE_MS, temporaryFolder } from "../tools/cli/support.ts";
 import { ROOT, Running } from "../support/example.ts";
 
 const STEP = new RegExp(

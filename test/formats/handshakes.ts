@@ -6,7 +6,7 @@ import type { AddressInfo, Socket } from "node:net";
 import type { Connection } from "../../src/raft/interfaces/transport.ts";
 import { FRAME_HEADER_BYTES } from "../../src/raft/transport/frame.ts";
 import { TcpClientLink } from "../../src/raft/transport/tcp-client.ts";
-import { Events, TestNode } from "../transport/fixtures.ts";
+import { Events, TestNode } from "../raft/transport/fixtures.ts";
 
 /** Returns the fields of a frame of the handshake. */
 export function fieldsIn(frame: Uint8Array): readonly string[] {

@@ -28,7 +28,7 @@ import type { SessionCommand, SessionResult } from "../../src/raft/protocol/sess
 import { packStatus, statusFrom } from "../../src/raft/protocol/status.ts";
 import type { RemoteStatus } from "../../src/raft/protocol/status.ts";
 import { decodeMessage, encodeMessage } from "../../src/raft/transport/messages.ts";
-import { EXAMPLES } from "../kv/support/example-commands.ts";
+import { EXAMPLES } from "../store/support/example-commands.ts";
 
 export interface Format {
   /** The encoded examples by their kind. */

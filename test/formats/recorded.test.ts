@@ -26,9 +26,9 @@ import { memoryTables } from "../../src/raft/tables/memory.ts";
 import { MemoryNetwork } from "../../src/raft/transport/memory.ts";
 import { createToken } from "../../src/raft/transport/tokens.ts";
 import { version as currentVersion } from "../../src/raft/util/version.ts";
-import { FakeSource } from "../kv/support/fake-source.ts";
+import { FakeSource } from "../store/support/fake-source.ts";
 import { ManualClock } from "../support/manual-clock.ts";
-import { closeAll, TestNode } from "../transport/fixtures.ts";
+import { closeAll, TestNode } from "../raft/transport/fixtures.ts";
 import { answerTo, captureHandshakes, fieldsIn, stableFieldsIn, withServer } from "./handshakes.ts";
 import { FORMATS } from "./messages.ts";
 import {

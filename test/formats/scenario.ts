@@ -6,7 +6,7 @@ import type { KvClient } from "../../src/store/client/client.ts";
 import { saga } from "../../src/store/client/jobs/saga.ts";
 import type { KvCommand } from "../../src/store/protocol/commands.ts";
 import type { JobEnd } from "../../src/store/protocol/jobs.ts";
-import { FakeSource, hang, refuse } from "../kv/support/fake-source.ts";
+import { FakeSource, hang, refuse } from "../store/support/fake-source.ts";
 import { RECORDED_AT, seats } from "./recording.ts";
 import type { Recording } from "./recording.ts";
 import { twoPhase } from "../../src/store/two-phase/index.ts";

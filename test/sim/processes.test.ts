@@ -9,10 +9,10 @@ import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { expect, test } from "vitest";
-import { runSchedule } from "../../sim/kv/run.ts";
-import { generate } from "../../sim/schedule/generate.ts";
-import { PROGRAM, temporaryFolder } from "../cli/support.ts";
-import { installedCopy } from "../setups/bundles.ts";
+import { runSchedule } from "../../sim/simulator/store/run.ts";
+import { generate } from "../../sim/simulator/schedule/generate.ts";
+import { PROGRAM, temporaryFolder } from "../tools/cli/support.ts";
+import { installedCopy } from "../package/bundles.ts";
 
 const run = promisify(execFile);
 const built = (file: string): string =>
@@ -25,9 +25,9 @@ async function evaluate(script: string): Promise<unknown> {
 
 /** Prints the leaks of a run, and those of a part of it with a real timer. */
 const LEAKS = `
-  import { generate } from ${JSON.stringify(built("schedule/generate.js"))};
-  import { guardAgainstLeaks } from ${JSON.stringify(built("engine/leak-guard.js"))};
-  import { runSchedule } from ${JSON.stringify(built("kv/run.js"))};
+  import { generate } from ${JSON.stringify(built("simulator/schedule/generate.js"))};
+  import { guardAgainstLeaks } from ${JSON.stringify(built("simulator/engine/leak-guard.js"))};
+  import { runSchedule } from ${JSON.stringify(built("simulator/store/run.js"))};
   const schedule = generate(7, { durationMs: 2000 });
   const leaksOf = async (liveness, onEvent) => {
     const guard = guardAgainstLeaks();
@@ -109,7 +109,7 @@ test("a run uses no real timers, immediates, files or random bytes, and the leak
 
 test("promises settle and unhandled rejections are reported before the next event runs", async () => {
   const settled = `
-    import { Scheduler } from ${JSON.stringify(built("engine/scheduler.js"))};
+    import { Scheduler } from ${JSON.stringify(built("simulator/engine/scheduler.js"))};
     const seen = [];
     const scheduler = new Scheduler({ onStep: () => seen.push("end " + scheduler.steps) });
     process.on("unhandledRejection", () => seen.push("unhandled in " + scheduler.steps));
@@ -128,13 +128,17 @@ test("a wrong option ends a program with exit code 2, what is expected, and a hi
   const nowhere = "/nonexistent/folder/file";
   const wrong: readonly (readonly [file: string, args: string, sentence: string])[] = [
     ["main.js", `--seed 1 --report ${nowhere}`, "--report cannot be written: ENOENT"],
-    ["model-checker/main.js", "--nodes 5", "--nodes must be a whole number from 2 to 4, not 5"],
     [
-      "model-checker/main.js",
+      "tools/model-checker/main.js",
+      "--nodes 5",
+      "--nodes must be a whole number from 2 to 4, not 5",
+    ],
+    [
+      "tools/model-checker/main.js",
       "--crashes some",
       "--crashes must be a whole number from 0 to 9, not some",
     ],
-    ["mutants/main.js", "--only Q", "there is no mutant Q"],
+    ["tools/mutants/main.js", "--only Q", "there is no mutant Q"],
     ["../bench/main.js", `--quick --report ${nowhere}`, "--report cannot be written: ENOENT"],
   ];
   for (const [file, args, sentence] of wrong) {
@@ -150,7 +154,8 @@ test("a wrong option ends a program with exit code 2, what is expected, and a hi
 });
 
 const explored = async (...args: string[]): Promise<string> =>
-  (await run(process.execPath, [built("model-checker/main.js"), "--nodes", "2", ...args])).stdout;
+  (await run(process.execPath, [built("tools/model-checker/main.js"), "--nodes", "2", ...args]))
+    .stdout;
 
 test("explore prints the number of states, and whether all were explored", async () => {
   expect(await explored("--timeouts", "1")).toMatch(
@@ -184,7 +189,7 @@ test("a full disk ends a single run with a message instead of a stack", async ()
 });
 
 test("--help prints the usage of the simulator, the mutants and the benchmark", async () => {
-  for (const file of ["main.js", "mutants/main.js", "../bench/main.js"]) {
+  for (const file of ["main.js", "tools/mutants/main.js", "../bench/main.js"]) {
     const { stdout } = await run(process.execPath, [built(file), "--help"]);
     expect(stdout).toMatch(/npm run (sim|explore|mutants|bench) -- \[options\]/);
   }

@@ -3,9 +3,9 @@
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { runProfile } from "../../sim/profiles/run.ts";
-import { REGRESSIONS_FOLDER } from "../../sim/report/explain.ts";
-import { scheduleIn } from "../../sim/schedule/schedule-file.ts";
+import { runProfile } from "../../sim/simulator/profiles/run.ts";
+import { REGRESSIONS_FOLDER } from "../../sim/simulator/report/explain.ts";
+import { scheduleIn } from "../../sim/simulator/schedule/schedule-file.ts";
 
 test.each(readdirSync(REGRESSIONS_FOLDER))("the schedule %s violates no property", async (name) => {
   const { violation } = await runProfile(scheduleIn(join(REGRESSIONS_FOLDER, name)));

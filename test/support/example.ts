@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { json } from "node:stream/consumers";
 import { fileURLToPath } from "node:url";
 import { onTestFinished, vi } from "vitest";
-import { PATIENCE_MS, temporaryFolder } from "../cli/support.ts";
+import { PATIENCE_MS, temporaryFolder } from "../tools/cli/support.ts";
 
 export const ROOT = fileURLToPath(new URL("../..", import.meta.url));
 

@@ -1,14 +1,14 @@
 /**
- * The files of a log in memory, with faults (see `sim/disk/files.ts`): calls can fail or never return, and a crash can
+ * The files of a log in memory, with faults (see `sim/simulator/disk/files.ts`): calls can fail or never return, and a crash can
  * interrupt them. The faults depend only on a seed, and no call waits for a timer.
  */
 
 import { RaftError } from "../../src/raft/errors.ts";
 import type { LogFile, LogFolder } from "../../src/raft/storage/log/folder.ts";
-import { contentOf, Files } from "../../sim/disk/files.ts";
-import type { Content, Crash, Effect } from "../../sim/disk/files.ts";
+import { contentOf, Files } from "../../sim/simulator/disk/files.ts";
+import type { Content, Crash, Effect } from "../../sim/simulator/disk/files.ts";
 
-export type { Crash } from "../../sim/disk/files.ts";
+export type { Crash } from "../../sim/simulator/disk/files.ts";
 
 /** A call of a method of the folder or of one of its files. */
 export interface Call {

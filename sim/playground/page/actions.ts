@@ -1,8 +1,8 @@
 /** The buttons with which the visitor acts on the chosen node, and ends faults. */
 
 import { button, find, make, Rows, setText } from "../../../src/tools/dashboard/page/dom.ts";
-import type { Action } from "../../schedule/action.ts";
-import { idOf } from "../../schedule/schedule.ts";
+import type { Action } from "../../simulator/schedule/action.ts";
+import { idOf } from "../../simulator/schedule/schedule.ts";
 import type { ActiveFault } from "../picture.ts";
 import { FOREVER_MS as forMs, mayEnd, mayJump } from "../schedules.ts";
 import type { Click } from "../schedules.ts";

@@ -1,9 +1,9 @@
 /** Draws the nodes, their links and the messages in flight. */
 
 import { setText } from "../../../src/tools/dashboard/page/dom.ts";
-import { idOf } from "../../schedule/schedule.ts";
-import type { Schedule } from "../../schedule/schedule.ts";
-import { plural } from "../../util/plural.ts";
+import { idOf } from "../../simulator/schedule/schedule.ts";
+import type { Schedule } from "../../simulator/schedule/schedule.ts";
+import { plural } from "../../simulator/util/plural.ts";
 import type { NodePicture, Picture } from "../picture.ts";
 import { callName, messageLabel, resultTexts } from "../words.ts";
 import type { Sent } from "../words.ts";

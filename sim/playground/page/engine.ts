@@ -1,6 +1,6 @@
 /** Runs schedules in a worker, and collects their traces. */
 
-import type { Schedule } from "../../schedule/schedule.ts";
+import type { Schedule } from "../../simulator/schedule/schedule.ts";
 import { engineCode } from "../engine-code.ts";
 import type { PageData, RunPart, RunRequest } from "../engine-code.ts";
 import type { PlayEvent } from "../recording.ts";

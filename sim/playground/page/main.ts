@@ -2,7 +2,7 @@
 
 import { messageOf } from "../../../src/raft/errors.ts";
 import { find, findAs, make, setText } from "../../../src/tools/dashboard/page/dom.ts";
-import { reportHtml } from "../../report/report.ts";
+import { reportHtml } from "../../simulator/report/report.ts";
 import { BUGS } from "../bugs.ts";
 import type { PageData } from "../engine-code.ts";
 import { LESSONS } from "../lessons.ts";

@@ -1,6 +1,6 @@
 /** The state of the page: a schedule, a bug and a time. Everything that the page shows follows from it. */
 
-import type { Schedule } from "../../schedule/schedule.ts";
+import type { Schedule } from "../../simulator/schedule/schedule.ts";
 import type { Bug } from "../bugs.ts";
 import { timesOf } from "../lessons.ts";
 import type { Lesson } from "../lessons.ts";

@@ -33,10 +33,10 @@ import {
   timeOut,
   write,
 } from "../../../sim/playground/script.ts";
-import { runProfile } from "../../../sim/profiles/run.ts";
-import { allowsLeases } from "../../../sim/schedule/leases.ts";
-import type { Schedule } from "../../../sim/schedule/schedule.ts";
-import { quorate, temporaryFolder } from "../../cli/support.ts";
+import { runProfile } from "../../../sim/simulator/profiles/run.ts";
+import { allowsLeases } from "../../../sim/simulator/schedule/leases.ts";
+import type { Schedule } from "../../../sim/simulator/schedule/schedule.ts";
+import { quorate, temporaryFolder } from "../../tools/cli/support.ts";
 import { brokenBy, PAGE, pastOf, traceOf } from "./support.ts";
 
 const short = (schedule: Schedule): Schedule => ({ ...schedule, durationMs: 1000 });

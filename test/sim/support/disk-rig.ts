@@ -3,12 +3,12 @@
 import { expect } from "vitest";
 import type { Write } from "../../../src/raft/core/types.ts";
 import { LogStorage } from "../../../src/raft/storage/log/storage.ts";
-import { Device } from "../../../sim/disk/device.ts";
-import { LogDisk } from "../../../sim/disk/log-disk.ts";
-import { Rng } from "../../../sim/util/random.ts";
-import { Scheduler } from "../../../sim/engine/scheduler.ts";
-import type { Actor } from "../../../sim/engine/scheduler.ts";
-import { identity, write } from "../../storage/support.ts";
+import { Device } from "../../../sim/simulator/disk/device.ts";
+import { LogDisk } from "../../../sim/simulator/disk/log-disk.ts";
+import { Rng } from "../../../sim/simulator/util/random.ts";
+import { Scheduler } from "../../../sim/simulator/engine/scheduler.ts";
+import type { Actor } from "../../../sim/simulator/engine/scheduler.ts";
+import { identity, write } from "../../raft/storage/support.ts";
 
 export const MODEL = {
   readMinUs: 10,

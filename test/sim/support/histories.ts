@@ -4,8 +4,14 @@
  */
 
 import * as fc from "fast-check";
-import type { GoldenCommand } from "../../../sim/history/golden-log.ts";
-import type { Call, Found, HistoryValue, Operation, Result } from "../../../sim/history/history.ts";
+import type { GoldenCommand } from "../../../sim/simulator/history/golden-log.ts";
+import type {
+  Call,
+  Found,
+  HistoryValue,
+  Operation,
+  Result,
+} from "../../../sim/simulator/history/history.ts";
 
 export const nothing: Found = { value: undefined, index: undefined };
 

@@ -1,15 +1,15 @@
 /** Generates long histories of a correct store. The same seed gives the same history. */
 
-import type { GoldenCommand } from "../../../sim/history/golden-log.ts";
-import { HistoryRecorder } from "../../../sim/history/history.ts";
+import type { GoldenCommand } from "../../../sim/simulator/history/golden-log.ts";
+import { HistoryRecorder } from "../../../sim/simulator/history/history.ts";
 import type {
   Call,
   Found,
   OpenOperation,
   Operation,
   Result,
-} from "../../../sim/history/history.ts";
-import { execute } from "../../../sim/history/register.ts";
+} from "../../../sim/simulator/history/history.ts";
+import { execute } from "../../../sim/simulator/history/register.ts";
 import { seededRandom } from "../../support/random.ts";
 import { nothing } from "./histories.ts";
 

@@ -1,6 +1,6 @@
 /** Histories that are impossible for a correct store. Every checker must refuse them. */
 
-import type { Operation } from "../../../sim/history/history.ts";
+import type { Operation } from "../../../sim/simulator/history/history.ts";
 import { answered, nothing, unanswered } from "./histories.ts";
 
 const key = "k";

@@ -1,0 +1,106 @@
+/** The error that `simulate` rejects with, and its message. */
+
+import type { Violation } from "../simulator/engine/trace.ts";
+import { NEVER } from "./settles.ts";
+
+export interface FoundViolation {
+  readonly seed: number;
+  readonly violation: Violation;
+  /** The events of the shortest run found with the same violation, as text. May be empty. */
+  readonly story: string;
+  readonly cause: unknown;
+  /** The file with the page of this run, the reason why it was not written, or how to get it. */
+  readonly report?: string | undefined;
+}
+
+/**
+ * A violation that `simulate` has found. To recognise it, compare `code`, not the class. The message names the
+ * property, what to look for, the event and the seed, and how to replay the run. It ends with the events of a shorter
+ * run with the same violation.
+ */
+export class SimulationError extends Error {
+  override readonly name = "SimulationError";
+  readonly code = "SIMULATION_VIOLATION";
+  /**
+   * The violated property:
+   *
+   * - `"workload"`, `"invariant"`, `"digest"` or `"atEnd"`: this function threw an error, which is the `cause`.
+   * - `"endless"`: a call of the workload, a handler or a command does not end.
+   * - `"determinism"`: two runs with the same seed differed. The message shows the first difference.
+   * - `"effect"`: no call of `db`, `propose` or `read` was answered in any run, and no handler has returned.
+   * - `"S0"`, `"S27"`: a member stopped, or an error was not caught.
+   * - `"S13"`, `"S14"`, `"S17"` to `"S19"`: a state machine, a snapshot or the result of a client is wrong.
+   * - `"L1"` to `"L4"`: the cluster makes no progress although all faults have ended.
+   * - `"L13"`: after the faults, a job does not end.
+   *
+   * All other properties concern the library itself: please report them.
+   */
+  readonly property: string;
+  /** The seed that reproduces the violation. */
+  readonly seed: number;
+  /** Number of the simulator's event at which the violation was found. */
+  readonly event: number;
+  /** Simulated time of the violation since the start of the run, in milliseconds. */
+  readonly timeMs: number;
+  readonly #story: string;
+
+  /** @hidden */
+  constructor(found: FoundViolation) {
+    const { cause, seed, story, violation } = found;
+    super(textOf(found), cause === undefined ? undefined : { cause });
+    this.property = violation.property;
+    this.seed = seed;
+    this.event = violation.step;
+    this.timeMs = violation.timeUs / 1000;
+    this.#story = story;
+  }
+
+  /** The events of the shortest run found with the same violation, as in the message. May be empty. */
+  get story(): string {
+    return this.#story;
+  }
+}
+
+/** Advice on what to look for, by property. */
+const HINTS: Readonly<Partial<Record<string, string>>> = {
+  workload:
+    "`cause` is the error that was thrown; a workload has to catch all errors except those that faults cause in `db`, `propose` and `read`",
+  invariant:
+    "`cause` is the error that was thrown; the events below show the commands that led to this state",
+  digest:
+    "`digest` must return a string, a number or bytes for every state, including the initial one",
+  atEnd:
+    '`cause` is the error that was thrown; remember that a command with the outcome "unknown" may or may not have been applied',
+  endless: "look for an endless loop in the workload, a handler or a command",
+  determinism:
+    "a run must depend only on its seed; look for variables that outlive a run, such as a counter in a module (keep them in `model`), and for clocks, randomness or I/O",
+  effect: "the workload must call `db`, or `propose` or `read` if there is a `machine`",
+  L13: "look for a timer or I/O in the handler: simulated time has neither. A fake can also wait forever for a promise of a process that has died",
+  S0: "a member stops if `apply`, `snapshot` or `restore` throws, or if `apply` does not return one result per command",
+  S13: "`apply` must return the same result on every member; look for clocks, randomness, or fields that `snapshot` leaves out",
+  S14: "`snapshot` must contain the state at the moment of the call; look for fields that it or `restore` leaves out, or that later commands change",
+  S17: "`apply` must return the same result on every member; look for clocks, randomness, or results that change after `apply` has returned them",
+  S18: "look for code in `apply` that changes the bytes of a command; `apply` must copy them first, because the log still uses them",
+  S19: "the result of `query` must depend only on the applied commands; look for clocks, randomness, or fields that `snapshot` leaves out",
+  S27: "look for a promise that is not awaited, in the workload or in the machine",
+  L2: "look for a timer or I/O in the machine or in the workload: simulated time has neither. A fake can also wait forever for a promise of a process that has died",
+  L3: "look for a timer or I/O in the machine: simulated time has neither",
+};
+
+const HINT_OF_LIBRARY = "this is probably a bug in quorate: please report it with this message";
+
+function hintOf({ property, text }: Violation): string {
+  return HINTS[text.includes(NEVER) ? "L2" : property] ?? HINT_OF_LIBRARY;
+}
+
+function textOf({ seed, violation, story, report }: FoundViolation): string {
+  const { property, text, step, timeUs } = violation;
+  return [
+    `${property}: ${text}`,
+    `  hint:   ${hintOf(violation)}`,
+    `  found:  seed ${seed}, event ${step}, ${(timeUs / 1000).toFixed(1)} ms`,
+    `  replay: simulate({ ..., seed: ${seed} }), or QUORATE_SEED=${seed} in the environment`,
+    ...(report === undefined ? [] : [`  report: ${report}`]),
+    ...(story === "" ? [] : ["", story]),
+  ].join("\n");
+}

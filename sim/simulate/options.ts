@@ -1,0 +1,261 @@
+/** The options and results of `simulate`, and the validation of options. */
+
+import type { NodeReadOptions } from "../../src/raft/node/call.ts";
+import type {
+  AnswerOf,
+  Answered,
+  Applied,
+  QueryOf,
+  ReadArguments,
+  ResultOf,
+} from "../../src/raft/interfaces/results.ts";
+import {
+  anyFunction,
+  hasMethods,
+  integer,
+  isObject,
+  listOf,
+  must,
+  oneOf,
+  throwIfInvalid,
+  validateOptions,
+} from "../../src/raft/util/check-options.ts";
+import type { Rules } from "../../src/raft/util/check-options.ts";
+import { stateMachineMethods } from "../../src/raft/interfaces/state-machine.ts";
+import type { AppliedCommand, StateMachine } from "../../src/raft/interfaces/state-machine.ts";
+import { machineRule } from "../../src/store/protocol/machines.ts";
+import { PROFILES } from "../simulator/schedule/schedule.ts";
+import type { FaultProfile } from "../simulator/schedule/schedule.ts";
+import type { ActionType } from "../simulator/schedule/action.ts";
+import type { Digest } from "./state-machine/digest.ts";
+
+/** Options of `simulate`. Only `machine` and `workload` are required. */
+export interface SimulateOptions<Machine extends StateMachine, Model = undefined> {
+  /**
+   * Creates a new, empty state machine. Called whenever a member starts, and to create the reference machines that members are compared
+   * with. Some reference machines apply commands while they write a snapshot, and these commands must not change the snapshot. Use the same
+   * code as in production, but the machine's promises must settle without timers and I/O, because simulated time has neither.
+   */
+  readonly machine: () => Machine;
+  /**
+   * A function that acts as a client and calls `propose` and `read`. `simulate` calls it `callsPerSecond` times per simulated second at
+   * random times, so calls overlap.
+   *
+   * A call must end, and may use `propose`, `read` and `sleep` at most 500 times in total. A thrown error counts as a violation, unless the
+   * error or its `cause` comes from a `propose` or `read` that failed because of a fault.
+   */
+  readonly workload: (client: SimulatedClient<Machine, Model>) => unknown;
+  /**
+   * Creates the model of a run: an object of your own in which the run can record what it expects. It is passed to
+   * `workload`, `invariant` and `atEnd`.
+   */
+  readonly model?: (() => Model) | undefined;
+  /**
+   * Throws an error if the state of a machine is invalid. Called after each batch of commands on each member. Must be
+   * synchronous.
+   */
+  readonly invariant?: ((seen: MachineSeen<Machine, Model>) => void) | undefined;
+  /**
+   * Throws an error if the result of a run is wrong. Called at the end, when all faults have ended and the members are
+   * at rest. It may return a promise, which must settle without timers and I/O.
+   */
+  readonly atEnd?: ((end: RunEnd<Machine, Model>) => unknown) | undefined;
+  /**
+   * Returns a short form of the machine's state as a string, a number or bytes. Two states must have equal digests
+   * exactly if they are equal.
+   *
+   * With `digest`, states are compared after every batch of commands. Without it, the bytes of snapshots are compared
+   * when one is taken or restored, and at the end. You need a digest if machines with the same state can have different
+   * snapshots, for example because a restore changes the order of a map.
+   */
+  readonly digest?: ((machine: Machine) => Digest) | undefined;
+  /** Number of seeds to run: 1 to 1,000,000. Default: 20, or 1 if `seed` is set. */
+  readonly runs?: number | undefined;
+  /**
+   * The first seed: a whole number from 0. Default: 1. The environment variable `QUORATE_SEED` overrides `seed` and
+   * `runs`: only that seed is run.
+   */
+  readonly seed?: number | undefined;
+  /** Number of members: 1 to 7. Default: 3 if `deploy` is set, and otherwise a number that depends on the seed. */
+  readonly members?: number | undefined;
+  /** The kinds of faults. Default: `"default"`, which includes all kinds; each seed chooses some of them. */
+  readonly profile?: FaultProfile | undefined;
+  /** Duration of the faults in each run: 100 to 3,600,000 simulated milliseconds. Default: 3000. */
+  readonly durationMs?: number | undefined;
+  /** Number of calls of the workload per simulated second, by all clients together: 1 to 1000. Default: 50, or 10 without `machine`. */
+  readonly callsPerSecond?: number | undefined;
+  /**
+   * Maximum number of additional runs after a violation, to find a shorter run with the same violation: 0 to 100,000.
+   * Default: 200.
+   */
+  readonly shrinkRuns?: number | undefined;
+  /**
+   * File for an HTML page that shows a run with all messages and faults: the shortest run with the violation, or the first run
+   * if there is no violation.
+   */
+  readonly report?: string | undefined;
+}
+
+/**
+ * A client in simulated time. Its network delays and loses messages. The client finds the leader and retries rejected
+ * requests until a deadline, which the seed chooses. The functions can be used without `this`.
+ */
+export interface SimulatedClient<Machine extends StateMachine, Model = undefined> {
+  /** Number of the client, from 0. All calls are distributed over a few clients. */
+  readonly client: number;
+  readonly model: Model;
+  /** Randomness of this call. It does not depend on other calls. */
+  readonly random: SeededRandom;
+  /**
+   * Like `RaftNode.propose`, with the same three outcomes. The command was applied, or the promise rejects with a
+   * `RaftError` whose `outcome` is `"rejected"` (certainly not in the log) or `"unknown"`. The command is in the log at
+   * most once.
+   */
+  readonly propose: (command: Uint8Array) => Promise<Applied<ResultOf<Machine>>>;
+  /** Like `RaftNode.read`. The answers of linearizable reads are checked. */
+  readonly read: (
+    ...asked: ReadArguments<QueryOf<Machine>, Pick<NodeReadOptions, "consistency">>
+  ) => Promise<Answered<AnswerOf<Machine>>>;
+  /** Resolves after this number of simulated milliseconds, at least 0. */
+  readonly sleep: (ms: number) => Promise<void>;
+}
+
+/** Random numbers that depend only on the seed. */
+export interface SeededRandom {
+  /** Returns a number from 0 to below 1. */
+  fraction(): number;
+  /** Returns a whole number from 0 to below `count`. */
+  below(count: number): number;
+  /** Returns a whole number from `min` to `max`, both included. */
+  between(min: number, max: number): number;
+  /** Returns one of the values. Throws a `RangeError` if the list is empty. */
+  pick<Value>(values: readonly Value[]): Value;
+  /** Returns the same values in random order. */
+  shuffled<Value>(values: readonly Value[]): Value[];
+}
+
+/** The argument of `invariant`. */
+export interface MachineSeen<Machine extends StateMachine, Model = undefined> {
+  /** The state machine, which `invariant` must not change. */
+  readonly machine: Machine;
+  /** Id of the member, such as `"n1"`. */
+  readonly member: string;
+  /** Log index of the last applied command. */
+  readonly index: number;
+  readonly model: Model;
+}
+
+/** The argument of `atEnd`. */
+export interface RunEnd<Machine extends StateMachine, Model = undefined> {
+  /** State machines of the running members by id. All of them have applied `commands`. */
+  readonly machines: ReadonlyMap<string, Machine>;
+  /** All committed commands in order. */
+  readonly commands: readonly AppliedCommand[];
+  readonly model: Model;
+}
+
+/** Totals over all runs. */
+export interface SimulationSummary {
+  readonly runs: number;
+  /** The first seed. The other runs use the seeds after it. */
+  readonly seed: number;
+  /** Number of events that the simulator has processed. */
+  readonly events: number;
+  readonly simulatedMs: number;
+  /** Number of times that each fault occurred. */
+  readonly faults: Readonly<Partial<Record<ActionType, number>>>;
+  /** Number of committed log entries. */
+  readonly committed: number;
+  /**
+   * Number of successful calls of `propose` and `read`. In a simulation of the store, it counts the `db` calls and handlers that returned.
+   */
+  readonly answered: number;
+  /** Number of calls with an unknown outcome. In a simulation of the store, it also counts handlers that failed or were interrupted. */
+  readonly unknown: number;
+  readonly elections: number;
+  readonly restarts: number;
+  readonly snapshotsTaken: number;
+  readonly snapshotsInstalled: number;
+  /** Hash of all events. It is the same on every computer, as long as the code and the options stay the same. */
+  readonly hash: string;
+}
+
+/** The options for any types of machine and model. */
+export type CustomOptions = SimulateOptions<StateMachine, unknown>;
+
+export interface Settings {
+  readonly firstSeed: number;
+  readonly runs: number;
+  readonly nodes: number | undefined;
+  readonly profile: FaultProfile;
+  readonly durationMs: number;
+  readonly callsPerSecond: number;
+  readonly shrinkRuns: number;
+  readonly deploys: boolean;
+}
+
+const rules: Rules<keyof CustomOptions> = {
+  machine: anyFunction,
+  workload: anyFunction,
+  model: anyFunction,
+  invariant: anyFunction,
+  atEnd: anyFunction,
+  digest: anyFunction,
+  runs: integer(1, 1_000_000),
+  seed: integer(0),
+  members: integer(1, 7),
+  profile: oneOf(...PROFILES.filter((name) => name !== "raft" && name !== "stopwatch")),
+  durationMs: integer(100, 3_600_000),
+  callsPerSecond: integer(1, 1000),
+  shrinkRuns: integer(0, 100_000),
+  report: must("the name of a file", (value) => typeof value === "string" && value !== ""),
+};
+
+const { machine: _, digest: __, ...rulesOfRuns } = rules;
+const rulesForStore: Rules = {
+  ...rulesOfRuns,
+  machines: listOf("machines", machineRule),
+  deploy: listOf("machines", machineRule),
+  jobs: must("an object with a handler for each queue", (value) => {
+    const handlers = isObject(value) ? Object.values(value) : [];
+    return handlers.length > 0 && handlers.every((handler) => typeof handler === "function");
+  }),
+};
+
+/** Throws `RAFT_INVALID_OPTION` with a list of all problems. `seedVariable` is the value of QUORATE_SEED, if it is set. */
+export function settingsOf(options: CustomOptions, seedVariable: string | undefined): Settings {
+  const isForStore = isObject(options) && usesStore(options);
+  const isReplay = seedVariable !== undefined;
+  const onlySeed = /^\d+$/.test(seedVariable ?? "") ? Number(seedVariable) : seedVariable;
+  throwIfInvalid([
+    ...(isForStore
+      ? validateOptions("", options, rulesForStore, ["workload"])
+      : validateOptions("", options, rules, ["machine", "workload"])),
+    ...(isReplay ? rules.seed("QUORATE_SEED", onlySeed) : []),
+  ]);
+  if (!isForStore) checkMachine(options.machine());
+  const { seed, runs = seed === undefined ? 20 : 1, members: nodes, profile = "default" } = options;
+  const { durationMs = 3000, callsPerSecond = isForStore ? 10 : 50, shrinkRuns = 200 } = options;
+  return {
+    firstSeed: isReplay ? Number(seedVariable) : (seed ?? 1),
+    runs: isReplay ? 1 : runs,
+    nodes,
+    profile,
+    durationMs,
+    callsPerSecond,
+    shrinkRuns,
+    deploys: Reflect.get(options, "deploy") !== undefined,
+  };
+}
+
+/** Returns whether these are the options for a service, and not for a state machine. */
+export function usesStore(options: object): boolean {
+  return "jobs" in options || "machines" in options || !("machine" in options);
+}
+
+function checkMachine(machine: StateMachine): void {
+  throwIfInvalid(hasMethods(...stateMachineMethods)("the result of machine()", machine));
+  // The checks look for the commands of the workload in the log.
+  if (machine.encodeCommand !== undefined)
+    throwIfInvalid(["machine() must return the state machine itself, without withClients"]);
+}

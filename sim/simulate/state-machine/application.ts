@@ -1,0 +1,134 @@
+/**
+ * Adapts the state machine, workload and checks of a user of `quorate/sim` to the interface that the simulator runs.
+ */
+
+import type { ApplicationChecks } from "../../simulator/safety/application-checks.ts";
+import { idOf } from "../../simulator/schedule/schedule.ts";
+import type { LogIndex } from "../../../src/raft/core/types.ts";
+import { messageOf } from "../../../src/raft/errors.ts";
+import type { AppliedCommand, StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
+import type {
+  Application,
+  ApplicationMember,
+  Workload,
+  WorkloadWorld,
+} from "../../simulator/cluster/application.ts";
+import type { Ghost } from "../../simulator/safety/ghost.ts";
+import { ClientChecks } from "./client-checks.ts";
+import { digestOf } from "./digest.ts";
+import { MachineChecks } from "./machine-checks.ts";
+import type { CustomOperation } from "../operation.ts";
+import type { CustomOptions } from "../options.ts";
+import { Exchange, Service } from "./connection.ts";
+import { problemAtEnd } from "../settles.ts";
+import { CustomWorkload } from "./workload.ts";
+
+/** Names of the options whose functions can find a violation. The violation has the same name. */
+type Finder = "workload" | "invariant" | "digest";
+
+/** The application of a single run. */
+export class CustomApplication implements Application<CustomOperation> {
+  /** The error thrown by the user's function that found the violation. */
+  cause: unknown;
+  readonly #options: CustomOptions;
+  readonly #model: unknown;
+  readonly #exchange = new Exchange();
+  /** State machine of the latest incarnation of each member. */
+  readonly #machines = new Map<number, StateMachine>();
+  #ghost: Ghost | undefined;
+
+  constructor(options: CustomOptions) {
+    this.#options = options;
+    this.#model = options.model?.();
+  }
+
+  member({ slot }: { readonly slot: number }): ApplicationMember {
+    const machine = this.#options.machine();
+    this.#machines.set(slot, machine);
+    return {
+      stateMachine: machine,
+      onClient: (node, connection) => new Service(node, connection, this.#exchange),
+      observe: (index) => this.#observe(slot, machine, index),
+    };
+  }
+
+  workload(world: WorkloadWorld<CustomOperation>): Workload<CustomOperation> {
+    return new CustomWorkload({
+      world,
+      workload: this.#options.workload,
+      model: this.#model,
+      exchange: this.#exchange,
+      onThrow: (error, client) =>
+        this.#found("workload", error, `in a call of c${client + 1}`, undefined),
+      onEndless: (text) => this.#ghost?.report("endless", text, undefined),
+    });
+  }
+
+  checks(ghost: Ghost): ApplicationChecks<CustomOperation> {
+    this.#ghost = ghost;
+    const machines = new MachineChecks(ghost, this.#options);
+    const clients = new ClientChecks(ghost, machines);
+    return {
+      duplicates: 0,
+      onCommit: () => clients.onCommit(),
+      onApplied: (view, batch) => machines.onApplied(view, batch),
+      checkSnapshot: (view, index, chunks) => {
+        machines.onSnapshot(view, index, chunks);
+        return machines.settled();
+      },
+      onInvoke: (operation) => clients.onInvoke(operation),
+      onReturn: (operation) => clients.onReturn(operation),
+      checkEnd: async (_, settled) => {
+        for (const slot of settled) {
+          const machine = this.#machines.get(slot);
+          if (machine !== undefined) machines.onEnd(slot, machine);
+        }
+        if ((await machines.finished()) && settled.length > 0) await this.#atEnd(ghost, settled);
+      },
+    };
+  }
+
+  #observe(slot: number, machine: StateMachine, index: LogIndex): unknown {
+    const { invariant, digest } = this.#options;
+    const member = idOf(slot);
+    let finder: Finder = "invariant";
+    try {
+      invariant?.({ machine, member, index, model: this.#model });
+      finder = "digest";
+      return digest && digestOf(digest, machine);
+    } catch (error) {
+      this.#found(finder, error, `on ${member} at index ${index}`, slot);
+      return undefined;
+    }
+  }
+
+  async #atEnd(ghost: Ghost, settled: readonly number[]): Promise<void> {
+    const machines = new Map<string, StateMachine>();
+    for (const slot of settled) {
+      const machine = this.#machines.get(slot);
+      if (machine !== undefined) machines.set(idOf(slot), machine);
+    }
+    const end = { machines, commands: commandsOf(ghost), model: this.#model };
+    const problem = await problemAtEnd(() => this.#options.atEnd?.(end));
+    if (problem === undefined) return;
+    this.cause ??= problem.cause;
+    ghost.report("atEnd", problem.text, undefined);
+  }
+
+  #found(finder: Finder, error: unknown, where: string, slot: number | undefined): void {
+    this.cause ??= error;
+    const what = finder === "digest" ? "failed" : "threw an error";
+    this.#ghost?.report(finder, `${finder} ${what} ${where}: ${messageOf(error)}`, slot);
+  }
+}
+
+function commandsOf({ golden }: Ghost): readonly AppliedCommand[] {
+  const commands: AppliedCommand[] = [];
+  for (let at = 1; at <= golden.lastIndex; at += 1) {
+    const entry = golden.at(at)?.entry;
+    if (entry?.kind !== "command") continue;
+    const { index, term, time, payload } = entry;
+    commands.push({ index, term, time, payload });
+  }
+  return commands;
+}

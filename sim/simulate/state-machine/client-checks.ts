@@ -1,0 +1,115 @@
+/**
+ * Checks of client results for any state machine. S17: a result is correct. S18: a command is not committed more often
+ * than it was proposed. S19: a linearizable read reflects everything that was acknowledged before it began.
+ *
+ * `MachineChecks` compares each result with the state at its index. Together this proves linearizability, with the log
+ * as the order of operations.
+ */
+
+import type { LogIndex } from "../../../src/raft/core/types.ts";
+import type { Ghost } from "../../simulator/safety/ghost.ts";
+import type { MachineChecks } from "./machine-checks.ts";
+import type { CustomOperation } from "../operation.ts";
+
+/** Counts of commands with the same bytes. */
+interface Copies {
+  /** Number of proposals that were not rejected. */
+  proposed: number;
+  committed: number;
+}
+
+export class ClientChecks {
+  readonly #ghost: Ghost;
+  readonly #machines: MachineChecks;
+  readonly #copies = new Map<string, Copies>();
+  /** The highest log index in any result so far. */
+  #acknowledged: LogIndex = 0;
+  /** Value of `#acknowledged` when an operation began, by operation. */
+  readonly #atStart = new Map<number, LogIndex>();
+  #scanned: LogIndex = 0;
+
+  constructor(ghost: Ghost, machines: MachineChecks) {
+    this.#ghost = ghost;
+    this.#machines = machines;
+  }
+
+  onInvoke({ id, request }: CustomOperation): void {
+    this.#atStart.set(id, this.#acknowledged);
+    if (request.type === "propose") this.#copiesOf(request.command).proposed += 1;
+  }
+
+  onReturn(operation: CustomOperation): void {
+    const { id, request, outcome, index } = operation;
+    const floor = this.#atStart.get(id) ?? 0;
+    this.#atStart.delete(id);
+    if (outcome === "rejected" && request.type === "propose") {
+      const copies = this.#copiesOf(request.command);
+      copies.proposed -= 1;
+      if (copies.committed > copies.proposed) {
+        this.#report("S17", operation, "was rejected, but is committed");
+      }
+    }
+    if (outcome !== "ok" || index === undefined) return;
+    if (index > this.#ghost.golden.lastIndex) {
+      return this.#report(
+        "S17",
+        operation,
+        `returned a result of index ${index}, which is not committed`,
+      );
+    }
+    if (request.type === "propose") this.#checkPlace(operation, request.command, index, floor);
+    else if (request.consistency === "linearizable" && index < floor) {
+      const text = `reflects index ${index}, although index ${floor} was acknowledged before it began`;
+      this.#report("S19", operation, text);
+    }
+    this.#machines.onAnswer(operation);
+    this.#acknowledged = Math.max(this.#acknowledged, index);
+  }
+
+  /** Checks new entries of the golden log: each must match a proposal that was not rejected. */
+  onCommit(): void {
+    const { golden } = this.#ghost;
+    while (this.#scanned < golden.lastIndex) {
+      this.#scanned += 1;
+      const entry = golden.at(this.#scanned)?.entry;
+      if (entry?.kind !== "command") continue;
+      const copies = this.#copiesOf(entry.payload);
+      copies.committed += 1;
+      if (copies.committed <= copies.proposed) continue;
+      const text = `the command at index ${this.#scanned} was committed ${copies.committed} times, but proposed only ${copies.proposed} times (without rejected proposals)`;
+      this.#ghost.report("S18", text, undefined);
+    }
+  }
+
+  #checkPlace(
+    operation: CustomOperation,
+    command: Uint8Array,
+    index: LogIndex,
+    floor: LogIndex,
+  ): void {
+    const entry = this.#ghost.golden.at(index)?.entry;
+    if (entry?.kind !== "command" || Buffer.compare(entry.payload, command) !== 0) {
+      this.#report(
+        "S17",
+        operation,
+        `succeeded at index ${index}, but another entry is committed there`,
+      );
+    } else if (index <= floor) {
+      const text = `was applied at index ${index}, although index ${floor} was acknowledged before it began`;
+      this.#report("S17", operation, text);
+    }
+  }
+
+  #copiesOf(command: Uint8Array): Copies {
+    const key = Buffer.from(command).toString("latin1");
+    const known = this.#copies.get(key);
+    if (known !== undefined) return known;
+    const copies = { proposed: 0, committed: 0 };
+    this.#copies.set(key, copies);
+    return copies;
+  }
+
+  #report(property: string, { client, call }: CustomOperation, text: string): void {
+    this.#ghost.report(property, `c${client + 1}'s ${call} ${text}`, undefined);
+  }
+}

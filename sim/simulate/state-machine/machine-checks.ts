@@ -1,0 +1,204 @@
+/**
+ * Checks of any state machine, by comparison with a new machine that applies the golden log. S13: each member returns
+ * the same results and has the same state. S14: a machine that is restored from a snapshot has the same state. S17 and
+ * S19: each client gets the result that belongs to its index.
+ *
+ * The machines may be asynchronous, so the checks are queued and run in order.
+ */
+
+import type { AppliedBatch } from "../../simulator/safety/application-checks.ts";
+import { idOf } from "../../simulator/schedule/schedule.ts";
+import { isDeepStrictEqual } from "node:util";
+import type { LogIndex } from "../../../src/raft/core/types.ts";
+import { messageOf } from "../../../src/raft/errors.ts";
+import type { StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
+import type { Ghost, NodeView } from "../../simulator/safety/ghost.ts";
+import { checkCommitted } from "../../simulator/safety/applied.ts";
+import { differenceText } from "../difference.ts";
+import { digestOf } from "./digest.ts";
+import { kept, valueText } from "../operation.ts";
+import type { CustomOperation } from "../operation.ts";
+import type { CustomOptions } from "../options.ts";
+import { Replays } from "./replays.ts";
+import { NEVER, settles } from "../settles.ts";
+import { snapshotUnderLoad } from "./snapshot-under-load.ts";
+
+const BYTES_HINT = "if equal states can have different snapshots, pass a `digest`";
+
+export class MachineChecks {
+  readonly #ghost: Ghost;
+  readonly #options: CustomOptions;
+  readonly #replays: Replays;
+  /** Snapshots that were found correct, by index. */
+  readonly #verified = new Map<LogIndex, Buffer>();
+  #queue: Promise<void> = Promise.resolve();
+  /** Reports that the current check cannot finish. */
+  #reportStuck: () => void = () => undefined;
+
+  constructor(ghost: Ghost, options: CustomOptions) {
+    this.#ghost = ghost;
+    this.#options = options;
+    this.#replays = new Replays(ghost.golden, options.machine);
+  }
+
+  onApplied(view: NodeView, { commands, results, observed }: AppliedBatch): void {
+    if (!checkCommitted(this.#ghost, view, commands)) return;
+    const copies = results.map(kept);
+    this.#later("S13", { id: idOf(view.slot), slot: view.slot }, async () => {
+      for (const [at, { index }] of commands.entries()) {
+        const expected = await this.#replays.resultAt(index);
+        if (isDeepStrictEqual(copies[at], expected)) continue;
+        return `returned ${valueText(copies[at])} for command ${index}, but a new machine that applied the same commands returned ${valueText(expected)}`;
+      }
+      const { index } = commands.at(-1) ?? { index: 0 };
+      const { digest } = this.#options;
+      if (digest === undefined) return undefined;
+      const expected = digestOf(digest, await this.#replays.at(index));
+      return isDeepStrictEqual(observed, expected)
+        ? undefined
+        : `has the state ${valueText(observed)} after command ${index}, but a new machine that applied the same commands has ${valueText(expected)}`;
+    });
+  }
+
+  onSnapshot(view: NodeView, index: LogIndex, chunks: readonly Uint8Array[]): void {
+    if (index > this.#ghost.golden.lastIndex) {
+      const text = `${idOf(view.slot)} has a snapshot at ${index}, which is not committed`;
+      return this.#ghost.report("S14", text, view.slot);
+    }
+    const bytes = Buffer.concat(chunks);
+    this.#later("S14", { id: idOf(view.slot), slot: view.slot }, async () => {
+      if (this.#verified.get(index)?.equals(bytes) === true) return undefined;
+      const restored = await this.#restored(bytes);
+      const problem =
+        (await this.#problemOf(bytes, restored, await this.#replays.at(index))) ??
+        (await this.#problemUnderLoad(restored, index));
+      if (problem === undefined) this.#verified.set(index, bytes);
+      return problem === undefined ? undefined : `has a snapshot at ${index}${problem}`;
+    });
+  }
+
+  /** S17 and S19: compares the result of a client with the one at its index. */
+  onAnswer({ request, index = 0, value, call, client }: CustomOperation): void {
+    const isRead = request.type === "read";
+    this.#later(isRead ? "S19" : "S17", { id: `c${client + 1}`, slot: undefined }, async () => {
+      const expected = isRead
+        ? (await this.#replays.at(index)).query(request.query)
+        : await this.#replays.resultAt(index);
+      // An asynchronous query may read a newer state, so its answer cannot be compared.
+      if (isRead && expected instanceof Promise) return void (await expected);
+      if (isDeepStrictEqual(value, kept(expected))) return undefined;
+      return `received ${valueText(value)} at index ${index} for its ${call}, but a new machine that applied the same commands returned ${valueText(expected)}`;
+    });
+  }
+
+  /** Compares the final state of a member at rest with that of a new machine. */
+  onEnd(slot: number, machine: StateMachine): void {
+    const { digest } = this.#options;
+    const index = this.#ghost.golden.lastIndex;
+    this.#later("S13", { id: idOf(slot), slot }, async () => {
+      const fresh = await this.#replays.at(index);
+      if (digest === undefined) {
+        const [found, expected] = [await bytesOf(machine), await bytesOf(fresh)];
+        if (found.equals(expected)) return undefined;
+        return `has a different snapshot at the end than a new machine that applied the same commands: ${differenceText(found, expected)} (${BYTES_HINT})`;
+      }
+      const [found, expected] = [digestOf(digest, machine), digestOf(digest, fresh)];
+      return isDeepStrictEqual(found, expected)
+        ? undefined
+        : `has the state ${valueText(found)} at the end, but a new machine that applied the same commands has ${valueText(expected)}`;
+    });
+  }
+
+  /** Resolves when all queued checks are done. */
+  settled(): Promise<void> {
+    return this.#queue;
+  }
+
+  /** Returns whether all queued checks could finish. Must be called between two events. */
+  async finished(): Promise<boolean> {
+    const isFinished = await settles(this.#queue);
+    if (!isFinished) this.#reportStuck();
+    return isFinished;
+  }
+
+  async #problemOf(
+    bytes: Buffer,
+    restored: StateMachine,
+    expected: StateMachine,
+  ): Promise<string | undefined> {
+    const { digest } = this.#options;
+    if (digest !== undefined) {
+      const [found, wanted] = [digestOf(digest, restored), digestOf(digest, expected)];
+      return isDeepStrictEqual(found, wanted)
+        ? undefined
+        : ` that restores the state ${valueText(found)}, but a new machine that applied the same commands has ${valueText(wanted)}`;
+    }
+    const ofFresh = await bytesOf(expected);
+    if (!ofFresh.equals(bytes)) {
+      return ` that differs from the one of a new machine that applied the same commands: ${differenceText(bytes, ofFresh)} (${BYTES_HINT})`;
+    }
+    const again = await bytesOf(restored);
+    if (again.equals(bytes)) return undefined;
+    return `, but a machine restored from it has a different snapshot: ${differenceText(again, bytes)} (${BYTES_HINT})`;
+  }
+
+  /** Takes another snapshot of the restored machine, with commands after each step. They must not change it. */
+  async #problemUnderLoad(restored: StateMachine, index: LogIndex): Promise<string | undefined> {
+    const { digest } = this.#options;
+    const { golden } = this.#ghost;
+    const chunks = await chunksOf(restored);
+    const expected = Buffer.concat(chunks);
+    const found = await snapshotUnderLoad(restored, { golden, index, steps: chunks.length });
+    if (found.equals(expected)) return undefined;
+    const text = ", but commands that are applied between its steps can change it";
+    if (digest === undefined) return `${text}: ${differenceText(found, expected)}`;
+    const state = digestOf(digest, await this.#restored(found));
+    const wanted = digestOf(digest, await this.#restored(expected));
+    return isDeepStrictEqual(state, wanted)
+      ? undefined
+      : `${text}: it restores the state ${valueText(state)} instead of ${valueText(wanted)}`;
+  }
+
+  async #restored(bytes: Buffer): Promise<StateMachine> {
+    const machine = this.#options.machine();
+    await machine.restore(streamOf(bytes));
+    return machine;
+  }
+
+  /** Queues a check. `check` returns a description of the problem, or `undefined`. `who` is its subject. */
+  #later(
+    property: string,
+    who: { readonly id: string; readonly slot: number | undefined },
+    check: () => Promise<string | undefined>,
+  ): void {
+    const report = (text: string): void =>
+      this.#ghost.report(property, `${who.id} ${text}`, who.slot);
+    const run = (): Promise<string | undefined> => {
+      this.#reportStuck = () => report(`cannot be checked: its machine waits for ${NEVER}`);
+      return check();
+    };
+    this.#queue = this.#queue.then(run).then(
+      (problem) => {
+        if (problem !== undefined) report(problem);
+      },
+      (error: unknown) => report(`cannot be checked: ${messageOf(error)}`),
+    );
+  }
+}
+
+async function bytesOf(machine: StateMachine): Promise<Buffer> {
+  return Buffer.concat(await chunksOf(machine));
+}
+
+async function chunksOf(machine: StateMachine): Promise<readonly Uint8Array[]> {
+  const chunks: Uint8Array[] = [];
+  for await (const chunk of machine.snapshot()) chunks.push(Buffer.from(chunk));
+  return chunks;
+}
+
+/** Yields the bytes in two chunks, which a `restore` that expects a single chunk cannot read. */
+async function* streamOf(bytes: Buffer): AsyncGenerator<Uint8Array> {
+  const half = bytes.length >>> 1;
+  if (half > 0) yield bytes.subarray(0, half);
+  yield bytes.subarray(half);
+}

@@ -1,0 +1,152 @@
+/** The options of `npm run sim` and their validation. */
+
+import { parseArgs } from "node:util";
+import { profileOf, PROFILES } from "../schedule/schedule.ts";
+import type { Profile } from "../schedule/schedule.ts";
+import { scheduleOf } from "./seed-run.ts";
+import type { SeedTask } from "./seed-run.ts";
+import { invocation } from "../util/invocation.ts";
+import { DEFAULT_WORKERS, MAX_WORKERS, parseInteger } from "../util/parse-integer.ts";
+import { mustBeFolder, mustBeWritable } from "../util/writable.ts";
+
+export const USAGE: string = `usage: ${invocation("sim", "[options]")}
+
+Runs clusters in simulated time with random faults, and checks each step. See docs/guides/simulator.md.
+
+  --runs N        number of seeds (300)
+  --seed N        first seed; without --runs, only this one is run (1)
+  --shard I/N     splits the seeds into N ranges, for N machines, and runs only range I, from 1 to N
+  --nodes N       number of nodes, 1 to 7 (chosen by each seed, with --guided 4)
+  --profile NAME  kinds of faults: ${PROFILES.join(", ")} (default)
+  --seconds N     simulated seconds with faults, per run (20, with --guided 2)
+  --rate N        client operations per simulated second (chosen by each seed, with --guided 2)
+  --guided        keeps schedules that reach new states, varies them, and stops at the first violation
+  --workers N     number of threads (${DEFAULT_WORKERS})
+  --json          prints a JSON object for each seed and a summary
+  --schedule FILE runs the schedule in this file instead of seeds
+  --report FILE   writes an HTML report of a single run
+  --history FILE  writes the client operations of a single run as JSON lines
+  --shrink N      seconds to search for a shorter run with the same violation, 0: none (60)
+  --out DIR       folder for the shorter run and its report (sim-failures)
+
+To search for bugs that need a long sequence of events, in 10000 short runs of a cluster with four nodes:
+  ${invocation("sim", "--guided --profile members --runs 10000")}
+
+To measure the speed on one core, with at least 50 client operations per simulated second:
+  ${invocation("sim", "--nodes 5 --runs 100 --workers 1 --rate 60")}
+`;
+
+export interface Options {
+  readonly runs: number;
+  readonly seed: number;
+  readonly nodes: number | undefined;
+  readonly profile: Profile;
+  readonly seconds: number;
+  readonly rate: number | undefined;
+  readonly guided: boolean;
+  readonly workers: number;
+  readonly json: boolean;
+  readonly schedule: string | undefined;
+  readonly report: string | undefined;
+  readonly history: string | undefined;
+  readonly shrink: number;
+  readonly out: string;
+}
+
+/** Options that cannot be combined with `--schedule`, because the schedule defines them. */
+const SEED_OPTIONS = [
+  "runs",
+  "seed",
+  "shard",
+  "nodes",
+  "profile",
+  "seconds",
+  "rate",
+  "guided",
+] as const;
+
+/** Parses and validates the options. Throws if one is invalid. */
+export function optionsFrom(args: readonly string[]): Options {
+  const { values } = parseArgs({
+    args: [...args],
+    options: {
+      runs: { type: "string" },
+      seed: { type: "string" },
+      shard: { type: "string" },
+      nodes: { type: "string" },
+      profile: { type: "string" },
+      seconds: { type: "string" },
+      rate: { type: "string" },
+      guided: { type: "boolean" },
+      workers: { type: "string", default: String(DEFAULT_WORKERS) },
+      json: { type: "boolean", default: false },
+      schedule: { type: "string" },
+      report: { type: "string" },
+      history: { type: "string" },
+      shrink: { type: "string", default: "60" },
+      out: { type: "string", default: "sim-failures" },
+    },
+  });
+  const { schedule, report, history, out, guided = false } = values;
+  if (schedule !== undefined) {
+    const unused = SEED_OPTIONS.filter((name) => values[name] !== undefined).map(
+      (name) => `--${name}`,
+    );
+    if (unused.length > 0) {
+      throw new RangeError(
+        `--schedule already defines the whole run: remove ${unused.join(" and ")}`,
+      );
+    }
+  }
+  const isOne = (values.seed !== undefined && !guided) || schedule !== undefined;
+  const runs = parseInteger("runs", values.runs ?? (isOne ? "1" : "300"), 1, 10_000_000);
+  if (runs > 1 && (report ?? history) !== undefined) {
+    throw new RangeError("--report and --history need a single run: use --seed without --runs");
+  }
+  // The highest seed of the batch must be a safe integer too.
+  const seed = parseInteger("seed", values.seed ?? "1", 0, Number.MAX_SAFE_INTEGER - runs + 1);
+  const options = {
+    ...shardOf(seed, runs, values.shard),
+    nodes: values.nodes === undefined ? undefined : parseInteger("nodes", values.nodes, 1, 7),
+    profile: profileOf(values.profile ?? "default"),
+    seconds: parseInteger("seconds", values.seconds ?? (guided ? "2" : "20"), 1, 3600),
+    rate: values.rate === undefined ? undefined : parseInteger("rate", values.rate, 1, 1000),
+    guided,
+    workers: parseInteger("workers", values.workers, 1, MAX_WORKERS),
+    json: values.json,
+    schedule,
+    report,
+    history,
+    shrink: parseInteger("shrink", values.shrink, 0, 86_400),
+    out,
+  };
+  if (schedule !== undefined) scheduleOf(taskOf(options, options.seed));
+  checkFiles(options);
+  return options;
+}
+
+/** Returns one of several consecutive ranges of seeds, whose lengths differ by at most one. */
+function shardOf(seed: number, runs: number, text = "1/1"): Pick<Options, "seed" | "runs"> {
+  const [, number = 0, count = 0] = /^(\d+)\/(\d+)$/.exec(text)?.map(Number) ?? [];
+  if (number < 1 || number > count)
+    throw new RangeError(`--shard must be I/N with I from 1 to N, not ${JSON.stringify(text)}`);
+  if (count > runs)
+    throw new RangeError(`--shard ${text} needs a seed for each shard, but --runs is ${runs}`);
+  const endOf = (shard: number): number => Math.floor((runs * shard) / count);
+  return { seed: seed + endOf(number - 1), runs: endOf(number) - endOf(number - 1) };
+}
+
+/** Checks before the runs that the output files can be written. */
+function checkFiles({ report, history, out, shrink, json, guided }: Options): void {
+  if (report !== undefined && report === history) {
+    throw new RangeError(`--report and --history must be different files, not both ${report}`);
+  }
+  mustBeWritable("report", report);
+  mustBeWritable("history", history);
+  if (guided || (shrink > 0 && !json)) mustBeFolder("out", out);
+}
+
+export function taskOf(options: Options, seed: number): SeedTask {
+  const { nodes, profile, seconds, rate, schedule: file } = options;
+  return { seed, nodes, profile, seconds, rate, file };
+}

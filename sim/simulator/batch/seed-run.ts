@@ -1,0 +1,104 @@
+/**
+ * Runs a single seed, or a schedule of a guided search. Task and result are plain data, so that they can be sent between threads
+ * and printed as JSON.
+ */
+
+import { runProfile } from "../profiles/run.ts";
+import { recordStates } from "../guided/abstract-state.ts";
+import type { Reached } from "../guided/abstract-state.ts";
+import { generate } from "../schedule/generate.ts";
+import type { GenerateOptions } from "../schedule/generate.ts";
+import type { Counts } from "../engine/recorder.ts";
+import type { Profile, Schedule } from "../schedule/schedule.ts";
+import { scheduleIn } from "../schedule/schedule-file.ts";
+import { invocation } from "../util/invocation.ts";
+import { shellWord } from "../util/shell-quote.ts";
+import type { Violation } from "../engine/trace.ts";
+
+export interface SeedTask {
+  readonly seed: number;
+  readonly nodes: number | undefined;
+  readonly profile: Profile;
+  /** Simulated duration of the safety phase, in seconds. */
+  readonly seconds: number;
+  /** Number of client operations per simulated second. `undefined` if the seed chooses it. */
+  readonly rate: number | undefined;
+  /** Path of a file with a schedule, which replaces the one of the seed. */
+  readonly file: string | undefined;
+  /** The schedule of a guided search, which replaces both. */
+  readonly schedule?: Schedule;
+}
+
+export interface SeedResult {
+  readonly seed: number;
+  /** Hash of all events. */
+  readonly hash: string;
+  readonly verdict: "ok" | "violation";
+  readonly violation: Violation | undefined;
+  readonly nodes: number;
+  readonly events: number;
+  readonly simulatedMs: number;
+  readonly realMs: number;
+  readonly counts: Counts;
+  /** The command that repeats this run. `""` for a run of a guided search without a violation. */
+  readonly command: string;
+  /** The abstract states that a run of a guided search has reached. */
+  readonly reached?: Reached;
+  /** The file with the schedule of a guided run that has found a violation. */
+  readonly file?: string;
+}
+
+export async function runSeed(task: SeedTask): Promise<SeedResult> {
+  const begin = performance.now();
+  // Rejected calls create thousands of errors, whose stack traces are never used.
+  const { stackTraceLimit } = Error;
+  Error.stackTraceLimit = 0;
+  try {
+    const schedule = scheduleOf(task);
+    const reached = new Map<number, number>();
+    const hooks = task.schedule === undefined ? {} : { onStep: recordStates(reached) };
+    const { hash, violation, events, simulatedMs, counts } = await runProfile(schedule, hooks);
+    const verdict = violation === undefined ? "ok" : "violation";
+    const realMs = Math.round(performance.now() - begin);
+    const command = task.schedule === undefined ? commandOf(task) : "";
+    return {
+      seed: task.schedule === undefined ? schedule.seed : task.seed,
+      hash,
+      verdict,
+      violation,
+      nodes: schedule.nodes,
+      events,
+      simulatedMs,
+      realMs,
+      counts,
+      command,
+      ...(task.schedule === undefined ? {} : { reached }),
+    };
+  } finally {
+    Error.stackTraceLimit = stackTraceLimit;
+  }
+}
+
+/** Returns the schedule of a task. Throws if `file` does not contain a valid one. */
+export function scheduleOf(task: SeedTask): Schedule {
+  if (task.schedule !== undefined) return task.schedule;
+  return task.file === undefined ? generate(task.seed, optionsOf(task)) : scheduleIn(task.file);
+}
+
+export function optionsOf({ nodes, profile, seconds, rate }: SeedTask): GenerateOptions {
+  return { profile, nodes, durationMs: seconds * 1000, operationsPerSecond: rate };
+}
+
+export function commandOf({ seed, nodes, profile, seconds, rate, file }: SeedTask): string {
+  if (file !== undefined) return commandOfFile(file);
+  const size = nodes === undefined ? "" : ` --nodes ${nodes}`;
+  const load = rate === undefined ? "" : ` --rate ${rate}`;
+  return invocation(
+    "sim",
+    `--seed ${seed} --profile ${profile} --seconds ${seconds}${size}${load}`,
+  );
+}
+
+export function commandOfFile(file: string): string {
+  return invocation("sim", `--schedule ${shellWord(file)}`);
+}

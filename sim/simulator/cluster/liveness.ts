@@ -1,0 +1,349 @@
+/**
+ * The liveness phase, which follows the faults. It chooses a random majority of the nodes, called the core. The core is
+ * healed and restarted, all other nodes stay down, and there are no more faults.
+ *
+ * Then the core must, each within a time limit, elect a leader (L1), reach the same state (L3), answer a write and a
+ * read of every client (L2), reach the same state again, send nothing but heartbeats (L5), keep its leader (L4), and
+ * change it on request (L6). Nodes at rest must have no unfinished work (S24). Drills with single faults follow.
+ */
+
+import { membersOf } from "../../../src/raft/core/membership.ts";
+import type { RaftState } from "../../../src/raft/core/state.ts";
+import { losesSessions, measuresDisks, shrinks } from "../schedule/limits.ts";
+import { Rng } from "../util/random.ts";
+import { runDrills } from "./drills.ts";
+import { settleMembers } from "./settle-members.ts";
+import type { SimProcess } from "./process.ts";
+import type { Simulation } from "./simulation.ts";
+
+/** Time limits, in maximum election timeouts. */
+const LEADER_WITHIN = 20;
+const CALLS_WITHIN = 40;
+const QUIET_FOR = 4;
+const TRANSFER_WITHIN = 4;
+const TRANSFER_ATTEMPTS = 3;
+/**
+ * Additional time limit for each entry that some node has and not every node has applied. The nodes may apply them
+ * one by one, with a disk write and a round trip each.
+ */
+const ENTRY_WITHIN_US = 10_000;
+/** A leader believes for so long that the disk of a member is full, if that member has stopped. */
+const REPORT_LIFE_US = 6_000_000;
+/** Time limit for the calls of the safety phase: all of them have ended by then. */
+const LAST_CALLS_MS = 10_000;
+
+/** Runs the liveness phase and returns the core. Violations are reported to `simulation.safety`. */
+export async function runLiveness(simulation: Simulation): Promise<readonly number[]> {
+  const { processes } = simulation;
+  for (const process of processes) {
+    if (!process.isForeign && process.listed === Infinity) continue;
+    simulation.crash(process.slot);
+    process.returnAddress();
+    process.listed = Infinity;
+  }
+  const { configuration } = simulation.safety.ghost;
+  if (configuration === undefined && !canFound(processes)) return [];
+  const core =
+    simulation.schedule.founders === undefined
+      ? chooseCore(simulation)
+      : await settleMembers(simulation, (slots) => heal(simulation, slots));
+  // With damage beyond the budget, too few members remain for a quorum.
+  if (core.length === 0) return [];
+  const waiting = waitingMembers(simulation);
+  heal(simulation, [...core, ...waiting]);
+  simulation.recorder.onPhase("liveness", core);
+  await checkLiveness(simulation, core);
+  checkWaiting(simulation, waiting);
+  return core;
+}
+
+async function checkLiveness(simulation: Simulation, core: readonly number[]): Promise<void> {
+  const { scheduler, schedule, safety, workload } = simulation;
+  const timeoutUs = 2 * (schedule.raft.electionTimeoutMs ?? 500) * 1000;
+  const startUs = scheduler.nowUs;
+  const led = await scheduler.run(startUs + LEADER_WITHIN * timeoutUs, () =>
+    isLed(simulation, core),
+  );
+  if (safety.violation !== undefined) return;
+  if (!led)
+    return safety.report(
+      "L1",
+      `no leader was elected within ${LEADER_WITHIN} election timeouts after healing ${names(core)}`,
+      undefined,
+    );
+
+  // The nodes must agree before the clients send anything new.
+  await checkAgreement(simulation, core, LEADER_WITHIN * timeoutUs);
+  if (safety.violation !== undefined) return;
+
+  if (measuresDisks(schedule)) await scheduler.run(scheduler.nowUs + REPORT_LIFE_US);
+  const callsMs = (CALLS_WITHIN * timeoutUs) / 1000;
+  const finishMs = Math.max(callsMs, workload.finishMs ?? 0);
+  const calls = [...workload.callByAll(callsMs), ...(workload.finish?.(finishMs) ?? [])];
+  const areDone = (): boolean => calls.every(({ outcome }) => outcome !== undefined);
+  await scheduler.run(scheduler.nowUs + 1000 * finishMs + timeoutUs, areDone);
+  if (safety.violation !== undefined) return;
+  // A write that was sent in a session that the cluster does not know has no certain outcome.
+  const isExcused = (error: string | undefined): boolean =>
+    ((safety.isReplaced || losesSessions(schedule)) && error === "RAFT_SESSION_EXPIRED") ||
+    (shrinks(schedule, "maxPending") && error === "RAFT_OVERLOADED");
+  const failed = calls.find(({ outcome, error }) => outcome !== "ok" && !isExcused(error));
+  if (failed !== undefined) {
+    const text = `a call of client ${failed.client + 1} was not answered within ${CALLS_WITHIN} election timeouts: ${failed.error ?? failed.doubt ?? "no answer"}`;
+    return safety.report("L2", text, undefined);
+  }
+
+  await checkAgreement(simulation, core, LEADER_WITHIN * timeoutUs);
+  if (safety.violation !== undefined) return;
+
+  await awaitLastCalls(simulation);
+  await checkAgreement(simulation, core, LEADER_WITHIN * timeoutUs);
+  // The last responses may still be in flight, and the last keys and leases have to expire.
+  await scheduler.run(scheduler.nowUs + timeoutUs + 1000 * (workload.maxTtlMs ?? 0));
+  const leaderBefore = leaderOf(simulation);
+  if (areCallsOver(simulation) && workload.isNeverSilent !== true) safety.messages.silent = core;
+  await scheduler.run(scheduler.nowUs + QUIET_FOR * timeoutUs);
+  safety.messages.silent = [];
+  if (safety.violation !== undefined) return;
+  if (leaderOf(simulation) !== leaderBefore)
+    return safety.report(
+      "L4",
+      `the leader changed from ${leaderBefore} to ${leaderOf(simulation)} although there was no fault`,
+      undefined,
+    );
+  // Clients that renew leases can have a write in flight at any one moment.
+  if (workload.isNeverSilent === true)
+    await scheduler.run(scheduler.nowUs + timeoutUs, () => unrest(simulation, core) === undefined);
+  const busy = unrest(simulation, core);
+  if (busy !== undefined) safety.report("S24", busy.text, busy.slot);
+  await runDrills(simulation, core, async (situation) => {
+    await awaitLastCalls(simulation);
+    await checkAgreement(simulation, core, LEADER_WITHIN * timeoutUs, situation);
+  });
+  if (safety.violation !== undefined) return;
+  await checkTransfer(simulation, core, TRANSFER_WITHIN * timeoutUs);
+}
+
+function areCallsOver({ workload }: Simulation): boolean {
+  return workload.history.every(({ outcome }) => outcome !== undefined);
+}
+
+async function awaitLastCalls(simulation: Simulation): Promise<void> {
+  const { scheduler, workload } = simulation;
+  const waiting = workload.history.filter(({ outcome }) => outcome === undefined);
+  await scheduler.run(scheduler.nowUs + LAST_CALLS_MS * 1000, () =>
+    waiting.every(({ outcome }) => outcome !== undefined),
+  );
+}
+
+/**
+ * L6: a transfer of the leadership succeeds. It is tried several times, because a half-open connection can lose a
+ * vote.
+ */
+async function checkTransfer(
+  simulation: Simulation,
+  core: readonly number[],
+  withinUs: number,
+): Promise<void> {
+  const { scheduler, schedule, safety } = simulation;
+  const voters = safety.ghost.configuration?.voters.map(({ id }) => safety.ghost.view(id)?.slot);
+  const others = core.filter((slot) => slot !== simulation.leader() && voters?.includes(slot));
+  if (others.length === 0) return;
+  const heir = new Rng(schedule.seed, "heir").pick(others);
+  for (let attempt = 1; attempt <= TRANSFER_ATTEMPTS; attempt += 1) {
+    const leader = simulation.leader();
+    if (leader !== undefined) simulation.transfer(leader, heir);
+    const done = await scheduler.run(
+      scheduler.nowUs + withinUs,
+      () => simulation.leader() === heir,
+    );
+    if (done || safety.violation !== undefined) return;
+  }
+  const text = `the leadership was transferred to n${heir + 1} ${TRANSFER_ATTEMPTS} times, but the leader is ${leaderOf(simulation)}`;
+  safety.report("L6", text, heir);
+}
+
+async function checkAgreement(
+  simulation: Simulation,
+  core: readonly number[],
+  withinUs: number,
+  situation: string = "",
+): Promise<void> {
+  const { scheduler, safety } = simulation;
+  const untilUs = scheduler.nowUs + withinUs + backlog(simulation, core) * ENTRY_WITHIN_US;
+  const agreed = await scheduler.run(untilUs, () => areEqual(simulation, core));
+  if (agreed || safety.violation !== undefined) return;
+  const text = `${situation}${names(core)} did not reach the same state: ${stateText(simulation, core)}`;
+  safety.report("L3", text, undefined);
+}
+
+/**
+ * Chooses a random majority of the voters from those with an intact disk. A node that may have lost its state comes on top, because
+ * the others must have a newer state than the start of its log. Founding a cluster needs all nodes. Returns nothing if there is no
+ * majority.
+ */
+function chooseCore(simulation: Simulation): readonly number[] {
+  const { schedule, processes, safety } = simulation;
+  const { configuration } = safety.ghost;
+  if (configuration === undefined) return processes.map(({ slot }) => slot);
+  const fragile = schedule.stateOnDisk?.fragile;
+  const views = configuration.voters
+    .map(({ id }) => safety.ghost.view(id))
+    .filter((view) => view !== undefined);
+  const sound = views.filter(({ id }) => simulation.isSound(id));
+  const slots = sound.map(({ slot }) => slot).filter((slot) => slot !== fragile);
+  const rng = new Rng(schedule.seed, "core");
+  const quorum = Math.floor(configuration.voters.length / 2) + 1;
+  const isFounded = sound.some(({ durable }) => durable.clusters.size > 0);
+  if (slots.length < quorum || !isFounded) return [];
+  // Until the first entry is committed, maybe only one member knows that the cluster is founded.
+  const isNew = safety.ghost.golden.lastIndex === 0;
+  const size = isNew ? slots.length : rng.between(quorum, slots.length);
+  const core = rng.shuffled(slots).slice(0, size);
+  const joined = sound.filter(({ slot }) => slot === fragile).map(({ slot }) => slot);
+  return [...core, ...joined].toSorted((a, b) => a - b);
+}
+
+/** Whether no member waits for a coordinator that has lost its disk. An operator would have to delete all disks. */
+function canFound(processes: readonly SimProcess[]): boolean {
+  const disks = processes.map(({ disk }) => disk.durable);
+  const coordinator = disks[0]?.storeId.slice(0, 8);
+  return disks.every(({ founding }) => {
+    const first = founding?.members[0]?.id;
+    return first === undefined || first.endsWith(`/${coordinator}`);
+  });
+}
+
+/** Returns the nodes with a disk that does not belong to the cluster. They run, but must not disturb the others. */
+function waitingMembers({ processes, safety }: Simulation): readonly number[] {
+  const { configuration, openConfigurations } = safety.ghost;
+  if (configuration === undefined) return [];
+  const known = new Set([
+    ...openConfigurations.flatMap((each) => membersOf(each).map(({ id }) => id)),
+    ...(configuration.removed ?? []),
+  ]);
+  return processes
+    .filter(({ disk, isDamaged }) => {
+      const view = safety.ghost.viewOn(disk.durable);
+      // A member that was removed does not wait: it stops. It may have been removed before it had any data.
+      return !isDamaged && (view === undefined || !known.has(view.id));
+    })
+    .map(({ slot }) => slot);
+}
+
+/** L1: a member that waits until the cluster admits it says so. */
+function checkWaiting({ processes, safety }: Simulation, waiting: readonly number[]): void {
+  for (const slot of waiting) {
+    if (processes[slot]?.node?.status().waitingFor !== undefined) continue;
+    safety.report(
+      "L1",
+      `n${slot + 1} is not in the cluster, but does not say what it waits for`,
+      slot,
+    );
+  }
+}
+
+function heal(simulation: Simulation, core: readonly number[]): void {
+  const { nemesis, network, clients, processes } = simulation;
+  nemesis.freeze();
+  network.heal();
+  clients.healAll();
+  network.addresses.correctEndpoints();
+  for (const process of processes) {
+    process.disk.heal();
+    process.extraCostUs = 0;
+    process.applyUs = 0;
+    process.setTurnCost(0);
+    if (process.incarnation !== undefined) simulation.scheduler.resume(process.incarnation.actor);
+    process.oscillator.drift(0);
+    process.incarnation?.clock.rearm();
+    // A node that has met a fault, or has read damaged data, is about to stop.
+    if (process.node === undefined || process.incarnation?.isHurt === true)
+      simulation.crash(process.slot);
+    if (core.includes(process.slot)) simulation.start(process.slot);
+    else simulation.crash(process.slot);
+  }
+  simulation.freeze();
+}
+
+function states(
+  simulation: Simulation,
+  core: readonly number[],
+): (Readonly<RaftState> | undefined)[] {
+  return core.map((slot) => simulation.processes[slot]?.node?.state);
+}
+
+function isLed(simulation: Simulation, core: readonly number[]): boolean {
+  const all = states(simulation, core);
+  const leader = all.find((state) => state?.role === "leader");
+  return (
+    leader !== undefined &&
+    all.every(
+      (state) => state?.leader === leader.options.id && state.currentTerm === leader.currentTerm,
+    )
+  );
+}
+
+/** Number of entries that some node has and not every node has applied. */
+function backlog(simulation: Simulation, core: readonly number[]): number {
+  const up = states(simulation, core).filter((state) => state !== undefined);
+  const applied = Math.min(...up.map(({ lastApplied }) => lastApplied));
+  return Math.max(0, ...up.map(({ log }) => log.lastIndex - applied));
+}
+
+function areEqual(simulation: Simulation, core: readonly number[]): boolean {
+  const last = simulation.safety.ghost.golden.lastIndex;
+  return states(simulation, core).every(
+    (state) => state?.lastApplied === last && state.log.lastIndex === last,
+  );
+}
+
+function leaderOf(simulation: Simulation): string {
+  const slot = simulation.leader();
+  const state = slot === undefined ? undefined : simulation.processes[slot]?.node?.state;
+  return state === undefined ? "none" : `${state.options.id} in term ${state.currentTerm}`;
+}
+
+/** S24: nodes at rest hold no unfinished work. Returns the first node that does. */
+function unrest(
+  simulation: Simulation,
+  core: readonly number[],
+): { readonly slot: number; readonly text: string } | undefined {
+  for (const slot of core) {
+    const incarnation = simulation.processes[slot]?.incarnation;
+    const state = incarnation?.node?.state;
+    if (state === undefined || incarnation === undefined) continue;
+    const { durability, leadership } = state;
+    const problems = [
+      ...(durability.held.length > 0
+        ? [`${durability.held.length} messages wait for a disk write`]
+        : []),
+      ...(durability.inFlight.length > 0
+        ? [`${durability.inFlight.length} writes are in flight`]
+        : []),
+      ...((leadership?.reads.length ?? 0) > 0 ? ["reads are waiting"] : []),
+      ...((leadership?.uncommittedBytes ?? 0) > 0
+        ? [`${leadership?.uncommittedBytes} bytes count as uncommitted`]
+        : []),
+      ...(incarnation.clock.timers > 4 + core.length
+        ? [`${incarnation.clock.timers} timers are active`]
+        : []),
+    ];
+    if (problems.length > 0)
+      return { slot, text: `at rest, on n${slot + 1}: ${problems.join("; ")}` };
+  }
+  return undefined;
+}
+
+function stateText(simulation: Simulation, core: readonly number[]): string {
+  const texts = states(simulation, core).map((state) =>
+    state === undefined
+      ? "down"
+      : `${state.options.id} has applied ${state.lastApplied} of ${state.log.lastIndex}`,
+  );
+  return `${texts.join(", ")}; ${simulation.safety.ghost.golden.lastIndex} is committed`;
+}
+
+function names(core: readonly number[]): string {
+  return core.map((slot) => `n${slot + 1}`).join(", ");
+}

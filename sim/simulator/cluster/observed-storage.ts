@@ -1,0 +1,60 @@
+/**
+ * Wraps a storage so that checkers see the chunks of each snapshot when it comes into use, and the result of each read.
+ * The behaviour of the storage stays the same.
+ */
+
+import type { LogIndex, SnapshotMeta } from "../../../src/raft/core/types.ts";
+import type { Storage } from "../../../src/raft/interfaces/storage.ts";
+
+export interface StorageObserver {
+  readonly onSwitch: (meta: SnapshotMeta, chunks: readonly Uint8Array[]) => void;
+  /** A read of entries from `from` on has ended. `isThere`: whether the storage returned them. */
+  readonly onRead: (from: LogIndex, isThere: boolean) => void;
+  /** Called before the node is notified that a write has failed. */
+  readonly onFailed: () => void;
+  /** Takes the place of the measurements of a real disk. */
+  readonly measure: () => Storage["diskUsage"];
+}
+
+export function observedStorage(
+  storage: Storage,
+  { onSwitch, onRead, onFailed, measure }: StorageObserver,
+): Storage {
+  const staged = new Map<string, Uint8Array[]>();
+  const observed = (writing: Promise<void>): Promise<void> =>
+    writing.catch((error: unknown) => {
+      onFailed();
+      throw error;
+    });
+  return {
+    get diskUsage() {
+      return measure();
+    },
+    open: (identity) => storage.open(identity),
+    write(write) {
+      const { snapshot } = write;
+      if (snapshot !== undefined) onSwitch(snapshot, staged.get(snapshot.id) ?? []);
+      return observed(storage.write(write));
+    },
+    readEntries(range) {
+      const reading = storage.readEntries(range);
+      reading.then(
+        () => onRead(range.from, true),
+        () => onRead(range.from, false),
+      );
+      return reading;
+    },
+    stageChunk(id, chunk, bytes) {
+      if (chunk === 0) staged.set(id, []);
+      staged.get(id)?.push(bytes);
+      return observed(storage.stageChunk(id, chunk, bytes));
+    },
+    readChunk: (id, chunk) => storage.readChunk(id, chunk),
+    dropSnapshot(id) {
+      staged.delete(id);
+      return storage.dropSnapshot(id);
+    },
+    recordFounding: (record) => observed(storage.recordFounding(record)),
+    close: () => storage.close(),
+  };
+}

@@ -1,0 +1,201 @@
+/**
+ * An operator who creates a new cluster from the disks that are left, or from a backup, with the code that ships (`src/raft/node/members/recovery.ts`).
+ * All nodes are down meanwhile, and the disks take no time, so that no other fault interferes. The other nodes then start with empty disks.
+ *
+ * If the checks of the application cannot follow it into a new cluster, the operator only asks for the verdicts or takes the backup, and
+ * the old cluster goes on.
+ */
+
+import type { Entry } from "../../../src/raft/core/types.ts";
+import { isRaftError } from "../../../src/raft/errors.ts";
+import { UNNAMED } from "../../../src/raft/interfaces/state-machine.ts";
+import type { CapturedState } from "../../../src/raft/interfaces/state-machine.ts";
+import type { Storage } from "../../../src/raft/interfaces/storage.ts";
+import { idOf } from "../../../src/raft/node/members/members.ts";
+import { foundFrom, mostRecent, stateAtEnd } from "../../../src/raft/node/members/recovery.ts";
+import type { Survivor } from "../../../src/raft/node/members/recovery.ts";
+import { causesOf } from "../engine/recorder.ts";
+import type { Actor } from "../engine/scheduler.ts";
+import type { NodeView } from "../safety/ghost.ts";
+import { checkBackup, checkChoices, checkFounder, entriesOf } from "../safety/recovery.ts";
+import type { Choose } from "../safety/recovery.ts";
+import type { Action } from "../schedule/action.ts";
+import type { Rng } from "../util/random.ts";
+import { all } from "./fault-world.ts";
+import type { Effect, FaultWorld } from "./fault-world.ts";
+import type { OfflineData, SimProcess } from "./process.ts";
+
+const CLUSTER_ID = "quorate";
+/** The first log index of a new cluster is the wall time multiplied by this. */
+const ENTRIES_PER_MS = 1024;
+
+/** The opened disk of a member. */
+interface OpenedDisk extends Survivor, OfflineData {
+  readonly view: NodeView;
+  readonly process: SimProcess;
+  readonly storeId: string;
+}
+
+/** The beginning of a new cluster. */
+interface Origin {
+  readonly process: SimProcess;
+  readonly captured: CapturedState;
+  /** The entries whose effects the state must contain. */
+  readonly entries: readonly Entry[];
+}
+
+/** Stops all nodes, asks for a recovery from every set of their disks, and carries out one of those that are accepted. */
+export function recover(
+  world: FaultWorld,
+  { downMs }: Extract<Action, { type: "recover" }>,
+  rng: Rng,
+): Effect | undefined {
+  if (world.ghost().golden.lastIndex === 0) return undefined;
+  world.later(0, () =>
+    offline(world, downMs, async (actor) => {
+      const disks = await openDisks(world, actor);
+      const views = disks.map(({ view }) => view);
+      const accepted = checkChoices(world.ghost(), views, chooseAmong(disks));
+      const chosen = world.isRecoverable && accepted.length > 0 ? rng.pick(accepted) : undefined;
+      const source = disks.find(({ view }) => view === chosen);
+      if (source !== undefined) {
+        const { storage, state, stateMachine, storeId, process, view } = source;
+        const stateIndex = (await stateMachine.durable?.open(storeId)) ?? 0;
+        const captured = await stateAtEnd(storage, state, stateMachine, stateIndex);
+        const entries = entriesOf(world.ghost(), view);
+        await found(world, actor, { process, captured, entries }, rng);
+      }
+      for (const { storage } of disks) await storage.close();
+    }),
+  );
+  return { nodes: all(world) };
+}
+
+/** Takes a backup from a member. Some time later all disks are lost, and the backup is restored on the same node. */
+export function restore(
+  world: FaultWorld,
+  { afterMs, downMs }: Extract<Action, { type: "restore" }>,
+  process: SimProcess,
+  rng: Rng,
+): Effect | undefined {
+  const ghost = world.ghost();
+  const { node, incarnation, disk } = process;
+  const view = ghost.viewOn(disk.durable);
+  if (node === undefined || view === undefined) return undefined;
+  const committed = ghost.golden.lastIndex;
+  const onBackup = ({ captured, chunks }: Backup): void => {
+    if (world.ghost() !== ghost) return;
+    checkBackup(ghost, view, committed, captured);
+    world.onBackup(view, captured.index, chunks);
+    if (!world.isRecoverable) return;
+    const entries = Array.from({ length: captured.index }, (_, at) => at + 1).flatMap(
+      (index) => ghost.golden.at(index)?.entry ?? [],
+    );
+    const origin = { process, captured: { ...captured, chunks: inTurn(chunks) }, entries };
+    world.later(afterMs * 1000, () =>
+      offline(world, downMs, (actor) => found(world, actor, origin, rng)),
+    );
+  };
+  node
+    .capture()
+    .then(readBackup)
+    .then(
+      (backup) => {
+        // The checks only see at the end of a step what the node has committed in it.
+        if (incarnation?.actor.isAlive === true) world.later(0, () => onBackup(backup));
+      },
+      // A backup can fail, for example without a leader.
+      () => undefined,
+    );
+  return { nodes: [process.slot] };
+}
+
+interface Backup {
+  readonly captured: CapturedState;
+  readonly chunks: readonly Uint8Array[];
+}
+
+async function readBackup(captured: CapturedState): Promise<Backup> {
+  const chunks: Uint8Array[] = [];
+  for await (const chunk of captured.chunks) chunks.push(Uint8Array.from(chunk));
+  return { captured, chunks };
+}
+
+/** Crashes all nodes, runs a program of the operator within the current step, and starts the nodes `downMs` later. */
+function offline(world: FaultWorld, downMs: number, run: (actor: Actor) => Promise<void>): void {
+  const actor: Actor = { slot: 0, isAlive: true, gateUs: 0, isInstant: true };
+  for (const slot of all(world)) world.crash(slot);
+  run(actor).catch((error: unknown) =>
+    world.ghost().report("S39", `a recovery has failed: ${causesOf(error)}`, undefined),
+  );
+  world.later(downMs * 1000, () => all(world).forEach((slot) => world.start(slot)));
+}
+
+/** Opens the intact disks that have a part of the cluster's log. */
+async function openDisks(world: FaultWorld, actor: Actor): Promise<readonly OpenedDisk[]> {
+  const disks: OpenedDisk[] = [];
+  for (const process of world.processes) {
+    const { disk, name, isDamaged } = process;
+    const view = world.ghost().viewOn(disk.durable);
+    if (view === undefined || isDamaged || disk.durable.lastIndex === 0) continue;
+    disk.heal();
+    const data = process.offlineData(actor);
+    const { state, storeId } = await open(data.storage, name, data.stateMachine.name);
+    disks.push({ ...data, view, process, state, storeId, id: idOf(name, storeId) });
+  }
+  return disks;
+}
+
+function open(
+  storage: Storage,
+  name: string,
+  stateMachine: string = UNNAMED,
+): ReturnType<Storage["open"]> {
+  return storage.open({ clusterId: CLUSTER_ID, name, stateMachine, newStoreId: "0".repeat(32) });
+}
+
+function chooseAmong(disks: readonly OpenedDisk[]): Choose {
+  return (survivors, lost) => {
+    try {
+      const given = disks.filter(({ view }) => survivors.includes(view));
+      return mostRecent(given, lost).view;
+    } catch (error) {
+      if (isRaftError(error, "RAFT_RECOVERY_REFUSED")) return error.message;
+      throw error;
+    }
+  };
+}
+
+/** Writes the first disk of a new cluster, and gives all other nodes empty ones. */
+async function found(
+  world: FaultWorld,
+  actor: Actor,
+  { process, captured, entries }: Origin,
+  rng: Rng,
+): Promise<void> {
+  const { slot, name, address } = process;
+  const old = world.ghost();
+  const disks = world.processes.map(({ memberDisk }) => memberDisk.durable);
+  const used = Math.max(
+    old.golden.lastIndex,
+    ...disks.flatMap(({ lastIndex, hardState }) => [lastIndex, hardState.currentTerm]),
+  );
+  // The earliest time that is ahead of the old log, because the checks have arrays of all log indexes.
+  const wallTime = Math.floor(Math.max(used, ...old.leaders.keys()) / ENTRIES_PER_MS) + 1;
+  process.replaceDisk(world.newDisk(slot), true);
+  const { storage } = process.offlineData(actor);
+  const options = { wallTime, random: () => rng.fraction() };
+  await foundFrom(storage, { clusterId: CLUSTER_ID, name, address }, captured, options);
+
+  const { durable } = process.disk;
+  const founder = { slot, id: idOf(name, durable.storeId), durable };
+  if (!checkFounder(old, founder, { address, last: entries.at(-1), used })) return;
+  world.network.loseAll();
+  world.onNewCluster();
+  world.onRecovered(founder, entries);
+  for (const other of all(world)) if (other !== slot) world.operator.renew(other);
+}
+
+async function* inTurn(chunks: readonly Uint8Array[]): AsyncGenerator<Uint8Array> {
+  yield* chunks;
+}

@@ -1,0 +1,456 @@
+/**
+ * One simulation run: builds a cluster of real nodes, its clients and its faults from a schedule, and checks it after
+ * every step. The same schedule always gives the same run, event by event.
+ */
+
+import { allowsLeases } from "../schedule/leases.ts";
+import { idOf } from "../schedule/schedule.ts";
+import { hasLease } from "../../../src/raft/core/lease.ts";
+import { termAt } from "../../../src/raft/core/log.ts";
+import type { RaftState } from "../../../src/raft/core/state.ts";
+import type { NodeId } from "../../../src/raft/core/types.ts";
+import type { Application, Workload } from "./application.ts";
+import type { Ghost } from "../safety/ghost.ts";
+import { ClientNetwork } from "../network/client-link.ts";
+import { canSpare } from "./damage-budget.ts";
+import { Device } from "../disk/device.ts";
+import type { SimDisk } from "../disk/disk.ts";
+import { LogDisk } from "../disk/log-disk.ts";
+import { Nemesis } from "./nemesis.ts";
+import type { Outcome, SimulationHooks } from "./outcome.ts";
+import { Operator } from "./operator.ts";
+import { PlannedCrashes } from "./planned-crashes.ts";
+import { SimNetwork } from "../network/network.ts";
+import { SimProcess } from "./process.ts";
+import type { Incarnation } from "./process.ts";
+import { Rng } from "../util/random.ts";
+import { Recorder, causesOf, codeOf } from "../engine/recorder.ts";
+import { Safety } from "../safety/safety.ts";
+import type { Schedule } from "../schedule/schedule.ts";
+import { KIND, Scheduler } from "../engine/scheduler.ts";
+import type { Actor } from "../engine/scheduler.ts";
+import type { ClientOperation, Damage } from "../engine/trace.ts";
+
+/** Error codes with which a node may stop when it finds damage on its disk. */
+const DISK_CODES: ReadonlySet<string> = new Set(["RAFT_CORRUPT", "RAFT_STORAGE_FAILED"]);
+
+/** Runs after the faults have ended, and returns the nodes that have settled. */
+type LivenessPhase<Operation extends ClientOperation> = (
+  simulation: Simulation<Operation>,
+) => Promise<readonly number[]>;
+
+/** All parts of a single run. */
+export class Simulation<Operation extends ClientOperation = ClientOperation> {
+  readonly schedule: Schedule;
+  readonly scheduler: Scheduler;
+  readonly network: SimNetwork;
+  readonly clients: ClientNetwork;
+  readonly processes: readonly SimProcess[];
+  readonly workload: Workload<Operation>;
+  readonly nemesis: Nemesis;
+  readonly operator: Operator;
+  readonly safety: Safety;
+  readonly recorder: Recorder;
+  /** Crashes after a number of synced writes. */
+  readonly #crashOnWrite = new PlannedCrashes();
+  /** Crashes after a number of disk operations. */
+  readonly #crashOnIo = new PlannedCrashes();
+  readonly #downMs = new Map<number, number>();
+  /**
+   * The node whose disk operation ended in this step. Disk events belong to no process, so `onStep` gets no actor for
+   * them.
+   */
+  #diskNotified: number | undefined;
+  #isFrozen = false;
+
+  constructor(application: Application<Operation>, schedule: Schedule, hooks: SimulationHooks) {
+    const hasLeases = allowsLeases(schedule);
+    this.schedule = schedule;
+    this.scheduler = new Scheduler(
+      {
+        onStep: (actor) => {
+          this.#onStep(actor);
+          hooks.onStep?.(this.processes, this.scheduler.nowUs);
+        },
+        onThrow: (error, actor) => this.#onThrow(error, actor),
+      },
+      hooks.enter,
+    );
+    this.recorder = new Recorder(this.scheduler, hooks.onEvent);
+    this.network = this.#makeNetwork(hooks.tamper);
+    this.clients = new ClientNetwork(this.network, schedule.nodes, schedule.seed);
+    this.processes = Array.from({ length: schedule.nodes }, (_, slot) =>
+      this.#makeProcess(application, slot),
+    );
+    const checks = (ghost: Ghost) => application.checks(ghost, schedule);
+    this.safety = new Safety(checks, this.scheduler, this.recorder, {
+      onTrigger: (event, slot) => this.nemesis.on(event, slot),
+      isCommittedAt: (slot, index) => (this.processes[slot]?.node?.state.commitIndex ?? 0) >= index,
+      leaseBefore: (term) => (hasLeases ? this.#leaseBefore(term) : undefined),
+      holderWithout: (index, term) => (hasLeases ? this.#holderWithout(index, term) : undefined),
+    });
+    this.safety.ghost.isCrowded = schedule.inbox !== undefined;
+    this.workload = application.workload({
+      schedule,
+      scheduler: this.scheduler,
+      network: this.clients,
+      nodeAt: (slot) => {
+        const process = this.processes[slot];
+        return process?.isForeign === false ? process.node : undefined;
+      },
+      ghost: () => this.safety.ghost,
+      onInvoke: (operation) => this.safety.onInvoke(operation),
+      onReturn: (operation) => this.safety.onReturn(operation),
+    });
+    this.operator = this.#makeOperator();
+    this.nemesis = this.#makeNemesis(application);
+  }
+
+  /** Runs the safety phase, the liveness phase if there is one, and the final checks. */
+  async run(runLiveness: LivenessPhase<Operation>): Promise<Outcome<Operation>> {
+    const onRejection = (error: unknown): void => this.#onThrow(error, undefined);
+    process.on("unhandledRejection", onRejection);
+    try {
+      return await this.#run(runLiveness);
+    } finally {
+      process.off("unhandledRejection", onRejection);
+    }
+  }
+
+  async #run(runLiveness: LivenessPhase<Operation>): Promise<Outcome<Operation>> {
+    const { schedule, scheduler, recorder } = this;
+    recorder.onPhase("safety", []);
+    for (const process of this.processes) this.start(process.slot);
+    this.workload.start();
+    const isIntact = await scheduler
+      .run(schedule.durationMs * 1000)
+      .then(() => this.safety.violation === undefined);
+    const settled = isIntact && schedule.liveness ? await runLiveness(this) : [];
+    await this.safety.checkEnd(this.workload.history, settled);
+    return {
+      schedule,
+      hash: scheduler.hash.text,
+      violation: this.safety.violation,
+      events: scheduler.steps,
+      simulatedMs: Math.floor(scheduler.nowUs / 1000),
+      counts: recorder.counts(
+        this.safety.ghost.golden.lastIndex,
+        this.safety.application.duplicates,
+      ),
+      history: this.workload.history,
+    };
+  }
+
+  /** Cancels all planned crashes, restarts and later parts of faults. Nodes that are down stay down. */
+  freeze(): void {
+    this.#isFrozen = true;
+    this.#crashOnWrite.cancelAll();
+    this.#crashOnIo.cancelAll();
+  }
+
+  start(slot: number): void {
+    const process = this.processes[slot];
+    if (process === undefined || process.isUp || process.isLost) return;
+    this.safety.messages.onStart(slot);
+    process.start();
+    this.recorder.onStart(slot, process.incarnation?.number ?? 0);
+  }
+
+  crash(slot: number): void {
+    const process = this.processes[slot];
+    if (process?.isUp !== true) return;
+    this.#crashOnWrite.cancel(slot);
+    this.#crashOnIo.cancel(slot);
+    // The node may have committed entries in this step that the checks have not seen yet.
+    this.#look(process);
+    if (this.schedule.reportsCrashes === true) {
+      const witnesses = this.processes
+        .map((other) => other.slot)
+        .filter((other) => other !== slot && !this.network.link(slot, other).isCut);
+      this.network.reportGone(slot, witnesses);
+    }
+    const lost = process.crash();
+    this.clients.crash(slot);
+    this.operator.onCrash(slot);
+    this.recorder.onCrash(slot, lost);
+  }
+
+  /** Whether a member still has its disk, without damage, and its address. */
+  isSound(id: NodeId): boolean {
+    const view = this.safety.ghost.view(id);
+    const process = view === undefined ? undefined : this.processes[view.slot];
+    return process?.isDamaged === false && process.disk.durable === view?.durable;
+  }
+
+  /** The node that leads the highest term of the cluster, if any. */
+  leader(): number | undefined {
+    let best: { readonly slot: number; readonly term: number } | undefined;
+    for (const { slot, node, isForeign } of this.processes) {
+      if (isForeign || node?.state.role !== "leader") continue;
+      if (best === undefined || node.state.currentTerm > best.term) {
+        best = { slot, term: node.state.currentTerm };
+      }
+    }
+    return best?.slot;
+  }
+
+  /** The time is that of the leader's own clock, because it answers reads by this clock. */
+  #leaseBefore(term: number): string | undefined {
+    const holder = this.processes.find(({ isForeign, node, incarnation }) => {
+      if (isForeign || node === undefined || node.state.currentTerm >= term) return false;
+      return hasLease(node.state, incarnation?.clock.now() ?? 0);
+    });
+    return holder?.node?.state.options.id;
+  }
+
+  /** A leader commits only an entry of its own term. */
+  #holderWithout(index: number, term: number): string | undefined {
+    const holder = this.processes.find(({ isForeign, node, incarnation }) => {
+      if (isForeign || node === undefined) return false;
+      const { log, readLease } = node.state;
+      const isStored = log.durableIndex >= index && (termAt(log, index) ?? term) === term;
+      return !isStored && (incarnation?.clock.now() ?? 0) < readLease.until;
+    });
+    return holder?.node?.state.options.id;
+  }
+
+  #makeNetwork(tamper: SimulationHooks["tamper"]): SimNetwork {
+    const { seed, nodes, network } = this.schedule;
+    return new SimNetwork(this.scheduler, seed, nodes, network, {
+      onLeave: (slot, message) => this.nemesis.onLeave(slot, message),
+      onSend: (packet) => {
+        this.safety.messages.onSend(packet.message);
+        this.recorder.onSend(packet);
+      },
+      onDeliver: (packet, decoded) => {
+        this.safety.messages.onDeliver(packet.message, decoded);
+        this.processes[packet.to]?.incarnation?.observer?.onDelivered(decoded);
+        this.recorder.onDeliver(packet);
+      },
+      onLose: (packet, reason) => this.recorder.onLose(packet, reason),
+      tamper,
+    });
+  }
+
+  /** Asks `from` to transfer its leadership to `to`, and ignores whether that succeeds. */
+  transfer(from: number, to: number): void {
+    const node = this.processes[from]?.node;
+    if (node === undefined) return;
+    node.transferLeadership(this.processes[to]?.name).catch(() => undefined);
+  }
+
+  #makeOperator(): Operator {
+    return new Operator({
+      processes: this.processes,
+      ghost: () => this.safety.ghost,
+      leader: () => this.leader(),
+      crash: (slot) => this.crash(slot),
+      start: (slot) => this.start(slot),
+      newDisk: (slot) => this.#makeDisk(slot, `disk ${slot} from ${this.scheduler.nowUs}`),
+      isSound: (id) => this.isSound(id),
+      rng: new Rng(this.schedule.seed, "operator"),
+      later: (delayUs, run) => this.#afterUnlessFrozen(delayUs, KIND.fault, run),
+      onAnswer: (node, text, isDone) => {
+        if (isDone) this.recorder.count("membersChanged");
+        this.recorder.emit({ type: "operator", node, text });
+      },
+      look: () => this.processes.forEach((process) => this.#look(process)),
+      onDestroyed: (id) => this.safety.onDestroyed(id),
+    });
+  }
+
+  #makeNemesis({ isRecoverable = false }: Application): Nemesis {
+    return new Nemesis(
+      this.schedule,
+      {
+        seed: this.schedule.seed,
+        scheduler: this.scheduler,
+        network: this.network,
+        clients: this.clients,
+        processes: this.processes,
+        crash: (slot) => this.crash(slot),
+        start: (slot) => this.start(slot),
+        crashOnWrite: (slot, left, downMs) => this.#crashOnWrite.plan(slot, left, downMs),
+        crashOnIo: (slot, left, downMs) => this.#crashOnIo.plan(slot, left, downMs),
+        newDisk: (slot) => this.#makeDisk(slot, `disk ${slot} from ${this.scheduler.nowUs}`),
+        onNewCluster: () => this.safety.onNewCluster(this.workload.history),
+        ghost: () => this.safety.ghost,
+        isRecoverable,
+        onBackup: (view, index, chunks) => this.safety.onSnapshot(view, "taken", index, chunks),
+        onRecovered: (founder, entries) => {
+          this.recorder.count("clustersRecovered");
+          this.safety.ghost.inherit(founder, entries);
+        },
+        mayDamage: (slot, damages, isBudgeted) => this.#mayDamage(slot, damages, isBudgeted),
+        isFounded: () => this.safety.ghost.isFounded,
+        canSpare: (slot) => this.#canSpare(slot, []),
+        onDamage: (slot, damages) => this.recorder.onDamage(slot, damages),
+        expectStop: (slot, downMs) => this.#downMs.set(slot, downMs),
+        leader: () => this.leader(),
+        later: (delayUs, run) => this.#afterUnlessFrozen(delayUs, KIND.fault, run),
+        operator: this.operator,
+        transfer: (from, to) => this.transfer(from, to),
+        burst: (slot, count) => this.workload.burst(slot, count),
+      },
+      {
+        onFault: (fault, faulty, untilUs) => this.recorder.onFault(fault, faulty, untilUs),
+        onFaultEnd: (fault) => this.recorder.onFaultEnd(fault),
+      },
+    );
+  }
+
+  #makeProcess(application: Application, slot: number): SimProcess {
+    const { schedule, scheduler, network } = this;
+    return new SimProcess({
+      application,
+      slot,
+      schedule,
+      scheduler,
+      network,
+      disk: this.#makeDisk(slot),
+      places: () => this.operator.places,
+      hasOneVoter: () => this.safety.ghost.configuration?.voters.length === 1,
+      hooks: {
+        onStarted: (process, incarnation) => {
+          const { node } = incarnation;
+          if (node === undefined) return;
+          if (!process.isForeign) this.#observe(process, incarnation, node.state);
+          // "stopped" has the same error.
+          node.on("error", () => undefined);
+          node.on("stopped", (failure) => {
+            if (incarnation.actor.isAlive) this.#onStopped(slot, incarnation, failure);
+          });
+          const { oscillator, isForeign } = process;
+          this.workload.onStarted?.({ ...incarnation, slot, node, oscillator, isForeign });
+          this.nemesis.on("restarts", slot);
+        },
+        onStartFailed: (_, incarnation, error) => this.#onStopped(slot, incarnation, error),
+        onWriteFailed: () => this.safety.messages.onWriteRejected(slot),
+        onCapture: () => this.nemesis.on("takes-snapshot", slot),
+        onSnapshot: ({ disk }, what, index, chunks) => {
+          const view = this.safety.ghost.viewOn(disk.durable);
+          if (view !== undefined) this.safety.onSnapshot(view, what, index, chunks);
+        },
+      },
+    });
+  }
+
+  /** Members of another cluster are not observed. If a member accepts a message of one, S11 or S29 is violated. */
+  #observe({ slot, disk }: SimProcess, incarnation: Incarnation, state: Readonly<RaftState>): void {
+    const { id } = state.options;
+    incarnation.observer = this.safety.observe({ slot, id, durable: disk.durable }, state);
+    if (disk.foundAtOpen === undefined) return;
+    const text = `${id} started although ${disk.foundAtOpen} is damaged or missing`;
+    this.safety.report("S26", text, slot);
+  }
+
+  #makeDisk(slot: number, name: string = `disk ${slot}`): SimDisk {
+    const { schedule, scheduler } = this;
+    const rng = new Rng(schedule.seed, name);
+    const device = new Device(scheduler, rng, schedule.disk, {
+      onWrite: () => this.#countDown(this.#crashOnWrite, slot),
+      onDurable: (change) => this.safety.onDurable(disk.durable, change),
+      onDone: () => {
+        this.#diskNotified = slot;
+        this.#countDown(this.#crashOnIo, slot);
+      },
+      onFault: (fault) => {
+        if (fault === "failure") this.safety.messages.onWriteFailed(slot);
+        const incarnation = this.processes[slot]?.incarnation;
+        if (incarnation === undefined) return;
+        incarnation.isHurt = true;
+        if (fault === "damage") incarnation.isDamaged = true;
+      },
+      onReached: (state, times) => this.recorder.count(state, times),
+    });
+    const disk = new LogDisk(device);
+    return disk;
+  }
+
+  #onStep(actor: Actor | undefined): void {
+    const process = this.processes[actor?.slot ?? this.#diskNotified ?? -1];
+    this.#diskNotified = undefined;
+    const runs = process?.incarnation?.actor;
+    if (process !== undefined && (actor === undefined || actor === runs)) this.#look(process);
+    this.safety.afterStep();
+  }
+
+  #look({ incarnation }: SimProcess): void {
+    if (incarnation?.node === undefined) return;
+    incarnation.observer?.look(incarnation.node.state);
+  }
+
+  #onThrow(error: unknown, actor: Actor | undefined): void {
+    const text = error instanceof Error ? (error.stack ?? error.message) : String(error);
+    this.safety.report("S27", `uncaught exception: ${text}`, actor?.slot);
+  }
+
+  #countDown(crashes: PlannedCrashes, slot: number): void {
+    const downMs = crashes.count(slot);
+    if (downMs === undefined) return;
+    this.crash(slot);
+    this.#startLater(slot, downMs);
+  }
+
+  /**
+   * A node has stopped itself. It may do so only after an injected fault, and is then restarted. After permanent
+   * damage it must stop with a code of `DISK_CODES`, and stays down.
+   */
+  #onStopped(slot: number, { isHurt, isDamaged }: Incarnation, failure: unknown): void {
+    this.recorder.onStop(slot, failure);
+    if (codeOf(failure) === "RAFT_REMOVED") return this.#onRemoved(slot);
+    if (!isHurt || (isDamaged && !DISK_CODES.has(codeOf(failure)))) {
+      this.safety.report("S0", `${idOf(slot)} stopped itself: ${causesOf(failure)}`, slot);
+    }
+    this.crash(slot);
+    if (isDamaged) return this.#giveUp(slot);
+    this.#startLater(slot, this.#downMs.get(slot) ?? 100);
+  }
+
+  /** A member has stopped because it was removed. Its node starts again with an empty disk. */
+  #onRemoved(slot: number): void {
+    const id = this.#memberAt(slot);
+    const removed = this.safety.ghost.configuration?.removed;
+    if (id !== undefined && removed?.includes(id) !== true)
+      this.safety.report("S0", `${id} stopped as a removed member, but was not removed`, slot);
+    this.operator.renew(slot);
+  }
+
+  #memberAt(slot: number): NodeId | undefined {
+    const disk = this.processes[slot]?.memberDisk;
+    return disk === undefined ? undefined : this.safety.ghost.viewOn(disk.durable)?.id;
+  }
+
+  #giveUp(slot: number): void {
+    const process = this.processes[slot];
+    if (process === undefined) return;
+    process.isLost = true;
+    this.recorder.count("damagesNoticed");
+  }
+
+  /** Until the cluster is founded, it needs all disks. */
+  #mayDamage(slot: number, damages: readonly Damage[], isBudgeted: boolean): boolean {
+    const isMember = this.processes[slot]?.isForeign === false && this.safety.ghost.isFounded;
+    return isMember && (!isBudgeted || this.#canSpare(slot, damages));
+  }
+
+  #canSpare(slot: number, damages: readonly Damage[]): boolean {
+    const { ghost } = this.safety;
+    if (!ghost.isFounded) return true;
+    const id = this.#memberAt(slot);
+    if (this.schedule.founders !== undefined && damages.length === 0)
+      return id !== undefined && this.operator.canSpare(id);
+    return canSpare(ghost, (other) => this.isSound(other), id, damages);
+  }
+
+  #startLater(slot: number, downMs: number): void {
+    this.#afterUnlessFrozen(downMs * 1000, KIND.process, () => this.start(slot));
+  }
+
+  /** Runs `run` after a delay, unless faults are frozen by then. */
+  #afterUnlessFrozen(delayUs: number, kind: number, run: () => void): void {
+    this.scheduler.after(delayUs, kind, undefined, () => {
+      if (!this.#isFrozen) run();
+    });
+  }
+}

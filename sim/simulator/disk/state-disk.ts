@@ -1,0 +1,112 @@
+/**
+ * A simulated database with the state of a state machine. It has the faults that the contract of `TableStore` allows. It uses
+ * the same device as the log, so a slow, full or failing disk affects both.
+ */
+
+import { storageFailure } from "../../../src/raft/errors.ts";
+import { systemClock } from "../../../src/raft/interfaces/clock.ts";
+import { durableTables } from "../../../src/raft/tables/durable.ts";
+import type { TableChange, TableStore } from "../../../src/raft/tables/records.ts";
+import { arrayFrom, decode } from "../../../src/raft/codec/msgpack.ts";
+import type { Actor } from "../engine/scheduler.ts";
+import type { Device } from "./device.ts";
+import { TableRecords } from "./table-records.ts";
+
+/** Number of bytes before the content of a record. */
+const CHECKSUM_BYTES = 4;
+
+export class StateDisk {
+  readonly #device: Device;
+  readonly #records = new TableRecords();
+  /** The batch in flight. A crash may keep it. */
+  #inFlight: readonly TableChange[] | undefined;
+
+  constructor(device: Device) {
+    this.#device = device;
+  }
+
+  /** Keeps some of the batches that were not synced. */
+  crash(): void {
+    const { rng } = this.#device;
+    const pending = this.#records.unsynced + (this.#inFlight === undefined ? 0 : 1);
+    const kept = rng.between(0, pending);
+    if (kept > this.#records.unsynced && this.#inFlight !== undefined)
+      this.#records.apply(this.#inFlight);
+    this.#inFlight = undefined;
+    this.#records.crash(kept);
+  }
+
+  /** Loses everything, as if the folder was deleted. */
+  erase(): void {
+    this.#inFlight = undefined;
+    this.#records.erase();
+  }
+
+  /** Returns the store for one incarnation of the node. It stops working when the node dies. */
+  openFor(actor: Actor): TableStore {
+    const device = this.#device;
+    const records = this.#records;
+    return {
+      open: ({ isNew }) => device.read(actor, () => (isNew ? records.erase() : undefined)),
+      get: (key) => records.get(key),
+      async *pages(range) {
+        try {
+          for (const page of records.pages(range)) yield await device.read(actor, () => page);
+        } catch (error) {
+          throw storageFailure(error, "cannot read the database");
+        }
+      },
+      batch: (changes, { sync }) => this.#write(actor, [...changes], sync),
+      clear: async ({ start, end }) => {
+        for (const page of records.pages({ start, end, reverse: false })) {
+          const removed = page.map(([key]) => [key, undefined] as const);
+          await device.read(actor, () => records.apply(removed));
+        }
+      },
+      close: async () => undefined,
+    };
+  }
+
+  /**
+   * Reads the state of the last flush and its log index, even if a crash could still undo the flush. Returns `undefined` if nothing
+   * was flushed.
+   */
+  async flushed(): Promise<
+    { readonly index: number; readonly chunks: readonly Uint8Array[] } | undefined
+  > {
+    const records = this.#records.copy();
+    const [meta] = [...records.pages({ start: "meta/", end: "meta0", reverse: false })].flat();
+    if (meta === undefined) return undefined;
+    const [, storeId] = arrayFrom(decode(meta[1].subarray(CHECKSUM_BYTES)));
+    const tables = durableTables(storeOn(records), systemClock);
+    const index = (await tables.durable?.open(String(storeId))) ?? 0;
+    const chunks: Uint8Array[] = [];
+    for await (const chunk of tables.snapshot()) chunks.push(chunk);
+    return { index, chunks };
+  }
+
+  #write(actor: Actor, changes: readonly TableChange[], sync: boolean): Promise<void> {
+    if (!actor.isAlive) return new Promise(() => undefined);
+    this.#inFlight = changes;
+    return this.#device.write(actor, { sync, needsRoom: true, isGuard: false }, (failure) => {
+      this.#inFlight = undefined;
+      if (failure !== undefined && failure.batch !== "kept") return;
+      this.#records.apply(changes);
+      if (sync) this.#records.sync();
+    });
+  }
+}
+
+/** Returns a store that has no delays. `open` writes to it if there are staged changes. */
+function storeOn(records: TableRecords): TableStore {
+  return {
+    open: async () => undefined,
+    get: (key) => records.get(key),
+    async *pages(range) {
+      yield* records.pages(range);
+    },
+    batch: async (changes) => records.apply([...changes]),
+    clear: async () => undefined,
+    close: async () => undefined,
+  };
+}

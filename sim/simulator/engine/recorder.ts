@@ -1,0 +1,266 @@
+/** Counts the events of a run and passes them to the listener. */
+
+import type { FoundingState } from "../../../src/raft/core/founding.ts";
+import type { RaftState } from "../../../src/raft/core/state.ts";
+import { isRaftError, messageOf } from "../../../src/raft/errors.ts";
+import type { Fault } from "../schedule/schedule.ts";
+import type { ActionType } from "../schedule/action.ts";
+import type { Scheduler } from "./scheduler.ts";
+import type { PeerMessage } from "../../../src/raft/interfaces/transport.ts";
+import type {
+  ClientOperation,
+  Damage,
+  LossReason,
+  Packet,
+  TraceEvent,
+  Violation,
+} from "./trace.ts";
+
+/** Situations that a large batch of runs has to reach. If a count stays 0, the simulator no longer tests that situation. */
+export const STATES = [
+  "elections",
+  "truncations",
+  "snapshotsTaken",
+  "snapshotsInstalled",
+  "duplicatesSuppressed",
+  "unsyncedBatchesLost",
+  "restarts",
+  "damagesNoticed",
+  "unknownOutcomes",
+  "operationsOk",
+  "segmentsMade",
+  "segmentsGivenUp",
+  "membersChanged",
+  /** A member has installed a snapshot while it had a newer configuration. */
+  "configurationsDropped",
+  "clustersRecovered",
+] as const;
+export type State = (typeof STATES)[number];
+
+export interface Counts {
+  /** Number of times that each fault happened. */
+  readonly faults: Readonly<Partial<Record<ActionType, number>>>;
+  readonly states: Readonly<Record<State, number>>;
+  /** Number of messages sent between nodes. */
+  readonly messages: number;
+  /** Number of operations that clients have started. */
+  readonly operations: number;
+  /** Number of messages lost, by reason. */
+  readonly lost: Readonly<Partial<Record<LossReason, number>>>;
+  /** Number of committed entries. */
+  readonly committed: number;
+}
+
+type Body<Event> = Event extends TraceEvent ? Omit<Event, "step" | "timeUs"> : never;
+
+export class Recorder {
+  readonly #scheduler: Scheduler;
+  readonly #listener: ((event: TraceEvent) => void) | undefined;
+  readonly #faults: Partial<Record<ActionType, number>> = {};
+  readonly #lost: Partial<Record<LossReason, number>> = {};
+  readonly #states: Record<State, number>;
+  #messages = 0;
+  #operations = 0;
+
+  constructor(scheduler: Scheduler, listener: ((event: TraceEvent) => void) | undefined) {
+    this.#scheduler = scheduler;
+    this.#listener = listener;
+    this.#states = {
+      elections: 0,
+      truncations: 0,
+      snapshotsTaken: 0,
+      snapshotsInstalled: 0,
+      duplicatesSuppressed: 0,
+      unsyncedBatchesLost: 0,
+      restarts: 0,
+      damagesNoticed: 0,
+      unknownOutcomes: 0,
+      operationsOk: 0,
+      segmentsMade: 0,
+      segmentsGivenUp: 0,
+      membersChanged: 0,
+      configurationsDropped: 0,
+      clustersRecovered: 0,
+    };
+  }
+
+  /** Whether there is a listener. Without one, there is no need to create costly events. */
+  get hasListener(): boolean {
+    return this.#listener !== undefined;
+  }
+
+  /** Returns all counts. The two arguments are not counted here. */
+  counts(committed: number, duplicatesSuppressed: number): Counts {
+    return {
+      faults: this.#faults,
+      states: { ...this.#states, duplicatesSuppressed },
+      messages: this.#messages,
+      operations: this.#operations,
+      lost: this.#lost,
+      committed,
+    };
+  }
+
+  count(state: State, by: number = 1): void {
+    this.#states[state] += by;
+  }
+
+  emit(event: Body<TraceEvent>): void {
+    if (this.#listener === undefined) return;
+    const { steps: step, nowUs: timeUs } = this.#scheduler;
+    this.#listener({ ...event, step, timeUs });
+  }
+
+  onPhase(phase: "safety" | "liveness", core: readonly number[]): void {
+    this.emit({ type: "phase", phase, core });
+  }
+
+  onStart(node: number, incarnation: number): void {
+    if (incarnation > 1) this.count("restarts");
+    this.emit({ type: "start", node, incarnation });
+  }
+
+  onCrash(node: number, lostBatches: number): void {
+    this.count("unsyncedBatchesLost", lostBatches);
+    this.emit({ type: "crash", node, lostBatches });
+  }
+
+  onStop(node: number, failure: unknown): void {
+    this.emit({ type: "stop", node, code: codeOf(failure), text: messageOf(failure) });
+  }
+
+  onRole(node: number, state: Readonly<RaftState>): void {
+    if (state.role === "leader") this.count("elections");
+    const { role, currentTerm: term, votedFor } = state;
+    this.emit({ type: "role", node, role, term, votedFor });
+  }
+
+  onInvoke(operation: ClientOperation): void {
+    this.#operations += 1;
+    if (this.hasListener) this.emit({ type: "invoke", operation: { ...operation } });
+  }
+
+  onReturn(operation: ClientOperation): void {
+    if (operation.outcome === "ok") this.count("operationsOk");
+    if (operation.outcome === "unknown") this.count("unknownOutcomes");
+    if (this.hasListener) this.emit({ type: "return", operation: { ...operation } });
+  }
+
+  onFault(fault: Fault, nodes: readonly number[], untilUs: number | undefined): void {
+    const { type } = fault.action;
+    this.#faults[type] = (this.#faults[type] ?? 0) + 1;
+    this.emit({ type: "fault", fault: fault.id, action: fault.action, nodes, untilUs });
+  }
+
+  onFaultEnd({ id, action }: Fault): void {
+    this.emit({ type: "fault-end", fault: id, action: action.type });
+  }
+
+  onDamage(node: number, damages: readonly Damage[]): void {
+    for (const { key, how, entries } of damages) {
+      this.emit({ type: "damage", node, key, how, entries });
+    }
+  }
+
+  onSend(packet: Packet): void {
+    this.#messages += 1;
+    if (this.#listener === undefined) return;
+    const { from: node, to, id, message } = packet;
+    const text = textOf(message);
+    const term = "term" in message ? message.term : 0;
+    this.emit({
+      type: "send",
+      node,
+      to,
+      packet: id,
+      message: message.type,
+      term,
+      text,
+    });
+  }
+
+  onDeliver({ to: node, from, id: packet }: Packet): void {
+    if (this.#listener !== undefined) this.emit({ type: "deliver", node, from, packet });
+  }
+
+  onLose({ from: node, to, id: packet }: Packet, reason: LossReason): void {
+    this.#lost[reason] = (this.#lost[reason] ?? 0) + 1;
+    this.emit({ type: "lose", node, to, packet, reason });
+  }
+
+  onViolation(violation: Violation): void {
+    this.emit({ type: "violation", violation });
+  }
+}
+
+/** Returns a short text with the important fields of a message. */
+export function textOf(message: PeerMessage): string {
+  switch (message.type) {
+    case "PreVote":
+    case "RequestVote":
+      return `last ${message.lastLog.index}.${message.lastLog.term}`;
+    case "PreVoteResponse":
+    case "RequestVoteResponse":
+      return message.voteGranted ? "granted" : "refused";
+    case "AppendEntries": {
+      const { prevLog, entries, leaderCommit } = message;
+      return `after ${prevLog.index}.${prevLog.term}, ${entries.length} entries, commit ${leaderCommit}`;
+    }
+    case "AppendEntriesResponse":
+      return message.success ? `match ${message.matchIndex}` : `no ${message.prevLogIndex}`;
+    case "Heartbeat":
+      return `commit ${message.leaderCommit}, round ${message.round}${message.promise ? ", promise" : ""}`;
+    case "HeartbeatResponse":
+      return `round ${message.round}`;
+    case "InstallSnapshot":
+      return `up to ${message.snapshot.lastIncluded.index}`;
+    case "InstallSnapshotResponse":
+      return `match ${message.matchIndex}`;
+    case "SnapshotChunk":
+      return `chunk ${message.chunk} of the snapshot at ${message.snapshot.lastIncluded.index}`;
+    case "SnapshotChunkResponse":
+      return `has ${message.next}`;
+    case "SpaceReport":
+      return message.level;
+    case "StateRequest":
+    case "RepairRequest":
+      return `needs the state at ${message.minIndex}`;
+    case "ReadIndex":
+      return `request ${message.request}${message.lease ? ", lease" : ""}`;
+    case "ReadIndexResponse":
+      return `request ${message.request}, index ${message.index}, commit ${message.leaderCommit}`;
+    case "LeaseRequest":
+      return `asked at ${message.askedAt}`;
+    case "LeaseGrant":
+      return `${message.durationMs} ms from ${message.askedAt}`;
+    case "ChecksumRequest":
+      return `check ${message.number} at ${message.index}`;
+    case "ChecksumReport":
+      return message.problem ?? (message.checksum === undefined ? "working" : "done");
+    case "Verdict":
+      return message.verification.outcome;
+    case "TimeoutNow":
+    case "ClockQuestion":
+    case "ClockReport":
+      return "";
+    case "Founding":
+      return foundingText(message.state);
+  }
+}
+
+function foundingText({ clusterUid, record }: FoundingState): string {
+  if (clusterUid !== "") return "founded";
+  return record === undefined ? "blank" : `prepared for attempt ${record.attempt}`;
+}
+
+/** Returns the code of an error, or `RAFT_INTERNAL` if it is not a `RaftError`. */
+export function codeOf(error: unknown): string {
+  return isRaftError(error) ? error.code : "RAFT_INTERNAL";
+}
+
+/** Returns the error and all its causes as text. The names distinguish a failed assertion from a bug such as a `TypeError`. */
+export function causesOf(error: unknown): string {
+  if (!(error instanceof Error)) return String(error);
+  const text = `${error.name}: ${error.message}`;
+  return error.cause === undefined ? text : `${text} (${causesOf(error.cause)})`;
+}

@@ -1,0 +1,14 @@
+/** Chooses the application of a run by its profile. */
+
+import type { Outcome, SimulationHooks } from "../cluster/outcome.ts";
+import { runApplication } from "../cluster/run.ts";
+import { runSchedule } from "../store/run.ts";
+import { raftApplication } from "../raft/application.ts";
+import type { Schedule } from "../schedule/schedule.ts";
+
+/** Runs a schedule with the trivial state machine if its profile is `raft`, and otherwise with the key-value store. */
+export function runProfile(schedule: Schedule, hooks: SimulationHooks = {}): Promise<Outcome> {
+  return schedule.profile === "raft"
+    ? runApplication(raftApplication, schedule, hooks)
+    : runSchedule(schedule, hooks);
+}

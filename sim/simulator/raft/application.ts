@@ -1,0 +1,21 @@
+/** Simulates Raft alone: a trivial state machine, and calls that go directly to the nodes. */
+
+import { durableTables } from "../../../src/raft/tables/durable.ts";
+import { memoryTables } from "../../../src/raft/tables/memory.ts";
+import type { Application } from "../cluster/application.ts";
+import { limitsOf } from "../schedule/limits.ts";
+import { ChecksumChecks } from "./checks.ts";
+import { checksumMachine } from "./machine.ts";
+import { DirectWorkload } from "./workload.ts";
+import type { DirectCall } from "./workload.ts";
+
+export const raftApplication: Application<DirectCall> = {
+  member: ({ clock, store, schedule }) => ({
+    stateMachine: checksumMachine(
+      store === undefined ? memoryTables() : durableTables(store, clock, limitsOf(schedule)),
+    ),
+  }),
+  isRecoverable: true,
+  workload: (world) => new DirectWorkload(world),
+  checks: (ghost) => new ChecksumChecks(ghost),
+};

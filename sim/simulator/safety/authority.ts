@@ -1,0 +1,101 @@
+/**
+ * L8: nodes give up a role in time. A candidate that hears from the leader of its term becomes a follower (section
+ * 5.2). With CheckQuorum (thesis 6.2), a leader that receives no responses from a quorum steps down. Time is measured
+ * on the node's own clock. A long pause between two turns proves nothing, so the measurement starts again after it.
+ */
+
+import type { RaftState } from "../../../src/raft/core/state.ts";
+import type { NodeId, Term } from "../../../src/raft/core/types.ts";
+import type { PeerMessage } from "../../../src/raft/interfaces/transport.ts";
+import { configurationIn, isQuorum } from "./ghost.ts";
+import type { Ghost, NodeView } from "./ghost.ts";
+
+/**
+ * Maximum time without responses from a quorum, in minimum election timeouts. Two quorum checks fit into it, even if
+ * each is late by half an election timeout.
+ */
+const QUORUM_HEARD_WITHIN = 3;
+const TURN_AT_LEAST_EVERY = 0.5;
+
+/** Checks one incarnation of a node. */
+export class AuthorityChecks {
+  readonly #ghost: Ghost;
+  readonly #view: NodeView;
+  /** Messages that were delivered since the last turn. */
+  #arrived: PeerMessage[] = [];
+  #term: Term = 0;
+  #now = -Infinity;
+  /** Time on the node's clock since a quorum last responded, and the peers that have responded since. */
+  #silentMs = 0;
+  #heard = new Set<NodeId>();
+
+  constructor(ghost: Ghost, view: NodeView) {
+    this.#ghost = ghost;
+    this.#view = view;
+  }
+
+  onDelivered(message: PeerMessage): void {
+    this.#arrived.push(message);
+  }
+
+  look(state: Readonly<RaftState>): void {
+    const elapsedMs = state.now - this.#now;
+    if (elapsedMs <= 0) return;
+    this.#now = state.now;
+    const arrived = this.#arrived;
+    this.#arrived = [];
+    if (state.role === "candidate") this.#checkCandidate(state, arrived);
+    if (state.role === "leader") this.#checkLeader(state, arrived, elapsedMs);
+    else this.#restart();
+    this.#term = state.currentTerm;
+  }
+
+  #checkCandidate({ currentTerm }: Readonly<RaftState>, arrived: readonly PeerMessage[]): void {
+    // A node with a small inbox may drop messages, but never the first one of a turn.
+    const heard = this.#ghost.isCrowded ? arrived.slice(0, 1) : arrived;
+    const fromLeader = heard.find(
+      (message) =>
+        (message.type === "AppendEntries" || message.type === "Heartbeat") &&
+        message.term === currentTerm,
+    );
+    if (fromLeader === undefined) return;
+    this.#report(
+      `is still a candidate after a message from ${fromLeader.from}, the leader of term ${currentTerm}`,
+    );
+  }
+
+  #checkLeader(
+    state: Readonly<RaftState>,
+    arrived: readonly PeerMessage[],
+    elapsedMs: number,
+  ): void {
+    const { options, currentTerm } = state;
+    this.#silentMs += elapsedMs;
+    for (const message of arrived) {
+      const isResponse = message.type.endsWith("Response");
+      if (isResponse && "term" in message && message.term === currentTerm)
+        this.#heard.add(message.from);
+    }
+    const isNew = this.#term !== currentTerm;
+    const wasAway = elapsedMs > TURN_AT_LEAST_EVERY * options.electionTimeoutMs;
+    const hasQuorum = isQuorum(
+      configurationIn(state),
+      (id) => id === options.id || this.#heard.has(id),
+    );
+    if (isNew || wasAway || hasQuorum) this.#restart();
+    if (!options.checkQuorum || this.#silentMs <= QUORUM_HEARD_WITHIN * options.electionTimeoutMs)
+      return;
+    const ms = Math.floor(this.#silentMs);
+    this.#report(`leads term ${currentTerm} although no quorum has responded for ${ms} ms`);
+  }
+
+  /** Restarts the measurement, also at the beginning of each leadership. */
+  #restart(): void {
+    this.#silentMs = 0;
+    this.#heard.clear();
+  }
+
+  #report(text: string): void {
+    this.#ghost.report("L8", `${this.#view.id} ${text}`, this.#view.slot);
+  }
+}

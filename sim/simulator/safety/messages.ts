@@ -1,0 +1,288 @@
+/**
+ * Checks of messages. When a node sends a message, the state that the message reveals must be valid and on its disk.
+ * S2: one vote per term. S3: terms never decrease. S10: acknowledged entries are durable. S22: messages are
+ * well-formed. S25: no message reveals a write that has failed, and once the process knows of the failure, it sends
+ * nothing more. S29: a member without a log neither votes nor asks for votes. S54: no comparison of the states finds a difference.
+ *
+ * When a message is delivered, it must equal the one that was sent (S23).
+ */
+
+import type { AppendEntries } from "../../../src/raft/core/message.ts";
+import type { EntryId, NodeId, Term } from "../../../src/raft/core/types.ts";
+import type { FoundingMessage, PeerMessage } from "../../../src/raft/interfaces/transport.ts";
+import type { Verification } from "../../../src/raft/interfaces/verification.ts";
+import { describeVerification } from "../../../src/raft/node/verification/verdict.ts";
+import { deepEqual } from "../util/deep-equal.ts";
+import { idText, sameEntry } from "./ghost.ts";
+import type { Ghost, NodeView } from "./ghost.ts";
+import { Refusals } from "./refusals.ts";
+import { Repetition } from "./repetition.ts";
+
+export class MessageChecks {
+  /** Nodes at rest: they may send each other only heartbeats. */
+  silent: readonly number[] = [];
+  readonly #ghost: Ghost;
+  readonly #repetition: Repetition;
+  readonly #refusals: Refusals;
+  /** The highest term that each member has sent. */
+  readonly #shownTerms = new Map<NodeId, Term>();
+  /** The nodes with a failed write, and whether the process was told of the failure. */
+  readonly #failed = new Map<number, { readonly isKnown: boolean }>();
+  /** Appends that were sent in this step. Their preceding entries may only be seen at the end of the step. */
+  readonly #appends: { readonly view: NodeView; readonly prevLog: EntryId }[] = [];
+
+  constructor(ghost: Ghost) {
+    this.#ghost = ghost;
+    this.#repetition = new Repetition(ghost);
+    this.#refusals = new Refusals(ghost);
+  }
+
+  /** Ignores senders that belong to another cluster. */
+  onSend(message: PeerMessage): void {
+    const view = this.#ghost.view(message.from);
+    if (view === undefined) return;
+    // The comparison of clocks has nothing to do with terms and disks, and never rests.
+    if (message.type === "ClockQuestion" || message.type === "ClockReport") return;
+    // The same holds for the comparison of states. Its terms only name a check.
+    if (message.type === "ChecksumRequest" || message.type === "ChecksumReport") return;
+    if (message.type === "Verdict") return this.#checkVerdict(view, message.verification);
+    const { slot } = view;
+    if (this.#failed.get(slot)?.isKnown === true) this.#checkSilence(view, message);
+    if (message.type === "Founding") return this.#checkFounding(view, message);
+    this.#checkTerm(view, message);
+    if (this.silent.includes(slot)) this.#checkRest(view, message);
+    if (isForElection(message) && view.durable.clusters.size === 0) {
+      const text = `${view.id} sends a ${message.type}, but does not belong to a cluster`;
+      this.#ghost.report("S29", text, slot);
+    }
+    switch (message.type) {
+      case "RequestVote":
+        return this.#checkVote(view, message.term, view.id);
+      case "RequestVoteResponse":
+        if (message.voteGranted) this.#checkVote(view, message.term, message.to);
+        return;
+      case "AppendEntries":
+        this.#repetition.onAppend(view, message);
+        this.#refusals.onAppend(view, message);
+        return this.#checkAppend(view, message);
+      case "Heartbeat":
+        this.#repetition.onHeartbeat(view, message);
+        return this.#checkCommit(view, message.leaderCommit);
+      case "ReadIndexResponse":
+        return this.#checkCommit(view, Math.max(message.index, message.leaderCommit));
+      case "AppendEntriesResponse":
+        if (message.success) this.#checkAcknowledged(view, message.matchIndex);
+        return;
+      case "InstallSnapshotResponse":
+        return this.#checkAcknowledged(view, message.matchIndex);
+      default:
+        return undefined;
+    }
+  }
+
+  /** A write has failed, so the disk lacks data that should be on it. */
+  onWriteFailed(slot: number): void {
+    this.#failed.set(slot, { isKnown: false });
+  }
+
+  /** The process was told of a failed write. From now on it cannot know what is on its disk. */
+  onWriteRejected(slot: number): void {
+    this.#failed.set(slot, { isKnown: true });
+  }
+
+  /** A new process has started, and has read the actual contents of the disk. */
+  onStart(slot: number): void {
+    this.#failed.delete(slot);
+  }
+
+  /** Called at the end of a step, when all entries that were appended in it are known. */
+  afterStep(): void {
+    if (this.#appends.length === 0) return;
+    for (const { view, prevLog } of this.#appends.splice(0)) {
+      const isThere = prevLog.index === 0 ? prevLog.term === 0 : this.#ghost.entry(prevLog);
+      if (isThere !== undefined && isThere !== false) continue;
+      const text = `${view.id} sends entries that follow ${idText(prevLog)}, which was never in any log`;
+      this.#ghost.report("S22", text, view.slot);
+    }
+  }
+
+  /** The property that is violated if a message reveals state that is not on the disk. */
+  #durability({ slot }: NodeView): "S10" | "S25" {
+    return this.#failed.has(slot) ? "S25" : "S10";
+  }
+
+  /**
+   * L5: nodes at rest send each other only heartbeats. Other nodes may still be sent a snapshot. If entries are sent, a
+   * delayed call of a client has arrived: the nodes are no longer at rest, and the check ends.
+   */
+  #checkRest(view: NodeView, message: PeerMessage): void {
+    const { type, to } = message;
+    if (type === "Heartbeat" || type === "HeartbeatResponse" || type === "SpaceReport") return;
+    // A delayed read of a client.
+    if (["ReadIndex", "ReadIndexResponse", "LeaseRequest", "LeaseGrant"].includes(type)) return;
+    if (type === "AppendEntriesResponse" && message.success) return;
+    const receiver = this.#ghost.view(to);
+    if (receiver === undefined || !this.silent.includes(receiver.slot)) return;
+    if (type === "AppendEntries" && message.entries.length > 0) {
+      this.silent = [];
+      return;
+    }
+    const text = `${view.id} sends a ${type} to ${to} although both are at rest`;
+    this.#ghost.report("L5", text, view.slot);
+  }
+
+  /** S54. */
+  #checkVerdict(view: NodeView, verification: Verification): void {
+    if (verification.outcome === "different" || verification.outcome === "no-majority")
+      this.#ghost.report("S54", describeVerification(verification), view.slot);
+  }
+
+  /** S25. Snapshot chunks are allowed, because they do not depend on the failed write. */
+  #checkSilence(view: NodeView, { type }: PeerMessage): void {
+    if (["SnapshotChunk", "SnapshotChunkResponse", "StateRequest", "RepairRequest"].includes(type))
+      return;
+    const text = `${view.id} sends a ${type} after one of its disk writes has failed`;
+    this.#ghost.report("S25", text, view.slot);
+  }
+
+  /** Checks that the founding record and the cluster in a message are on the sender's disk. */
+  #checkFounding(view: NodeView, { state }: FoundingMessage): void {
+    const { record, clusterUid } = state;
+    const { founding, clusters } = view.durable;
+    const isThere =
+      (record === undefined || deepEqual(record, founding)) &&
+      (clusterUid === "" || clusters.has(clusterUid));
+    if (isThere) return;
+    const text = `${view.id} sends a founding record or a cluster that is not on its disk`;
+    this.#ghost.report(this.#durability(view), text, view.slot);
+  }
+
+  onDeliver(sent: PeerMessage, decoded: PeerMessage): void {
+    this.#checkSame(sent, decoded);
+    if (sent.type === "AppendEntriesResponse") this.#refusals.onAnswer(sent);
+  }
+
+  /** S23. */
+  #checkSame(sent: PeerMessage, decoded: PeerMessage): void {
+    if (sameMessage(sent, decoded)) return;
+    const text = `a ${sent.type} differs from the message that was sent`;
+    this.#ghost.report("S23", text, this.#ghost.view(sent.from)?.slot);
+  }
+
+  /**
+   * S3. Pre-votes and granted pre-votes are exempt, because their term is only proposed. So are responses to snapshot
+   * chunks, which repeat the leader's term.
+   */
+  #checkTerm(view: NodeView, message: Extract<PeerMessage, { term: Term }>): void {
+    const { type, term } = message;
+    if (type === "PreVote" || type === "SnapshotChunkResponse" || type === "SpaceReport") return;
+    if (type === "PreVoteResponse" && message.voteGranted) return;
+    const shown = this.#shownTerms.get(view.id) ?? 0;
+    if (term < shown) {
+      this.#ghost.report(
+        "S3",
+        `${view.id} sends a ${type} of term ${term} after a message of term ${shown}`,
+        view.slot,
+      );
+    }
+    this.#shownTerms.set(view.id, Math.max(shown, term));
+    const durable = view.durable.hardState.currentTerm;
+    if (durable < term) {
+      this.#ghost.report(
+        this.#durability(view),
+        `${view.id} sends a ${type} of term ${term}, but its disk has only term ${durable}`,
+        view.slot,
+      );
+    }
+  }
+
+  /** S2, and that the vote is on the disk. */
+  #checkVote(view: NodeView, term: number, candidate: string): void {
+    const given = this.#ghost.voteOf(view.id, term);
+    if (given !== undefined && given !== candidate) {
+      this.#ghost.report(
+        "S2",
+        `${view.id} voted for both ${given} and ${candidate} in term ${term}`,
+        view.slot,
+      );
+    }
+    this.#ghost.recordVote(view.id, term, candidate);
+    const { currentTerm, votedFor } = view.durable.hardState;
+    if (currentTerm !== term || votedFor !== candidate) {
+      this.#ghost.report(
+        this.#durability(view),
+        `${view.id} sends a vote for ${candidate} in term ${term}, but its disk has a vote for ${votedFor ?? "none"} in term ${currentTerm}`,
+        view.slot,
+      );
+    }
+  }
+
+  #checkAcknowledged(view: NodeView, matchIndex: number): void {
+    const { lastIndex, snapshotIndex } = view.durable;
+    if (Math.max(lastIndex, snapshotIndex) >= matchIndex) return;
+    this.#ghost.report(
+      this.#durability(view),
+      `${view.id} acknowledges entries up to ${matchIndex}, but its disk ends at ${lastIndex}`,
+      view.slot,
+    );
+  }
+
+  #checkAppend(view: NodeView, { entries, prevLog, term, leaderCommit }: AppendEntries): void {
+    this.#appends.push({ view, prevLog });
+    let previous = prevLog;
+    for (const entry of entries) {
+      if (entry.index !== previous.index + 1 || entry.term < previous.term || entry.term > term) {
+        const text = `${view.id} sends entry ${idText(entry)} directly after ${idText(previous)} in term ${term}`;
+        return this.#ghost.report("S22", text, view.slot);
+      }
+      previous = entry;
+    }
+    this.#checkCommit(view, leaderCommit);
+  }
+
+  #checkCommit(view: NodeView, leaderCommit: number): void {
+    if (leaderCommit <= this.#ghost.golden.lastIndex || this.hasCommitted(view, leaderCommit))
+      return;
+    this.#ghost.report(
+      "S22",
+      `${view.id} sends commit index ${leaderCommit}, but no node has committed that entry`,
+      view.slot,
+    );
+  }
+
+  /**
+   * Whether a node has committed up to `index`. A leader may commit entries and announce this in the same turn, before
+   * the golden log is updated.
+   */
+  hasCommitted: (view: NodeView, index: number) => boolean = () => false;
+}
+
+/** Whether the sender asks for a vote or grants one. Pre-votes are exempt, because they promise nothing. */
+function isForElection(message: PeerMessage): boolean {
+  if (message.type === "RequestVoteResponse") return message.voteGranted;
+  return message.type === "RequestVote";
+}
+
+function sameMessage(a: PeerMessage, b: PeerMessage): boolean {
+  if (a.type === "AppendEntries" && b.type === "AppendEntries") {
+    return (
+      a.term === b.term &&
+      a.from === b.from &&
+      a.to === b.to &&
+      a.leaderCommit === b.leaderCommit &&
+      deepEqual(a.prevLog, b.prevLog) &&
+      a.entries.length === b.entries.length &&
+      a.entries.every((entry, at) => {
+        const other = b.entries[at];
+        return other !== undefined && sameEntry(entry, other);
+      })
+    );
+  }
+  if (a.type === "SnapshotChunk" && b.type === "SnapshotChunk") {
+    return (
+      deepEqual({ ...a, data: undefined }, { ...b, data: undefined }) &&
+      Buffer.compare(a.data, b.data) === 0
+    );
+  }
+  return deepEqual(a, b);
+}

@@ -1,0 +1,119 @@
+/**
+ * Shrinks some large limits in most seeds, so that the code behind them runs. FoundationDB does the same with its knobs (Zhou et al.,
+ * "FoundationDB: A Distributed Unbundled Transactional Key Value Store", 2021, section 4).
+ */
+
+import { STORE_BOUNDS } from "../../../src/store/protocol/bounds.ts";
+import { Rng } from "../util/random.ts";
+import type { Fault, Limits, Schedule } from "./schedule.ts";
+
+/** The limits of a run that shrinks none. */
+export const USUAL_LIMITS: Limits = {
+  ...STORE_BOUNDS,
+  sessionTimeoutMs: 3_600_000,
+  maxSessions: 10_000,
+  maxResultsPerSession: 1024,
+  maxOutstanding: 1024,
+  maxPending: 1000,
+  maxInFlight: 256,
+};
+
+/** These limits make calls fail or wait. Few are small at a time, because one would keep the others from being reached. */
+const HARSH = {
+  sessionTimeoutMs: [300, 1500],
+  maxSessions: [3, 6, 12],
+  maxResultsPerSession: [1, 3],
+  keptResultBytes: [1, 300],
+  maxOutstanding: [2, 5],
+  maxPending: [6, 12],
+  waitingQueries: [3, 4],
+  leaseReferences: [2, 3],
+  leaseGaps: [1, 2],
+  lockWaiters: [1, 2],
+  subscriptions: [1],
+  schedules: [1, 2],
+  // A call needs three to get its turn next to a steady writer.
+  conflicts: [3],
+  machineCalls: [2, 4],
+  viewsLength: [100, 2000],
+} as const;
+
+/** No caller may notice these. */
+const GENTLE = {
+  maxInFlight: [1, 3],
+  bytesInFlight: [1, 300],
+  othersInFlight: [1, 2],
+  unsavedNumbers: [1, 40],
+  changedBytes: [500, 2000, 10_000],
+  cacheBytes: [1, 1500],
+  missingKeys: [0, 2],
+  hashedKeys: [2, 5],
+  mergedChanges: [1, 3],
+  jobsPerCommand: [1, 2],
+  wallPeriods: [2, 3],
+  drafts: [0, 3],
+  bytesPerTurn: [100, 1000],
+  expiredPerTurn: [1, 2],
+  agendaNames: [1],
+  overdueKeys: [0, 1],
+  scans: [1],
+  historyBytes: [256, 1024, 4096],
+  searchBytes: [1, 100],
+  collectedBytes: [1, 300],
+  effectsBytes: [1, 2000],
+  ownValuesLength: [400, 2000],
+  ownRequests: [1, 3],
+  itemsPerPart: [1, 2, 3],
+} as const satisfies Record<
+  Exclude<keyof Limits, keyof typeof HARSH | "historyBlockBytes">,
+  readonly number[]
+>;
+
+/** Returns all limits of a run. They are the same on all members. */
+export function limitsOf({ limits }: Pick<Schedule, "limits">): Limits {
+  const all = { ...USUAL_LIMITS, ...limits };
+  // A member forgets whole blocks of changes.
+  return { ...all, historyBlockBytes: Math.min(all.historyBlockBytes, all.historyBytes >> 2) };
+}
+
+/** Returns whether a run shrinks any of these limits. */
+export function shrinks({ limits = {} }: Schedule, ...names: readonly (keyof Limits)[]): boolean {
+  return names.some((name) => name in limits);
+}
+
+/** Returns whether the members of a run can forget a session or a result that a client still needs. */
+export function losesSessions(schedule: Schedule): boolean {
+  return shrinks(schedule, "maxSessions", "sessionTimeoutMs", "keptResultBytes");
+}
+
+/** Shrinks limits in four of five seeds. */
+export function withSmallLimits(schedule: Schedule): Schedule {
+  const rng = new Rng(schedule.seed, "generate limits");
+  if (rng.chance(200_000)) return schedule;
+  const draw = (small: Readonly<Record<string, readonly number[]>>, ppm: number) =>
+    Object.entries(small).flatMap(([name, values]) =>
+      rng.chance(ppm) ? [[name, rng.pick(values)] as const] : [],
+    );
+  const drawn = Object.fromEntries([...draw(HARSH, 170_000), ...draw(GENTLE, 400_000)]);
+  return { ...schedule, limits: { ...drawn, ...schedule.limits } };
+}
+
+/** Lets the data of some nodes reach their quota for a while, in a sixth of the seeds. */
+export function withQuotas(schedule: Schedule): Schedule {
+  const { seed, nodes, durationMs, faults } = schedule;
+  const rng = new Rng(seed, "generate quotas");
+  if (!rng.chance(166_667)) return schedule;
+  const firstId = Math.max(0, ...faults.map(({ id }) => id)) + 1;
+  const added = Array.from({ length: rng.between(2, 5) }, (_, at): Fault => {
+    const level = rng.pick(["low", "full", "full", "exhausted"] as const);
+    const action = { target: rng.below(nodes), level, forMs: rng.pick([300, 1000, 3000]) };
+    const when = { type: "at", atMs: rng.below(durationMs) } as const;
+    return { id: firstId + at, when, action: { type: "quota", ...action } };
+  });
+  return { ...schedule, faults: [...faults, ...added] };
+}
+
+/** Returns whether the storages of a run measure their disks. */
+export function measuresDisks({ faults, drills = [] }: Schedule): boolean {
+  return drills.includes("full-disk") || faults.some(({ action }) => action.type === "quota");
+}

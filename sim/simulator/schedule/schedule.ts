@@ -1,0 +1,343 @@
+/**
+ * The schedule of a run: everything that happens in it, as plain data. The same schedule always gives the same run.
+ * Schedules are generated from a seed (`generate.ts`), saved to files, and shrunk by removing parts.
+ *
+ * Any part of a schedule is a valid schedule, because whatever cannot be applied is skipped: a fault of a node that
+ * does not exist, or of the leader when no node leads. Each fault and operation derives its random numbers from its
+ * own id, so that removing one does not change the others.
+ *
+ * Nodes are numbers from 0; their ids are `n1`, `n2` and so on. Times are true time since the start, in whole
+ * milliseconds, or in microseconds if the name ends in `Us`. Chances are in parts per million (`Ppm`).
+ */
+
+import type {
+  MemberOptions,
+  NodeLimits,
+  RaftTuning,
+  SnapshotPolicy,
+} from "../../../src/raft/node/options.ts";
+import type { StoreBounds } from "../../../src/store/protocol/bounds.ts";
+import type { Action } from "./action.ts";
+
+export interface Schedule {
+  /**
+   * Seed of all random choices during the run, such as delays, election timeouts and which unsynced batches a crash
+   * keeps.
+   */
+  readonly seed: number;
+  readonly profile: Profile;
+  /** Number of nodes, from 1 to 7. */
+  readonly nodes: number;
+  /**
+   * The first nodes, which found the cluster. The others wait until the cluster adds them. Without it, all nodes found the cluster.
+   */
+  readonly founders?: number | undefined;
+  /** Duration of the safety phase, in which the faults happen. */
+  readonly durationMs: number;
+  /** Whether a liveness phase follows, in which a majority of the nodes has no faults and must make progress. */
+  readonly liveness: boolean;
+  readonly raft: RaftSettings;
+  readonly snapshot: Partial<SnapshotPolicy>;
+  readonly inbox?: Partial<NodeLimits>;
+  /** The limits of the store and its clients that are smaller than usual. */
+  readonly limits?: Partial<Limits> | undefined;
+  /** Drills with a stopwatch, which take the place of the liveness phase. They need a calm cluster with the default options. */
+  readonly drills?: readonly DrillName[] | undefined;
+  readonly network: NetworkModel;
+  readonly disk: DiskModel;
+  /** Keeps the state of the key-value store on the disks. Without it, the store is in memory. */
+  readonly stateOnDisk?: StateModel | undefined;
+  /** Until this time, the store keeps format version 1, as if a member had an older build. */
+  readonly oldFormatUntilMs?: number | undefined;
+  /** Members that start from this time on have a higher version of the machines. */
+  readonly deployAtMs?: number | undefined;
+  /** Whether transports report a crashed peer as gone, as after the end of a process. Otherwise it is only silent, like a dead machine. */
+  readonly reportsCrashes?: boolean | undefined;
+  /** Time between two comparisons of the members' states. Without it, there are none. */
+  readonly verifyEveryMs?: number | undefined;
+  /** Mean time between two reads of the service that embeds each member of the store. Without it, there are no services. */
+  readonly servicesReadEveryMs?: number | undefined;
+  /** The clocks, one per node. */
+  readonly clocks: readonly ClockModel[];
+  readonly clients: readonly ClientPlan[];
+  readonly operations: readonly PlannedOperation[];
+  readonly faults: readonly Fault[];
+}
+
+/** The limits that no user can set, and the options that limit sessions and calls. */
+export type Limits = StoreBounds &
+  Readonly<
+    Record<
+      | "sessionTimeoutMs"
+      | "maxSessions"
+      | "maxResultsPerSession"
+      | "maxOutstanding"
+      | "maxPending"
+      | "maxInFlight",
+      number
+    >
+  >;
+
+/** `kv/stopwatch.ts` says what each drill measures. */
+export const DRILL_NAMES = [
+  "killed-leader",
+  "killed-after-lease-read",
+  "frozen-leader",
+  "frozen-after-lease-read",
+  "refusing-leader",
+  "stopped-leader",
+  "lonely-leader",
+  "hanging-disk",
+  "hanging-majority",
+  "lost-appends",
+  "stuck-machine",
+  "patient-followers",
+  "silent-address",
+  "killed-reader",
+  "transfer-with-reader",
+  "frozen-watched-member",
+  "repair",
+  "full-disk",
+  "time-limit",
+  "idle-watch",
+  "key-lifetime",
+  "dead-holder",
+  "dead-candidate",
+  "lost-lease",
+  "revoked-lease",
+  "slow-transaction",
+  "stopped-worker",
+  "dead-worker",
+  "absent-worker",
+  "failed-job",
+  "delayed-job",
+  "rate-limit",
+  "cron",
+] as const;
+export type DrillName = (typeof DRILL_NAMES)[number];
+
+/** Options of the core. */
+export type RaftSettings = RaftTuning &
+  Pick<MemberOptions, "electionTimeoutMs" | "heartbeatIntervalMs" | "leaderGraceMs">;
+
+export const PROFILES = [
+  "default",
+  "calm",
+  "network",
+  "disk",
+  "clock",
+  "crash",
+  "snapshots",
+  "tiny",
+  "members",
+  "raft",
+  "stopwatch",
+] as const;
+/**
+ * The faults of a run: all kinds, none, or those of one kind. `tiny` has all kinds, with very small limits. `members` changes
+ * the members during the run. `raft` has the faults of `default` and of `members`, with a trivial state machine instead of the
+ * key-value store. `stopwatch` has only drills.
+ */
+export type Profile = (typeof PROFILES)[number];
+/** The profiles that only choose faults, and so work with any state machine. */
+export type FaultProfile = Exclude<Profile, "raft" | "stopwatch">;
+
+/** The behaviour of all links without faults. */
+export interface NetworkModel {
+  /**
+   * Datagrams arrive in any order. A stream keeps the order between two processes; a reset loses its messages in
+   * flight.
+   */
+  readonly mode: "datagram" | "stream";
+  readonly minDelayUs: number;
+  readonly maxDelayUs: number;
+  /** Chance that a message takes up to `tailDelayUs` longer. */
+  readonly tailPpm: number;
+  readonly tailDelayUs: number;
+  readonly lossPpm: number;
+  readonly duplicatePpm: number;
+  /**
+   * Maximum number of messages in flight per link. If there are more, a random datagram is lost; a stream loses the new
+   * message.
+   */
+  readonly capacity: number;
+  /** Bandwidth of each link. 0: unlimited. */
+  readonly bytesPerMs: number;
+}
+
+/** Duration of disk operations, drawn between the limits, and the size of the files of the log. */
+export interface DiskModel {
+  readonly readMinUs: number;
+  readonly readMaxUs: number;
+  readonly syncMinUs: number;
+  readonly syncMaxUs: number;
+  /** Size of each segment. */
+  readonly segmentBytes: number;
+}
+
+interface StateModel {
+  /** This node loses its state in some of its crashes, but not its log. `undefined`: no node does. */
+  readonly fragile?: number | undefined;
+}
+
+/** The clock and the speed of a node. */
+export interface ClockModel {
+  readonly offsetUs: number;
+  readonly driftPpm: number;
+  /** Duration of each turn of the event loop. 0: turns take no time. */
+  readonly turnCostUs: number;
+  /** Time that the state machine needs for each batch of commands. Without it, `apply` returns synchronously. */
+  readonly applyUs?: number | undefined;
+}
+
+/** The behaviour of a client. */
+export interface ClientPlan {
+  /** The node that the client always connects to, even if it is redirected. `undefined`: it follows redirects. */
+  readonly stuckTo?: number | undefined;
+  /** Whether a client of the store only reaches a balancer, which picks a random node for each connection. All other addresses are silent. */
+  readonly hasBalancer?: boolean | undefined;
+  readonly attemptTimeoutMs: number;
+  readonly retryBaseMs: number;
+}
+
+export interface PlannedOperation {
+  readonly id: number;
+  readonly atMs: number;
+  /** Index of the client in `clients`. */
+  readonly client: number;
+  readonly type: OperationType;
+  /** Number of the key. There are few, so that clients share them. */
+  readonly key: number;
+  /** The client gives up after this time. */
+  readonly deadlineMs: number;
+  /** Minimum length of the text that the operation writes, if it writes one. */
+  readonly bytes?: number;
+  /** Whether a lease is enough for a `get`. Ignored if the clocks do not allow leases. */
+  readonly lease?: boolean;
+  /** For a `put`: further puts of the same client in the same turn. None of them asks for the previous value, so they can share a log entry. */
+  readonly together?: readonly Pick<PlannedOperation, "key" | "deadlineMs">[];
+}
+
+export const OPERATION_TYPES = [
+  "get",
+  "put",
+  "cas",
+  "delete",
+  "append",
+  "increment",
+  "local-get",
+  /** A random command for leases, locks, transactions or keys that expire. */
+  "command",
+  /** A program that rebuilds the store from its changes until the deadline. */
+  "watch",
+  /** A program that moves money between accounts. */
+  "transfer",
+  /** A program that uses a resource under a lock or a semaphore. */
+  "lock",
+  /** A program that adds jobs and runs a worker. */
+  "work",
+  /** A program that reads a cache and changes its keys. */
+  "cache",
+  /** A program that is a candidate in an election. */
+  "elect",
+  /** A program that registers an instance of a service, and follows the others. */
+  "register",
+  /** A program that calls the commands and queries of a machine, and writes its keys directly. */
+  "ledger",
+  /** A program that changes two databases with two-phase commit. With the key 0, it only runs recovery. */
+  "two-phase",
+  /** A program that sends odd requests. The key chooses its role. */
+  "hostile",
+  /** A program that uses one part of the API with all its options. The key chooses the part. */
+  "tour",
+] as const;
+export type OperationType = (typeof OPERATION_TYPES)[number];
+
+/** Programs make several calls. */
+export const PROGRAM_TYPES = [
+  "watch",
+  "transfer",
+  "lock",
+  "work",
+  "cache",
+  "elect",
+  "register",
+  "ledger",
+  "two-phase",
+  "hostile",
+  "tour",
+] as const;
+export type ProgramType = (typeof PROGRAM_TYPES)[number];
+
+export function isProgram(type: OperationType): type is ProgramType {
+  return PROGRAM_TYPES.some((each) => each === type);
+}
+
+export interface Fault {
+  readonly id: number;
+  readonly when: When;
+  readonly action: Action;
+}
+
+export type When =
+  | { readonly type: "at"; readonly atMs: number }
+  /** Happens `delayMs` after each `event` from `fromMs` to below `untilMs`, at most `times` times. */
+  | {
+      readonly type: "on";
+      readonly event: TriggerEvent;
+      readonly fromMs: number;
+      readonly untilMs: number;
+      readonly times: number;
+      readonly delayMs: number;
+    };
+
+/**
+ * Events that can trigger a fault. The node of the event is the fault's subject. The events `...-leaves` come before
+ * the message is sent, so that a crash can prevent the sending.
+ */
+export const TRIGGER_EVENTS = [
+  "becomes-leader",
+  "steps-down",
+  "vote-request-leaves",
+  "vote-leaves",
+  "append-leaves",
+  "append-ack-leaves",
+  "snapshot-chunk-leaves",
+  "takes-snapshot",
+  "truncates",
+  "commits",
+  "restarts",
+] as const;
+
+/**
+ * Steps of a change of the members: new members begin to receive the log, a joint configuration is appended or committed, the
+ * final configuration is appended or committed, and a member gets its first entry.
+ */
+export const MEMBER_EVENTS = [
+  "adds-members",
+  "appends-joint",
+  "commits-joint",
+  "appends-final",
+  "commits-final",
+  "first-entry",
+] as const;
+export type TriggerEvent = (typeof TRIGGER_EVENTS | typeof MEMBER_EVENTS)[number];
+
+/** Returns the id of a node. */
+export function idOf(slot: number): string {
+  return `n${slot + 1}`;
+}
+
+/** Returns the first address of a node, or another one for each `move`. */
+export function addressOf(slot: number, move: number = 0): string {
+  return `n${slot + 1}:${move + 1}`;
+}
+
+/** Returns the profile that the option `--profile` names. Throws a `RangeError`. */
+export function profileOf(text: string): Profile {
+  const profile = PROFILES.find((name) => name === text);
+  if (profile !== undefined) return profile;
+  throw new RangeError(
+    `--profile must be one of ${PROFILES.join(", ")}, not ${JSON.stringify(text)}`,
+  );
+}

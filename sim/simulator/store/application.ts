@@ -1,0 +1,79 @@
+/** Simulates the key-value store with its own client, and with checks that know its semantics. */
+
+import type { Clock } from "../../../src/raft/interfaces/clock.ts";
+import type { ConnectionHandler } from "../../../src/raft/interfaces/transport.ts";
+import { FORMAT_VERSION } from "../../../src/store/protocol/commands.ts";
+import { storeOfBuild } from "../../../src/store/member/kv-store.ts";
+import { durableTables } from "../../../src/raft/tables/durable.ts";
+import { memoryTables } from "../../../src/raft/tables/memory.ts";
+import type { Application } from "../cluster/application.ts";
+import { isDeployed } from "../schedule/deployment.ts";
+import { allowsLeases } from "../schedule/leases.ts";
+import { limitsOf } from "../schedule/limits.ts";
+import { KvChecks } from "./checks.ts";
+import { NOTES } from "./hostile-program.ts";
+import { ledgerOptions } from "./ledger.ts";
+import { withDeliveries } from "./claim-checks.ts";
+import type { KvOperation } from "./operation.ts";
+import { shop } from "./tours/machine.ts";
+import { steadyClocksOf } from "./wall-clocks.ts";
+import { KvWorkload } from "./workload.ts";
+import { tally } from "./tally.ts";
+
+export const kvApplication: Application<KvOperation> = kvApplicationOf(() => FORMAT_VERSION);
+
+/**
+ * Like `kvApplication`, with members of several builds. `formatVersionOf` returns the highest format version that the build of a node
+ * supports, and is called at each of its starts.
+ */
+export function kvApplicationOf(
+  formatVersionOf: (slot: number) => number,
+): Application<KvOperation> {
+  return {
+    member: ({ schedule, scheduler, slot, clock, store }) => {
+      const { oldFormatUntilMs = 0 } = schedule;
+      const limits = limitsOf(schedule);
+      const { sessionTimeoutMs, maxSessions, maxResultsPerSession, maxOutstanding } = limits;
+      const server = { sessionTimeoutMs, maxSessions, maxResultsPerSession, maxOutstanding };
+      const tables = store === undefined ? memoryTables() : durableTables(store, clock, limits);
+      const { machines = [], runCommands } = ledgerOptions(
+        slot,
+        clock,
+        isDeployed(schedule, scheduler.nowUs),
+      );
+      const options = { clock, tables, machines: [...machines, NOTES, tally, shop], runCommands };
+      const member = storeOfBuild(formatVersionOf(slot), { ...options, ...server }, limits);
+      return withDeliveries({
+        ...member,
+        onClient: (host, connection) => reportingErrors(member.onClient(host, connection), clock),
+        whileLeading: (cluster) =>
+          member.whileLeading(
+            scheduler.nowUs < 1000 * oldFormatUntilMs ? { ...cluster, formatVersion: 1 } : cluster,
+          ),
+      });
+    },
+    workload: (world) => new KvWorkload(world),
+    checks: (ghost, schedule) =>
+      new KvChecks(
+        ghost,
+        allowsLeases(schedule),
+        steadyClocksOf(schedule)?.wrong?.untilUs,
+        limitsOf(schedule),
+      ),
+  };
+}
+
+/** No client sends an invalid frame. So an exception must not just close its connection, but becomes an uncaught one (S27). */
+function reportingErrors(handler: ConnectionHandler, clock: Clock): ConnectionHandler {
+  const onFrame = handler.onFrame.bind(handler);
+  handler.onFrame = (frame) => {
+    try {
+      onFrame(frame);
+    } catch (error) {
+      clock.soon(() => {
+        throw error;
+      });
+    }
+  };
+  return handler;
+}

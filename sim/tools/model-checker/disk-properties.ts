@@ -1,0 +1,67 @@
+/** Checks that the messages and writes of a server agree with its disk. */
+
+import { must } from "./violation.ts";
+import type { Disk } from "./disk.ts";
+import type { NodeId, Write } from "../../../src/raft/core/types.ts";
+import type { RaftState } from "../../../src/raft/core/state.ts";
+import type { Message } from "../../../src/raft/core/message.ts";
+
+/** S3 and S10: a message shows only what is already on the sender's disk, and never an older term. */
+export function checkMessage(state: Readonly<RaftState>, disk: Disk, message: Message): void {
+  const { type, from, to, term } = message;
+  const isPreVote = type === "PreVote" || (type === "PreVoteResponse" && message.voteGranted);
+  if (isPreVote) return;
+  const { currentTerm, votedFor } = disk.hardState;
+  const onDisk = `its disk has term ${currentTerm} and votedFor ${votedFor ?? "none"}`;
+  must(currentTerm >= term, "S10", () => `${from} sends a ${type} of term ${term}; ${onDisk}`);
+  must(currentTerm <= term, "S3", () => `${from} sends a ${type} of term ${term}; ${onDisk}`);
+  const voteFor = voteIn(message);
+  const isVoteThere = voteFor === undefined || (currentTerm === term && votedFor === voteFor);
+  must(
+    isVoteThere,
+    "S10",
+    () => `${from} shows its vote for ${voteFor} in term ${term}; ${onDisk}`,
+  );
+  if (!("matchIndex" in message)) return;
+  const { matchIndex } = message;
+  must(
+    matchIndex <= disk.lastIndex,
+    "S10",
+    () =>
+      `${from} acknowledges to ${to} entries up to ${matchIndex}; its disk ends at entry ${disk.lastIndex}`,
+  );
+  const own =
+    matchIndex >= state.log.tailFirst
+      ? state.log.tail[matchIndex - state.log.tailFirst]
+      : undefined;
+  must(
+    own === undefined || disk.termAt(matchIndex) === own.term,
+    "S10",
+    () => `${from} acknowledges entry ${matchIndex}.${own?.term}; its disk has a different entry`,
+  );
+}
+
+/**
+ * S2 and S3: on the disk, the term never decreases and a vote never changes, even after crashes. It is enough to check
+ * the disk, because messages show only what is on it (S10).
+ */
+export function checkWrite(id: NodeId, { hardState }: Disk, write: Write): void {
+  const { currentTerm, votedFor } = hardState;
+  const next = write.hardState ?? hardState;
+  must(
+    next.currentTerm >= currentTerm,
+    "S3",
+    () => `${id} writes term ${next.currentTerm} over term ${currentTerm}`,
+  );
+  must(
+    next.currentTerm > currentTerm || votedFor === undefined || votedFor === next.votedFor,
+    "S2",
+    () =>
+      `${id} has voted for ${votedFor} and for ${next.votedFor ?? "none"} in term ${currentTerm}`,
+  );
+}
+
+function voteIn(message: Message): NodeId | undefined {
+  if (message.type === "RequestVote") return message.from;
+  return message.type === "RequestVoteResponse" && message.voteGranted ? message.to : undefined;
+}

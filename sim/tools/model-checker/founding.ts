@@ -1,0 +1,317 @@
+/**
+ * Explores the protocol that founds a cluster (`src/raft/core/founding.ts`): every order of messages, writes, crashes, lost
+ * disks and restarts with another list. Every state that a member has ever sent can arrive at any time and any number of
+ * times.
+ */
+
+import {
+  hear,
+  nameOf,
+  nextStep,
+  recorded,
+  startFounding,
+} from "../../../src/raft/core/founding.ts";
+import type { Founding, FoundingState, FoundingStep } from "../../../src/raft/core/founding.ts";
+import { Violation } from "./violation.ts";
+
+export interface FoundingSetup {
+  /**
+   * The possible lists of each member, for example `["ab", "abc"]`. Each letter is the name of a member. A member starts
+   * with its first list, and may have another one after a crash.
+   */
+  readonly lists: readonly (readonly string[])[];
+  /** Maximum number of crashes of all members together. */
+  readonly crashes: number;
+  /** Maximum number of lost disks of all members together. */
+  readonly wipes: number;
+  /** Maximum number of records that one coordinator makes. */
+  readonly attempts: number;
+}
+
+export interface FoundingExploration {
+  readonly states: number;
+  /** Whether all states within the limits were explored. */
+  readonly isWhole: boolean;
+  /** The number of states in which all members belong to a cluster. */
+  readonly founded: number;
+  /** The shortest path to a violation, one line per move. */
+  readonly found: { readonly violation: Violation; readonly moves: readonly string[] } | undefined;
+}
+
+/** A member in memory and on disk. `founding.own` is what is on disk. */
+interface Store {
+  readonly founding: Founding;
+  /** The write that is in flight. */
+  readonly writing: FoundingStep | undefined;
+}
+
+interface World {
+  readonly stores: readonly Store[];
+  /** Every state that a member had on disk, and may have sent. */
+  readonly sent: ReadonlySet<FoundingState>;
+  readonly crashes: number;
+  readonly wipes: number;
+}
+
+interface Next {
+  readonly move: string;
+  readonly world: World;
+}
+
+const NAMES = "abcdefgh";
+/** Maximum number of rounds in which all members hear from each other until nothing changes. */
+const MAX_ROUNDS = 100;
+
+/**
+ * Explores all states of a setup, up to `maxStates`. Stops when a store belongs to two clusters. If members can get stuck,
+ * the search goes on, because the same bug may also lead to two clusters.
+ */
+export function exploreFounding(setup: FoundingSetup, maxStates = 5_000_000): FoundingExploration {
+  const worlds = new FoundingWorlds(setup);
+  const first = worlds.first();
+  const known = new Set([worlds.keyOf(first)]);
+  const parents = [0];
+  const moves = [""];
+  let founded = 0;
+  let stuck: FoundingExploration["found"];
+  const end = (isWhole: boolean, found = stuck): FoundingExploration => {
+    return { states: known.size, isWhole, founded, found };
+  };
+  const foundAt = (number: number, violation: Violation): FoundingExploration["found"] => {
+    const path: string[] = [];
+    for (let at = number; at > 0; at = parents[at] ?? 0) path.push(moves[at] ?? "");
+    return { violation, moves: path.toReversed() };
+  };
+  let edge = [first];
+  for (let number = 0; edge.length > 0;) {
+    const next: World[] = [];
+    for (const world of edge) {
+      const split = worlds.findTwoClusters(world);
+      if (split !== undefined) return end(false, foundAt(number, split));
+      const reason = stuck === undefined ? worlds.findStuck(world) : undefined;
+      if (reason !== undefined) stuck = foundAt(number, reason);
+      if (world.stores.every(isFounded)) founded += 1;
+      if (known.size >= maxStates) return end(false);
+
+      for (const { move, world: after } of worlds.after(world)) {
+        const key = worlds.keyOf(after);
+        if (known.has(key) || worlds.isBeyond(after)) continue;
+        known.add(key);
+        parents.push(number);
+        moves.push(move);
+        next.push(after);
+      }
+      number += 1;
+    }
+    edge = next;
+  }
+  return end(true);
+}
+
+/** Computes the moves of a setup. Equal stores and equal states are the same object, so that they are quick to compare. */
+class FoundingWorlds {
+  readonly #setup: FoundingSetup;
+  readonly #stores = new Map<string, Store>();
+  readonly #states = new Map<string, FoundingState>();
+  readonly #numbers = new Map<Store | FoundingState, number>();
+  /** The known outcomes of moves. The state of a received message stands for its delivery. */
+  readonly #outcomes = new Map<Store, Map<string | FoundingState, Store>>();
+  /** The situations whose end was checked. */
+  readonly #ended = new Set<string>();
+
+  constructor(setup: FoundingSetup) {
+    this.#setup = setup;
+  }
+
+  first(): World {
+    const { lists, crashes, wipes } = this.#setup;
+    const stores = lists.map(([list = ""], slot) => this.#start(`${NAMES[slot]}/1`, list));
+    return this.#withSent({ stores, sent: new Set(), crashes, wipes });
+  }
+
+  keyOf({ stores, sent, crashes, wipes }: World): string {
+    const numberOf = (value: Store | FoundingState): number => this.#numbers.get(value) ?? -1;
+    const numbers = [...sent].map(numberOf).toSorted((a, b) => a - b);
+    return [...stores.map(numberOf), "", ...numbers, "", crashes, wipes].join();
+  }
+
+  /** Whether a coordinator has made more records than the setup allows. */
+  isBeyond({ stores }: World): boolean {
+    return stores.some(
+      ({ writing }) => writing?.type === "record" && writing.record.attempt > this.#setup.attempts,
+    );
+  }
+
+  *after(world: World): Generator<Next> {
+    for (const [slot, store] of world.stores.entries()) {
+      const name = NAMES[slot] ?? "";
+      const next = (move: string, after: Store, cost?: "crashes" | "wipes"): Next => {
+        const stores = world.stores.with(slot, after);
+        const rest = cost === undefined ? {} : { [cost]: world[cost] - 1 };
+        return { move, world: this.#withSent({ ...world, ...rest, stores }) };
+      };
+      for (const state of world.sent) {
+        const after = this.#deliver(store, state);
+        if (after !== store) yield next(`${name} receives ${textOf(state)}`, after);
+      }
+      if (store.writing !== undefined)
+        yield next(`${name} has written its ${store.writing.type}`, this.#written(store));
+      if (world.wipes > 0) yield next(`${name} loses its disk`, this.#wiped(store), "wipes");
+      if (world.crashes === 0) continue;
+      for (const list of this.#setup.lists[slot] ?? []) {
+        yield next(`${name} restarts with ${list}`, this.#restarted(store, list), "crashes");
+        if (store.writing === undefined) continue;
+        const after = this.#restarted(this.#written(store), list);
+        yield next(`${name} writes, and restarts with ${list}`, after, "crashes");
+      }
+    }
+  }
+
+  /** Returns a violation if a store belongs to two clusters, even if one of them has lost its disks. */
+  findTwoClusters({ sent }: World): Violation | undefined {
+    const owners = new Map<string, string>();
+    for (const { clusterUid, record } of sent) {
+      if (clusterUid === "") continue;
+      for (const { id } of record?.members ?? []) {
+        const other = owners.get(id) ?? clusterUid;
+        if (other !== clusterUid)
+          return new Violation("S28", `${id} is in two clusters: ${other} and ${clusterUid}`);
+        owners.set(id, clusterUid);
+      }
+    }
+    return undefined;
+  }
+
+  /**
+   * Lets all members receive each other's current state until nothing changes. Returns a violation if a member then still
+   * waits without a good reason.
+   */
+  findStuck(world: World): Violation | undefined {
+    let { stores } = world;
+    for (let round = 0; round < MAX_ROUNDS; round += 1) {
+      const key = stores.map((store) => this.#numbers.get(store)).join();
+      if (this.#ended.has(key)) return undefined;
+      this.#ended.add(key);
+      const before = stores;
+      stores = stores.map((store) => {
+        let after = store;
+        for (const { founding } of before) after = this.#deliver(after, founding.own);
+        return after.writing === undefined ? after : this.#written(after);
+      });
+      if (stores.every((store, slot) => store === before[slot])) return this.#findWaiting(stores);
+    }
+    return new Violation("L1", "the members exchange records endlessly");
+  }
+
+  #findWaiting(stores: readonly Store[]): Violation | undefined {
+    const { lists } = this.#setup;
+    const isSameList = new Set(lists.flat()).size === 1;
+    for (const { founding } of stores) {
+      const { own } = founding;
+      const step = nextStep(founding, () => "");
+      if (own.clusterUid !== "") continue;
+      if (step.type !== "wait") return new Violation("L1", `${own.id} does not go on`);
+
+      const clusters = stores.filter(isFounded).map((store) => store.founding.own.record);
+      const isMember = clusters.some((record) => record?.members.some(({ id }) => id === own.id));
+      const coordinator = stores.find((store) => nameOf(store.founding.own.id) === own.names[0]);
+      const isGood: Record<typeof step.reason, boolean> = {
+        members: !isSameList,
+        lists: !isSameList,
+        admission: clusters.length > 0 && !isMember,
+        coordinator: !isSameList || coordinator?.founding.own.id.endsWith("/1") === false,
+      };
+      if (!isGood[step.reason]) return new Violation("L1", `${own.id} waits forever: ${step.text}`);
+    }
+    return undefined;
+  }
+
+  #start(id: string, list: string, old?: FoundingState): Store {
+    const addresses = new Map(list.split("").map((name) => [name, `${name}:1`]));
+    const founding = startFounding(id, addresses, old?.record);
+    const own = { ...founding.own, clusterUid: old?.clusterUid ?? "" };
+    return this.#settle({ founding: { ...founding, own }, writing: undefined });
+  }
+
+  #restarted(store: Store, list: string): Store {
+    const { own } = store.founding;
+    return this.#outcome(store, `restart ${list}`, () => this.#start(own.id, list, own));
+  }
+
+  #wiped(store: Store): Store {
+    const { id, names } = store.founding.own;
+    const disk = Number(id.slice(id.indexOf("/") + 1)) + 1;
+    return this.#outcome(store, "wipe", () => this.#start(`${nameOf(id)}/${disk}`, names.join("")));
+  }
+
+  #deliver(store: Store, state: FoundingState): Store {
+    if (isFounded(store)) return store;
+    return this.#outcome(store, state, () =>
+      this.#settle({ ...store, founding: hear(store.founding, state) }),
+    );
+  }
+
+  #written(store: Store): Store {
+    const { founding, writing } = store;
+    return this.#outcome(store, "write", () => {
+      if (writing?.type === "record")
+        return this.#settle({ founding: recorded(founding, writing.record), writing: undefined });
+      // A founded member needs no states of other members.
+      const own = { ...founding.own, clusterUid: founding.own.record?.clusterUid ?? "" };
+      return this.#settle({ founding: { ...founding, own, heard: new Map() }, writing: undefined });
+    });
+  }
+
+  #outcome(store: Store, move: string | FoundingState, compute: () => Store): Store {
+    const known = this.#outcomes.get(store) ?? new Map<string | FoundingState, Store>();
+    this.#outcomes.set(store, known);
+    const outcome = known.get(move) ?? compute();
+    known.set(move, outcome);
+    return outcome;
+  }
+
+  /** Starts the next write if none is in flight. */
+  #settle(store: Store): Store {
+    if (isFounded(store) || store.writing !== undefined) return this.#intern(store);
+    const { own } = store.founding;
+    const attempt = (own.record?.attempt ?? 0) + 1;
+    const step = nextStep(store.founding, () => `${own.id}#${attempt}`);
+    return this.#intern(step.type === "wait" ? store : { ...store, writing: step });
+  }
+
+  #withSent(world: World): World {
+    const states = world.stores.map(({ founding }) => founding.own);
+    if (states.every((state) => world.sent.has(state))) return world;
+    return { ...world, sent: new Set([...world.sent, ...states]) };
+  }
+
+  #intern({ founding, writing }: Store): Store {
+    const own = this.#unique(this.#states, founding.own);
+    const heard = [...founding.heard].toSorted(([a], [b]) => (a < b ? -1 : 1));
+    const key = [own, ...heard.map(([, state]) => state)].map((each) => this.#numbers.get(each));
+    const store = { founding: { ...founding, own }, writing };
+    return this.#unique(this.#stores, store, `${key.join()} ${JSON.stringify(writing)}`);
+  }
+
+  #unique<T extends Store | FoundingState>(
+    all: Map<string, T>,
+    value: T,
+    key: string = JSON.stringify(value),
+  ): T {
+    const known = all.get(key);
+    if (known !== undefined) return known;
+    all.set(key, value);
+    this.#numbers.set(value, this.#numbers.size);
+    return value;
+  }
+}
+
+function isFounded({ founding }: Store): boolean {
+  return founding.own.clusterUid !== "";
+}
+
+function textOf({ id, names, record, clusterUid }: FoundingState): string {
+  const list = `${id} with ${names.join("")}`;
+  if (clusterUid !== "") return `${list}: founded ${clusterUid}`;
+  return record === undefined ? `${list}: blank` : `${list}: prepared for ${record.clusterUid}`;
+}

@@ -1,0 +1,157 @@
+/**
+ * `npm run mutants`: puts each known bug of `test/mutants` into a copy of the sources, and runs the simulator on it
+ * until a property is violated. Exit code 0: every bug was found; 1: a bug was not found, or the code that it changes
+ * has moved; 2: bad usage; 130: interrupted.
+ */
+
+import { join } from "node:path";
+import { parseArgs } from "node:util";
+import { messageOf } from "../../../src/raft/errors.ts";
+import { profileOf } from "../../simulator/schedule/schedule.ts";
+import { removeScratch, scratchFolder } from "../../simulator/util/scratch.ts";
+import { DEFAULT_WORKERS, MAX_WORKERS, parseInteger } from "../../simulator/util/parse-integer.ts";
+import { build, takeSources } from "./build.ts";
+import { exploreAll, isExplorable } from "./exploring.ts";
+import { hunt } from "./hunt.ts";
+import type { Budget } from "./hunt.ts";
+import { readMutants, WITHOUT_ASSERTIONS } from "./mutant.ts";
+import type { Mutant } from "./mutant.ts";
+import { shareText, shrinkFind, shrinkingText } from "./shrinking.ts";
+import type { Shrinking } from "./shrinking.ts";
+import { header, isMissed, row, scoreOf } from "./table.ts";
+import type { Verdict } from "./table.ts";
+
+const USAGE = `usage: npm run mutants -- [options]
+
+  --only ID,ID    run only these mutants
+  --profile NAME  profile of the simulator (the one that the mutant names, or default)
+  --seeds N       maximum number of seeds per mutant (2000); the guided search makes 25 short runs instead of each
+  --seconds N     maximum real time per mutant (1800)
+  --workers N     number of threads (${DEFAULT_WORKERS})
+  --no-assertions without the assertions of the core and the storage, so that only the simulator's checks find bugs
+  --explore       run only mutants of the core, with the model checker (npm run explore) instead of seeds
+  --shrink N      seconds to shrink the run of each mutant that was found; 0: do not shrink (0)
+  --json          print one JSON object per mutant, then a summary
+`;
+
+interface Options extends Budget {
+  readonly only: readonly string[];
+  readonly profile: string | undefined;
+  readonly assertions: boolean;
+  readonly explore: boolean;
+  readonly shrink: number;
+  readonly json: boolean;
+}
+
+// `process.exit` removes the temporary folders; a signal alone would not.
+for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const)
+  process.on(signal, () => process.exit(130));
+process.exitCode = await main(process.argv.slice(2));
+
+async function main(args: readonly string[]): Promise<number> {
+  if (args.includes("--help")) {
+    process.stdout.write(USAGE);
+    return 0;
+  }
+  const project = process.cwd();
+  let options: Options;
+  let mutants: readonly Mutant[];
+  try {
+    options = optionsFrom(args);
+    const all = readMutants(join(project, "test", "mutants"));
+    mutants = chosen(options.explore ? all.filter(isExplorable) : all, options.only);
+    const { profile } = options;
+    if (profile !== undefined) mutants = mutants.map((mutant) => ({ ...mutant, profile }));
+  } catch (error) {
+    process.stderr.write(`${messageOf(error)}\nTry "npm run mutants -- --help".\n`);
+    return 2;
+  }
+  const folder = scratchFolder("mutants");
+  const verdicts: Verdict[] = [];
+  const shrinkings: (Shrinking | undefined)[] = [];
+  takeSources(project, join(folder, "sources"));
+  if (!options.json) print(header(options.explore ? "states" : "seeds"));
+  for (const mutant of mutants) {
+    const verdict = await judge(mutant, options, project, folder);
+    verdicts.push(verdict);
+    if (!options.json) print(row(verdict));
+    const own = join(folder, mutant.id);
+    if (options.shrink > 0 && verdict.type === "killed") {
+      const shrinking = await shrinkFind(own, mutant, verdict.found, options.shrink);
+      shrinkings.push(shrinking);
+      print(options.json ? JSON.stringify({ ...verdict, shrinking }) : shrinkingText(shrinking));
+    } else if (options.json) print(JSON.stringify(verdict));
+    removeScratch(own);
+  }
+  const score = scoreOf(verdicts);
+  print(options.json ? JSON.stringify(score) : `\n${score.text}`);
+  if (options.shrink > 0 && !options.json) print(shareText(shrinkings, options.shrink));
+  return verdicts.some(isMissed) ? 1 : 0;
+}
+
+async function judge(
+  mutant: Mutant,
+  options: Options,
+  project: string,
+  folder: string,
+): Promise<Verdict> {
+  const { id, what, breaks, waits, equivalent, changes } = mutant;
+  const base = { id, what, breaks };
+  const isAskedFor = options.only.includes(id) && changes.length > 0;
+  if (waits !== undefined && !isAskedFor) return { ...base, type: "waiting", reason: waits };
+  if (equivalent !== undefined) return { ...base, type: "equivalent", reason: equivalent };
+  const own = join(folder, id);
+  try {
+    const all = options.assertions ? changes : [...changes, ...WITHOUT_ASSERTIONS];
+    await build(project, join(folder, "sources"), own, all);
+  } catch (error) {
+    return { ...base, type: "broken", reason: error instanceof Error ? error.message : "" };
+  }
+  const result = options.explore
+    ? await exploreAll(own, options.seconds)
+    : await hunt(own, mutant, options);
+  const { found, ...spent } = result;
+  return found === undefined
+    ? { ...base, type: "survived", ...spent }
+    : { ...base, type: "killed", ...spent, found };
+}
+
+function print(text: string): void {
+  process.stdout.write(`${text}\n`);
+}
+
+function chosen(mutants: readonly Mutant[], only: readonly string[]): readonly Mutant[] {
+  const unknown = only.filter((id) => mutants.every((mutant) => mutant.id !== id));
+  if (unknown.length > 0) throw new RangeError(`there is no mutant ${unknown.join(", ")}`);
+  return only.length === 0 ? mutants : mutants.filter(({ id }) => only.includes(id));
+}
+
+function optionsFrom(args: readonly string[]): Options {
+  const { values } = parseArgs({
+    args: [...args],
+    options: {
+      only: { type: "string", multiple: true, default: [] },
+      profile: { type: "string" },
+      seeds: { type: "string", default: "2000" },
+      seconds: { type: "string", default: "1800" },
+      workers: { type: "string", default: String(DEFAULT_WORKERS) },
+      explore: { type: "boolean", default: false },
+      "no-assertions": { type: "boolean", default: false },
+      shrink: { type: "string", default: "0" },
+      json: { type: "boolean", default: false },
+    },
+  });
+  return {
+    only: values.only.flatMap((ids) => ids.split(",")),
+    profile: values.profile === undefined ? undefined : profileOf(values.profile),
+    // The same limits as in the simulator. With higher values it would refuse to run, and no bug would be found.
+    seeds: parseInteger("seeds", values.seeds, 1, 10_000_000),
+    seconds: parseInteger("seconds", values.seconds, 1, 86_400),
+    workers: parseInteger("workers", values.workers, 1, MAX_WORKERS),
+    explore: values.explore,
+    assertions: !values["no-assertions"],
+    // The model checker already finds one of the shortest paths.
+    shrink: values.explore ? 0 : parseInteger("shrink", values.shrink, 0, 86_400),
+    json: values.json,
+  };
+}

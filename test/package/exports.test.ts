@@ -1,0 +1,98 @@
+/** Tests that programs with strict compiler settings can use everything that the package exports. */
+
+import { execFile } from "node:child_process";
+import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
+import { expect, test } from "vitest";
+
+const root = fileURLToPath(new URL("../..", import.meta.url));
+
+/**
+ * Its exports have no type annotations, so the compiler must be able to name the types of the library in the
+ * declarations.
+ */
+const PROGRAM = `
+import { decodeMessage, fileStorage, MemoryDisk, MemoryNetwork, memoryStorage, RaftNode, TcpTransport } from "quorate/raft";
+import type { OpenedStorage, StateMachine } from "quorate/raft";
+import { readBackup, readLog, Survivor, verifyLog } from "quorate/admin";
+import { MemberClient, RaftClient, TcpClientLink, withClients } from "quorate/client";
+import { Raft, defaultRaftOptions } from "quorate/core";
+import { connect } from "quorate";
+import { kvStore } from "quorate/kv";
+import { Metrics } from "quorate/metrics";
+import type { MonitoringEvents } from "quorate/metrics";
+import { simulate } from "quorate/sim";
+import type { SimulateOptions } from "quorate/sim";
+
+export const network = new MemoryNetwork({ clock: undefined });
+export const link = network.clientLink("client");
+export const transport = network.transport("a:1");
+export const disk = new MemoryDisk();
+export const storage = memoryStorage(disk);
+export const files = (): object => fileStorage("data", { inlineWrites: undefined });
+export const tcp = new TcpTransport({ listen: "127.0.0.1:0", maxClients: undefined });
+export const start = () =>
+  RaftNode.start({ id: "a", members: [{ id: "a", address: "a:1" }], storage, transport, ...kvStore() });
+export const status = async () => (await start()).status();
+export const client = connect({ endpoints: ["a:1"], link: new TcpClientLink() });
+export const put = client.put("key", 1);
+export const watch = client.watch({ prefix: "key", after: undefined, signal: undefined });
+export const cache = client.cache({ prefix: "key", timeoutMs: undefined });
+export const served = (machine: StateMachine<number>) => withClients(machine, { tables: undefined });
+export const counter = RaftClient.connect<StateMachine<number>>("a:1");
+export const total = async (): Promise<number> => (await counter.propose(new Uint8Array())).result;
+export const answer = counter.read(undefined, { timeoutMs: undefined });
+export const raft = ({ state }: OpenedStorage) =>
+  Raft.open({ ...defaultRaftOptions, id: "a", seed: 1 }, state, 0);
+export const log = (opened: OpenedStorage) => raft(opened).state.log;
+export const leadership = (opened: OpenedStorage) => raft(opened).state.leadership;
+export const progress = (opened: OpenedStorage) => leadership(opened)?.progress.get("b");
+export const encoded = (opened: OpenedStorage) => raft(opened).takeReady().write?.entries[0]?.encoded;
+export const member = MemberClient.connect("a:1", { timeoutMs: undefined });
+export const backups = [member.backup(), readBackup("file")] as const;
+export const logs = [readLog("data", { from: undefined, limit: 1 }), verifyLog("data")] as const;
+export const survivor = Survivor.open(storage, { clusterId: "c", id: "a", stateMachine: "m" });
+export const metrics = new Metrics();
+export const turn = (event: MonitoringEvents["quorate:turn"]) => event.role;
+export const message = decodeMessage(new Uint8Array());
+export const run = <Machine extends StateMachine>(options: SimulateOptions<Machine>) =>
+  simulate({ ...options, profile: undefined });
+export const digest = (options: SimulateOptions<StateMachine>) => options.digest;
+`;
+
+const OPTIONS = {
+  strict: true,
+  exactOptionalPropertyTypes: true,
+  declaration: true,
+  emitDeclarationOnly: true,
+  skipLibCheck: true,
+  // Treats the package as installed. Otherwise the declarations could refer to its files outside of `node_modules`.
+  preserveSymlinks: true,
+  target: "es2022",
+  module: "nodenext",
+  outDir: "out",
+  rootDir: ".",
+  typeRoots: [join(root, "node_modules", "@types")],
+  types: ["node"],
+};
+
+test("a strict program can export values of the library without type annotations, and pass undefined for optional options", async () => {
+  const folder = mkdtempSync(join(tmpdir(), "quorate-exports-"));
+  try {
+    mkdirSync(join(folder, "node_modules"));
+    symlinkSync(root, join(folder, "node_modules", "quorate"));
+    writeFileSync(join(folder, "program.mts"), PROGRAM);
+    writeFileSync(
+      join(folder, "tsconfig.json"),
+      JSON.stringify({ compilerOptions: OPTIONS, files: ["program.mts"] }),
+    );
+    const tsc = join(root, "node_modules", "typescript", "bin", "tsc");
+    const run = promisify(execFile)(process.execPath, [tsc, "-p", folder]);
+    expect(await run.catch((error: unknown) => error)).toEqual({ stdout: "", stderr: "" });
+  } finally {
+    rmSync(folder, { recursive: true });
+  }
+});

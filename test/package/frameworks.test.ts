@@ -1,0 +1,362 @@
+/**
+ * Installs the packed package into the examples of `docs/guides/frameworks.md`, and does what a developer does. Needs the npm registry, so only
+ * `npm run check:frameworks` runs it. `npm run check:frameworks -- -t SvelteKit` runs one part.
+ */
+
+/* oxlint-disable vitest/expect-expect -- `expectFreshCode` and `expectWorkingBuild` have the assertions. */
+
+import assert from "node:assert/strict";
+import { execFile, spawn } from "node:child_process";
+import {
+  cpSync,
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
+import { mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { dirname, join } from "node:path";
+import { promisify } from "node:util";
+import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
+import { connect } from "../../src/index.ts";
+import { freePorts, temporaryFolder } from "../tools/cli/support.ts";
+import { IDS, memberEnvironment, Project, ROOT, Running } from "../support/example.ts";
+import type { Environment } from "../support/example.ts";
+
+const [OLDEST, NEWEST] = ["20.19.0", "26.15.1"];
+const WAIT = { timeout: 90_000, interval: 200 };
+
+/** The files of an example, and how to use it. */
+interface Recipe {
+  readonly example: string;
+  readonly dev: string;
+  /** The module of the machine, and the one with the worker and the cron job. */
+  readonly shop: string;
+  readonly workers: string;
+  /** The extension of a module that `shop` imports, in the import and on the disk. */
+  readonly extensions: readonly [string, string];
+}
+
+interface Framework extends Recipe {
+  readonly build: string;
+  /** All that a machine needs to run the build. */
+  readonly deployed: readonly string[];
+  /** Whether the build runs the module that calls `embed`. */
+  readonly foundsCluster: boolean;
+}
+
+const EXPRESS: Framework = {
+  example: "express",
+  dev: "npm run dev",
+  shop: "shop.ts",
+  workers: "main.ts",
+  extensions: [".js", ".ts"],
+  build: "npm run build",
+  deployed: ["dist", "node_modules", "package.json"],
+  foundsCluster: false,
+};
+
+const NEXT: Framework = {
+  example: "nextjs",
+  dev: "npm run dev",
+  shop: "lib/shop.ts",
+  workers: "lib/db.ts",
+  extensions: [".ts", ".ts"],
+  build: "npm run build",
+  deployed: [".next/standalone"],
+  foundsCluster: true,
+};
+
+const FRAMEWORKS: Readonly<Record<string, Framework>> = {
+  Express: EXPRESS,
+  NestJS: {
+    ...EXPRESS,
+    example: "nestjs",
+    shop: "src/shop.ts",
+    workers: "src/db.module.ts",
+    extensions: ["", ".ts"],
+  },
+  "Next.js with Turbopack": NEXT,
+  "Next.js with webpack": {
+    ...NEXT,
+    dev: "npm run dev -- --webpack",
+    build: "npm run build -- --webpack",
+  },
+  SvelteKit: {
+    ...NEXT,
+    example: "sveltekit",
+    dev: "npm run dev -- --host 127.0.0.1 --port $PORT",
+    shop: "src/lib/server/shop.ts",
+    workers: "src/lib/server/db.ts",
+    deployed: ["build", "node_modules", "package.json", "src/lib/server/shop.ts"],
+  },
+};
+
+const scratch = await mkdtemp(join(tmpdir(), "quorate-frameworks-"));
+let tarball = "";
+
+/** Returns the output of a shell command. Rejects with the output if it fails. */
+async function sh(
+  command: string,
+  cwd: string,
+  env: NodeJS.ProcessEnv = process.env,
+): Promise<string> {
+  const { stdout, stderr } = await promisify(execFile)("sh", ["-c", command], {
+    cwd,
+    env,
+    timeout: 300_000,
+  }).catch((cause: Error & { readonly stdout: string }) => {
+    throw new Error(`${cause.message}\n${cause.stdout}`, { cause });
+  });
+  return stdout + stderr;
+}
+
+/** An example from the package, with its dependencies and a version of Node. */
+class Service extends Project {
+  #env: NodeJS.ProcessEnv = {};
+
+  static async install(example: string, version = NEWEST): Promise<Service> {
+    const node = join(scratch, version);
+    if (!existsSync(node))
+      await sh(`npm install --no-audit --prefix ${version} node@${version}`, scratch);
+    const service = new Service(await temporaryFolder());
+    const { NODE_ENV: _, ...inherited } = process.env;
+    const own = Object.entries(inherited).filter(
+      ([name]) => !/^(?:VITEST|TEST$|npm_config_local_prefix)/.test(name),
+    );
+    const PATH = [
+      join(service.folder, "node_modules/.bin"),
+      join(node, "node_modules/node/bin"),
+      inherited["PATH"],
+    ].join(":");
+    service.#env = {
+      ...Object.fromEntries(own),
+      PATH,
+      NO_COLOR: "1",
+      NEXT_TELEMETRY_DISABLED: "1",
+    };
+    cpSync(join(scratch, "package/examples", example), service.folder, { recursive: true });
+    await service.sh(`npm install --no-audit ${tarball}`);
+    assert.equal(await service.sh("node --version"), `v${version}\n`);
+    return service;
+  }
+
+  sh(command: string): Promise<string> {
+    return sh(command, this.folder, this.#env);
+  }
+
+  start(command: string, environment: Environment, cwd = this.folder): Running {
+    const env = { ...this.#env, ...environment };
+    return new Running(spawn("sh", ["-c", `exec env ${command}`], { cwd, env, detached: true }));
+  }
+
+  read(file: string): string {
+    return readFileSync(join(this.folder, file), "utf8");
+  }
+
+  write(file: string, text: string): void {
+    mkdirSync(dirname(join(this.folder, file)), { recursive: true });
+    writeFileSync(join(this.folder, file), text);
+  }
+}
+
+async function reserve(port: number, seat: string, user: string): Promise<string> {
+  const options = {
+    method: "POST",
+    headers: { "content-type": "application/json" },
+    signal: AbortSignal.timeout(60_000),
+  };
+  return (await fetch(`http://127.0.0.1:${port}/seats/${seat}/${user}`, options)).text();
+}
+
+/** Waits until the service listens, and its watcher has noticed the last change. */
+async function answers(
+  running: Running,
+  port: number,
+  user: string,
+  expected: string,
+): Promise<void> {
+  await vi.waitFor(
+    async () =>
+      expect(await reserve(port, "A1", user).catch(String), running.output).toBe(expected),
+    WAIT,
+  );
+}
+
+/** Starts the development mode, and changes the command, a module that it imports, the handler and the cron function. */
+async function expectFreshCode(
+  service: Service,
+  { dev, shop, workers, extensions }: Recipe,
+): Promise<void> {
+  const port = await freePorts();
+  service.edit(workers, '"0 7 * * *"', "{ everyMs: 1000 }");
+  const running = service.start(dev, { PORT: `${port}` });
+  await answers(running, port, "ann", "A1 belongs to ann");
+  await running.shows(/mail to ann: A1/g);
+  await running.shows(/daily report/g, 2);
+  expect(await service.sh("quorate kv range")).toContain("seats/owners/A1\tann");
+
+  const words = join(dirname(shop), `words${extensions[1]}`);
+  service.write(words, 'export const verb = "is for";\n');
+  service.write(
+    shop,
+    `import { verb } from "./words${extensions[0]}";\n${service.read(shop).replace("belongs to", "${verb}")}`,
+  );
+  await answers(running, port, "bob", "A1 is for ann");
+  service.edit(words, "is for", "stays with");
+  await answers(running, port, "bob", "A1 stays with ann");
+
+  service.write(
+    workers,
+    service.read(workers).replace("mail to", "letter to").replace("daily report", "new report"),
+  );
+  await vi.waitFor(async () => {
+    await reserve(port, "A1", "bob");
+    expect(running.output).toContain("new report");
+  }, WAIT);
+  const before = running.output.length;
+  for (let seat = 0; seat < 10; seat += 1) await reserve(port, `B${seat}`, "bob");
+  await running.shows(/letter to bob/g, 10);
+  await running.shows(/new report/g, 4);
+  expect(running.output.slice(before)).not.toMatch(/mail to|daily report|listens on/);
+  expect(running.output).not.toMatch(/warn .*are ignored|MaxListeners/);
+  await running.interrupt();
+}
+
+/** Builds the service, and runs three copies of the result. Kills the leader, and stops the others. */
+async function expectWorkingBuild(
+  service: Service,
+  { build, deployed, foundsCluster }: Framework,
+): Promise<void> {
+  expect(await service.sh(build)).not.toMatch(/warning/i);
+  expect(existsSync(join(service.folder, "quorate-data"))).toBe(foundsCluster);
+  const machine = await temporaryFolder();
+  for (const path of [...deployed, ...(foundsCluster ? ["quorate-data"] : [])])
+    cpSync(join(service.folder, path), join(machine, path), {
+      recursive: true,
+      verbatimSymlinks: true,
+    });
+  const { scripts } = JSON.parse(service.read("package.json")) as { scripts: { start: string } };
+  await rm(service.folder, { recursive: true });
+
+  const [port, memberPort] = [await freePorts(), await freePorts()];
+  const instances = IDS.map((id, at) => {
+    // The first instance has the default folder, which the build may have founded.
+    const QUORATE_DATA = at === 0 ? "" : join(machine, id);
+    const environment = {
+      ...memberEnvironment(id, memberPort),
+      QUORATE_DATA,
+      PORT: `${port + at}`,
+      HOSTNAME: "127.0.0.1",
+    };
+    return { id, port: port + at, running: service.start(scripts.start, environment, machine) };
+  });
+  for (const each of instances) await answers(each.running, each.port, each.id, "A1 belongs to n1");
+  expect(instances[0]?.running.output.includes("Its data was moved")).toBe(foundsCluster);
+
+  const client = connect(IDS.map((_, at) => `127.0.0.1:${memberPort + at}`));
+  const { id: leader } = await client.waitForLeader();
+  await client.close();
+  await instances.find(({ id }) => id === leader)?.running.stop("SIGKILL");
+  const others = instances.filter(({ id }) => id !== leader);
+  for (const each of others) {
+    expect(await reserve(each.port, "A1", "bob")).toBe("A1 belongs to n1");
+    expect(await reserve(each.port, "A2", "bob")).toBe("A2 belongs to bob");
+  }
+  await vi.waitFor(
+    () => expect(others.map(({ running }) => running.output).join()).toContain("mail to bob: A2"),
+    WAIT,
+  );
+  for (const { id, running } of others) {
+    // NestJS ends by sending the signal again.
+    expect([0, null]).toContain(await running.stop());
+    expect(running.output).toContain(`${id} info  stopped`);
+    expect(running.output).not.toMatch(/are ignored/);
+  }
+}
+
+/** Lets the machine of Next.js import a file, and that file a package. The standalone output needs both. */
+function addImports(service: Service): void {
+  service.write(
+    "node_modules/verbs/package.json",
+    '{ "name": "verbs", "type": "module", "main": "index.js" }',
+  );
+  service.write("node_modules/verbs/index.js", 'export const verb = "belongs to";\n');
+  service.write("lib/words.js", 'export { verb } from "verbs";\n');
+  const shop = service.read(NEXT.shop).replace("belongs to", "${verb}");
+  service.write(NEXT.shop, `import { verb } from "./words.js";\n${shop}`);
+  service.edit("next.config.ts", '"quorate"', '"quorate", "verbs"');
+}
+
+beforeAll(async () => {
+  await sh(`npm pack --silent --pack-destination ${scratch}`, ROOT);
+  tarball = join(scratch, readdirSync(scratch)[0] ?? "");
+  await sh(`tar -xf ${tarball}`, scratch);
+}, 300_000);
+
+afterAll(() => rm(scratch, { recursive: true }));
+
+describe.each(Object.entries(FRAMEWORKS))("%s", { timeout: 600_000 }, (_, framework) => {
+  test("the development mode runs only the new code after each change, with the old data", async () => {
+    await expectFreshCode(await Service.install(framework.example), framework);
+  });
+
+  test("three instances of the build survive the loss of the leader, and stop cleanly", async () => {
+    const service = await Service.install(framework.example);
+    if (framework.example === "nextjs") addImports(service);
+    await expectWorkingBuild(service, framework);
+  });
+});
+
+describe.each(["turbopack", "webpack"])(
+  "Next.js without settings, with %s",
+  { timeout: 600_000 },
+  (bundler) => {
+    test("connect works in the standalone output, and embed names the setting", async () => {
+      const service = await Service.install("nextjs");
+      service.edit("next.config.ts", 'serverExternalPackages: ["quorate"], ', "");
+      await expect(service.sh(`next build --${bundler}`)).rejects.toThrow(
+        /leave quorate out of it, with serverExternalPackages/,
+      );
+
+      const [port, address] = [await freePorts(), `127.0.0.1:${await freePorts()}`];
+      const machines = ["--machines", join(service.folder, "lib/shop.ts")];
+      service.start(
+        `quorate node --id n1 --peers n1=${address} --data data ${machines.join(" ")}`,
+        {},
+      );
+      rmSync(join(service.folder, "instrumentation.ts"));
+      service.write(
+        "lib/db.ts",
+        `import { connect } from "quorate";\nexport const db = connect("${address}");\n`,
+      );
+      expect(await service.sh(`next build --${bundler}`)).not.toMatch(/warning/i);
+      const running = service.start("npm start", { PORT: `${port}`, HOSTNAME: "127.0.0.1" });
+
+      await answers(running, port, "ann", "A1 belongs to ann");
+      expect(await service.sh("find .next -name 'koffi*' -o -name 'classic-level*'")).toBe("");
+    });
+  },
+);
+
+describe.each([OLDEST, NEWEST])("the watch modes of Node %s", { timeout: 600_000 }, (version) => {
+  const compiled = {
+    example: "express",
+    shop: "dist/shop.js",
+    workers: "dist/main.js",
+    extensions: [".js", ".js"],
+  } as const;
+
+  test.each<Recipe>([
+    { ...compiled, dev: "node --watch dist/main.js" },
+    { ...compiled, dev: "nodemon dist/main.js" },
+    { ...EXPRESS, dev: "tsx watch main.ts" },
+  ])("$dev restarts the service after each change, and only then", async (recipe) => {
+    const service = await Service.install("express", version);
+    await service.sh("npm run build");
+    await expectFreshCode(service, recipe);
+  });
+});

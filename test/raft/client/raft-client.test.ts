@@ -1,0 +1,391 @@
+/** Tests `RaftClient` and `withClients` with state machines that know nothing of clients. */
+
+import { mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { describe, expect, test } from "vitest";
+import { RaftClient } from "../../../src/raft/client/client.ts";
+import type { CallOptions, ClientOptions } from "../../../src/raft/client/options.ts";
+import { encodeSessionCommand } from "../../../src/raft/protocol/sessions.ts";
+import { withClients } from "../../../src/raft/server/with-clients.ts";
+import type { WithClientsOptions } from "../../../src/raft/server/with-clients.ts";
+import { systemClock } from "../../../src/raft/interfaces/clock.ts";
+import type {
+  AppliedCommand,
+  DurableState,
+  StateMachine,
+} from "../../../src/raft/interfaces/state-machine.ts";
+import type { Table, Tables } from "../../../src/raft/interfaces/tables.ts";
+import type { KvStore } from "../../../src/store/member/kv-store.ts";
+import { RaftNode } from "../../../src/raft/node/node.ts";
+import { MemoryDisk, memoryStorage } from "../../../src/raft/storage/memory.ts";
+import { durableTables } from "../../../src/raft/tables/durable.ts";
+import { levelTables } from "../../../src/raft/tables/level.ts";
+import { memoryTables } from "../../../src/raft/tables/memory.ts";
+import {
+  durableStateConformance,
+  stateMachineConformance,
+} from "../../../src/raft/conformance/state-machine.ts";
+import type { DurableStateFixture } from "../../../src/raft/conformance/state-machine.ts";
+import { MemoryNetwork } from "../../../src/raft/transport/memory.ts";
+import { failure, outcome } from "../../store/support/client.ts";
+import { FakeCluster } from "../../store/support/fake-cluster.ts";
+import { ManualClock } from "../../support/manual-clock.ts";
+import { numberCodec, TestDisk } from "../tables/support.ts";
+
+class Counter implements StateMachine<number, unknown, number> {
+  total = 0;
+
+  apply(commands: readonly AppliedCommand[]): readonly number[] {
+    return commands.map(({ payload }) => (this.total += payload[0] ?? 0));
+  }
+
+  query(): number {
+    return this.total;
+  }
+
+  async *snapshot(): AsyncGenerator<Uint8Array> {
+    yield Buffer.from(String(this.total));
+  }
+
+  async restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {
+    let text = "";
+    for await (const chunk of chunks) text += Buffer.from(chunk).toString();
+    this.total = Number(text);
+  }
+}
+
+/** Returns a value that depends on the command or the query, in `values`. */
+class Returning extends Counter {
+  readonly #values: readonly unknown[];
+
+  constructor(...values: readonly unknown[]) {
+    super();
+    this.#values = values;
+  }
+
+  override apply(commands: readonly AppliedCommand[]): readonly number[] {
+    super.apply(commands);
+    return commands.map(({ payload }) => this.#values[payload[0] ?? 0] as number);
+  }
+
+  override query(query?: unknown): number {
+    return this.#values[Number(query)] as number;
+  }
+}
+
+/** Returns its own list, which later commands change. */
+class Live extends Counter {
+  readonly #list: number[] = [];
+
+  override apply(commands: readonly AppliedCommand[]): readonly number[] {
+    return commands.map(({ payload }) => {
+      this.#list.push(...payload);
+      return this.#list as unknown as number;
+    });
+  }
+}
+
+interface Setup<Machine extends StateMachine> {
+  readonly clock: ManualClock;
+  readonly cluster: FakeCluster;
+  readonly client: RaftClient<Machine>;
+}
+
+function setUp<Machine extends StateMachine>(
+  machine: Machine,
+  options: Partial<ClientOptions> = {},
+): Setup<Machine> {
+  const clock = new ManualClock();
+  const cluster = new FakeCluster(clock);
+  cluster.store = withClients(machine, { clock }) as unknown as KvStore;
+  const endpoints = ["n1:1", "n2:1", "n3:1"];
+  const all = { endpoints, link: cluster, clock, random: () => 0, ...options };
+  return { clock, cluster, client: RaftClient.connect<Machine>(all) };
+}
+
+describe("calls of a RaftClient", () => {
+  test("propose and read return the result and the answer of any state machine with a log index", async () => {
+    const { clock, client } = setUp(new Counter());
+    const { index, result } = await outcome(clock, client.propose(Uint8Array.of(5)));
+    expect({ index, result }).toEqual({ index: 2, result: 5 });
+    expect(await outcome(clock, client.read())).toEqual({ index: 2, answer: 5 });
+    expect((await outcome(clock, client.waitForLeader())).id).toBe("n1");
+    expect((await outcome(clock, client.status())).lastApplied).toBe(2);
+  });
+
+  test("a command takes effect once if the connection is lost after it was applied", async () => {
+    const { clock, cluster, client } = setUp(new Counter());
+    await outcome(clock, client.propose(Uint8Array.of(1)));
+    cluster.script.push("apply and disconnect");
+    expect(await outcome(clock, client.propose(Uint8Array.of(5)))).toEqual({ index: 3, result: 6 });
+    expect(await outcome(clock, client.read())).toMatchObject({ answer: 6 });
+  });
+
+  test("the client follows a redirect, and sends local reads to any member", async () => {
+    const { clock, cluster, client } = setUp(new Counter());
+    cluster.leader = "n3";
+    expect((await outcome(clock, client.propose(Uint8Array.of(7)))).result).toBe(7);
+    expect(cluster.dialled).toEqual(["n1", "n3"]);
+    cluster.leader = undefined;
+    const read = client.read(undefined, { consistency: "local" });
+    expect((await outcome(clock, read)).answer).toBe(7);
+  });
+
+  test("a command is sent as it was at the time of the call", async () => {
+    const { clock, client } = setUp(new Counter());
+    const command = Uint8Array.of(5);
+    const call = client.propose(command);
+    command[0] = 9;
+    expect((await outcome(clock, call)).result).toBe(5);
+  });
+
+  test("invalid arguments reject before anything is sent", async () => {
+    const { clock, cluster, client } = setUp(new Counter());
+    const command = Uint8Array.of(1);
+    const circular: unknown[] = [];
+    circular.push(circular);
+    const calls: [call: () => Promise<unknown>, code: string, mention: string][] = [
+      [() => client.propose("add" as never), "RAFT_INVALID_COMMAND", 'a Uint8Array, not "add"'],
+      [() => client.propose(new Uint8Array(2 ** 23 + 1)), "RAFT_TOO_LARGE", "8388609"],
+      [() => client.read("x".repeat(2 ** 14)), "RAFT_TOO_LARGE", "the maximum is 16384"],
+      [() => client.read(circular), "RAFT_INVALID_COMMAND", "the query is not plain data"],
+      [() => client.read(0, { timeoutMs: 0 }), "RAFT_INVALID_OPTION", "timeoutMs"],
+      [() => client.propose(command, { index: 5 } as never), "RAFT_INVALID_OPTION", "index"],
+    ];
+    for (const [call, code, mention] of calls) {
+      const error = await failure(clock, call());
+      expect(error).toMatchObject({ code, outcome: "rejected" });
+      expect(error.message).toContain(mention);
+    }
+    expect(cluster.dialled).toEqual([]);
+  });
+
+  test("an aborted, a late and a closed call reject with the outcome of the command", async () => {
+    const { clock, cluster, client } = setUp(new Counter());
+    await outcome(clock, client.propose(Uint8Array.of(1)));
+    cluster.script.push("swallow", "swallow", "swallow");
+    const abort = new AbortController();
+    const errorOf = async (options: CallOptions): Promise<unknown> =>
+      client.propose(Uint8Array.of(1), options).catch((error: unknown) => error);
+    const aborted = errorOf({ signal: abort.signal });
+    const late = errorOf({ timeoutMs: 100 });
+    const closed = errorOf({});
+    await clock.advance(200);
+    abort.abort();
+    await outcome(clock, client.close());
+
+    expect(await aborted).toMatchObject({ code: "RAFT_ABORTED", outcome: "unknown" });
+    expect(await late).toMatchObject({ code: "RAFT_TIMEOUT", outcome: "unknown" });
+    expect(await closed).toMatchObject({ code: "RAFT_STOPPED", outcome: "unknown" });
+    const after = await failure(clock, client.read());
+    expect(after).toMatchObject({ code: "RAFT_STOPPED", outcome: "rejected" });
+    expect(clock.timers).toBe(0);
+  });
+});
+
+describe("results and answers of a state machine with clients", () => {
+  test("plain data arrives unchanged", async () => {
+    const bytes = Uint8Array.of(0, 255);
+    const values = [undefined, null, true, 1.5, 2 ** 40, "ä", bytes, [1, { a: [], b: bytes }], {}];
+    const { clock, client } = setUp(new Returning(...values));
+    for (const [at, value] of values.entries()) {
+      expect((await outcome(clock, client.propose(Uint8Array.of(at)))).result).toEqual(value);
+      expect((await outcome(clock, client.read(at))).answer).toEqual(value);
+    }
+  });
+
+  test("a result does not change if the state machine returns a part of its state", async () => {
+    const { clock, cluster, client } = setUp(new Live());
+    await outcome(clock, client.propose(Uint8Array.of(1)));
+    cluster.script.push("apply and disconnect");
+    const calls = [2, 3].map((value) => client.propose(Uint8Array.of(value)));
+    const results = (await outcome(clock, Promise.all(calls))).map(({ result }) => result);
+    expect(results).toEqual([
+      [1, 2],
+      [1, 2, 3],
+    ]);
+  });
+
+  test.each([
+    ["is not plain data", Symbol("no data"), "it is not plain data"],
+    ["is longer than 8 MiB", "x".repeat(2 ** 23), "it has 8388613 bytes; the maximum is 8388608"],
+  ])(
+    "a call rejects without a retry if its result %s, and the members continue",
+    async (_, value, problem) => {
+      const { clock, cluster, client } = setUp(new Returning(0, value));
+      const write = await failure(clock, client.propose(Uint8Array.of(1)));
+      expect(write).toMatchObject({ code: "RAFT_APPLY_FAILED", outcome: "unknown" });
+      expect(write.message).toContain(problem);
+      const read = await failure(clock, client.read(1));
+      expect(read).toMatchObject({ code: "RAFT_QUERY_FAILED", outcome: "rejected" });
+      expect(read.message).toContain(problem);
+      expect(cluster.dialled).toEqual(["n1"]);
+      expect((await outcome(clock, client.propose(Uint8Array.of(0)))).result).toBe(0);
+    },
+  );
+});
+
+describe("the arguments of withClients", () => {
+  const durable = Object.assign(new Counter(), { durable: onDisk().durable });
+  const refused: [mention: string, machine: unknown, options: unknown][] = [
+    ["stateMachine must be an object with the methods apply, query, snapshot", Counter, {}],
+    ["the options must be an object, not null", new Counter(), null],
+    ["maxSession is not an option", new Counter(), { maxSession: 5 }],
+    ["maxOutstanding must be a whole number", new Counter(), { maxOutstanding: 0 }],
+    ["tables must be an object with the methods", new Counter(), { tables: {} }],
+    ["tables is required, because the state machine keeps its state on disk", durable, {}],
+    ["the state machine needs their property durable", new Counter(), { tables: onDisk() }],
+    ["tables must be on disk, like the state", durable, { tables: memoryTables() }],
+  ];
+  test.each(refused)(
+    "withClients throws an error that contains: %s",
+    (mention, machine, options) => {
+      const call = (): unknown => withClients(machine as Counter, options as WithClientsOptions);
+      expect(call).toThrow(expect.objectContaining({ code: "RAFT_INVALID_OPTION" }));
+      expect(call).toThrow(mention);
+    },
+  );
+});
+
+describe("a state machine on disk with clients", () => {
+  const fixture: DurableStateFixture<unknown, string, number> = {
+    create: () => served(memoryTables()),
+    /** Opens a session. Then each command is in the log twice, and some are sent without a session. */
+    commands: (seed) => [
+      encodeSessionCommand({ type: "open", sessionKey: 7n }),
+      ...Array.from({ length: 40 }, (_, at) => {
+        const payload = Buffer.from(`${(seed + (at >> 1)) % 5}`);
+        if (at % 7 === 6) return encodeSessionCommand({ type: "plain", payload });
+        const place = {
+          sessionId: 1,
+          sessionKey: 7n,
+          sequence: 1 + (at >> 1),
+          lowestOutstanding: 1,
+        };
+        return encodeSessionCommand({ type: "command", ...place, payload });
+      }),
+    ],
+    queries: () => ["0", "1", "2", "3", "4"],
+    async createPlace() {
+      const folder = await mkdtemp(join(tmpdir(), "quorate-clients-"));
+      return {
+        create: () => served(levelTables(folder)),
+        dispose: () => rm(folder, { recursive: true }),
+      };
+    },
+  };
+  const cases = [...stateMachineConformance(fixture, 2), ...durableStateConformance(fixture, 1)];
+  for (const { name, run } of cases)
+    test(`conformance of a state machine on disk with clients: ${name}`, () =>
+      expect(run()).resolves.toBeUndefined());
+});
+
+test("a member with a damaged session closes its state, which counts as missing at the next start", async () => {
+  const disk = new TestDisk();
+  const start = (): [StateMachine<unknown, string, number>, Promise<number> | undefined] => {
+    const machine = served(durableTables(disk.store(), systemClock));
+    return [machine, machine.durable?.open("log")];
+  };
+  const [machine, opening] = start();
+  await opening;
+  const payload = encodeSessionCommand({ type: "open", sessionKey: 7n });
+  await machine.apply([{ index: 1, term: 1, time: 0, payload }]);
+  await machine.durable?.flush(1);
+  await machine.durable?.close();
+  const path = "data/0000000/sessions/session/1";
+  const damaged = Uint8Array.from(disk.records.get(path) ?? []);
+  damaged[4] = (damaged[4] ?? 0) ^ 1;
+  disk.records.apply([[path, damaged]]);
+  disk.records.sync();
+
+  const steps: string[] = [];
+  disk.onStep = (step) => void steps.push(step);
+  await expect(start()[1]).rejects.toMatchObject({ code: "RAFT_CORRUPT" });
+  expect(steps.at(-1)).toBe("close");
+  await expect(start()[1]).resolves.toBe(0);
+});
+
+/** Counts how often each command was executed. */
+class Tally implements StateMachine<number, string, number> {
+  readonly durable: DurableState | undefined;
+  readonly #tables: Tables;
+  readonly #counts: Table<number>;
+
+  constructor(tables: Tables) {
+    this.#tables = tables;
+    this.#counts = tables.table("counts", numberCodec);
+    this.durable = tables.durable;
+  }
+
+  apply(commands: readonly AppliedCommand[]): readonly number[] {
+    return commands.map(({ payload }) => {
+      const name = Buffer.from(payload).toString();
+      const count = this.query(name) + 1;
+      this.#counts.set(name, count);
+      return count;
+    });
+  }
+
+  query(name: string): number {
+    return this.#counts.get(name) ?? 0;
+  }
+
+  snapshot(): AsyncIterable<Uint8Array> {
+    return this.#tables.snapshot();
+  }
+
+  restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {
+    return this.#tables.restore(chunks);
+  }
+}
+
+function onDisk(): Tables {
+  return durableTables(new TestDisk().store(), systemClock);
+}
+
+function served(tables: Tables): StateMachine<unknown, string, number> {
+  return withClients(new Tally(tables), { tables }).stateMachine;
+}
+
+test("a cluster with any state machine survives a crash of its leader, and applies each command once", async () => {
+  const clock = new ManualClock();
+  const network = new MemoryNetwork({ clock, policy: () => [5] });
+  const members = ["n1", "n2", "n3"].map((id) => ({ id, address: `${id}:1` }));
+  let seed = 0.1;
+  const starting = members.map(({ id, address }) =>
+    RaftNode.start({
+      id,
+      members,
+      storage: memoryStorage(new MemoryDisk()),
+      transport: network.transport(address),
+      clock,
+      random: () => (seed = (seed * 7.3 + 0.17) % 1),
+      ...withClients(new Counter(), { clock }),
+    }),
+  );
+  const nodes = await outcome(clock, Promise.all(starting));
+  const counter = RaftClient.connect<Counter>({
+    endpoints: members.map(({ address }) => address),
+    link: network.clientLink("client"),
+    clock,
+    random: () => 0.5,
+  });
+  const add = (): Promise<unknown> => counter.propose(Uint8Array.of(1));
+
+  const leader = await outcome(clock, counter.waitForLeader());
+  await outcome(clock, Promise.all(Array.from({ length: 100 }, add)));
+  const across = Array.from({ length: 100 }, add);
+  // The leader has received the calls, and its messages to the followers are in flight.
+  await clock.advance(3);
+  network.crash(leader.id);
+  await outcome(clock, Promise.all(across));
+
+  expect((await outcome(clock, counter.read())).answer).toBe(200);
+  const reads = nodes.filter(({ id }) => id !== leader.id).map((node) => node.read());
+  const answers = (await outcome(clock, Promise.all(reads))).map(({ answer }) => answer);
+  expect(answers).toEqual([200, 200]);
+  await outcome(clock, counter.close());
+  await outcome(clock, Promise.all(nodes.map((node) => node.stop())));
+  expect(clock.timers).toBe(0);
+});

@@ -1,0 +1,95 @@
+/** Tests the reader for commands against msgpackr, and its limits. */
+
+import * as fc from "fast-check";
+import { expect, test } from "vitest";
+import { isVerdict } from "../../../src/raft/errors.ts";
+import {
+  isHarmless,
+  MAX_DEPTH,
+  MAX_VALUES,
+  readValue,
+} from "../../../src/raft/codec/msgpack-reader.ts";
+import { decode, encode } from "../../../src/raft/codec/msgpack.ts";
+
+const STRICT = { isLenient: false };
+const LENIENT = { isLenient: true };
+
+const text = fc.oneof(fc.string({ unit: "binary" }), fc.string({ minLength: 250, maxLength: 300 }));
+const { value } = fc.letrec<{ value: unknown }>((tie) => ({
+  value: fc.oneof(
+    { maxDepth: 4 },
+    fc.constantFrom(null, undefined, true, false),
+    fc.integer(),
+    fc.double().map((number) => number + 0),
+    text,
+    fc.uint8Array({ maxLength: 300 }),
+    text.map((json) => ({ json })),
+    fc.array(tie("value"), { maxLength: 17 }),
+  ),
+}));
+
+/** Returns data in which all bytes are lists, and numbers have no negative zero. */
+function comparable(data: unknown): unknown {
+  if (data instanceof Uint8Array) return { bytes: [...data] };
+  if (typeof data === "number") return data + 0;
+  return Array.isArray(data) ? data.map(comparable) : data;
+}
+
+function nested(depth: number): unknown {
+  return depth === 0 ? 1 : [nested(depth - 1)];
+}
+
+test("store rule 110: the reader returns each value that msgpackr has encoded", () => {
+  const property = fc.property(value, fc.constantFrom(STRICT, LENIENT), (given, reading) => {
+    expect(comparable(readValue(encode(given), reading))).toEqual(comparable(given));
+  });
+  fc.assert(property, { numRuns: 300 });
+});
+
+test("store rule 110: the reader either refuses changed bytes, or returns the same as msgpackr", () => {
+  const code = fc.oneof(fc.nat(255), fc.integer({ min: 0xc0, max: 0xdf }));
+  const edit = fc.tuple(fc.nat(), fc.nat(2), fc.array(code, { maxLength: 9 }));
+  const property = fc.property(value, edit, (given, [at, removed, added]) => {
+    const original = [...encode(given)];
+    const bytes = Uint8Array.from(original.toSpliced(at % original.length, removed, ...added));
+    let read: unknown;
+    try {
+      read = readValue(bytes, STRICT);
+    } catch (error) {
+      return isVerdict(error);
+    }
+    expect(comparable(read)).toEqual(comparable(decode(bytes)));
+    expect(readValue(bytes, LENIENT)).toEqual(read);
+    return true;
+  });
+  fc.assert(property, { numRuns: 2000 });
+});
+
+test("store rule 110: a lenient reader skips any further fields of a JSON value", () => {
+  const others = fc.dictionary(fc.string({ maxLength: 3 }), fc.oneof(fc.jsonValue(), value));
+  const property = fc.property(others, others, (before, after) => {
+    const bytes = encode([{ ...before, json: "1", ...after }, "next"]);
+    expect(readValue(bytes, LENIENT)).toEqual([{ json: "1" }, "next"]);
+  });
+  fc.assert(property, { numRuns: 100 });
+});
+
+const halves = (count: number) => [Array(count - 2 - 500).fill(0), Array(500).fill(0)];
+
+test.each([STRICT, LENIENT])("store rule 110: the limits are exact with %o", (reading) => {
+  const read = (data: unknown) => () => readValue(encode(data), reading);
+
+  expect(read(nested(MAX_DEPTH))).not.toThrow();
+  expect(read(nested(MAX_DEPTH + 1))).toThrow("more than 8 nested arrays");
+  expect(read(halves(MAX_VALUES))).not.toThrow();
+  expect(read(halves(MAX_VALUES + 1))).toThrow("more than 100000 values");
+});
+
+test("bytes are harmless for msgpackr up to a number of levels and values, and with one bundle of strings", () => {
+  const bundle = [0xd6, 0x62, 0, 0, 0, 0];
+  expect([2, 1].map((max) => isHarmless(encode([1, ["a"], null]), max))).toEqual([true, false]);
+  const nulls = [0, 1].map((more) => new Uint8Array(MAX_VALUES + more).fill(0xc0));
+  expect(nulls.map((bytes) => isHarmless(bytes, 0))).toEqual([true, false]);
+  expect(isHarmless(Uint8Array.from(bundle), Infinity)).toBe(true);
+  expect(isHarmless(Uint8Array.from([...bundle, ...bundle]), Infinity)).toBe(false);
+});

@@ -1,0 +1,164 @@
+/** `jsonState`: a state machine for plain JSON. */
+
+import { describe, expect, test } from "vitest";
+import { jsonCommand, jsonState } from "../../../src/raft/interfaces/json-state.ts";
+import type { AppliedCommand, StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
+import { RaftClient, withClients } from "../../../src/raft/client/index.ts";
+import { MemoryDisk, MemoryNetwork, memoryStorage, RaftNode } from "../../../src/raft/index.ts";
+import { ManualClock } from "../../support/manual-clock.ts";
+import { stateMachineConformance } from "../../../src/store/testing/index.ts";
+
+type Totals = Record<string, number>;
+
+interface Addition {
+  readonly name: string;
+  readonly by: number;
+}
+
+const INITIAL: Totals = { start: 1 };
+
+function totals(): StateMachine<number | undefined, void, Totals> {
+  return jsonState({
+    initial: INITIAL,
+    apply: (state, { name, by }: Addition) => (state[name] = (state[name] ?? 0) + by),
+  });
+}
+
+function entry(index: number, payload: Uint8Array): AppliedCommand {
+  return { index, term: 1, time: index, payload };
+}
+
+describe("a jsonState", () => {
+  const cases = stateMachineConformance({
+    create: totals,
+    commands: (seed) =>
+      Array.from({ length: 30 }, (_, n) => jsonCommand({ name: `key ${(seed + n) % 7}`, by: n })),
+    queries: () => [undefined],
+  });
+  test.each(cases.map(({ name, run }) => [name, run] as const))("%s", async (_, run) => {
+    await expect(run()).resolves.toBeUndefined();
+  });
+});
+
+test("a command that is not JSON has the result undefined and changes nothing", async () => {
+  const machine = totals();
+  const results = machine.apply([
+    entry(1, Buffer.from("{")),
+    entry(2, jsonCommand({ name: "a", by: 2 })),
+  ]);
+  expect(results).toEqual([undefined, 2]);
+  expect(machine.query()).toEqual({ start: 1, a: 2 });
+});
+
+test("machines share neither the initial state nor the answers to queries", async () => {
+  const [one, other] = [totals(), totals()];
+  await one.apply([entry(1, jsonCommand({ name: "start", by: 1 }))]);
+  Object.assign(await one.query(), { start: 100 });
+  expect([await one.query(), await other.query(), INITIAL]).toEqual([
+    { start: 2 },
+    { start: 1 },
+    { start: 1 },
+  ]);
+});
+
+test("a command without a JSON form is rejected when it is created", () => {
+  const error = { code: "RAFT_INVALID_COMMAND", outcome: "rejected" };
+  const cycle: unknown[] = [];
+  cycle.push(cycle);
+  for (const command of [undefined, { amount: 1n }, cycle])
+    expect(() => jsonCommand(command)).toThrow(expect.objectContaining(error));
+});
+
+async function startCounter(check?: (command: unknown) => boolean) {
+  const clock = new ManualClock();
+  const network = new MemoryNetwork({ clock });
+  const machine = jsonState({
+    initial: { total: 0 },
+    check,
+    apply: (state, { add }: { add: number }) => (state.total += add),
+  });
+  const starting = RaftNode.start({
+    id: "n1",
+    members: [{ id: "n1", address: "n1:1" }],
+    storage: memoryStorage(),
+    transport: network.transport("n1:1"),
+    clock,
+    ...withClients(machine, { clock }),
+  });
+  const node = await clock.settle(starting);
+  await clock.settle(node.waitForLeader());
+  const link = network.clientLink("c1");
+  const client = RaftClient.connect<typeof machine>({ endpoints: ["n1:1"], link, clock });
+  const close = (): Promise<void> => clock.settle(client.close().then(() => node.stop()));
+  return { clock, node, client, close };
+}
+
+const REJECTED = { code: "RAFT_INVALID_COMMAND", outcome: "rejected" };
+
+test("the command null and bytes that are not JSON are rejected, and the member continues", async () => {
+  const { clock, node, client, close } = await startCounter();
+  const calls = [
+    // @ts-expect-error The wrong type.
+    node.propose(jsonCommand(null)),
+    // @ts-expect-error The wrong type.
+    client.propose(jsonCommand(null)),
+    // @ts-expect-error Not a result of jsonCommand.
+    client.propose(Buffer.from("{")),
+  ];
+  const ends = await clock.settle(Promise.allSettled(calls));
+  expect(ends).toMatchObject(calls.map(() => ({ reason: REJECTED })));
+  expect((await clock.settle(client.propose(jsonCommand({ add: 2 })))).result).toBe(2);
+  await close();
+});
+
+test("a command is rejected if the option check returns false or throws", async () => {
+  const { clock, node, client, close } = await startCounter(
+    (command) => typeof (command as { add: unknown }).add === "number",
+  );
+  const calls = [
+    // @ts-expect-error The wrong type of a field.
+    node.propose(jsonCommand({ add: "1" })),
+    // @ts-expect-error A misspelled field.
+    client.propose(jsonCommand({ ad: 1 })),
+    client.propose(jsonCommand(JSON.parse("null"))),
+  ];
+  const ends = await clock.settle(Promise.allSettled(calls));
+  expect(ends).toMatchObject(calls.map(() => ({ reason: REJECTED })));
+  expect(ends[1]).toMatchObject({ reason: { message: expect.stringContaining('{"ad":1}') } });
+  expect((await clock.settle(node.propose(jsonCommand({ add: 2 })))).result).toBe(2);
+  await close();
+});
+
+test("after apply has thrown, a corrected version continues with all data, as the guide says", async () => {
+  const clock = new ManualClock();
+  const disk = new MemoryDisk();
+  const start = async (apply: (list: number[], command: { items?: number[] }) => number) => {
+    const starting = RaftNode.start({
+      id: "n1",
+      members: [{ id: "n1", address: "n1:1" }],
+      storage: memoryStorage(disk),
+      transport: new MemoryNetwork({ clock }).transport("n1:1"),
+      clock,
+      stateMachine: jsonState({ initial: [0], apply }),
+    });
+    const node = await clock.settle(starting);
+    await clock.settle(node.waitForLeader());
+    return node;
+  };
+  const wrong = await start((list, { items }) => list.push(...(items as number[])));
+  const failure = new Promise((resolve) => wrong.once("error", resolve));
+  await clock.settle(wrong.propose(jsonCommand({ items: [1] })));
+  await expect(clock.settle(wrong.propose(jsonCommand({})))).rejects.toMatchObject({
+    outcome: "unknown",
+  });
+  expect(await clock.settle(failure)).toMatchObject({
+    code: "RAFT_APPLY_FAILED",
+    cause: expect.any(TypeError),
+  });
+  await clock.settle(wrong.stop());
+
+  const right = await start((list, { items = [] }) => list.push(...items));
+
+  expect((await clock.settle(right.propose(jsonCommand({ items: [2] })))).result).toBe(3);
+  await clock.settle(right.stop());
+});

@@ -1,0 +1,143 @@
+/** Backups of running nodes, as `RaftNode.capture` returns them and as clients receive them. */
+
+import { beforeEach, expect, test } from "vitest";
+import { BackupSender } from "../../../../src/raft/server/backup-sender.ts";
+import { MemberClient } from "../../../../src/raft/client/index.ts";
+import { ClientServer } from "../../../../src/raft/server/server.ts";
+import type { CapturedState } from "../../../../src/raft/interfaces/state-machine.ts";
+import { Cluster } from "../../../support/cluster.ts";
+import { Journal } from "../../../support/journal.ts";
+import { ManualClock } from "../../../support/manual-clock.ts";
+
+/** A little more than three chunks. */
+const BALLAST = 400_000;
+
+let cluster: Cluster;
+
+beforeEach(async () => {
+  cluster = await Cluster.start({
+    machine: () => new Journal({ ballastBytes: BALLAST }),
+    node: {
+      snapshot: { everyEntries: 10, keepEntries: 2 },
+      onClient: (host, connection) =>
+        new ClientServer(host, connection, {
+          clock: cluster.clock,
+          parseQuery: () => undefined,
+          toPlain: (value: unknown) => value,
+          answerToPlain: (value: unknown) => value,
+        }),
+    },
+  });
+  return () => cluster.stop();
+});
+
+async function write(...commands: readonly string[]): Promise<void> {
+  const leader = await cluster.leader();
+  for (const command of commands) await cluster.clock.settle(leader.propose(Buffer.from(command)));
+}
+
+async function commandsIn({ chunks }: CapturedState): Promise<readonly string[]> {
+  const machine = new Journal({ ballastBytes: BALLAST });
+  await machine.restore(chunks);
+  return machine.commands;
+}
+
+function stepsOf({ chunks }: CapturedState): AsyncIterator<Uint8Array> {
+  return chunks[Symbol.asyncIterator]();
+}
+
+test("a backup of any member has all commands that were acknowledged before, and no later ones", async () => {
+  for (const id of cluster.ids) {
+    await write("before");
+    const expected = [...(await cluster.agreement())];
+    const captured = await cluster.clock.settle(cluster.node(id).capture());
+    await write("after");
+    expect(await commandsIn(captured)).toEqual(expected);
+    expect(captured.index).toBeLessThan((await cluster.leader()).status().commitIndex);
+  }
+});
+
+test("a backup has the time of its last command, although the cluster has been idle since", async () => {
+  await write("a");
+  for (const id of cluster.ids) {
+    const node = cluster.node(id);
+    const first = await cluster.clock.settle(node.capture());
+    await stepsOf(first).return?.();
+    await cluster.clock.advance(5000);
+    const second = await cluster.clock.settle(node.capture());
+    expect(second.time).toBe(first.time);
+    await stepsOf(second).return?.();
+  }
+});
+
+test("a member makes one backup at a time, until the last chunk was read or reading has ended", async () => {
+  const node = cluster.node("n1");
+  await write("a");
+  const first = await cluster.clock.settle(node.capture());
+  await expect(node.capture()).rejects.toMatchObject({ code: "RAFT_OVERLOADED" });
+  await stepsOf(first).return?.();
+  const second = await cluster.clock.settle(node.capture());
+  await stepsOf(first).return?.();
+  await expect(node.capture()).rejects.toMatchObject({ code: "RAFT_OVERLOADED" });
+  await commandsIn(second);
+  await commandsIn(await cluster.clock.settle(node.capture()));
+});
+
+test("a backup ends with an error if its member restores a newer state", async () => {
+  await write("a");
+  const leader = await cluster.leader();
+  const follower = cluster.followersOf(leader)[0] ?? leader;
+  const steps = stepsOf(await cluster.clock.settle(follower.capture()));
+  await steps.next();
+  cluster.cutOff(follower.id);
+  await write(...Array.from({ length: 25 }, (_, number) => `later ${number}`));
+  cluster.network.healAll();
+  await cluster.clock.until(() => cluster.server(follower.id).machine.restored > 0);
+  await expect(steps.next()).rejects.toMatchObject({ code: "RAFT_ABORTED" });
+});
+
+test("a client receives a backup, and gets an error if the member stops before the end", async () => {
+  const { clock } = cluster;
+  await write("a", "b");
+  const link = cluster.network.clientLink("client");
+  const member = MemberClient.connect("n1:1", { link, clock, timeoutMs: 1000 });
+  const whole = await clock.settle(member.backup());
+  expect(await clock.settle(commandsIn(whole))).toEqual(await cluster.agreement());
+
+  const partial = stepsOf(await clock.settle(member.backup()));
+  await clock.settle(partial.next());
+  await cluster.shutDown("n1");
+  await expect(clock.settle(partial.next())).rejects.toMatchObject({
+    code: "RAFT_CONNECTION_LOST",
+  });
+});
+
+test("a member releases the state if the client requests nothing for a minute", async () => {
+  const clock = new ManualClock();
+  let released = 0;
+  async function* chunks(): AsyncGenerator<Uint8Array> {
+    try {
+      for (;;) yield new Uint8Array(1);
+    } finally {
+      released += 1;
+    }
+  }
+  const capture = async () => ({
+    stateMachine: "c",
+    index: 5,
+    term: 2,
+    time: 30,
+    chunks: chunks(),
+  });
+  const sender = new BackupSender(capture, clock);
+  expect(await sender.part(0)).toEqual({ index: 5, value: [2, 30, "c"] });
+  expect(await sender.part(1)).toEqual({ index: 5, value: new Uint8Array(1) });
+  await clock.advance(59_000);
+  await sender.part(2);
+  await clock.advance(59_000);
+  expect(released).toBe(0);
+  await clock.advance(1000);
+  expect(released).toBe(1);
+  await expect(sender.part(3)).rejects.toMatchObject({ code: "RAFT_ABORTED" });
+  expect(clock.timers).toBe(0);
+});

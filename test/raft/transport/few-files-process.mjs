@@ -1,0 +1,24 @@
+// Starts a member with small files and prints its address. Run by few-files.test.ts in a process that may open few files:
+//   node few-files-process.mjs <folder>
+// Uses the built code.
+
+import { RaftNode } from "../../../dist/src/raft/node/node.js";
+import { kvStore } from "../../../dist/src/store/member/kv-store.js";
+import { fileStorage } from "../../../dist/src/raft/storage/file-storage.js";
+import { TcpTransport } from "../../../dist/src/raft/transport/tcp.js";
+
+const [folder = ""] = process.argv.slice(2);
+const transport = new TcpTransport({ listen: "127.0.0.1:0" });
+const node = await RaftNode.start({
+  id: "n1",
+  members: [{ id: "n1", address: "127.0.0.1:1" }],
+  ...kvStore(),
+  // So small that the log needs a new file after a few writes.
+  storage: fileStorage(folder, { segmentBytes: 64 * 1024 }),
+  transport,
+});
+node.on("stopped", () => {
+  process.stdout.write(`${node.failure?.message}\n`);
+  process.exit(1);
+});
+process.stdout.write(`${transport.address}\n`);

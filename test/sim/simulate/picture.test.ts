@@ -1,0 +1,70 @@
+/**
+ * Makes the picture in `docs/guides/state-machine.md`, which shows how `simulate` finds a bug in a state machine:
+ *
+ *     PICTURE=docs/images/simulation-report.png npx vitest run test/sim/simulate/picture.test.ts
+ */
+
+import { mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { pathToFileURL } from "node:url";
+import { chromium } from "playwright-core";
+import { expect, onTestFinished, test } from "vitest";
+import { simulate } from "../../../sim/simulate/index.ts";
+import type { SimulatedClient } from "../../../sim/simulate/index.ts";
+import type { AppliedCommand, StateMachine } from "../../../src/raft/index.ts";
+import { CHROMIUM, CHROMIUM_OPTIONS, WHY_NOT } from "../../support/chromium.ts";
+
+const path = process.env["PICTURE"];
+
+/** Gives everybody a number, but a repeated request gets the same one. A bug: its snapshots leave out who was last. */
+class Tickets implements StateMachine<number, undefined, number> {
+  #next = 1;
+  #last = "";
+
+  apply(commands: readonly AppliedCommand[]): readonly number[] {
+    return commands.map(({ payload }) => {
+      const who = Buffer.from(payload).toString();
+      const isRepeated = who === this.#last;
+      this.#last = who;
+      return isRepeated ? this.#next - 1 : this.#next++;
+    });
+  }
+
+  query(): number {
+    return this.#next;
+  }
+
+  async *snapshot(): AsyncGenerator<Uint8Array> {
+    yield Buffer.from(String(this.#next));
+  }
+
+  async restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {
+    let text = "";
+    for await (const chunk of chunks) text += Buffer.from(chunk).toString();
+    this.#next = Number(text);
+  }
+}
+
+async function workload({ random, propose }: SimulatedClient<Tickets>): Promise<void> {
+  await propose(Buffer.from(random.pick(["Ann", "Bob"])));
+}
+
+test("the picture shows a member that returns a wrong result after a restart from its snapshot", async ({
+  skip,
+}) => {
+  skip(path === undefined, "only makes a picture if PICTURE names the file");
+  skip(CHROMIUM === undefined, WHY_NOT);
+  const folder = await mkdtemp(join(tmpdir(), "quorate-picture-"));
+  onTestFinished(() => rm(folder, { recursive: true }));
+  const report = join(folder, "run.html");
+  const options = { members: 3, profile: "snapshots", durationMs: 1500, shrinkRuns: 60 } as const;
+  await expect(
+    simulate({ ...options, machine: () => new Tickets(), workload, report, seed: 4, runs: 20 }),
+  ).rejects.toThrow("S13");
+  const browser = await chromium.launch(CHROMIUM_OPTIONS);
+  onTestFinished(() => browser.close());
+  const page = await browser.newPage({ viewport: { width: 1120, height: 664 } });
+  await page.goto(pathToFileURL(report).href);
+  await page.screenshot({ path: path ?? "" });
+}, 180_000);

@@ -1,0 +1,106 @@
+/** Tests of the liveness phase with clusters that make no progress although all faults have ended. */
+
+import { runApplication } from "../../../../sim/simulator/cluster/run.ts";
+import { expect, test } from "vitest";
+import type { StateMachine } from "../../../../src/raft/interfaces/state-machine.ts";
+import type { Application } from "../../../../sim/simulator/cluster/application.ts";
+import { generate } from "../../../../sim/simulator/schedule/generate.ts";
+import { kvApplication } from "../../../../sim/simulator/store/application.ts";
+import type { KvOperation } from "../../../../sim/simulator/store/operation.ts";
+import { randomCommand } from "../../../../sim/simulator/store/random-command.ts";
+import { runSchedule } from "../../../../sim/simulator/store/run.ts";
+import { Rng } from "../../../../sim/simulator/util/random.ts";
+
+/** The time limits of the liveness phase are multiples of the election timeout, so a short one ends these runs sooner. */
+const SCHEDULE = {
+  ...generate(1, { profile: "calm", nodes: 3, durationMs: 1000, operationsPerSecond: 0 }),
+  raft: { electionTimeoutMs: 150, heartbeatIntervalMs: 50 },
+};
+
+function withMachine(
+  change: (machine: StateMachine) => Partial<StateMachine>,
+): Application<KvOperation> {
+  return {
+    ...kvApplication,
+    member: (place) => {
+      const { stateMachine: machine, ...rest } = kvApplication.member(place);
+      const original: StateMachine = {
+        name: machine.name,
+        apply: (commands) => machine.apply(commands),
+        query: (query, index) => machine.query(query, index),
+        snapshot: () => machine.snapshot(),
+        restore: (chunks) => machine.restore(chunks),
+      };
+      return { ...rest, stateMachine: { ...original, ...change(original) } };
+    },
+  };
+}
+
+const never = (): Promise<never> => new Promise(() => undefined);
+
+test("the liveness phase reports no violation for a correct cluster", async () => {
+  expect(
+    (
+      await runApplication(
+        withMachine(() => ({})),
+        SCHEDULE,
+      )
+    ).violation,
+  ).toBeUndefined();
+});
+
+test.each([
+  ["reads are never answered", { query: never }],
+  ["writes are never applied", { apply: never }],
+])("the liveness phase reports L2 if %s", async (_, broken) => {
+  const { violation } = await runApplication(
+    withMachine(() => broken),
+    SCHEDULE,
+  );
+  expect(violation).toMatchObject({
+    property: "L2",
+    text: expect.stringContaining("RAFT_TIMEOUT"),
+  });
+});
+
+test("the last jobs have a minute to end, even if the election timeout is short", async () => {
+  const type = "work" as const;
+  const programs = Array.from({ length: 10 }, (_, id) => {
+    return { id, atMs: 900, client: 0, type, key: 0, deadlineMs: 5000 };
+  });
+  const { violation } = await runSchedule({ ...SCHEDULE, seed: 2, operations: programs });
+  expect(violation).toBeUndefined();
+});
+
+test("a leader that ignores schedules after a restart violates L13", async () => {
+  const started = new Set<number>();
+  const forgetful: Application<KvOperation> = {
+    ...kvApplication,
+    member: (place) => {
+      const member = kvApplication.member(place);
+      const isRestarted = started.has(place.slot);
+      started.add(place.slot);
+      return isRestarted ? { ...member, whileLeading: () => undefined } : member;
+    },
+  };
+  // The id of an operation determines its random command.
+  const isSchedule = (id: number): boolean =>
+    randomCommand(new Rng(SCHEDULE.seed, `command ${id}`), [], []).type === "set-schedule";
+  let id = 0;
+  while (!isSchedule(id)) id += 1;
+  const schedule = {
+    ...SCHEDULE,
+    durationMs: 3000,
+    operations: [{ id, atMs: 2000, client: 0, type: "command", key: 0, deadlineMs: 500 }] as const,
+    faults: [
+      {
+        id: 0,
+        when: { type: "at", atMs: 2999 },
+        action: { type: "crash-many", target: 0, count: 3, downMs: 1000 },
+      },
+    ] as const,
+  };
+  expect((await runSchedule(schedule)).violation).toBeUndefined();
+  const { violation } = await runApplication(forgetful, schedule);
+  expect(violation?.property).toBe("L13");
+});

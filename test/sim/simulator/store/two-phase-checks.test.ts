@@ -1,0 +1,130 @@
+/** Tests that each check of two-phase commit reports a violation of its property. */
+
+import { beforeEach, expect, test } from "vitest";
+import type { Order } from "../../../../sim/simulator/store/databases.ts";
+import { MachineChecks } from "../../../../sim/simulator/store/machine-checks.ts";
+import type { KvOperation } from "../../../../sim/simulator/store/operation.ts";
+import { says } from "../../../../sim/simulator/store/process.ts";
+import { runSchedule } from "../../../../sim/simulator/store/run.ts";
+import { TwoPhaseChecks } from "../../../../sim/simulator/store/two-phase-checks.ts";
+import { counterOfOrder } from "../../../../sim/simulator/store/two-phase-program.ts";
+import { Ghost } from "../../../../sim/simulator/safety/ghost.ts";
+import { generate } from "../../../../sim/simulator/schedule/generate.ts";
+import { keyOf } from "../../../../src/store/two-phase/records.ts";
+import { encodeCommand } from "../../../../src/store/protocol/commands.ts";
+import type { TransactionOperation } from "../../../../src/store/protocol/transactions.ts";
+import { toStored } from "../../../../src/store/protocol/values.ts";
+import { encodeSessionCommand } from "../../../../src/raft/protocol/sessions.ts";
+
+const key = keyOf("id");
+const BEGIN = { type: "put", key, value: "preparing" } as const;
+const DECIDE = { type: "put", key, value: toStored({ state: "committed" }) } as const;
+const WRITE = { type: "increment", key: counterOfOrder("id"), by: 1 } as const;
+const FORGET = { type: "delete", key } as const;
+
+let properties: Set<string>;
+let ghost: Ghost;
+let checks: TwoPhaseChecks;
+let order: Order;
+
+beforeEach(() => {
+  properties = new Set();
+  startCluster();
+  order = { id: "id", sources: ["a", "b"], states: new Map(), isDecided: false };
+  commit(BEGIN);
+  set("a", "prepared");
+  set("b", "prepared");
+});
+
+function startCluster(): void {
+  ghost = new Ghost(
+    (property) => properties.add(property),
+    () => 0,
+  );
+  ghost.golden.configuration = { clusterUid: "uid", voters: [], votersOutgoing: [], learners: [] };
+  checks = new TwoPhaseChecks(ghost, new MachineChecks(ghost));
+}
+
+function commit(...then: TransactionOperation[]): void {
+  const index = ghost.golden.lastIndex + 1;
+  const command = encodeCommand({ type: "transaction", when: [], then, else: [] });
+  const payload = encodeSessionCommand({ type: "plain", payload: command });
+  const entry = { kind: "command", index, term: 1, time: 0, payload, encoded: undefined } as const;
+  ghost.golden.push({ entry, commitTerm: 1, timeUs: 0 });
+  checks.onCommit();
+}
+
+function note(type: "changed" | "given-up" | "recovered"): void {
+  const operation = { id: 1, client: 0, type: "two-phase", cluster: "uid" } as KvOperation;
+  checks.onReturn({ ...operation, step: { ...says(""), twoPhase: { type, orders: [order] } } });
+}
+
+function set(source: string, state: "prepared" | "committed" | "aborted"): void {
+  order.states.set(source, state);
+  note("changed");
+}
+
+function tell(told: NonNullable<Order["told"]>): void {
+  order.told = told;
+  note("changed");
+}
+
+test("a transaction that is decided, committed and forgotten is correct", () => {
+  commit(WRITE, DECIDE);
+  set("a", "committed");
+  tell({ pending: ["b"] });
+  set("b", "committed");
+  commit(FORGET);
+  note("recovered");
+  expect([...properties]).toEqual([]);
+});
+
+test("a change of a former cluster may stay prepared", () => {
+  startCluster();
+  note("given-up");
+  note("recovered");
+  expect([...properties]).toEqual([]);
+});
+
+const decide = (): void => commit(WRITE, DECIDE);
+const abortA = (): void => set("a", "aborted");
+const commitA = (): void => set("a", "committed");
+const commitB = (): void => set("b", "committed");
+const recovered = (): void => note("recovered");
+
+test.each<[string, string, (() => unknown)[]]>([
+  ["a commit without a decision", "S51", [commitA]],
+  ["an abort after the decision", "S51", [decide, abortA]],
+  ["a decision after an abort", "S51", [abortA, decide]],
+  ["a decision before a prepare", "S51", [() => order.states.delete("a"), decide]],
+  ["an abort of what a former cluster has decided", "S51", [decide, startCluster, abortA]],
+  ["a commit next to an abort in a new cluster", "S51", [startCluster, abortA, commitB]],
+  ["a decision without its writes", "S51", [() => commit(DECIDE)]],
+  ["a write without a decision", "S51", [() => commit(WRITE)]],
+  ["a repeated write", "S51", [decide, decide]],
+  ["a decision after a rejection", "S52", [() => tell("rejected"), decide]],
+  ["a result without a decision", "S52", [() => tell({ pending: ["a", "b"] })]],
+  ["a result that hides a pending source", "S52", [decide, commitA, () => tell({ pending: [] })]],
+  ["a change that stays prepared", "L15", [() => commit(FORGET), abortA, recovered]],
+  ["a record that is left", "L15", [decide, commitA, commitB, recovered]],
+  ["a change of this cluster that recovery gives up", "L15", [() => note("given-up")]],
+])("%s violates %s", (_, property, steps) => {
+  for (const step of steps) step();
+  expect([...properties]).toEqual([property]);
+});
+
+test("a run with two-phase commit commits and aborts changes, and can be repeated", async () => {
+  const operations = Array.from({ length: 8 }, (_, id) => {
+    return { id, atMs: 1000, client: 0, type: "two-phase", key: id, deadlineMs: 2000 } as const;
+  });
+  const schedule = { ...generate(1, { profile: "calm", nodes: 3, durationMs: 4000 }), operations };
+
+  const { violation, history, hash } = await runSchedule(schedule);
+
+  expect(violation).toBeUndefined();
+  const { orders = [] } =
+    history.find(({ step }) => step?.twoPhase?.type === "recovered")?.step?.twoPhase ?? {};
+  const states = new Set(orders.flatMap((each) => [...each.states.values()]));
+  expect(states).toEqual(new Set(["committed", "aborted"]));
+  expect((await runSchedule(schedule)).hash).toBe(hash);
+});

@@ -1,0 +1,90 @@
+import { execFile } from "node:child_process";
+import { cpSync, existsSync, readFileSync, mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
+import { afterAll, describe, expect, test } from "vitest";
+import { mutate, readMutants, WITHOUT_ASSERTIONS } from "../../../sim/tools/mutants/mutant.ts";
+import { row, scoreOf } from "../../../sim/tools/mutants/table.ts";
+
+const root = fileURLToPath(new URL("../../..", import.meta.url));
+const folder = mkdtempSync(join(tmpdir(), "quorate-mutants-test-"));
+afterAll(() => rmSync(folder, { recursive: true, force: true }));
+
+const mutants = readMutants(join(root, "test", "mutants"));
+
+describe("mutants", () => {
+  test.each(mutants.map((mutant) => [mutant.id, mutant] as const))(
+    "mutant %s replaces text that occurs exactly once in the sources",
+    (id, { changes }) => {
+      const own = join(folder, id);
+      for (const { file } of [...changes, ...WITHOUT_ASSERTIONS])
+        cpSync(join(root, file), join(own, file));
+      expect(() => mutate(own, changes)).not.toThrow();
+      expect(() => mutate(own, WITHOUT_ASSERTIONS)).not.toThrow();
+      // A module that a mutant imports can have moved.
+      for (const { file } of changes)
+        for (const [, path = ""] of readFileSync(join(own, file), "utf8").matchAll(
+          /from "(\..*)";/g,
+        ))
+          expect(existsSync(join(root, file, "..", path)), path).toBe(true);
+    },
+  );
+
+  test("mutate names the file if the text to replace is missing", () => {
+    const own = join(folder, "moved");
+    cpSync(join(root, "src/raft/core/quorum.ts"), join(own, "src/raft/core/quorum.ts"));
+    const change = {
+      file: "src/raft/core/quorum.ts",
+      find: "return count / 3;",
+      replace: "return 1;",
+    };
+    expect(() => mutate(own, [change])).toThrow(
+      /src\/raft\/core\/quorum\.ts must contain this text once, not 0 times/,
+    );
+  });
+});
+
+test.each([
+  ["--workers", "65", "--workers must be a whole number from 1 to 64, not 65"],
+  ["--seconds", "3000000", "--seconds must be a whole number from 1 to 86400, not 3000000"],
+  ["--shrink", "100000", "--shrink must be a whole number from 0 to 86400, not 100000"],
+  ["--profile", "fast", "--profile must be one of default, calm"],
+  ["--seeds", "2e3", "--seeds must be a whole number from 1 to 10000000, not 2e3"],
+])("npm run mutants refuses %s %s", async (option, value, text) => {
+  const program = join(root, "dist", "sim", "tools", "mutants", "main.js");
+  // This mutant waits for a missing feature, so it would not be run.
+  const args = [program, "--only", "N18", option, value];
+  const ended: unknown = await promisify(execFile)(process.execPath, args, { cwd: root }).catch(
+    (error: unknown) => error,
+  );
+  expect(ended).toMatchObject({ code: 2, stderr: expect.stringContaining(text) as string });
+});
+
+test("the score counts mutants that can be found, and waiting ones separately", () => {
+  const named = { what: "", breaks: [] };
+  const spent = { seeds: 1, seconds: 1, spoilt: 0 };
+  const found = { property: "S1", text: "", seed: 1, witness: "outside" } as const;
+  const score = scoreOf([
+    { ...named, ...spent, id: "A", type: "killed", found },
+    { ...named, ...spent, id: "B", type: "survived" },
+    { ...named, id: "C", type: "waiting", reason: "" },
+    { ...named, id: "D", type: "broken", reason: "" },
+    { ...named, id: "E", type: "equivalent", reason: "" },
+  ]);
+  expect(score.text).toBe("killed 1 of 3, 1 waiting");
+});
+
+test("a mutant is only called not found if the time was enough for all seeds", () => {
+  const verdict = {
+    id: "A",
+    what: "",
+    breaks: [],
+    type: "survived",
+    seeds: 60,
+    spoilt: 0,
+  } as const;
+  expect(row({ ...verdict, seconds: 90 })).toContain("NOT FOUND");
+  expect(row({ ...verdict, seconds: 200, isLate: true })).toContain("TIME OVER");
+});

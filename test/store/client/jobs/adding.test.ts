@@ -1,0 +1,344 @@
+/** Tests of what a client can say about new jobs and their queues, with a cluster of real members. */
+
+import { once } from "node:events";
+import { afterEach, beforeEach, expect, test } from "vitest";
+import type { KvClient } from "../../../../src/store/client/client.ts";
+import type { KvJob } from "../../../../src/store/client/jobs/attempt.ts";
+import type { KvQueue } from "../../../../src/store/client/jobs/queue.ts";
+import { saga } from "../../../../src/store/client/jobs/saga.ts";
+import { World } from "../../support/world.ts";
+
+const HOUR = 3_600_000;
+
+let world: World;
+let client: KvClient;
+let queue: KvQueue;
+
+const settle = <Value>(call: Promise<Value>): Promise<Value> => world.cluster.clock.settle(call);
+const pass = (durationMs: number = 1_000): Promise<void> => world.cluster.clock.advance(durationMs);
+
+beforeEach(async () => {
+  world = await World.start();
+  await pass();
+  client = world.client("n1");
+  queue = client.queue("q");
+});
+
+afterEach(() => world.stop());
+
+test("store rule 52: configure changes only what it is given, and null selects the default", async () => {
+  await settle(queue.configure({ maxAttempts: 10, maxRunning: 20, backoff: { maxMs: 5_000 } }));
+  await settle(queue.configure({ attemptTimeoutMs: 60_000, backoff: { baseMs: 7 } }));
+  expect(await settle(client.listQueues())).toMatchObject([
+    {
+      maxAttempts: 10,
+      maxRunning: 20,
+      attemptTimeoutMs: 60_000,
+      backoff: { baseMs: 7, maxMs: 5_000 },
+    },
+  ]);
+
+  await settle(queue.configure({ attemptTimeoutMs: null, backoff: null }));
+  expect(await settle(client.listQueues())).toMatchObject([
+    { maxAttempts: 10, attemptTimeoutMs: undefined, backoff: { baseMs: 1_000, maxMs: HOUR } },
+  ]);
+
+  await settle(queue.configure({ backoff: { baseMs: 2 * HOUR } }));
+  expect(await settle(client.listQueues())).toMatchObject([{ backoff: { maxMs: 2 * HOUR } }]);
+});
+
+test("store rule 128: configure sets the limits for waiting jobs and dead letters together with other settings", async () => {
+  await settle(queue.configure({ maxWaiting: 1, maxDeadLetters: 7, maxAttempts: 2 }));
+  await settle(queue.configure({ maxRunning: 3 }));
+  await settle(queue.enqueue(1));
+
+  await expect(settle(queue.enqueue(2))).rejects.toMatchObject({ code: "RAFT_OVERLOADED" });
+  expect(await settle(client.listQueues())).toMatchObject([
+    { maxWaiting: 1, maxDeadLetters: 7, maxTotalDeadLetters: 70, maxAttempts: 2, maxRunning: 3 },
+  ]);
+});
+
+test("store rule 52: a cron job keeps the settings that it is not given, except for its own limit against overlap", async () => {
+  const declare = async (overlap: "skip" | "allow"): Promise<unknown> => {
+    void world.client("n2").cron("report", "0 0 1 1 *", () => undefined, { overlap });
+    await pass();
+    return (await settle(client.listQueues()))[0];
+  };
+  await settle(client.queue("cron/report").configure({ maxAttempts: 2, maxRunning: 7 }));
+
+  expect(await declare("allow")).toMatchObject({ maxAttempts: 2, maxRunning: 7 });
+  expect(await declare("skip")).toMatchObject({ maxAttempts: 2, maxRunning: 1 });
+  expect(await declare("allow")).toMatchObject({ maxAttempts: 2, maxRunning: 100 });
+});
+
+/** Starts a worker. Returns the list of its attempts. */
+function record(handle: (job: KvJob) => unknown = () => undefined, name: string = "q"): KvJob[] {
+  const attempts: KvJob[] = [];
+  void client.queue(name).work((job) => {
+    attempts.push(job);
+    return handle(job);
+  });
+  return attempts;
+}
+
+const dataOf = (jobs: readonly KvJob[]): readonly unknown[] => jobs.map(({ data }) => data);
+const keysOf = (jobs: readonly KvJob[]): number =>
+  new Set(jobs.map(({ idempotencyKey }) => idempotencyKey)).size;
+const buryOld = (job: KvJob): unknown => job.data === "old" && job.deadLetter("broken");
+const failOld = (job: KvJob): unknown => job.data === "old" && Promise.reject(new Error("no"));
+const sleep = (durationMs: number): Promise<void> =>
+  new Promise((resolve) => world.cluster.clock.setTimer(durationMs, resolve));
+
+const WAYS: Readonly<Record<string, () => Promise<unknown>>> = {
+  enqueue: () => queue.enqueue("new", { id: "a" }),
+  "a transaction": () => client.transaction((tx) => tx.enqueue("q", "new", { id: "a" })),
+  async publish() {
+    await client.topic("t").subscribe("q");
+    await client.topic("t").publish("new", { id: "a" });
+  },
+  "another job"() {
+    void client.queue("r").work((_, tx) => void tx.enqueue("q", "new", { id: "a" }));
+    return client.queue("r").enqueue({});
+  },
+};
+
+test.each(Object.entries(WAYS))(
+  "store rule 53: %s adds a job although its id is a dead letter, and redrive does not run the old data",
+  async (_, add) => {
+    const attempts = record(buryOld);
+    await settle(queue.enqueue("old", { id: "a" }));
+    await pass();
+
+    await settle(add());
+    await pass();
+
+    expect(dataOf(attempts)).toEqual(["old", "new"]);
+    expect(await settle(queue.redrive())).toBe(0);
+    expect((await settle(queue.deadLetters().next())).value).toMatchObject({ isSuperseded: true });
+  },
+);
+
+test("store rule 53: a job that dies after a later one with its id was added is not redriven", async () => {
+  const attempts = record((job) => sleep(2_000).then(() => buryOld(job)));
+  await settle(queue.enqueue("old", { id: "a" }));
+  await pass();
+  await settle(queue.enqueue("new", { id: "a" }));
+  await pass(10_000);
+
+  expect(await settle(queue.redrive())).toBe(0);
+  expect(dataOf(attempts)).toEqual(["old", "new"]);
+});
+
+test("store rule 53: redrive runs only the latest dead letter of an id, and repetitions do not pile up", async () => {
+  const attempts = record((job) => job.deadLetter("broken"));
+  for (const data of [1, 2, 2, 2]) {
+    await settle(queue.enqueue(data, { id: "a" }));
+    await pass();
+  }
+  expect(await settle(queue.status())).toMatchObject({ dead: 2 });
+
+  expect(await settle(queue.redrive())).toBe(1);
+  await pass();
+  expect(dataOf(attempts)).toEqual([1, 2, 2, 2, 2]);
+});
+
+test("store rule 54: the last enqueue of an id sets its time, both later and earlier", async () => {
+  const attempts = record();
+  const tomorrow = new Date(world.cluster.clock.wallTime() + 24 * HOUR);
+  await settle(queue.enqueue("later", { id: "a", delayMs: 2_000 }));
+  await settle(queue.enqueue("later", { id: "a", at: tomorrow }));
+  await settle(queue.enqueue("earlier", { id: "b", at: tomorrow }));
+  await settle(queue.enqueue("earlier", { id: "b" }));
+  await pass(5_000);
+
+  expect(dataOf(attempts)).toEqual(["earlier"]);
+  expect(await settle(queue.status())).toMatchObject({ delayed: 1, waiting: 0 });
+});
+
+test("store rule 54: the last enqueue of an id sets its priority and its key, and a postponed job frees its key", async () => {
+  for (const id of ["a", "b", "c"]) await settle(queue.enqueue(id, { id, key: "k" }));
+  await settle(queue.enqueue("d", { id: "d" }));
+  await settle(queue.enqueue("a", { id: "a", key: "k", delayMs: HOUR }));
+  await settle(queue.enqueue("c", { id: "c", key: "l", priority: "high" }));
+
+  const attempts = record();
+  await pass();
+  expect(dataOf(attempts)).toEqual(["c", "d", "b"]);
+});
+
+test("store rule 54: the last enqueue of an id sets its group", async () => {
+  for (const id of ["a", "b", "c"]) await settle(queue.enqueue(id, { id, group: "large" }));
+  await settle(queue.enqueue("c", { id: "c", group: "small" }));
+
+  const attempts = record();
+  await pass();
+  expect(dataOf(attempts)).toEqual(["a", "c", "b"]);
+});
+
+test("store rule 54: the last enqueue of an id sets the time of a job that waits for a running one", async () => {
+  const attempts = record(() => sleep(2_000));
+  await settle(queue.enqueue(1, { id: "a" }));
+  await settle(queue.enqueue(2, { id: "a" }));
+  await settle(queue.enqueue(3, { id: "a", delayMs: 10_000 }));
+  await pass(9_000);
+  expect(dataOf(attempts)).toEqual([1]);
+  await pass(2_000);
+  expect(dataOf(attempts)).toEqual([1, 3]);
+});
+
+test("store rule 55: other data for a job that waits for a retry gets all attempts and another idempotency key", async () => {
+  await settle(queue.configure({ backoff: { baseMs: HOUR } }));
+  const attempts = record(failOld);
+  for (const data of ["old", "old", "new"]) {
+    await settle(queue.enqueue(data, { id: "a" }));
+    await pass();
+  }
+
+  expect(attempts.map(({ attempt }) => attempt)).toEqual([1, 2, 1]);
+  expect([keysOf(attempts.slice(0, 2)), keysOf(attempts)]).toEqual([1, 2]);
+});
+
+test("store rule 55: jobs with the same id have different idempotency keys, also in the queues of a topic", async () => {
+  const lists = [record(() => sleep(500)), record(undefined, "r")];
+  for (const name of ["q", "r"]) await settle(client.topic("t").subscribe(name));
+  await settle(client.topic("t").publish(1, { id: "customer-12" }));
+  await settle(queue.enqueue(1, { id: "customer-12" }));
+  await pass(2_000);
+  await settle(queue.enqueue(1, { id: "customer-12" }));
+  await pass();
+
+  expect(keysOf(lists.flat())).toBe(4);
+  expect(lists[0]?.[0]?.idempotencyKey).toMatch(/^\w{8}-\w{4}-4\w{3}-8\w{3}-\w{12}$/);
+});
+
+test("store rule 55: a job keeps its idempotency key in all attempts and after redrive", async () => {
+  const attempts = record(failOld);
+  await settle(queue.enqueue("old", { id: "a", maxAttempts: 2 }));
+  await pass(5_000);
+  await settle(queue.redrive());
+  await pass(10_000);
+
+  expect([attempts.length, keysOf(attempts)]).toEqual([4, 1]);
+});
+
+test("store rule 55: each step of each saga has its own idempotency key, which its undo gets, too", async () => {
+  const [ran, undone]: [string[], string[]] = [[], []];
+  const steps = ["flight", "hotel"].map((name) => ({
+    name,
+    run(_: unknown, { idempotencyKey }: { readonly idempotencyKey: string }) {
+      ran.push(idempotencyKey);
+      if (name === "hotel") throw new Error("no room");
+    },
+    undo: (_: unknown, step: { readonly idempotencyKey: string }) =>
+      undone.push(step.idempotencyKey),
+  }));
+  void queue.work(saga(steps));
+  for (const trip of [1, 2]) {
+    await settle(queue.enqueue(trip, { id: "a", maxAttempts: 1 }));
+    await pass();
+  }
+
+  expect(new Set(ran).size).toBe(4);
+  expect(undone.toSorted()).toEqual(ran.toSorted());
+});
+
+test("store rule 56: the attempts, the back-off and the time limit of a job replace those of its queue", async () => {
+  await settle(queue.configure({ backoff: { baseMs: 10, maxMs: 10 } }));
+  const attempts = record(({ signal }) => once(signal, "abort"));
+  const limits = { maxAttempts: 2, backoff: { baseMs: 10_000 }, attemptTimeoutMs: 100 };
+  await settle(queue.enqueue({}, limits));
+  await pass(4_000);
+  expect(attempts).toHaveLength(1);
+  await pass(10_000);
+  expect(attempts).toHaveLength(2);
+  expect(await settle(queue.status())).toMatchObject({ dead: 1 });
+});
+
+test("store rule 57: reschedule changes only the time of a job that has not started", async () => {
+  const attempts = record(() => sleep(2_000));
+  await settle(queue.enqueue("a", { id: "a", delayMs: HOUR }));
+  await settle(queue.enqueue("b", { id: "b", delayMs: 500 }));
+
+  expect(await settle(queue.reschedule("b", { delayMs: 5_000 }))).toBe(true);
+  expect(await settle(queue.reschedule("a", { delayMs: 0 }))).toBe(true);
+  await pass();
+  expect(dataOf(attempts)).toEqual(["a"]);
+  expect(await settle(queue.reschedule("a", { delayMs: 0 }))).toBe(false);
+  expect(await settle(queue.reschedule("c", { at: new Date(0) }))).toBe(false);
+  await pass(5_000);
+  expect(dataOf(attempts)).toEqual(["a", "b"]);
+  await expect(queue.reschedule("a", {} as never)).rejects.toThrow("either delayMs or at");
+});
+
+test("all calls that add a job return its id", async () => {
+  const attempts = record();
+  await settle(client.topic("t").subscribe("q"));
+  const ids = [
+    (await settle(queue.enqueue(1))).id,
+    (await settle(client.topic("t").publish(2))).id,
+    ...(await settle(client.transaction((tx) => [tx.enqueue("q", 3), tx.publish("t", 4)]))),
+  ];
+  await pass();
+  expect(attempts.map(({ id }) => id)).toEqual(ids);
+});
+
+test("enqueueMany adds jobs in parts of 1,000 or 1 MiB, and none if one is invalid", async () => {
+  const small = Array.from({ length: 1_001 }, (_, data) => ({ data, id: `${data % 1_000}` }));
+  const large = Array.from({ length: 100 }, () => ({ data: "x".repeat(16_000) }));
+  await expect(queue.enqueueMany([...small, { data: 1, key: "" }])).rejects.toThrow("jobs[1001]: ");
+  expect(await settle(queue.status())).toMatchObject({ waiting: 0 });
+
+  const added = await settle(queue.enqueueMany([...small, ...large]));
+
+  expect(new Set(added.map(({ index }) => index)).size).toBe(3);
+  expect(added.slice(999, 1_001)).toMatchObject([
+    { id: "999", status: "added" },
+    { id: "0", status: "updated" },
+  ]);
+  expect(await settle(queue.status())).toMatchObject({ waiting: 1_100 });
+  expect(await settle(queue.enqueueMany([]))).toEqual([]);
+});
+
+test("enqueueMany says how many jobs it has added if it fails after the first part", async () => {
+  const ending = new AbortController();
+  void queue.work(() => ending.abort());
+  await pass();
+  const jobs = Array.from({ length: 4_000 }, (_, data) => ({ data }));
+
+  await expect(settle(queue.enqueueMany(jobs, { signal: ending.signal }))).rejects.toMatchObject({
+    code: "RAFT_ABORTED",
+    outcome: "unknown",
+    message: expect.stringMatching(/the first \d000 of 4000 jobs/) as string,
+  });
+});
+
+test.each([
+  { type: "enqueue", queue: "q", data: 1, delay: 5 },
+  { type: "publish", topic: "t", data: 1, delayMs: 5 },
+  { type: "put", key: "k", value: 1, ttl: 5 },
+])("a transaction refuses an option that $type does not have", async (operation) => {
+  const call = async (): Promise<unknown> => client.transaction({ then: [operation as never] });
+  await expect(settle(call())).rejects.toThrow("is not an option");
+});
+
+test.each([
+  [101, 1],
+  [11, 16_000],
+])(
+  "store rule 51: a transaction with %i messages of %i characters for 100 queues is refused",
+  async (count, length) => {
+    const topic = client.topic("t");
+    await settle(Promise.all(Array.from({ length: 100 }, (_, at) => topic.subscribe(`q${at}`))));
+    const publish = (messages: number): Promise<void> =>
+      client.transaction((tx) => {
+        for (let at = 0; at < messages; at += 1) tx.publish("t", "x".repeat(length));
+      });
+
+    await expect(settle(publish(count))).rejects.toMatchObject({
+      code: "RAFT_TOO_LARGE",
+      message: expect.stringContaining('the topic "t"') as string,
+    });
+    await settle(publish(count - 1));
+    expect(await settle(client.queue("q7").status())).toMatchObject({ waiting: count - 1 });
+  },
+);

@@ -1,0 +1,53 @@
+/** Small applications that use the built package. */
+
+import { execFile } from "node:child_process";
+import { mkdir, symlink, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
+import { temporaryFolder } from "../../tools/cli/support.ts";
+
+type Files = Readonly<Record<string, string>>;
+
+const root = fileURLToPath(new URL("../../..", import.meta.url));
+
+/** A TypeScript module with a machine. */
+export const SHOP = `
+  import { defineMachine, table } from "quorate";
+
+  export const counter = defineMachine("counter", {
+    tables: { totals: table<number>() },
+    commands: {
+      add({ totals }, by: number) {
+        totals.set("all", (totals.get("all") ?? 0) + by);
+        return totals.get("all");
+      },
+    },
+  });`;
+
+/** Returns a program that embeds `SHOP` from the module with this name, and prints 5. */
+export function serviceFor(name: string): string {
+  return `
+    import { embed } from "quorate";
+    import { counter } from "${name}";
+
+    const db = await embed({ machines: new URL("${name}", import.meta.url) });
+    console.log(await db.use(counter).add(5));
+    await db.close();`;
+}
+
+/** Returns a new folder with these files, in which the package is installed. */
+export async function application(files: Files): Promise<string> {
+  const folder = await temporaryFolder();
+  await mkdir(join(folder, "node_modules"));
+  await symlink(root, join(folder, "node_modules/quorate"));
+  for (const [name, text] of Object.entries({ "package.json": '{ "type": "module" }', ...files }))
+    await writeFile(join(folder, name), text);
+  return folder;
+}
+
+/** Runs Node in a new application, and returns standard output. */
+export async function run(files: Files, ...operands: readonly string[]): Promise<string> {
+  const options = { cwd: await application(files), timeout: 50_000 };
+  return (await promisify(execFile)(process.execPath, operands, options)).stdout.trim();
+}

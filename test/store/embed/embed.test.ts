@@ -1,0 +1,327 @@
+/** Tests `embed` and `connect` within one process. Two calls with the same folder behave like two processes. */
+
+import { subscribe, unsubscribe } from "node:diagnostics_channel";
+import { once } from "node:events";
+import { hostname } from "node:os";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
+import { settingsOf } from "../../../src/store/embed/options.ts";
+import { connect } from "../../../src/index.ts";
+import { MemoryNetwork, memoryStorage } from "../../../src/raft/index.ts";
+import type { Embedded, EmbedOptions } from "../../../src/index.ts";
+import { freePorts, occupy, temporaryFolder } from "../../tools/cli/support.ts";
+import { manualSystemTime } from "../../support/strangers.ts";
+import { certificate } from "../../raft/transport/fixtures.ts";
+import { ask, Lines, start, threeMembers } from "./members.ts";
+
+describe("the member of a folder (embedding rule 12)", () => {
+  test("its status, readiness and metrics are available with and without the member", async () => {
+    const [data, logger] = [await temporaryFolder(), new Lines()];
+    const first = await start({ data, thread: true, logger });
+    const second = await start({ data });
+    await first.queue("mail").enqueue({ to: "ann" });
+
+    expect([first.member.isHere, second.member.isHere]).toEqual([true, false]);
+    await logger.shows(/leader in term/);
+    for (const db of [first, second]) {
+      await db.ready();
+      expect(await db.member.status()).toMatchObject({ id: "n1", role: "leader" });
+      expect(await ask(db, "/healthz")).toBe("200 ok\n");
+      expect(await ask(db, "/readyz")).toBe("200 ready\n");
+      expect(await ask(db, "/metrics")).toContain('\nquorate_leader{member="n1"} 1');
+      expect(await ask(db, "/metrics")).toContain('\nquorate_jobs{queue="mail",state="waiting"} 1');
+      expect(await ask(db, "/status")).toBe("404 not found\n");
+    }
+  });
+
+  test("its handler does not ask the member for each request for expensive metrics", async () => {
+    const db = await start({ data: await temporaryFolder() });
+    await db.ready();
+    const time = manualSystemTime();
+    let asked = 0;
+    const onRequest = (event: unknown): void => {
+      if (!/.\/metrics$/.test((event as { request: { path: string } }).request.path)) return;
+      asked += 1;
+      time.now += 300;
+    };
+    subscribe("http.client.request.start", onRequest);
+    onTestFinished(() => void unsubscribe("http.client.request.start", onRequest));
+
+    const answers = [await ask(db, "/metrics"), await ask(db, "/metrics")];
+
+    expect([asked, answers[1]]).toEqual([1, answers[0]]);
+  });
+
+  test("its events arrive with and without the member", async () => {
+    const { optionsOf } = await threeMembers();
+    const both = [await start(optionsOf(1)), await start(optionsOf(1))];
+    const events = both.flatMap(({ member }) =>
+      ["role", "leader", "members"].map((name) => once(member, name)),
+    );
+
+    await Promise.all([start(optionsOf(2)), start(optionsOf(3))]);
+
+    const [, , [members] = []] = await Promise.all(events);
+    expect(members).toHaveLength(3);
+  });
+});
+
+describe("one member per folder (embedding rule 14)", () => {
+  test("a cluster of one says so, and another process takes over with its calls and locks", async () => {
+    const [data, logger] = [await temporaryFolder(), new Lines()];
+    const first = await start({ data, logger });
+    const second = await start({ data });
+    const lock = await second.lock("report").acquire();
+
+    const calls = Array.from({ length: 200 }, () => second.increment("count"));
+    await first.close();
+    await Promise.all([...calls, second.increment("count")]);
+
+    expect(logger.text).toMatch(/listens on 127\.0\.0\.1:\d+[^]*is a cluster of one/);
+    expect(await second.get("count")).toMatchObject({ value: 201 });
+    expect([second.member.isHere, lock.signal.aborted]).toEqual([true, false]);
+  });
+
+  test("one process runs the member if several start at the same moment", async () => {
+    const data = await temporaryFolder();
+    const all = await Promise.all([1, 2, 3, 4].map(() => start({ data })));
+
+    await Promise.all(all.map((db) => db.increment("count")));
+
+    expect(all.filter(({ member }) => member.isHere)).toHaveLength(1);
+    expect(await all[0]?.get("count")).toMatchObject({ value: 4 });
+  });
+
+  test("a process with another id is refused", async () => {
+    const { optionsOf } = await threeMembers();
+    await start(optionsOf(1));
+
+    await expect(start({ ...optionsOf(1), id: "n2" })).rejects.toMatchObject({
+      code: "RAFT_WRONG_NODE",
+    });
+  });
+
+  test("a folder that was founded alone accepts peers only after it has grown (embedding rule 15)", async () => {
+    const { optionsOf, addressOf } = await threeMembers();
+    const { data } = optionsOf(1);
+    const alone = await start({ data });
+    await alone.put("key", "kept");
+    await alone.close();
+    await expect(start(optionsOf(1))).rejects.toMatchObject({ code: "RAFT_WRONG_MEMBERS" });
+
+    const reachable = await start({ data, address: addressOf(1) });
+    const joined = await Promise.all([2, 3].map((n) => start({ ...optionsOf(n), join: true })));
+    await Promise.all(joined.map((db) => db.ready()));
+    await reachable.close();
+
+    await expect(start({ data })).rejects.toMatchObject({ code: "RAFT_WRONG_MEMBERS" });
+    const grown = await start(optionsOf(1));
+    await grown.ready();
+    expect((await grown.member.status()).members).toHaveLength(3);
+    expect(await grown.get("key")).toMatchObject({ value: "kept" });
+  });
+});
+
+describe("options (embedding rule 15)", () => {
+  const FAR = "a=a.invalid:7000,b=b.invalid:7000";
+
+  test("id, data and peers come from the environment, unless they are options", () => {
+    const environment = { QUORATE_ID: "b", QUORATE_DATA: "/data", QUORATE_PEERS: FAR };
+
+    expect(settingsOf({}, environment)).toMatchObject({
+      data: "/data",
+      member: { id: "b", address: "b.invalid:7000" },
+    });
+    expect(settingsOf({ id: "c", data: "/other", peers: { c: "c:1" } }, environment)).toMatchObject(
+      {
+        data: "/other",
+        member: { id: "c", address: "c:1" },
+      },
+    );
+  });
+
+  test.each(["c=127.0.0.1:1", `c=${hostname()}:1`])("the id is that of the peer %s", (peer) => {
+    expect(settingsOf({ peers: `${FAR},${peer}` }, {}).member.id).toBe("c");
+  });
+
+  test.each<[EmbedOptions, RegExp]>([
+    [{ peers: FAR }, /no peer has .* set id or QUORATE_ID to one of a, b/],
+    [{ peers: "a=127.0.0.1:1,b=127.0.0.1:2" }, /several peers have/],
+    [{ peers: FAR, id: "c" }, /id must be one of the ids in peers \(a, b\)/],
+    [{ peers: "10.0.0.1:7000" }, /must be "id=host:port,..."/],
+    [{ machines: [] }, /functions cannot be passed to a thread/],
+    [{ storage: memoryStorage() }, /need thread: false/],
+    [{ listen: "0.0.0.0:7000" }, /need address or peers/],
+    [{ folder: "data" } as EmbedOptions, /folder is not an option/],
+  ])("the options %j are refused", (options, message) => {
+    expect(() => settingsOf(options, {})).toThrow(message);
+  });
+
+  test("a member beyond loopback needs tls or insecure", async () => {
+    const options = { data: await temporaryFolder(), address: "a.invalid:7000" };
+
+    await expect(start(options)).rejects.toMatchObject({ code: "RAFT_INSECURE" });
+  });
+
+  test("a port that stays in use is an error", async () => {
+    const port = await freePorts();
+    await occupy(port);
+    const options = { data: await temporaryFolder(), address: `127.0.0.1:${port}` };
+
+    await expect(start(options)).rejects.toMatchObject({ code: "RAFT_ADDRESS_IN_USE" });
+  });
+
+  test("a member with tls only accepts clients with a certificate", async () => {
+    const { cert, key, ca } = certificate("n1");
+    const tls = { cert: Buffer.from(cert), key: Buffer.from(key), ca: Buffer.from(ca) };
+    const db = await start({ data: await temporaryFolder(), thread: true, tls });
+    await db.put("key", 1);
+    const { address } = await db.member.status();
+    const client = connect({ endpoints: [address], tls: certificate("client") });
+    const stranger = connect({ endpoints: [address], timeoutMs: 200 });
+    onTestFinished(async () => void (await Promise.all([client.close(), stranger.close()])));
+
+    expect(await client.get("key")).toMatchObject({ value: 1 });
+    await expect(stranger.get("key")).rejects.toThrow(address);
+  });
+
+  test("members that all ask to join found a cluster together", async () => {
+    const { optionsOf } = await threeMembers();
+    const all = await Promise.all([1, 2, 3].map((n) => start({ ...optionsOf(n), join: true })));
+
+    await Promise.all(all.map((db) => db.ready()));
+
+    expect((await all[0]?.member.status())?.members).toHaveLength(3);
+  });
+
+  test("a new member does not ask to be added by default", async () => {
+    const { optionsOf, addressOf } = await threeMembers();
+    const first = await start({ data: optionsOf(1).data, address: addressOf(1) });
+    await first.ready();
+    const logger = new Lines();
+
+    const second = await start({ ...optionsOf(2), logger });
+
+    await logger.shows(/waits: .*add/);
+    await expect(second.ready({ timeoutMs: 300 })).rejects.toThrow(/add/);
+    expect((await first.member.status()).members).toHaveLength(1);
+  });
+});
+
+test("before the founding, calls say which peers are missing, and workers wait (embedding rule 16)", async () => {
+  const { optionsOf, addressOf } = await threeMembers();
+  const [db] = await Promise.all([start(optionsOf(1)), start(optionsOf(2))]);
+  const worked = new Promise((resolve, reject) => {
+    db.queue("mail")
+      .work(({ data }) => resolve(data))
+      .catch(reject);
+  });
+  const missing = `needs all members: start n3 at ${addressOf(3)}`;
+
+  await Promise.all([
+    expect(db.put("key", 1, { timeoutMs: 1000 })).rejects.toThrow(missing),
+    expect(db.ready({ timeoutMs: 1000 })).rejects.toThrow(missing),
+    expect(db.ready({ signal: AbortSignal.abort() })).rejects.toMatchObject({
+      code: "RAFT_ABORTED",
+    }),
+  ]);
+  await start(optionsOf(3));
+  await db.ready();
+  await db.queue("mail").enqueue("hello");
+
+  expect(await worked).toBe("hello");
+});
+
+test("close stops workers, releases locks and hands over the leadership (embedding rule 17)", async () => {
+  const { optionsOf } = await threeMembers();
+  const [first, second] = await Promise.all([
+    start(optionsOf(1)),
+    start(optionsOf(2)),
+    start(optionsOf(3)),
+  ]);
+  await first.transferLeadership("n1");
+  await first.lock("report").acquire();
+  const working = first.queue("mail").work(() => undefined);
+  const { currentTerm } = await first.member.status();
+
+  await first.close();
+
+  await working;
+  expect((await second.member.status()).currentTerm).toBeGreaterThan(currentTerm);
+  expect(await second.listLocks()).toEqual([]);
+  await expect(first.ready()).rejects.toMatchObject({ code: "RAFT_STOPPED" });
+});
+
+test("members use a storage and a transport of the user (embedding rule 18)", async () => {
+  const network = new MemoryNetwork();
+  const peers = { a: "a:1", b: "b:1", c: "c:1" };
+  const [first, second] = await Promise.all(
+    Object.entries(peers).map(([id, address]) => {
+      const link = network.clientLink(`client of ${id}`);
+      return start({
+        id,
+        peers,
+        storage: memoryStorage(),
+        transport: network.transport(address),
+        link,
+      });
+    }),
+  );
+
+  await first?.put("key", 1);
+
+  expect(await second?.get("key")).toMatchObject({ value: 1 });
+});
+
+/** Starts a member in `network`. All but the member `a` ask to join it. */
+function startIn(network: MemoryNetwork, id: string): Promise<Embedded> {
+  const address = `${id}:1`;
+  const [transport, link] = [network.transport(address), network.clientLink(`client of ${id}`)];
+  const options = { id, address, peers: { a: "a:1" }, join: id !== "a" };
+  return start({ ...options, storage: memoryStorage(), transport, link });
+}
+
+test("a member with a transport of the user ignores QUORATE_SECRET (embedding rule 18)", async () => {
+  vi.stubEnv("QUORATE_SECRET", "too short");
+  onTestFinished(() => void vi.unstubAllEnvs());
+
+  const db = await startIn(new MemoryNetwork(), "a");
+
+  expect(await db.put("key", 1)).toMatchObject({ status: "ok" });
+});
+
+test("a member with a transport of the user asks to join over the link (embedding rule 18)", async () => {
+  const network = new MemoryNetwork();
+  const first = await startIn(network, "a");
+  await first.put("key", 1);
+
+  const second = await startIn(network, "b");
+
+  await second.ready({ timeoutMs: 10_000 });
+  expect(await second.get("key")).toMatchObject({ value: 1 });
+});
+
+test("a member asks to join again if its addition is cancelled (embedding rule 15)", async () => {
+  let isMute = true;
+  let addedAt = Infinity;
+  const network = new MemoryNetwork({
+    policy(message) {
+      if (message.type === "AppendEntriesResponse")
+        return isMute && message.success && message.matchIndex >= addedAt ? [] : [0];
+      const entries = message.type === "AppendEntries" ? message.entries : [];
+      const last = entries.findLast((entry) => entry.kind === "configuration");
+      if (last?.configuration.change?.state === "pending") addedAt = last.index;
+      // The new member never learns of the cancellation.
+      return last?.configuration.change?.state === "cancelled" ? [] : [0];
+    },
+  });
+  const first = await startIn(network, "a");
+  const second = await startIn(network, "b");
+  while ((await second.member.status()).members.length < 2) await once(second.member, "members");
+  await first.cancelMemberChange();
+
+  isMute = false;
+
+  while ((await first.member.status()).members[1]?.learner !== false)
+    await once(first.member, "members");
+  expect((await first.member.status()).members).toHaveLength(2);
+});

@@ -1,0 +1,311 @@
+/** Tests `embed` among the other tools of a project: watchers, preloads, builds and the command line. */
+
+import { spawnSync } from "node:child_process";
+import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { createRequire } from "node:module";
+import { join } from "node:path";
+import { build } from "esbuild";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
+import { defineMachine, embed } from "../../../src/index.ts";
+import type { Embedded } from "../../../src/index.ts";
+import { systemClock } from "../../../src/raft/interfaces/clock.ts";
+import { readNote } from "../../../src/store/embed/notes.ts";
+import { clientSettings, DEFAULT_ENDPOINTS } from "../../../src/tools/cli/arguments.ts";
+import { PATIENCE_MS, quorate, temporaryFolder } from "../../tools/cli/support.ts";
+import { ROOT } from "../../support/example.ts";
+import { modulesIn } from "../../package/bundles.ts";
+import { run } from "./application.ts";
+import { Lines, nextThread, start, threeMembers } from "./members.ts";
+
+test("messages that a watcher or an agent sends from the member's thread do not reach embed (embedding rule 21)", async () => {
+  const files = {
+    "noisy.js": `
+      import { parentPort } from "node:worker_threads";
+      import { defineMachine } from "quorate";
+
+      parentPort.postMessage({ "watch:import": [import.meta.url] });
+      parentPort.postMessage([{ type: "failed", code: "RAFT_CORRUPT", text: "forged" }]);
+      export const noisy = defineMachine("noisy", { tables: {}, commands: {} });`,
+    "main.js": `
+      import { embed } from "quorate";
+
+      const db = await embed({ machines: new URL("./noisy.js", import.meta.url) });
+      console.log((await db.increment("count")).value);
+      await db.close();`,
+  };
+
+  expect(await run(files, "main.js")).toBe("1");
+});
+
+test("messages that an agent sends to the member's thread do not reach the member (embedding rule 21)", async () => {
+  const next = nextThread();
+  const db = await start({ data: await temporaryFolder(), thread: true });
+  await db.ready();
+  const { currentTerm } = await db.member.status();
+
+  for (const message of ["stop", { profile: true }, null]) (await next).postMessage(message, []);
+
+  await db.put("key", 1);
+  expect(await db.member.status()).toMatchObject({ currentTerm });
+});
+
+describe("the data folder (embedding rule 24)", () => {
+  test("it has no file that a watcher takes for source, and Git ignores it", async () => {
+    const project = await temporaryFolder();
+    const data = join(project, "quorate-data");
+    await start({ data });
+    // This call returns when the note is there.
+    await start({ data });
+
+    const names = readdirSync(data, { recursive: true, encoding: "utf8" });
+
+    expect(names.filter((name) => /\.(?:json|[cm]?[jt]sx?)$/.test(name))).toEqual([]);
+    expect(readFileSync(join(data, ".gitignore"), "utf8")).toBe("*\n");
+  });
+
+  test("a folder with other files of the user gets no .gitignore", async () => {
+    const data = await temporaryFolder();
+    writeFileSync(join(data, "main.js"), "");
+
+    await start({ data });
+
+    expect(existsSync(join(data, ".gitignore"))).toBe(false);
+  });
+
+  test("a process follows a member of 0.2.0, and writes that note, too, when it takes over", async () => {
+    const data = await temporaryFolder();
+    const old = await start({ data });
+    await vi.waitFor(() => expect(readNote(data)?.role).toBe("leader"), PATIENCE_MS);
+    const { pid: _, ...note } = readNote(data) ?? {};
+    writeFileSync(join(data, "member.json"), JSON.stringify(note));
+    rmSync(join(data, "member"));
+    const db = await start({ data });
+
+    await old.close();
+
+    await db.put("key", 1);
+    await vi.waitFor(
+      () => expect(readFileSync(join(data, "member.json"), "utf8")).toContain('"pid"'),
+      PATIENCE_MS,
+    );
+  });
+});
+
+/** Founds a cluster of one, and returns the options that start its folder with peers. */
+async function foundedAlone(use: (db: Embedded) => Promise<unknown>) {
+  const { optionsOf } = await threeMembers();
+  const db = await start({ data: optionsOf(1).data });
+  await db.ready();
+  await use(db);
+  await db.close();
+  return optionsOf;
+}
+
+describe("a cluster of one that gets peers (embedding rule 25)", () => {
+  test("an unused one is moved aside with a warning, also if several processes start", async () => {
+    const optionsOf = await foundedAlone(async (db) => {
+      void db.queue("mail").work(() => undefined);
+      void db.cron("report", "0 0 29 2 *", () => undefined);
+      await db.grantLease();
+      await db.get("key");
+      await vi.waitFor(
+        async () => expect((await db.listSchedules())[0]?.next).toBeDefined(),
+        PATIENCE_MS,
+      );
+    });
+    const [{ data }, logger] = [optionsOf(1), new Lines()];
+    const guard = readFileSync(join(data, "guard"));
+
+    const [db] = await Promise.all([1, 1, 1, 2, 3].map((n) => start({ ...optionsOf(n), logger })));
+
+    expect(await db?.listSchedules()).toEqual([]);
+    const [aside, ...others] = logger.text.match(/(?<=was moved to )[^,]+/g) ?? [];
+    expect([readFileSync(join(aside ?? "", "guard")), others]).toEqual([guard, []]);
+  });
+
+  test("an unused one is moved aside although a version of a machine has come into force", async () => {
+    const { optionsOf } = await threeMembers();
+    const [{ data }, logger] = [optionsOf(1), new Lines()];
+    const shop = defineMachine("shop", { version: 1 });
+    const alone = await start({ data, machines: [shop] });
+    await alone.waitForVersion(shop);
+    await alone.close();
+
+    await start({ ...optionsOf(1), logger });
+
+    expect(logger.text).toContain("was moved to");
+  });
+
+  test.each<[string, (db: Embedded) => Promise<unknown>]>([
+    ["a key that was deleted", (db) => db.put("key", 1).then(() => db.delete("key"))],
+    ["a job", (db) => db.queue("mail").enqueue(1)],
+    [
+      "a schedule with data",
+      (db) => db.schedule("invoice", { cron: "0 0 29 2 *", queue: "mail", data: 42 }),
+    ],
+    ["a lock that was released", (db) => db.lock("report").run(() => undefined)],
+    [
+      "a job of a schedule",
+      (db) => new Promise((resolve) => void db.cron("tick", { everyMs: 1000 }, resolve)),
+    ],
+  ])("one that had %s is refused", async (_, use) => {
+    const optionsOf = await foundedAlone(use);
+
+    await expect(start(optionsOf(1))).rejects.toMatchObject({ code: "RAFT_WRONG_MEMBERS" });
+  });
+
+  test("a move that fails leaves no state without its log", async () => {
+    const optionsOf = await foundedAlone(() => Promise.resolve());
+    const { data } = optionsOf(1);
+    const wallTime = vi.spyOn(systemClock, "wallTime").mockReturnValue(1);
+    onTestFinished(() => wallTime.mockRestore());
+    mkdirSync(join(data, "unused-1"));
+    writeFileSync(join(data, "unused-1/state"), "in the way");
+
+    await expect(start(optionsOf(1))).rejects.toMatchObject({ code: "RAFT_STORAGE_FAILED" });
+
+    expect(readdirSync(data)).toEqual(expect.arrayContaining(["guard", "log", "state"]));
+  });
+
+  test("one that still runs is refused", async () => {
+    const { optionsOf } = await threeMembers();
+    await start({ data: optionsOf(1).data });
+
+    await expect(start(optionsOf(1))).rejects.toMatchObject({ code: "RAFT_WRONG_MEMBERS" });
+  });
+
+  test.each(["restore", "recover"])(
+    "one from quorate %s is refused, also without the old data next to it",
+    async (command) => {
+      const backup = join(await temporaryFolder(), "backup");
+      const optionsOf = await foundedAlone(async (db) => {
+        await db.put("key", 1);
+        await quorate("backup", backup, "--endpoints", (await db.member.status()).address);
+      });
+      const { data } = optionsOf(1);
+      if (command === "restore")
+        for (const name of ["guard", "log", "state"]) rmSync(join(data, name), { recursive: true });
+      const operands =
+        command === "restore"
+          ? [backup, "--id", "n1", "--data", data, "--address", "127.0.0.1:7000"]
+          : [data, "--copies"];
+      expect(await quorate(command, ...operands)).toMatchObject({
+        code: 0,
+      });
+      rmSync(join(data, "before-recovery"), { recursive: true, force: true });
+
+      await expect(start(optionsOf(1))).rejects.toMatchObject({ code: "RAFT_WRONG_MEMBERS" });
+    },
+  );
+});
+
+describe("preloads (embedding rule 26)", () => {
+  const files = {
+    "chdir.cjs": 'process.chdir(".");',
+    "loader.cjs": 'require.extensions[".shop"] = require.extensions[".js"];',
+    "real.shop": 'exports.shop = require("quorate").defineMachine("shop", {});',
+    "shop.cjs": 'module.exports = require("./real");',
+    "main.js": `
+      import { embed } from "quorate";
+      const db = await embed({ machines: process.argv[2] }).catch(({ code, message }) => console.log(code, message));
+      if (db) console.log("started");
+      await db?.close();`,
+  };
+
+  test("the thread runs none from the command line or from NODE_OPTIONS, whatever other flags there are", async () => {
+    vi.stubEnv("NODE_OPTIONS", '--max-old-space-size=500 --require "./chdir.cjs"');
+    onTestFinished(() => void vi.unstubAllEnvs());
+    const flags = [
+      "--stack-size=900",
+      "-r",
+      "./chdir.cjs",
+      "--title",
+      "shop",
+      "--import=./chdir.cjs",
+    ];
+
+    expect(await run(files, ...flags, "main.js")).toBe("started");
+  });
+
+  test("the thread runs them if the machines need a loader, and an error names them", async () => {
+    const loader = ["--require", "./loader.cjs"];
+
+    expect(await run(files, ...loader, "main.js", "shop.cjs")).toBe("started");
+    expect(await run(files, ...loader, "-r", "./chdir.cjs", "main.js", "shop.cjs")).toMatch(
+      /^RAFT_INVALID_OPTION cannot load the machines[^]*preloads .*-r \.\/chdir\.cjs.*process\.chdir/,
+    );
+  });
+});
+
+test("the commands find a running member through its folder, but not a killed one (embedding rule 27)", async () => {
+  const data = await temporaryFolder();
+  const db = await start({ data });
+  await db.put("key", "found");
+  await vi.waitFor(() => expect(readNote(data)?.role).toBe("leader"), PATIENCE_MS);
+  vi.stubEnv("QUORATE_DATA", data);
+  onTestFinished(() => void vi.unstubAllEnvs());
+
+  expect(await quorate("kv", "get", "key")).toMatchObject({ code: 0, stdout: "found\n" });
+  const { pid } = spawnSync(process.execPath, ["--version"]);
+  writeFileSync(join(data, "member"), JSON.stringify({ ...readNote(data), pid }));
+  expect(clientSettings({}).endpoints).toEqual(DEFAULT_ENDPOINTS);
+});
+
+test.each([
+  ["JavaScript", "js", []],
+  ["TypeScript under tsx", "ts", [createRequire(import.meta.url).resolve("tsx/cli")]],
+])(
+  "a CommonJS program in %s names its machines by a path (embedding rule 11)",
+  async (_, extension, loader) => {
+    const files = {
+      "package.json": "{}",
+      [`shop.${extension}`]:
+        'module.exports = { shop: require("quorate").defineMachine("shop", { commands: { one: () => 1 } }) };',
+      [`main.${extension}`]: `
+      require("quorate").embed({ machines: __dirname + "/shop" }).then(async (db) => {
+        console.log(await db.use(require("./shop").shop).one());
+        await db.close();
+      });`,
+    };
+
+    expect(await run(files, ...loader, `main.${extension}`)).toBe("1");
+  },
+);
+
+describe("bundlers (embedding rule 28)", () => {
+  test("a bundler that evaluates the constants of Turbopack finds no path to native code, and has no warning", async () => {
+    const { metafile, warnings } = await build({
+      stdin: { contents: 'export * from "quorate";', resolveDir: ROOT },
+      define: { "process.turbopack": "true" },
+      bundle: true,
+      platform: "node",
+      format: "esm",
+      metafile: true,
+      write: false,
+    });
+
+    const inputs = Object.keys(metafile.inputs)
+      .filter((path) => path !== "<stdin>")
+      .flatMap((path) => [path, ...modulesIn(path)]);
+    expect(inputs).toContainEqual(expect.stringMatching(/embed\/embed\.js$/));
+    expect(inputs.filter((path) => /libc\.js|start-thread|level/.test(path))).toEqual([]);
+    expect(warnings).toEqual([]);
+  });
+
+  test("embed names the setting if it runs in a bundle of webpack", async () => {
+    vi.stubGlobal("__webpack_require__", () => undefined);
+    onTestFinished(() => void vi.unstubAllGlobals());
+
+    await expect(start({ data: await temporaryFolder() })).rejects.toThrow(
+      "serverExternalPackages",
+    );
+  });
+
+  test("embed asks for a path if a bundler has replaced the URL of the machines", async () => {
+    const machines = Object.create(URL.prototype, {
+      href: { value: "/_next/static/media/shop.ts" },
+    }) as URL;
+
+    await expect(embed({ machines })).rejects.toThrow("pass the path of their source file");
+  });
+});

@@ -1,0 +1,440 @@
+/** Tests of the replicated format version: members of two builds in one cluster. Build 2 supports the format versions 1 and 2. */
+
+import { expect, test } from "vitest";
+import { decodeSessionCommand } from "../../../src/raft/protocol/sessions.ts";
+import type { RaftError } from "../../../src/raft/errors.ts";
+import type { AppliedCommand } from "../../../src/raft/interfaces/state-machine.ts";
+import type { Tables } from "../../../src/raft/interfaces/tables.ts";
+import { KvClient } from "../../../src/store/client/client.ts";
+import { decodeCommand, encodeCommand } from "../../../src/store/protocol/commands.ts";
+import type { KvCommand } from "../../../src/store/protocol/commands.ts";
+import { KvMachine } from "../../../src/store/member/state-machine.ts";
+import { storeOfBuild } from "../../../src/store/member/kv-store.ts";
+import type { KvStore } from "../../../src/store/member/kv-store.ts";
+import { RaftNode } from "../../../src/raft/node/node.ts";
+import type { NodeOptions } from "../../../src/raft/node/node.ts";
+import { MemoryDisk, memoryStorage } from "../../../src/raft/storage/memory.ts";
+import { durableTables } from "../../../src/raft/tables/durable.ts";
+import { memoryTables } from "../../../src/raft/tables/memory.ts";
+import { MemoryNetwork } from "../../../src/raft/transport/memory.ts";
+import { seededRandom } from "../../support/random.ts";
+import { ManualClock } from "../../support/manual-clock.ts";
+import { TestDisk } from "../../raft/tables/support.ts";
+import { saga } from "../../../src/store/client/jobs/saga.ts";
+import { defineMachine, table } from "../../../src/store/protocol/machines.ts";
+
+const IDS = ["n1", "n2", "n3"];
+
+const dated = defineMachine("dated", {
+  tables: { dates: table<Date>() },
+  commands: {
+    take: (_, at: Date) => at.getTime(),
+    write: ({ dates }) => dates.set("key", new Date(0)),
+    give: () => new Date(0),
+    fail() {
+      throw Object.assign(new Error("its own"), { at: new Date(0) });
+    },
+  },
+  queries: { ask: (_, at: Date) => at.getTime(), tell: () => new Date(0) },
+});
+
+interface Member {
+  readonly node: RaftNode;
+  readonly store: KvStore;
+}
+
+type StartOptions = Partial<Pick<NodeOptions, "snapshot" | "join" | "address" | "members">>;
+
+/** A cluster of stores. Each member runs a build of its own. */
+class Builds {
+  readonly clock = new ManualClock();
+  /** Names of the members that receive no entries and no snapshots. */
+  readonly starved = new Set<string>();
+  readonly network = new MemoryNetwork({
+    clock: this.clock,
+    policy: ({ type }, _, to) =>
+      this.starved.has(to) && (type === "AppendEntries" || type === "SnapshotChunk") ? [] : [2],
+  });
+  readonly members = new Map<string, Member>();
+  /** The disks of the states. Without one, a state is in memory. */
+  readonly states = new Map<string, TestDisk>();
+  readonly client: KvClient;
+  readonly #logs = new Map<string, MemoryDisk>();
+  readonly #random = seededRandom(1);
+
+  constructor() {
+    const endpoints = IDS.map((id) => `${id}:1`);
+    const link = this.network.clientLink("client");
+    this.client = KvClient.connect({ endpoints, link, clock: this.clock, random: this.#random });
+  }
+
+  /** Starts all members with this build, and waits until they have a leader. */
+  static async start(
+    build: number,
+    options: { readonly isDurable?: boolean } = {},
+  ): Promise<Builds> {
+    const cluster = new Builds();
+    if (options.isDurable === true) for (const id of IDS) cluster.states.set(id, new TestDisk());
+    for (const id of IDS) await cluster.boot(id, build);
+    await cluster.settle(cluster.client.waitForLeader());
+    return cluster;
+  }
+
+  settle<Value>(call: Promise<Value>): Promise<Value> {
+    return this.clock.settle(call);
+  }
+
+  async boot(id: string, build: number, options: StartOptions = {}): Promise<Member> {
+    const { clock, states } = this;
+    const log = this.#logs.get(id) ?? new MemoryDisk();
+    this.#logs.set(id, log);
+    const state = states.get(id)?.store();
+    const tables: Tables = state === undefined ? memoryTables() : durableTables(state, clock);
+    const store = storeOfBuild(build, { clock, tables, machines: [dated] });
+    const starting = RaftNode.start({
+      id,
+      members: IDS.map((each) => ({ id: each, address: `${each}:1` })),
+      storage: memoryStorage(log),
+      transport: this.network.transport(`${id}:1`),
+      clock,
+      random: this.#random,
+      ...store,
+      ...options,
+    });
+    const node = (await this.settle(starting)) as RaftNode;
+    node.on("error", () => undefined);
+    this.members.set(id, { node, store });
+    return { node, store };
+  }
+
+  async stop(id: string): Promise<void> {
+    await this.settle(this.node(id).stop());
+    this.members.delete(id);
+  }
+
+  node(id: string): RaftNode {
+    const member = this.members.get(id);
+    if (member === undefined) throw new Error(`${id} does not run`);
+    return member.node;
+  }
+
+  get leader(): RaftNode | undefined {
+    const nodes = [...this.members.values()].map(({ node }) => node);
+    return nodes.find((node) => node.status().role === "leader");
+  }
+
+  /** The format version of each running member. */
+  get versions(): readonly number[] {
+    return [...this.members.values()].map(({ store }) => versionOf(store));
+  }
+
+  async untilVersion(version: number): Promise<void> {
+    await this.clock.until(() => this.versions.every((each) => each === version));
+  }
+
+  /** Waits until the member stops because of an error. */
+  async failureOf(id: string): Promise<RaftError | undefined> {
+    const node = this.node(id);
+    await this.clock.until(() => node.failure !== undefined);
+    await this.stop(id);
+    return node.failure;
+  }
+}
+
+/** Asks the store which version it would raise if all members supported every version. */
+function versionOf({ whileLeading }: KvStore): number {
+  const payload = whileLeading({ term: 1, time: 0, formatVersion: Infinity });
+  const plain = payload && decodeSessionCommand(payload);
+  const command = plain?.type === "plain" ? decodeCommand(plain.payload, 1) : undefined;
+  if (command?.type !== "format") throw new Error("the store returned another command");
+  return command.version - 1;
+}
+
+function entry(index: number, command: KvCommand): AppliedCommand {
+  return { index, term: 1, time: index, payload: encodeCommand(command) };
+}
+
+const REFUSAL = {
+  code: "RAFT_FORMAT_VERSION",
+  message: expect.stringContaining(
+    "the store has format version 2, and this version of quorate supports only 1: start",
+  ) as string,
+};
+
+test("store rules 160 to 163: before format version 2, each new call about lifetimes and jobs says why it is rejected", async () => {
+  const cluster = await Builds.start(1);
+  const { client } = cluster;
+  const queue = client.queue("queue");
+  const machine = defineMachine("machine", { commands: { run: () => undefined } });
+  const message: unknown = expect.stringContaining("needs a higher format version");
+  await cluster.settle(client.put("key", 1, { ttlMs: 3_600_000, keepTtl: false }));
+  void queue.work((job, tx) =>
+    job.data === "call" ? tx.use(machine).run() : tx.put("key", 2, { keepTtl: true }),
+  );
+
+  for (const call of [() => client.expire("key", 1), () => client.put("key", 2, { keepTtl: true })])
+    await expect(cluster.settle<unknown>(call())).rejects.toMatchObject({
+      code: "RAFT_FORMAT_VERSION",
+      outcome: "rejected",
+      message,
+    });
+  for (const data of ["call", "put"]) {
+    const { id } = await cluster.settle(queue.enqueue(data, { maxAttempts: 1 }));
+    await expect(cluster.settle(queue.result(id))).rejects.toMatchObject({ message });
+  }
+
+  const read = await cluster.settle(client.get("key"));
+  expect([read.value, read.expiresInMs]).toEqual([1, undefined]);
+});
+
+test("store rule 171: each call with a date is rejected before format version 2, and works afterwards", async () => {
+  const cluster = await Builds.start(1);
+  const { client } = cluster;
+  const [at, calls] = [new Date(0), client.use(dated)];
+  const all: (() => Promise<unknown>)[] = [
+    () => client.put("key", at),
+    () => client.put("key", { at }, { ttlMs: 60_000 }),
+    () => client.compareAndSet("key", { type: "value", value: at }, 1),
+    () => client.transaction((tx) => tx.enqueue("queue", [at])),
+    () => client.queue("queue").enqueue({ at }),
+    () => client.topic("topic").publish({ at }),
+    () => client.schedule("schedule", { everyMs: 1e9, queue: "queue", data: at }),
+    () => client.election("election", { value: at }).run(() => undefined),
+    () => calls.take(at),
+    () => calls.write(),
+    () => calls.give(),
+    () => calls.ask(at),
+    () => calls.tell(),
+  ];
+  const message: unknown = expect.stringContaining("needs a higher format version");
+  const refusal = { code: "RAFT_FORMAT_VERSION", outcome: "rejected", message };
+  // These puts would share a log entry with the first one.
+  const others = [
+    () => calls.fail().catch((error: Error) => error.message),
+    () => client.put("a", [1]),
+    () => client.put("b", ',"$bytes":null}'),
+  ];
+
+  const ends = await cluster.settle(Promise.allSettled([...all, ...others].map((call) => call())));
+
+  expect(ends).toMatchObject([
+    ...all.map(() => ({ reason: refusal })),
+    { value: "its own" },
+    { value: { status: "ok" } },
+    { value: { status: "ok" } },
+  ]);
+  expect((await cluster.settle(client.range())).entries).toMatchObject([
+    { key: "a" },
+    { key: "b" },
+  ]);
+  expect(await cluster.settle(client.listQueues())).toEqual([]);
+  for (const id of IDS) {
+    await cluster.stop(id);
+    await cluster.boot(id, 2);
+  }
+  await cluster.untilVersion(2);
+  for (const call of all) await cluster.settle(call());
+});
+
+test("store rule 171: before format version 2, a job or a step that returns a date is done, and says why it has no result", async () => {
+  const cluster = await Builds.start(1);
+  const [jobs, sagas] = [cluster.client.queue("jobs"), cluster.client.queue("sagas")];
+  void jobs.work(() => new Date(0));
+  void sagas.work(
+    saga([
+      { name: "first", run: () => new Date(0) },
+      {
+        name: "second",
+        run: (_, { results }) => expect(() => results["first"]).toThrow("higher format version"),
+      },
+    ]),
+  );
+
+  await cluster.settle(
+    Promise.all([jobs, sagas].map((queue) => queue.enqueue(1, { id: "a", maxAttempts: 1 }))),
+  );
+
+  const message: unknown = expect.stringContaining("needs a higher format version");
+  await expect(cluster.settle(jobs.result("a"))).rejects.toMatchObject({
+    code: "RAFT_NO_RESULT",
+    message,
+  });
+  expect(await cluster.settle(sagas.result("a"))).toBeUndefined();
+});
+
+test("the format version rises one step at a time, and other steps are invalid commands", async () => {
+  const machine = new KvMachine(memoryTables(), { formatVersion: 3 });
+  const raise = async (version: number): Promise<unknown> =>
+    (await machine.apply([entry(1, { type: "format", version })]))[0];
+  const invalid = { status: "invalid-command", previous: undefined };
+  expect(await raise(3)).toEqual(invalid);
+  expect(await raise(1)).toEqual(invalid);
+  expect(await raise(2)).toEqual({ status: "ok", previous: undefined });
+  expect(await raise(2)).toEqual(invalid);
+  expect(machine.commandDue({ time: 0, formatVersion: 3 })).toEqual({ type: "format", version: 3 });
+  expect(machine.commandDue({ time: 0, formatVersion: 2 })).toBeUndefined();
+  expect(machine.commandDue({ time: 0, formatVersion: undefined })).toBeUndefined();
+});
+
+test("a build refuses the command that raises the format version above its own, and a snapshot of such a store", async () => {
+  const newer = new KvMachine(memoryTables(), { formatVersion: 2 });
+  const older = new KvMachine(memoryTables(), { formatVersion: 1 });
+  const raise = entry(2, { type: "format", version: 2 });
+  await newer.apply([entry(1, { type: "put", key: "k", value: "new" }), raise]);
+  await older.apply([entry(1, { type: "put", key: "k", value: "old" })]);
+
+  expect(() => older.apply([raise])).toThrow(expect.objectContaining(REFUSAL));
+  await expect(older.restore(newer.snapshot())).rejects.toMatchObject(REFUSAL);
+  expect(await older.query({ type: "get", key: "k" })).toMatchObject({ found: { value: "old" } });
+});
+
+test("a cluster raises its format version when its last member has the new build, while a client writes", async () => {
+  const cluster = await Builds.start(1);
+  const stop = new AbortController();
+  const write = async (): Promise<number> => {
+    let count = 0;
+    for (; !stop.signal.aborted; count += 1) {
+      await cluster.client.increment("n");
+      await new Promise<void>((resolve) => cluster.clock.setTimer(50, resolve));
+    }
+    return count;
+  };
+  const writing = write();
+  for (const [at, id] of IDS.entries()) {
+    await cluster.stop(id);
+    await cluster.clock.advance(1000);
+    await cluster.boot(id, 2);
+    await cluster.settle(cluster.node(id).ready());
+    if (at === IDS.length - 1) break;
+    await cluster.clock.advance(5000);
+    expect(cluster.versions).toEqual([1, 1, 1]);
+  }
+  await cluster.untilVersion(2);
+  stop.abort();
+  const count = await cluster.settle(writing);
+  expect(count).toBeGreaterThan(100);
+  expect((await cluster.settle(cluster.client.get("n"))).value).toBe(count);
+});
+
+test("store rule 7: an idle cluster writes nothing, before and after its format version was raised", async () => {
+  const old = await Builds.start(1);
+  const first = old.leader?.status().lastIndex;
+  await old.clock.advance(60_000);
+  expect(old.leader?.status().lastIndex).toBe(first);
+
+  const cluster = await Builds.start(2);
+  await cluster.untilVersion(2);
+  const { leader } = cluster;
+  const before = leader?.status().lastIndex ?? 0;
+  await cluster.settle(leader?.transferLeadership() ?? Promise.resolve());
+  await cluster.clock.advance(60_000);
+  // The new leader has only appended its no-op entry.
+  expect(cluster.leader?.status().lastIndex).toBe(before + 1);
+  expect(cluster.leader?.id).not.toBe(leader?.id);
+});
+
+test("the format version rises once if the leader crashes right after it has proposed that", async () => {
+  const cluster = await Builds.start(1);
+  for (const id of ["n1", "n2"]) {
+    await cluster.stop(id);
+    await cluster.boot(id, 2);
+  }
+  await cluster.clock.until(() => cluster.leader !== undefined);
+  await cluster.stop("n3");
+  await cluster.clock.until(() => cluster.leader !== undefined);
+  await cluster.clock.advance(1000);
+  const { leader } = cluster;
+  if (leader === undefined) throw new Error("there is no leader");
+  const { lastIndex } = leader.status();
+  await cluster.boot("n3", 2);
+  await cluster.clock.until(() => leader.status().lastIndex > lastIndex);
+  cluster.network.crash(leader.id);
+  await cluster.stop(leader.id);
+  await cluster.clock.until(() => cluster.leader !== undefined);
+  await cluster.boot(leader.id, 2);
+  await cluster.untilVersion(2);
+  await cluster.clock.advance(1000);
+  expect(cluster.versions).toEqual([2, 2, 2]);
+});
+
+test("a cluster whose members all have the new build does not add a member of an old build", async () => {
+  const cluster = await Builds.start(2);
+  await cluster.boot("n4", 1, { members: undefined, join: ["n1:1"], address: "n4:1" });
+  const changed = cluster.client.changeMembers({ add: [{ id: "n4", address: "n4:1" }] });
+  await expect(cluster.settle(changed)).rejects.toMatchObject({
+    code: "RAFT_CHANGE_UNSAFE",
+    message: expect.stringContaining(
+      "n4 at n4:1 runs an older version of the program than all members (format 1, not 2)",
+    ) as string,
+  });
+  expect(cluster.node("n4").failure).toBeUndefined();
+});
+
+test.each([
+  ["the log", {}],
+  ["a snapshot", { snapshot: { everyEntries: 5, keepEntries: 1 } }],
+])(
+  "a new member that returns to an old build and receives the new format version in %s stops, and works with the new build",
+  async (_, options) => {
+    const cluster = new Builds();
+    for (const id of IDS) await cluster.boot(id, 2, options);
+    await cluster.untilVersion(2);
+    for (let n = 1; n <= 20; n += 1) await cluster.settle(cluster.client.increment("n"));
+
+    const isCompacted = (cluster.leader?.status().firstIndex ?? 0) > 1;
+    expect(isCompacted).toBe("snapshot" in options);
+
+    const joining = { members: undefined, join: ["n1:1"], address: "n4:1" };
+    await cluster.boot("n4", 2, joining);
+    cluster.starved.add("n4");
+    const changed = cluster.client.changeMembers(
+      { add: [{ id: "n4", address: "n4:1" }] },
+      { timeoutMs: 60_000 },
+    );
+    changed.catch(() => undefined);
+    await cluster.clock.until(() => cluster.leader?.status().members.length === 4);
+    await cluster.stop("n4");
+    await cluster.boot("n4", 1, joining);
+    cluster.starved.clear();
+    expect(await cluster.failureOf("n4")).toMatchObject(REFUSAL);
+    await cluster.boot("n4", 2, joining);
+    expect((await cluster.settle(changed)).members).toHaveLength(4);
+    await cluster.settle(cluster.node("n4").ready());
+    expect(cluster.versions).toEqual([2, 2, 2, 2]);
+  },
+);
+
+test("a member that returns to an old build just after the format version was raised does not start, and keeps its data", async () => {
+  const cluster = await Builds.start(2, { isDurable: true });
+  await cluster.settle(cluster.client.put("k", "v"));
+  await cluster.untilVersion(2);
+  const contentOf = (id: string) => [
+    ...(cluster.states.get(id)?.records.pages({ start: "", end: "~", reverse: false }) ?? []),
+  ];
+
+  await cluster.stop("n2");
+  const before = contentOf("n2");
+  await expect(cluster.boot("n2", 1)).rejects.toMatchObject(REFUSAL);
+  expect(contentOf("n2")).toEqual(before);
+
+  await cluster.boot("n2", 2);
+  await cluster.settle(cluster.node("n2").ready());
+  expect(cluster.versions).toEqual([2, 2, 2]);
+});
+
+test("a failed attempt costs two log entries in format version 1, where its stack is an unknown command", async () => {
+  const cluster = await Builds.start(1);
+  const queue = cluster.client.queue("q");
+  const stop = new AbortController();
+  const working = queue.work(() => Promise.reject(new Error("no")), { signal: stop.signal });
+  await cluster.clock.advance(1000);
+  await cluster.settle(queue.enqueue(null, { maxAttempts: 1 }));
+  const before = cluster.leader?.status().lastIndex ?? 0;
+
+  await cluster.clock.advance(3000);
+
+  expect((cluster.leader?.status().lastIndex ?? Infinity) - before).toBeLessThanOrEqual(2);
+  expect(await cluster.settle(queue.status())).toMatchObject({ dead: 1 });
+  stop.abort();
+  await cluster.settle(working);
+});

@@ -1,0 +1,94 @@
+/** Tests which details of an error reach the caller of a command or a query. */
+
+import * as v from "valibot";
+import { expect, test } from "vitest";
+import { z } from "zod";
+import { z as z3 } from "zod/v3";
+import { defineMachine } from "../../../../src/index.ts";
+import { testCluster } from "../../../../src/store/testing/index.ts";
+
+/** Returns the errors of the caller for a command and for a query that call `fail`. */
+async function errorsOf(fail: () => unknown): Promise<Error[]> {
+  const run = (): void => void fail();
+  const machine = defineMachine("m", {
+    commands: { command: run },
+    queries: { query: async () => run() },
+  });
+  await using db = await testCluster({ machines: [machine] });
+  const { command, query } = db.use(machine);
+  return [
+    await command().catch((error) => error),
+    await query().catch((error) => error),
+  ] as Error[];
+}
+
+function throwing(fields: object): () => never {
+  return () => {
+    throw Object.assign(new Error("failed"), fields);
+  };
+}
+
+const path = ["user", "age"];
+const data = { user: { age: "7" } };
+
+test.each<[string, () => unknown, object]>([
+  ["ZodError", () => z.object({ user: z.object({ age: z.number() }) }).parse(data), { path }],
+  ["ZodError", () => z3.object({ user: z3.object({ age: z3.number() }) }).parse(data), { path }],
+  ["ZodError", () => z.bigint().min(5n).parse(1n), { code: "too_small" }],
+  ["ValiError", () => v.parse(v.pipe(v.string(), v.email()), "a"), { type: "email" }],
+])("store rule 173: a %s arrives with its issues: %#", async (name, fail, issue) => {
+  for (const error of await errorsOf(fail)) expect(error).toMatchObject({ name, issues: [issue] });
+});
+
+test("store rule 173: causes and the errors of an AggregateError arrive as errors, and other objects stay objects", async () => {
+  const root = Object.assign(new TypeError("root"), { code: "E_ROOT", at: new Date(5) });
+  const lookalike = { name: "email", message: "is missing" };
+
+  const all = await errorsOf(() => {
+    throw new AggregateError([new Error("middle", { cause: root }), lookalike], "top", {
+      cause: "a text",
+    });
+  });
+
+  for (const error of all as AggregateError[]) {
+    const [middle, other] = error.errors as [Error, object];
+    expect([error.name, error.cause, middle.message]).toEqual([
+      "AggregateError",
+      "a text",
+      "middle",
+    ]);
+    expect(middle.cause).toBeInstanceOf(Error);
+    expect(middle.cause).toMatchObject({ name: "TypeError", code: "E_ROOT", at: new Date(5) });
+    expect(other).toStrictEqual(lookalike);
+  }
+});
+
+test("store rule 173: an unfit value is left out, and the rest of its field arrives", async () => {
+  const details: Record<string, unknown> = {
+    id: 7,
+    big: 1n,
+    map: new Map(),
+    list: [1, undefined, NaN, () => 1, 2],
+    get broken() {
+      throw new Error("a getter");
+    },
+  };
+  details["self"] = details;
+
+  for (const error of await errorsOf(throwing({ details })))
+    expect(Reflect.get(error, "details")).toEqual({ id: 7, list: [1, null, null, null, 2] });
+});
+
+test("store rule 173: large, deep and repeated fields are cut to 16 KiB, and small ones remain", async () => {
+  let [doubled, cause]: unknown[] = [0, undefined];
+  for (let level = 0; level < 1000; level += 1)
+    [doubled, cause] = [[doubled, doubled], new Error("deep", { cause })];
+  const issues = Array.from({ length: 10_000 }, (_, at) => ({ path: [at], message: "is wrong" }));
+  const fields = { text: "x".repeat(1e6), doubled, cause, issues, code: "E_OWN" };
+
+  for (const error of await errorsOf(throwing(fields))) {
+    expect(error).toMatchObject({ code: "E_OWN", cause: { cause: { message: "deep" } } });
+    expect((Reflect.get(error, "issues") as unknown[]).slice(0, 20)).toEqual(issues.slice(0, 20));
+    expect(JSON.stringify(error).length).toBeLessThan(16_500);
+  }
+});

@@ -1,0 +1,437 @@
+import * as fc from "fast-check";
+import { expect, test } from "vitest";
+import type { NaiveJob } from "../../../../sim/simulator/store/naive-jobs.ts";
+import { StoreModel } from "../../../../sim/simulator/store/store-model.ts";
+import type { KvCommand } from "../../../../src/store/protocol/commands.ts";
+import { PRIORITIES } from "../../../../src/store/protocol/job-operations.ts";
+import { DEFAULT_SETTINGS } from "../../../../src/store/protocol/jobs.ts";
+import type { JobOperation } from "../../../../src/store/protocol/job-operations.ts";
+import type { JobEnd, JobStatus, WorkerId } from "../../../../src/store/protocol/jobs.ts";
+import { QueueStore } from "../../support/queue-store.ts";
+
+const QUEUES = ["q", "q", "q", "r"];
+/** An operation that is always refused, because this key has a text. */
+const REFUSED = { type: "increment", key: "text", by: 1 } as const;
+
+const of = <Type extends string>(type: Type): fc.Arbitrary<Type> => fc.constant(type);
+const option = <Value>(arbitrary: fc.Arbitrary<Value>): fc.Arbitrary<Value | undefined> =>
+  fc.option(arbitrary, { nil: undefined });
+const queue = fc.constantFrom(...QUEUES);
+const id = fc.constantFrom("a", "b", "c", "d", "e", "f", "g", "h");
+const at = fc.nat(3);
+const data = fc.constantFrom("1", "2");
+const enqueue = fc.record({
+  type: of("enqueue"),
+  queue,
+  id,
+  data,
+  key: fc.constantFrom(undefined, undefined, "k", "l"),
+  group: fc.constantFrom(undefined, "g", "h"),
+  priority: fc.constantFrom("high", "normal", "normal", "low"),
+  delayMs: fc.constantFrom(undefined, undefined, undefined, 0, 1, 500, 3_000),
+  limits: fc.constantFrom(
+    undefined,
+    undefined,
+    { maxAttempts: 1 },
+    { baseMs: 70_000 },
+    { maxMs: 2 },
+  ),
+});
+const publish = fc.record({ type: of("publish"), topic: of("t"), id, data });
+const operations = fc.array(
+  fc.oneof({ weight: 4, arbitrary: enqueue }, publish, fc.constant(REFUSED)),
+  {
+    maxLength: 4,
+  },
+);
+const reason = fc.constantFrom("x", "y");
+const end = fc.oneof(
+  { weight: 6, arbitrary: fc.record({ type: of("done"), operations, result: option(data) }) },
+  { weight: 8, arbitrary: fc.record({ type: of("failed"), reason }) },
+  { weight: 2, arbitrary: fc.record({ type: of("dead"), reason, isFinal: fc.boolean() }) },
+  { weight: 2, arbitrary: fc.record({ type: fc.constantFrom("undone", "returned") }) },
+  { weight: 2, arbitrary: fc.record({ type: of("postponed"), delayMs: fc.constantFrom(0, 700) }) },
+);
+const action = fc.oneof(
+  { weight: 12, arbitrary: enqueue },
+  { weight: 1, arbitrary: publish },
+  {
+    weight: 3,
+    arbitrary: fc.record({
+      type: of("enqueue"),
+      queue,
+      id,
+      data,
+      key: option(of("k")),
+      at: fc.constantFrom(1, 2, 9),
+    }),
+  },
+  {
+    weight: 3,
+    arbitrary: fc.record({ type: of("clock"), time: fc.nat(5), steps: fc.constant(undefined) }),
+  },
+  { weight: 2, arbitrary: fc.record({ type: of("transaction"), operations }) },
+  // Many jobs with ids of their own.
+  {
+    weight: 2,
+    arbitrary: fc.record({ type: of("burst"), queue, count: fc.integer({ min: 5, max: 20 }) }),
+  },
+  {
+    weight: 3,
+    arbitrary: fc.record({
+      type: of("work"),
+      at,
+      queue,
+      concurrency: fc.constantFrom<0 | 1 | 3 | 20>(0, 1, 3, 20),
+    }),
+  },
+  { weight: 1, arbitrary: fc.record({ type: of("leave"), at }) },
+  { weight: 1, arbitrary: fc.record({ type: of("format"), version: fc.constant<number>(2) }) },
+  { weight: 2, arbitrary: fc.record({ type: of("attendance"), at, awayAfter: option(fc.nat(3)) }) },
+  {
+    weight: 16,
+    arbitrary: fc.record({
+      type: of("finish"),
+      at,
+      // Each end has the position of a running job.
+      ends: fc.array(fc.tuple(fc.nat(6), end), { minLength: 1, maxLength: 4 }),
+    }),
+  },
+  { weight: 2, arbitrary: fc.record({ type: of("record"), at, back: fc.nat(4) }) },
+  {
+    weight: 1,
+    arbitrary: fc.record({
+      type: of("redrive"),
+      queue,
+      id: option(id),
+      after: option(fc.nat(2)),
+      until: option(fc.nat(6)),
+    }),
+  },
+  {
+    weight: 2,
+    arbitrary: fc.record({ type: of("reschedule"), queue, id, delayMs: fc.constantFrom(0, 500) }),
+  },
+  { weight: 1, arbitrary: fc.record({ type: of("remove-queue"), queue }) },
+  {
+    weight: 1,
+    arbitrary: fc.record({
+      type: of("empty-queue"),
+      queue,
+      withBegun: fc.boolean(),
+      after: option(id),
+      until: option(id),
+    }),
+  },
+  { weight: 1, arbitrary: fc.record({ type: of("delete-job"), queue, id }) },
+  { weight: 2, arbitrary: fc.record({ type: of("cancel-job"), queue, id }) },
+  {
+    weight: 1,
+    arbitrary: fc.record({
+      type: of("delete-dead-letters"),
+      queue,
+      withProgress: fc.boolean(),
+      after: fc.constantFrom(0, 0, 1, 4),
+      until: fc.constantFrom(undefined, undefined, 0, 2, 6),
+    }),
+  },
+  { weight: 1, arbitrary: fc.record({ type: of("pause-queue"), queue, isPaused: fc.boolean() }) },
+  {
+    weight: 3,
+    arbitrary: fc.record({
+      type: of("configure-queue"),
+      queue,
+      maxAttempts: fc.integer({ min: 1, max: 3 }),
+      baseMs: fc.constantFrom(1, 1_000),
+      maxMs: fc.constantFrom(undefined, null, 1, 1_500, 60_000),
+      maxRunning: fc.constantFrom(1, 3, 12, 100),
+      rateLimit: fc.oneof(
+        fc.constantFrom(undefined, null),
+        fc.record({ max: fc.constantFrom(1, 5), perMs: fc.constantFrom(45, 1_000, 60_000) }),
+      ),
+      keepJobs: fc.constantFrom(0, 2, 1_000),
+      keepBytes: fc.constantFrom(5, 1_000),
+      keepMs: fc.constantFrom(1, 60_000, 100_000),
+      timeoutMs: fc.constant(undefined),
+    }),
+  },
+  {
+    weight: 3,
+    arbitrary: fc.record({
+      type: of("configure-capacity"),
+      queue,
+      maxWaiting: fc.constantFrom(undefined, null, null, 6),
+      maxDeadLetters: fc.constantFrom(undefined, null, 1, 1, 2),
+      maxTotalDeadLetters: fc.constantFrom(undefined, null, 3),
+    }),
+  },
+  {
+    weight: 1,
+    arbitrary: fc.record({
+      type: of("subscribe"),
+      topic: of("t"),
+      queue,
+      isSubscribed: fc.boolean(),
+    }),
+  },
+  {
+    weight: 1,
+    arbitrary: fc.record({
+      type: of("grant-lease"),
+      ttlMs: fc.constantFrom(2_000, 10_000, 100_000),
+    }),
+  },
+  { weight: 1, arbitrary: fc.record({ type: of("end-lease"), at }) },
+  // All processes die, and two new ones have a worker for each queue.
+  { weight: 4, arbitrary: fc.record({ type: of("restart") }) },
+  {
+    weight: 6,
+    arbitrary: fc.record({
+      type: of("pass"),
+      ms: fc.constantFrom(1, 50, 99, 500, 1_000, 3_000, 61_000),
+    }),
+  },
+);
+const history = fc.array(action, { maxLength: 60, size: "max" });
+type Action = typeof action extends fc.Arbitrary<infer Each> ? Each : never;
+
+/** A value of the store, and the properties that it must have. */
+type Compared = readonly [actual: unknown, expected: object];
+
+/** The store and the model. */
+class Run {
+  readonly actual: QueueStore = new QueueStore();
+  readonly model: StoreModel = new StoreModel();
+  /** All workers so far. */
+  readonly workers: WorkerId[] = [];
+  #bursts = 0;
+  /** Number of running jobs in each queue after the last command. */
+  readonly #running = new Map<string, number>();
+
+  /** Registers three workers with this concurrency. */
+  async start(concurrency: 1 | 3 | 20): Promise<void> {
+    await this.#apply({ type: "put", key: "text", value: "" });
+    for (let lease = 0; lease < 3; lease += 1) {
+      await this.step({ type: "grant-lease", ttlMs: 10_000 });
+      await this.step({ type: "work", at: 3, queue: "q", concurrency });
+    }
+  }
+
+  /** Executes a step on both. Returns what must be equal. */
+  async step(step: Action): Promise<readonly Compared[]> {
+    if (step.type === "restart") return this.#restart();
+    if (step.type === "pass") this.actual.store.time += step.ms;
+    return [await this.#apply(this.#commandOf(step)), ...(await this.#compareState())];
+  }
+
+  async #restart(): Promise<readonly Compared[]> {
+    for (const { id: lease } of this.model.locks.leases.slice())
+      await this.#apply({ type: "end-lease", lease });
+    for (const [position, name] of ["q", "r", "r", "q"].entries()) {
+      if (position % 2 === 0)
+        await this.#apply(this.#commandOf({ type: "grant-lease", ttlMs: 100_000 }));
+      await this.#apply(this.#work({ type: "work", at: 3, queue: name, concurrency: 3 }));
+    }
+    return this.step({ type: "pass", ms: 3_000 });
+  }
+
+  async #apply(command: KvCommand): Promise<Compared> {
+    const { store } = this.actual;
+    const isKnown = command.type !== "configure-capacity" || this.model.formatVersion > 1;
+    const expected = this.model.apply(isKnown ? command : undefined, {
+      index: store.index + 1,
+      time: store.time,
+    });
+    return [await store.apply(command), expected];
+  }
+
+  #commandOf(step: Exclude<Action, { type: "restart" }>): KvCommand {
+    switch (step.type) {
+      case "burst":
+        return { type: "transaction", when: [], then: this.#burst(step), else: [] };
+      case "transaction":
+        return { type: "transaction", when: [], then: step.operations, else: [] };
+      case "work":
+        return this.#work(step);
+      case "attendance":
+        return {
+          type: step.type,
+          workers: [{ ...this.#workerAt(step.at), awayAfter: step.awayAfter }],
+        };
+      case "leave":
+        return { type: "leave", ...this.#workerAt(step.at) };
+      case "finish":
+        return this.#finish(step);
+      case "record": {
+        const worker = this.#workerAt(step.at);
+        const claims = this.model.jobs.worker(worker)?.claims ?? 1;
+        const claim = Math.max(1, claims - step.back);
+        return { type: "record", ...worker, claim, progress: "p", step: `s${step.back % 2}` };
+      }
+      case "grant-lease":
+        return { ...step, host: "host", process: 1, wallTime: 0 };
+      case "end-lease":
+        return { type: "end-lease", lease: this.model.locks.leases.at(-1 - step.at)?.id ?? 1 };
+      case "pass":
+        return { type: "tick" };
+      default:
+        return step;
+    }
+  }
+
+  #burst({ queue: name, count }: Extract<Action, { type: "burst" }>): readonly JobOperation[] {
+    this.#bursts += 1;
+    return Array.from({ length: count }, (_, job) => {
+      const priority = PRIORITIES[(job + count) % 3];
+      const key = job % 4 === 0 ? "k" : undefined;
+      return {
+        type: "enqueue",
+        queue: name,
+        id: `${this.#bursts}/${job}`,
+        data: "3",
+        priority,
+        key,
+        group: [undefined, "g", "h", "i", "g"][(job * count) % 5],
+      };
+    });
+  }
+
+  #work(step: Extract<Action, { type: "work" }>): KvCommand {
+    const known = this.workers.at(-1 - step.at);
+    const lease = this.model.locks.leases.at(-1)?.id ?? 1;
+    const isNew = step.at === 3 || known === undefined;
+    const worker = isNew ? { lease, request: this.workers.length + 1 } : known;
+    if (isNew) this.workers.push(worker);
+    return { type: "work", ...worker, queue: step.queue, concurrency: step.concurrency };
+  }
+
+  #finish(step: Extract<Action, { type: "finish" }>): KvCommand {
+    const worker = this.#workerAt(step.at);
+    const { jobs } = this.model;
+    const claimed = jobs.jobsOf(jobs.worker(worker));
+    const ends = step.ends.map(([position, what]): JobEnd => {
+      return { claim: claimed[position]?.claim ?? position + 1, ...what };
+    });
+    return { type: "finish", ...worker, ends };
+  }
+
+  #workerAt(position: number): WorkerId {
+    return this.workers.at(-1 - position) ?? { lease: 1, request: 1 };
+  }
+
+  /** Checks the jobs of the store without the model. */
+  #limitsOf(name: string, jobs: readonly JobStatus[], maxRunning: number = Infinity): Compared {
+    const running = jobs.filter(({ state }) => state === "running");
+    const keys = running.flatMap(({ key }) => key ?? []);
+    const before = this.#running.get(name) ?? 0;
+    this.#running.set(name, running.length);
+    // A lower limit ends no job.
+    const isWithinLimit = running.length <= Math.max(before, maxRunning);
+    return [
+      { keys: new Set(keys).size, isWithinLimit },
+      { keys: keys.length, isWithinLimit: true },
+    ];
+  }
+
+  async #compareState(): Promise<readonly Compared[]> {
+    const { actual } = this;
+    const model = this.model.jobs;
+    const compared: Compared[] = [];
+    for (const name of ["q", "r"]) {
+      const jobs = model.jobs.filter((job) => job.queue === name && job.state !== "dead");
+      const byId = jobs.toSorted((left, right) => (left.id < right.id ? -1 : 1)).map(statusOf);
+      const found = await actual.jobs(name);
+      const letters = model.letters(name);
+      compared.push([found, byId], [await actual.dead(name), letters.map(letterOf)]);
+      const done = model.finished.jobs.filter((job) => job.queue === name && job.state === "done");
+      const kept = await actual.query({ type: "jobs", queue: name, state: "done", limit: 1_000 });
+      const shown = kept.jobs.map(({ failures, ...job }) => {
+        const reasons = failures?.map((each) => each.reason);
+        return { ...job, queue: name, failed: reasons && { reasons, stack: undefined } };
+      });
+      compared.push([shown, done.toReversed()]);
+      const known = model.queues.find((each) => each.name === name);
+      if (known === undefined) continue;
+      const { finished, undone, settings } = known;
+      const count = (state: string): number => byId.filter((each) => each.state === state).length;
+      const successors = jobs.filter(({ successor }) => successor !== undefined).length;
+      const counts = {
+        waiting: count("waiting") + successors,
+        delayed: count("delayed"),
+        running: count("running"),
+        dead: letters.length,
+        stoppedGroups: known.stopped.length,
+        finished,
+        undone,
+      };
+      compared.push([await actual.status(name), counts]);
+      compared.push(this.#limitsOf(name, found, settings.maxRunning));
+    }
+    for (const worker of this.workers) {
+      const expected = model.worker(worker) && model.jobsOf(model.worker(worker));
+      compared.push([{ jobs: await actual.claimed(worker) }, { jobs: expected?.map(claimedOf) }]);
+    }
+    return compared;
+  }
+}
+
+function letterOf({
+  id: name,
+  data: text,
+  reason: why,
+  attempt,
+  isUndoing,
+  isSuperseded,
+}: NaiveJob) {
+  return { id: name, data: text, reason: why, attempt, isUndoing, isSuperseded };
+}
+
+function claimedOf({ claim, id: name, key, attempt, progress, isUndoing, ...job }: NaiveJob) {
+  return { claim, id: name, data: job.data, key, attempt, progress, isUndoing };
+}
+
+function statusOf({ id: name, state, since, key, priority, attempt }: NaiveJob) {
+  const isWaiting = state === "ready" || state === "blocked";
+  return { id: name, state: isWaiting ? "waiting" : state, time: since, key, priority, attempt };
+}
+
+test("queues have the same jobs, claims and dead letters as arrays that are searched", async () => {
+  await fc.assert(
+    fc.asyncProperty(
+      fc.constantFrom<1 | 3 | 20>(1, 3, 20),
+      fc.constantFrom(1, 2, 2),
+      history,
+      async (concurrency, version, actions) => {
+        const run = new Run();
+        await run.step({ type: "format", version });
+        await run.start(concurrency);
+        for (const each of actions)
+          for (const [actual, expected] of await run.step(each))
+            expect(actual).toMatchObject(expected);
+      },
+    ),
+    { numRuns: 75 },
+  );
+});
+
+test("queues with suspects and a rate limit start the same jobs as those arrays", async () => {
+  const limits = { max: fc.constantFrom(1, 2), perMs: fc.constantFrom(45, 1_000, 30_000, 60_000) };
+  const later = action.filter(({ type }) => /^(pass|finish|burst|pause-queue)$/.test(type));
+  await fc.assert(
+    fc.asyncProperty(
+      fc.record(limits),
+      fc.array(later, { maxLength: 30, size: "max" }),
+      async (rateLimit, actions) => {
+        const run = new Run();
+        const [burst, restart] = [{ type: "burst", count: 5 }, { type: "restart" }] as const;
+        const settings = { ...DEFAULT_SETTINGS, type: "configure-queue", queue: "q", rateLimit };
+        const start = [{ type: "format", version: 2 }, { ...burst, queue: "q" }, restart, restart];
+        const wait = [{ ...burst, queue: "r" }, restart, settings, { ...burst, queue: "q" }];
+        for (const each of [...start, ...wait, ...actions] as Action[])
+          for (const [actual, expected] of await run.step(each))
+            expect(actual).toMatchObject(expected);
+      },
+    ),
+    { numRuns: 25 },
+  );
+});

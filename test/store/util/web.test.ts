@@ -1,0 +1,32 @@
+/** Tests the reading of bodies. */
+
+import { EventEmitter } from "node:events";
+import type { IncomingMessage } from "node:http";
+import { setImmediate } from "node:timers/promises";
+import { setFlagsFromString } from "node:v8";
+import { runInNewContext } from "node:vm";
+import { expect, test } from "vitest";
+import { systemClock } from "../../../src/raft/interfaces/clock.ts";
+import { readBody } from "../../../src/store/util/web.ts";
+
+test("a body that arrives byte by byte does not keep an object for each byte (http rule 11)", async () => {
+  setFlagsFromString("--expose-gc");
+  const collectGarbage = runInNewContext("gc") as () => void;
+  const request = Object.assign(new EventEmitter(), { headers: {} });
+  const body = readBody(request as IncomingMessage, systemClock);
+  const bytes = Array.from({ length: 10_000 }, (_, at) => at % 251);
+
+  const chunks = bytes.map((byte) => {
+    const chunk = Buffer.of(byte);
+    request.emit("data", chunk);
+    return new WeakRef(chunk);
+  });
+  // A weak reference keeps its target until the current task ends.
+  await setImmediate();
+  collectGarbage();
+  const kept = chunks.filter((chunk) => chunk.deref() !== undefined).length;
+  request.emit("end");
+
+  expect(await body).toEqual(Buffer.from(bytes));
+  expect(kept).toBeLessThan(1000);
+});

@@ -1,0 +1,235 @@
+/**
+ * Runs the files of `deploy` on real kubelets, with the commands of `docs/guides/kubernetes.md`, while a client writes and holds a lock.
+ *
+ *     npm run check:kubernetes                    sets up a cluster with cluster.sh, and removes it again
+ *     npm run check:kubernetes -- -t drain        runs one drill
+ *     BUILD=../old npm run check:kubernetes       takes 0.2.0 from a checkout that is built already
+ *
+ * If you interrupt it, the cluster keeps running: `cluster.sh down FOLDER` removes it, with the folder that the check has printed.
+ *
+ * With `KUBECONFIG`, it uses that cluster, which needs three nodes and a default storage class. It cordons nodes, so take a cluster for
+ * tests. `BUILD_IMAGE` must then be a command that builds the Dockerfile `$1` with the tag `$2`, and brings the image to the nodes:
+ *
+ *     BUILD_IMAGE='docker build --file "$1" --tag "$2" . && kind load docker-image "$2"'
+ */
+
+/* oxlint-disable vitest/expect-expect, vitest/no-standalone-expect, vitest/valid-title -- `drill` defines the tests. */
+
+import assert from "node:assert/strict";
+import { cpSync, mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
+import type { TestContext } from "vitest";
+import { earlierBuild } from "../acceptance/upgrade/earlier-build.ts";
+import { ROOT } from "../../support/example.ts";
+import { guide, Installation, NODE, SERVICE, shell } from "./installation.ts";
+import type { Client, Report, Shape } from "./installation.ts";
+
+const TIMEOUT_MS = 20 * 60_000;
+const MAX_PAUSE_MS = 1000;
+const ALL_READY =
+  "kubectl wait --for jsonpath={.status.readyReplicas}=3 statefulset quorate --timeout 3m";
+
+vi.setConfig({ testTimeout: TIMEOUT_MS, hookTimeout: TIMEOUT_MS });
+
+const hasCluster = Boolean(process.env["KUBECONFIG"]);
+let scratch = "";
+let installations: Installation[] = [];
+
+beforeAll(async () => {
+  scratch = mkdtempSync(join(tmpdir(), "quorate-test-"));
+  if (!hasCluster) {
+    process.stderr.write(`Setting up a cluster in ${join(scratch, "cluster")}\n`);
+    const script = `test/system/kubernetes/cluster.sh up "$1" >&2; source "$1/env"; printenv PATH KUBECONFIG KUBECACHEDIR BUILD_IMAGE`;
+    const values = (await shell(script, ROOT, join(scratch, "cluster"))).split("\n");
+    for (const name of ["PATH", "KUBECONFIG", "KUBECACHEDIR", "BUILD_IMAGE"])
+      vi.stubEnv(name, values.shift());
+  }
+  await buildImages(ROOT, ({ image }) => image);
+  installations = [NODE, SERVICE].map((shape) => new Installation(shape, scratch));
+  await Promise.all(installations.map((each) => each.install()));
+});
+
+afterAll(async () => {
+  if (hasCluster) await Promise.all(installations.map((each) => each.remove()));
+  else await shell('test/system/kubernetes/cluster.sh down "$1"', ROOT, join(scratch, "cluster"));
+  rmSync(scratch, { recursive: true });
+});
+
+/** Packs a checkout, and builds the images of both shapes from this package. */
+async function buildImages(checkout: string, tagOf: (shape: Shape) => string): Promise<void> {
+  const build = process.env["BUILD_IMAGE"];
+  assert(build, "KUBECONFIG is set, so set BUILD_IMAGE, too: see the top of this file");
+  const context = mkdtempSync(join(scratch, "image-"));
+  await shell('npm pack --silent --ignore-scripts --pack-destination "$1"', checkout, context);
+  cpSync(join(ROOT, "deploy/service/server.mjs"), join(context, "server.mjs"));
+  for (const shape of [NODE, SERVICE])
+    await shell(build, context, join(ROOT, shape.folder, "Dockerfile"), tagOf(shape));
+}
+
+/** Defines a test for each shape. The two run at the same time, because they mostly wait. */
+function drill(
+  name: string,
+  body: (pods: Installation, context: TestContext) => Promise<void>,
+): void {
+  describe(name, () => {
+    for (const shape of [NODE, SERVICE])
+      test.concurrent(shape.title, (context) => {
+        const pods = installations.find((each) => each.shape === shape) as Installation;
+        return body(pods, context);
+      });
+  });
+}
+
+/** Runs `steps` while a client writes and holds a lock. Then checks that all members are ready and equal, and returns the client's report. */
+async function withClient(
+  pods: Installation,
+  context: TestContext,
+  steps: (client: Client) => Promise<unknown>,
+): Promise<Report> {
+  const client = pods.client();
+  context.onTestFinished(async ({ task }) => {
+    if (task.result?.state === "fail") process.stderr.write(`${await pods.describe()}\n`);
+  });
+  try {
+    await client.report();
+    await steps(client);
+    await pods.run(ALL_READY);
+    const { voters } = await pods.members();
+    expect(voters).toEqual([0, 1, 2].map((at) => `${pods.shape.name}-${at}`));
+    const verified = await pods.run("kubectl exec client -- quorate verify");
+    expect(verified.match(/ equal$/gm)).toHaveLength(3);
+    const report = await client.report();
+    await context.annotate(`the longest pause was ${report.longestPauseMs} ms: ${report.pause}`);
+    return report;
+  } finally {
+    await client.end();
+  }
+}
+
+/** Also checks that no write has failed, was lost or was repeated, and that the client still has its lock. */
+async function undisturbed(...args: Parameters<typeof withClient>): Promise<Report> {
+  const report = await withClient(...args);
+  expect(report).toMatchObject({ jumps: [], errors: [], holdsLock: true });
+  return report;
+}
+
+drill("the first start forms a cluster without a restart of a container", async (pods, context) => {
+  await undisturbed(pods, context, () => pods.run(...guide("quorate token")));
+  const restarts = "kubectl get pods --selector app=quorate --output jsonpath={..restartCount}";
+  expect(await pods.run(restarts)).toBe("0 0 0");
+});
+
+drill("five rolling updates pause writes for at most a second", async (pods, context) => {
+  const { longestPauseMs } = await undisturbed(pods, context, async () => {
+    for (let round = 0; round < 5; round += 1) {
+      await pods.run(
+        "kubectl rollout restart statefulset quorate",
+        "kubectl rollout status statefulset quorate",
+      );
+    }
+  });
+  expect(longestPauseMs).toBeLessThanOrEqual(MAX_PAUSE_MS);
+});
+
+drill("a deleted pod hands over its leadership, and comes back", async (pods, context) => {
+  await undisturbed(pods, context, async () => {
+    const { leader } = await pods.members();
+    // The first line shows that the log is being followed.
+    const log = await pods.run(
+      `kubectl logs --follow ${leader} | { read; kubectl delete pod ${leader} >&2; cat; }`,
+    );
+    expect(log).toMatch(
+      / leader in term \d+\n[^]* follower in term \d+\n(.* follows .*\n)?.* stopped$/,
+    );
+  });
+});
+
+drill("a lost volume is replaced", async (pods, context) => {
+  await undisturbed(pods, context, async () => {
+    const output = await pods.run(...guide("# replace a lost disk"));
+    expect(output).toContain("is a member again, with its new disk");
+  });
+});
+
+drill("the cluster grows to five members, and shrinks to three", async (pods, context) => {
+  await undisturbed(pods, context, async () => {
+    await pods.run(...guide("# grow"), ALL_READY.replace("=3", "=5"));
+    expect((await pods.members()).voters).toHaveLength(5);
+    await pods.run(...guide("# shrink"));
+  });
+});
+
+drill("a drain evicts the leader, and a second drain has to wait", async (pods, context) => {
+  await undisturbed(pods, context, async (client) => {
+    const { leader, voters } = await pods.members();
+    const nodeOf = (pod = ""): Promise<string> =>
+      pods.run(`kubectl get pod ${pod} --output jsonpath={.spec.nodeName}`);
+    const first = await nodeOf(leader);
+    const second = await nodeOf(voters.find((id) => id !== leader));
+    // The selector spares the pod of the client.
+    const drain = "kubectl drain --pod-selector app=quorate --delete-emptydir-data";
+    try {
+      await pods.run(`${drain} ${first} --timeout 1m`);
+      await expect(pods.run(`${drain} ${second} --timeout 3s`)).rejects.toThrow(
+        "disruption budget",
+      );
+      await client.report();
+    } finally {
+      await pods.run(`kubectl uncordon ${first} ${second}`);
+    }
+  });
+});
+
+drill("the CronJob writes a backup", async (pods, context) => {
+  await undisturbed(pods, context, async () => {
+    const log = await pods.run(
+      "kubectl apply --filename deploy/kubernetes-backup.yaml",
+      "kubectl create job now --from cronjob/quorate-backup",
+      "kubectl wait --for condition=Complete job now --timeout 2m",
+      "kubectl logs job/now",
+    );
+    expect(log).toMatch(/\/backups\/\S+\.backup/);
+  });
+});
+
+drill("a restored backup has all writes from before the backup", async (pods, context) => {
+  let acknowledged = 0;
+  const report = await withClient(pods, context, async (client) => {
+    acknowledged = (await client.report()).count;
+    await pods.run(...guide("# back up"));
+    await client.report();
+    const steps = guide("quorate recover").flatMap((command) =>
+      command.includes("quorate recover") ? guide("quorate restore") : command,
+    );
+    await pods.run(...steps);
+  });
+  // The client goes on by itself. Its counter goes back once, to the value in the backup, and its lock is lost.
+  const [jump, ...others] = report.jumps.filter(({ name }) => name === "client");
+  expect(jump?.to).toBeGreaterThan(acknowledged);
+  expect(jump?.to).toBeLessThan(jump?.from ?? 0);
+  expect({ others, holdsLock: report.holdsLock }).toEqual({ others: [], holdsLock: false });
+});
+
+describe("the pods run 0.2.0", () => {
+  beforeAll(async () => {
+    await Promise.all(installations.map((each) => each.remove()));
+    const [checkout, removeCheckout] = await earlierBuild();
+    try {
+      await buildImages(checkout, ({ name }) => `${name}:earlier`);
+    } finally {
+      await removeCheckout();
+    }
+    installations = installations.map(({ shape }) => new Installation(shape, scratch));
+    await Promise.all(installations.map((each) => each.install(`${each.shape.name}:earlier`)));
+  });
+
+  drill("an upgrade pauses writes for at most a second", async (pods, context) => {
+    const version = "kubectl exec quorate-0 -- quorate --version";
+    const before = await pods.run(version);
+    const report = await undisturbed(pods, context, () => pods.run(...guide("# upgrade")));
+    expect(await pods.run(version)).not.toBe(before);
+    expect(report.longestPauseMs).toBeLessThanOrEqual(MAX_PAUSE_MS);
+  });
+});

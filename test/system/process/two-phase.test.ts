@@ -1,0 +1,152 @@
+/** Tests of two-phase commit with real members, whose cluster is replaced in each documented way. The sources are fakes. */
+
+import { cpSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import { expect, onTestFinished, test } from "vitest";
+import { freeBasePort } from "../../../src/tools/cli/local-cluster/cluster.ts";
+import { connect, embed } from "../../../src/index.ts";
+import { createSecret, createToken } from "../../../src/raft/transport/tokens.ts";
+import { PATIENCE_MS, quorate, temporaryFolder } from "../../tools/cli/support.ts";
+import { FakeSource, Gate, refuse } from "../../store/support/fake-source.ts";
+import { loggerFor, order } from "../../store/two-phase/shop.ts";
+import { Machines } from "./machines.ts";
+import { listTwoPhase, twoPhase } from "../../../src/store/two-phase/index.ts";
+
+const PATIENT = { timeout: PATIENCE_MS, interval: 20 };
+
+async function succeed(...args: readonly string[]): Promise<void> {
+  expect(await quorate(...args)).toMatchObject({ code: 0 });
+}
+
+/** Each way saves the state in a path, and returns a function that turns it into the data of a new cluster. */
+const WAYS: Record<string, (machines: Machines, path: string) => Promise<() => Promise<void>>> = {
+  async restore(machines, path) {
+    const address = machines.address("n1");
+    await succeed("backup", path, "--endpoints", address);
+    return () =>
+      succeed("restore", path, "--id", "n1", "--address", address, "--data", machines.folder("n1"));
+  },
+  async "recover --copies"(machines, path) {
+    const folder = machines.folder("n1");
+    await machines.member("n1").frozen(() => cpSync(folder, path, { recursive: true }));
+    return () => {
+      cpSync(path, folder, { recursive: true });
+      return succeed("recover", `n1=${folder}`, "--copies");
+    };
+  },
+};
+
+test.each(Object.entries(WAYS))(
+  "two-phase rules 2 and 9: after %s, recovery finishes the decisions that are left, and only reports other changes",
+  { timeout: 120_000 },
+  async (_, save) => {
+    const machines = await Machines.cluster(["n1"], { killable: ["n1"] });
+    const warnings: string[] = [];
+    const logger = loggerFor(warnings);
+    const client = connect({ endpoints: [machines.address("n1")], timeoutMs: 100_000, logger });
+    onTestFinished(() => client.close());
+    const [a, b, gate] = [new FakeSource(), new FakeSource(), new Gate()];
+    const orders = twoPhase(client, "orders", { a, b });
+    b.before.commit = refuse;
+    await orders.run(order);
+    const undecided = orders.run((tx) => order(tx).then(gate.wait));
+    await expect.poll(() => gate.isReached, PATIENT).toBe(true);
+    const restore = await save(machines, join(await temporaryFolder(), "saved"));
+    const lost = await orders.run(order);
+    await machines.member("n1").kill();
+    rmSync(machines.folder("n1"), { recursive: true });
+    await restore();
+    await machines.start("n1", "n1");
+    await client.get("orders");
+
+    gate.open();
+    await expect(undecided).rejects.toMatchObject({ code: "RAFT_LOST", outcome: "rejected" });
+    b.before = {};
+    void orders.recover({ intervalMs: 20 });
+
+    await expect.poll(() => listTwoPhase(client), PATIENT).toEqual([]);
+    await expect.poll(() => warnings, PATIENT).toHaveLength(1);
+    expect(warnings[0]).toMatch(`source.commit("${lost.id}")`);
+    expect([a.rows.length, b.rows.length, ...b.changes.keys()]).toEqual([2, 1, lost.id]);
+    await orders.run(order);
+  },
+);
+
+test("two-phase rule 9: after recover, a decision that may never have been committed is only finished if no source has aborted it", async () => {
+  const machines = await Machines.cluster(["n1"], { killable: ["n1"] });
+  const warnings: string[] = [];
+  const endpoints = [machines.address("n1")];
+  await using client = connect({ endpoints, timeoutMs: 100_000, logger: loggerFor(warnings) });
+  const [a, b] = [new FakeSource(), new FakeSource()];
+  const orders = twoPhase(client, "orders", { a, b });
+  a.before.commit = b.before.commit = refuse;
+  await orders.run(order);
+  const { id } = await orders.run(order);
+  await machines.member("n1").kill();
+  // Other members would have done this if only n1 had stored the decision.
+  await a.abort(id);
+  await succeed("recover", `n1=${machines.folder("n1")}`, "--copies");
+  await machines.start("n1", "n1");
+  await client.get("orders");
+  [a.before, b.before] = [{}, {}];
+
+  void orders.recover({ intervalMs: 20 });
+
+  await expect.poll(() => listTwoPhase(client), PATIENT).toMatchObject([{ id }]);
+  await expect.poll(() => warnings, PATIENT).toEqual([expect.stringContaining(`abort("${id}")`)]);
+  expect([a.rows, b.rows, ...b.changes.keys()]).toEqual([["row"], ["row"], id]);
+  await b.abort(id);
+  await expect.poll(() => listTwoPhase(client), PATIENT).toEqual([]);
+}, 120_000);
+
+test("two-phase rule 9: after the loss of a majority, recovery only reports a change whose decision is lost", async () => {
+  const machines = await Machines.cluster(["n1", "n2", "n3"]);
+  const [a, b] = [new FakeSource(), new FakeSource()];
+  await machines.member("n3").until(({ lastApplied }) => lastApplied > 0);
+  await machines.member("n3").end();
+  const endpoints = [machines.address("n1"), machines.address("n2")];
+  await using old = connect({ endpoints, timeoutMs: PATIENCE_MS });
+  b.before.commit = refuse;
+  const { id } = await twoPhase(old, "orders", { a, b }).run(order);
+  await Promise.all(["n1", "n2"].map((name) => machines.member(name).end()));
+  await succeed("recover", `n3=${machines.folder("n3")}`, "--lost", "n1,n2");
+  await machines.start("n3", "n1", "n2", "n3");
+  const warnings: string[] = [];
+  const logger = loggerFor(warnings);
+  await using client = connect({
+    endpoints: [machines.address("n3")],
+    timeoutMs: PATIENCE_MS,
+    logger,
+  });
+  const manual = Object.assign(b, { manualCommands: (each: string) => `RESOLVE ${each}` });
+
+  void twoPhase(client, "orders", { a, b: manual }).recover();
+
+  await expect.poll(() => warnings, PATIENT).toEqual([expect.stringContaining(`RESOLVE ${id}`)]);
+  expect([...b.changes.keys()]).toEqual([id]);
+}, 120_000);
+
+test("an application with a token recovers the transaction of an embedded member", async () => {
+  const [secret, address] = [createSecret(), `127.0.0.1:${await freeBasePort(1)}`];
+  const data = await temporaryFolder();
+  await using member = await embed({
+    data,
+    address,
+    secret,
+    timeoutMs: PATIENCE_MS,
+    logger: loggerFor([]),
+  });
+  const token = createToken(secret, "shop");
+  await using shop = connect({ endpoints: [address], secret: token, timeoutMs: PATIENCE_MS });
+  const [a, b] = [new FakeSource(), new FakeSource()];
+  b.before = { commit: refuse, abort: refuse };
+  await twoPhase(member, "orders", { a, b }).run(order);
+  const orders = twoPhase(shop, "orders", { a, b });
+  await expect(orders.run((tx) => order(tx).then(refuse))).rejects.toThrow("connection refused");
+
+  b.before = {};
+  void orders.recover();
+
+  await expect.poll(() => b.changes.size, PATIENT).toBe(0);
+  expect([a.rows, b.rows]).toEqual([["row"], ["row"]]);
+}, 60_000);

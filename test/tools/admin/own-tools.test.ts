@@ -1,0 +1,86 @@
+/** A user's own tool for its own state machine, with nothing but the exports of the package. */
+
+import { join } from "node:path";
+import { expect, onTestFinished, test } from "vitest";
+import {
+  foundCluster,
+  readBackup,
+  readLog,
+  Survivor,
+  verifyLog,
+  writeBackup,
+} from "../../../src/tools/admin/index.ts";
+import { MemberClient, RaftClient, withClients } from "../../../src/raft/client/index.ts";
+import { fileStorage, jsonCommand, jsonState, RaftNode } from "../../../src/raft/index.ts";
+import { TcpTransport } from "../../../src/raft/transport/tcp.ts";
+import { freePorts, temporaryFolder } from "../cli/support.ts";
+
+const IDENTITY = { clusterId: "quorate", id: "n1", stateMachine: "counter" };
+
+const apply = (state: { total: number }, add: number): number => (state.total += add);
+
+function counter() {
+  return withClients(jsonState({ name: "counter", initial: { total: 0 }, apply }));
+}
+
+/** Starts the only member of a cluster, and adds 5 to its counter. */
+async function addAt(address: string, folder: string) {
+  const members = [{ id: "n1", address }];
+  const parts = { storage: fileStorage(folder), transport: new TcpTransport() };
+  const node = await RaftNode.start({ id: "n1", members, ...counter(), ...parts });
+  onTestFinished(() => node.stop());
+  await using client = RaftClient.connect({ endpoints: [address], stateMachine: "counter" });
+  return { node, total: (await client.propose(jsonCommand(5))).result };
+}
+
+async function given() {
+  const [folder, address] = [await temporaryFolder(), `127.0.0.1:${await freePorts()}`];
+  const old = join(folder, "old");
+  return { folder, address, old, ...(await addAt(address, old)) };
+}
+
+test("a backup of a member becomes a new cluster, but never replaces the data in a storage", async () => {
+  const { folder, address, old, node } = await given();
+  const file = join(folder, "backup");
+  await using member = MemberClient.connect(address);
+  await member.ready();
+  expect(await member.diagnostics()).toMatchObject({ status: { id: "n1" } });
+  await writeBackup(file, { ...(await member.backup()), createdAt: Date.now() });
+  await node.stop();
+  const founder = { clusterId: "quorate", id: "n1", address };
+  const before = await readLog(old, { limit: 10 });
+
+  await expect(
+    foundCluster(fileStorage(old), founder, await readBackup(file)),
+  ).rejects.toMatchObject({ code: "RAFT_RECOVERY_REFUSED" });
+  await foundCluster(fileStorage(join(folder, "new")), founder, await readBackup(file));
+
+  expect(await readLog(old, { limit: 10 })).toEqual(before);
+  expect(await addAt(address, join(folder, "new"))).toMatchObject({ total: 10 });
+});
+
+test("the folder of a stopped member can be checked, and becomes a new cluster", async () => {
+  const { folder, address, old, node } = await given();
+  await node.stop();
+  expect(await verifyLog(old)).toMatchObject({ id: "n1", damage: [], failure: undefined });
+
+  const survivor = await Survivor.open(fileStorage(old), IDENTITY);
+  onTestFinished(() => survivor.close());
+  expect(() => Survivor.mostRecent([survivor], [])).toThrow("a majority still exists");
+  await Survivor.mostRecent([survivor], "all").recoverTo(
+    fileStorage(join(folder, "new")),
+    counter().stateMachine,
+  );
+
+  expect(await addAt(address, join(folder, "new"))).toMatchObject({ total: 10 });
+});
+
+test("the status of a member that does not run rejects with the reason, and works once it runs", async () => {
+  const address = `127.0.0.1:${await freePorts()}`;
+  await using member = MemberClient.connect(address);
+
+  await expect(member.status()).rejects.toMatchObject({ code: "RAFT_CONNECTION_LOST" });
+  await addAt(address, await temporaryFolder());
+
+  expect(await member.status()).toMatchObject({ id: "n1", role: "leader" });
+});

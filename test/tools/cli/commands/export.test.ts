@@ -1,0 +1,398 @@
+/** Tests of `quorate export` and `import`, and of backups in pipes and folders. */
+
+import { execFile, spawn } from "node:child_process";
+import { once } from "node:events";
+import { readdirSync, readFileSync, utimesSync, writeFileSync } from "node:fs";
+import { createConnection, createServer } from "node:net";
+import { join } from "node:path";
+import { pipeline } from "node:stream";
+import { buffer, text } from "node:stream/consumers";
+import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
+import { expect, onTestFinished, test } from "vitest";
+import { connect } from "../../../../src/index.ts";
+import type { KvClient } from "../../../../src/index.ts";
+import { partsOf } from "../../../../src/store/client/client.ts";
+import { scheduleCommand } from "../../../../src/store/client/jobs/schedules.ts";
+import { exportBackup, importFile } from "../../../../src/tools/admin/index.ts";
+import type { ExportCounts } from "../../../../src/tools/admin/index.ts";
+import {
+  clusterArguments,
+  freePorts,
+  PROGRAM,
+  quorate,
+  startMember,
+  temporaryFolder,
+} from "../support.ts";
+
+interface Store {
+  readonly db: KvClient;
+  readonly folder: string;
+  /** The options of a command. */
+  readonly at: readonly string[];
+}
+
+async function startStore(given?: string, givenPort?: number): Promise<Store> {
+  const [folder, port] = [given ?? (await temporaryFolder()), givenPort ?? (await freePorts())];
+  const [args = []] = clusterArguments(folder, port, ["n1"]);
+  await startMember(...args).shows(/ leader in term /);
+  const db = connect({ endpoints: [`127.0.0.1:${port}`] });
+  onTestFinished(() => db.close());
+  return { db, folder, at: ["--endpoints", `127.0.0.1:${port}`] };
+}
+
+/** Runs a command in a process of its own, with this standard input. */
+async function piped(
+  input: Buffer | string,
+  ...args: readonly string[]
+): Promise<{ code: unknown; stdout: Buffer; stderr: string }> {
+  const child = spawn(process.execPath, [PROGRAM, ...args]);
+  child.stdin.end(input);
+  const [stdout, stderr, [code]] = await Promise.all([
+    buffer(child.stdout),
+    text(child.stderr),
+    once(child, "close"),
+  ]);
+  return { code, stdout, stderr };
+}
+
+/** Returns the lines of an export of a store, without its first and its last one. */
+async function linesOf({ folder, at }: Store, prefix?: string): Promise<readonly string[]> {
+  const path = join(folder, "backup");
+  expect(await quorate("backup", path, "--force", ...at)).toMatchObject({ code: 0 });
+  const lines: string[] = [];
+  for await (const line of exportBackup(path, { prefix })) lines.push(line);
+  return lines.slice(1, -1);
+}
+
+const lasting = async (store: Store): Promise<string[]> =>
+  (await linesOf(store)).filter((line) => !line.includes("expiresAt"));
+
+function fileWith({ folder }: Store, lines: readonly (object | string)[], header = {}): string {
+  const all = [{ type: "header", format: 1, ...header }, ...lines, { type: "end" }];
+  const path = join(folder, "export");
+  writeFileSync(
+    path,
+    all.map((line) => (typeof line === "string" ? line : JSON.stringify(line))).join("\n"),
+  );
+  return path;
+}
+
+async function addDeadLetter({ db }: Store, data: string): Promise<void> {
+  const [mail, stop] = [db.queue("mail"), new AbortController()];
+  await mail.enqueue(data, { id: "a" });
+  const working = mail.work((job) => job.deadLetter("no such address"), { signal: stop.signal });
+  await expect(mail.result("a")).rejects.toThrow("no such address");
+  stop.abort();
+  await working;
+}
+
+const keys = (count: number): object[] =>
+  Array.from({ length: count }, (_, at) => ({ type: "key", key: `k${at}`, value: at }));
+
+test("keys, lifetimes, jobs and schedules go through a pipe into another cluster", async () => {
+  const [from, to] = [await startStore(), await startStore()];
+  const { db } = from;
+  const values = {
+    "line\nbreak\u2028": { bytes: Uint8Array.of(0, 255), date: new Date(0), $date: "no date" },
+    "\u{1F600}": null,
+    "\uFFFD": [{ $bytes: "AA==" }],
+    large: "\0".repeat(150_000),
+    deep: JSON.parse("[".repeat(100) + "]".repeat(100)) as [],
+  };
+  for (const [key, value] of Object.entries(values)) await db.put(key, value);
+  await db.put("\u{1F600} ends", 1, { ttlMs: 600_000 });
+  await db.put("\uFFFD ends", 1, { ttlMs: 600_000 });
+  await db.put("leased", 1, { lease: await db.grantLease({ ttlMs: 60_000 }) });
+  await db.lock("door").acquire();
+  const mail = db.queue("mail");
+  for (const id of ["c", "a", "b"]) await mail.enqueue({ id }, { id, key: "ann", maxAttempts: 2 });
+  const at = new Date("2100-01-01T00:00:00Z");
+  await mail.enqueue(null, { id: "later", at, priority: "high", group: "shop" });
+  await db.schedule("yearly", { cron: "0 0 1 1 *", timeZone: "Asia/Tokyo", queue: "mail" });
+  await db.schedule("daily", { everyMs: 86_400_000, queue: "mail", data: [1] });
+
+  const exported = await piped("", "export", ...from.at);
+  expect(exported.stderr).toBe(
+    "Exported 7 keys, 4 jobs, 0 dead letters and 2 schedules.\nLeft out 1 key of leases, 1 lock and 0 started sagas.\n",
+  );
+  const imported = await piped(exported.stdout, "import", "-", ...to.at);
+  expect(String(imported.stdout) + imported.stderr).toBe(
+    "Imported 7 keys, 4 jobs and 2 schedules.\n",
+  );
+
+  for (const [key, value] of Object.entries(values))
+    expect((await to.db.get(key)).value).toEqual(value);
+  for (const key of ["\u{1F600} ends", "\uFFFD ends"])
+    expect((await to.db.get(key)).expiresInMs).toBeGreaterThan(500_000);
+  const lines = await lasting(to);
+  expect(lines).toEqual(await lasting(from));
+  const jobs = lines
+    .map((line) => JSON.parse(line) as Record<string, unknown>)
+    .filter(({ type }) => type === "job");
+  expect(jobs).toMatchObject([
+    { id: "c", maxAttempts: 2 },
+    { id: "a" },
+    { id: "b" },
+    { id: "later", at: at.toISOString(), priority: "high" },
+  ]);
+});
+
+test("jobs that wait for a key keep their order, even if they were added at the same time", async () => {
+  const store = await startStore();
+  const mail = store.db.queue("mail");
+  await mail.enqueue("running", { id: "e", key: "ann" });
+  const [started, finish] = [new AbortController(), new AbortController()];
+  const hold = async (): Promise<void> => {
+    started.abort();
+    if (!finish.signal.aborted) await once(finish.signal, "abort");
+  };
+  const working = mail.work(hold, { signal: finish.signal });
+  await once(started.signal, "abort");
+  await store.db.transaction((tx) => {
+    for (const id of ["d", "b", "e", "c", "a"]) tx.enqueue("mail", id, { id, key: "ann" });
+  });
+  const lines = await linesOf(store);
+  finish.abort();
+  await working;
+  expect(lines.map((line) => (JSON.parse(line) as { data: string }).data).join("")).toBe("dbeca");
+});
+
+test("data that is not one line of JSON is exported as a reader gets it, and forges no line", async () => {
+  const store = await startStore();
+  const { calls } = partsOf(store.db).leases;
+  const forged = '1}\n{"type":"key","key":"forged","value":1';
+  for (const [id, data] of Object.entries({ a: forged, b: '{\n"z": 1, "a": 2}' }))
+    await calls.call({ type: "enqueue", queue: "mail", id, data });
+  const schedule = scheduleCommand("daily", { everyMs: 86_400_000, queue: "mail" });
+  await calls.call({ ...schedule, data: forged });
+
+  const lines = await linesOf(store);
+
+  const data = lines.map((line) => JSON.stringify((JSON.parse(line) as { data: unknown }).data));
+  expect(data).toEqual([JSON.stringify(forged), '{"z":1,"a":2}', JSON.stringify(forged)]);
+});
+
+test("a backup of version 0.2.0 can be exported", async () => {
+  const lines: string[] = [];
+  const path = fileURLToPath(new URL("../../../formats/0.2.0/quorate.backup", import.meta.url));
+  for await (const line of exportBackup(path)) lines.push(line);
+  const store = await startStore();
+  const { keys: count, jobs, schedules } = JSON.parse(lines.at(-1) ?? "") as ExportCounts;
+  expect(Math.min(count, jobs, schedules)).toBeGreaterThan(0);
+  const imported = await importFile(store.db, fileWith(store, lines.slice(1, -1)));
+  expect({ ...imported, keys: imported.keys + imported.expired }).toMatchObject({
+    keys: count,
+    jobs,
+    schedules,
+  });
+});
+
+test("an import reads a pipe that has a name", async () => {
+  const store = await startStore();
+  const script = 'cat "$0" | "$@"';
+  const command = [process.execPath, PROGRAM, "import", "/dev/stdin", ...store.at];
+  await promisify(execFile)("sh", ["-c", script, fileWith(store, keys(1)), ...command]);
+  expect((await store.db.get("k0")).value).toBe(0);
+});
+
+test("an import that is interrupted goes on, and adds nothing again that has gone meanwhile", async () => {
+  const store = await startStore();
+  const { db } = store;
+  const path = fileWith(store, [{ type: "job", queue: "mail", id: "a", data: 1 }, ...keys(1200)]);
+  await expect(
+    importFile(db, path, { onProgress: (line) => expect(line).toBeLessThan(500) }),
+  ).rejects.toThrow("500");
+  await Promise.all([db.delete("k0"), db.queue("mail").cancel("a")]);
+  expect(await importFile(db, path)).toMatchObject({ keys: 700, jobs: 0, repeated: 501 });
+  expect((await db.get("k0")).value).toBeUndefined();
+  expect(await linesOf(store)).toHaveLength(1199);
+  expect(await linesOf(store, "k119")).toHaveLength(11);
+});
+
+test("an import is rejected only as long as it has changed nothing", async () => {
+  const store = await startStore();
+  const { db } = store;
+  await db.queue("mail").configure({ maxWaiting: 1 });
+  await db.queue("mail").enqueue(1);
+  const job = { type: "job", queue: "mail", data: 1 };
+
+  const [full, partly] = [{ code: "RAFT_OVERLOADED", outcome: "rejected" }, { outcome: "unknown" }];
+  await expect(importFile(db, fileWith(store, [job]))).rejects.toMatchObject(full);
+  await expect(importFile(db, fileWith(store, [...keys(1), job]))).rejects.toMatchObject(partly);
+});
+
+test("an import keeps what exists unless it overwrites, and skips expired keys", async () => {
+  const store = await startStore();
+  const { db } = store;
+  await db.put("k0", "newer");
+  const expired = { type: "key", key: "old", value: 1, expiresAt: "2020-01-01T00:00:00Z" };
+  const path = fileWith(store, [...keys(2), expired]);
+  expect(await importFile(db, path)).toMatchObject({ keys: 1, kept: 1, expired: 1 });
+  expect((await db.get("k0")).value).toBe("newer");
+  await importFile(db, path, { overwrite: true });
+  expect((await db.range({ prefix: "k" })).entries).toMatchObject([{ value: 0 }, { value: 1 }]);
+  expect((await db.get("old")).value).toBeUndefined();
+});
+
+test("an import adds a job whose id has ended in the cluster only if it overwrites", async () => {
+  const store = await startStore();
+  const queue = store.db.queue("mails");
+  await queue.enqueue(1, { id: "a" });
+  await queue.cancel("a");
+  const fileOf = (data: number) =>
+    fileWith(store, [{ type: "job", queue: "mails", id: "a", data }]);
+
+  expect(await importFile(store.db, fileOf(2))).toMatchObject({ jobs: 0, kept: 1 });
+  expect(await importFile(store.db, fileOf(3), { overwrite: true })).toMatchObject({ jobs: 1 });
+  expect(await queue.get("a")).toMatchObject({ state: "waiting", data: 3 });
+});
+
+test("an import keeps values that are too large for one transaction together", async () => {
+  const store = await startStore();
+  for (let at = 0; at < 20; at += 1) await store.db.put(`k${at}`, "x".repeat(1_000_000));
+  expect(await importFile(store.db, fileWith(store, keys(21)))).toMatchObject({
+    keys: 1,
+    kept: 20,
+  });
+});
+
+test("dead letters are exported, and imported only as waiting jobs", async () => {
+  const store = await startStore();
+  await addDeadLetter(store, "hello");
+  const lines = await linesOf(store);
+  expect(lines.map((line): unknown => JSON.parse(line))).toMatchObject([
+    { type: "dead-letter", queue: "mail", id: "a", reason: "no such address", data: "hello" },
+  ]);
+  const path = fileWith(
+    store,
+    lines.map((line) => line.replace("mail", "post")),
+  );
+  expect(await importFile(store.db, path)).toMatchObject({ jobs: 0, deadLetters: 1 });
+  expect(await importFile(store.db, path, { redrive: true })).toMatchObject({ jobs: 1 });
+  expect(await store.db.queue("post").get("a")).toMatchObject({ state: "waiting", data: "hello" });
+});
+
+test("an import does not run a dead letter again if a later job had its id", async () => {
+  const store = await startStore();
+  const mail = store.db.queue("mail");
+  await addDeadLetter(store, "older");
+  await mail.enqueue("newer", { id: "a" });
+  const path = fileWith(store, await linesOf(store));
+  const counts = await importFile(store.db, path, { redrive: true, overwrite: true });
+  expect(counts).toMatchObject({ jobs: 1, deadLetters: 1 });
+  expect(await mail.get("a")).toMatchObject({ data: "newer" });
+});
+
+test("an import names a bad line, and changes nothing", async () => {
+  const store = await startStore();
+  const job = { type: "job", queue: "mail", data: 1 };
+  for (const line of [
+    "{",
+    "[]",
+    { type: "row" },
+    { type: "header", format: 1 },
+    { type: "key", key: "a" },
+    { type: "key", value: 1 },
+    { type: "key", key: "", value: 1 },
+    { type: "key", key: "a", value: "x".repeat(2 ** 20 + 1) },
+    { type: "key", key: "a", value: 1, expiresAt: 5 },
+    { type: "key", key: "a", value: 1, ttlMs: 5 },
+    { ...job, queue: 1 },
+    { ...job, data: undefined },
+    { ...job, priority: "urgent" },
+    { ...job, signal: 1 },
+    { type: "schedule", name: "a", queue: "mail", cron: "never" },
+  ]) {
+    await expect(
+      importFile(store.db, fileWith(store, [...keys(600), line])),
+      JSON.stringify(line).slice(0, 80),
+    ).rejects.toMatchObject({
+      code: "RAFT_INVALID_COMMAND",
+      message: expect.stringMatching(/^line 602 is invalid: /),
+    });
+  }
+  const path = fileWith(store, keys(600), { machines: { bank: 2 } });
+  await expect(importFile(store.db, path)).rejects.toThrow('version 2 of the machine "bank"');
+  writeFileSync(path, readFileSync(path, "utf8").replace('{"type":"end"}', ""));
+  await expect(importFile(store.db, path)).rejects.toThrow("the file is incomplete");
+  expect(await linesOf(store)).toEqual([]);
+});
+
+test("a backup goes through pipes, and can be checked", async () => {
+  const { db, at } = await startStore();
+  await db.put("greeting", "hello");
+  const { stdout: backup } = await piped("", "backup", "-", ...at);
+  const [folder, port] = [await temporaryFolder(), await freePorts()];
+  const path = join(folder, "backup");
+  writeFileSync(path, backup);
+  expect((await quorate("check-backup", path)).stdout).toMatch(/intact\.\nIt has 1 key, 0 jobs/);
+  writeFileSync(path, backup.subarray(0, -1));
+  expect(await quorate("check-backup", path)).toMatchObject({ code: 1, stdout: "" });
+
+  const member = ["--id", "n1", "--address", `127.0.0.1:${port}`, "--data", join(folder, "n1")];
+  expect(await piped(backup, "restore", "-", ...member)).toMatchObject({ code: 0 });
+  const restored = await startStore(folder, port);
+  expect((await restored.db.get("greeting")).value).toBe("hello");
+});
+
+test("--keep deletes only its own oldest backups, and those that were killed", async () => {
+  const { at } = await startStore();
+  const folder = await temporaryFolder();
+  const others = [
+    "notes",
+    "quorate-20200101T000000000Z.backup",
+    "quorate-20210101T000000000Z.backup",
+    "quorate-20220101T000000000Z.backup.7.incomplete",
+  ];
+  for (const name of others) writeFileSync(join(folder, name), "");
+  for (const name of others) utimesSync(join(folder, name), 0, 0);
+  expect(
+    await quorate(
+      "backup",
+      folder,
+      "--keep",
+      "2",
+      "--endpoints",
+      "127.0.0.1:1",
+      "--timeout",
+      "100",
+    ),
+  ).toMatchObject({ stdout: "" });
+  // The file of a killed backup may be the reason why the disk has no room.
+  expect(readdirSync(folder).toSorted()).toEqual(others.slice(0, 3));
+  for (const name of ["notes", "missing"])
+    expect(await quorate("backup", join(folder, name), "--keep", "2", ...at)).toMatchObject({
+      code: 2,
+      stderr: expect.stringContaining("must be a folder"),
+    });
+  expect(await quorate("backup", folder, "--keep", "2", ...at)).toMatchObject({ code: 0 });
+  expect(readdirSync(folder).toSorted()).toEqual([
+    "notes",
+    others[2],
+    expect.stringMatching(/backup$/),
+  ]);
+});
+
+test("--keep leaves the files of backups that run at the same time", async () => {
+  const port = await freePorts();
+  await startStore(undefined, port);
+  const folder = await temporaryFolder();
+  const running = "quorate-20200101T000000000Z.backup.7.incomplete";
+  const faster = "quorate-20210101T000000000Z.backup";
+  writeFileSync(join(folder, running), "");
+  // Another backup ends when this one has begun.
+  const proxy = createServer((socket) =>
+    pipeline(socket, createConnection(port, "127.0.0.1"), socket, () => undefined),
+  ).once("connection", () => writeFileSync(join(folder, faster), ""));
+  onTestFinished(() => void proxy.close());
+  await once(proxy.listen(port + 1, "127.0.0.1"), "listening");
+
+  await quorate("backup", folder, "--keep", "1", "--endpoints", `127.0.0.1:${port + 1}`);
+
+  expect(readdirSync(folder).toSorted()).toEqual([
+    running,
+    faster,
+    expect.stringMatching(/backup$/),
+  ]);
+});

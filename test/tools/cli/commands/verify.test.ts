@@ -1,0 +1,142 @@
+/** `quorate verify` and `quorate repair` with real processes, whose LevelDB is changed behind their backs. */
+
+import { readdir, readFile, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { Level } from "level";
+import { expect, onTestFinished, test, vi } from "vitest";
+import { LocalCluster } from "../../../../src/tools/cli/local-cluster/cluster.ts";
+import type { Verification } from "../../../../src/raft/interfaces/verification.ts";
+import { KvClient } from "../../../../src/store/client/client.ts";
+import { readBackup } from "../../../../src/raft/storage/backup-file.ts";
+import { freePorts, PATIENCE_MS, PROGRAM, QUICK, quorate, temporaryFolder } from "../support.ts";
+
+const KEYS = Array.from({ length: 2000 }, (_, at) => `user/${String(at).padStart(4, "0")}`);
+
+/** Starts three processes that have `KEYS` on their disks. */
+async function loadedCluster(...nodeArguments: readonly string[]) {
+  const folder = await temporaryFolder();
+  const cluster = new LocalCluster({
+    folder,
+    basePort: await freePorts(),
+    program: PROGRAM,
+    nodeArguments: [...QUICK, "--snapshot-entries", "50", ...nodeArguments],
+  });
+  onTestFinished(() => cluster.stop());
+  await cluster.start();
+  const client = KvClient.connect({ endpoints: cluster.endpoints, timeoutMs: PATIENCE_MS });
+  onTestFinished(() => client.close());
+  await Promise.all(KEYS.map((key) => client.put(key, key.length)));
+  let [count, isLoaded] = [0, true];
+  const increment = async (): Promise<void> =>
+    expect((await client.increment("count")).value).toBe((count += 1));
+  for (let entries = 0; entries < 120; entries += 1) await increment();
+  let load = Promise.resolve();
+  const write = async (): Promise<void> => {
+    // oxlint-disable-next-line no-unmodified-loop-condition
+    while (isLoaded) await increment();
+  };
+  const endLoad = (): Promise<void> => ((isLoaded = false), load);
+  onTestFinished(() => endLoad().catch(() => undefined));
+  const run = (...args: readonly string[]) =>
+    quorate(...args, "--endpoints", cluster.endpoints.join(), "--timeout", String(PATIENCE_MS));
+  /** Stops n2, lets `change` work on the folder of its LevelDB, starts it again, and begins the load. */
+  const tamper = async (change: (path: string) => Promise<void>): Promise<void> => {
+    await cluster.member("n2").stop();
+    await change(join(folder, "n2", "state"));
+    await cluster.launch("n2");
+    // With writes in the meantime, n2 would get the state of the leader anyway.
+    await run("status", "--ready");
+    load = write();
+  };
+  const untilQuarantine = (): Promise<void> =>
+    vi.waitFor(
+      async () => expect((await run("status")).stdout).toContain("n2 answers no clients"),
+      PATIENCE_MS,
+    );
+  return { folder, cluster, client, run, tamper, untilQuarantine, endLoad };
+}
+
+async function deleteKey(path: string): Promise<void> {
+  const database = new Level(path);
+  const keys = await database.keys().all();
+  await database.del(keys.findLast((key) => key.endsWith("/keys/user/1234")) ?? "");
+  await database.close();
+}
+
+test("a lost key is found, the member stops answering, and repair heals it, all under load", async () => {
+  const { folder, client, run, tamper, untilQuarantine, endLoad } = await loadedCluster();
+  expect(await run("verify")).toMatchObject({
+    code: 0,
+    stdout: expect.stringMatching(/n1, n2, n3 were equal at index/),
+  });
+  await tamper(deleteKey);
+
+  const found = await run("verify", "--json");
+  const { outcome, members } = JSON.parse(found.stdout) as Verification;
+  expect([found.code, outcome, ...members.map(({ result }) => result)]).toEqual([
+    1,
+    "different",
+    "equal",
+    "differs",
+    "equal",
+  ]);
+  const [{ table, first = "", last = "" } = { table: "" }, ...others] =
+    members[1]?.differences ?? [];
+  expect([table, first <= "user/1234", "user/1234" <= last, others]).toEqual([
+    "keys",
+    true,
+    true,
+    [],
+  ]);
+  await untilQuarantine();
+  expect((await run("members")).stdout).toContain(
+    "The state of n2 differed from that of the majority",
+  );
+
+  const shown = await run("repair", "n2");
+  expect(shown.code).toBe(1);
+  expect(shown.stdout).toMatch(/n2 +keys +"user\/1\d+" +"user\/1\d+"[^]*Nothing was changed/);
+  expect(await run("repair", "n1", "--yes")).toMatchObject({
+    code: 0,
+    stdout: expect.stringMatching(/n1 has the same state as n3/),
+  });
+  expect(await run("repair", "n9", "--yes")).toMatchObject({ code: 2 });
+  const repaired = await run("repair", "n2", "--yes");
+  expect([repaired.code, repaired.stderr]).toEqual([0, ""]);
+  expect(repaired.stdout).toContain("n1, n2, n3 were equal at index");
+  await endLoad();
+
+  await client.transferLeadership("n2");
+  expect((await client.get("user/1234"))?.value).toBe(9);
+  const kept = (await readdir(join(folder, "n2"))).filter((name) => name.endsWith(".backup"));
+  expect(repaired.stdout).toContain(kept[0]);
+  expect(await readBackup(join(folder, "n2", kept[0] ?? ""))).toMatchObject({
+    stateMachine: "quorate/kv",
+  });
+});
+
+test("the members find a changed bit in a key of LevelDB by themselves", async () => {
+  const { run, tamper, untilQuarantine, endLoad } = await loadedCluster("--verify-every", "1000");
+  await tamper(async (path) => {
+    // The test can only find a key in a file that is not compressed.
+    const database = new Level(path, { compression: false, valueEncoding: "view" });
+    for (const [key, value] of await database.iterator().all()) await database.put(key, value);
+    await (
+      database as unknown as { compactRange(from: string, to: string): Promise<void> }
+    ).compactRange("a", "z");
+    await database.close();
+    let flips = 0;
+    for (const name of (await readdir(path)).filter((each) => each.endsWith(".ldb"))) {
+      const bytes = await readFile(join(path, name));
+      const at = bytes.indexOf("/keys/user/1");
+      if (at < 0) continue;
+      bytes.write("/keys/user/0", at);
+      await writeFile(join(path, name), bytes);
+      flips += 1;
+    }
+    expect(flips).toBeGreaterThan(0);
+  });
+  await untilQuarantine();
+  expect(await run("repair", "n2", "--yes")).toMatchObject({ code: 0 });
+  await endLoad();
+});

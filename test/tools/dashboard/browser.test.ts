@@ -1,0 +1,329 @@
+/**
+ * The acceptance tests of the page in Chromium, mounted in a service behind a login and a proxy. `npm run test:dashboard` runs them. With
+ * `PICTURES=FOLDER`, they also save pictures of each view: wide, dark and 400 pixels narrow.
+ */
+
+import { once } from "node:events";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { createServer, request } from "node:http";
+import type { Server } from "node:http";
+import type { AddressInfo } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import express from "express";
+import { chromium } from "playwright-core";
+import type { Browser, Page } from "playwright-core";
+import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
+import type * as Quorate from "../../../src/index.ts";
+import { silentLogger } from "../../../src/raft/util/logging.ts";
+import type * as Admin from "../../../src/tools/admin/index.ts";
+import { CHROMIUM_OPTIONS } from "../../support/chromium.ts";
+import { addDeadLetters, fillKeys, fillQueues, HTML, idOf, LONG } from "./shop.ts";
+
+const PICTURES = process.env["PICTURES"];
+const PATIENCE = { timeout: 30_000 };
+const WIDE = { width: 1280, height: 760 };
+
+const data = mkdtempSync(join(tmpdir(), "quorate-page-"));
+let db: Quorate.Embedded;
+let browser: Browser;
+let servers: Server[];
+let origin: string;
+
+const portOf = (server: Server): number => (server.address() as AddressInfo).port;
+const built = (path: string) =>
+  import(new URL(`../../../dist/bundles/${path}`, import.meta.url).href);
+
+beforeAll(async () => {
+  const { embed } = (await built("src/index.js")) as typeof Quorate;
+  const { dashboardHandler } = (await built("src/tools/admin/index.js")) as typeof Admin;
+  db = await embed({ data, logger: silentLogger, timeoutMs: 60_000 });
+  await fillKeys(db);
+  await fillQueues(db);
+  const pages = {
+    "role=admin": dashboardHandler(db, { allowChanges: true }),
+    "role=support": dashboardHandler(db, { views: ["queues", "schedules"] }),
+  };
+  const service = express()
+    .use(express.json())
+    .use("/admin/quorate", (given, response) => {
+      const page = pages[given.headers.cookie as keyof typeof pages];
+      if (page === undefined) response.redirect("/login");
+      else page(given, response);
+    })
+    .listen(0, "127.0.0.1");
+  // Like nginx by default, the proxy changes the path and the host.
+  const proxy = createServer((given, response) => {
+    const { method, url = "", headers } = given;
+    const target = `http://127.0.0.1:${portOf(service)}${url.replace("/ops", "/admin/quorate")}`;
+    const passed = request(target, { method, headers: { ...headers, host: "service" } }, (answer) =>
+      answer.pipe(response.writeHead(answer.statusCode ?? 502, answer.headers)),
+    );
+    given.pipe(passed.on("error", () => response.destroy()));
+  }).listen(0, "127.0.0.1");
+  servers = [service, proxy];
+  await Promise.all(servers.map((server) => once(server, "listening")));
+  origin = `http://127.0.0.1:${portOf(proxy)}`;
+  browser = await chromium.launch(CHROMIUM_OPTIONS);
+}, 300_000);
+
+afterAll(async () => {
+  await browser.close();
+  for (const server of servers) server.close().closeAllConnections();
+  await db.close();
+  rmSync(data, { recursive: true });
+});
+
+/** Opens the page. The test fails if its script throws, or violates its policy. */
+async function visit(fragment: string, role = "admin"): Promise<Page> {
+  const context = await browser.newContext({ viewport: WIDE });
+  await context.addCookies([{ name: "role", value: role, url: origin }]);
+  const page = await context.newPage();
+  const errors: string[] = [];
+  page.setDefaultTimeout(PATIENCE.timeout);
+  page.on("pageerror", ({ message }) => errors.push(message));
+  page.on(
+    "console",
+    (line) => /Content Security|Trusted/.test(line.text()) && errors.push(line.text()),
+  );
+  onTestFinished(async () => {
+    await context.close();
+    expect(errors).toEqual([]);
+  });
+  await page.goto(`${origin}/ops${fragment}`);
+  return page;
+}
+
+const press = (page: Page, name: string) => page.getByRole("button", { name, exact: true }).click();
+const follow = (page: Page, name: string | RegExp) =>
+  page.getByRole("link", { name }).first().click();
+const shows = (page: Page, text: string | RegExp) => page.getByText(text).first().waitFor();
+const firstColumn = (page: Page) =>
+  expect.poll(() => page.locator(".first a").allInnerTexts(), PATIENCE);
+const ids = (first: number, length: number) => Array.from({ length }, (_, at) => idOf(first + at));
+
+async function confirm(page: Page, name: string): Promise<void> {
+  await press(page, name);
+  await page.getByRole("dialog").getByRole("button", { name }).click();
+}
+
+/** Checks that the view fits a wide and a narrow window. */
+async function fits(page: Page, name: string): Promise<void> {
+  await page.locator("[aria-busy=true]").waitFor({ state: "detached" });
+  for (const [look, viewport, colorScheme] of [
+    ["narrow", { width: 400, height: 760 }, "light"],
+    ["dark", WIDE, "dark"],
+    ["wide", WIDE, "light"],
+  ] as const) {
+    await page.setViewportSize(viewport);
+    await page.emulateMedia({ colorScheme });
+    if (PICTURES !== undefined)
+      await page.screenshot({ path: join(PICTURES, `${name}-${look}.png`) });
+    expect(await page.evaluate("document.documentElement.scrollWidth")).toBe(viewport.width);
+  }
+}
+
+test("the queues show their numbers, and why their jobs do not run", async () => {
+  const page = await visit("");
+
+  await page.locator("tr", { hasText: /webhooks.*paused.*no worker/ }).waitFor();
+  await page.locator("tr", { hasText: /mail.*10,000/ }).waitFor();
+  await fits(page, "queues");
+  await page.getByLabel("Search by name").fill("HOOK");
+  await firstColumn(page).toEqual(["webhooks"]);
+  await follow(page, "webhooks");
+  await press(page, "Resume");
+  await shows(page, "no longer paused");
+  expect((await db.queue("webhooks").status()).isPaused).toBe(false);
+  await press(page, "Pause");
+  await shows(page, "so it starts no jobs");
+});
+
+test("a queue filters its jobs by state, and shows the progress and the result of each", async () => {
+  const page = await visit("#queues?queue=exports");
+
+  await shows(page, "export-hana");
+  await fits(page, "jobs");
+  await follow(page, /^Running/);
+  await firstColumn(page).toEqual(["export-dmitri", "export-emeka"]);
+  await follow(page, "export-emeka");
+  await shows(page, "rows: 1200");
+  await page.keyboard.press("Escape");
+  await follow(page, /^Done/);
+  await follow(page, "export-ann");
+  await shows(page, "export-ann.csv");
+  await press(page, "Copy as new");
+  await page.getByLabel("Data as JSON").fill('{ "user": "ida" }');
+  await fits(page, "new-job");
+  await press(page, "Add");
+  await shows(page, "Added the job");
+  const { jobs } = await db.queue("exports").list({ state: "waiting" });
+  expect(jobs.map((job) => job.data)).toContainEqual({ user: "ida" });
+});
+
+test("a support team finds one of 10,000 dead letters, reads its stack, and retries it or all", async () => {
+  const page = await visit("#queues?queue=mail&state=dead");
+  const { jobs } = await db.queue("mail").list({ state: "dead", limit: 100 });
+  const oldest = jobs.map(({ id }) => id);
+
+  await firstColumn(page).toEqual(oldest.slice(0, 50));
+  await fits(page, "dead");
+  await press(page, "Next");
+  await firstColumn(page).toEqual(oldest.slice(50));
+  await page.getByLabel("Search by id").fill("bob9997@");
+  await firstColumn(page).toEqual([idOf(9997)]);
+  await page.getByLabel("Search by id").fill(idOf(9942));
+  await follow(page, idOf(9942));
+  await page.getByLabel("Search by id").fill("");
+  await firstColumn(page).toEqual(oldest.slice(0, 50));
+  // The link has all that is needed to show the job to a colleague.
+  await page.reload();
+  await shows(page, /at .*sendReceipt/);
+  expect(await page.locator(".failures li").count()).toBe(3);
+  await fits(page, "job");
+  await press(page, "Retry");
+  await page.locator(".panel .badge", { hasText: "waiting" }).waitFor();
+  await press(page, "Close");
+
+  await press(page, "Delete all");
+  await shows(page, "Delete 9,999 dead letters of mail?");
+  await fits(page, "confirm");
+  await page.keyboard.press("Escape");
+  await confirm(page, "Retry all");
+  await shows(page, "9,999 dead letters will run again.");
+  await shows(page, "There are no dead letters.");
+  await fits(page, "retried");
+  expect(await db.queue("mail").status()).toMatchObject({ waiting: 10_000, dead: 0 });
+});
+
+test("one click deletes 10,000 dead letters", async () => {
+  await addDeadLetters(db, "spam", 10_000);
+  const page = await visit("#queues?queue=spam&state=dead");
+
+  await confirm(page, "Delete all");
+
+  await shows(page, "Deleted 10,000 dead letters.");
+  expect(await db.queue("spam").status()).toMatchObject({ waiting: 0, dead: 0 });
+});
+
+test("a schedule shows its expression and its next run, and runs now", async () => {
+  const page = await visit("#schedules");
+  const row = page.locator("tr", { hasText: "sales-report" });
+  const { next } = (await db.listSchedules()).find(({ name }) => name === "sales-report") ?? {};
+
+  await row.getByText("30 2 * * MON-FRI").waitFor();
+  expect(await row.locator("time").first().getAttribute("datetime")).toBe(next?.toJSON());
+  await shows(page, "the previous job had not ended");
+  await fits(page, "schedules");
+  await row.getByRole("button", { name: "Run now" }).click();
+  await page.getByRole("dialog").getByRole("button", { name: "Run now" }).click();
+  await row.getByRole("link", { name: "reports" }).click();
+  await shows(page, '{format: "pdf"}');
+});
+
+test("a table of a machine has columns, pages and a search by prefix, among 100,000 keys", async () => {
+  const page = await visit("#tables");
+
+  await expect
+    .poll(() => page.locator(".names a").allInnerTexts(), PATIENCE)
+    .toEqual(["All keys", "odd", "seats", "holds", "shop", "orders", "stock", "users"]);
+  await follow(page, "orders");
+  await firstColumn(page).toEqual(ids(0, 50));
+  const columns = await page.locator("th").allInnerTexts();
+  expect(columns.slice(1)).toEqual(["customer", "items", "paid", "placedAt", "total"]);
+  await fits(page, "table");
+  await press(page, "Next");
+  await firstColumn(page).toEqual(ids(50, 50));
+  await press(page, "Previous");
+  await firstColumn(page).toEqual(ids(0, 50));
+  await page.getByLabel("Search by prefix").fill("order-6999");
+  await firstColumn(page).toEqual(ids(69_990, 10));
+  await follow(page, /^Key/);
+  await firstColumn(page).toEqual(ids(69_990, 10).toReversed());
+
+  await follow(page, idOf(69_999));
+  await shows(page, "Written by log entry");
+  await fits(page, "key");
+  const key = `shop/orders/${idOf(69_999)}`;
+  const before = await db.get(key);
+  await press(page, "Edit");
+  await press(page, "Save");
+  await shows(page, "The key is saved.");
+  expect((await db.get(key)).value).toEqual(before.value);
+  await press(page, "Edit");
+  await db.put(key, "newer");
+  await page.locator("td", { hasText: "newer" }).waitFor();
+  await press(page, "Save");
+  await shows(page, "the key has changed in the meantime");
+  await fits(page, "edit");
+});
+
+test("odd names and values stay text, and large ones are cut", async () => {
+  const page = await visit("#tables?table=odd/");
+  await shows(page, "1,048,576 bytes");
+  await fits(page, "odd");
+
+  for (const [name, expected] of [
+    ["<img", `</script>${HTML}`],
+    ["-end", "true"],
+    ["a&b=c#d?e+f %41", '""'],
+    ["bytes", "1,048,576 bytes ab ab"],
+    [String.raw`control\n\u202egnp.exe`, String.raw`lines\u0000`],
+    ["list", "99,"],
+    ["wide", "f1000: 1000"],
+    ["mixed", '$bytes: "mine", at: 1970-01-01T00:00:00.000Z, file: 5,000 bytes 00'],
+    ["text", "xxxx"],
+  ] as const) {
+    await follow(page, name);
+    await page.locator(".panel pre", { hasText: expected }).waitFor();
+    expect((await page.locator(".panel").innerText()).length).toBeLessThan(6000);
+    if (name === "mixed") await fits(page, "odd-key");
+  }
+  const [file] = await Promise.all([page.waitForEvent("download"), press(page, "Download")]);
+  expect(JSON.parse(readFileSync(await file.path(), "utf8"))).toHaveLength(2 ** 20);
+
+  await page.goto(`${origin}/ops/#queues`);
+  await follow(page, HTML);
+  await follow(page, "-end");
+  await page.locator(".panel", { hasText: LONG }).getByText("15,600 more characters").waitFor();
+  await fits(page, "odd-job");
+  expect(await page.locator("img").count()).toBe(0);
+});
+
+test("the mounted page shows the cluster", async () => {
+  const page = await visit("#cluster");
+
+  await shows(page, "It is the only member.");
+  expect(await page.locator("#members li.leader").count()).toBe(1);
+  await fits(page, "cluster");
+});
+
+test("a read-only page has no buttons for changes, and says when the login has ended", async () => {
+  const page = await visit("#queues?queue=exports&job=export-hana", "support");
+
+  await shows(page, 'user: "hana"');
+  expect(await page.getByRole("button").allInnerTexts()).toEqual(["Close"]);
+  expect(await page.locator("header a").allInnerTexts()).toEqual(["Queues", "Schedules"]);
+  await press(page, "Close");
+  await page.context().clearCookies();
+  await shows(page, "Log in again");
+  await fits(page, "logged-out");
+});
+
+test("a page on another port of the same host cannot use the login of its visitor", async () => {
+  const page = await visit("");
+  const other = createServer((_, response) => response.end("other")).listen(0, "127.0.0.1");
+  await once(other, "listening");
+  onTestFinished(() => other.close().closeAllConnections());
+  await page.goto(`http://127.0.0.1:${portOf(other)}`);
+  const options = {
+    method: "POST",
+    mode: "no-cors",
+    credentials: "include",
+    body: '{"queue":"exports"}',
+  };
+
+  await page.evaluate(`fetch("${origin}/ops?do=pause", ${JSON.stringify(options)}).catch(String)`);
+
+  expect((await db.queue("exports").status()).isPaused).toBe(false);
+});
