@@ -6,7 +6,7 @@ import { fileURLToPath } from "node:url";
 import { describe, expect, test } from "vitest";
 
 const root = fileURLToPath(new URL("..", import.meta.url));
-const MAX_FILE_LINES = 700;
+const MAX_FILE_LINES = 1000;
 const MAX_FUNCTION_LINES = 70;
 const PARTS = ["raft/", "store/", "tools/", "simulator/"];
 

@@ -4,12 +4,12 @@ import { orReject } from "../util/promises.ts";
 import { EventEmitter } from "node:events";
 import { configurationOf } from "../core/state.ts";
 import type { RaftState } from "../core/state.ts";
-import type { LogIndex, StoredState, Term } from "../core/types.ts";
+import type { LogIndex, Term } from "../core/types.ts";
 import { codeOf, messageOf, RaftError, rejection } from "../errors.ts";
 import type { LeaderHint } from "../errors.ts";
 import { checkOptions, format, listOf, memberName, throwIfInvalid } from "../util/check-options.ts";
 import type { Answered, Applied, CompletionHandler, ReadArguments } from "../interfaces/results.ts";
-import type { CapturedState, LedCluster, StateMachine } from "../interfaces/state-machine.ts";
+import type { CapturedState, StateMachine } from "../interfaces/state-machine.ts";
 import type {
   Connection,
   ConnectionHandler,
@@ -29,13 +29,15 @@ import {
   Waiters,
 } from "./call.ts";
 import type { NodeCallOptions, NodeChangeOptions, NodeReadOptions } from "./call.ts";
-import type { OpenedMember } from "./driver.ts";
+import type { OpenedMember } from "./open-data.ts";
 import { diagnosticsOf, HealthLog, statusOf } from "./status.ts";
 import type { Diagnostics, NodeStatus } from "./status.ts";
 import { Driver } from "./driver.ts";
 import { Events } from "./events.ts";
 import type { RaftNodeEvents } from "./events.ts";
-import { applyError, fatalError, FileWatch } from "./failures.ts";
+import { fatalError, FileWatch } from "./failures.ts";
+import { LeaderTaskCaller } from "./leader-task.ts";
+import { closeData, openData } from "./open-data.ts";
 import { Handover } from "./members/handover.ts";
 import { Membership, Removal, removedError } from "./members/membership.ts";
 import type { MemberChange, MembersChanged } from "../interfaces/members.ts";
@@ -47,7 +49,6 @@ import type { Consistency, LeaseHolder } from "./reads.ts";
 import { TO_MEMBER } from "../interfaces/transport.ts";
 import type { Repaired, Verification } from "../interfaces/verification.ts";
 import { relay } from "./relay.ts";
-import { clusterTimeNow } from "../core/cluster-time.ts";
 
 /** Handles a client connection to this node. Returning `undefined` rejects the connection. */
 export type ClientService<Result, Query, Answer> = (
@@ -271,7 +272,7 @@ export class RaftNode<
    * @internal
    */
   capture(): Promise<CapturedState> {
-    return this.#driver.capture();
+    return this.#driver.backups.capture();
   }
 
   /**
@@ -401,7 +402,7 @@ export class RaftNode<
   verify(options: NodeCallOptions = {}): Promise<Verification> {
     return orReject(async () => {
       checkOptions(options, callRules);
-      await this.#waiters.admit(options.signal, this.#driver.notLeaderError);
+      await this.#waiters.admit(options.signal, this.#driver.availability.notLeaderError);
       return await abortable(
         () => this.#driver.verifier.checks.verify(),
         options.signal,
@@ -575,115 +576,5 @@ export class RaftNode<
     if (code === "RAFT_COPIED_DATA") return this.#fail(new RaftError(code, reason));
     this.#driver.onRefused(peer, reason);
     this.#settings.logger.error(`${peer} refuses ${this.id}: ${code}: ${reason}`);
-  }
-}
-
-type TaskDriver = Pick<
-  Driver<unknown, never, never>,
-  "raft" | "members" | "clocks" | "submit" | "waitingFor"
->;
-
-/** Calls the option `whileLeading`, and proposes the commands that it returns. */
-class LeaderTaskCaller {
-  readonly #settings: Settings;
-  readonly #driver: TaskDriver;
-  readonly #handover: Handover;
-  /** When `whileLeading` was last called. */
-  #calledAt = -Infinity;
-  #calledInTerm = 0;
-  /** Whether the last command from `whileLeading` has no result yet. */
-  #isWaiting = false;
-  /** Ends the wait for a command. A failure needs no retry: `whileLeading` returns the command again if it is still due. */
-  readonly #handler: CompletionHandler<unknown> = {
-    completed: () => void (this.#isWaiting = false),
-    failed: () => void (this.#isWaiting = false),
-  };
-
-  constructor(settings: Settings, driver: TaskDriver, handover: Handover) {
-    this.#settings = settings;
-    this.#handover = handover;
-    this.#driver = driver;
-  }
-
-  /** Calls `whileLeading` if it is due. A leader has at least one turn per heartbeat interval. */
-  onTurn(): void {
-    const { raft, members, clocks } = this.#driver;
-    const { leadership, lastApplied, now, currentTerm: term } = raft.state;
-    const isReady = leadership !== undefined && lastApplied >= leadership.firstIndex;
-    const isDue =
-      term > this.#calledInTerm || now >= this.#calledAt + this.#settings.raft.heartbeatIntervalMs;
-    if (!isReady || !isDue || this.#isWaiting || clocks.isAwaited) return;
-    // The state is wrong, or is being replaced.
-    if (this.#driver.waitingFor !== undefined) return;
-    this.#calledAt = now;
-    this.#calledInTerm = term;
-    const command = this.#call({
-      term,
-      time: clusterTimeNow(raft.state, leadership),
-      formatVersion: members.lowestFormatVersion(leadership),
-      wallTime: clocks.agreedTime(),
-      logger: this.#settings.logger,
-      voters: this.#handover.voters(leadership),
-    });
-    if (command === undefined) return;
-    this.#isWaiting = true;
-    this.#driver.submit(command, this.#handler, 0);
-  }
-
-  #call(cluster: LedCluster): Uint8Array | undefined {
-    try {
-      const command: unknown = this.#settings.whileLeading(cluster);
-      if (command === undefined || command instanceof Uint8Array) return command;
-      throw new TypeError(`it must return a Uint8Array or undefined, not ${format(command)}`);
-    } catch (cause) {
-      throw applyError("the function whileLeading has failed", cause);
-    }
-  }
-}
-
-type Data = Pick<Settings, "storage" | "stateMachine">;
-
-/** Opens the storage, and the state of a durable state machine. Nothing stays open if this rejects. */
-async function openData({
-  storage,
-  stateMachine,
-  clusterId,
-  name,
-  newStoreId,
-  stateMachineName,
-}: Data &
-  Pick<Settings, "clusterId" | "name" | "newStoreId" | "stateMachineName">): Promise<OpenedMember> {
-  // If this rejects, do not close the storage: another node may be using it.
-  const opened = await storage.open({
-    clusterId,
-    name,
-    stateMachine: stateMachineName,
-    newStoreId,
-  });
-  if (stateMachine.durable === undefined) return { ...opened, stateIndex: 0 };
-  try {
-    const stateIndex = await stateMachine.durable.open(opened.storeId);
-    return { ...opened, state: withCommit(opened.state, stateIndex), stateIndex };
-  } catch (error) {
-    await storage.close();
-    throw error;
-  }
-}
-
-/**
- * Raises the stored commit index to `stateIndex`. This is safe because only committed commands are flushed. Without it, a leader and a
- * follower could wait for each other: the follower needs a snapshot, and a snapshot must not be older than the leader's state.
- */
-function withCommit(state: StoredState, stateIndex: LogIndex): StoredState {
-  const { hardState } = state;
-  const commitIndex = Math.max(hardState.commitIndex, stateIndex);
-  return { ...state, hardState: { ...hardState, commitIndex } };
-}
-
-async function closeData({ storage, stateMachine }: Data): Promise<void> {
-  try {
-    await stateMachine.durable?.close();
-  } finally {
-    await storage.close();
   }
 }

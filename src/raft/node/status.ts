@@ -66,7 +66,7 @@ const CAUSES = "Check whether the network loses large packets (MTU), and whether
 export function statusOf(
   driver: Pick<
     Driver<never, never, never>,
-    "raft" | "space" | "clocks" | "members" | "leaderHint" | "waitingFor" | "verifier"
+    "raft" | "space" | "clocks" | "members" | "leaderHint" | "availability" | "verifier"
   >,
   {
     address,
@@ -92,7 +92,7 @@ export function statusOf(
       clockErrorMs: driver.clocks.errorOf(id),
     })),
     waitingFor:
-      driver.waitingFor ??
+      driver.availability.waitingFor ??
       whyNoLeader(driver.raft.state) ??
       (waitsFor && describeObstacle(waitsFor)) ??
       (isOutside(driver.raft.state) ? `add ${name} to the cluster` : undefined),

@@ -76,8 +76,21 @@ export class WallClocks {
     return Math.floor(this.#settings.clock.wallTime() + Math.max(0, this.#correction ?? 0));
   };
 
+  /** Lets the state machine add the wall time to commands. */
+  stamped(commands: readonly Uint8Array[]): readonly Uint8Array[] {
+    const { leadership, currentTerm } = this.#state;
+    if (commands.length === 0 || leadership === undefined) return commands;
+    const { stateMachine, limits } = this.#settings;
+    const stamp = stateMachine.stamper?.(currentTerm, this.#originOf(leadership));
+    if (stamp === undefined) return commands;
+    return commands.map((command) => {
+      const stamped = stamp(command);
+      return stamped.length > limits.maxCommandBytes ? command : stamped;
+    });
+  }
+
   /** Returns the agreed wall time minus the cluster time, in milliseconds. `undefined` if the clocks do not agree. */
-  originOf({ startedAt, clusterTimeAtStart }: Leadership): number | undefined {
+  #originOf({ startedAt, clusterTimeAtStart }: Leadership): number | undefined {
     if (this.#offset === undefined || this.#correction === undefined) return undefined;
     return Math.round(this.#offset + this.#correction + startedAt - clusterTimeAtStart);
   }

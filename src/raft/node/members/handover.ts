@@ -25,16 +25,7 @@ import { Scope } from "../../util/scope.ts";
 
 type HandoverDriver = Pick<
   Driver<never, never, never>,
-  | "raft"
-  | "unavailableError"
-  | "notLeaderError"
-  | "stoppedError"
-  | "turns"
-  | "report"
-  | "submitRead"
-  | "proposals"
-  | "members"
-  | "verifier"
+  "raft" | "availability" | "turns" | "report" | "submitRead" | "proposals" | "members" | "verifier"
 >;
 
 /**
@@ -58,7 +49,7 @@ export class Handover {
 
   /** Implements `RaftNode.transferLeadership`. */
   async transfer(target: string | undefined, signal: AbortSignal | undefined): Promise<void> {
-    await this.#waiters.admit(signal, this.#driver.notLeaderError);
+    await this.#waiters.admit(signal, this.#driver.availability.notLeaderError);
     const { state } = this.#driver.raft;
     const voter = configurationOf(state).voters.find(({ id }) => nameOf(id) === target);
     if (target !== undefined && voter === undefined)
@@ -123,7 +114,8 @@ export class Handover {
   get hasSuccessor(): boolean {
     const { state } = this.#driver.raft;
     const { leadership, now } = state;
-    if (leadership === undefined || this.#driver.stoppedError !== undefined) return false;
+    if (leadership === undefined || this.#driver.availability.stopReason !== undefined)
+      return false;
     const { id: self, electionTimeoutMs } = this.#settings.raft;
     const others = lastConfiguration(configurationOf(state)).voters.filter(({ id }) => id !== self);
     // A majority has just voted for a new leader, although it has not responded to a heartbeat yet.
@@ -158,7 +150,7 @@ export class Handover {
     do {
       // A read that fails is repeated in a later turn.
       const mayRead = (): boolean =>
-        this.#driver.unavailableError === undefined &&
+        this.#driver.availability.error === undefined &&
         state.leader !== undefined &&
         this.#driver.turns > turn;
       await this.#waiters.until(signal, () => mayRead() || undefined);

@@ -58,7 +58,7 @@ import { Scope } from "../../util/scope.ts";
 /** The parts of a `Driver` that are used here. */
 type MembersDriver = Pick<
   Driver<never, never, never>,
-  "raft" | "members" | "leaderHint" | "notLeaderError" | "onPeer" | "requestChange"
+  "raft" | "members" | "leaderHint" | "availability" | "onPeer" | "requestChange"
 >;
 
 /** Number of election timeouts without progress after which the next change may cancel the addition of a new member. */
@@ -99,14 +99,14 @@ export class Membership {
     signal: AbortSignal | undefined,
   ): Promise<MembersChanged> {
     checkChange(change);
-    await this.#waiters.admit(signal, this.#driver.notLeaderError);
+    await this.#waiters.admit(signal, this.#driver.availability.notLeaderError);
     const { add = [], remove = [] } = change;
     const found = await Promise.all(
       add.map((member) =>
         this.#identify(member, { isReplaced: remove.includes(member.id), repeated }, signal),
       ),
     );
-    await this.#waiters.admit(signal, this.#driver.notLeaderError);
+    await this.#waiters.admit(signal, this.#driver.availability.notLeaderError);
     if (this.#isAbandoned(found)) await this.#makeRoom(add, remove, found, signal);
     const request = this.#requestFor(add, remove, found);
     await this.#assertMajority(request, found, signal, () => configurationOf(this.#state));
@@ -123,7 +123,7 @@ export class Membership {
 
   /** Implements `RaftNode.cancelMemberChange`. */
   async cancel(signal: AbortSignal | undefined): Promise<MembersChanged> {
-    await this.#waiters.admit(signal, this.#driver.notLeaderError);
+    await this.#waiters.admit(signal, this.#driver.availability.notLeaderError);
     return this.#carryOut(
       { type: "cancelChange" },
       signal,
@@ -178,7 +178,7 @@ export class Membership {
     const text = `cancels a change of the members (${change && describeChange(change)}): a new member makes no progress, and another change waits`;
     this.#settings.logger.warn(text);
     await this.cancel(signal);
-    await this.#waiters.admit(signal, this.#driver.notLeaderError);
+    await this.#waiters.admit(signal, this.#driver.availability.notLeaderError);
   }
 
   /**

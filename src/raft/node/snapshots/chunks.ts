@@ -4,7 +4,6 @@
  */
 
 import type { LogIndex } from "../../core/types.ts";
-import { RaftError } from "../../errors.ts";
 import type { StateMachine } from "../../interfaces/state-machine.ts";
 import { MAX_CHUNK_BYTES } from "../../interfaces/storage.ts";
 import { applyError } from "../failures.ts";
@@ -33,54 +32,6 @@ export function snapshotChunks(
     }
   }
   return inChunks(whileWanted());
-}
-
-/** The chunks of a backup. The state is captured at once, although the chunks are read later. */
-export class BackupChunks implements AsyncIterableIterator<Uint8Array> {
-  /** Whether the last chunk was read, or reading has failed or was given up. */
-  hasEnded = false;
-  readonly #chunks: AsyncGenerator<Uint8Array>;
-  #first: Promise<IteratorResult<Uint8Array>> | undefined;
-  #isInterrupted = false;
-
-  constructor(machine: Pick<StateMachine, "snapshot">) {
-    this.#chunks = inChunks(bytesOf(machine));
-    this.#first = this.#chunks.next();
-    // The error is thrown by `next`. Until then, it must not count as an unhandled rejection.
-    this.#first.catch(() => undefined);
-  }
-
-  /** Makes `next` reject, because the state machine restores another state or the node stops. */
-  interrupt(): void {
-    this.#isInterrupted = true;
-  }
-
-  async next(): Promise<IteratorResult<Uint8Array>> {
-    const step = this.#first ?? this.#chunks.next();
-    this.#first = undefined;
-    try {
-      const result = await step;
-      if (this.#isInterrupted) {
-        throw new RaftError("RAFT_ABORTED", "the member has stopped or has received a newer state");
-      }
-      if (result.done !== true) return result;
-    } catch (error) {
-      await this.return();
-      throw error;
-    }
-    return await this.return();
-  }
-
-  async return(): Promise<IteratorResult<Uint8Array>> {
-    this.hasEnded = true;
-    // A generator of users may throw if it is interrupted.
-    await this.#chunks.return(undefined).catch(() => undefined);
-    return { done: true, value: undefined };
-  }
-
-  [Symbol.asyncIterator](): this {
-    return this;
-  }
 }
 
 /** Yields the output of `machine.snapshot()`. Throws a `TypeError` for a value that is not a `Uint8Array`. */

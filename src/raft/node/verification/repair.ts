@@ -25,7 +25,29 @@ interface RepairHost {
   readonly onEnd: () => void;
 }
 
-export class Repair {
+/** Holds the repair of a member from its request to its end. There is at most one at a time. */
+export class Repairs {
+  current: Repair | undefined;
+  readonly #context: NodeContext;
+  readonly #host: RepairHost;
+
+  constructor(context: NodeContext, host: RepairHost) {
+    this.#context = context;
+    const onEnd = (): void => {
+      this.current = undefined;
+      host.onEnd();
+    };
+    this.#host = { ...host, onEnd };
+  }
+
+  /** Creates a repair, which begins once the state machine is idle. See the constructor of `Repair`. */
+  request(from: readonly string[] | undefined, last: Verification | undefined): Promise<Repaired> {
+    this.current = new Repair(this.#context, this.#host, from, last);
+    return this.current.result;
+  }
+}
+
+class Repair {
   /** Settles with the result for the caller. */
   readonly result: Promise<Repaired>;
   hasBegun = false;
@@ -127,6 +149,7 @@ export class Repair {
           ),
           kept,
         );
+      snapshots.onReplacing();
       this.#host.onRestoring();
       await applier.replace(received);
     } finally {

@@ -1,0 +1,98 @@
+/**
+ * Says whether a member may serve clients. It may not after its stop, before it has a cluster, while its state is lost, and while it is
+ * suspended: in quarantine, or being repaired. Except after its stop, it still votes and stores entries.
+ */
+
+import { configurationOf } from "../core/state.ts";
+import type { RaftState } from "../core/state.ts";
+import { maySucceed } from "../core/transfer.ts";
+import { rejection } from "../errors.ts";
+import type { LeaderHint, RaftError } from "../errors.ts";
+import type { NodeContext } from "./context.ts";
+import type { Founder } from "./members/founding.ts";
+import { refusalError } from "./proposals.ts";
+import type { Snapshots } from "./snapshots/snapshots.ts";
+import type { Repairs } from "./verification/repair.ts";
+import { verdictFor } from "./verification/verdict.ts";
+import type { Verifier } from "./verification/verifier.ts";
+
+/** The parts of a node that can keep it from serving. */
+interface Parts {
+  readonly state: Readonly<RaftState>;
+  readonly leaderHint: () => LeaderHint | undefined;
+  readonly founder: Founder;
+  readonly snapshots: Snapshots;
+  readonly verifier: Verifier;
+  readonly repairs: Repairs;
+}
+
+export class Availability {
+  /** The reason why the node has stopped. `undefined` while it runs. */
+  stopReason: RaftError | undefined;
+  readonly #context: NodeContext;
+  readonly #parts: Parts;
+  /** When this member last tried to hand over the leadership because it is suspended. */
+  #resignedAt = -Infinity;
+
+  constructor(context: NodeContext, parts: Parts) {
+    this.#context = context;
+    this.#parts = parts;
+  }
+
+  /** Explains what this member waits for if it has no cluster yet, or if its state is lost or wrong. */
+  get waitingFor(): string | undefined {
+    return this.#parts.founder.waitingFor ?? this.suspension ?? this.#parts.snapshots.waitingFor;
+  }
+
+  /** Explains why this member is suspended, if it is. */
+  get suspension(): string | undefined {
+    return this.#parts.repairs.current?.waitingFor ?? this.#parts.verifier.quarantine;
+  }
+
+  /** The error for calls while this member may not serve. Clients then try another member. */
+  get error(): RaftError | undefined {
+    if (this.stopReason !== undefined) return this.#stoppedError;
+    const { state, leaderHint } = this.#parts;
+    const { waitingFor: why } = this;
+    if (configurationOf(state).voters.length > 0) {
+      if (why === undefined) return undefined;
+      // A client that reaches only this member needs the name of the leader to be passed on.
+      const isNamed = this.suspension !== undefined && state.role !== "leader";
+      return rejection("RAFT_NOT_LEADER", why, { leader: isNamed ? leaderHint() : undefined });
+    }
+    const text = `this member does not belong to a cluster yet: ${why ?? "it has just started"}`;
+    return rejection("RAFT_NOT_ADMITTED", text);
+  }
+
+  /** The error for calls that only a leader accepts. `undefined` on a leader that may serve. */
+  get notLeaderError(): RaftError | undefined {
+    const { error } = this;
+    if (error !== undefined || this.#parts.state.role === "leader") return error;
+    return refusalError("not leader", this.#parts.leaderHint());
+  }
+
+  /** The error for a new repair, which a member in quarantine accepts. */
+  get repairError(): RaftError | undefined {
+    return this.#parts.verifier.quarantine === undefined ? this.error : this.#stoppedError;
+  }
+
+  /** Lets a suspended leader hand over to the best voter whose state is not known to be wrong. */
+  onTurn(now: number): void {
+    const { state, verifier } = this.#parts;
+    if (state.leadership === undefined || this.suspension === undefined) return;
+    if (now < this.#resignedAt + this.#context.raft.electionTimeoutMs) return;
+    this.#resignedAt = now;
+    const [best] = [...state.leadership.progress.values()]
+      .filter(({ id }) => maySucceed(state, id) && !verdictFor(id, verifier.last)?.strikes)
+      .toSorted((a, b) => b.heardAt - a.heardAt);
+    this.#context.report({ type: "transfer", target: best?.id });
+  }
+
+  get #stoppedError(): RaftError | undefined {
+    if (this.stopReason === undefined) return undefined;
+    const { code, message } = this.stopReason;
+    if (code === "RAFT_STOPPED") return rejection(code, "this node has stopped");
+    const text = `this node has stopped: ${code}: ${message}`;
+    return rejection("RAFT_STOPPED", text, { cause: this.stopReason });
+  }
+}

@@ -1,0 +1,72 @@
+/** Calls the option `whileLeading`, and proposes the commands that it returns. */
+
+import { format } from "../util/check-options.ts";
+import type { CompletionHandler } from "../interfaces/results.ts";
+import type { LedCluster } from "../interfaces/state-machine.ts";
+import type { Driver } from "./driver.ts";
+import { applyError } from "./failures.ts";
+import type { Handover } from "./members/handover.ts";
+import type { Settings } from "./options.ts";
+import { clusterTimeNow } from "../core/cluster-time.ts";
+
+type TaskDriver = Pick<
+  Driver<unknown, never, never>,
+  "raft" | "members" | "clocks" | "submit" | "availability"
+>;
+
+export class LeaderTaskCaller {
+  readonly #settings: Settings;
+  readonly #driver: TaskDriver;
+  readonly #handover: Handover;
+  /** When `whileLeading` was last called. */
+  #calledAt = -Infinity;
+  #calledInTerm = 0;
+  /** Whether the last command from `whileLeading` has no result yet. */
+  #isWaiting = false;
+  /** Ends the wait for a command. A failure needs no retry: `whileLeading` returns the command again if it is still due. */
+  readonly #handler: CompletionHandler<unknown> = {
+    completed: () => void (this.#isWaiting = false),
+    failed: () => void (this.#isWaiting = false),
+  };
+
+  constructor(settings: Settings, driver: TaskDriver, handover: Handover) {
+    this.#settings = settings;
+    this.#handover = handover;
+    this.#driver = driver;
+  }
+
+  /** Calls `whileLeading` if it is due. A leader has at least one turn per heartbeat interval. */
+  onTurn(): void {
+    const { raft, members, clocks } = this.#driver;
+    const { leadership, lastApplied, now, currentTerm: term } = raft.state;
+    const isReady = leadership !== undefined && lastApplied >= leadership.firstIndex;
+    const isDue =
+      term > this.#calledInTerm || now >= this.#calledAt + this.#settings.raft.heartbeatIntervalMs;
+    if (!isReady || !isDue || this.#isWaiting || clocks.isAwaited) return;
+    // The state is wrong, or is being replaced.
+    if (this.#driver.availability.waitingFor !== undefined) return;
+    this.#calledAt = now;
+    this.#calledInTerm = term;
+    const command = this.#call({
+      term,
+      time: clusterTimeNow(raft.state, leadership),
+      formatVersion: members.lowestFormatVersion(leadership),
+      wallTime: clocks.agreedTime(),
+      logger: this.#settings.logger,
+      voters: this.#handover.voters(leadership),
+    });
+    if (command === undefined) return;
+    this.#isWaiting = true;
+    this.#driver.submit(command, this.#handler, 0);
+  }
+
+  #call(cluster: LedCluster): Uint8Array | undefined {
+    try {
+      const command: unknown = this.#settings.whileLeading(cluster);
+      if (command === undefined || command instanceof Uint8Array) return command;
+      throw new TypeError(`it must return a Uint8Array or undefined, not ${format(command)}`);
+    } catch (cause) {
+      throw applyError("the function whileLeading has failed", cause);
+    }
+  }
+}

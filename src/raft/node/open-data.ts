@@ -1,0 +1,58 @@
+/** Opens and closes the data of a member: its storage, and the state of a durable state machine. */
+
+import type { LogIndex, StoredState } from "../core/types.ts";
+import type { OpenedStorage } from "../interfaces/storage.ts";
+import type { Settings } from "./options.ts";
+
+/** The data that a member has found at its start. */
+export interface OpenedMember extends OpenedStorage {
+  /** Log index of the state that a durable state machine has found, or 0. */
+  readonly stateIndex: LogIndex;
+}
+
+type Data = Pick<Settings, "storage" | "stateMachine">;
+
+/** Opens the storage, and the state of a durable state machine. Nothing stays open if this rejects. */
+export async function openData({
+  storage,
+  stateMachine,
+  clusterId,
+  name,
+  newStoreId,
+  stateMachineName,
+}: Data &
+  Pick<Settings, "clusterId" | "name" | "newStoreId" | "stateMachineName">): Promise<OpenedMember> {
+  // If this rejects, do not close the storage: another node may be using it.
+  const opened = await storage.open({
+    clusterId,
+    name,
+    stateMachine: stateMachineName,
+    newStoreId,
+  });
+  if (stateMachine.durable === undefined) return { ...opened, stateIndex: 0 };
+  try {
+    const stateIndex = await stateMachine.durable.open(opened.storeId);
+    return { ...opened, state: withCommit(opened.state, stateIndex), stateIndex };
+  } catch (error) {
+    await storage.close();
+    throw error;
+  }
+}
+
+/**
+ * Raises the stored commit index to `stateIndex`. This is safe because only committed commands are flushed. Without it, a leader and a
+ * follower could wait for each other: the follower needs a snapshot, and a snapshot must not be older than the leader's state.
+ */
+function withCommit(state: StoredState, stateIndex: LogIndex): StoredState {
+  const { hardState } = state;
+  const commitIndex = Math.max(hardState.commitIndex, stateIndex);
+  return { ...state, hardState: { ...hardState, commitIndex } };
+}
+
+export async function closeData({ storage, stateMachine }: Data): Promise<void> {
+  try {
+    await stateMachine.durable?.close();
+  } finally {
+    await storage.close();
+  }
+}

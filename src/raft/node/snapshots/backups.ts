@@ -1,0 +1,107 @@
+/** Captures the state of a running member for a backup. Only one backup runs at a time, because a captured state takes up memory. */
+
+import type { RaftState } from "../../core/state.ts";
+import type { LogIndex } from "../../core/types.ts";
+import { RaftError, rejection } from "../../errors.ts";
+import type { CapturedState, StateMachine } from "../../interfaces/state-machine.ts";
+import type { Settings } from "../options.ts";
+import { NO_QUERY } from "../reads.ts";
+import type { Read } from "../reads.ts";
+import { bytesOf, inChunks } from "./chunks.ts";
+
+/** The rest of the node, as far as a backup needs it. */
+interface BackupHost {
+  readonly state: Readonly<RaftState>;
+  readonly appliedTime: () => number;
+  /** Submits a linearizable read. */
+  readonly read: (read: Read<never, unknown>) => void;
+}
+
+export class Backups {
+  readonly #settings: Settings;
+  readonly #host: BackupHost;
+  #last: BackupChunks | undefined;
+  /** Whether a backup was requested and still waits for its linearizable read. */
+  #isDue = false;
+
+  constructor(settings: Settings, host: BackupHost) {
+    this.#settings = settings;
+    this.#host = host;
+  }
+
+  /** Implements `RaftNode.capture`. */
+  capture(): Promise<CapturedState> {
+    return new Promise((resolve, reject) => {
+      if (this.#isDue || this.#last?.hasEnded === false)
+        throw rejection("RAFT_OVERLOADED", "this member already has a backup in progress");
+      this.#isDue = true;
+      // A read without a query completes while the state machine is current and idle.
+      const completed = (_: number, index: LogIndex): void => {
+        const { stateMachine, stateMachineName } = this.#settings;
+        const chunks = new BackupChunks(stateMachine);
+        this.#last = chunks;
+        this.#isDue = false;
+        const moment = {
+          index,
+          term: this.#host.state.currentTerm,
+          time: this.#host.appliedTime(),
+        };
+        resolve({ stateMachine: stateMachineName, ...moment, chunks });
+      };
+      const failed = (_: number, error: RaftError): void => {
+        this.#isDue = false;
+        reject(error);
+      };
+      this.#host.read({ query: NO_QUERY, handler: { completed, failed }, requestId: 0 });
+    });
+  }
+
+  /** Makes the backup in progress fail, because the state machine restores another state or the node stops. */
+  interrupt(): void {
+    if (this.#last !== undefined) this.#last.isInterrupted = true;
+  }
+}
+
+/** The chunks of a backup. The state is captured at once, although the chunks are read later. */
+class BackupChunks implements AsyncIterableIterator<Uint8Array> {
+  /** Whether the last chunk was read, or reading has failed or was given up. */
+  hasEnded = false;
+  /** If this is set, `next` rejects. */
+  isInterrupted = false;
+  readonly #chunks: AsyncGenerator<Uint8Array>;
+  #first: Promise<IteratorResult<Uint8Array>> | undefined;
+
+  constructor(machine: Pick<StateMachine, "snapshot">) {
+    this.#chunks = inChunks(bytesOf(machine));
+    this.#first = this.#chunks.next();
+    // The error is thrown by `next`. Until then, it must not count as an unhandled rejection.
+    this.#first.catch(() => undefined);
+  }
+
+  async next(): Promise<IteratorResult<Uint8Array>> {
+    const step = this.#first ?? this.#chunks.next();
+    this.#first = undefined;
+    try {
+      const result = await step;
+      if (this.isInterrupted) {
+        throw new RaftError("RAFT_ABORTED", "the member has stopped or has received a newer state");
+      }
+      if (result.done !== true) return result;
+    } catch (error) {
+      await this.return();
+      throw error;
+    }
+    return await this.return();
+  }
+
+  async return(): Promise<IteratorResult<Uint8Array>> {
+    this.hasEnded = true;
+    // A generator of users may throw if it is interrupted.
+    await this.#chunks.return(undefined).catch(() => undefined);
+    return { done: true, value: undefined };
+  }
+
+  [Symbol.asyncIterator](): this {
+    return this;
+  }
+}

@@ -1,0 +1,116 @@
+/**
+ * Makes the changes of the log durable, one record at a time. Changes that wait in the meantime become the next record, so they share
+ * one sync. `LogFile.write` resolves only after that sync.
+ */
+
+import { RaftError, storageFailure } from "../../errors.ts";
+import type { Guard } from "./guard.ts";
+import type { LogState } from "./log-state.ts";
+import type { Segments } from "./segments.ts";
+import { systemClock } from "../../interfaces/clock.ts";
+import { syncChannel } from "../../util/channels.ts";
+import type { Change } from "./format.ts";
+import { encodeRecord, entriesOffset } from "./format.ts";
+
+/** Size in bytes of the buffer for records. Longer records get a buffer of their own. */
+const BUFFER_BYTES = 64 * 1024;
+
+/** Maximum number of records that are written before the guard file is updated. */
+const MAX_LAG = 256;
+
+export interface WriterContext {
+  /** Name of the member, for monitoring. */
+  readonly member: string;
+  readonly state: LogState;
+  readonly segments: Segments;
+  readonly guard: Guard;
+}
+
+/** The writer ends with the first failure. Nothing is repeated: after a failed sync it is unknown what is on the disk. */
+export class Writer {
+  readonly #context: WriterContext;
+  readonly #buffer = Buffer.allocUnsafeSlow(BUFFER_BYTES);
+  /** The changes of the next record. */
+  readonly #changes: Change[] = [];
+  /** Resolves when the changes in `#changes` are durable. */
+  #next: Promise<void> | undefined;
+  /** Settles when the last scheduled record has been written or has failed. */
+  #last: Promise<void> = Promise.resolve();
+  /** The reason why no more changes are accepted, if there is one. */
+  failure: RaftError | undefined;
+  /** Number of the last durable record. */
+  number: number;
+
+  constructor(context: WriterContext, number: number) {
+    this.#context = context;
+    this.number = number;
+  }
+
+  /** Resolves when the change and all earlier ones are durable. */
+  add(change: Change): Promise<void> {
+    this.#changes.push(change);
+    const write = (): Promise<void> => this.#write();
+    this.#next ??= this.#last = this.#last.then(write, write);
+    return this.#next;
+  }
+
+  /** Waits for all changes. */
+  async close(): Promise<void> {
+    await this.#last.catch(() => undefined);
+    if (this.failure === undefined) await this.#context.guard.save(this.number);
+  }
+
+  /** Rejects all waiting and later changes. Returns `error` as a `RaftError`, for the failed call to throw. */
+  fail(error: unknown): RaftError {
+    const cause = storageFailure(error, "a write failed");
+    const message = `the storage does not write after an earlier failure: ${cause.message}`;
+    this.failure ??= new RaftError("RAFT_STORAGE_FAILED", message, { cause });
+    return cause;
+  }
+
+  /** Writes a record with all changes that were added since the last one. */
+  async #write(): Promise<void> {
+    this.#next = undefined;
+    const changes = this.#changes.splice(0);
+    if (this.failure !== undefined) throw this.failure;
+    try {
+      await this.#append(changes);
+    } catch (error) {
+      throw this.fail(error);
+    }
+  }
+
+  async #append(changes: readonly Change[]): Promise<void> {
+    const { member, state, segments, guard } = this.#context;
+    const { places, checkpoint } = state;
+    const former = segments.current;
+    let segment = former;
+    // Segments that are unused because of this record stay until the next one, in case this one gets damaged.
+    const neededFrom = places.count === 0 ? (segment?.base ?? 0) : places.at(0).address;
+    const number = this.number + 1;
+    let record = encodeRecord(this.#buffer, number, changes);
+    if (segment === undefined || segment.end + record.length > segment.size) {
+      record = encodeRecord(this.#buffer, number, [{ checkpoint }, ...changes]);
+      segment = await segments.advance(record.length);
+    }
+    state.apply(changes, segment.base + segment.end + entriesOffset(record));
+    const startedAt = systemClock.now();
+    await segments.append(segment, record);
+    if (syncChannel.hasSubscribers) {
+      const durationMs = systemClock.now() - startedAt;
+      syncChannel.publish({ member, durationMs, bytes: record.length });
+    }
+    this.number = number;
+    segments.retire(neededFrom);
+    segments.prepare();
+
+    // The guard must show the loss of each segment, and of each term, vote and founding record, on which other members rely.
+    const { currentTerm, votedFor } = state.hardState;
+    const isUrgent =
+      segment !== former ||
+      currentTerm !== checkpoint.hardState.currentTerm ||
+      votedFor !== checkpoint.hardState.votedFor ||
+      changes.some(({ founding }) => founding !== undefined);
+    if (isUrgent || number - guard.number >= MAX_LAG) await guard.save(number);
+  }
+}

@@ -1,0 +1,38 @@
+/** Chooses the format version of the cluster, which `state/format.ts` explains: the leader raises it once all members support the next one. */
+
+import type { DurableState, LedCluster } from "../../raft/interfaces/state-machine.ts";
+import { loadWhenOpen } from "../../raft/tables/load-when-open.ts";
+import type { KvCommand } from "../protocol/commands.ts";
+import type { Format } from "../state/format.ts";
+
+/** Returns the command that raises the format version, if the leader should propose it now. */
+export function formatCommandDue(
+  { version }: Pick<Format, "version">,
+  { formatVersion: supported = 0 }: Pick<LedCluster, "formatVersion">,
+): KvCommand | undefined {
+  return supported > version ? { type: "format", version: version + 1 } : undefined;
+}
+
+/**
+ * Like `loadWhenOpen`, but also asks the node for a flush when the format version has risen. An older build then refuses the data at its
+ * start, before it votes or appends entries. `load` must load `format`.
+ */
+export function flushingFormat(
+  durable: DurableState,
+  format: Format,
+  load: () => Promise<void>,
+): DurableState {
+  let flushed = 0;
+  return {
+    ...loadWhenOpen(durable, async () => {
+      await load();
+      flushed = format.version;
+    }),
+    flush: (index) => {
+      flushed = format.version;
+      return durable.flush(index);
+    },
+    unflushedBytes: (bytes) =>
+      format.version > flushed ? Infinity : (durable.unflushedBytes?.(bytes) ?? bytes),
+  };
+}

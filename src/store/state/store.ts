@@ -1,0 +1,283 @@
+/**
+ * The replicated state of the store, and the way of a command through it (section 2). Results depend only on the log. An invalid command or
+ * a failed condition is a result, not an exception.
+ *
+ * ```
+ * command -> expire what is due -> decode -> check its leases and size -> handler -> start the jobs that can run now
+ * ```
+ */
+
+import type { LogIndex } from "../../raft/core/types.ts";
+import type { Tables } from "../../raft/interfaces/tables.ts";
+import { isPromise, runSteps } from "../../raft/util/promises.ts";
+import type { Steps } from "../../raft/util/promises.ts";
+import type { StoreBounds } from "../protocol/bounds.ts";
+import {
+  decodeCommand,
+  EXCESSIVE,
+  FOREIGN,
+  keysAndWritesIn,
+  leasesIn,
+  senderOf,
+  stampOf,
+} from "../protocol/commands.ts";
+import type {
+  CommandType,
+  KeyItem,
+  KvCommand,
+  KvResult,
+  ResultOf,
+  Sender,
+} from "../protocol/commands.ts";
+import { withoutNeeds } from "../protocol/dates.ts";
+import type { KvOperation } from "../protocol/keys.ts";
+import type { RequestId } from "../protocol/locks.ts";
+import { AGAIN } from "../protocol/machine-calls.ts";
+import { INVALID, LOST, OK } from "../protocol/results.ts";
+import type { KvOperationResult } from "../protocol/results.ts";
+import { TOUCHES_TOO_MUCH } from "../protocol/transactions.ts";
+import type { TransactionOperation } from "../protocol/transactions.ts";
+import { Deadlines } from "./deadlines.ts";
+import { Format } from "./format.ts";
+import { Jobs } from "./jobs/jobs.ts";
+import { Schedules } from "./jobs/schedules.ts";
+import { Keys } from "./keys.ts";
+import { Leases } from "./leases.ts";
+import { Locks } from "./locks.ts";
+import { VersionsInForce } from "./machine-versions.ts";
+import type { Handlers, Moment } from "./moment.ts";
+import { executeEffects, executeForJob, executeTransaction } from "./transactions.ts";
+import { UndoableTables } from "./undoable-tables.ts";
+import type { Execute } from "./jobs/jobs.ts";
+import { Expiry } from "./expiry.ts";
+import type { JobListener } from "./jobs/jobs.ts";
+
+/** Error text for the use of another client's lease. It is replicated as the reason of a failed job. */
+export const FOREIGN_LEASE = "an application may not give a key the lease of another client";
+
+type Obstacle = typeof FOREIGN | typeof EXCESSIVE;
+
+/** A command in the log. */
+interface Entry extends Moment {
+  readonly payload: Uint8Array;
+}
+
+/** Callbacks with which a member follows the state. They must not change it. */
+export interface StateListener extends JobListener {
+  /** Lets the event loop handle other events during a long command. */
+  readonly pause: () => Promise<void>;
+  readonly beforeKeyChange: (key: string) => void;
+  readonly onKeyChanges: (changes: ReturnType<Keys["takeChanges"]>) => void;
+  /** Called when everything that was due has expired. */
+  readonly onExpired: () => void;
+  /** Gets each request for a lock whose state has changed. */
+  readonly onLockRequest: (id: RequestId) => void;
+  /** Called when other versions of machines have come into force. */
+  readonly onVersions: () => void;
+  readonly onSchedule: ConstructorParameters<typeof Schedules>[2];
+  /** Gets the wall time of each command that moves schedules on. */
+  readonly onClock: (time: number) => void;
+}
+
+export class StoreState {
+  readonly tables: UndoableTables;
+  readonly format: Format;
+  readonly versions: VersionsInForce;
+  readonly deadlines: Deadlines;
+  readonly leases: Leases;
+  readonly locks: Locks;
+  readonly keys: Keys;
+  readonly jobs: Jobs;
+  readonly schedules: Schedules;
+  readonly expiry: Expiry;
+  readonly #listener: StateListener;
+  readonly #handlers: Handlers;
+  /** The client that has sent the current command, if the command is about a lease. */
+  #sender: Sender | undefined;
+
+  /** `formatVersion` is the highest one that this build supports. */
+  constructor(
+    tables: Tables,
+    { formatVersion, bounds }: { readonly formatVersion: number; readonly bounds: StoreBounds },
+    listener: StateListener,
+  ) {
+    this.#listener = listener;
+    this.tables = new UndoableTables(tables, listener.pause, bounds);
+    this.format = new Format(this.tables, formatVersion);
+    this.versions = new VersionsInForce(this.tables);
+    this.deadlines = new Deadlines(this.tables);
+    this.leases = new Leases(this.tables, this.deadlines, this.format);
+    this.locks = new Locks(this.tables, this.leases, listener.onLockRequest);
+    this.keys = new Keys(
+      this.tables,
+      this.deadlines,
+      this.leases,
+      this.format,
+      listener.beforeKeyChange,
+    );
+    this.jobs = new Jobs(this.tables, this, listener);
+    this.schedules = new Schedules(this.tables, this.jobs, listener.onSchedule);
+    this.expiry = new Expiry(this, listener);
+    this.#handlers = this.#createHandlers();
+  }
+
+  /** Reads what the state keeps in memory, after the tables were opened or restored. */
+  async load(): Promise<void> {
+    this.format.load();
+    this.versions.load();
+    this.keys.load();
+    await this.deadlines.load();
+    await this.jobs.finished.deadlines.load();
+    await this.keys.expiries.ends.load();
+    await this.schedules.load();
+  }
+
+  /** Applies a command. Returns a promise only if it must search the tables or touches a lot of data. */
+  apply(entry: Entry): KvResult | Promise<KvResult> {
+    const { wallTime } = this.keys.expiries;
+    const stamp = stampOf(entry.payload);
+    if (stamp !== undefined) wallTime.onStamp(stamp.origin, entry.time, this.format.version);
+    const now = wallTime.at(entry.time) ?? -1;
+    if (!this.expiry.isDue(entry.time, now)) return this.#execute(entry);
+    return this.expiry.expireDue(entry, now).then(() => this.#execute(entry));
+  }
+
+  /** Passes the changed keys to the listener. Must be called after each command, or the old values of a large key would fill the memory. */
+  reportChanges(): void {
+    this.#listener.onKeyChanges(this.keys.takeChanges());
+  }
+
+  #execute(entry: Entry): KvResult | Promise<KvResult> {
+    const command = decodeCommand(entry.payload, this.format.version);
+    if (command === undefined) return INVALID;
+    this.#sender = senderOf(entry.payload);
+    // Each job of a `finish` is refused on its own.
+    const isChecked = this.format.version > 1 && command.type !== "finish";
+    // The job of a command fails if it uses a foreign lease.
+    const sender = command.type === "effects" && command.job ? undefined : this.#sender;
+    const obstacle = isChecked ? this.obstacleTo(keysAndWritesIn(command), sender) : undefined;
+    if (obstacle !== undefined) return obstacle;
+    const lease = this.#sender && this.#foreignLeaseIn(command, this.#sender);
+    if (lease === undefined) return this.#handle(command, entry);
+    if (this.#sender?.isOperator !== true) return FOREIGN;
+    return Promise.resolve(this.#handle(command, entry)).then((result) =>
+      result.status === "ok" ? { status: "ok", forcedLease: lease } : result,
+    );
+  }
+
+  #handle(command: KvCommand, entry: Entry): KvResult | Promise<KvResult> {
+    const result = handle(this.#handlers, command.type, withoutNeeds(command), entry);
+    if (isPromise(result)) return this.#assignAfter(result, entry);
+    const assigning = this.jobs.assign(entry);
+    return assigning === undefined ? result : assigning.then(() => result);
+  }
+
+  /** Returns `FOREIGN` if the items name another application's lease, `EXCESSIVE` if they touch too much data, otherwise `undefined`. */
+  obstacleTo(items: readonly KeyItem[], sender: Sender | undefined): Obstacle | undefined {
+    if (items.length === 0) return undefined;
+    const isForeign = (lease: LogIndex): boolean =>
+      sender?.isOperator === false && this.leases.isForeign(lease, sender);
+    if (leasesIn(items).some(isForeign)) return FOREIGN;
+    return this.keys.areTooLarge(items) ? EXCESSIVE : undefined;
+  }
+
+  /** Executes the operations of a job. If they are refused, returns the reason. */
+  *#executeForJob(
+    operations: readonly TransactionOperation[],
+    moment: Moment,
+  ): Steps<string | undefined> {
+    const obstacle = this.format.version > 1 && this.obstacleTo(operations, this.#sender);
+    if (obstacle) return obstacle === FOREIGN ? FOREIGN_LEASE : TOUCHES_TOO_MUCH;
+    // If these operations are undone, all changes that were not reported are forgotten, also those of earlier jobs in the command.
+    this.reportChanges();
+    return yield* executeForJob(operations, moment, this);
+  }
+
+  #foreignLeaseIn(command: KvCommand, sender: Sender): LogIndex | undefined {
+    const holder = command.type === "effects" ? (command.job ?? {}) : command;
+    const lease = "lease" in holder ? holder.lease : undefined;
+    return typeof lease === "number" && this.leases.isForeign(lease, sender) ? lease : undefined;
+  }
+
+  async #assignAfter(result: PromiseLike<KvResult>, moment: Moment): Promise<KvResult> {
+    await result;
+    await this.jobs.assign(moment);
+    return result;
+  }
+
+  #createHandlers(): Handlers {
+    const operate = (operation: KvOperation, moment: Moment): KvOperationResult =>
+      this.keys.operate(operation, moment);
+    const execute: Execute = (operations, moment) => this.#executeForJob(operations, moment);
+    return {
+      format: ({ version }) => {
+        if (!this.format.raise(version)) return INVALID;
+        return version === 2 ? this.jobs.upgrade().then(() => OK) : OK;
+      },
+      get: operate,
+      put: operate,
+      pack: ({ puts }, moment) => {
+        for (const put of puts) {
+          operate(put, moment);
+          this.reportChanges();
+        }
+        return OK;
+      },
+      delete: operate,
+      append: operate,
+      increment: operate,
+      expire: operate,
+      "compare-and-set": operate,
+      transaction: (command, moment) => runSteps(executeTransaction(command, moment, this)),
+      call: () => AGAIN,
+      "finish-call": () => AGAIN,
+      effects: (command, moment) =>
+        this.versions.allow(command)
+          ? runSteps(executeEffects(command, moment, this, execute))
+          : AGAIN,
+      "raise-versions": ({ versions }) => {
+        this.versions.raise(versions);
+        this.#listener.onVersions();
+        return OK;
+      },
+      "grant-lease": (command, moment) => {
+        this.leases.grant(command, moment, this.#sender);
+        return OK;
+      },
+      "renew-lease": ({ lease, lowestRequest }, moment) =>
+        this.leases.renew(lease, lowestRequest, moment) ? OK : LOST,
+      "end-lease": ({ lease }, moment) => this.expiry.endLease(lease, moment),
+      "revoke-lease": ({ lease }, moment) => this.expiry.endLease(lease, moment),
+      tick: async (_, { time }) => {
+        await this.deadlines.load(time + 1);
+        await this.keys.expiries.ends.load((this.keys.expiries.wallTime.at(time) ?? -1) + 1);
+        return OK;
+      },
+      acquire: (command, moment) => ({
+        status: "requested",
+        state: this.locks.acquire(command, moment),
+      }),
+      release: (command, moment) => {
+        this.locks.release(command, moment);
+        return OK;
+      },
+      ...this.jobs.handlers(execute),
+      "set-schedule": (command, moment) => this.schedules.set(command, moment),
+      "delete-schedule": ({ name }) => this.schedules.delete(name),
+      clock: (command, moment) => {
+        this.#listener.onClock(command.time);
+        return this.schedules.execute(command, moment, () => this.expiry.pace());
+      },
+    };
+  }
+}
+
+/** Calls the handler of a command. The type parameter lets the compiler see that the two belong together. */
+function handle<Type extends CommandType>(
+  handlers: Handlers,
+  type: Type,
+  command: KvCommand<Type>,
+  moment: Moment,
+): ResultOf<Type> | Promise<ResultOf<Type>> {
+  return handlers[type](command, moment);
+}
