@@ -1,29 +1,40 @@
+/** The scripts in `package.json` choose the tests with `--mode`. CONTRIBUTING.md says which test belongs to which tier. */
+
+import { readdirSync, readFileSync } from "node:fs";
 import { availableParallelism } from "node:os";
 import { dirname, join, relative, resolve } from "node:path";
 import { defineConfig } from "vitest/config";
 import type { Plugin } from "vitest/config";
-import { BaseSequencer } from "vitest/node";
-import type { TestSpecification } from "vitest/node";
+import { DefaultReporter } from "vitest/node";
+import type { TestModule } from "vitest/node";
 
-/** `npm test` builds the package first. All other commands run the sources, so that they never test an old build. */
-const isBuilt = process.env["npm_lifecycle_event"] === "test";
-
-/** Patterns of the tests that only a script of their own runs, because they take long, build another commit, install packages or need other programs. */
-const SEPARATE: Readonly<Record<string, readonly string[]>> = {
-  acceptance: [
-    "test/system/acceptance/embedded-service.test.ts",
-    "test/system/acceptance/http/**",
-    "test/system/acceptance/postgres/**",
-  ],
-  "test:dashboard": ["test/tools/dashboard/browser.test.ts"],
-  "test:memory": ["test/system/acceptance/memory.test.ts"],
-  "test:playground": ["test/sim/playground/browser.test.ts"],
-  "test:postgres": ["test/system/acceptance/postgres/**"],
-  "test:upgrade": ["test/system/acceptance/upgrade/**"],
-  "check:setups": ["test/package/installed.test.ts"],
-  "check:frameworks": ["test/package/frameworks.test.ts"],
-  "check:kubernetes": ["test/system/kubernetes/drills.test.ts"],
+/** The tags of the tests that each mode runs. */
+const TIERS: Readonly<Record<string, string[]>> = {
+  fast: ["!slow && !nightly"],
+  slow: ["slow && !nightly"],
+  nightly: ["nightly"],
+  all: [],
 };
+
+/** These tests are in no tier, because they build another commit, install packages, need other programs or take an hour. */
+const SEPARATE = [
+  "test/package/{frameworks,installed}.test.ts",
+  "test/{sim/playground,tools/dashboard}/browser.test.ts",
+  "test/system/acceptance/{embedded-service,memory}.test.ts",
+  "test/system/{acceptance/http,acceptance/postgres,acceptance/upgrade,kubernetes}/**",
+];
+
+/** Returns the files that have no test of a tier. Vitest would load each of them only to skip its tests. */
+function filesWithout(tier: string): string[] {
+  const isNeeded = (text: string): boolean =>
+    tier === "fast"
+      ? !text.includes("// @module-tag")
+      : RegExp(`@(module-tag )?${tier}`).test(text);
+  return readdirSync(join(import.meta.dirname, "test"), { recursive: true, encoding: "utf8" })
+    .map((name) => `test/${name.replaceAll("\\", "/")}`)
+    .filter((path) => path.endsWith(".test.ts"))
+    .filter((path) => !isNeeded(readFileSync(join(import.meta.dirname, path), "utf8")));
+}
 
 /** Loads the built modules instead of the sources. Node loads and runs them faster than modules that Vitest has transformed. */
 const builtModules: Plugin = {
@@ -37,29 +48,34 @@ const builtModules: Plugin = {
   },
 };
 
-/**
- * Starts the longest file first. In a new checkout, Vitest starts the largest files first, so this short one would run alone at the end
- * for 15 seconds.
- */
-class LongestFirst extends BaseSequencer {
-  override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
-    const isLongest = ({ moduleId }: TestSpecification): boolean =>
-      moduleId.endsWith("test/raft/node/snapshots/large-log.test.ts");
-    const sorted = await super.sort(files);
-    return sorted.toSorted((a, b) => Number(isLongest(b)) - Number(isLongest(a)));
+/** Prints only failures and the summary. Unlike Vitest's reporter "minimal", it shows the progress in a terminal. */
+class FailuresOnly extends DefaultReporter {
+  override printTestModule(module: TestModule): void {
+    if (module.state() === "failed") super.printTestModule(module);
   }
 }
 
-export default defineConfig({
-  plugins: isBuilt ? [builtModules] : [],
+export default defineConfig(({ mode }) => ({
+  // The scripts of the tiers build first. All other commands run the sources, so that they never test an old build.
+  plugins: mode in TIERS ? [builtModules] : [],
   test: {
     include: ["test/**/*.test.ts"],
-    sequence: { sequencer: LongestFirst },
-    exclude: Object.values(SEPARATE)
-      .flat()
-      .filter((pattern) => !SEPARATE[process.env["npm_lifecycle_event"] ?? ""]?.includes(pattern)),
-    // This limit only ends tests that hang. Some need almost a minute when they share two cores with the others.
-    testTimeout: 180_000,
+    exclude:
+      mode === "separate" ? [] : SEPARATE.concat(TIERS[mode]?.length ? filesWithout(mode) : []),
+    tags: [
+      { name: "slow", description: "Starts a process, measures real time or needs two seconds." },
+      { name: "nightly", description: "Takes too long for each commit." },
+      { name: "smoke", description: "Starts processes, but is a part of the fast tier." },
+    ],
+    tagsFilter: TIERS[mode] ?? [],
+    runner: "test/support/tiers.ts",
+    // The separate tests print what they measure.
+    ...(mode === "separate"
+      ? { reporters: ["verbose"], fileParallelism: false }
+      : { reporters: [new FailuresOnly()], silent: "passed-only" as const }),
+    // These limits only end tests that hang. Some need almost a minute when they share two cores with the others.
+    testTimeout: mode === "separate" ? 300_000 : 180_000,
+    expect: { poll: { timeout: 20_000 } },
     // Some hooks delete thousands of files, which takes long if the machine is busy.
     hookTimeout: 60_000,
     // Test files of one worker share the modules that they import, because loading them again takes longer than most tests.
@@ -68,4 +84,4 @@ export default defineConfig({
     maxWorkers: availableParallelism() + 2,
     server: { deps: { external: [/\/dist\/(?:src|sim|bench|bundles)\//] } },
   },
-});
+}));

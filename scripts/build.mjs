@@ -1,5 +1,5 @@
-// Compiles and bundles the sources into `dist`, unless they are the same as in the last build. npm runs this before it packs the package
-// and before most scripts. It compares contents, because `tsc --build` misses a file that is replaced by an older one.
+// Compiles and bundles the sources into `dist`, unless they are the same as in the last build. Most scripts of the package begin with
+// this one. It compares contents, because `tsc --build` misses a file that is replaced by an older one.
 
 import { spawnSync } from "node:child_process";
 import { createHash } from "node:crypto";

@@ -13,6 +13,24 @@ permissions:
   contents: read
 
 jobs:
+  tests:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 40
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 20
+          cache: npm
+      - uses: mamba-org/setup-micromamba@v3
+        with:
+          init-shell: none
+      - run: npm ci
+      - run: npm run test:nightly
+      - run: .ci/nodes
+
   sim:
     runs-on: ubuntu-24.04
     timeout-minutes: 90

@@ -1,4 +1,5 @@
 /** The closed and the open loop against a simulated system with a fixed response time. */
+// @module-tag slow
 
 import { deflateSync } from "node:zlib";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";

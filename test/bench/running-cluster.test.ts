@@ -1,4 +1,5 @@
 /** `quorate bench --endpoints`, with a member in this process. */
+// @module-tag slow
 
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";

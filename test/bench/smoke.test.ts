@@ -1,4 +1,5 @@
 /** Very short runs of `quorate bench`: its processes start, measure and end. */
+// @module-tag slow
 
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";

@@ -14,7 +14,7 @@ import { expect, onTestFinished, test } from "vitest";
 const root = fileURLToPath(new URL("../..", import.meta.url));
 const textOf = (path: string): string => readFileSync(join(root, path), "utf8");
 /**
- * The programs in `frameworks.md` need other packages. They are files of the examples, which `npm run check:frameworks` runs. The tutorials have
+ * The programs in `frameworks.md` need other packages. They are files of the examples, which `npm run test:separate -- frameworks` runs. The tutorials have
  * no types, and `tutorials.test.ts` runs them.
  */
 const guides = readdirSync(join(root, "docs"), { recursive: true, encoding: "utf8" }).filter(
@@ -98,7 +98,7 @@ function errorsIn(
   return output.split("\n").filter((line) => line !== "");
 }
 
-test("all examples in the documents compile as strict TypeScript", { timeout: 60_000 }, () => {
+test("all examples in the documents compile as strict TypeScript @slow", () => {
   const wrong = ["```js", 'await db.put("at", new Map());', "```"].join("\n");
   const texts = documents.map((document) => [document, textOf(document)] as const);
 

@@ -117,7 +117,7 @@ async function outputOfFile(path: string, cwd = workingFolder()): Promise<string
   return (await promisify(execFile)(process.execPath, [join(root, path)], { cwd })).stdout;
 }
 
-test("the example of a counter prints what its guide says, and continues after a restart", async () => {
+test("the example of a counter prints what its guide says, and continues after a restart @slow", async () => {
   const [, output = ""] = /^```\n(entry .*\n)```/m.exec(machines) ?? [];
   const folder = workingFolder();
   const first = await outputOfFile("examples/counter.mjs", folder);
@@ -125,17 +125,17 @@ test("the example of a counter prints what its guide says, and continues after a
   expect(await outputOfFile("examples/counter.mjs", folder)).toMatch(/total 10; read back: 10\n$/);
 });
 
-test("the example of the store prints its keys", async () => {
+test("the example of the store prints its keys @slow", async () => {
   expect(await outputOfFile("examples/store.mjs")).toMatch(
     /^hello; the stock: ok, at log index \d+\n$/,
   );
 });
 
-test("the example of a service's tests passes with node:test, and its process ends by itself", async () => {
+test("the example of a service's tests passes with node:test, and its process ends by itself @slow", async () => {
   expect(await outputOfFile("examples/test-service.mjs")).toMatch(/pass 2\n. fail 0\n/);
 });
 
-test("the example of a waiting query receives its letter", async () => {
+test("the example of a waiting query receives its letter @slow", async () => {
   expect(await outputOfFile("examples/mailboxes.mjs")).toBe("ann has received: hello\n");
 });
 
@@ -159,18 +159,18 @@ describe("the programs in the guides of the store and its jobs", () => {
   ].map(storeProgram);
   const end = "await db.close();";
 
-  test("the first program of the guide to jobs runs its job", async () => {
+  test("the first program of the guide to jobs runs its job @slow", async () => {
     const program = `${storeProgram("sending the mail")} await mail.result("order-7"); ${end}`;
     expect(await outputInFolder(program)).toBe("sending the mail for order 7\n");
   });
 
-  test("the documented store on a node of one's own serves its client", async () => {
+  test("the documented store on a node of one's own serves its client @slow", async () => {
     const [program = ""] = programsIn(textOf("docs/reference/store.md"));
     const use = `console.log((await db.put("a", 1)).status); ${end} await node.stop();`;
     expect(await outputInFolder(program + use)).toBe("ok\n");
   });
 
-  test("the first program runs, and all other documented calls of the store work in one program", async () => {
+  test("the first program runs, and all other documented calls of the store work in one program @slow", async () => {
     const [errors, mail, topic, trips, schedule] = [
       '"quorate:job"',
       "/mailed",
@@ -275,7 +275,7 @@ function startWorker(address: string, args: readonly string[]): Worker {
   return worker;
 }
 
-test("the order service continues the jobs of a process that is killed", async () => {
+test("the order service continues the jobs of a process that is killed @slow", async () => {
   const address = await startStore();
   const script = join(root, "dist", "readme-orders.mjs");
   // The same program with a shorter lease.
@@ -297,14 +297,14 @@ test("the order service continues the jobs of a process that is killed", async (
   expect(await once(other.child, "exit")).toEqual([0, null]);
 });
 
-test("the example of a cron job runs its job, and ends after Ctrl-C", async () => {
+test("the example of a cron job runs its job, and ends after Ctrl-C @slow", async () => {
   const worker = startWorker(await startStore(), [join(root, "examples/cron.mjs")]);
   await vi.waitFor(() => expect(worker.output).toMatch(/^the job runs with token \d+\n/), 20_000);
   worker.child.kill("SIGINT");
   expect(await once(worker.child, "exit")).toEqual([0, null]);
 });
 
-test("the documented cron job starts once per minute, although the leader changes between processes with different clocks", async () => {
+test("the documented cron job starts once per minute, although the leader changes between processes with different clocks @slow", async () => {
   const MINUTE = 60_000;
   const [text = ""] =
     /^async function everyMinute[\s\S]*stopping\.signal.*/m.exec(exampleOf("cron")) ?? [];
@@ -358,11 +358,11 @@ describe("the documented test of a state machine", () => {
     programsIn(machines).find((each) => each.includes("stateMachineConformance")) ?? "";
   const counter = programsIn(machines).find((each) => each.includes("class Counter")) ?? "";
 
-  test("the documented test of a state machine passes with the documented counter", async () => {
+  test("the documented test of a state machine passes with the documented counter @slow", async () => {
     expect(await outputOf(`${program}\n${counter}`)).toMatch(/\bpass [1-9][\s\S]*\bfail 0\b/);
   });
 
-  test("the documented test of a state machine fails if later commands change the snapshot", async () => {
+  test("the documented test of a state machine fails if later commands change the snapshot @slow", async () => {
     const snapshot = "yield Buffer.from(String(this.total));";
     const wrong = counter.replace(snapshot, `yield Buffer.alloc(0); ${snapshot}`);
     expect(await outputOf(`${program}\n${wrong}`)).toMatch(
@@ -371,7 +371,7 @@ describe("the documented test of a state machine", () => {
   });
 });
 
-test("the documented state machine on disk keeps the rules, and continues after a restart", async () => {
+test("the documented state machine on disk keeps the rules, and continues after a restart @slow", async () => {
   const program = programsIn(machines).find((each) => each.includes("class Phonebook")) ?? "";
   const check = `
     import { mkdtempSync, rmSync } from "node:fs";
@@ -397,7 +397,7 @@ test("the documented state machine on disk keeps the rules, and continues after 
   expect(await outputOf(`${program}${check}`)).toBe("passed 15\n");
 });
 
-test("the documented client gets results and answers of the documented counter", async () => {
+test("the documented client gets results and answers of the documented counter @slow", async () => {
   const program = /with the `Counter` from\s+above:\s+```js\n(import { RaftClient[\s\S]*?)```/.exec(
     machines,
   );
@@ -441,7 +441,7 @@ describe("the documented simulation of a state machine", () => {
   });
 });
 
-test("the documented simulation of a machine fails with the documented message", async () => {
+test("the documented simulation of a machine fails with the documented message @slow", async () => {
   const run = exampleOf("simulate-machine").replace("simulate({", "simulate({ shrinkRuns: 0,");
   const [, message = "", seed] =
     /shows it:\s+```\n([^]*?seed (\d+)[^]*?)\n\n/.exec(textOf("docs/guides/testing.md")) ?? [];
@@ -449,7 +449,7 @@ test("the documented simulation of a machine fails with the documented message",
   expect(withoutNumbers(await simulationOf(run, Number(seed)))).toContain(withoutNumbers(message));
 });
 
-test("the documented simulation of a handler fails with the documented message, and passes without the mistake", async () => {
+test("the documented simulation of a handler fails with the documented message, and passes without the mistake @slow", async () => {
   const program = exampleOf("simulate-jobs");
   const run = program.replace("simulate({", "simulate({ shrinkRuns: 0,");
   const message = /the customer pays twice:\s+```\n([\s\S]*?)\n\n/.exec(jobs)?.[1] ?? "";

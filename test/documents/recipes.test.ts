@@ -1,4 +1,5 @@
 /** Runs the programs of docs/guides/recipes.md. */
+// @module-tag slow
 
 import { execFile } from "node:child_process";
 import { fileURLToPath } from "node:url";

@@ -11,6 +11,7 @@
  *
  * Unlike a reader, the test links the package instead of installing it, uses free ports, and simulates only one seed.
  */
+// @module-tag slow
 
 import assert from "node:assert/strict";
 import { spawn, spawnSync } from "node:child_process";

@@ -1,4 +1,5 @@
 /** Tests when `scripts/build.mjs` runs the compiler and which files it keeps, in a small project whose compiler and bundler only copy a file. */
+// @module-tag slow
 
 import { spawnSync } from "node:child_process";
 import {

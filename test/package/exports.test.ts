@@ -1,4 +1,5 @@
 /** Tests that programs with strict compiler settings can use everything that the package exports. */
+// @module-tag slow
 
 import { execFile } from "node:child_process";
 import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";

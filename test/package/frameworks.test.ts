@@ -1,6 +1,6 @@
 /**
  * Installs the packed package into the examples of `docs/guides/frameworks.md`, and does what a developer does. Needs the npm registry, so only
- * `npm run check:frameworks` runs it. `npm run check:frameworks -- -t SvelteKit` runs one part.
+ * `npm run test:separate -- frameworks` runs it. `npm run test:separate -- frameworks -t SvelteKit` runs one part.
  */
 
 /* oxlint-disable vitest/expect-expect -- `expectFreshCode` and `expectWorkingBuild` have the assertions. */

@@ -1,6 +1,6 @@
 /**
  * Installs the packed package, and uses it in each set-up of the table in `docs/reference/setups.md`. Needs the npm registry, and `micromamba` for
- * other versions of Node, so only `npm run check:setups` runs it.
+ * other versions of Node, so only `npm run test:separate -- installed` runs it.
  */
 
 import { execFile, spawn, spawnSync } from "node:child_process";

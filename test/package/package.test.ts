@@ -1,4 +1,5 @@
 /** Tests what `npm pack` puts into the package, and what a program loads from it. */
+// @module-tag slow
 
 import { execFile } from "node:child_process";
 import { readFileSync } from "node:fs";

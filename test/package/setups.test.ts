@@ -1,4 +1,5 @@
 /** Imitates with Node alone what other runtimes, test runners and bundlers do. `installed.test.ts` uses the real ones. */
+// @module-tag slow
 
 import { execFile } from "node:child_process";
 import { cp, mkdir, symlink, writeFile } from "node:fs/promises";

@@ -2,6 +2,7 @@
  * Holds the public surface in `exports.txt`: every export with its options, fields and methods, and every command with its flags.
  * After a change that you intend, run `npm run build && npx vitest run test/package/surface.test.ts -u`, and review the difference.
  */
+// @module-tag slow
 
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";

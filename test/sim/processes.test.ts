@@ -1,4 +1,5 @@
 /** Tests of the built programs in processes of their own, without the test framework. */
+// @module-tag slow
 
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";

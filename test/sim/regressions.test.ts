@@ -7,7 +7,10 @@ import { runProfile } from "../../sim/simulator/profiles/run.ts";
 import { REGRESSIONS_FOLDER } from "../../sim/simulator/report/explain.ts";
 import { scheduleIn } from "../../sim/simulator/schedule/schedule-file.ts";
 
-test.each(readdirSync(REGRESSIONS_FOLDER))("the schedule %s violates no property", async (name) => {
-  const { violation } = await runProfile(scheduleIn(join(REGRESSIONS_FOLDER, name)));
-  expect(violation).toBeUndefined();
-});
+const SLOW = ["l12-seed-210.json"];
+
+for (const name of readdirSync(REGRESSIONS_FOLDER))
+  test(`the schedule ${name} violates no property${SLOW.includes(name) ? " @slow" : ""}`, async () => {
+    const { violation } = await runProfile(scheduleIn(join(REGRESSIONS_FOLDER, name)));
+    expect(violation).toBeUndefined();
+  });

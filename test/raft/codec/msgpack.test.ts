@@ -1,4 +1,5 @@
 /** Tests that texts and bytes are decoded unchanged, with and without the native part of msgpackr, which another package in the process can load. */
+// @module-tag slow
 
 import { execFile } from "node:child_process";
 import { fileURLToPath } from "node:url";

@@ -7,7 +7,7 @@ const FIRST = Number(process.env["CHAOS_SEED"] ?? 1);
 const COUNT = Number(process.env["CHAOS_SEEDS"] ?? (process.env["CHAOS_SEED"] ? 1 : 60));
 const STEPS = 2_000;
 
-test(`a cluster keeps the properties of figure 3 and recovers in ${COUNT} random runs from seed ${FIRST}`, () => {
+test(`a cluster keeps the properties of figure 3 and recovers in ${COUNT} random runs from seed ${FIRST} @slow`, () => {
   let committed = 0;
   for (let seed = FIRST; seed < FIRST + COUNT; seed += 1) {
     try {

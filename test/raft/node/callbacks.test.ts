@@ -199,6 +199,6 @@ async function runSteps(
   expect(stopped).toBe(1);
 }
 
-test("completion handlers and state machines can propose, read, wait and stop: each call gets one correct outcome", async () => {
+test("completion handlers and state machines can propose, read, wait and stop: each call gets one correct outcome @slow", async () => {
   await fc.assert(fc.asyncProperty(conditions, steps, runSteps), { numRuns: 300 });
 });

@@ -8,7 +8,7 @@ import type { Totals } from "./support/chaos.ts";
 const FIRST = Number(env["SEED"] ?? 1);
 const COUNT = Number(env["SEEDS"] ?? (env["SEED"] === undefined ? 30 : 1));
 
-test("no acknowledged command is lost and no rejected command is applied despite crashes, partitions and message loss", async () => {
+test("no acknowledged command is lost and no rejected command is applied despite crashes, partitions and message loss @slow", async () => {
   const runs: Totals[] = [];
   for (let seed = FIRST; seed < FIRST + COUNT; seed += 1) {
     try {

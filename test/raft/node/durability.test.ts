@@ -133,7 +133,7 @@ test("rule 65: a leader with a stuck disk sends heartbeats at first, then steps 
   await cluster.stop();
 });
 
-test("rule 6: acknowledged commands survive a power failure of all members at any moment", async () => {
+test("rule 6: acknowledged commands survive a power failure of all members at any moment @slow", async () => {
   for (let seed = 1; seed <= 15; seed += 1) {
     const cluster = await Cluster.start({
       seed,

@@ -52,7 +52,7 @@ test("rule 104: the leader names a follower that large messages do not reach, an
   await cluster.stop();
 });
 
-test("rule 104: a leader stays while the follower that it needs receives a snapshot slowly", async () => {
+test("rule 104: a leader stays while the follower that it needs receives a snapshot slowly @slow", async () => {
   const wire = new Wire();
   const node = { snapshot: { everyEntries: 10, keepEntries: 0 } };
   const cluster = await Cluster.startWithout("n3", { policy: wire.policy, node });

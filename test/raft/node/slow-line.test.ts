@@ -17,7 +17,7 @@ function sizeOf(message: PeerMessage): number {
 }
 
 test.each([1000, 100, 30])(
-  "rule 33: appends that are late on a connection with %i bytes per ms are not sent again",
+  "rule 33: appends that are late on a connection with %i bytes per ms are not sent again @slow",
   async (bytesPerMs) => {
     const wire = new Wire();
     const cluster = await Cluster.startWithout("n3", { policy: wire.policy });

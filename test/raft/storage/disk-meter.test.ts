@@ -1,4 +1,5 @@
 /** Tests the limits of a storage, its ballast and the size of its files, on a disk whose space the test sets. */
+// @module-tag slow
 
 import { setTimeout as delay } from "node:timers/promises";
 import { expect, onTestFinished, test } from "vitest";

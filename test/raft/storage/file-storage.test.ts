@@ -278,7 +278,7 @@ describe("the disk space of a storage", () => {
     expect((await create().open(identity)).state.lastIndex).toBe(last);
   });
 
-  test("rules 3 and 72: a write to a full disk fails with its cause, and acknowledged entries are kept", async (context) => {
+  test("rules 3 and 72: a write to a full disk fails with its cause, and acknowledged entries are kept @slow", async (context) => {
     const mounted = join(folder, "small");
     await mkdir(mounted);
     const { status } = spawnSync("mount", ["-t", "tmpfs", "-o", "size=6m", "none", mounted]);
@@ -364,7 +364,7 @@ async function writeAndKill(count: number, bytes: number): Promise<string> {
   return last;
 }
 
-test(`a storage has all acknowledged writes after SIGKILL (seed ${seed})`, async () => {
+test(`a storage has all acknowledged writes after SIGKILL (seed ${seed}) @slow`, async () => {
   const rng = new Rng(seed, "kills of a storage");
   for (let round = 0; round < ROUNDS; round += 1) {
     const last = await writeAndKill(rng.between(5, 150), rng.pick([10, 1000, 30_000]));

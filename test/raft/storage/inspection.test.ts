@@ -65,7 +65,7 @@ test("an inspection of an intact log finds the state that a start finds, and no 
   await expect(fc.assert(property, { numRuns: 100 })).resolves.toBeUndefined();
 });
 
-test("an inspection finds each flipped bit that prevents a start or damages the snapshot", async () => {
+test("an inspection finds each flipped bit that prevents a start or damages the snapshot @slow", async () => {
   let found = 0;
   const property = fc.asyncProperty(worlds, calmSteps, async (options, sequence) => {
     const world = new LogWorld(options);

@@ -11,7 +11,7 @@ import { seededRandom } from "../../support/random.ts";
 import { LogWorld, perform, steps, worlds } from "./log-world.ts";
 import type { Step, Trouble } from "./log-world.ts";
 
-test("rules 4, 40, 53 and 55: a log storage has the state of a simple model after any writes, faults and restarts", async () => {
+test("rules 4, 40, 53 and 55: a log storage has the state of a simple model after any writes, faults and restarts @slow", async () => {
   const property = fc.asyncProperty(worlds, steps, async (options, sequence) => {
     const world = new LogWorld(options);
     await world.open();
@@ -31,7 +31,7 @@ const CYCLE: readonly Step[] = [
   { type: "wait" },
 ];
 
-test("a log storage keeps all acknowledged writes after two crashes at any two calls", async () => {
+test("a log storage keeps all acknowledged writes after two crashes at any two calls @slow", async () => {
   const CALLS = 30;
   for (let before = 0; before < CALLS; before += 1) {
     for (let between = 0; between < CALLS; between += 1) {
@@ -60,7 +60,7 @@ const calmSteps = steps.map((sequence) =>
   sequence.filter(({ type }) => type !== "crash" && type !== "trouble"),
 );
 
-test("any flipped bit in a closed log is detected or changes nothing", async () => {
+test("any flipped bit in a closed log is detected or changes nothing @slow", async () => {
   const FLIPS = 25;
   const results = { rejected: 0, unchanged: 0 };
   const property = fc.asyncProperty(worlds, calmSteps, async (options, sequence) => {
@@ -218,7 +218,7 @@ test("a record of which only some sectors are on the disk is removed, whichever 
   }
 });
 
-test("a read that continues while segments are removed and reused returns the entries that were written", async () => {
+test("a read that continues while segments are removed and reused returns the entries that were written @slow", async () => {
   let held = 0;
   const property = fc.asyncProperty(worlds, calmSteps, async (options, sequence) => {
     const world = new LogWorld(options);

@@ -20,7 +20,7 @@ function expectedIn(model: ReadonlyMap<string, number>, range: KeyRange): Entrie
   return reverse ? entries.toReversed() : entries;
 }
 
-test("a range contains the entries of its first moment in order, whatever is written during the iteration", () => {
+test("a range contains the entries of its first moment in order, whatever is written during the iteration @slow", () => {
   fc.assert(
     fc.property(fc.array(fc.tuple(keys, keys, ranges), { maxLength: 6 }), (rounds) => {
       const map = new HashedRanges<number>(256);

@@ -1,4 +1,5 @@
 /** Child processes must not inherit the files of a database. */
+// @module-tag slow
 
 import { execFileSync } from "node:child_process";
 import { closeSync, openSync, readdirSync } from "node:fs";

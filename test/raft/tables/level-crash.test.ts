@@ -127,7 +127,7 @@ async function journalOf(path: string): Promise<string> {
   return journals.toSorted((a, b) => a.localeCompare(b)).at(-1) ?? "";
 }
 
-test(`level has all acknowledged batches after SIGKILL, and all synced ones after a power failure (seed ${seed})`, async () => {
+test(`level has all acknowledged batches after SIGKILL, and all synced ones after a power failure (seed ${seed}) @slow`, async () => {
   const rng = new Rng(seed, "level kills");
   const path = join(folder, "level");
   const sizes: number[] = [];

@@ -137,7 +137,7 @@ function crashAt(disk: TestDisk, nth: number, kept: number, act: () => Promise<u
   }).finally(() => (disk.onStep = () => undefined));
 }
 
-test("store rule 115: after a crash at any batch, the tables have the whole state of one flush, also if they crash again while they are opened", async () => {
+test("store rule 115: after a crash at any batch, the tables have the whole state of one flush, also if they crash again while they are opened @slow", async () => {
   const kept = fc.constantFrom(0, 0.5, 1);
   const property = fc.asyncProperty(steps, kept, fc.nat(9), async (all, share, again) => {
     for (let [nth, hasCrashed] = [1, true]; hasCrashed; nth += 1) {

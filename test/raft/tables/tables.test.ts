@@ -176,7 +176,7 @@ describe("tables are ordered maps that change together", () => {
     );
   });
 
-  test("tables in LevelDB", async () => {
+  test("tables in LevelDB @slow", async () => {
     const actions = fc.array(action, { minLength: 40, maxLength: 100 });
     await fc.assert(
       fc.asyncProperty(actions, async (steps) => {

@@ -1,4 +1,5 @@
 /** Tests a member whose process may open only a few files. Uses the built code, in a separate process with `ulimit`. */
+// @module-tag slow
 
 import { spawn } from "node:child_process";
 import { mkdtemp, rm } from "node:fs/promises";

@@ -127,6 +127,9 @@ describe("a secret", () => {
 
   test("a server with a certificate instead of the secret receives nothing, even if Node is told to trust everyone", async () => {
     vi.stubEnv("NODE_TLS_REJECT_UNAUTHORIZED", "0");
+    // Node warns about this variable.
+    const warn = vi.spyOn(process, "emitWarning").mockReturnValue();
+    onTestFinished(() => warn.mockRestore());
     const received: unknown[] = [];
     const server = createServer(certificate("n1"), (socket) =>
       socket.on("error", () => undefined).on("data", (data) => received.push(data)),

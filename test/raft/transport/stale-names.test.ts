@@ -1,4 +1,5 @@
 /** A member reaches a connected peer although the name of this peer does not lead to it. */
+// @module-tag slow
 
 import { once } from "node:events";
 import { createServer } from "node:net";

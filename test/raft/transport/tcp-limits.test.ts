@@ -1,4 +1,5 @@
 /** Tests the limit on open files. Uses the built code, in a separate process with `ulimit`. */
+// @module-tag slow
 
 import { execFileSync } from "node:child_process";
 import { fileURLToPath } from "node:url";

@@ -1,4 +1,5 @@
 /** Tests TCP transports in workers of `node:cluster`. Uses the built code, in separate processes. */
+// @module-tag slow
 
 import { execFile } from "node:child_process";
 import { fileURLToPath } from "node:url";

@@ -1,4 +1,5 @@
 /** Memory that a member has freed is returned to the operating system. */
+// @module-tag slow
 
 import { execFileSync } from "node:child_process";
 import { expect, test } from "vitest";

@@ -1,4 +1,4 @@
-/** The acceptance tests of the playground, in Chromium. `npm run test:playground` runs them. */
+/** The acceptance tests of the playground, in Chromium. `npm run test:separate -- playground/browser` runs them. */
 
 import { execFile } from "node:child_process";
 import { readFileSync } from "node:fs";

@@ -1,4 +1,5 @@
-/** A short test of the playground in a real browser. `npm run test:playground` has the long ones. */
+/** A short test of the playground in a real browser. `npm run test:separate -- playground/browser` has the long ones. */
+// @module-tag slow
 
 import { chromium } from "playwright-core";
 import { expect, onTestFinished, test } from "vitest";

@@ -1,4 +1,5 @@
 /** Tests of `simulate` with the handlers of queues: correct handlers pass, and mistakes are found and described. */
+// @module-tag slow
 
 import { expect, test } from "vitest";
 import { simulate, SimulationError } from "../../../sim/simulate/index.ts";

@@ -8,7 +8,7 @@ import { simulate } from "../../../sim/simulate/index.ts";
 import type { SimulationError } from "../../../sim/simulate/index.ts";
 import { Hoarder, Tally, workload } from "./machines.ts";
 
-test("the page of simulate shows the run with the violation, or the first run if there is none", async () => {
+test("the page of simulate shows the run with the violation, or the first run if there is none @slow", async () => {
   const folder = await mkdtemp(join(tmpdir(), "quorate-page-"));
   onTestFinished(() => rm(folder, { recursive: true }));
   const report = join(folder, "run.html");

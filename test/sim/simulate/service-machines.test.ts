@@ -55,7 +55,7 @@ async function violationOf(options: SimulateStoreOptions): Promise<SimulationErr
   throw new Error(`expected a violation, got ${JSON.stringify(found)}`);
 }
 
-test("store rule 170: commands, invariants and dead letters of a simulation have dates", async () => {
+test("store rule 170: commands, invariants and dead letters of a simulation have dates @slow", async () => {
   const diary = defineMachine("diary", {
     tables: { days: table<Date>() },
     commands: {
@@ -188,7 +188,7 @@ function deploymentOf(version?: number): SimulateStoreOptions {
   };
 }
 
-test("simulate with deploy finds a deployment that loses writes, and passes it with a version", async () => {
+test("simulate with deploy finds a deployment that loses writes, and passes it with a version @slow", async () => {
   const { message, seed } = await violationOf(deploymentOf());
 
   expect(message).toContain("the total has fallen");

@@ -84,7 +84,7 @@ describe("no property is violated by a change of the voters", () => {
   });
 });
 
-test("rule 73: a lost disk leads to a second leader or loses a committed entry only if servers with an empty disk vote", async () => {
+test("rule 73: a lost disk leads to a second leader or loses a committed entry only if servers with an empty disk vote @slow", async () => {
   const change = { before: [0, 1, 2], after: [0, 2] };
   const find = "  return configurationOf(state).voters.length > 0;";
   const changed = await copyWith("empty-disk", [
@@ -102,7 +102,7 @@ test("rule 73: a lost disk leads to a second leader or loses a committed entry o
   }
 });
 
-test("rule 109: the news that a leader is gone violates no property, unless a follower then forgets its vote", async () => {
+test("rule 109: the news that a leader is gone violates no property, unless a follower then forgets its vote @slow", async () => {
   const setup = { ...setupOf(2, { timeouts: 3 }), options: { preVote: true, checkQuorum: true } };
   const find = "  state.stickyUntil = state.promisedUntil;";
   const changed = await copyWith("gone", [
@@ -140,7 +140,7 @@ test.each([
   ["a removed leader and a cancellation", [1], { crashes: 1, cancels: 1 }],
   ["a removed leader and a transfer", [1], { crashes: 1, transfers: 1 }],
   ["a replaced voter and a cancellation", [0, 2], { cancels: 1 }],
-])("eager leaders lead to the same combinations of logs: %s", (_, after, more) => {
+])("eager leaders lead to the same combinations of logs: %s @slow", (_, after, more) => {
   const nodes = Math.max(1, ...after) + 1;
   const setup = { ...setupOf(nodes, { timeouts: 1, ...more }), change: { before: [0, 1], after } };
   const all = logsIn(worldsOf(setup));
@@ -220,7 +220,7 @@ describe("known bugs of the core", () => {
     ["E21", elections, "L8", 5],
     ["R08", slowDisks, "S10", 4],
     ["R10", crashes, "S9", 10],
-  ])("explore finds the known bug %s", async (id, setup, property, moves) => {
+  ])("explore finds the known bug %s @slow", async (id, setup, property, moves) => {
     const core = await copyWith(id, mutants.find((mutant) => mutant.id === id)?.changes ?? []);
     const { found } = core.explore(setup);
     expect(found?.violation.property).toBe(property);

@@ -52,7 +52,7 @@ test.each([
   ["--shrink", "100000", "--shrink must be a whole number from 0 to 86400, not 100000"],
   ["--profile", "fast", "--profile must be one of default, calm"],
   ["--seeds", "2e3", "--seeds must be a whole number from 1 to 10000000, not 2e3"],
-])("npm run mutants refuses %s %s", async (option, value, text) => {
+])("npm run mutants refuses %s %s @slow", async (option, value, text) => {
   const program = join(root, "dist", "sim", "tools", "mutants", "main.js");
   // This mutant waits for a missing feature, so it would not be run.
   const args = [program, "--only", "N18", option, value];

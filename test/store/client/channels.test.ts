@@ -93,7 +93,7 @@ test("store rule 180: a subscription ends with its signal, also within one write
   await expect(other.channel("c").publish(3)).rejects.toMatchObject({ code: "RAFT_STOPPED" });
 });
 
-test("store rule 181: the largest messages arrive, and a larger one or a flood is rejected without an effect", async () => {
+test("store rule 181: the largest messages arrive, and a larger one or a flood is rejected without an effect @slow", async () => {
   await using db = await testCluster();
   const channel = db.channel("large");
   const events = await channel.subscribe();

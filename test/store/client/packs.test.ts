@@ -123,7 +123,7 @@ test("store rule 92: if a member refuses a pack as too large, its calls are sent
   expect(await outcome(clock, others)).toMatchObject([{ index: 3 }, { index: 4 }]);
 });
 
-test("store rule 92: each job of a pack has its own status, and a full queue refuses only its own job", async () => {
+test("store rule 92: each job of a pack has its own status, and a full queue refuses only its own job @slow", async () => {
   const { client, clock, cluster } = await connected();
   for (let first = 0; first < MAX_WAITING; first += 250) {
     const jobs = Array.from({ length: 250 }, (_, n) => {

@@ -1,4 +1,5 @@
 /** A member whose files are deleted or replaced while it runs (embedding rule 20). */
+// @module-tag slow
 
 import { once } from "node:events";
 import { cpSync, existsSync, readdirSync, readlinkSync, renameSync, rmSync } from "node:fs";

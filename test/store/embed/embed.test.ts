@@ -14,7 +14,7 @@ import { certificate } from "../../raft/transport/fixtures.ts";
 import { ask, Lines, start, threeMembers } from "./members.ts";
 
 describe("the member of a folder (embedding rule 12)", () => {
-  test("its status, readiness and metrics are available with and without the member", async () => {
+  test("its status, readiness and metrics are available with and without the member @slow", async () => {
     const [data, logger] = [await temporaryFolder(), new Lines()];
     const first = await start({ data, thread: true, logger });
     const second = await start({ data });
@@ -100,7 +100,7 @@ describe("one member per folder (embedding rule 14)", () => {
     });
   });
 
-  test("a folder that was founded alone accepts peers only after it has grown (embedding rule 15)", async () => {
+  test("a folder that was founded alone accepts peers only after it has grown (embedding rule 15) @slow", async () => {
     const { optionsOf, addressOf } = await threeMembers();
     const { data } = optionsOf(1);
     const alone = await start({ data });
@@ -162,7 +162,7 @@ describe("options (embedding rule 15)", () => {
     await expect(start(options)).rejects.toMatchObject({ code: "RAFT_INSECURE" });
   });
 
-  test("a port that stays in use is an error", async () => {
+  test("a port that stays in use is an error @slow", async () => {
     const port = await freePorts();
     await occupy(port);
     const options = { data: await temporaryFolder(), address: `127.0.0.1:${port}` };
@@ -170,7 +170,7 @@ describe("options (embedding rule 15)", () => {
     await expect(start(options)).rejects.toMatchObject({ code: "RAFT_ADDRESS_IN_USE" });
   });
 
-  test("a member with tls only accepts clients with a certificate", async () => {
+  test("a member with tls only accepts clients with a certificate @slow", async () => {
     const { cert, key, ca } = certificate("n1");
     const tls = { cert: Buffer.from(cert), key: Buffer.from(key), ca: Buffer.from(ca) };
     const db = await start({ data: await temporaryFolder(), thread: true, tls });
@@ -207,7 +207,7 @@ describe("options (embedding rule 15)", () => {
   });
 });
 
-test("before the founding, calls say which peers are missing, and workers wait (embedding rule 16)", async () => {
+test("before the founding, calls say which peers are missing, and workers wait (embedding rule 16) @slow", async () => {
   const { optionsOf, addressOf } = await threeMembers();
   const [db] = await Promise.all([start(optionsOf(1)), start(optionsOf(2))]);
   const worked = new Promise((resolve, reject) => {
@@ -300,7 +300,7 @@ test("a member with a transport of the user asks to join over the link (embeddin
   expect(await second.get("key")).toMatchObject({ value: 1 });
 });
 
-test("a member asks to join again if its addition is cancelled (embedding rule 15)", async () => {
+test("a member asks to join again if its addition is cancelled (embedding rule 15) @slow", async () => {
   let isMute = true;
   let addedAt = Infinity;
   const network = new MemoryNetwork({

@@ -11,7 +11,7 @@ const textOf = (path: string): string => readFileSync(join(ROOT, path), "utf8");
 
 const OWNER = /A1 belongs to (\w+)\n/g;
 
-test("the examples in TypeScript compile in strict mode, and have no casts", () => {
+test("the examples in TypeScript compile in strict mode, and have no casts @slow", () => {
   const files = ["first", "fastify"]
     .flatMap((folder) =>
       readdirSync(join(ROOT, "examples", folder)).map((name) => join(folder, name)),
@@ -47,7 +47,7 @@ test("the guide to frameworks quotes whole files of its examples, which have the
   expect(new Set(shops)).toEqual(new Set([quotes[0]?.code]));
 });
 
-test("the first program runs alone, ends after Ctrl-C, and has its data after a restart", async () => {
+test("the first program runs alone, ends after Ctrl-C, and has its data after a restart @slow", async () => {
   const project = await Project.of("first");
   for (const user of ["ann", "bob"]) {
     const program = project.run("main.ts", {}, user);
@@ -56,7 +56,7 @@ test("the first program runs alone, ends after Ctrl-C, and has its data after a 
   }
 });
 
-test("the first program runs unchanged as three processes, which agree on the owner", async () => {
+test("the first program runs unchanged as three processes, which agree on the owner @slow", async () => {
   const [project, port] = [await Project.of("first"), await freePorts()];
   const programs = IDS.map((id) => project.run("main.ts", memberEnvironment(id, port), id));
   const owners = await Promise.all(programs.map((program) => program.shows(OWNER)));
@@ -64,7 +64,7 @@ test("the first program runs unchanged as three processes, which agree on the ow
   expect(await Promise.all(programs.map((program) => program.stop("SIGINT")))).toEqual([0, 0, 0]);
 });
 
-test("three instances of the Fastify example share their seats, their lock and their delayed jobs", async () => {
+test("three instances of the Fastify example share their seats, their lock and their delayed jobs @slow", async () => {
   const [project, port] = [await Project.of("fastify"), await freePorts()];
   project.edit("shop.ts", "10 * 60_000", "4_000");
   const ports = [port, port + 1, port + 2];
@@ -89,7 +89,7 @@ test("three instances of the Fastify example share their seats, their lock and t
   expect(await service.stop("SIGINT")).toBe(0);
 });
 
-test("the Fastify example runs under node:cluster, and its workers answer their last request and end after SIGTERM", async () => {
+test("the Fastify example runs under node:cluster, and its workers answer their last request and end after SIGTERM @slow", async () => {
   const [project, port] = [await Project.of("fastify"), await freePorts()];
   const paying = 'console.log("paying"); await setTimeout(1_000,';
   project.edit("server.ts", "await setTimeout(200,", paying);
@@ -107,7 +107,7 @@ test("the Fastify example runs under node:cluster, and its workers answer their 
   expect(await stopped).toBe(0);
 });
 
-test("the Fastify example replaces a worker of node:cluster that is killed before it listens", async () => {
+test("the Fastify example replaces a worker of node:cluster that is killed before it listens @slow", async () => {
   const [project, port] = [await Project.of("fastify"), await freePorts()];
   const dying = 'if (cluster.worker?.id === 1) process.kill(process.pid, "SIGKILL"); $&';
   project.edit("cluster.ts", 'await import("./server.ts");', dying);
@@ -119,7 +119,7 @@ test("the Fastify example replaces a worker of node:cluster that is killed befor
   expect(await service.stop()).toBe(0);
 });
 
-test("the Fastify example says why it ends if no worker of node:cluster can start", async () => {
+test("the Fastify example says why it ends if no worker of node:cluster can start @slow", async () => {
   const project = await Project.of("fastify");
   project.edit("cluster.ts", 'await import("./server.ts");', "process.exit(3);");
 

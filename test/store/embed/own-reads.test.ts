@@ -1,4 +1,5 @@
 /** Lease reads of `embed` with real threads and shared memory. */
+// @module-tag slow
 
 import { once } from "node:events";
 import { setImmediate as nextTurn } from "node:timers/promises";

@@ -1,4 +1,5 @@
 /** Tests `embed` in processes of their own, with the built package. */
+// @module-tag slow
 
 import { createRequire } from "node:module";
 import { join } from "node:path";

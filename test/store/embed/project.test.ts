@@ -1,4 +1,5 @@
 /** Tests `embed` among the other tools of a project: watchers, preloads, builds and the command line. */
+// @module-tag slow
 
 import { spawnSync } from "node:child_process";
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";

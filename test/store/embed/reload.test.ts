@@ -1,4 +1,5 @@
 /** Tests the option `reload` of `embed`, and the warnings without it. */
+// @module-tag slow
 
 import assert from "node:assert/strict";
 import { describe, expect, onTestFinished, test, vi } from "vitest";

@@ -1,4 +1,5 @@
 /** Tests the thread of an embedded member: blocked services, crashes, and the end. */
+// @module-tag slow
 
 import { once } from "node:events";
 import { readdirSync, rmSync } from "node:fs";

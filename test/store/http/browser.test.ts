@@ -1,4 +1,5 @@
 /** Tests with a real browser that a web page cannot write through a server without a token. */
+// @module-tag slow
 
 import { chromium } from "playwright-core";
 import { expect, onTestFinished, test, vi } from "vitest";

@@ -1,4 +1,5 @@
 /** Tests `quorate http` as a process, and runs the `curl` lines of its guide. */
+// @module-tag slow
 
 import { execFile, spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";

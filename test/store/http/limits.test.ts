@@ -73,7 +73,7 @@ test("a closed connection ends its poll, but releases nothing (http rule 6)", as
   expect(await client.listLocks()).toHaveLength(2);
 });
 
-test("a renewal needs less than a second next to 1,000 polls and 100 slow connections, and a further poll gets 429 (http rule 6)", async ({
+test("a renewal needs less than a second next to 1,000 polls and 100 slow connections, and a further poll gets 429 (http rule 6) @slow", async ({
   skip,
 }) => {
   skip(connectionLimits().files < 4096, "this process may open too few files");
@@ -192,7 +192,7 @@ test("a large request gets 429 while 64 MiB of bodies are in progress, and a ren
   expect(await statusOfLarge()).toBe(200);
 });
 
-test("unread answers count toward the limit of 64 MiB, and their connections close after a minute (http rule 11)", async () => {
+test("unread answers count toward the limit of 64 MiB, and their connections close after a minute (http rule 11) @slow", async () => {
   const members = await Members.start();
   const { front, http } = await members.handler();
   await members.client().put("big", "x".repeat(MIB));

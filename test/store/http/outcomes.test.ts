@@ -1,4 +1,5 @@
 /** Tests what callers over HTTP can rely on if answers are lost, members are down, or requests are invalid. */
+// @module-tag slow
 
 import { once } from "node:events";
 import { connect, createServer } from "node:net";

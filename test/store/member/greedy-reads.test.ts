@@ -145,7 +145,7 @@ describe("a machine that reads much", () => {
     return { clock, machine: client.use(greedy) };
   }
 
-  test("store rule 120: a command or a query can read 16 MiB, and rejects with RAFT_TOO_LARGE after that", async () => {
+  test("store rule 120: a command or a query can read 16 MiB, and rejects with RAFT_TOO_LARGE after that @slow", async () => {
     const { clock, machine } = await start();
     const tooLarge = { code: "RAFT_TOO_LARGE" };
 
@@ -156,7 +156,7 @@ describe("a machine that reads much", () => {
     await expect(clock.settle(machine.scan())).rejects.toMatchObject(tooLarge);
   });
 
-  test("store rule 120: queries that run at the same time share 16 MiB, and all get their answers", async () => {
+  test("store rule 120: queries that run at the same time share 16 MiB, and all get their answers @slow", async () => {
     const { clock, machine } = await start();
     let open: (() => void) | undefined;
     gate = new Promise((resolve) => (open = resolve));
@@ -170,7 +170,7 @@ describe("a machine that reads much", () => {
   });
 });
 
-test("store rule 119: a machine can still read ranges after the process was paused within eight of them", async () => {
+test("store rule 119: a machine can still read ranges after the process was paused within eight of them @slow", async () => {
   const counter = defineMachine("counter", {
     tables: { values: table<string>() },
     commands: {},

@@ -130,7 +130,7 @@ test("a large result is deleted when its client no longer waits for it, and when
   expect((await bytesOf(machine.snapshot())).length).toBeLessThan(300 * KIB);
 });
 
-test("the kept results do not depend on batches and restarts, and no copy is executed", async () => {
+test("the kept results do not depend on batches and restarts, and no copy is executed @slow", async () => {
   const step = fc.oneof(
     {
       weight: 6,

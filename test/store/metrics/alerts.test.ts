@@ -1,4 +1,5 @@
 /** Tests of the alerts and the dashboard in `deploy/`. Some need `promtool`, which comes with Prometheus. */
+// @module-tag slow
 
 import { spawnSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";

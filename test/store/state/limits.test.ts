@@ -392,7 +392,7 @@ const work = (n: number, queue = "q") => {
   return { type: "work", ...worker, queue, concurrency: 0 } as const;
 };
 
-test("store rule 124: the leader refuses a new worker if there are 100,000, but an existing one can change", async () => {
+test("store rule 124: the leader refuses a new worker if there are 100,000, but an existing one can change @slow", async () => {
   const queues = new QueueStore();
   const { store } = queues;
   await store.applyAll(times(6, () => [0, grant]));

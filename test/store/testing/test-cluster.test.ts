@@ -34,7 +34,7 @@ const seats = defineMachine("seats", {
 afterEach(() => void vi.useRealTimers());
 
 describe.each(["real", "fake"])("a test cluster with %s timers", (timers) => {
-  test("calls work before, during and after each of several crashes of the leader", async () => {
+  test("calls work before, during and after each of several crashes of the leader @slow", async () => {
     if (timers === "fake") vi.useFakeTimers();
     await using db = await testCluster();
     const leaders = [(await db.waitForLeader()).id];
@@ -96,7 +96,7 @@ describe.each(["real", "fake"])("a test cluster with %s timers", (timers) => {
   });
 });
 
-test("advance runs delayed jobs, appointments, schedules and the jobs that they add at their times", async () => {
+test("advance runs delayed jobs, appointments, schedules and the jobs that they add at their times @slow", async () => {
   await using db = await testCluster({ now });
   const seen: string[] = [];
   const note = (what: string): void => {
@@ -123,7 +123,7 @@ test("advance runs delayed jobs, appointments, schedules and the jobs that they 
   ]);
 });
 
-test("clients keep their locks, leases, registrations and watches for a month, with few log entries", async () => {
+test("clients keep their locks, leases, registrations and watches for a month, with few log entries @slow", async () => {
   await using db = await testCluster({ now });
   const lock = await db.lock("invoices").acquire();
   const lease = await db.grantLease({ ttlMs: 2000 });
@@ -255,7 +255,7 @@ test("closing a test cluster ends its workers and a running advance, and later c
   await expect(db.killLeader()).rejects.toMatchObject({ code: "RAFT_STOPPED" });
 });
 
-test("a test cluster works if node:test has faked the timers before the import, and an open one lets the process end", async () => {
+test("a test cluster works if node:test has faked the timers before the import, and an open one lets the process end @slow", async () => {
   const program = `
     (await import("node:test")).mock.timers.enable();
     const db = await (await import("quorate/testing")).testCluster();

@@ -1,4 +1,5 @@
 /** Uses the adapters with their real libraries and three real members, while the leader is killed. Two members are embedded, and a third client connects. */
+// @module-tag slow
 
 import { fork } from "node:child_process";
 import { once } from "node:events";

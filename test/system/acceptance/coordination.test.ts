@@ -3,6 +3,7 @@
  * second, and all of them increment a counter under a lock. Meanwhile, the test kills or pauses the elected process or the holder of
  * the lock, and sometimes kills the leader of the cluster, too.
  */
+// @module-tag slow
 
 import { randomInt } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
@@ -133,11 +134,12 @@ test(
     const { jobs, counter } = files;
     const killed = done.filter(({ type }) => type === "killed").length;
     const leaders = done.filter(({ killsLeader }) => killsLeader).length;
-    process.stdout.write(
-      `seed ${seed}: ${killed} processes killed, ${done.length - killed} paused, ${leaders} leaders of the cluster killed; ` +
-        `another process continued after at most ${longestMs} ms; ${jobs.writes} jobs, ${counter.writes} increments, ` +
-        `${jobs.rejected + counter.rejected} outdated tokens rejected\n`,
-    );
+    if (isLong)
+      process.stdout.write(
+        `seed ${seed}: ${killed} processes killed, ${done.length - killed} paused, ${leaders} leaders of the cluster killed; ` +
+          `another process continued after at most ${longestMs} ms; ${jobs.writes} jobs, ${counter.writes} increments, ` +
+          `${jobs.rejected + counter.rejected} outdated tokens rejected\n`,
+      );
     expect(applications.problems).toEqual([]);
     expect(Number(counter.read())).toBe(counter.writes);
     const tokens = jobs.read().trimEnd().split("\n").map(Number);

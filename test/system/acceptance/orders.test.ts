@@ -3,6 +3,7 @@
  * message. Each of three queues has one effect of the order, and each effect calls an external service. At the end, every order has every
  * effect exactly once.
  */
+// @module-tag slow
 
 import { randomInt } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
@@ -261,10 +262,11 @@ test(
 
     const { calls } = services;
     const keys = new Set(calls.map(({ service: name, order, key }) => `${name} ${order} ${key}`));
-    process.stdout.write(
-      `seed ${seed}: ${service.orders} orders, ${calls.length} calls for ${keys.size} effects, ` +
-        `${service.redriven} dead letters redriven\n`,
-    );
+    if (isLong)
+      process.stdout.write(
+        `seed ${seed}: ${service.orders} orders, ${calls.length} calls for ${keys.size} effects, ` +
+          `${service.redriven} dead letters redriven\n`,
+      );
     expect(workers.problems).toEqual([]);
     expect(new Set(service.effects)).toEqual(new Set([1]));
     expect(service.effects).toHaveLength(SERVICES.length * service.orders - service.deleted);

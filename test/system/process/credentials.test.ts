@@ -1,4 +1,5 @@
 /** Replaces secrets and certificates of running members under load: with SIGHUP for processes, and with the method of `embed`. */
+// @module-tag slow
 
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

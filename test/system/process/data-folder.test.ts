@@ -2,6 +2,7 @@
  * Tests that only one process at a time can open a data folder, and that a failed start does not change its data. They
  * run separate processes, because locks, permissions and descriptor limits belong to a process.
  */
+// @module-tag slow
 
 import { spawn } from "node:child_process";
 import { once } from "node:events";

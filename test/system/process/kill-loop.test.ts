@@ -3,6 +3,7 @@
  * TCP. No acknowledged write may be missing or applied twice on any member. This does not test fsync, because the
  * operating system keeps written data after SIGKILL.
  */
+// @module-tag slow
 
 import { randomInt } from "node:crypto";
 import { mkdtemp, readdir, rm } from "node:fs/promises";
@@ -167,9 +168,10 @@ test(
       const state = await load.stateAt(endpoint, PATIENCE_MS);
       expect({ id, problems: ledger.problemsOf(state) }).toEqual({ id, problems: [] });
     }
-    process.stdout.write(
-      `seed ${seed}: ${kills} kills, ${lostStates} lost states, ${ledger.count("acknowledged")} acknowledged, ` +
-        `${ledger.count("unknown")} unknown, ${ledger.count("rejected")} rejected\n`,
-    );
+    if (longMs > 0)
+      process.stdout.write(
+        `seed ${seed}: ${kills} kills, ${lostStates} lost states, ${ledger.count("acknowledged")} acknowledged, ` +
+          `${ledger.count("unknown")} unknown, ${ledger.count("rejected")} rejected\n`,
+      );
   },
 );

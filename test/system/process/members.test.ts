@@ -2,6 +2,7 @@
  * Changes a cluster with real disks, connections and time while clients write and check every answer. The tests in `test/raft/node` cover each
  * change in more detail, in simulated time.
  */
+// @module-tag slow
 
 import { expect, test } from "vitest";
 import { quorate } from "../../tools/cli/support.ts";

@@ -1,4 +1,5 @@
 /** Backups of a running cluster, and recovery after a majority was lost. The members have a real storage and TCP. */
+// @module-tag slow
 
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";

@@ -1,4 +1,5 @@
 /** Tests that all commands, `embed` and `connect` read `QUORATE_SECRET` and `QUORATE_SECRET_FILE` in the same way. */
+// @module-tag slow
 
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";

@@ -1,4 +1,5 @@
 /** Tests members in processes with a heap of 256 MiB. `npm run test:memory` has many more attacks. */
+// @module-tag slow
 
 import { expect, test } from "vitest";
 import { wrongKeys, harmfulCommands, largeValues, writeHarmfulLog } from "./attacks.ts";

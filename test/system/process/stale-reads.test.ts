@@ -2,6 +2,7 @@
  * Pauses and kills three services while all of them write, and read with leases. After each acknowledged write, a service notes its number in
  * a file. No read that begins later may show a lower one.
  */
+// @module-tag slow
 
 import { fork } from "node:child_process";
 import type { ChildProcess } from "node:child_process";

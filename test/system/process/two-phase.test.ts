@@ -1,4 +1,5 @@
 /** Tests of two-phase commit with real members, whose cluster is replaced in each documented way. The sources are fakes. */
+// @module-tag slow
 
 import { cpSync, rmSync } from "node:fs";
 import { join } from "node:path";

@@ -1,4 +1,5 @@
 /** Starts clusters from copies of their data folders, as from volume snapshots. The members are processes of their own. */
+// @module-tag slow
 
 import { cpSync, rmSync } from "node:fs";
 import { join } from "node:path";

@@ -1,4 +1,5 @@
 /** A user's own tool for its own state machine, with nothing but the exports of the package. */
+// @module-tag slow
 
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";

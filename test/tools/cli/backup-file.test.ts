@@ -115,7 +115,7 @@ test("a backup that fails leaves no file behind and keeps the former one", async
   expect(await readFile(path, "utf8")).toBe("former");
 });
 
-test("an interrupted backup leaves no file behind", async () => {
+test("an interrupted backup leaves no file behind @slow", async () => {
   const address = `127.0.0.1:${await freePorts()}`;
   const end = new AbortController();
   const node = await RaftNode.start({

@@ -1,4 +1,5 @@
 /** Tests a member with real files whose folder reaches its quota. */
+// @module-tag slow
 
 import { randomBytes } from "node:crypto";
 import { join } from "node:path";

@@ -33,7 +33,7 @@ async function ask(health: HealthServer, path: string, method = "GET"): Promise<
   return `${response.status} ${await response.text()}`;
 }
 
-test("a member is alive as soon as its process works, and ready when it has caught up with a leader", async () => {
+test("a member is alive as soon as its process works, and ready when it has caught up with a leader @slow", async () => {
   const health = await listen();
   expect(await ask(health, "/healthz")).toBe("200 ok\n");
   expect(await ask(health, "/readyz")).toMatch(/^503 not ready: /);

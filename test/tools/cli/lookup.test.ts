@@ -1,4 +1,5 @@
 /** Tests of `quorate node` with a name server that does not respond. */
+// @module-tag slow
 
 import { execFileSync } from "node:child_process";
 import { join } from "node:path";

@@ -1,4 +1,5 @@
 /** Tests the command line and a client behind a TCP balancer, with members whose own addresses do not answer clients. */
+// @module-tag slow
 
 import { readFileSync } from "node:fs";
 import { join } from "node:path";

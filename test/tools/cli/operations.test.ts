@@ -53,7 +53,7 @@ describe("the documented commands for machines", () => {
   });
 
   test.runIf(process.platform === "linux")(
-    "a reload does not end a member that has just started",
+    "a reload does not end a member that has just started @slow",
     async () => {
       const [args = []] = clusterArguments(await temporaryFolder(), await freeBasePort(1), ["n1"]);
       const [, reload = ""] =
@@ -68,7 +68,7 @@ describe("the documented commands for machines", () => {
   );
 
   test(
-    "a cluster grows, shrinks, moves and survives lost disks with the documented commands",
+    "a cluster grows, shrinks, moves and survives lost disks with the documented commands @slow",
     async () => {
       const folder = await temporaryFolder();
       const basePort = await freeBasePort(12);
@@ -294,7 +294,7 @@ class Pods {
 
 describe("the documented commands for Kubernetes", () => {
   test(
-    "a cluster of pods grows, shrinks, is upgraded and survives lost disks",
+    "a cluster of pods grows, shrinks, is upgraded and survives lost disks @slow",
     async () => {
       const manifest = textOf("deploy/kubernetes.yaml");
       const pods = new Pods(await temporaryFolder(), await freeBasePort(10), manifest);
@@ -326,7 +326,7 @@ describe("the documented commands for Kubernetes", () => {
     2 * MINUTE,
   );
 
-  test("pods and commands use the documented certificates", async ({ skip }) => {
+  test("pods and commands use the documented certificates @slow", async ({ skip }) => {
     const shell = promisify(execFile);
     skip(
       (await shell("openssl", ["version"]).catch(() => undefined)) === undefined,

@@ -1,4 +1,5 @@
 /** Tests that other users of the machine cannot read what the library and the command line write. */
+// @module-tag slow
 
 import { readdir, stat } from "node:fs/promises";
 import { basename, join } from "node:path";

@@ -1,4 +1,4 @@
-/** Runs the built command line in separate processes, and commands in this one. `npm test` builds the command line first. */
+/** Runs the built command line in separate processes, and commands in this one. The scripts of the tiers build the command line first. */
 
 import { spawn } from "node:child_process";
 import type { ChildProcess } from "node:child_process";

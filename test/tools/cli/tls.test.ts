@@ -1,4 +1,5 @@
 /** Tests of the command line with a cluster that uses mutual TLS. */
+// @module-tag slow
 
 import { fileURLToPath } from "node:url";
 import { expect, test } from "vitest";

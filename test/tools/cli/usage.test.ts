@@ -251,7 +251,7 @@ test("commands use the endpoints and certificates in the environment, unless the
   });
 });
 
-test("--stop-with-parent is rejected without a parent process that has an IPC channel", async () => {
+test("--stop-with-parent is rejected without a parent process that has an IPC channel @slow", async () => {
   const { code, stderr } = await new Program(...NODE, "--stop-with-parent").ended;
   expect(stderr).toContain("--stop-with-parent needs a parent process with an IPC channel");
   expect(code).toBe(2);
@@ -302,7 +302,7 @@ test("each command has a help page", async () => {
   for (const page of pages) expect(stdout).toContain(`\n  ${page} `);
 });
 
-test("quorate fails if its standard output cannot be written", ({ skip }) => {
+test("quorate fails if its standard output cannot be written @slow", ({ skip }) => {
   skip(!existsSync("/dev/full"), "this system has no /dev/full");
   const full = openSync("/dev/full", "w");
   const { status, stderr } = spawnSync(process.execPath, [PROGRAM, "--version"], {
@@ -314,6 +314,6 @@ test("quorate fails if its standard output cannot be written", ({ skip }) => {
   expect(status).toBe(1);
 });
 
-test("--version prints the package's version", async () => {
+test("--version prints the package's version @slow", async () => {
   expect((await new Program("--version").ended).stdout).toMatch(/^\d+\.\d+\.\d+\n$/);
 });

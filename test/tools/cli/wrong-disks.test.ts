@@ -1,4 +1,5 @@
 /** Mistakes of operators with data folders and old processes, and what the members and `quorate members` say then. */
+// @module-tag slow
 
 import { cp, rename, rm } from "node:fs/promises";
 import { join } from "node:path";

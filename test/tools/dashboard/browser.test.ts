@@ -1,5 +1,5 @@
 /**
- * The acceptance tests of the page in Chromium, mounted in a service behind a login and a proxy. `npm run test:dashboard` runs them. With
+ * The acceptance tests of the page in Chromium, mounted in a service behind a login and a proxy. `npm run test:separate -- dashboard/browser` runs them. With
  * `PICTURES=FOLDER`, they also save pictures of each view: wide, dark and 400 pixels narrow.
  */
 

@@ -1,4 +1,5 @@
 /** Tests of the page with a real browser and with a plain HTTP client. The page runs from `dist`. */
+// @module-tag slow
 
 import { request } from "node:http";
 import type { IncomingMessage, RequestOptions } from "node:http";

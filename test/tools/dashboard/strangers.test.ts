@@ -1,4 +1,5 @@
 /** Tests that other programs on the machine cannot use up the connections of the page. */
+// @module-tag slow
 
 import { once } from "node:events";
 import { Agent, get } from "node:http";

@@ -154,7 +154,7 @@ async function insist(cluster: Cluster, request: MemberChange): Promise<number> 
   }
 }
 
-test("rules 79, 84 and 90: a member is replaced although any one member crashes at any time during the change", async () => {
+test("rules 79, 84 and 90: a member is replaced although any one member crashes at any time during the change @slow", async () => {
   let repeated = 0;
   for (let seed = 0; seed < 32; seed += 1) {
     const cluster = await Cluster.start({ seed, policy: () => [5] });

@@ -44,7 +44,7 @@ test("a follower with an old copy of its disk stops, and says how to replace it"
   ]);
 });
 
-test("no choice of old copies stops a member with RAFT_INTERNAL", async () => {
+test("no choice of old copies stops a member with RAFT_INTERNAL @slow", async () => {
   const failures = new Set<string>();
   for (let seed = 1; seed <= 16; seed += 1) {
     const cluster = await Cluster.start({ seed, node: { tuning: { invariants: "cheap" } } });

@@ -156,7 +156,7 @@ test("the state stays, and the member goes on applying, if it cannot be kept asi
   expect(dropped).toEqual(["copy"]);
 });
 
-test("after a loss of power at any step of a repair, the member has the right state or is still in quarantine", async () => {
+test("after a loss of power at any step of a repair, the member has the right state or is still in quarantine @slow", async () => {
   const outcomes = new Set<string>();
   for (let steps = 0, isDone = false; !isDone; steps += 1) {
     const ledgers = await forked(["n2"]);

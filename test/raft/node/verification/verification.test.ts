@@ -372,7 +372,7 @@ test("a check ends with RAFT_NOT_LEADER when its leader is replaced, and no memb
   expect(resultsOf(await ledgers.verify())).toEqual(ALL_EQUAL);
 });
 
-test("the first check is after ten minutes by default, and the next one a day later, also across restarts", async () => {
+test("the first check is after ten minutes by default, and the next one a day later, also across restarts @slow", async () => {
   const ledgers = await start({
     node: {
       verifyEveryMs: undefined,

@@ -158,7 +158,7 @@ describe("--schedule", () => {
     expect(refusalOf(["--schedule", path])).toContain(`--schedule ${path} ${refusal}`);
   });
 
-  test("generated schedules of all profiles are accepted", () => {
+  test("generated schedules of all profiles are accepted @slow", () => {
     for (const profile of PROFILES)
       for (let seed = 1; seed <= 12; seed += 1) {
         const path = file("made.json", JSON.stringify(generate(seed, { profile })));

@@ -303,7 +303,7 @@ describe("permanently damaged disks", () => {
   });
 });
 
-test("followers install snapshots with several chunks if values are large", async () => {
+test("followers install snapshots with several chunks if values are large @slow", async () => {
   const operations = MANY.operations.map((operation, n) => ({
     ...operation,
     type: "put" as const,

@@ -1,4 +1,5 @@
 /** The simulator recovers and restores clusters, and installs snapshots over newer configurations. */
+// @module-tag slow
 
 import { expect, test } from "vitest";
 import { runProfile } from "../../../../sim/simulator/profiles/run.ts";

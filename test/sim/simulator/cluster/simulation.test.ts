@@ -13,7 +13,7 @@ const SHORT = { durationMs: 1500 };
 describe("runs without violations", () => {
   // Rule 86: L10 checks at the end of each run that no change of the members stays half done.
   for (const profile of PROFILES.filter((each) => each !== "default" && each !== "stopwatch")) {
-    test(`runs of the profile "${profile}" have no violation`, async () => {
+    test(`runs of the profile "${profile}" have no violation @slow`, async () => {
       // These seeds have few calls, but many faults. With the last two, clients also send random commands.
       for (const seed of [23, 76, 81]) {
         const { violation } = await runProfile(generate(seed, { ...SHORT, profile }));
@@ -22,7 +22,7 @@ describe("runs without violations", () => {
     });
   }
 
-  test("runs of the default profile with each cluster size have no violation", async () => {
+  test("runs of the default profile with each cluster size have no violation @slow", async () => {
     for (let nodes = 1; nodes <= 7; nodes += 1) {
       const { violation, counts } = await runProfile(generate(100 + nodes, { ...SHORT, nodes }));
       expect(violation, `seed ${100 + nodes} with ${nodes} nodes`).toBeUndefined();
@@ -31,7 +31,7 @@ describe("runs without violations", () => {
   });
 });
 
-test("clients behind a balancer get answers of the leader on connections that followers pass on", async () => {
+test("clients behind a balancer get answers of the leader on connections that followers pass on @slow", async () => {
   const { relay } = Object.getOwnPropertyDescriptors(SimTransport.prototype);
   let answers = 0;
   const spy = vi.spyOn(SimTransport.prototype, "relay");
@@ -69,14 +69,14 @@ describe("reproducible runs", () => {
     expect(first.length).toBeGreaterThan(100);
   });
 
-  test("the hash depends on the seed, but not on an event listener", async () => {
+  test("the hash depends on the seed, but not on an event listener @slow", async () => {
     const schedule = generate(76, SHORT);
     const { hash } = await runProfile(schedule);
     expect((await runProfile(schedule, { onEvent: () => undefined })).hash).toBe(hash);
     expect((await runProfile(generate(81, SHORT))).hash).not.toBe(hash);
   });
 
-  test("a single changed byte of a message changes the hash", async () => {
+  test("a single changed byte of a message changes the hash @slow", async () => {
     const options = { ...SHORT, operationsPerSecond: 50, profile: "calm", nodes: 3 } as const;
     const schedule = generate(6, options);
     const { hash } = await runProfile(schedule);
@@ -90,7 +90,7 @@ describe("reproducible runs", () => {
   });
 });
 
-test("a schedule without some nodes, faults and operations is valid", async () => {
+test("a schedule without some nodes, faults and operations is valid @slow", async () => {
   const schedule = generate(8, SHORT);
   for (const nodes of [1, 2, schedule.nodes]) {
     const part = {

@@ -242,7 +242,7 @@ describe("damage", () => {
     }
   });
 
-  test("a damaged log cannot be opened, even if a crash has interrupted the removal of segments", async () => {
+  test("a damaged log cannot be opened, even if a crash has interrupted the removal of segments @slow", async () => {
     for (let seed = 1; seed <= 50; seed += 1) {
       const each = rig(seed);
       const life = await begin(each);

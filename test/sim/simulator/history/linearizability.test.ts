@@ -259,7 +259,7 @@ describe("checkLinearizability of long histories", () => {
     expect(checkLinearizability(history, { maxConfigurations: 5000 }).type).toBe("linearizable");
   });
 
-  test("100 unknown outcomes on one key are decided, with and without a violation", () => {
+  test("100 unknown outcomes on one key are decided, with and without a violation @slow", () => {
     const options = { operations: 2000, clients: 10, keys: 1, unknownPercent: 12 };
     const { history } = longHistory({ seed: 4, ...options });
     expect(history.filter(({ end }) => end === undefined).length).toBeGreaterThan(100);

@@ -274,7 +274,7 @@ describe("checkWitness compared with a check of all orders", () => {
   });
 });
 
-test("200,000 operations with unknown outcomes are checked with the golden log", () => {
+test("200,000 operations with unknown outcomes are checked with the golden log @slow", () => {
   const options = { operations: 200_000, clients: 50, keys: 1000, unknownPercent: 1 };
   const { history, golden } = longHistory({ seed: 5, ...options });
   expect(checkWitness(history, { golden }).type).toBe("linearizable");

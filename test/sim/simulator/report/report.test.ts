@@ -34,7 +34,7 @@ describe("faults in a report", () => {
     expect(faults).toMatchObject([{ fromUs: 1_500_000, toUs: calmUs }]);
   });
 
-  test("a planned crash is shown only at the time at which it was planned", async () => {
+  test("a planned crash is shown only at the time at which it was planned @slow", async () => {
     const action: Action = { type: "crash-on-write", target: 0, writes: 3, downMs: 700 };
     const { faults } = await dataOf({
       faults: [{ id: 0, when: { type: "at", atMs: 200 }, action }],

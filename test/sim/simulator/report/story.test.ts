@@ -134,7 +134,7 @@ describe("storyOf", () => {
     ]);
   });
 
-  test("the story of a long run fits on one screen and omits the least important events", async () => {
+  test("the story of a long run fits on one screen and omits the least important events @slow", async () => {
     const events: TraceEvent[] = [];
     const schedule = generate(12, { durationMs: 4000 });
     const { events: step } = await runSchedule(schedule, {

@@ -5,7 +5,7 @@ import { runSchedule } from "../../../../sim/simulator/store/run.ts";
 import { generate } from "../../../../sim/simulator/schedule/generate.ts";
 import type { Fault, Schedule } from "../../../../sim/simulator/schedule/schedule.ts";
 
-test("a change may be requested before the first configuration is committed", async () => {
+test("a change may be requested before the first configuration is committed @slow", async () => {
   const calm = generate(1, { profile: "calm", nodes: 4, durationMs: 200 });
   // Slow links leave more time between the election of the first leader and its first commit.
   const network = { ...calm.network, minDelayUs: 5000, maxDelayUs: 6000 };

@@ -38,7 +38,7 @@ async function raisesIn(schedule: Schedule): Promise<number> {
   return raises;
 }
 
-test("clusters raise their format version in the middle of faults without a violation", async () => {
+test("clusters raise their format version in the middle of faults without a violation @slow", async () => {
   // In each of these runs, a leader raises the version, and members crash.
   for (const seed of [57, 61, 67]) {
     const schedule = generate(seed, { nodes: 3, durationMs: 8000, operationsPerSecond: 5 });

@@ -113,7 +113,7 @@ test.each<[string, string, (() => unknown)[]]>([
   expect([...properties]).toEqual([property]);
 });
 
-test("a run with two-phase commit commits and aborts changes, and can be repeated", async () => {
+test("a run with two-phase commit commits and aborts changes, and can be repeated @slow", async () => {
   const operations = Array.from({ length: 8 }, (_, id) => {
     return { id, atMs: 1000, client: 0, type: "two-phase", key: id, deadlineMs: 2000 } as const;
   });

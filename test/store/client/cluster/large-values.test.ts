@@ -13,7 +13,7 @@ import { TcpTransport } from "../../../../src/raft/transport/tcp.ts";
 import { MemoryDisk, memoryStorage } from "../../../../src/raft/storage/memory.ts";
 
 test(
-  "64 values of 1 MiB are written, replaced and read concurrently",
+  "64 values of 1 MiB are written, replaced and read concurrently @slow",
   { timeout: 120_000 },
   async () => {
     const transport = new TcpTransport({ listen: "127.0.0.1:0" });

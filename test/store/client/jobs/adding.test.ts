@@ -325,7 +325,7 @@ test.each([
   [101, 1],
   [11, 16_000],
 ])(
-  "store rule 51: a transaction with %i messages of %i characters for 100 queues is refused",
+  "store rule 51: a transaction with %i messages of %i characters for 100 queues is refused @slow",
   async (count, length) => {
     const topic = client.topic("t");
     await settle(Promise.all(Array.from({ length: 100 }, (_, at) => topic.subscribe(`q${at}`))));

@@ -118,7 +118,7 @@ test.each<[CronOptions, readonly string[]]>([
   expect(service.runs).toEqual(runs);
 });
 
-test("the expression of the instance that started last stays, even if an older instance registers its worker again", async () => {
+test("the expression of the instance that started last stays, even if an older instance registers its worker again @slow", async () => {
   const service = await start();
   const old = service.instance();
   void old.cron("report", "10 * * * *", service.note);
@@ -160,7 +160,7 @@ test("a run that fails is logged and repeated, and the next occurrence runs afte
   );
 });
 
-test("old dead letters are deleted, so that a long series of failures does not stop the queue", async () => {
+test("old dead letters are deleted, so that a long series of failures does not stop the queue @slow", async () => {
   const service = await start();
   const db = service.instance();
   void db.cron("report", EVERY_MINUTE, (job) => job.deadLetter("no mail server"));
@@ -204,7 +204,7 @@ test("cron throws at once if an argument is invalid or the name is in use", asyn
   expect(service.runs).toEqual(["00:02 #1"]);
 });
 
-test("cron and work wait while no member answers and while the cluster is not founded, and warn once", async () => {
+test("cron and work wait while no member answers and while the cluster is not founded, and warn once @slow", async () => {
   const cluster: Cluster = Cluster.prepare({
     node: () => kvStore({ clock: cluster.clock }) as unknown as JournalOptions,
   });

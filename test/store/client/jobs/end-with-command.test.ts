@@ -34,7 +34,7 @@ function pay(tx: JobWrites, amount: number): void {
   tx.increment("calls");
 }
 
-test("store rule 163: each command takes effect once with the writes and the end of its job, while leaders are killed", async () => {
+test("store rule 163: each command takes effect once with the writes and the end of its job, while leaders are killed @slow", async () => {
   await using db = await testCluster({ machines: [billing] });
   const queue = db.queue<number>("payments");
   void queue.work((job, tx) => (pay(tx, job.data), "paid"), { concurrency: 10 });

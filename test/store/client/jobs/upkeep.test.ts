@@ -27,7 +27,7 @@ function warningsAfter({ store }: QueueStore, durationMs: number): string {
   return lines.join("\n");
 }
 
-test("store rule 82, store rule 83: the leader warns before a subscriber is full, and each refusal names it (pulsar#15659)", async () => {
+test("store rule 82, store rule 83: the leader warns before a subscriber is full, and each refusal names it (pulsar#15659) @slow", async () => {
   const store = new QueueStore();
   for (const queue of ["mail", "q"])
     await store.store.apply({ type: "subscribe", topic: "orders", queue, isSubscribed: true });
@@ -47,7 +47,7 @@ test("store rule 82, store rule 83: the leader warns before a subscriber is full
   expect(reason).toContain('the queue "q", which is subscribed to the topic "orders", is full');
 });
 
-test("store rule 82: the errors of a client name the full queue", async () => {
+test("store rule 82: the errors of a client name the full queue @slow", async () => {
   const { clock, client } = setUp();
   const [old, orders] = [client.queue("old"), client.topic("orders")];
   await outcome(clock, orders.subscribe("old"));

@@ -289,7 +289,7 @@ test("a range that fails before the query awaits it is no unhandled rejection (e
   expect(unhandled).toEqual([]);
 });
 
-test("a promise that a command leaves behind does not end the thread (embedding rule 4)", async () => {
+test("a promise that a command leaves behind does not end the thread (embedding rule 4) @slow", async () => {
   const folder = await temporaryFolder();
   const file = join(folder, "machines.mjs");
   const source = `export const stray = {

@@ -165,7 +165,7 @@ describe("store rule 154: apply refuses the effects of a version that is not in 
 });
 
 describe("store rule 155: other members pass calls on and hand over", () => {
-  test("a rolling deployment under load fails no call, and old code never runs after new code", async () => {
+  test("a rolling deployment under load fails no call, and old code never runs after new code @slow", async () => {
     const { clock, db, connect, done, deploy } = await start([V1]);
     let isOver = false;
     const totals: number[] = [];

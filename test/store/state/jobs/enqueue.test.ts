@@ -134,7 +134,7 @@ test("a topic has at most 100 queues", async () => {
   expect(await subscribe("q")).toBe("ok");
 });
 
-test("a queue has at most 100,000 waiting and delayed jobs, and a transaction that exceeds this changes nothing", async () => {
+test("a queue has at most 100,000 waiting and delayed jobs, and a transaction that exceeds this changes nothing @slow", async () => {
   const store = new QueueStore();
   const jobs = Array.from({ length: MAX_WAITING - 1 }, (_, job) => {
     return { ...enqueue, id: `${job}`, delayMs: job % 2 };

@@ -46,7 +46,7 @@ async function listed(store: QueueStore, state: JobState = "done"): Promise<stri
   return ids;
 }
 
-test("store rule 72: a queue keeps up to 10,000 jobs that end together for ten seconds, and then the last 1,000", async () => {
+test("store rule 72: a queue keeps up to 10,000 jobs that end together for ten seconds, and then the last 1,000 @slow", async () => {
   const { store, worker } = await start();
   const ids = idsUpTo(10_050);
   await run(store, worker, ids);

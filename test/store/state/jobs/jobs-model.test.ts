@@ -395,7 +395,7 @@ function statusOf({ id: name, state, since, key, priority, attempt }: NaiveJob) 
   return { id: name, state: isWaiting ? "waiting" : state, time: since, key, priority, attempt };
 }
 
-test("queues have the same jobs, claims and dead letters as arrays that are searched", async () => {
+test("queues have the same jobs, claims and dead letters as arrays that are searched @slow", async () => {
   await fc.assert(
     fc.asyncProperty(
       fc.constantFrom<1 | 3 | 20>(1, 3, 20),

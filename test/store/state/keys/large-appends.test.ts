@@ -17,7 +17,7 @@ const cases: readonly (readonly [string, readonly KvCommand[]])[] = [
 ];
 
 test.each(cases)(
-  "%s with 1,000 appends to a value of 1 MiB does not need 1,000 times as much memory",
+  "%s with 1,000 appends to a value of 1 MiB does not need 1,000 times as much memory @slow",
   async (_, commands) => {
     const store = new TestStore();
     const value = new Uint8Array(MAX_VALUE_LENGTH - APPENDS);

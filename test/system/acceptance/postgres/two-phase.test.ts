@@ -26,7 +26,7 @@ import { startPostgres } from "./server.ts";
 import type { PostgresServer } from "./server.ts";
 
 /**
- * `MINUTES=10 npm run test:postgres -- -t "every step"` repeats the faults for 10 minutes. `SEED=...` repeats their order, but not the timing
+ * `MINUTES=10 npm run test:separate -- postgres -t "every step"` repeats the faults for 10 minutes. `SEED=...` repeats their order, but not the timing
  * of the processes.
  */
 const seed = Number(process.env["SEED"] ?? randomInt(1_000_000));

@@ -10,7 +10,14 @@ async function leftovers(): Promise<readonly string[]> {
   return (await readdir(tmpdir())).filter((name) => name.startsWith("quorate-demo-"));
 }
 
-test("the demo kills the current leader, loses no acknowledged write and deletes its data", async () => {
+test("three processes lose no acknowledged write if their leader is killed @smoke", async () => {
+  expect(await new Program("demo", "--seconds", "1").ended).toMatchObject({
+    code: 0,
+    stdout: expect.stringMatching(/Killed the leader[^]*No acknowledged write was lost/),
+  });
+});
+
+test("the demo kills the current leader, loses no acknowledged write and deletes its data @slow", async () => {
   const program = new Program("demo", "--seconds", "1");
   const [, endpoints = "", folder = "?"] = await program.shows(
     /members at (\S+, \S+, \S+)\. Their data is in .*(quorate-demo-\w+)/,
@@ -37,7 +44,7 @@ test("the demo kills the current leader, loses no acknowledged write and deletes
   expect(await leftovers()).not.toContain(folder);
 });
 
-test("the demo deletes its data if it is interrupted", async () => {
+test("the demo deletes its data if it is interrupted @slow", async () => {
   const program = new Program("demo");
   const [, folder = "?"] = await program.shows(/Their data is in .*(quorate-demo-\w+)/);
   await program.shows(/leads \(term \d+\)\./);

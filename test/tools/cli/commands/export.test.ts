@@ -90,7 +90,7 @@ async function addDeadLetter({ db }: Store, data: string): Promise<void> {
 const keys = (count: number): object[] =>
   Array.from({ length: count }, (_, at) => ({ type: "key", key: `k${at}`, value: at }));
 
-test("keys, lifetimes, jobs and schedules go through a pipe into another cluster", async () => {
+test("keys, lifetimes, jobs and schedules go through a pipe into another cluster @slow", async () => {
   const [from, to] = [await startStore(), await startStore()];
   const { db } = from;
   const values = {
@@ -188,7 +188,7 @@ test("a backup of version 0.2.0 can be exported", async () => {
   });
 });
 
-test("an import reads a pipe that has a name", async () => {
+test("an import reads a pipe that has a name @slow", async () => {
   const store = await startStore();
   const script = 'cat "$0" | "$@"';
   const command = [process.execPath, PROGRAM, "import", "/dev/stdin", ...store.at];
@@ -248,7 +248,7 @@ test("an import adds a job whose id has ended in the cluster only if it overwrit
   expect(await queue.get("a")).toMatchObject({ state: "waiting", data: 3 });
 });
 
-test("an import keeps values that are too large for one transaction together", async () => {
+test("an import keeps values that are too large for one transaction together @slow", async () => {
   const store = await startStore();
   for (let at = 0; at < 20; at += 1) await store.db.put(`k${at}`, "x".repeat(1_000_000));
   expect(await importFile(store.db, fileWith(store, keys(21)))).toMatchObject({
@@ -319,7 +319,7 @@ test("an import names a bad line, and changes nothing", async () => {
   expect(await linesOf(store)).toEqual([]);
 });
 
-test("a backup goes through pipes, and can be checked", async () => {
+test("a backup goes through pipes, and can be checked @slow", async () => {
   const { db, at } = await startStore();
   await db.put("greeting", "hello");
   const { stdout: backup } = await piped("", "backup", "-", ...at);

@@ -65,7 +65,7 @@ test("store rule 170: the output for a date can be written again, and jobs show 
   await Promise.all([client.delete("dated"), client.queue("dated").remove()]);
 });
 
-test("a key can be read after it was put, until it is deleted", async () => {
+test("a key can be read after it was put, until it is deleted @slow", async () => {
   // In a process of its own, which must end.
   const put = new Program("kv", "put", "a key", "a value", "--endpoints", endpoints);
   expect(await put.ended).toMatchObject({
@@ -160,7 +160,7 @@ test("kv range continues after any key, and a shell runs no part of its hint", a
   expect(second).toMatchObject({ entries: [{ key: "odd/$(id)'\0b" }] });
 });
 
-test("kv watch prints the keys and then every change, until Ctrl-C", async () => {
+test("kv watch prints the keys and then every change, until Ctrl-C @slow", async () => {
   await kv("put", "w/a", "old");
   const watch = ["kv", "watch", "w/", "--endpoints", endpoints];
   const program = new Program(...watch);
@@ -498,7 +498,7 @@ async function appliedAt(endpoint: string): Promise<number> {
   return report.lastApplied;
 }
 
-test("quorate status prints one row per endpoint, also for an unreachable one", async () => {
+test("quorate status prints one row per endpoint, also for an unreachable one @slow", async () => {
   const free = `127.0.0.1:${await freePorts()}`;
   const at = `${endpoints},${free}`;
   const { code, stdout } = await new Program("status", "--endpoints", at).ended;
@@ -536,7 +536,7 @@ test("quorate status --json prints an array with one object per endpoint", async
   ]);
 });
 
-test("without a cluster, kv fails after its timeout and status fails at once", async () => {
+test("without a cluster, kv fails after its timeout and status fails at once @slow", async () => {
   const nowhere = ["--endpoints", endpointsFrom(await freePorts())];
   const put = await new Program("kv", "put", "k", "v", "--timeout", "300", ...nowhere).ended;
   expect(put).toMatchObject({ code: 1, stdout: "" });

@@ -1,4 +1,5 @@
 /** Tests of `quorate node`: its log, members without a cluster, and its exit code after a removal. */
+// @module-tag slow
 
 import { spawn } from "node:child_process";
 import { once } from "node:events";

@@ -27,7 +27,7 @@ import type { Ended } from "../support.ts";
 const MINUTE = 60_000;
 
 test(
-  "members are added, replaced and removed while the cluster runs",
+  "members are added, replaced and removed while the cluster runs @slow",
   async () => {
     const folder = await temporaryFolder();
     const basePort = await freeBasePort(5);
@@ -208,7 +208,7 @@ In other cases, remove the cause and restart it.
     expect(stdout).not.toContain("replace");
   });
 
-  test("says what to do if no member leads", async () => {
+  test("says what to do if no member leads @slow", async () => {
     const [, empty = ""] = await answering({
       id: "n3",
       role: "follower",
@@ -232,7 +232,7 @@ If the data of a majority is lost, see "quorate help recover".
     expect(code).toBe(1);
   });
 
-  test("names the leader and the reason if the leader has no room for clients", async () => {
+  test("names the leader and the reason if the leader has no room for clients @slow", async () => {
     const [, address = ""] = await answering({}, 1);
     await using other = RaftClient.connect(address);
     // A client that waits for an answer keeps its place.
@@ -252,7 +252,7 @@ If the data of a majority is lost, see "quorate help recover".
     expect(code).toBe(0);
   });
 
-  test("says what a member without a cluster waits for", async () => {
+  test("says what a member without a cluster waits for @slow", async () => {
     const waitingFor = "the first start needs all members: start n2";
     const place = await answering({
       role: "follower",
@@ -267,7 +267,7 @@ If the data of a majority is lost, see "quorate help recover".
     });
   });
 
-  test("says that a change continues after the timeout, with exit code 3", async () => {
+  test("says that a change continues after the timeout, with exit code 3 @slow", async () => {
     const place = await answering({ waitingFor: "n4 must first receive the log" });
     const args = ["members", "add", "n4=h:1", "--timeout", "2000", ...place];
     expect(await quorate(...args)).toEqual({

@@ -93,7 +93,7 @@ async function take(steps: ReturnType<typeof recover>, count = Infinity): Promis
 }
 
 describe("a recovery of data", () => {
-  test("rule 97: a recovery that is interrupted after any step can be repeated", async () => {
+  test("rule 97: a recovery that is interrupted after any step can be repeated @slow", async () => {
     const folder = await temporaryFolder();
     const original = join(folder, "original");
     await writeMember(original);
@@ -127,7 +127,7 @@ describe("a recovery of data", () => {
     expect([...seen]).toEqual(expect.arrayContaining(["RAFT_CORRUPT", "new"]));
   });
 
-  test("rule 97: a recovery that is repeated after its end is refused and changes nothing", async () => {
+  test("rule 97: a recovery that is repeated after its end is refused and changes nothing @slow", async () => {
     const path = join(await temporaryFolder(), "n3");
     await writeMember(path);
     await take(recover(path));

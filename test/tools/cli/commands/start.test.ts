@@ -1,4 +1,5 @@
 /** Tests of `quorate start`, which runs three members as child processes. */
+// @module-tag slow
 
 import { existsSync } from "node:fs";
 import { readdir, rename, rm } from "node:fs/promises";

@@ -1,4 +1,5 @@
 /** `quorate verify` and `quorate repair` with real processes, whose LevelDB is changed behind their backs. */
+// @module-tag slow
 
 import { readdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
