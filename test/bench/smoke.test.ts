@@ -58,9 +58,9 @@ test("the default run prints one table, says how to get etcd and Redis, and writ
   expect(stdout).not.toContain("failed");
   expect(stderr).toContain("failover (4 of 5)");
   expect(await readFile(join(folder, "bench.html"), "utf8")).toContain("<svg ");
-}, 120_000);
+});
 
-test("HTTP, locks, jobs, watches, busy clusters, embedded members and the core are measured", async () => {
+test("HTTP, locks, jobs, watches, busy clusters, embedded members and the core are measured @nightly", async () => {
   const sections = [
     "http",
     "locks",
@@ -91,7 +91,7 @@ test("HTTP, locks, jobs, watches, busy clusters, embedded members and the core a
   expect([...new Set(figures.map(({ section }) => section))]).toEqual(sections);
 }, 480_000);
 
-test("another build is reached only through its package.json, and each build has two clusters", async () => {
+test("another build is reached only through its package.json, and each build has two clusters @nightly", async () => {
   const args = "--only log,store --entries 100 --json --against .";
 
   const { figures } = JSON.parse((await bench(await movedBuild(), args)).stdout) as Results;
@@ -105,7 +105,7 @@ test("another build is reached only through its package.json, and each build has
   expect(rows("quorate")).toContain("store longest block in ms, receiving");
   const signs = figures.map(({ clusters }) => clusters.flat().map(Math.sign).join());
   expect(new Set(signs)).toEqual(new Set(["1,1"]));
-}, 180_000);
+});
 
 test("--rtt adds one round trip to a write", async () => {
   const args = "--only writes --clients 1 --rtt 200 --seconds 1 --warm-up 0.0001 --json";

@@ -153,7 +153,6 @@ class Reader {
 
 test.for(["service", "raft"])(
   "a reader of the tutorial %s.md sees the output that it shows",
-  { timeout: 180_000 },
   async (name, { skip }) => {
     skip(name === "service" && spawnSync("curl", ["--version"]).status !== 0, "curl was not found");
     const folder = await temporaryFolder();

@@ -117,7 +117,7 @@ beforeAll(async () => {
 
 afterAll(() => rm(folder, { recursive: true }));
 
-describe("runtimes", { timeout: 300_000 }, () => {
+describe("runtimes", () => {
   describe.each(Object.entries(RUNTIMES))("%s", (_, runtime) => {
     test("members run and restart", async () => {
       expect(await runScenario([...runtime, "member.mjs"])).toBe("jobs: 1, 2");
@@ -199,7 +199,7 @@ async function serviceWith(name: string): Promise<string> {
   return service;
 }
 
-describe("a service in TypeScript whose member has a thread", { timeout: 300_000 }, () => {
+describe("a service in TypeScript whose member has a thread", () => {
   test("the output of tsc runs", async () => {
     const service = await serviceWith("./shop.js");
     const types = ["--types", "node", "--typeRoots", join(root, "node_modules/@types")];
@@ -221,7 +221,7 @@ describe("a service in TypeScript whose member has a thread", { timeout: 300_000
   );
 });
 
-describe("vitest without a configuration", { timeout: 300_000 }, () => {
+describe("vitest without a configuration", () => {
   test("the tests of a service pass with the installed package", async () => {
     expect(await runScenario([tool("vitest"), "run"])).toContain("2 passed");
   });
@@ -240,7 +240,7 @@ describe("vitest without a configuration", { timeout: 300_000 }, () => {
   });
 });
 
-test("the tests of a service pass with Jest", { timeout: 300_000 }, async () => {
+test("the tests of a service pass with Jest", async () => {
   const options = ["--testMatch=**/*.jest.mjs", "--testTimeout=120000", "--json"];
   const env = { NODE_OPTIONS: "--experimental-vm-modules" };
   const report: unknown = JSON.parse(await runScenario([tool("jest"), ...options], app, env));
@@ -270,7 +270,7 @@ describe.each([
   ["esbuild for CommonJS", esbuild("cjs", "index.cjs")],
   ["esbuild for ES modules", esbuild("esm", "index.mjs")],
   ["ncc", ncc],
-])("a bundle of %s", { timeout: 300_000 }, (_, bundle) => {
+])("a bundle of %s", (_, bundle) => {
   test("a client runs without node_modules", async () => {
     const out = await temporaryFolder();
     const env = { ENDPOINTS: (await startCluster([RUNTIMES.Node])).join() };

@@ -258,7 +258,7 @@ describe("a client waits for a member that is slow, but works", () => {
 });
 
 describe("waiters of the store", () => {
-  test("10,000 waiters of one client get their permits at once, and delay no other call @slow", async () => {
+  test("10,000 waiters of one client get their permits at once, and delay no other call @nightly", async () => {
     const world = await World.start({ diskMs: () => 1 });
     const { clock } = world.cluster;
     const client = world.client("n1");

@@ -390,7 +390,7 @@ test(`a storage has all acknowledged writes after SIGKILL (seed ${seed}) @slow`,
     await storage.write(write(1, { hardState: hard(state.hardState.currentTerm + 1) }));
     await storage.close();
   }
-}, 120_000);
+});
 
 test("the storage measures all files in its folder and the free space, also for metrics", async () => {
   const metrics = new Metrics();

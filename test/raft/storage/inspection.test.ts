@@ -96,7 +96,7 @@ test("an inspection finds each flipped bit that prevents a start or damages the 
   });
   await expect(fc.assert(property, { numRuns: 30 })).resolves.toBeUndefined();
   expect(found).toBeGreaterThan(50);
-}, 60_000);
+});
 
 /** Returns a closed log with the entries 1 to 8 in records of two, and the position of each record. */
 async function smallLog() {

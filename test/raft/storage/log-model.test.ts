@@ -31,7 +31,7 @@ const CYCLE: readonly Step[] = [
   { type: "wait" },
 ];
 
-test("a log storage keeps all acknowledged writes after two crashes at any two calls @slow", async () => {
+test("a log storage keeps all acknowledged writes after two crashes at any two calls @nightly", async () => {
   const CALLS = 30;
   for (let before = 0; before < CALLS; before += 1) {
     for (let between = 0; between < CALLS; between += 1) {
@@ -47,7 +47,7 @@ test("a log storage keeps all acknowledged writes after two crashes at any two c
       await world.finish();
     }
   }
-}, 60_000);
+});
 
 const CRASHES: readonly Crash[] = ["kill", "power"];
 
@@ -79,7 +79,7 @@ test("any flipped bit in a closed log is detected or changes nothing @slow", asy
   await expect(fc.assert(property, { numRuns: 15 })).resolves.toBeUndefined();
   expect(results.rejected).toBeGreaterThan(50);
   expect(results.unchanged).toBeGreaterThan(10);
-}, 60_000);
+});
 
 /** Flips a bit in the used part of a file: most of a segment is empty. */
 function flipAny(disk: FaultyDisk, random: () => number): void {

@@ -163,7 +163,7 @@ test(`level has all acknowledged batches after SIGKILL, and all synced ones afte
   }
   // Checks that some cuts have removed batches.
   expect(cutOff).toBeGreaterThan(0);
-}, 120_000);
+});
 
 async function flipBit(path: string, bit: number): Promise<void> {
   const bytes = await readFile(path);

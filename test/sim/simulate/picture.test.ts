@@ -67,4 +67,4 @@ test("the picture shows a member that returns a wrong result after a restart fro
   const page = await browser.newPage({ viewport: { width: 1120, height: 664 } });
   await page.goto(pathToFileURL(report).href);
   await page.screenshot({ path: path ?? "" });
-}, 180_000);
+});

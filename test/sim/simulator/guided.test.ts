@@ -38,7 +38,7 @@ test("a guided search with the same seed makes the same runs, and the file of a 
     const read = JSON.parse(JSON.stringify(schedule)) as Schedule;
     expect((await runSchedule(read)).hash).toBe(hash);
   }
-}, 60_000);
+});
 
 test("a short schedule has options that a member accepts, and no service that reads all the time", () => {
   for (let first = 1; first <= 100; first += 1) {

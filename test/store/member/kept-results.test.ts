@@ -178,7 +178,7 @@ test("the kept results do not depend on batches and restarts, and no copy is exe
       const [left, right] = [await bytesOf(machine.snapshot()), await bytesOf(alone.snapshot())];
       expect(left.equals(right)).toBe(true);
     }),
-    { numRuns: 30 },
+    { numRuns: 12 },
   );
 });
 

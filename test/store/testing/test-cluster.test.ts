@@ -123,7 +123,7 @@ test("advance runs delayed jobs, appointments, schedules and the jobs that they 
   ]);
 });
 
-test("clients keep their locks, leases, registrations and watches for a month, with few log entries @slow", async () => {
+test("clients keep their locks, leases, registrations and watches for a month, with few log entries @nightly", async () => {
   await using db = await testCluster({ now });
   const lock = await db.lock("invoices").acquire();
   const lease = await db.grantLease({ ttlMs: 2000 });

@@ -90,7 +90,7 @@ test.each(["express-session", "@fastify/session"] as const)(
   },
 );
 
-test("store rule 186: 10,000 broadcasts arrive once and in order, and Keyv keeps its entries", async () => {
+test("store rule 186: 10,000 broadcasts arrive once and in order, and Keyv keeps its entries @nightly", async () => {
   const { first, second, remote, kill } = await setUp();
   const [a, b, c] = (await chats([remote, first, second])) as [Chat, Chat, Chat];
   const received = (await Promise.all([a.join(), b.join(), c.join()])).map(untilEnd);

@@ -3,7 +3,7 @@
  * second, and all of them increment a counter under a lock. Meanwhile, the test kills or pauses the elected process or the holder of
  * the lock, and sometimes kills the leader of the cluster, too.
  */
-// @module-tag slow
+// @module-tag nightly
 
 import { randomInt } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";

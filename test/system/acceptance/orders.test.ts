@@ -3,7 +3,7 @@
  * message. Each of three queues has one effect of the order, and each effect calls an external service. At the end, every order has every
  * effect exactly once.
  */
-// @module-tag slow
+// @module-tag nightly
 
 import { randomInt } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";

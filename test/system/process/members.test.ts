@@ -11,46 +11,39 @@ import { ELECTION_TIMEOUT_MS, Machines } from "./machines.ts";
 const FIRST = ["n1", "n2", "n3"] as const;
 const LAST = ["n4", "n5", "n6"] as const;
 
-/** Other tests can keep the machine busy. */
-const timeout = 120_000;
+test("F1: members that were started next to a cluster of one say how to add them, and it grows to five and shrinks to one", async () => {
+  const machines = await Machines.cluster(["n1"]);
+  const others = ["n2", "n3", "n4", "n5"];
+  const pauseMs = await machines.underLoad(["n1"], async (progress) => {
+    for (const id of ["n2", "n3"]) await machines.start(id, ...FIRST);
+    for (const id of ["n2", "n3"]) {
+      await machines.member(id).waitsFor(/there is already a cluster with n1/);
+      const { code, stdout } = await quorate(
+        "members",
+        "--timeout",
+        "500",
+        "--endpoints",
+        machines.address(id),
+      );
+      expect(stdout).toMatch(
+        new RegExp(`there is already a cluster with n1 at .* add ${id} to the cluster`),
+      );
+      expect(code).toBe(1);
+    }
+    await progress();
+    expect(await machines.member("n2").status()).toMatchObject({ members: [], lastIndex: 0 });
 
-test(
-  "F1: members that were started next to a cluster of one say how to add them, and it grows to five and shrinks to one",
-  { timeout },
-  async () => {
-    const machines = await Machines.cluster(["n1"]);
-    const others = ["n2", "n3", "n4", "n5"];
-    const pauseMs = await machines.underLoad(["n1"], async (progress) => {
-      for (const id of ["n2", "n3"]) await machines.start(id, ...FIRST);
-      for (const id of ["n2", "n3"]) {
-        await machines.member(id).waitsFor(/there is already a cluster with n1/);
-        const { code, stdout } = await quorate(
-          "members",
-          "--timeout",
-          "500",
-          "--endpoints",
-          machines.address(id),
-        );
-        expect(stdout).toMatch(
-          new RegExp(`there is already a cluster with n1 at .* add ${id} to the cluster`),
-        );
-        expect(code).toBe(1);
-      }
-      await progress();
-      expect(await machines.member("n2").status()).toMatchObject({ members: [], lastIndex: 0 });
-
-      expect(await machines.change({ add: machines.addressesOf("n2", "n3") })).toHaveLength(3);
-      await progress();
-      for (const id of ["n4", "n5"]) await machines.join(id, "n1");
-      expect(await machines.change({ add: machines.addressesOf("n4", "n5") })).toHaveLength(5);
-      await progress();
-      expect(await machines.change({ remove: others })).toEqual(["n1"]);
-    });
-    expect(pauseMs).toBeLessThan(ELECTION_TIMEOUT_MS);
-    const exits = others.map((id) => machines.member(id).exited);
-    expect(await Promise.all(exits)).toEqual(others.map(() => "RAFT_REMOVED"));
-  },
-);
+    expect(await machines.change({ add: machines.addressesOf("n2", "n3") })).toHaveLength(3);
+    await progress();
+    for (const id of ["n4", "n5"]) await machines.join(id, "n1");
+    expect(await machines.change({ add: machines.addressesOf("n4", "n5") })).toHaveLength(5);
+    await progress();
+    expect(await machines.change({ remove: others })).toEqual(["n1"]);
+  });
+  expect(pauseMs).toBeLessThan(ELECTION_TIMEOUT_MS);
+  const exits = others.map((id) => machines.member(id).exited);
+  expect(await Promise.all(exits)).toEqual(others.map(() => "RAFT_REMOVED"));
+});
 
 /** Makes the member `old` the leader, and replaces it by `next`. `onChange` runs during the replacement. */
 async function replaceLeader(
@@ -80,51 +73,47 @@ async function loseDisk(machines: Machines, id: string, other: string): Promise<
   });
 }
 
-test(
-  "no call fails while machines are replaced, restart or lose their disk, and no write is lost if a leader is killed or all addresses change",
-  { timeout },
-  async () => {
-    const machines = await Machines.cluster(FIRST, { killable: ["n2", "n4"] });
-    const pauseMs = await machines.underLoad(FIRST, async (progress) => {
-      for (const [at, id] of FIRST.entries()) {
-        await replaceLeader(machines, id, LAST[at] ?? "");
-        await progress();
-      }
-      // The process of n2 ends by itself.
-      const exits = FIRST.map((id) => machines.member(id).exited);
-      expect(await Promise.all(exits)).toEqual(FIRST.map(() => "RAFT_REMOVED"));
-
-      await machines.transferLeadership("n4");
+test("no call fails while machines are replaced, restart or lose their disk, and no write is lost if a leader is killed or all addresses change", async () => {
+  const machines = await Machines.cluster(FIRST, { killable: ["n2", "n4"] });
+  const pauseMs = await machines.underLoad(FIRST, async (progress) => {
+    for (const [at, id] of FIRST.entries()) {
+      await replaceLeader(machines, id, LAST[at] ?? "");
       await progress();
-      for (const id of ["n4", "n5"]) {
-        await machines.member(id).stop();
-        await progress();
-        const member = await machines.start(id, ...LAST);
-        await member.call("ready");
-      }
-      await loseDisk(machines, "n6", "n4");
-    });
-    expect(pauseMs).toBeLessThan(ELECTION_TIMEOUT_MS);
+    }
+    // The process of n2 ends by itself.
+    const exits = FIRST.map((id) => machines.member(id).exited);
+    expect(await Promise.all(exits)).toEqual(FIRST.map(() => "RAFT_REMOVED"));
 
-    machines.insertDisk("n1", "new");
-    await machines.underLoad(LAST, () =>
-      // The leader dies as soon as its log contains the change.
-      replaceLeader(machines, "n4", "n1", async () => {
-        const leader = machines.member("n4");
-        await leader.until(({ members }) => members.some(({ id }) => id === "n1"));
-        await leader.kill();
-      }),
-    );
-    const left = ["n1", "n5", "n6"];
-    expect(await machines.memberIds()).toEqual(left);
+    await machines.transferLeadership("n4");
+    await progress();
+    for (const id of ["n4", "n5"]) {
+      await machines.member(id).stop();
+      await progress();
+      const member = await machines.start(id, ...LAST);
+      await member.call("ready");
+    }
+    await loseDisk(machines, "n6", "n4");
+  });
+  expect(pauseMs).toBeLessThan(ELECTION_TIMEOUT_MS);
 
-    await Promise.all(left.map((id) => machines.member(id).stop()));
-    await machines.move();
-    await Promise.all(left.map((id) => machines.start(id, ...left)));
-    await machines.underLoad(left, async () => undefined);
-    const { members } = await machines.member("n1").status();
-    expect(members.map(({ address }) => address).toSorted()).toEqual(
-      left.map((id) => machines.address(id)),
-    );
-  },
-);
+  machines.insertDisk("n1", "new");
+  await machines.underLoad(LAST, () =>
+    // The leader dies as soon as its log contains the change.
+    replaceLeader(machines, "n4", "n1", async () => {
+      const leader = machines.member("n4");
+      await leader.until(({ members }) => members.some(({ id }) => id === "n1"));
+      await leader.kill();
+    }),
+  );
+  const left = ["n1", "n5", "n6"];
+  expect(await machines.memberIds()).toEqual(left);
+
+  await Promise.all(left.map((id) => machines.member(id).stop()));
+  await machines.move();
+  await Promise.all(left.map((id) => machines.start(id, ...left)));
+  await machines.underLoad(left, async () => undefined);
+  const { members } = await machines.member("n1").status();
+  expect(members.map(({ address }) => address).toSorted()).toEqual(
+    left.map((id) => machines.address(id)),
+  );
+});

@@ -69,40 +69,36 @@ test("a backup under load contains every acknowledged write and no half transfer
   expect(taken).toBeGreaterThanOrEqual(before);
   expect(taken).toBeLessThanOrEqual(after);
   expect(index).toBeGreaterThan(DISTANCE);
-}, 120_000);
+});
 
-test(
-  "after the loss of a majority, one member keeps all data, refuses an old member, and the cluster grows again",
-  { timeout: 120_000 },
-  async () => {
-    const machines = await Machines.cluster(MEMBER_IDS, { killable: ["n3"] });
-    await machines.underLoad(MEMBER_IDS, async () => undefined);
-    const recover = ["recover", `n3=${machines.folder("n3")}`, "--lost", "n1,n2"];
-    const tooEarly = await quorate(...recover);
-    expect(tooEarly).toMatchObject({ code: 1, stdout: "" });
-    expect(tooEarly.stderr).toMatch(/^RAFT_RECOVERY_REFUSED: .* in use/);
-    await machines.member("n3").kill();
-    for (const id of ["n1", "n2"]) await machines.member(id).stop();
-    expect(await new Program(...recover).ended).toMatchObject({ code: 0, stderr: "" });
+test("after the loss of a majority, one member keeps all data, refuses an old member, and the cluster grows again", async () => {
+  const machines = await Machines.cluster(MEMBER_IDS, { killable: ["n3"] });
+  await machines.underLoad(MEMBER_IDS, async () => undefined);
+  const recover = ["recover", `n3=${machines.folder("n3")}`, "--lost", "n1,n2"];
+  const tooEarly = await quorate(...recover);
+  expect(tooEarly).toMatchObject({ code: 1, stdout: "" });
+  expect(tooEarly.stderr).toMatch(/^RAFT_RECOVERY_REFUSED: .* in use/);
+  await machines.member("n3").kill();
+  for (const id of ["n1", "n2"]) await machines.member(id).stop();
+  expect(await new Program(...recover).ended).toMatchObject({ code: 0, stderr: "" });
 
-    const survivor = await machines.start("n3", ...MEMBER_IDS);
-    await survivor.until(({ role, commitIndex }) => role === "leader" && commitIndex > DISTANCE);
-    await machines.expectAllWrites();
-    const old = await machines.start("n1", ...MEMBER_IDS);
-    await old.logs(/n3 refuses n1: RAFT_WRONG_CLUSTER/);
-    expect((await survivor.status()).members.map(({ id }) => id)).toEqual(["n3"]);
-    await old.stop();
+  const survivor = await machines.start("n3", ...MEMBER_IDS);
+  await survivor.until(({ role, commitIndex }) => role === "leader" && commitIndex > DISTANCE);
+  await machines.expectAllWrites();
+  const old = await machines.start("n1", ...MEMBER_IDS);
+  await old.logs(/n3 refuses n1: RAFT_WRONG_CLUSTER/);
+  expect((await survivor.status()).members.map(({ id }) => id)).toEqual(["n3"]);
+  await old.stop();
 
-    await machines.underLoad(["n3"], async (progress) => {
-      for (const id of ["n1", "n2"]) {
-        machines.insertDisk(id, "new");
-        await machines.start(id, ...MEMBER_IDS);
-      }
-      const add = machines.addressesOf("n1", "n2");
-      expect(await machines.change({ add })).toEqual(MEMBER_IDS);
-      await survivor.kill();
-      await progress();
-      await machines.start("n3", ...MEMBER_IDS);
-    });
-  },
-);
+  await machines.underLoad(["n3"], async (progress) => {
+    for (const id of ["n1", "n2"]) {
+      machines.insertDisk(id, "new");
+      await machines.start(id, ...MEMBER_IDS);
+    }
+    const add = machines.addressesOf("n1", "n2");
+    expect(await machines.change({ add })).toEqual(MEMBER_IDS);
+    await survivor.kill();
+    await progress();
+    await machines.start("n3", ...MEMBER_IDS);
+  });
+});

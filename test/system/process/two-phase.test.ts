@@ -39,7 +39,6 @@ const WAYS: Record<string, (machines: Machines, path: string) => Promise<() => P
 
 test.each(Object.entries(WAYS))(
   "two-phase rules 2 and 9: after %s, recovery finishes the decisions that are left, and only reports other changes",
-  { timeout: 120_000 },
   async (_, save) => {
     const machines = await Machines.cluster(["n1"], { killable: ["n1"] });
     const warnings: string[] = [];
@@ -98,7 +97,7 @@ test("two-phase rule 9: after recover, a decision that may never have been commi
   expect([a.rows, b.rows, ...b.changes.keys()]).toEqual([["row"], ["row"], id]);
   await b.abort(id);
   await expect.poll(() => listTwoPhase(client), PATIENT).toEqual([]);
-}, 120_000);
+});
 
 test("two-phase rule 9: after the loss of a majority, recovery only reports a change whose decision is lost", async () => {
   const machines = await Machines.cluster(["n1", "n2", "n3"]);
@@ -125,7 +124,7 @@ test("two-phase rule 9: after the loss of a majority, recovery only reports a ch
 
   await expect.poll(() => warnings, PATIENT).toEqual([expect.stringContaining(`RESOLVE ${id}`)]);
   expect([...b.changes.keys()]).toEqual([id]);
-}, 120_000);
+});
 
 test("an application with a token recovers the transaction of an embedded member", async () => {
   const [secret, address] = [createSecret(), `127.0.0.1:${await freeBasePort(1)}`];
@@ -150,4 +149,4 @@ test("an application with a token recovers the transaction of an embedded member
 
   await expect.poll(() => b.changes.size, PATIENT).toBe(0);
   expect([a.rows, b.rows]).toEqual([["row"], ["row"]]);
-}, 60_000);
+});

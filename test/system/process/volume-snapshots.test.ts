@@ -1,5 +1,5 @@
 /** Starts clusters from copies of their data folders, as from volume snapshots. The members are processes of their own. */
-// @module-tag slow
+// @module-tag nightly
 
 import { cpSync, rmSync } from "node:fs";
 import { join } from "node:path";
@@ -11,54 +11,50 @@ import { Machines } from "./machines.ts";
 
 const PATIENT = { timeout: PATIENCE_MS };
 
-test(
-  "store rule 77: clients refuse a cluster that was started from copies, and go on with higher tokens after recover --copies",
-  { timeout: 120_000 },
-  async () => {
-    const snapshots = await temporaryFolder();
-    const machines = await Machines.cluster(MEMBER_IDS, { killable: MEMBER_IDS });
-    const endpoints = MEMBER_IDS.map((id) => machines.address(id));
-    const client = KvClient.connect({ endpoints, timeoutMs: PATIENCE_MS, retryMaxMs: 50 });
-    onTestFinished(() => client.close());
-    const nextToken = (): Promise<number> => client.lock("l").run(({ token }) => token);
-    const putCopiesBack = async (): Promise<void> => {
-      for (const id of MEMBER_IDS) {
-        await machines.member(id).kill();
-        rmSync(machines.folder(id), { recursive: true });
-        cpSync(join(snapshots, id), machines.folder(id), { recursive: true });
-      }
-    };
-
-    // Each snapshot is from another moment, at which its member was running.
-    for (const id of ["n3", "n1", "n2"]) {
-      const { index } = await client.put("a/last-copy", id);
-      await machines.member(id).until(({ lastApplied }) => lastApplied >= index);
-      await machines
-        .member(id)
-        .frozen(() => cpSync(machines.folder(id), join(snapshots, id), { recursive: true }));
+test("store rule 77: clients refuse a cluster that was started from copies, and go on with higher tokens after recover --copies", async () => {
+  const snapshots = await temporaryFolder();
+  const machines = await Machines.cluster(MEMBER_IDS, { killable: MEMBER_IDS });
+  const endpoints = MEMBER_IDS.map((id) => machines.address(id));
+  const client = KvClient.connect({ endpoints, timeoutMs: PATIENCE_MS, retryMaxMs: 50 });
+  onTestFinished(() => client.close());
+  const nextToken = (): Promise<number> => client.lock("l").run(({ token }) => token);
+  const putCopiesBack = async (): Promise<void> => {
+    for (const id of MEMBER_IDS) {
+      await machines.member(id).kill();
+      rmSync(machines.folder(id), { recursive: true });
+      cpSync(join(snapshots, id), machines.folder(id), { recursive: true });
     }
-    await client.put("a/gone", 1);
-    const cache = await client.cache({ prefix: "a/" });
-    const token = await nextToken();
+  };
 
-    await putCopiesBack();
-    await Promise.all(MEMBER_IDS.map((id) => machines.start(id, ...MEMBER_IDS)));
-    await expect(nextToken()).rejects.toMatchObject({ code: "RAFT_ROLLED_BACK" });
-    await expect.poll(() => [...cache.keys()], PATIENT).toEqual(["a/last-copy"]);
+  // Each snapshot is from another moment, at which its member was running.
+  for (const id of ["n3", "n1", "n2"]) {
+    const { index } = await client.put("a/last-copy", id);
+    await machines.member(id).until(({ lastApplied }) => lastApplied >= index);
+    await machines
+      .member(id)
+      .frozen(() => cpSync(machines.folder(id), join(snapshots, id), { recursive: true }));
+  }
+  await client.put("a/gone", 1);
+  const cache = await client.cache({ prefix: "a/" });
+  const token = await nextToken();
 
-    await putCopiesBack();
-    const folders = MEMBER_IDS.map((id) => `${id}=${machines.folder(id)}`);
-    const recovered = await quorate("recover", ...folders, "--copies");
-    expect(recovered).toMatchObject({ code: 0, stderr: "" });
-    expect(recovered.stdout).toContain("n2 is the only member of a new cluster");
-    for (const id of ["n1", "n3"]) machines.insertDisk(id, "new");
-    await Promise.all(MEMBER_IDS.map((id) => machines.start(id, ...MEMBER_IDS)));
-    expect(await machines.change({ add: machines.addressesOf("n1", "n3") })).toEqual(MEMBER_IDS);
+  await putCopiesBack();
+  await Promise.all(MEMBER_IDS.map((id) => machines.start(id, ...MEMBER_IDS)));
+  await expect(nextToken()).rejects.toMatchObject({ code: "RAFT_ROLLED_BACK" });
+  await expect.poll(() => [...cache.keys()], PATIENT).toEqual(["a/last-copy"]);
 
-    await expect.poll(nextToken, PATIENT).toBeGreaterThan(token);
-    await client.put("a/new", 1);
-    await expect
-      .poll(() => Object.fromEntries(cache), PATIENT)
-      .toEqual({ "a/last-copy": "n2", "a/new": 1 });
-  },
-);
+  await putCopiesBack();
+  const folders = MEMBER_IDS.map((id) => `${id}=${machines.folder(id)}`);
+  const recovered = await quorate("recover", ...folders, "--copies");
+  expect(recovered).toMatchObject({ code: 0, stderr: "" });
+  expect(recovered.stdout).toContain("n2 is the only member of a new cluster");
+  for (const id of ["n1", "n3"]) machines.insertDisk(id, "new");
+  await Promise.all(MEMBER_IDS.map((id) => machines.start(id, ...MEMBER_IDS)));
+  expect(await machines.change({ add: machines.addressesOf("n1", "n3") })).toEqual(MEMBER_IDS);
+
+  await expect.poll(nextToken, PATIENT).toBeGreaterThan(token);
+  await client.put("a/new", 1);
+  await expect
+    .poll(() => Object.fromEntries(cache), PATIENT)
+    .toEqual({ "a/last-copy": "n2", "a/new": 1 });
+});

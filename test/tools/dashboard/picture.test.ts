@@ -37,4 +37,4 @@ test("the picture shows a cluster with a new leader", async ({ skip }) => {
   await page.getByText("All 3 members answer.").waitFor();
   await page.mouse.move(0, 0);
   await page.screenshot({ path: path ?? "" });
-}, 180_000);
+});

@@ -22,7 +22,7 @@ const CASES = [
 ] as const;
 
 for (const { how, logMiB } of CASES) {
-  test(`a new member catches up with 64 MiB by ${how} within a heap of ${HEAP_MIB} MiB @slow`, async () => {
+  test(`a new member catches up with 64 MiB by ${how} within a heap of ${HEAP_MIB} MiB @nightly`, async () => {
     const folder = await mkdtemp(join(tmpdir(), "quorate-large-log-"));
     try {
       const { stdout } = await promisify(execFile)(execPath, [

@@ -156,39 +156,45 @@ test("the state stays, and the member goes on applying, if it cannot be kept asi
   expect(dropped).toEqual(["copy"]);
 });
 
-test("after a loss of power at any step of a repair, the member has the right state or is still in quarantine @slow", async () => {
-  const outcomes = new Set<string>();
-  for (let steps = 0, isDone = false; !isDone; steps += 1) {
-    const ledgers = await forked(["n2"]);
-    const { cluster } = ledgers;
-    const disk = ledgers.disk("n2");
-    let left = steps;
-    disk.onStep = () => {
-      if (left-- !== 0) return;
-      disk.crash();
-      cluster.crash("n2");
-    };
-    let isRepaired = false;
-    cluster
-      .node("n2")
-      .repair()
-      .then(
-        () => (isRepaired = true),
-        () => undefined,
-      );
-    await cluster.clock.advance(3000);
-    disk.onStep = () => undefined;
-    isDone = left >= 0;
-    if (isDone) expect(isRepaired).toBe(true);
-    else await cluster.boot("n2");
-    const isQuarantined = ledgers.quarantined.length > 0;
-    await cluster.agreement();
-    if (isQuarantined) await cluster.clock.settle(cluster.node("n2").repair());
-    outcomes.add(String(isQuarantined));
-    expect([steps, await valueAt(ledgers, "n2")]).toEqual([steps, 2]);
-  }
-  expect(outcomes.size).toBe(2);
-});
+test.each([
+  ["every fifth step", "@slow", 5],
+  ["any step", "@nightly", 1],
+])(
+  "after a loss of power at %s of a repair, the member has the right state or is still in quarantine %s",
+  async (_, __, stride) => {
+    const outcomes = new Set<string>();
+    for (let steps = 0, isDone = false; !isDone; steps += stride) {
+      const ledgers = await forked(["n2"]);
+      const { cluster } = ledgers;
+      const disk = ledgers.disk("n2");
+      let left = steps;
+      disk.onStep = () => {
+        if (left-- !== 0) return;
+        disk.crash();
+        cluster.crash("n2");
+      };
+      let isRepaired = false;
+      cluster
+        .node("n2")
+        .repair()
+        .then(
+          () => (isRepaired = true),
+          () => undefined,
+        );
+      await cluster.clock.advance(3000);
+      disk.onStep = () => undefined;
+      isDone = left >= 0;
+      if (isDone) expect(isRepaired).toBe(true);
+      else await cluster.boot("n2");
+      const isQuarantined = ledgers.quarantined.length > 0;
+      await cluster.agreement();
+      if (isQuarantined) await cluster.clock.settle(cluster.node("n2").repair());
+      outcomes.add(String(isQuarantined));
+      expect([steps, await valueAt(ledgers, "n2")]).toEqual([steps, 2]);
+    }
+    expect(outcomes.size).toBe(2);
+  },
+);
 
 test("a member that stops during a repair rejects the call, and an aborted signal starts none", async () => {
   const ledgers = await forked(["n2"]);

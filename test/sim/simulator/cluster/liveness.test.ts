@@ -63,7 +63,7 @@ test.each([
   });
 });
 
-test("the last jobs have a minute to end, even if the election timeout is short @slow", async () => {
+test("the last jobs have a minute to end, even if the election timeout is short @nightly", async () => {
   const type = "work" as const;
   const programs = Array.from({ length: 10 }, (_, id) => {
     return { id, atMs: 900, client: 0, type, key: 0, deadlineMs: 5000 };

@@ -12,23 +12,24 @@ const SHORT = { durationMs: 1500 };
 
 describe("runs without violations", () => {
   // Rule 86: L10 checks at the end of each run that no change of the members stays half done.
-  for (const profile of PROFILES.filter((each) => each !== "default" && each !== "stopwatch")) {
-    test(`runs of the profile "${profile}" have no violation @slow`, async () => {
-      // These seeds have few calls, but many faults. With the last two, clients also send random commands.
-      for (const seed of [23, 76, 81]) {
-        const { violation } = await runProfile(generate(seed, { ...SHORT, profile }));
-        expect(violation, `seed ${seed} of ${profile}`).toBeUndefined();
-      }
+  const others = PROFILES.filter((each) => each !== "default" && each !== "stopwatch");
+  // These seeds have few calls, but many faults. With the last two, clients also send random commands.
+  describe.each([
+    [23, "@nightly"],
+    [76, "@slow"],
+    [81, "@nightly"],
+  ])("seed %i %s", (seed) => {
+    test.each(others)('a run of the profile "%s" has no violation', async (profile) => {
+      expect((await runProfile(generate(seed, { ...SHORT, profile }))).violation).toBeUndefined();
     });
-  }
-
-  test("runs of the default profile with each cluster size have no violation @slow", async () => {
-    for (let nodes = 1; nodes <= 7; nodes += 1) {
-      const { violation, counts } = await runProfile(generate(100 + nodes, { ...SHORT, nodes }));
-      expect(violation, `seed ${100 + nodes} with ${nodes} nodes`).toBeUndefined();
-      expect(counts.committed).toBeGreaterThan(0);
-    }
   });
+
+  for (let nodes = 1; nodes <= 7; nodes += 1)
+    test(`a run of the default profile with ${nodes} nodes has no violation ${nodes > 3 ? "@nightly" : "@slow"}`, async () => {
+      const { violation, counts } = await runProfile(generate(100 + nodes, { ...SHORT, nodes }));
+      expect(violation).toBeUndefined();
+      expect(counts.committed).toBeGreaterThan(0);
+    });
 });
 
 test("clients behind a balancer get answers of the leader on connections that followers pass on @slow", async () => {
@@ -50,8 +51,10 @@ test("clients behind a balancer get answers of the leader on connections that fo
     .filter(({ clients }) => clients.some(({ hasBalancer }) => hasBalancer))
     .slice(0, 10);
 
-  for (const schedule of schedules)
+  for (const schedule of schedules) {
     expect((await runProfile(schedule)).violation, `seed ${schedule.seed}`).toBeUndefined();
+    if (answers > 10) break;
+  }
 
   expect(answers).toBeGreaterThan(10);
 });

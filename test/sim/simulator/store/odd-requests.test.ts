@@ -62,7 +62,7 @@ test("hostile clients of each role violate no property while changes are staged 
   expect(history.filter(({ answer }) => answer === "leaves")).toHaveLength(6);
 });
 
-test("members that differ in all but their log have the same results and records", async () => {
+test("members that differ in all but their log have the same results and records @nightly", async () => {
   const program = fileURLToPath(
     new URL("../../../../dist/sim/tools/differential/main.js", import.meta.url),
   );

@@ -116,7 +116,7 @@ test("a lost key is found, the member stops answering, and repair heals it, all 
   });
 });
 
-test("the members find a changed bit in a key of LevelDB by themselves", async () => {
+test("the members find a changed bit in a key of LevelDB by themselves @nightly", async () => {
   const { run, tamper, untilQuarantine, endLoad } = await loadedCluster("--verify-every", "1000");
   await tamper(async (path) => {
     // The test can only find a key in a file that is not compressed.
