@@ -8,7 +8,7 @@ import { wrapped } from "./wrapped-machine.ts";
 
 /**
  * Maximum time for which a snapshot waits for commands: they may stop coming, and a snapshot can have thousands of
- * steps. `custom/snapshot-under-load.ts` covers the other steps.
+ * steps. `simulate/state-machine/snapshot-under-load.ts` covers the other steps.
  */
 const MAX_SNAPSHOT_WAIT_US = 500_000;
 

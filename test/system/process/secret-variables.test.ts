@@ -58,7 +58,13 @@ test("embed reads QUORATE_SECRET_FILE", async () => {
   await setFile(secret);
   const address = `127.0.0.1:${await freePorts()}`;
   const data = await temporaryFolder();
-  await using db = await embed({ data, id: "n1", peers: `n1=${address}`, thread: false });
+  await using db = await embed({
+    data,
+    id: "n1",
+    peers: `n1=${address}`,
+    thread: false,
+    logger: silentLogger,
+  });
 
   await put(address, token);
 
