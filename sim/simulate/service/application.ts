@@ -19,9 +19,9 @@ import type {
 } from "../../simulator/cluster/application.ts";
 import type { Scheduler } from "../../simulator/engine/scheduler.ts";
 import type { ClientOperation } from "../../simulator/engine/trace.ts";
-import { MachineChecks } from "../../simulator/store/machine-checks.ts";
-import type { NaiveJob } from "../../simulator/store/naive-jobs.ts";
-import type { StoreModel } from "../../simulator/store/store-model.ts";
+import { MachineChecks } from "../../simulator/store/checks/machine-checks.ts";
+import type { NaiveJob } from "../../simulator/store/model/naive-jobs.ts";
+import type { StoreModel } from "../../simulator/store/model/store-model.ts";
 import type { ApplicationChecks } from "../../simulator/safety/application-checks.ts";
 import type { Ghost } from "../../simulator/safety/ghost.ts";
 import { isDeployed } from "../../simulator/schedule/deployment.ts";

@@ -3,7 +3,7 @@
  * and the return of a handler. All points have the same chance, because a run learns their number from the tasks that have ended.
  */
 
-import { LEASE_TTL_MS } from "../../simulator/store/process.ts";
+import { LEASE_TTL_MS } from "../../simulator/store/clients/process.ts";
 import type { Schedule } from "../../simulator/schedule/schedule.ts";
 import { Rng } from "../../simulator/util/random.ts";
 

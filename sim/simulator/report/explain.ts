@@ -6,7 +6,7 @@
 import { runSchedule } from "../store/run.ts";
 import { join } from "node:path";
 import { toJsonLines } from "../history/history-file.ts";
-import { historyOf } from "../store/to-history.ts";
+import { historyOf } from "../store/checks/to-history.ts";
 import { reportHtml } from "./report.ts";
 import type { RunName } from "./report.ts";
 import { runProfile } from "../profiles/run.ts";

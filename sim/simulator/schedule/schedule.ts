@@ -78,7 +78,7 @@ export type Limits = StoreBounds &
     >
   >;
 
-/** `kv/stopwatch.ts` says what each drill measures. */
+/** `store/drills/stopwatch.ts` says what each drill measures. */
 export const DRILL_NAMES = [
   "killed-leader",
   "killed-after-lease-read",

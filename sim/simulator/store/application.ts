@@ -10,15 +10,15 @@ import type { Application } from "../cluster/application.ts";
 import { isDeployed } from "../schedule/deployment.ts";
 import { allowsLeases } from "../schedule/leases.ts";
 import { limitsOf } from "../schedule/limits.ts";
-import { KvChecks } from "./checks.ts";
-import { NOTES } from "./hostile-program.ts";
-import { ledgerOptions } from "./ledger.ts";
-import { withDeliveries } from "./claim-checks.ts";
-import type { KvOperation } from "./operation.ts";
-import { shop } from "./tours/machine.ts";
-import { steadyClocksOf } from "./wall-clocks.ts";
-import { KvWorkload } from "./workload.ts";
-import { tally } from "./tally.ts";
+import { KvChecks } from "./checks/checks.ts";
+import { NOTES } from "./features/hostile/hostile.ts";
+import { ledgerOptions } from "./features/ledger/machine.ts";
+import { withDeliveries } from "./features/jobs/claim-checks.ts";
+import type { KvOperation } from "./clients/operation.ts";
+import { shop } from "./features/tours/machine.ts";
+import { steadyClocksOf } from "./checks/wall-clocks.ts";
+import { KvWorkload } from "./clients/workload.ts";
+import { tally } from "./features/jobs/tally.ts";
 
 export const kvApplication: Application<KvOperation> = kvApplicationOf(() => FORMAT_VERSION);
 

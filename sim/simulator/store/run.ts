@@ -3,10 +3,10 @@
 import type { Outcome, SimulationHooks } from "../cluster/outcome.ts";
 import { Simulation } from "../cluster/simulation.ts";
 import type { Schedule } from "../schedule/schedule.ts";
-import type { KvOperation } from "./operation.ts";
+import type { KvOperation } from "./clients/operation.ts";
 import { kvApplication } from "./application.ts";
 import { runApplication } from "../cluster/run.ts";
-import { runStopwatch } from "./stopwatch.ts";
+import { runStopwatch } from "./drills/stopwatch.ts";
 
 /** Runs a schedule with the key-value store, including the liveness phase or the drills. */
 export async function runSchedule(

@@ -8,8 +8,8 @@ import type { TransactionOperation } from "../../../src/store/protocol/transacti
 import { MAX_VALUE_LENGTH } from "../../../src/store/protocol/values.ts";
 import { encodeSessionCommand } from "../../../src/raft/protocol/sessions.ts";
 import { EARLIEST_MS } from "../../simulator/engine/wall-clock.ts";
-import { oddCommand } from "../../simulator/store/odd-requests.ts";
-import { randomCommand } from "../../simulator/store/random-command.ts";
+import { oddCommand } from "../../simulator/store/features/hostile/odd-requests.ts";
+import { randomCommand } from "../../simulator/store/clients/random-command.ts";
 import { Rng } from "../../simulator/util/random.ts";
 
 /** The options of the store. They are so low that sessions expire and are evicted. */

@@ -2,7 +2,7 @@
 
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { randomCommand } from "../../../sim/simulator/store/random-command.ts";
+import { randomCommand } from "../../../sim/simulator/store/clients/random-command.ts";
 import { Rng } from "../../../sim/simulator/util/random.ts";
 import { Members } from "../../../src/raft/node/members/members.ts";
 import type { KvClientOptions } from "../../../src/store/client/client.ts";

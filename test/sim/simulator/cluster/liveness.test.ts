@@ -6,8 +6,8 @@ import type { StateMachine } from "../../../../src/raft/interfaces/state-machine
 import type { Application } from "../../../../sim/simulator/cluster/application.ts";
 import { generate } from "../../../../sim/simulator/schedule/generate.ts";
 import { kvApplication } from "../../../../sim/simulator/store/application.ts";
-import type { KvOperation } from "../../../../sim/simulator/store/operation.ts";
-import { randomCommand } from "../../../../sim/simulator/store/random-command.ts";
+import type { KvOperation } from "../../../../sim/simulator/store/clients/operation.ts";
+import { randomCommand } from "../../../../sim/simulator/store/clients/random-command.ts";
 import { runSchedule } from "../../../../sim/simulator/store/run.ts";
 import { Rng } from "../../../../sim/simulator/util/random.ts";
 

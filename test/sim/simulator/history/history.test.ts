@@ -8,9 +8,9 @@ import {
   toJsonLines,
 } from "../../../../sim/simulator/history/history-file.ts";
 import { HistoryRecorder } from "../../../../sim/simulator/history/history.ts";
-import { historyOf } from "../../../../sim/simulator/store/to-history.ts";
+import { historyOf } from "../../../../sim/simulator/store/checks/to-history.ts";
 import type { Call, OpenOperation, Result } from "../../../../sim/simulator/history/history.ts";
-import type { KvOperation } from "../../../../sim/simulator/store/operation.ts";
+import type { KvOperation } from "../../../../sim/simulator/store/clients/operation.ts";
 import { answered, nothing, someBrokenHistory, unanswered } from "../../support/histories.ts";
 
 const key = "k";

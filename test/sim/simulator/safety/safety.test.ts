@@ -21,10 +21,10 @@ import type { Change } from "../../../../src/raft/storage/log/format.ts";
 import { encodeEntries } from "../../../../src/raft/codec/log-entries.ts";
 import { kvStore } from "../../../../src/store/member/kv-store.ts";
 import { DurableState } from "../../../../sim/simulator/disk/durable-state.ts";
-import { KvChecks } from "../../../../sim/simulator/store/checks.ts";
-import { ClientChecks } from "../../../../sim/simulator/store/client-checks.ts";
-import { LeaseChecks } from "../../../../sim/simulator/store/lease-checks.ts";
-import { StoreModel } from "../../../../sim/simulator/store/store-model.ts";
+import { KvChecks } from "../../../../sim/simulator/store/checks/checks.ts";
+import { ClientChecks } from "../../../../sim/simulator/store/checks/client-checks.ts";
+import { LeaseChecks } from "../../../../sim/simulator/store/checks/lease-checks.ts";
+import { StoreModel } from "../../../../sim/simulator/store/model/store-model.ts";
 import { checkStillDurable } from "../../../../sim/simulator/safety/commit.ts";
 import {
   canDisagree,
@@ -35,10 +35,10 @@ import { checkCandidate, checkVotesSoFar } from "../../../../sim/simulator/safet
 import { Ghost } from "../../../../sim/simulator/safety/ghost.ts";
 import type { NodeView } from "../../../../sim/simulator/safety/ghost.ts";
 import { checkWritten } from "../../../../sim/simulator/safety/log-checks.ts";
-import { MachineChecks } from "../../../../sim/simulator/store/machine-checks.ts";
+import { MachineChecks } from "../../../../sim/simulator/store/checks/machine-checks.ts";
 import { MessageChecks } from "../../../../sim/simulator/safety/messages.ts";
 import { NodeObserver } from "../../../../sim/simulator/safety/observer.ts";
-import type { KvOperation } from "../../../../sim/simulator/store/operation.ts";
+import type { KvOperation } from "../../../../sim/simulator/store/clients/operation.ts";
 
 interface Told {
   readonly property: string;

@@ -1,16 +1,16 @@
 /** Tests that each check of jobs reports a violation of its property. */
 
 import { beforeEach, expect, test } from "vitest";
-import { JobChecks } from "../../../../sim/simulator/store/job-checks.ts";
-import { MachineChecks } from "../../../../sim/simulator/store/machine-checks.ts";
-import { NaiveJobs } from "../../../../sim/simulator/store/naive-jobs.ts";
-import { assignJobs } from "../../../../sim/simulator/store/naive-starts.ts";
-import type { KvOperation } from "../../../../sim/simulator/store/operation.ts";
-import { Bookings, QUEUE } from "../../../../sim/simulator/store/process.ts";
-import type { Step } from "../../../../sim/simulator/store/process.ts";
-import { QueueLimits } from "../../../../sim/simulator/store/queue-limits.ts";
-import { problemOf } from "../../../../sim/simulator/store/schedule-checks.ts";
-import { counterOf, orderOf } from "../../../../sim/simulator/store/worker-program.ts";
+import { JobChecks } from "../../../../sim/simulator/store/features/jobs/job-checks.ts";
+import { MachineChecks } from "../../../../sim/simulator/store/checks/machine-checks.ts";
+import { NaiveJobs } from "../../../../sim/simulator/store/model/naive-jobs.ts";
+import { assignJobs } from "../../../../sim/simulator/store/model/naive-starts.ts";
+import type { KvOperation } from "../../../../sim/simulator/store/clients/operation.ts";
+import { Bookings, QUEUE } from "../../../../sim/simulator/store/clients/process.ts";
+import type { Step } from "../../../../sim/simulator/store/clients/process.ts";
+import { QueueLimits } from "../../../../sim/simulator/store/checks/queue-limits.ts";
+import { problemOf } from "../../../../sim/simulator/store/checks/schedule-checks.ts";
+import { counterOf, orderOf } from "../../../../sim/simulator/store/features/jobs/jobs.ts";
 import { Ghost } from "../../../../sim/simulator/safety/ghost.ts";
 import { encodeSessionCommand } from "../../../../src/raft/protocol/sessions.ts";
 import { encodeCommand } from "../../../../src/store/protocol/commands.ts";
@@ -18,7 +18,7 @@ import type { KvCommand } from "../../../../src/store/protocol/commands.ts";
 import { DEFAULT_SETTINGS } from "../../../../src/store/protocol/jobs.ts";
 import type { QueueSettings } from "../../../../src/store/protocol/jobs.ts";
 import type { TransactionOperation } from "../../../../src/store/protocol/transactions.ts";
-import { markOf } from "../../../../sim/simulator/store/tally.ts";
+import { markOf } from "../../../../sim/simulator/store/features/jobs/tally.ts";
 
 let properties: string[] = [];
 let ghost: Ghost;

@@ -1,18 +1,18 @@
 /** Tests that each check of the machine's callers reports a violation of its property. */
 
 import { beforeEach, expect, test } from "vitest";
-import { LedgerChecks } from "../../../../sim/simulator/store/ledger-checks.ts";
+import { LedgerChecks } from "../../../../sim/simulator/store/features/ledger/ledger-checks.ts";
 import {
   CELL_PREFIX,
   cellWith,
   LEDGER_QUEUE,
   RECEIPT_KEY,
-} from "../../../../sim/simulator/store/ledger.ts";
-import type { Run } from "../../../../sim/simulator/store/ledger.ts";
-import { MachineChecks } from "../../../../sim/simulator/store/machine-checks.ts";
-import type { KvOperation } from "../../../../sim/simulator/store/operation.ts";
-import { says } from "../../../../sim/simulator/store/process.ts";
-import type { LedgerAnswer } from "../../../../sim/simulator/store/process.ts";
+} from "../../../../sim/simulator/store/features/ledger/machine.ts";
+import type { Run } from "../../../../sim/simulator/store/features/ledger/machine.ts";
+import { MachineChecks } from "../../../../sim/simulator/store/checks/machine-checks.ts";
+import type { KvOperation } from "../../../../sim/simulator/store/clients/operation.ts";
+import { says } from "../../../../sim/simulator/store/clients/process.ts";
+import type { LedgerAnswer } from "../../../../sim/simulator/store/clients/process.ts";
 import { Ghost } from "../../../../sim/simulator/safety/ghost.ts";
 import { encodeCommand } from "../../../../src/store/protocol/commands.ts";
 import type { KvCommand } from "../../../../src/store/protocol/commands.ts";

@@ -2,7 +2,10 @@ import { execFile } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { expect, test } from "vitest";
-import { oddCommand, oddQuery } from "../../../../sim/simulator/store/odd-requests.ts";
+import {
+  oddCommand,
+  oddQuery,
+} from "../../../../sim/simulator/store/features/hostile/odd-requests.ts";
 import { runSchedule } from "../../../../sim/simulator/store/run.ts";
 import { generate } from "../../../../sim/simulator/schedule/generate.ts";
 import { Rng } from "../../../../sim/simulator/util/random.ts";

@@ -1,11 +1,11 @@
 /** Tests that each check of what programs see reports a violation of its property. */
 
 import { beforeEach, expect, test } from "vitest";
-import { MachineChecks } from "../../../../sim/simulator/store/machine-checks.ts";
-import type { KvOperation } from "../../../../sim/simulator/store/operation.ts";
-import { LOCK, says } from "../../../../sim/simulator/store/process.ts";
-import type { Step } from "../../../../sim/simulator/store/process.ts";
-import { ProgramChecks } from "../../../../sim/simulator/store/program-checks.ts";
+import { MachineChecks } from "../../../../sim/simulator/store/checks/machine-checks.ts";
+import type { KvOperation } from "../../../../sim/simulator/store/clients/operation.ts";
+import { LOCK, says } from "../../../../sim/simulator/store/clients/process.ts";
+import type { Step } from "../../../../sim/simulator/store/clients/process.ts";
+import { ProgramChecks } from "../../../../sim/simulator/store/checks/program-checks.ts";
 import { Ghost } from "../../../../sim/simulator/safety/ghost.ts";
 import { encodeSessionCommand } from "../../../../src/raft/protocol/sessions.ts";
 import { encodeCommand } from "../../../../src/store/protocol/commands.ts";

@@ -1,13 +1,13 @@
 /** Tests that each check of two-phase commit reports a violation of its property. */
 
 import { beforeEach, expect, test } from "vitest";
-import type { Order } from "../../../../sim/simulator/store/databases.ts";
-import { MachineChecks } from "../../../../sim/simulator/store/machine-checks.ts";
-import type { KvOperation } from "../../../../sim/simulator/store/operation.ts";
-import { says } from "../../../../sim/simulator/store/process.ts";
+import type { Order } from "../../../../sim/simulator/store/features/two-phase/databases.ts";
+import { MachineChecks } from "../../../../sim/simulator/store/checks/machine-checks.ts";
+import type { KvOperation } from "../../../../sim/simulator/store/clients/operation.ts";
+import { says } from "../../../../sim/simulator/store/clients/process.ts";
 import { runSchedule } from "../../../../sim/simulator/store/run.ts";
-import { TwoPhaseChecks } from "../../../../sim/simulator/store/two-phase-checks.ts";
-import { counterOfOrder } from "../../../../sim/simulator/store/two-phase-program.ts";
+import { TwoPhaseChecks } from "../../../../sim/simulator/store/features/two-phase/two-phase-checks.ts";
+import { counterOfOrder } from "../../../../sim/simulator/store/features/two-phase/two-phase.ts";
 import { Ghost } from "../../../../sim/simulator/safety/ghost.ts";
 import { generate } from "../../../../sim/simulator/schedule/generate.ts";
 import { keyOf } from "../../../../src/store/two-phase/records.ts";

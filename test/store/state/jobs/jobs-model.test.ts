@@ -1,7 +1,7 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import type { NaiveJob } from "../../../../sim/simulator/store/naive-jobs.ts";
-import { StoreModel } from "../../../../sim/simulator/store/store-model.ts";
+import type { NaiveJob } from "../../../../sim/simulator/store/model/naive-jobs.ts";
+import { StoreModel } from "../../../../sim/simulator/store/model/store-model.ts";
 import type { KvCommand } from "../../../../src/store/protocol/commands.ts";
 import { PRIORITIES } from "../../../../src/store/protocol/job-operations.ts";
 import { DEFAULT_SETTINGS } from "../../../../src/store/protocol/jobs.ts";

@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import type { GrantLeaseCommand } from "../../../../src/store/protocol/leases.ts";
 import type { AcquireCommand } from "../../../../src/store/protocol/locks.ts";
 import { Coordination } from "../../support/coordination.ts";
-import { NaiveLocks } from "../../../../sim/simulator/store/naive-locks.ts";
+import { NaiveLocks } from "../../../../sim/simulator/store/model/naive-locks.ts";
 
 /** Most requests are for the first lock, so that they have to wait. */
 const NAMES = ["l", "l", "l", "l/1", "l\0"];

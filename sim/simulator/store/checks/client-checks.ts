@@ -1,0 +1,184 @@
+/**
+ * Checks of client results. S17: a result is correct. S19: a read reflects everything that was acknowledged before it began, and equals
+ * the model's state at its index. S32: a resource that checks tokens accepts no write of an earlier holder of its lock. S33: a copy of
+ * the store that follows a watch equals the model, too. S34: transfers between accounts keep the total. S58: a read through
+ * the own member equals the model at one index, which is at least the last one that was committed when the read began.
+ */
+
+import type { LogIndex } from "../../../../src/raft/core/types.ts";
+import type { Ghost } from "../../safety/ghost.ts";
+import { deepEqual } from "../../util/deep-equal.ts";
+import type { MachineChecks } from "./machine-checks.ts";
+import { indexIn } from "./exactly-once.ts";
+import { CELL_PREFIX, CELLS, labelOf, VERSION_CELL } from "../features/ledger/machine.ts";
+import type { KvOperation, OwnRead } from "../clients/operation.ts";
+import { isDataOf } from "../model/store-model.ts";
+import type { Step } from "../clients/process.ts";
+import { textsWrittenBy } from "../model/decoded-commands.ts";
+
+export class ClientChecks {
+  readonly #ghost: Ghost;
+  readonly #machines: MachineChecks;
+  /** The highest log index in any result so far. */
+  #acknowledged: LogIndex = 0;
+  /** The last acknowledged and the last committed entry when an operation began, by operation. */
+  readonly #atStart = new Map<number, { acknowledged: LogIndex; committed: LogIndex }>();
+  /** Values of rejected writes. Each value is written only once, so none of these may ever be visible. */
+  readonly #rejected = new Set<string>();
+  readonly #executed = new Set<string>();
+  #scanned: LogIndex = 0;
+
+  constructor(ghost: Ghost, machines: MachineChecks) {
+    this.#ghost = ghost;
+    this.#machines = machines;
+  }
+
+  onInvoke(operation: KvOperation): void {
+    const committed = this.#ghost.golden.lastIndex;
+    this.#atStart.set(operation.id, { acknowledged: this.#acknowledged, committed });
+  }
+
+  onReturn(operation: KvOperation): void {
+    const { index, outcome, type } = operation;
+    const { acknowledged: floor = 0, committed = 0 } = this.#atStart.get(operation.id) ?? {};
+    this.#atStart.delete(operation.id);
+    // Until a new cluster has committed an entry, a service can still hold a read lease of the one that it replaces.
+    if (operation.ownRead !== undefined && committed > 0)
+      this.#checkOwnRead(operation, operation.ownRead, committed);
+    if (outcome === "rejected") return this.#onRejected(operation);
+    const total = operation.step?.total ?? 0;
+    if (total !== 0) this.#report("S34", operation, `found accounts with a total of ${total}`);
+    if (operation.step?.isOverwriting === true)
+      this.#report("S32", operation, "has overwritten the value of a later holder of the lock");
+    if (outcome !== "ok" || index === undefined) return;
+
+    this.#machines.follow();
+    if (index > this.#ghost.golden.lastIndex) {
+      return this.#report(
+        "S17",
+        operation,
+        `returned a result of index ${index}, which is not committed`,
+      );
+    }
+    if ((type === "get" || operation.step?.isState === true) && index < floor) {
+      const text = `reflects index ${index}, although index ${floor} was acknowledged before it began`;
+      return this.#report("S19", operation, text);
+    }
+    if (type === "get" || type === "local-get") {
+      this.#checkRead(operation, index);
+    } else if (type === "command") {
+      this.#machines.once.onReply(operation, index);
+      this.#checkResult(operation, index, operation.result);
+    } else if (operation.step !== undefined) {
+      this.#checkCopy(operation, index, operation.step.copy);
+    } else {
+      this.#checkWrite(operation, index);
+    }
+    // The index of a local read counts too: what it has returned is committed, so later linearizable reads must reflect
+    // it.
+    this.#acknowledged = Math.max(this.#acknowledged, index);
+  }
+
+  /** Checks new entries of the golden log: no executed command may contain a rejected value. */
+  onCommit(): void {
+    const { golden } = this.#ghost;
+    this.#machines.follow();
+    while (this.#scanned < golden.lastIndex) {
+      this.#scanned += 1;
+      if (indexIn(this.#machines.resultAt(this.#scanned)) !== this.#scanned) continue;
+      for (const value of textsWrittenBy(this.#machines.readings.at(this.#scanned)?.command)) {
+        this.#executed.add(value);
+        if (!this.#rejected.has(value)) continue;
+        const text = `${value} was rejected, but executed at index ${this.#scanned}`;
+        this.#ghost.report("S17", text, undefined);
+      }
+    }
+  }
+
+  #onRejected(operation: KvOperation): void {
+    const { value, type } = operation;
+    if (typeof value !== "string" || type === "get" || type === "local-get") return;
+    this.onCommit();
+    if (this.#executed.has(value)) this.#report("S17", operation, "was rejected, but executed");
+    this.#rejected.add(value);
+  }
+
+  #checkRead(operation: KvOperation, index: LogIndex): void {
+    const { key, found, foundIndex } = operation;
+    const expected = this.#machines.model.store.at(key, index);
+    if (expected?.value === found && expected?.index === foundIndex) return;
+    this.#report(
+      "S19",
+      operation,
+      `read ${String(found)} (written at ${String(foundIndex)}) at index ${index}, expected ${JSON.stringify(expected?.value)} (written at ${String(expected?.index)})`,
+    );
+  }
+
+  #checkOwnRead(operation: KvOperation, read: OwnRead, committed: LogIndex): void {
+    this.#machines.follow();
+    const { store } = this.#machines.model;
+    const { lastIndex } = this.#ghost.golden;
+    const holdsAt = (index: LogIndex): boolean =>
+      "key" in read
+        ? store.at(read.key, index)?.index === read.modifiedIndex
+        : CELLS.every(
+            (cell) => labelOf(store.dataAt(CELL_PREFIX + cell, index)) === read.labels[cell],
+          );
+    let first = committed;
+    while (first <= lastIndex && !holdsAt(first)) first += 1;
+    const isOwnIndexRight = !("key" in read) || (read.index <= lastIndex && holdsAt(read.index));
+    const hasValues = first <= lastIndex && isOwnIndexRight;
+    const version = "key" in read ? undefined : read.labels[VERSION_CELL];
+    const isInForceAt = (index: LogIndex): boolean =>
+      version === undefined || version === String(store.versionAt("ledger", index));
+    while (first <= lastIndex && !(holdsAt(first) && isInForceAt(first))) first += 1;
+    if (hasValues && first <= lastIndex) return;
+    const text = `${operation.call} ${operation.answer}, although index ${committed} was committed before it began`;
+    this.#ghost.report(hasValues ? "S61" : "S58", text, undefined);
+  }
+
+  #checkCopy(operation: KvOperation, index: LogIndex, copy: Step["copy"]): void {
+    const { store } = this.#machines.model;
+    const differs = (key: string): boolean =>
+      !isDataOf(store.at(key, index)?.value, copy?.get(key));
+    const key = copy && [...store.keys, ...copy.keys()].find(differs);
+    if (key === undefined) return;
+    const [found, expected] = [copy?.get(key), store.at(key, index)?.value];
+    const text = `has the value ${JSON.stringify(found)} for ${key} at index ${index}, expected ${JSON.stringify(expected)}`;
+    this.#report("S33", operation, text);
+  }
+
+  #checkWrite(operation: KvOperation, index: LogIndex): void {
+    this.#machines.once.onReply(operation, index);
+    const texts = textsWrittenBy(this.#machines.readings.at(index)?.command);
+    if (typeof operation.value === "string" && !texts.includes(operation.value)) {
+      return this.#report(
+        "S17",
+        operation,
+        `succeeded at index ${index}, but the command there writes ${texts.join(" and ") || "no text"}`,
+      );
+    }
+    const previous =
+      operation.foundIndex === undefined
+        ? undefined
+        : { value: operation.found, index: operation.foundIndex };
+    this.#checkResult(operation, index, { status: operation.status, previous });
+  }
+
+  #checkResult(operation: KvOperation, index: LogIndex, result: unknown): void {
+    const told = { type: "applied", index, result };
+    const expected = this.#machines.resultAt(index);
+    if (!deepEqual(told, expected)) {
+      this.#report(
+        "S17",
+        operation,
+        `returned ${JSON.stringify(told)}, expected ${JSON.stringify(expected)}`,
+      );
+    }
+  }
+
+  #report(property: string, { client, type, key, id }: KvOperation, text: string): void {
+    const who = `operation ${id} (${type} ${key} of client ${client + 1})`;
+    this.#ghost.report(property, `${who} ${text}`, undefined);
+  }
+}

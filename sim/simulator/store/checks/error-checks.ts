@@ -1,0 +1,167 @@
+/** S63: a valid call fails only with a code that `ALLOWED` has for its method and its situation, and a read is never `"unknown"`. */
+
+import type { CallOptions } from "../../../../src/raft/client/options.ts";
+import { isRaftError } from "../../../../src/raft/errors.ts";
+import type { RaftError, RaftErrorCode } from "../../../../src/raft/errors.ts";
+import { isObject } from "../../../../src/raft/util/check-options.ts";
+import { partsOf } from "../../../../src/store/client/client.ts";
+import type { KvClient } from "../../../../src/store/client/client.ts";
+import type { WorkloadWorld } from "../../cluster/application.ts";
+import { losesSessions, measuresDisks, shrinks } from "../../schedule/limits.ts";
+import type { Schedule } from "../../schedule/schedule.ts";
+import type { Attempts } from "./attempts.ts";
+
+/** A call at its start. */
+interface Call {
+  /** The method, such as `put` or `lock.acquire`. */
+  readonly method: string;
+  readonly options: CallOptions & { readonly lease?: unknown };
+}
+
+/** A call that has failed. */
+interface Failure extends Call {
+  readonly error: RaftError;
+  readonly schedule: Schedule;
+  readonly isLate: boolean;
+  readonly isClosed: boolean;
+  /** Whether the store had format version 1 at the start of the call. */
+  readonly hadOldFormat: boolean;
+}
+
+/** These methods return an object with further methods, or an iteration. */
+const HANDLES = /^(lock|semaphore|election|queue|topic|table|channel|use)$|^(table\.)?cache$/;
+const ITERATIONS = /(^|\.)(watch|deadLetters)$|^(table\.)?scan$|^channel\.subscribe$/;
+
+/** These methods pass on the errors of other calls. */
+const NESTING = /^(table\.|channel\.|election\.|service)|\.(run|remove)$|^transaction$/;
+
+const READS =
+  /(^|\.)(get|range|list\w*|status|cache|service|result|reached|look|scan|watch|waitFor\w+)$/;
+const IN_PARTS = /enqueueMany|deletePrefix|^queue\.(redrive|deleteDeadLetters|empty|remove)$/;
+
+/** These methods write a date or use another part of format version 2, in any simulated client. */
+const NEEDS_NEW_FORMAT = /^(expire|use\.)/;
+
+const ALLOWED: Readonly<Partial<Record<RaftErrorCode, (failure: Failure) => boolean>>> = {
+  RAFT_TIMEOUT: ({ isLate }) => isLate,
+  RAFT_ABORTED: ({ options }) => options.signal?.aborted === true,
+  RAFT_STOPPED: ({ isClosed }) => isClosed,
+  RAFT_OVERLOADED: (failure) =>
+    isCertain(failure) &&
+    (shrinks(failure.schedule, "maxPending") ||
+      failure.method.includes("enqueue") ||
+      (failure.method === "transaction" && /^the queue .* is full/.test(failure.error.message)) ||
+      (failure.method === "schedule" && shrinks(failure.schedule, "schedules")) ||
+      (hasLease(failure) && shrinks(failure.schedule, "leaseReferences", "lockWaiters"))),
+  RAFT_NO_SPACE: ({ method, schedule }) => !READS.test(method) && measuresDisks(schedule),
+  RAFT_SESSION_EXPIRED: (failure) =>
+    (failure.error.outcome === "unknown" || hasLease(failure)) &&
+    (isReplaced(failure) || losesSessions(failure.schedule)),
+  RAFT_LOST: (failure) => hasLease(failure) || isReplaced(failure),
+  RAFT_FORMAT_VERSION: (failure) =>
+    (failure.hadOldFormat && NEEDS_NEW_FORMAT.test(failure.method)) || isReplaced(failure),
+  // Half of the members lack the command `amend`.
+  RAFT_INVALID_COMMAND: (failure) =>
+    isCertain(failure) &&
+    (failure.error.issues !== undefined ||
+      failure.method === "use.amend" ||
+      (failure.method.startsWith("use.") && failure.schedule.deployAtMs !== undefined) ||
+      (/pause|resume/.test(failure.method) && isReplaced(failure))),
+  RAFT_INVALID_OPTION: ({ method, schedule }) =>
+    /subscribe|schedule/.test(method) && shrinks(schedule, "subscriptions", "schedules"),
+  RAFT_COMMAND_FAILED: (failure) => isCertain(failure) && failure.method.startsWith("use."),
+  RAFT_JOB_FAILED: ({ method }) => method === "queue.result",
+  RAFT_UNKNOWN_JOB: ({ method }) => method === "queue.result",
+  RAFT_NO_RESULT: ({ method }) => method === "queue.result",
+};
+
+/** The errors that the simulator has made itself. */
+export const INJECTED_ERRORS: WeakSet<object> = new WeakSet();
+const checkedErrors = new WeakSet<object>();
+
+/** Checks the errors of all methods of a client, and of the objects that they return. */
+export function checkErrors(
+  client: KvClient,
+  world: Pick<WorkloadWorld<never>, "schedule" | "ghost"> & { readonly attempts?: Attempts },
+): KvClient {
+  const { settings, closing } = partsOf(client).calls;
+  return withChecks(client, "", {}, ({ method, options }) => {
+    const startedAt = settings.clock.now();
+    const hadOldFormat = world.attempts?.hasOldFormat === true;
+    return (error) => {
+      if (!isRaftError(error) || INJECTED_ERRORS.has(error)) throw error;
+      if (checkedErrors.has(error) && NESTING.test(method)) throw error;
+      checkedErrors.add(error);
+      const tookMs = settings.clock.now() - startedAt;
+      // Timers have whole milliseconds.
+      const isLate = tookMs + 1 >= (options.timeoutMs ?? settings.timeoutMs);
+      const situation = {
+        schedule: world.schedule,
+        isLate,
+        isClosed: closing.aborted,
+        hadOldFormat,
+      };
+      const isAllowed = ALLOWED[error.code]?.({ method, options, error, ...situation }) === true;
+      if (isAllowed && (error.outcome !== "unknown" || !READS.test(method))) throw error;
+      const text = `${method} fails after ${Math.round(tookMs)} ms with ${error.code} (${error.outcome}), which nothing explains: ${error.message}`;
+      world.ghost().report("S63", text, undefined);
+      throw error;
+    };
+  });
+}
+
+/** Is called at the start of a call. Returns a function that checks its error, and throws it again. */
+type Begin = (call: Call) => (error: unknown) => never;
+
+/** Replaces the methods of an object. `shared` are the options of the call that has returned it. */
+function withChecks<Target extends object>(
+  target: Target,
+  prefix: string,
+  shared: CallOptions,
+  begin: Begin,
+): Target {
+  const prototype: unknown = Object.getPrototypeOf(target);
+  const isPlain = prototype === Object.prototype || prototype === null;
+  const checked = isPlain ? { ...target } : target;
+  const fields = Object.getOwnPropertyDescriptors(isPlain ? target : prototype);
+  for (const [name, { value }] of Object.entries(fields)) {
+    if (typeof value !== "function" || name === "constructor") continue;
+    Reflect.set(checked, name, (...given: unknown[]): unknown => {
+      const call = { method: prefix + name, options: given.findLast(isCallOptions) ?? shared };
+      const onError = begin(call);
+      const onResult = (result: unknown): unknown => {
+        if (ITERATIONS.test(call.method)) return withCheckedSteps(result as Steps, call, begin);
+        if (!HANDLES.test(call.method)) return result;
+        const options = name === "use" ? call.options : {};
+        return withChecks(result as object, `${name}.`, options, begin);
+      };
+      const result: unknown = Reflect.apply(value as () => unknown, target, given);
+      return result instanceof Promise ? result.then(onResult, onError) : onResult(result);
+    });
+  }
+  return checked;
+}
+
+type Steps = AsyncIterator<unknown>;
+
+function withCheckedSteps(steps: Steps, call: Call, begin: Begin): Steps {
+  const next = steps.next.bind(steps);
+  return Object.assign(steps, { next: () => next().catch(begin(call)) });
+}
+
+function isCallOptions(value: unknown): value is CallOptions {
+  return isObject(value) && ("timeoutMs" in value || "signal" in value || "lease" in value);
+}
+
+/** A call in parts may have executed some of them. */
+function isCertain({ method, error }: Failure): boolean {
+  return error.outcome === "rejected" || IN_PARTS.test(method);
+}
+
+function hasLease({ method, options }: Call): boolean {
+  return /^(lock\.|semaphore\.|election\.run|register)/.test(method) || "lease" in options;
+}
+
+function isReplaced({ schedule }: Failure): boolean {
+  return schedule.faults.some(({ action }) => action.type === "new-cluster");
+}

@@ -1,0 +1,136 @@
+/** Connects clients of the store, each in a simulated process of its own. */
+
+import type { Calls } from "../../../../src/raft/client/calls.ts";
+import { silentLogger } from "../../../../src/raft/util/logging.ts";
+import type { Caller, ClientLink } from "../../../../src/raft/interfaces/transport.ts";
+import { storeCalls } from "../../../../src/store/client/calls.ts";
+import { KvClient } from "../../../../src/store/client/client.ts";
+import { ClientLeases } from "../../../../src/store/client/leases.ts";
+import type { StoreBounds } from "../../../../src/store/protocol/bounds.ts";
+import type { KvCommand } from "../../../../src/store/protocol/commands.ts";
+import { encodeCommand } from "../../../../src/store/protocol/commands.ts";
+import type { WorkloadWorld } from "../../cluster/application.ts";
+import { Oscillator, SimClock } from "../../engine/clock.ts";
+import type { Actor } from "../../engine/scheduler.ts";
+import { SimClientLink } from "../../network/client-link.ts";
+import type { SimClientLinkOptions } from "../../network/client-link.ts";
+import { limitsOf, USUAL_LIMITS } from "../../schedule/limits.ts";
+import { addressOf } from "../../schedule/schedule.ts";
+import type { ClientPlan } from "../../schedule/schedule.ts";
+import { Rng } from "../../util/random.ts";
+import { Attempts, ObservedCalls } from "../checks/attempts.ts";
+import { AwkwardCalls } from "./awkward-calls.ts";
+import { handlesOf, LEASE_TTL_MS } from "./process.ts";
+import type { Handles } from "./process.ts";
+
+const BALANCER = "balancer:1";
+
+export interface ClientProcess extends Handles {
+  readonly number: number;
+  readonly actor: Actor;
+  readonly clock: SimClock;
+  readonly kv: KvClient;
+  /** For random commands, most of which a `KvClient` only sends as a part of other calls. */
+  readonly calls: AwkwardCalls;
+}
+
+/** The environment of the clients of the store. */
+export interface ClientWorld extends Pick<
+  WorkloadWorld<never>,
+  "scheduler" | "network" | "schedule" | "ghost"
+> {
+  readonly attempts?: Attempts;
+}
+
+/** Like `KvClient.connect`, with these limits. The name and the process of this machine must not influence the run. */
+export function clientOf(
+  calls: Calls,
+  bounds: StoreBounds,
+  leaseTtlMs: number = LEASE_TTL_MS,
+): KvClient {
+  const process = Math.floor(calls.settings.random() * 2 ** 30) + 1;
+  const encode = (command: KvCommand): Uint8Array =>
+    encodeCommand(
+      command.type === "grant-lease" ? { ...command, host: "simulated", process } : command,
+    );
+  const settings = { ...calls.settings, leaseTtlMs, logger: silentLogger };
+  return new KvClient(calls, new ClientLeases(storeCalls(calls, encode, bounds), settings));
+}
+
+/** Connects a new process. The renewals of its lease, and their answers, take up to one of `delaysMs`. */
+export function connect(
+  world: ClientWorld,
+  number: number,
+  plan: ClientPlan,
+  driftPpm: number = 0,
+  delaysMs: readonly number[] = driftPpm === 0 ? [0] : [0, 0.6 * LEASE_TTL_MS],
+): ClientProcess {
+  const { scheduler, network, schedule, attempts = new Attempts(world.ghost) } = world;
+  const { seed, nodes } = schedule;
+  const limits = limitsOf(schedule);
+  // A client has as many places for queries that wait as all its members together.
+  const bounds = { ...limits, waitingQueries: USUAL_LIMITS.waitingQueries };
+  const actor: Actor = { slot: nodes + number, isAlive: true, gateUs: 0 };
+  const rng = new Rng(seed, `client ${number}`);
+  const clock = new SimClock(scheduler, new Oscillator(scheduler, 0, driftPpm), actor, rng);
+  const addresses = Array.from({ length: nodes }, (_, slot) => addressOf(slot));
+  const choose = balancer(new Rng(seed, `balancer of client ${number}`));
+  const resolve: SimClientLinkOptions["resolve"] = (address) => {
+    if (plan.hasBalancer !== true)
+      return plan.stuckTo ?? network.network.addresses.slotForClient(address);
+    if (address !== BALANCER) return "silent";
+    // Like a real balancer, it leaves out nodes whose port is closed.
+    return choose(network.network.running().map((node) => node.actor.slot));
+  };
+  const optionsWith = (own: Rng, maxPending: number) => ({
+    endpoints: plan.hasBalancer === true ? [BALANCER] : addresses,
+    link: new SimClientLink({ clients: network, actor, seed, resolve }),
+    clock,
+    random: () => own.fraction(),
+    attemptTimeoutMs: plan.attemptTimeoutMs,
+    retryBaseMs: plan.retryBaseMs,
+    retryMaxMs: 400,
+    maxPending,
+    maxInFlight: limits.maxInFlight,
+  });
+  // Few places for calls would keep the programs from ending their work.
+  const isPlanned = number < schedule.clients.length;
+  const { maxPending } = isPlanned ? limits : USUAL_LIMITS;
+  const kv = clientOf(new ObservedCalls(optionsWith(rng, maxPending), bounds, attempts), bounds);
+  const calls = new AwkwardCalls(
+    new Rng(seed, `polls of client ${number}`),
+    optionsWith(new Rng(seed, `commands of client ${number}`), USUAL_LIMITS.maxPending),
+    bounds,
+    attempts,
+  );
+  const renewals = new Rng(seed, `renewals of client ${number}`);
+  const maxDelayMs = renewals.pick(delaysMs);
+  const handles = handlesOf(calls, number, renewals, maxDelayMs, bounds);
+  return { number, actor, clock, kv, calls, ...handles };
+}
+
+/** Returns a link to a node that believes to lead, for a client with a role. */
+export function linkToLeader(
+  { network, schedule, nodeAt }: Pick<WorkloadWorld<never>, "network" | "schedule" | "nodeAt">,
+  actor: Actor,
+  caller: Caller,
+): ClientLink {
+  const slots = Array.from({ length: schedule.nodes }, (_, slot) => slot);
+  const resolve = (): number | undefined => slots.find((slot) => nodeAt(slot)?.isLeader);
+  return new SimClientLink({ clients: network, actor, seed: schedule.seed, resolve, caller });
+}
+
+/**
+ * Returns a function that chooses one of the running nodes. Each gets a turn, in random order, before any gets another one. With independent
+ * choices, a correct client could miss the only good node for any length of time.
+ */
+function balancer(rng: Rng): (running: readonly number[]) => number | undefined {
+  const chosen = new Set<number>();
+  return (running) => {
+    if (running.length === 0) return undefined;
+    if (running.every((slot) => chosen.has(slot))) chosen.clear();
+    const slot = rng.pick(running.filter((each) => !chosen.has(each)));
+    chosen.add(slot);
+    return slot;
+  };
+}

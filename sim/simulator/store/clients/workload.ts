@@ -1,0 +1,534 @@
+/**
+ * The clients of the key-value store: real `KvClient` instances, each with its own plan. Each text is written only
+ * once, so that a read shows which operation wrote it.
+ */
+
+import { detached } from "../../../../src/raft/codec/msgpack.ts";
+import type { LogIndex } from "../../../../src/raft/core/types.ts";
+import { isRaftError } from "../../../../src/raft/errors.ts";
+import type { KvClient } from "../../../../src/store/client/client.ts";
+import type { KvRead } from "../../../../src/store/client/calls.ts";
+import type { KvWrite } from "../../../../src/store/client/keys.ts";
+import { encodeCommand, keysWrittenBy } from "../../../../src/store/protocol/commands.ts";
+import type { WorkerId, WorkerNews } from "../../../../src/store/protocol/jobs.ts";
+import type { MachineQuery } from "../../../../src/store/protocol/queries.ts";
+import type { KvCommand } from "../../../../src/store/protocol/commands.ts";
+import type { KvValue } from "../../../../src/store/protocol/values.ts";
+import type { StartedMember, Workload, WorkloadWorld } from "../../cluster/application.ts";
+import { onTime } from "../../engine/timetable.ts";
+import { KIND } from "../../engine/scheduler.ts";
+import { newOperation } from "../../engine/trace.ts";
+import { allowsLeases, MAX_LEASE_DRIFT_PPM } from "../../schedule/leases.ts";
+import { isProgram } from "../../schedule/schedule.ts";
+import type {
+  ClientPlan,
+  OperationType,
+  PlannedOperation,
+  ProgramType,
+} from "../../schedule/schedule.ts";
+import { Rng } from "../../util/random.ts";
+import { Attempts } from "../checks/attempts.ts";
+import { connect, linkToLeader } from "./client-process.ts";
+import type { ClientProcess } from "./client-process.ts";
+import { Databases } from "../features/two-phase/databases.ts";
+import { checkErrors } from "../checks/error-checks.ts";
+import { lastVisit } from "../features/hostile/hostile.ts";
+import { contend } from "../features/ledger/ledger.ts";
+import { lastTurns } from "../features/locks.ts";
+import { answerText, callText, commandText } from "./operation.ts";
+import type { KvOperation } from "./operation.ts";
+import { Bookings, FINISH_MS, LEASE_TTL_MS, QUEUE, Resource } from "./process.ts";
+import type { JobData, Process, Step } from "./process.ts";
+import { PROGRAMS } from "../features/programs.ts";
+import {
+  HOURLY_SCHEDULE,
+  isOneTimeCode,
+  MAX_BACKOFF_MS,
+  MAX_TTL_MS,
+  oneTimeCode,
+  randomCommand,
+} from "./random-command.ts";
+import { Services } from "./services.ts";
+import { recoverAll } from "../features/two-phase/two-phase.ts";
+import { readEnded, steadyClocksOf } from "../checks/wall-clocks.ts";
+import { endSchedules, finishJobs } from "../features/jobs/jobs.ts";
+
+/** The type of an operation on a single key. */
+type KeyOperationType = Exclude<OperationType, "command" | ProgramType>;
+
+interface Client extends ClientProcess {
+  /** The last known value of each key, which a compare-and-set of this client expects. */
+  readonly seen: Map<string, KvValue | undefined>;
+}
+
+type PlannedProgram = Pick<PlannedOperation, "id" | "key" | "deadlineMs"> & {
+  readonly type: ProgramType;
+};
+
+const PROGRAM_PLAN: ClientPlan = { attemptTimeoutMs: 300, retryBaseMs: 20 };
+
+/** Maximum delays of the renewals of a program. With the last one, leases often expire. */
+const RENEWAL_DELAYS_MS = [0, 0, 0.6 * LEASE_TTL_MS, 1.2 * LEASE_TTL_MS];
+
+/** Number of leases, and of workers, that random commands use at a time. */
+const MAX_LEASES = 2;
+
+/** For operations that concern no single key. */
+const NO_KEY = { key: "", value: undefined, expected: undefined };
+
+/**
+ * Time in milliseconds by which the wall clock is set ahead after the faults. From then on, it is later than the next occurrence of each
+ * schedule, although it jumps by up to an hour. So a leader must look at all schedules again.
+ */
+const WALL_LEAD_MS = 3 * 3_600_000;
+
+/** First id of the operations that are not in the schedule. */
+const FIRST_UNPLANNED = 1_000_000;
+
+export class KvWorkload implements Workload<KvOperation> {
+  readonly history: KvOperation[] = [];
+  readonly finishMs: number = FINISH_MS;
+  readonly #world: WorkloadWorld<KvOperation>;
+  readonly #clients: Client[] = [];
+  readonly #resource = new Resource();
+  readonly #bookings = new Bookings();
+  readonly #databases: Databases;
+  readonly #services: Services;
+  readonly #attempts: Attempts;
+  /** Aborts when the faults have ended. */
+  readonly #ending = new AbortController();
+  /** The programs that run jobs. */
+  readonly #workPrograms: Promise<void>[] = [];
+  readonly #ledgerPrograms: Promise<void>[] = [];
+  readonly #twoPhasePrograms: Promise<void>[] = [];
+  readonly #hostilePrograms: Promise<void>[] = [];
+  /** The other programs that have processes of their own. */
+  readonly #programs: Promise<void>[] = [];
+  readonly #randomCommands: Promise<void>[] = [];
+  #unplanned = FIRST_UNPLANNED;
+  /** The ids of the latest leases. */
+  #leases: readonly LogIndex[] = [];
+  /** The latest workers that random commands have registered. */
+  #workers: readonly WorkerId[] = [];
+
+  constructor(world: WorkloadWorld<KvOperation>) {
+    this.#world = world;
+    this.#attempts = new Attempts(world.ghost);
+    this.#databases = new Databases(world.scheduler);
+    this.#services = new Services(world);
+    world.scheduler.steadyClocks = steadyClocksOf(world.schedule);
+    for (const plan of world.schedule.clients) this.#connect(plan);
+  }
+
+  get maxTtlMs(): number {
+    const { operations } = this.#world.schedule;
+    // Late renewals can still arrive after the lock was released.
+    const hasLeases = operations.some(
+      ({ type }) => isProgram(type) && type !== "watch" && type !== "ledger",
+    );
+    // A job fails when the lease of its worker ends.
+    const hasCommands = operations.some(({ type }) =>
+      ["command", "hostile", "tour"].includes(type),
+    );
+    return Math.max(
+      hasCommands ? MAX_TTL_MS + MAX_BACKOFF_MS : 0,
+      hasLeases ? 3 * LEASE_TTL_MS : 0,
+    );
+  }
+
+  onStarted(member: StartedMember): void {
+    this.#services.onStarted(member);
+  }
+
+  /** Schedules all planned operations. */
+  start(): void {
+    const { schedule, scheduler } = this.#world;
+    const hasLeases = allowsLeases(schedule);
+    onTime(scheduler, schedule.operations, (planned) => {
+      const { client, type, key, deadlineMs, id, bytes = 0, together = [] } = planned;
+      const isPlain = together.length > 0;
+      const who = this.#clients[client % Math.max(1, this.#clients.length)];
+      const lease = hasLeases && planned.lease === true;
+      if (who === undefined) return;
+      if (type === "command") this.#randomCommands.push(this.#command(who, id, deadlineMs));
+      else if (isProgram(type)) this.#startProgram(who, { ...planned, type });
+      else this.#call(who, id, type, `k${key}`, deadlineMs, { bytes, lease, isPlain });
+      for (const put of together)
+        this.#call(who, this.#unplanned++, "put", `k${put.key}`, put.deadlineMs, { isPlain });
+    });
+  }
+
+  /** Sends writes from a client that connects directly to one node. */
+  burst(slot: number, count: number): void {
+    const client = this.#connect({ stuckTo: slot, attemptTimeoutMs: 200, retryBaseMs: 20 });
+    for (let n = 0; n < count; n += 1) this.#call(client, this.#unplanned++, "put", "burst", 300);
+  }
+
+  /**
+   * Makes a write and a linearizable read from each client that follows redirects. The returned operations are updated
+   * when they end.
+   */
+  callByAll(deadlineMs: number): readonly KvOperation[] {
+    const free = this.#clients.filter(({ number }) => {
+      const plan = this.#world.schedule.clients[number];
+      return plan !== undefined && plan.stuckTo === undefined;
+    });
+    const types = ["put", "get"] as const;
+    return free.flatMap((client) =>
+      types.map((type) =>
+        this.#call(client, this.#unplanned++, type, `final${client.number}`, deadlineMs),
+      ),
+    );
+  }
+
+  /** Stops all programs, runs the jobs that are left with another one, and deletes all schedules. */
+  finish(timeoutMs: number): readonly KvOperation[] {
+    this.#ending.abort();
+    this.#world.scheduler.wallLeadMs = WALL_LEAD_MS;
+    return [
+      ...this.#endAfter(this.#workPrograms, "finish all jobs", finishJobs, timeoutMs),
+      ...this.#endAfter(this.#programs, "end all programs", lastTurns, timeoutMs),
+      ...this.#endAfter(
+        this.#ledgerPrograms,
+        "compete with a writer",
+        contend,
+        timeoutMs,
+        "ledger",
+      ),
+      ...this.#endAfter(
+        this.#twoPhasePrograms,
+        "recover all transactions",
+        recoverAll,
+        timeoutMs,
+        "two-phase",
+      ),
+      ...this.#endAfter(
+        [...this.#randomCommands, ...this.#hostilePrograms],
+        "delete all schedules",
+        async (process) => {
+          if (this.#hostilePrograms.length > 0) await lastVisit(process);
+          return endSchedules(process);
+        },
+        timeoutMs,
+      ),
+    ];
+  }
+
+  /** Runs a program after others have ended, if there are any. */
+  #endAfter(
+    others: readonly Promise<void>[],
+    call: string,
+    program: (process: Process) => Promise<Step>,
+    timeoutMs: number,
+    type: ProgramType = "work",
+  ): readonly KvOperation[] {
+    if (others.length === 0) return [];
+    const client = this.#connect(PROGRAM_PLAN, -MAX_LEASE_DRIFT_PPM);
+    const id = this.#unplanned++;
+    const operation = this.#begin(client, id, { type, ...NO_KEY, call });
+    Promise.all(others)
+      .then(() => program(this.#processOf(client, { id, type, key: 0, deadlineMs: timeoutMs })))
+      .then(
+        (step) => this.#endStep(operation, step),
+        (error: unknown) => this.#fail(operation, error),
+      );
+    return [operation];
+  }
+
+  /**
+   * Runs a program. Except for a watch, it has a new process, which may be killed. Its clock is as slow as leases allow, so it notices late
+   * that it has lost a lock.
+   */
+  #startProgram(shared: Client, planned: PlannedProgram): void {
+    if (planned.type === "watch") return void this.#run(shared, planned);
+    const delaysMs = planned.type === "tour" ? [0] : RENEWAL_DELAYS_MS;
+    const client = this.#connect(PROGRAM_PLAN, -MAX_LEASE_DRIFT_PPM, delaysMs);
+    const running = this.#run(client, planned);
+    if (planned.type === "work") this.#workPrograms.push(running);
+    else if (planned.type === "ledger") this.#ledgerPrograms.push(running);
+    else if (planned.type === "two-phase") this.#twoPhasePrograms.push(running);
+    else if (planned.type === "hostile") this.#hostilePrograms.push(running);
+    else if (planned.type === "tour") this.#randomCommands.push(running);
+    else this.#programs.push(running);
+  }
+
+  #connect(plan: ClientPlan, driftPpm?: number, delaysMs?: readonly number[]): Client {
+    const world = { ...this.#world, attempts: this.#attempts };
+    const process = connect(world, this.#clients.length, plan, driftPpm, delaysMs);
+    for (const each of [process.kv, process.store]) checkErrors(each, world);
+    const client = { ...process, queue: process.store.queue<JobData>(QUEUE), seen: new Map() };
+    this.#clients.push(client);
+    return client;
+  }
+
+  #call(
+    client: Client,
+    id: number,
+    type: KeyOperationType,
+    key: string,
+    deadlineMs: number,
+    { bytes = 0, lease = false, isPlain = false } = {},
+  ): KvOperation {
+    const ofKey = type === "increment" ? `count-${key}` : key;
+    const seen = client.seen.get(ofKey);
+    const asked = {
+      type,
+      key: ofKey,
+      isPlain: isPlain && type === "put",
+      value: valueOf(type, id, bytes),
+      expected: type === "cas" && typeof seen === "string" ? seen : undefined,
+    };
+    const operation = this.#begin(client, id, { ...asked, call: callText(asked) });
+    run(client.kv, { ...operation, type }, deadlineMs, lease).then(
+      (done) => this.#end(client, operation, done),
+      (error: unknown) => this.#fail(operation, error),
+    );
+    return operation;
+  }
+
+  /** Sends a random command. Never rejects. */
+  #command(client: Client, id: number, timeoutMs: number): Promise<void> {
+    const rng = new Rng(this.#world.schedule.seed, `command ${id}`);
+    const command = randomCommand(rng, this.#leases, this.#workers);
+    if (this.#hasCorrectClocks && rng.chance(300_000))
+      this.#randomCommands.push(
+        this.#send(client, this.#unplanned++, oneTimeCode(rng, id), timeoutMs, rng),
+      );
+    if (this.#world.scheduler.steadyClocks === undefined && rng.chance(100_000))
+      this.#randomCommands.push(
+        this.#send(client, this.#unplanned++, HOURLY_SCHEDULE, timeoutMs, rng),
+      );
+    return this.#send(client, id, command, timeoutMs, rng);
+  }
+
+  get #hasCorrectClocks(): boolean {
+    const { steadyClocks } = this.#world.scheduler;
+    return steadyClocks !== undefined && steadyClocks.wrong === undefined;
+  }
+
+  #send(
+    client: Client,
+    id: number,
+    command: KvCommand,
+    timeoutMs: number,
+    rng: Rng,
+  ): Promise<void> {
+    const call = commandText(command);
+    const operation = this.#begin(client, id, { type: "command", ...NO_KEY, call, command });
+    const accept = (index: LogIndex, value: unknown): void => {
+      operation.index = index;
+      operation.result = detached(value as KvOperation["result"]);
+    };
+    return client.calls.propose(encodeCommand(command), accept, { timeoutMs }).then(
+      () => {
+        if (command.type === "grant-lease" && operation.index !== undefined)
+          this.#leases = [...this.#leases.slice(1 - MAX_LEASES), operation.index];
+        if (command.type === "work" && operation.result?.status === "ok")
+          this.#onWorker(client, command, rng);
+        operation.outcome = "ok";
+        operation.answer = answerText(operation);
+        this.#return(operation);
+        const ttlMs = command.type === "put" ? command.ttlMs : undefined;
+        for (const key of new Set(keysWrittenBy(command))) this.#services.onWritten(key, ttlMs);
+        if (isOneTimeCode(command) && ttlMs !== undefined && operation.index !== undefined)
+          this.#readAfter(client, command.key, operation.index, ttlMs);
+      },
+      (error: unknown) => this.#fail(operation, error),
+    );
+  }
+
+  /** Reads a key just after its lifetime, if all wall clocks are correct. */
+  #readAfter(client: Client, key: string, index: LogIndex, ttlMs: number): void {
+    const { scheduler } = this.#world;
+    if (!this.#hasCorrectClocks) return;
+    // Members round their clocks.
+    scheduler.after(1000 * (ttlMs + 5), KIND.timer, client.actor, () => {
+      if (this.#ending.signal.aborted) return;
+      const asked = { type: "watch", ...NO_KEY, call: `read ${key} after its lifetime` } as const;
+      const operation = this.#begin(client, this.#unplanned++, asked);
+      readEnded(this.#services.pick() ?? client.kv, key, index).then(
+        (step) => this.#endStep(operation, step),
+        (error: unknown) => this.#fail(operation, error),
+      );
+    });
+  }
+
+  /** Notes the worker of a random command. It usually asks for its jobs for a while, because the leader takes them back otherwise. */
+  #onWorker({ calls }: Client, { lease, request }: WorkerId, rng: Rng): void {
+    this.#workers = [...this.#workers.slice(1 - MAX_LEASES), { lease, request }];
+    const limit = { timeoutMs: MAX_TTL_MS };
+    const ask = async (): Promise<void> => {
+      for (let after: number | undefined = 0; after !== undefined;) {
+        const query: MachineQuery = { type: "worker", lease, request, after };
+        const { jobs }: WorkerNews = await calls.poll(
+          query,
+          (_, news) => news as WorkerNews,
+          limit,
+        );
+        after = jobs && (jobs.at(-1)?.claim ?? after);
+      }
+    };
+    if (rng.chance(700_000)) ask().catch(() => undefined);
+  }
+
+  /** Runs a program. Each of its steps is an operation. */
+  async #run(client: Client, planned: PlannedProgram): Promise<void> {
+    const { id, type } = planned;
+    const steps = PROGRAMS[type](this.#processOf(client, planned));
+    for (let next = id, isOver = false; !isOver; next = this.#unplanned++) {
+      const operation = this.#begin(client, next, { type, ...NO_KEY, call: type });
+      try {
+        const { value, done } = await steps.next();
+        isOver = done === true;
+        this.#endStep(operation, value);
+      } catch (error) {
+        return this.#fail(operation, error);
+      }
+    }
+  }
+
+  #processOf(client: Client, { id, type, key, deadlineMs: timeoutMs }: PlannedProgram): Process {
+    const { schedule, scheduler } = this.#world;
+    return {
+      ...client,
+      variant: key,
+      resource: this.#resource,
+      bookings: this.#bookings,
+      databases: this.#databases,
+      rng: new Rng(schedule.seed, `program ${id}`),
+      timeoutMs,
+      hasCorrectClocks: this.#hasCorrectClocks,
+      ending: this.#ending.signal,
+      linkAs: (caller) => linkToLeader(this.#world, client.actor, caller),
+      kill: () => (client.actor.isAlive = false),
+      freeze: (durationMs) => (client.actor.gateUs = scheduler.nowUs + 1000 * durationMs),
+      block: (durationMs) => client.clock.block(durationMs),
+      disturbWrites: () => (client.calls.hasAwkwardWrites = true),
+      note: (step) =>
+        this.#endStep(
+          this.#begin(client, this.#unplanned++, { type, ...NO_KEY, call: type }),
+          step,
+        ),
+      track: async (call, make) => {
+        const operation = this.#begin(client, this.#unplanned++, { type, ...NO_KEY, call });
+        const step = await make();
+        this.#endStep(operation, step);
+        return step;
+      },
+    };
+  }
+
+  #endStep(operation: KvOperation, step: Step): void {
+    operation.outcome = "ok";
+    operation.step = step;
+    operation.cluster = this.#clients[operation.client]?.onlyCluster();
+    operation.index = step.index;
+    operation.answer = step.answer;
+    this.#return(operation);
+  }
+
+  #begin(
+    client: Client,
+    id: number,
+    asked: Pick<
+      KvOperation,
+      "type" | "key" | "value" | "expected" | "call" | "command" | "isPlain"
+    >,
+  ): KvOperation {
+    const { scheduler, onInvoke } = this.#world;
+    const operation: KvOperation = {
+      ...newOperation(scheduler, id, client.number, asked.call),
+      ...asked,
+      status: undefined,
+      found: undefined,
+      foundIndex: undefined,
+    };
+    this.history.push(operation);
+    onInvoke(operation);
+    return operation;
+  }
+
+  #end(client: Client, operation: KvOperation, done: KvRead | KvWrite): void {
+    operation.outcome = "ok";
+    operation.index = done.index;
+    if ("status" in done) {
+      operation.status = done.status;
+      operation.found = plain(done.previous?.value);
+      operation.foundIndex = done.previous?.index;
+      if (done.status === "ok") client.seen.set(operation.key, operation.value);
+      this.#services.onWritten(operation.key);
+    } else {
+      operation.found = plain(done.value);
+      operation.foundIndex = done.modifiedIndex;
+      client.seen.set(operation.key, done.value);
+    }
+    operation.answer = answerText(operation);
+    this.#return(operation);
+  }
+
+  #fail(operation: KvOperation, error: unknown): void {
+    // The loss of a lock has no outcome.
+    operation.outcome = isRaftError(error) ? (error.outcome ?? "rejected") : "unknown";
+    operation.error = isRaftError(error) ? error.code : String(error);
+    this.#return(operation);
+  }
+
+  #return(operation: KvOperation): void {
+    operation.endStep = this.#world.scheduler.steps;
+    this.#world.onReturn(operation);
+  }
+}
+
+function run(
+  kv: KvClient,
+  operation: Omit<KvOperation, "type"> & { readonly type: KeyOperationType },
+  timeoutMs: number,
+  lease: boolean,
+): Promise<KvRead | KvWrite> {
+  const { type, key, value, expected } = operation;
+  const limits = { timeoutMs };
+  // The previous value makes the checks stricter.
+  const write = { timeoutMs, previous: operation.isPlain !== true };
+  switch (type) {
+    case "get":
+      return kv.get(key, { timeoutMs, consistency: lease ? "lease" : "linearizable" });
+    case "local-get":
+      return kv.get(key, { timeoutMs, consistency: "local" });
+    case "put":
+      return kv.put(key, value ?? "", write);
+    case "cas":
+      return kv.compareAndSet(
+        key,
+        expected === undefined ? { type: "absent" } : { type: "value", value: expected },
+        value,
+        write,
+      );
+    case "delete":
+      return kv.delete(key, write);
+    case "append":
+      return kv.append(key, String(value), write);
+    case "increment":
+      return kv.increment(key, Number(value), limits);
+  }
+}
+
+/** Returns a text that no other operation writes, or the amount of an increment. */
+function valueOf(type: KeyOperationType, id: number, bytes: number): string | number | undefined {
+  switch (type) {
+    case "put":
+    case "cas":
+    case "append":
+      return `${id};`.padEnd(bytes, ".");
+    case "increment":
+      return 1;
+    case "get":
+    case "local-get":
+    case "delete":
+      return undefined;
+  }
+}
+
+function plain(value: KvValue | undefined): string | number | undefined {
+  if (value === undefined || typeof value === "string" || typeof value === "number") return value;
+  return value instanceof Uint8Array ? Buffer.from(value).toString("hex") : JSON.stringify(value);
+}

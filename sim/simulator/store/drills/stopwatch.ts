@@ -1,0 +1,479 @@
+/**
+ * Drills with a stopwatch. L17: in a calm cluster with the default options, everything takes the time that the documents promise. Each drill
+ * runs three times and the median counts, because a vote can be split by chance.
+ */
+
+import { isRaftError, messageOf } from "../../../../src/raft/errors.ts";
+import type { KvClient } from "../../../../src/store/client/client.ts";
+import type { JobHandler } from "../../../../src/store/client/jobs/attempt.ts";
+import type { KvQueue } from "../../../../src/store/client/jobs/queue.ts";
+import type { SimProcess } from "../../cluster/process.ts";
+import type { Simulation } from "../../cluster/simulation.ts";
+import type { DrillName } from "../../schedule/schedule.ts";
+import { Lab } from "./lab.ts";
+import { LEASE_TTL_MS } from "../clients/process.ts";
+import { itemsOf } from "../features/tours/tour.ts";
+
+interface Drill {
+  /** The time that it measures. */
+  readonly subject: string;
+  /** The promised time in milliseconds. The calls and writes around it may add `WORK_MS`. */
+  readonly minMs?: number;
+  readonly maxMs: number;
+  /** Whether the followers wait for `leaderGraceMs` if it is set. */
+  readonly hasGrace?: boolean;
+  readonly measure: (lab: Lab) => Promise<number>;
+}
+
+/** Makes a fault. `db` is the client that is measured afterwards. */
+type Fail = (lab: Lab, db: KvClient) => unknown;
+
+/** A message or a disk sync takes up to a millisecond in these runs. */
+const WORK_MS = 20;
+/** The followers campaign in turns of 25 ms, and the client must find the winner. */
+const ELECTION_MS = 30;
+const ELECTION_TIMEOUT_MS = 500;
+const HEARTBEAT_MS = 50;
+const BACKOFF_MS = 1000;
+
+const ROUNDS = 3;
+const MAX_ROUND_MS = 30_000;
+
+const kill = (lab: Lab): void => lab.simulation.crash(lab.leader.slot);
+const freeze = (lab: Lab): void => lab.freeze(lab.leader);
+
+const DRILLS: Readonly<Record<DrillName, Drill>> = {
+  "killed-leader": failover("the leader was killed", 0, async (lab, db) => {
+    // A client must be as fast after many failovers as after its first.
+    for (let earlier = 0; earlier < 5; earlier += 1) {
+      const { slot } = lab.leader;
+      kill(lab);
+      await db.put(lab.name(), 1);
+      lab.simulation.start(slot);
+      await lab.sleep(ELECTION_TIMEOUT_MS + 4 * HEARTBEAT_MS);
+    }
+    kill(lab);
+  }),
+  "killed-after-lease-read": failover("a lease read and a kill of the leader", 200, kill, true),
+  "frozen-leader": failover("the leader has frozen", 150, freeze),
+  "frozen-after-lease-read": failover("a lease read and a freeze of the leader", 200, freeze, true),
+  "refusing-leader": {
+    ...failover("a proxy in front of the leader has refused", 100, (lab) => {
+      const { leader, followers, simulation } = lab;
+      lab.isolate(leader);
+      simulation.network.reportGone(
+        leader.slot,
+        followers.map(({ slot }) => slot),
+      );
+    }),
+    minMs: 0,
+  },
+  "stopped-leader": pauseOfWrites("a clean stop of the leader", WORK_MS, ({ leader }) => {
+    // Otherwise the stop would count as a failure.
+    if (leader.incarnation !== undefined) leader.incarnation.isHurt = true;
+    void leader.node?.stop();
+  }),
+  "lonely-leader": {
+    subject: "the time until a leader without a majority steps down",
+    maxMs: 2 * ELECTION_TIMEOUT_MS,
+    measure: (lab) => stepsDown(lab, () => lab.isolate(lab.leader)),
+  },
+  "hanging-disk": {
+    subject: "the time until a leader with a hanging disk steps down",
+    maxMs: 2 * ELECTION_TIMEOUT_MS,
+    measure: (lab) => stepsDown(lab, () => hang(lab, [lab.leader])),
+  },
+  "hanging-majority": {
+    subject: "the time until a leader steps down whose followers have hanging disks",
+    maxMs: 24 * ELECTION_TIMEOUT_MS,
+    measure: (lab) => stepsDown(lab, () => hang(lab, lab.followers)),
+  },
+  "lost-appends": {
+    subject: "the time until a leader steps down whose appends are lost",
+    maxMs: 4 * ELECTION_TIMEOUT_MS,
+    measure: (lab) =>
+      stepsDown(lab, () => {
+        for (const { slot } of lab.followers)
+          lab.simulation.network.link(lab.leader.slot, slot).filter(["AppendEntries"]);
+      }),
+  },
+  "stuck-machine": {
+    subject: "the time until a leader with a stuck state machine hands over",
+    maxMs: 4 * ELECTION_TIMEOUT_MS + WORK_MS,
+    measure: (lab) => stepsDown(lab, () => (lab.leader.applyUs = 1000 * MAX_ROUND_MS)),
+  },
+  "patient-followers": {
+    ...pauseOfWrites(
+      "a pause of 200 ms and a later freeze of the leader",
+      2 * 250 + 200,
+      async (lab) => {
+        // Only the paused leader and its successor learn of a pause that has caused an election.
+        for (let pauses = lab.followers.length / 2; pauses > 0; pauses -= 1) {
+          lab.leader.pauseUntil(lab.simulation.scheduler.nowUs + 200_000);
+          await lab.sleep(1000);
+        }
+        lab.restartsAll = true;
+        freeze(lab);
+      },
+    ),
+    minMs: 2 * 200 - HEARTBEAT_MS,
+    hasGrace: true,
+  },
+  "silent-address": {
+    subject: "the first write of a client for which the leader's address drops packets",
+    maxMs: 250 + WORK_MS,
+    async measure(lab) {
+      lab.silent = lab.leader;
+      return lab.time((await lab.client(lab.followers[0])).db.put(lab.name(), 1));
+    },
+  },
+  "killed-reader": pauseOfWrites("the kill of a member with a read lease", 230, async (lab) => {
+    const [reader] = lab.followers;
+    await lab.startReader(reader);
+    lab.simulation.crash(reader.slot);
+  }),
+  "transfer-with-reader": {
+    subject: "the duration of a transfer of the leadership next to a read lease",
+    maxMs: 200 + WORK_MS,
+    async measure(lab) {
+      const { db } = await lab.client();
+      await lab.startReader(lab.followers[0]);
+      return lab.time(db.transferLeadership().then(() => db.put(lab.name(), 1)));
+    },
+  },
+  "frozen-watched-member": {
+    subject: "the delay of a change for a watch whose member has frozen",
+    maxMs: 2000,
+    async measure(lab) {
+      const [member] = lab.followers;
+      const [writer, { db }, key] = [await lab.client(), await lab.client(member), lab.name()];
+      const changed = itemsOf(db.watch({ key }), 2);
+      await lab.sleep(200);
+      lab.freeze(member);
+      await writer.db.put(key, 1);
+      return lab.time(changed);
+    },
+  },
+  // No document promises this time. It has two checks of half a second each.
+  repair: {
+    subject: "the duration of a backup, a repair and two checks",
+    maxMs: 2000,
+    measure: repair,
+  },
+  "full-disk": {
+    subject: "the time to notice a full or a free disk",
+    maxMs: 2 * HEARTBEAT_MS,
+    measure: fill,
+  },
+  "time-limit": {
+    subject: "the duration of a call with a timeoutMs of 300 that gets no answer",
+    minMs: 300,
+    maxMs: 300,
+    async measure(lab) {
+      const { db } = await lab.client();
+      for (const follower of lab.followers) lab.freeze(follower);
+      return lab.time(db.put(lab.name(), 1, { timeoutMs: 300 }).catch(() => undefined));
+    },
+  },
+  "idle-watch": {
+    subject: "the time until a watch of an unchanged key learns the log index",
+    maxMs: 10_000,
+    async measure(lab) {
+      const { db } = await lab.client();
+      const events = itemsOf(db.watch({ key: lab.name() }), 2);
+      await lab.sleep(100);
+      await db.put(lab.name(), 1);
+      return lab.time(events);
+    },
+  },
+  "key-lifetime": {
+    subject: "the lifetime of a key with a ttlMs of 700",
+    minMs: 700,
+    maxMs: 700 + HEARTBEAT_MS,
+    async measure(lab) {
+      const [{ db }, key] = [await lab.client(), lab.name()];
+      const expiring = db.put(key, 1, { ttlMs: 700 });
+      return lab.time(expiring.then(({ index }) => itemsOf(db.watch({ key, after: index }), 1)));
+    },
+  },
+  "dead-holder": takeover("lock", (db, name, use) => db.lock(name).run(use)),
+  "dead-candidate": takeover("leadership in an election", (db, name, use) =>
+    db.election(name, { value: 0 }).run(use),
+  ),
+  "lost-lease": {
+    subject: "the time until a client gives up a lease of 2000 ms that it cannot renew",
+    minMs: 0.9 * LEASE_TTL_MS - WORK_MS,
+    maxMs: 0.9 * LEASE_TTL_MS,
+    async measure(lab) {
+      const { db } = await lab.client();
+      const { signal } = await db.grantLease({ ttlMs: LEASE_TTL_MS });
+      for (const follower of lab.followers) lab.freeze(follower);
+      return lab.time(lab.until(() => signal.aborted));
+    },
+  },
+  "slow-transaction": {
+    subject: "the time for which a slow transaction delays the next one at its key",
+    maxMs: 1000,
+    async measure(lab) {
+      const [{ db }, key] = [await lab.client(), lab.name()];
+      let runs = 0;
+      // Its first run has a conflict, so its second one has the turn.
+      const slow = db.transaction(async (tx) => {
+        await tx.get(key);
+        await ((runs += 1) === 1 ? db.put(key, 1) : lab.sleep(MAX_ROUND_MS));
+        tx.increment(key);
+      });
+      slow.catch(() => undefined);
+      await lab.until(() => runs === 2);
+      return lab.time(db.transaction((tx) => tx.get(key)));
+    },
+  },
+  "stopped-worker": {
+    subject: "the time that a handler has after its worker was stopped",
+    minMs: 10_000,
+    maxMs: 10_000,
+    async measure(lab) {
+      const [queue, stopping] = [(await lab.client()).db.queue(lab.name()), new AbortController()];
+      await queue.enqueue(0);
+      const signal = await new Promise<AbortSignal>((resolve) => {
+        const handler: JobHandler = (job) => {
+          resolve(job.signal);
+          return lab.sleep(MAX_ROUND_MS);
+        };
+        void queue.work(handler, { signal: stopping.signal });
+      });
+      stopping.abort();
+      return lab.time(lab.until(() => signal.aborted));
+    },
+  },
+  "revoked-lease": {
+    subject: "the time until a client notices that its lease was revoked",
+    maxMs: 6000 / 3 + HEARTBEAT_MS,
+    async measure(lab) {
+      const { db } = await lab.client();
+      const { id, signal } = await db.grantLease({ ttlMs: 6000 });
+      await db.revokeLease(id);
+      return lab.time(lab.until(() => signal.aborted));
+    },
+  },
+  "dead-worker": {
+    subject: "the time until the job of a dead process runs elsewhere",
+    minMs: LEASE_TTL_MS,
+    maxMs: LEASE_TTL_MS + BACKOFF_MS + 2 * HEARTBEAT_MS,
+    measure: (lab) => loseWorker(lab, true),
+  },
+  "absent-worker": {
+    subject: "the time until a job runs that a dead process has not received",
+    maxMs: 1000,
+    measure: (lab) => loseWorker(lab, false),
+  },
+  "failed-job": lastStart("the first retry of a job", 0, BACKOFF_MS, 2, (queue) =>
+    queue.enqueue("fails"),
+  ),
+  "delayed-job": lastStart("a job with a delayMs of 700", 700, 700, 1, (queue) =>
+    queue.enqueue(0, { delayMs: 700 }),
+  ),
+  "rate-limit": lastStart(
+    "the second job at a rate of 1 per second",
+    1000,
+    1130 + WORK_MS,
+    2,
+    (queue) =>
+      queue
+        .configure({ rateLimit: { max: 1, perMs: 1000 } })
+        .then(() => queue.enqueueMany([{ data: 1 }, { data: 2 }])),
+  ),
+  cron: {
+    subject: "the delay of the occurrence of a cron job",
+    maxMs: HEARTBEAT_MS + WORK_MS,
+    async measure(lab) {
+      const [{ db }, name] = [await lab.client(), lab.name()];
+      const { scheduler } = lab.simulation;
+      const delayMs = await new Promise<number>((resolve) => {
+        void db.cron(name, "* * * * * *", ({ scheduledAt }) =>
+          resolve(scheduler.wallMsOf(undefined) - scheduledAt.getTime()),
+        );
+      });
+      await db.unschedule(name);
+      return delayMs;
+    },
+  },
+};
+
+/** Runs the drills of the schedule. Returns no nodes, because the cluster is not at rest afterwards. */
+export async function runStopwatch(simulation: Simulation): Promise<readonly number[]> {
+  const { schedule, safety, recorder } = simulation;
+  const lab = new Lab(simulation);
+  simulation.freeze();
+  for (const name of schedule.drills ?? []) {
+    const drill = DRILLS[name];
+    const times: number[] = [];
+    // The faults of the last drill may have made some nodes patient.
+    lab.restartsAll = name !== schedule.drills?.[0];
+    while (times.length < ROUNDS && safety.violation === undefined) {
+      // The clock of a client can be a little fast.
+      const timeMs = Math.round(await runRound(lab, drill));
+      const text = `${drill.subject} is ${timeMs} ms`;
+      recorder.emit({ type: "operator", node: lab.leader.slot, text });
+      times.push(timeMs);
+    }
+    const graceMs = drill.hasGrace === true ? (schedule.raft.leaderGraceMs ?? 0) : 0;
+    // The grace begins with the last heartbeat.
+    const minMs = Math.max(drill.minMs ?? 0, graceMs - HEARTBEAT_MS);
+    const maxMs = Math.max(drill.maxMs, graceMs && graceMs + ELECTION_TIMEOUT_MS) + WORK_MS;
+    const [, medianMs = minMs] = times.toSorted((a, b) => a - b);
+    if (medianMs >= minMs && medianMs <= maxMs) continue;
+    const text = `${drill.subject} is ${medianMs} ms, expected ${Math.round(minMs)} to ${maxMs}`;
+    safety.report("L17", text, undefined);
+  }
+  return [];
+}
+
+/** Returns `Infinity` if the round does not end. */
+async function runRound(lab: Lab, { subject, measure }: Drill): Promise<number> {
+  const { scheduler, safety } = lab.simulation;
+  let timeMs: number | undefined;
+  lab
+    .reset()
+    .then(() => measure(lab))
+    .then(
+      (measured) => (timeMs = measured),
+      (error: unknown) =>
+        safety.report("L17", `${subject} cannot be measured: ${messageOf(error)}`, undefined),
+    );
+  await scheduler.run(scheduler.nowUs + 1000 * MAX_ROUND_MS, () => timeMs !== undefined);
+  return timeMs ?? Infinity;
+}
+
+function pauseOfWrites(cause: string, maxMs: number, fail: Fail): Drill {
+  return {
+    subject: `the pause of writes after ${cause}`,
+    maxMs,
+    async measure(lab) {
+      const { db } = await lab.client();
+      await fail(lab, db);
+      return lab.time(db.put(lab.name(), 1));
+    },
+  };
+}
+
+/** `waitMs` is the time until the election begins. */
+function failover(cause: string, waitMs: number, fail: Fail, reads = false): Drill {
+  const drill = pauseOfWrites(cause, waitMs + ELECTION_MS, async (lab, db) => {
+    if (reads) await (await lab.client()).db.get("_lab", { consistency: "lease" });
+    await fail(lab, db);
+  });
+  // The wait begins with the last heartbeat.
+  return { ...drill, minMs: waitMs - HEARTBEAT_MS, hasGrace: true };
+}
+
+/** Measures the time from the death of a process until another one has what `hold` requests. */
+function takeover(
+  subject: string,
+  hold: (db: KvClient, name: string, use: () => unknown) => Promise<unknown>,
+): Drill {
+  return {
+    subject: `the time until the ${subject} of a dead process is free`,
+    minMs: LEASE_TTL_MS - WORK_MS,
+    maxMs: LEASE_TTL_MS + HEARTBEAT_MS,
+    async measure(lab) {
+      const [first, { db }, name] = [await lab.client(), await lab.client(), lab.name()];
+      await new Promise((resolve) => void hold(first.db, name, () => new Promise(resolve)));
+      first.kill();
+      return lab.time(hold(db, name, () => undefined));
+    },
+  };
+}
+
+async function stepsDown(lab: Lab, fail: () => void): Promise<number> {
+  const { db } = await lab.client();
+  const { node } = lab.leader;
+  fail();
+  db.put(lab.name(), 1).catch(() => undefined);
+  return lab.time(lab.until(() => node?.isLeader !== true));
+}
+
+function hang(lab: Lab, processes: readonly SimProcess[]): void {
+  for (const { disk } of processes)
+    disk.device.stalledUntilUs = lab.simulation.scheduler.nowUs + 1000 * MAX_ROUND_MS;
+}
+
+async function repair(lab: Lab): Promise<number> {
+  const { db } = await lab.client();
+  const [follower] = lab.followers;
+  const member = lab.memberClient(lab.leader);
+  const startedAt = lab.now;
+  const { index } = await db.put(lab.name(), 1);
+  const backup = await member.backup();
+  if (backup.index < index) throw new Error(`the backup ends before the write at ${index}`);
+  const chunks = await itemsOf(backup.chunks);
+  const { safety } = lab.simulation;
+  const view = safety.ghost.viewOn(lab.leader.disk.durable);
+  if (view !== undefined) safety.onSnapshot(view, "taken", backup.index, chunks);
+  await db.verify();
+  await member.repair(follower.name);
+  await member.ready(follower.name);
+  await db.verify();
+  await Promise.all([member.status(), member.status(follower.name), member.diagnostics()]);
+  await member.close();
+  return lab.now - startedAt;
+}
+
+/** While one disk is full, the cluster refuses new data, but deletes and reads, also for a new client. */
+async function fill(lab: Lab): Promise<number> {
+  const [{ db }, key] = [await lab.client(), lab.name()];
+  const { device } = lab.followers[0].disk;
+  const putUntil = async (isRefused: boolean): Promise<void> => {
+    for (; ; await lab.sleep(HEARTBEAT_MS)) {
+      const error: unknown = await db.put(key, 1).catch((failure: unknown) => failure);
+      if (isRaftError(error, "RAFT_NO_SPACE") === isRefused) return;
+    }
+  };
+  device.level = "full";
+  const refusedMs = await lab.time(putUntil(true));
+  const { db: newcomer } = await lab.client(lab.leader);
+  await newcomer.delete(key);
+  await db.get(key);
+  device.level = "ok";
+  return Math.max(refusedMs, await lab.time(putUntil(false)));
+}
+
+async function loseWorker(lab: Lab, hasJob: boolean): Promise<number> {
+  const [first, { db }, name] = [await lab.client(), await lab.client(), lab.name()];
+  const queue = db.queue(name);
+  void first.db.queue(name).work(() => lab.sleep(MAX_ROUND_MS));
+  if (hasJob) await queue.enqueue(0, { id: "a" });
+  await lab.sleep(100);
+  first.kill();
+  if (!hasJob) await queue.enqueue(0, { id: "a" });
+  void queue.work(() => undefined);
+  return lab.time(queue.result("a"));
+}
+
+/** Measures the time from `add` until handlers have started `count` times. */
+function lastStart(
+  job: string,
+  minMs: number,
+  maxMs: number,
+  count: number,
+  add: (queue: KvQueue) => Promise<unknown>,
+): Drill {
+  return {
+    subject: `the time until the start of ${job}`,
+    minMs,
+    maxMs: maxMs + HEARTBEAT_MS,
+    async measure(lab) {
+      const queue = (await lab.client()).db.queue(lab.name());
+      let starts = 0;
+      const handler: JobHandler = ({ data }) => {
+        starts += 1;
+        if (data === "fails") throw Object.assign(new Error("the job fails"), { stack: "" });
+      };
+      void queue.work(handler);
+      await lab.sleep(100);
+      const timeMs = await lab.time(add(queue).then(() => lab.until(() => starts >= count)));
+      await queue.remove();
+      return timeMs;
+    },
+  };
+}

@@ -1,0 +1,70 @@
+/**
+ * Edits are jobs with one key: "save" always has the same id, and each "delete" has a new one. S55: no "delete" is done before an edit that
+ * was added earlier. The check compares the commands in the log with the writes of the handlers, and does not know the rules of queues.
+ */
+
+import type { JobHandler } from "../../../../../src/store/client/jobs/attempt.ts";
+import { pause } from "../../../../../src/raft/util/scope.ts";
+import type { Ghost } from "../../../safety/ghost.ts";
+import { partsOf } from "../../model/decoded-commands.ts";
+import { indexIn } from "../../checks/exactly-once.ts";
+import type { MachineChecks } from "../../checks/machine-checks.ts";
+import { QUEUE } from "../../clients/process.ts";
+import type { JobData, Process } from "../../clients/process.ts";
+
+const SAVE = "edit-save";
+
+/** This key has the data of all edits that were done, one in each line. */
+const EDITED = "edited";
+
+export function isEdit(id: string): boolean {
+  return id.startsWith("edit-");
+}
+
+/** Adds a few edits, until `signal` aborts. Never rejects. */
+export async function edit({ queue, clock, rng }: Process, signal: AbortSignal): Promise<void> {
+  for (const isSave of [true, true, false]) {
+    const data = { isSaga: false, isPoison: false, key: undefined, version: rng.below(2 ** 30) };
+    const id = isSave ? SAVE : `edit-delete-${data.version}`;
+    const job = { id, key: "document", priority: "high", signal, timeoutMs: 2000 } as const;
+    await queue.enqueue(data, job).catch(() => undefined);
+    await pause(clock, rng.below(150), signal);
+  }
+}
+
+export function editHandler({ clock }: Pick<Process, "clock">): JobHandler<JobData> {
+  return async (job, tx) => {
+    await pause(clock, 300, job.signal);
+    tx.append(EDITED, `${JSON.stringify(job.data)}\n`);
+  };
+}
+
+/** Must be called at rest. */
+export function checkEdits(ghost: Ghost, machines: MachineChecks): void {
+  const { store, lastIndex } = machines.model;
+  const text = store.at(EDITED, lastIndex)?.value;
+  if (typeof text !== "string" || store.formatVersion === 1) return;
+  const done = text.split("\n");
+  /** The edit that was done last, among those so far. */
+  let last = { index: 0, position: -1 };
+  for (let index = lastFormatIn(machines) + 1; index <= lastIndex; index += 1) {
+    if (indexIn(machines.resultAt(index)) !== index) continue;
+    for (const part of partsOf(machines.readings.at(index)?.command)) {
+      if (part.type !== "enqueue" || part.queue !== QUEUE || !isEdit(part.id)) continue;
+      const position = done.indexOf(part.data);
+      if (position > last.position) last = { index, position };
+      // A "save" can replace one that is waiting, and then gets its place.
+      else if (position !== -1 && part.id !== SAVE) {
+        const problem = `the job of index ${index} is done before that of index ${last.index}, which has the same key`;
+        return ghost.report("S55", problem, undefined);
+      }
+    }
+  }
+}
+
+/** Returns the index of the last command that may have raised the format version, or 0. Format version 1 does not keep the order. */
+function lastFormatIn({ model, readings }: MachineChecks): number {
+  let index = model.lastIndex;
+  while (index > 0 && readings.at(index)?.command?.type !== "format") index -= 1;
+  return index;
+}

@@ -1,0 +1,125 @@
+/**
+ * Checks of what the workers of the program in `jobs.ts` do. S35: a handler begins, and runs without an aborted signal, only with the valid claim on its job, and jobs
+ * with the same key are done in order. S36: each job is done once, and all steps of a saga are there or all are undone. L13: after the faults
+ * have ended, every job is done or a dead letter, and no schedule is late.
+ */
+
+import type { StoredValue } from "../../../../../src/store/protocol/values.ts";
+import type { Ghost } from "../../../safety/ghost.ts";
+import { partsOf } from "../../model/decoded-commands.ts";
+import { checkEdits, isEdit } from "./edits.ts";
+import { indexIn } from "../../checks/exactly-once.ts";
+import type { MachineChecks } from "../../checks/machine-checks.ts";
+import type { KvOperation } from "../../clients/operation.ts";
+import { Bookings, QUEUE } from "../../clients/process.ts";
+import type { JobData } from "../../clients/process.ts";
+import type { NaiveJob } from "../../model/naive-jobs.ts";
+import { checkReminders, isReminder } from "./reminders.ts";
+import { counterOf, endsWithCommand, orderOf } from "./jobs.ts";
+import { markOf } from "./tally.ts";
+
+interface AddedJob extends JobData {
+  readonly id: string;
+}
+
+export class JobChecks {
+  readonly #ghost: Ghost;
+  readonly #machines: MachineChecks;
+
+  constructor(ghost: Ghost, machines: MachineChecks) {
+    this.#ghost = ghost;
+    this.#machines = machines;
+  }
+
+  checkClaim({ client, step }: KvOperation): void {
+    if (step?.job === undefined) return;
+    const { id, attempt } = step.job;
+    const found = this.#find(id);
+    // A job that is neither there nor done can be from an earlier cluster.
+    const isKnown = found !== undefined || this.#isDone(id);
+    const isClaimed = found?.state === "running" && found.attempt === attempt;
+    if (isClaimed || !isKnown) return;
+    const text = `client ${client + 1} runs attempt ${attempt} of the job ${id}, but has no valid claim on it`;
+    this.#report("S35", text);
+  }
+
+  /** Must be called at rest. */
+  checkRest(history: readonly KvOperation[]): void {
+    const late = history.find(({ step }) => step?.late !== undefined)?.step?.late;
+    if (late !== undefined)
+      this.#report("L13", `at rest, the next occurrence of ${late} has passed`);
+    const last = history.findLast(({ step }) => step?.bookings !== undefined);
+    const bookings = last?.step?.bookings;
+    if (bookings === undefined) return;
+    checkReminders(this.#ghost, this.#machines);
+    checkEdits(this.#ghost, this.#machines);
+    const jobs = this.#added();
+    for (const job of jobs) this.#checkEnd(job, bookings);
+    for (const key of new Set(jobs.flatMap((job) => job.key ?? []))) {
+      const done = this.#valueOf(orderOf(key)) ?? "";
+      const added = jobs.filter((job) => job.key === key && this.#isDone(job.id));
+      const expected = added.map(({ id }) => `${id};`).join("");
+      if (done === expected) continue;
+      this.#report(
+        "S35",
+        `jobs with the key ${key} were done as ${JSON.stringify(done)}, but added as ${expected}`,
+      );
+    }
+  }
+
+  #checkEnd(job: AddedJob, bookings: Bookings): void {
+    const { id, isSaga } = job;
+    const found = this.#find(id);
+    if (found !== undefined && found.state !== "dead")
+      return this.#report("L13", `at rest, the job ${id} has not ended: it is ${found.state}`);
+    const count = Number(this.#valueOf(counterOf(id)) ?? 0);
+    const isUndone = isSaga && count === 0 && found === undefined;
+    const ends = count + (found === undefined ? 0 : 1) + (isUndone ? 1 : 0);
+    if (ends !== 1)
+      return this.#report("S36", `the job ${id} was done ${count} times, but has ${ends} ends`);
+    const marks = Number(this.#valueOf(markOf(id)) ?? 0);
+    if (endsWithCommand(id, job) && marks !== count)
+      return this.#report("S36", `the job ${id} was done ${count} times, but its command ${marks}`);
+    // A dead letter has undone only some of the steps.
+    const booked = bookings.countOf(id);
+    if (!isSaga || found !== undefined || booked === (isUndone ? 0 : Bookings.steps.length)) return;
+    const text = `the saga ${id} is ${isUndone ? "undone" : "done"}, but ${booked} of its steps are there`;
+    this.#report("S36", text);
+  }
+
+  /** Returns all jobs that the program has added to the present cluster. */
+  #added(): readonly AddedJob[] {
+    const { readings, model } = this.#machines;
+    const jobs: AddedJob[] = [];
+    for (let index = 1; index <= model.lastIndex; index += 1) {
+      if (indexIn(this.#machines.resultAt(index)) !== index) continue;
+      for (const part of partsOf(readings.at(index)?.command))
+        if (
+          part.type === "enqueue" &&
+          part.queue === QUEUE &&
+          !isReminder(part.id) &&
+          !isEdit(part.id)
+        )
+          jobs.push({ ...(JSON.parse(part.data) as JobData), id: part.id });
+    }
+    return jobs;
+  }
+
+  #isDone(id: string): boolean {
+    return this.#valueOf(counterOf(id)) !== undefined;
+  }
+
+  #find(id: string): NaiveJob | undefined {
+    const { jobs } = this.#machines.model.store.jobs;
+    return jobs.find((job) => job.queue === QUEUE && job.id === id);
+  }
+
+  #valueOf(key: string): StoredValue | undefined {
+    const { store, lastIndex } = this.#machines.model;
+    return store.at(key, lastIndex)?.value;
+  }
+
+  #report(property: string, text: string): void {
+    this.#ghost.report(property, text, undefined);
+  }
+}

@@ -1,0 +1,218 @@
+/**
+ * A program that adds jobs and runs a worker in a process of its own. The process can die, or be paused for longer than its lease. The
+ * effects of each job show whether it was done exactly once.
+ */
+
+import type { JobHandler, KvJob } from "../../../../../src/store/client/jobs/attempt.ts";
+import { saga } from "../../../../../src/store/client/jobs/saga.ts";
+import type { SagaStep } from "../../../../../src/store/client/jobs/saga.ts";
+import type { Rng } from "../../../util/random.ts";
+import { edit, editHandler, isEdit } from "./edits.ts";
+import {
+  Bookings,
+  broken,
+  isNotAborted,
+  LEASE_TTL_MS,
+  says,
+  withoutFrames,
+} from "../../clients/process.ts";
+import type { JobData, Process, Step } from "../../clients/process.ts";
+import { isReminder, redriveReminders, remind, reminderHandler } from "./reminders.ts";
+import { periodOf } from "../../checks/schedule-checks.ts";
+import { workStubbornly } from "./stubborn-worker.ts";
+import { pause } from "../../../../../src/raft/util/scope.ts";
+import { tally, TOTAL_KEY } from "./tally.ts";
+
+/** Time limit of each call in milliseconds. */
+const CALL_MS = 2000;
+
+/** Time in milliseconds in which a leader must handle what is due. */
+const DUE_MS = 10_000;
+
+const CONCURRENCY = 2;
+
+const SETTINGS = {
+  maxAttempts: 3,
+  backoff: { baseMs: 50, maxMs: 200 },
+  maxRunning: 3,
+  rateLimit: { max: 8, perMs: 500 },
+} as const;
+
+/** The number at this key says how often a job was done. */
+export function counterOf(id: string): string {
+  return `done/${id}`;
+}
+
+/** The text at this key has the ids of all jobs with the same key that were done, in this order. */
+export function orderOf(key: string): string {
+  return `order/${key}`;
+}
+
+/** About every second job that is no saga ends with a command. */
+export function endsWithCommand(id: string, { isSaga }: JobData): boolean {
+  return !isSaga && id.charCodeAt(id.length - 1) % 2 === 0;
+}
+
+/** Adds jobs, and runs a worker for a while. */
+export async function* work(process: Process): AsyncGenerator<Step, Step> {
+  const { queue, clock, rng, kill, freeze, ending } = process;
+  await queue.configure(SETTINGS, { timeoutMs: CALL_MS });
+  const added = await Promise.allSettled(
+    Array.from({ length: 6 }, () => {
+      const data = { isSaga: rng.chance(300_000), isPoison: rng.chance(150_000), key: keyFor(rng) };
+      return queue.enqueue(data, {
+        key: data.key,
+        group: rng.pick([undefined, "g", "h"]),
+        maxAttempts: rng.pick([undefined, 2]),
+        timeoutMs: CALL_MS,
+      });
+    }),
+  );
+  const count = added.filter(({ status }) => status === "fulfilled").length;
+  yield { index: undefined, answer: `has added ${count} jobs` };
+
+  const stopping = new AbortController();
+  const limits = { concurrency: CONCURRENCY, graceMs: rng.pick([0, 300]), signal: stopping.signal };
+  const freezes = { count: 0 };
+  const working = queue.work(
+    withoutFrames(counting(process, freezing(process, freezes, handlerOf(process)))),
+    limits,
+  );
+  // It rejects if a new cluster has replaced the first one, and does not know queues yet.
+  const ended = working.catch(() => undefined);
+  void remind(process, stopping.signal);
+  void edit(process, stopping.signal);
+  await pause(clock, rng.between(500, 2 * LEASE_TTL_MS), ending);
+  // The worker gets a new lease, and the lost jobs again.
+  for (let round = 0; round < freezes.count; round += 1)
+    await pause(clock, 2 * LEASE_TTL_MS, ending);
+  if (rng.chance(400_000)) {
+    kill();
+    return { index: undefined, answer: "dies" };
+  }
+  if (rng.chance(500_000)) {
+    freeze(1.5 * LEASE_TTL_MS);
+    await pause(clock, LEASE_TTL_MS, ending);
+  }
+  stopping.abort();
+  await ended;
+  return ending.aborted ? says("ends") : yield* workStubbornly(process);
+}
+
+/** Runs a worker until no job is left, or the time is over. */
+export async function finishJobs(process: Process): Promise<Step> {
+  const { queue, clock, timeoutMs, countJobs, bookings } = process;
+  const deadline = clock.now() + timeoutMs - 2 * CALL_MS;
+  const end = { index: undefined, answer: "has no jobs left", bookings };
+  await redriveReminders(process);
+  if ((await countJobs()) === 0) return end;
+  const stopping = new AbortController();
+  const working = queue.work(withoutFrames(handlerOf(process)), {
+    graceMs: 0,
+    signal: stopping.signal,
+  });
+  while ((await countJobs()) > 0 && clock.now() < deadline) await pause(clock, 100);
+  stopping.abort();
+  await working;
+  return end;
+}
+
+/**
+ * Waits until a leader has handled all occurrences that are due, then deletes all schedules. Otherwise, the leader would find further ones at
+ * rest, because the wall clock jumps.
+ */
+export async function endSchedules(process: Process): Promise<Step> {
+  const { kv, clock, schedules } = process;
+  const deadline = clock.now() + DUE_MS;
+  // A copy of a command can arrive after its client has given up.
+  await pause(clock, CALL_MS / 2);
+  let all = await schedules();
+  // The schedule of a hostile client may never occur, and that client can make a queue so small that it stays full.
+  const late = (): string | undefined =>
+    all.find(
+      (each) =>
+        periodOf(each) !== undefined && !each.isQueueFull && (each.next ?? 0) <= clock.wallTime(),
+    )?.name;
+  while (late() !== undefined && clock.now() < deadline) {
+    await pause(clock, 100);
+    all = await schedules();
+  }
+  const end = { index: undefined, answer: "has deleted all schedules", late: late() };
+  for (const { name } of all) await kv.unschedule(name);
+  return end;
+}
+
+/** Adds a check that the worker does not run too many handlers at a time. */
+function counting({ note }: Process, handler: JobHandler<JobData>): JobHandler<JobData> {
+  let running = 0;
+  return async (job, tx) => {
+    running += 1;
+    if (running > CONCURRENCY) note(broken("S35", `runs ${running} handlers at a time`));
+    try {
+      await handler(job, tx);
+    } finally {
+      running -= 1;
+    }
+  };
+}
+
+/** Lets jobs that always fail pause their process for longer than its lease, up to three times. So other jobs are lost with them. */
+function freezing(
+  { clock, freeze, ending }: Process,
+  freezes: { count: number },
+  handler: JobHandler<JobData>,
+): JobHandler<JobData> {
+  return async (job, tx) => {
+    if (!job.data.isPoison || job.data.isSaga || freezes.count === 3) return handler(job, tx);
+    freezes.count += 1;
+    clock.setTimer(20, () => ending.aborted || freeze(1.5 * LEASE_TTL_MS));
+    return handler(job, tx);
+  };
+}
+
+function keyFor(rng: Rng): string | undefined {
+  return rng.chance(500_000) ? undefined : rng.pick(["x", "y"]);
+}
+
+function handlerOf({ clock, rng, bookings, note, liveLeases }: Process): JobHandler<JobData> {
+  const pass = (job: Pick<KvJob, "signal">): Promise<void> =>
+    pause(clock, rng.below(300), job.signal);
+  const steps = Bookings.steps.map((name): SagaStep<JobData> => {
+    return {
+      name,
+      async run({ isPoison }, { id, signal, retryAfter, fail }) {
+        await pass({ signal });
+        if (rng.chance(100_000)) return retryAfter(rng.below(200));
+        bookings.book(id);
+        if (!isPoison || name !== Bookings.steps.at(-1)) return;
+        if (rng.chance(300_000)) return fail("the step fails for good");
+        throw new Error("the step fails");
+      },
+      async undo(_, { id, signal }) {
+        await pass({ signal });
+        bookings.cancel(id);
+      },
+    };
+  });
+  const runSteps = saga(steps);
+  return async (job, tx) => {
+    const { id, attempt, data } = job;
+    if (isReminder(id)) return reminderHandler(rng)(job, tx);
+    if (isEdit(id)) return editHandler({ clock })(job, tx);
+    const noteClaim = (verb: string): void => {
+      note({ ...says(`${verb} ${id} (attempt ${attempt})`), job: { id, attempt } });
+      if (liveLeases().length === 0)
+        note(broken("S35", `${verb} ${id} too long after the last renewal`));
+    };
+    noteClaim("runs");
+    tx.increment(counterOf(id));
+    if (data.key !== undefined) tx.append(orderOf(data.key), `${id};`);
+    if (data.isSaga) return runSteps(job, tx);
+    if (endsWithCommand(id, data)) tx.use(tally).mark(id, rng.chance(150_000));
+    else tx.increment(TOTAL_KEY);
+    await pass(job);
+    if (await isNotAborted(clock, job.signal)) noteClaim("still runs");
+    if (rng.chance(100_000)) return job.retryAfter(rng.below(200));
+    if (data.isPoison || rng.chance(100_000)) throw new Error("the job fails");
+  };
+}

@@ -1,0 +1,99 @@
+/**
+ * Reminders are jobs whose ids all programs use again and again, each time with other data and another time. Some become dead letters, and
+ * are redriven. S46: the data of the last `enqueue` of an id runs last or is a dead letter, and no job runs before its time. The check
+ * compares the commands in the log with the writes of the handlers, and does not know the rules of queues.
+ */
+
+import type { LogIndex } from "../../../../../src/raft/core/types.ts";
+import type { JobHandler } from "../../../../../src/store/client/jobs/attempt.ts";
+import { pause } from "../../../../../src/raft/util/scope.ts";
+import type { Ghost } from "../../../safety/ghost.ts";
+import type { Rng } from "../../../util/random.ts";
+import { partsOf } from "../../model/decoded-commands.ts";
+import { indexIn } from "../../checks/exactly-once.ts";
+import type { MachineChecks } from "../../checks/machine-checks.ts";
+import { QUEUE } from "../../clients/process.ts";
+import type { JobData, Process } from "../../clients/process.ts";
+
+const IDS: readonly string[] = ["reminder-0", "reminder-1"];
+
+/** An `enqueue` that has taken effect. */
+interface Order {
+  readonly index: LogIndex;
+  readonly data: string;
+  /** Cluster time in milliseconds before which the job must not run. */
+  readonly dueAt: number;
+}
+
+export function isReminder(id: string): boolean {
+  return IDS.includes(id);
+}
+
+/** The key that has the data of the last job with this id that was done. */
+function lastRunOf(id: string): string {
+  return `reminded/${id}`;
+}
+
+/** Adds and redrives a few reminders, until `signal` aborts. Never rejects. */
+export async function remind({ queue, clock, rng }: Process, signal: AbortSignal): Promise<void> {
+  const id = rng.pick(IDS);
+  const options = { signal, timeoutMs: 2000 };
+  for (let turns = 5; turns > 0 && !signal.aborted; turns -= 1) {
+    const data = { isSaga: false, isPoison: false, key: undefined, version: rng.below(2 ** 30) };
+    const delayMs = rng.pick([0, 0, 300, 1500]);
+    const job = { id, maxAttempts: 1, priority: "high", delayMs, ...options } as const;
+    const call = rng.chance(250_000) ? queue.redrive({ id, ...options }) : queue.enqueue(data, job);
+    await call.catch(() => undefined);
+    await pause(clock, rng.below(600), signal);
+  }
+}
+
+/** Redrives the dead letters of all reminders, as an operator does after an outage. */
+export async function redriveReminders({ queue }: Process): Promise<void> {
+  if ((await queue.status()).dead === 0) return;
+  for (const id of IDS) await queue.redrive({ id });
+}
+
+export function reminderHandler(rng: Rng): JobHandler<JobData> {
+  return (job, tx) => {
+    if (rng.chance(400_000)) throw new Error("the reminder fails");
+    tx.put(lastRunOf(job.id), JSON.stringify(job.data));
+  };
+}
+
+/** Must be called at rest. */
+export function checkReminders(ghost: Ghost, machines: MachineChecks): void {
+  for (const id of IDS) {
+    const problem = problemOf(id, ghost, machines);
+    if (problem !== undefined) ghost.report("S46", `the job ${id} ${problem}`, undefined);
+  }
+}
+
+function problemOf(id: string, { golden }: Ghost, machines: MachineChecks): string | undefined {
+  const { store, lastIndex } = machines.model;
+  const orders: Order[] = [];
+  let done: Order | undefined;
+  for (let index = 1; index <= lastIndex; index += 1) {
+    const command = partsOf(machines.readings.at(index)?.command).find(
+      (part) => part.type === "enqueue" && part.queue === QUEUE && part.id === id,
+    );
+    const entry = golden.at(index)?.entry;
+    const time = entry?.kind === "command" ? entry.time : 0;
+    if (command?.type === "enqueue" && indexIn(machines.resultAt(index)) === index)
+      orders.push({ index, data: command.data, dueAt: time + (command.delayMs ?? 0) });
+    const written = store.at(lastRunOf(id), index);
+    if (written?.index !== index) continue;
+    const order = orders.find(({ data }) => data === written.value);
+    if (order === undefined) return `is done at index ${index} with data that was never added`;
+    const text = `of index ${order.index} is done at index ${index}`;
+    if (time < order.dueAt) return `${text}, ${order.dueAt - time} ms before its time`;
+    if (done !== undefined && order.index <= done.index)
+      return `${text}, after that of index ${done.index}`;
+    done = order;
+  }
+  const last = orders.at(-1);
+  const isDead = store.jobs.letters(QUEUE).some(({ data }) => data === last?.data);
+  return last === done || isDead
+    ? undefined
+    : `of index ${last?.index} is neither done nor a dead letter`;
+}

@@ -1,0 +1,161 @@
+/**
+ * Compares what the callers of the machine in `machine.ts` are told with the history of its keys, as a watch would show it. The checks know
+ * nothing about conditions, sessions or further runs.
+ *
+ * S40: every answer is true at some moment of its call, and a command reads the values that the keys have just before its writes. So all
+ * calls are linearizable, in the order of the log. S41: a call takes effect at most once, with all writes and jobs of one run. Its result is
+ * that of this run, and a rejected call has no effect. S60: only a run of the version in force takes effect. S61: each answer comes from the
+ * version that is in force at its moment.
+ */
+
+import type { LogIndex } from "../../../../../src/raft/core/types.ts";
+import { fromStored } from "../../../../../src/store/protocol/values.ts";
+import type { Ghost } from "../../../safety/ghost.ts";
+import { deepEqual } from "../../../util/deep-equal.ts";
+import {
+  CELL_PREFIX,
+  CELLS,
+  hasEffect,
+  labelOf,
+  LEDGER_QUEUE,
+  RECEIPT_KEY,
+  VERSION_CELL,
+} from "./machine.ts";
+import type { Labels, Run } from "./machine.ts";
+import type { MachineChecks } from "../../checks/machine-checks.ts";
+import type { KvOperation } from "../../clients/operation.ts";
+
+/** A call that has taken effect. A plain write has no run. */
+interface Effect {
+  readonly index: LogIndex;
+  readonly run: Run | undefined;
+}
+
+export class LedgerChecks {
+  readonly #ghost: Ghost;
+  readonly #machines: MachineChecks;
+  /** The last committed index when an operation began, by operation. */
+  readonly #atStart = new Map<number, LogIndex>();
+  /** By the id of the call. */
+  readonly #effects = new Map<string, Effect>();
+  readonly #rejected = new Set<string>();
+  /** The runs that have taken effect and add a job. */
+  readonly #withJobs: Run[] = [];
+  #scanned: LogIndex = 0;
+
+  constructor(ghost: Ghost, machines: MachineChecks) {
+    this.#ghost = ghost;
+    this.#machines = machines;
+  }
+
+  onInvoke({ id, type }: KvOperation): void {
+    if (type === "ledger") this.#atStart.set(id, this.#ghost.golden.lastIndex);
+  }
+
+  onCommit(): void {
+    this.#machines.follow();
+    if (this.#scanned === this.#machines.model.lastIndex) return;
+    while (this.#scanned < this.#machines.model.lastIndex) this.#checkEntry((this.#scanned += 1));
+    this.#checkJobs();
+  }
+
+  onReturn({ id, client, call, step, cluster }: KvOperation): void {
+    const first = this.#atStart.get(id) ?? 0;
+    this.#atStart.delete(id);
+    if (step?.ledger === undefined) return;
+    const { seen, returned, rejected } = step.ledger;
+    const report = (property: string, text: string): void =>
+      this.#report(property, `client ${client + 1}: ${call} ${step.answer}, but ${text}`);
+    this.onCommit();
+    if (rejected !== undefined) {
+      this.#rejected.add(rejected);
+      if (this.#effects.has(rejected)) report("S41", "it has taken effect");
+    }
+    // The history only describes the present cluster.
+    if (cluster === undefined || cluster !== this.#ghost.configuration?.clusterUid) return;
+    if (returned !== undefined) {
+      const effect = this.#effects.get(returned.id)?.run;
+      if (!deepEqual(effect, hasEffect(returned) ? returned : undefined))
+        report("S41", `the run that has taken effect is ${JSON.stringify(effect) ?? "missing"}`);
+    }
+    if (seen === undefined) return;
+    const { [VERSION_CELL]: version, ...cells } = seen;
+    if (!this.#wasTrueSince(first, cells))
+      report("S40", `the store had these values at no index from ${first} to ${this.#scanned}`);
+    else if (!this.#wasTrueSince(first, seen))
+      report("S61", `version ${version} was not in force while the store had these values`);
+  }
+
+  #checkEntry(index: LogIndex): void {
+    const receipt = this.#machines.model.store.at(RECEIPT_KEY, index);
+    if (receipt?.index === index)
+      return this.#checkRun(index, fromStored(receipt.value) as unknown as Run);
+    for (const cell of CELLS) {
+      const key = CELL_PREFIX + cell;
+      const { store } = this.#machines.model;
+      if (store.at(key, index)?.index === store.at(key, index - 1)?.index) continue;
+      const label = this.#labelAt(cell, index);
+      const type = this.#machines.readings.at(index)?.command?.type;
+      if (type !== "put" && type !== "pack" && type !== "delete")
+        this.#report("S41", `${key} has changed at index ${index} without a receipt`);
+      else if (label !== null) this.#onEffect(label, { index, run: undefined });
+    }
+  }
+
+  #checkRun(index: LogIndex, run: Run): void {
+    const text = `the run ${JSON.stringify(run)} has taken effect at index ${index}`;
+    const before = this.#labelsAt(index - 1);
+    const after = this.#labelsAt(index);
+    const inForce = this.#labelAt(VERSION_CELL, index);
+    if ((run.read[VERSION_CELL] ?? inForce) !== inForce)
+      this.#report("S60", `${text}, but version ${inForce} is in force`);
+    else if (!this.#isTrueAt(index - 1, run.read))
+      this.#report("S40", `${text}, but the cells were ${JSON.stringify(before)} before it`);
+    if (!deepEqual(after, { ...before, ...run.written }))
+      this.#report("S41", `${text}, but the cells are ${JSON.stringify(after)} after it`);
+    if (run.addsJob) this.#withJobs.push(run);
+    this.#onEffect(run.id, { index, run });
+  }
+
+  #onEffect(id: string, effect: Effect): void {
+    const text = `the call ${id} has taken effect at index ${effect.index}`;
+    const earlier = this.#effects.get(id);
+    if (earlier !== undefined) this.#report("S41", `${text}, and before at ${earlier.index}`);
+    if (this.#rejected.has(id)) this.#report("S41", `${text}, although it was rejected`);
+    this.#effects.set(id, effect);
+  }
+
+  #checkJobs(): void {
+    const { jobs } = this.#machines.model.store.jobs;
+    const found = jobs.filter(({ queue }) => queue === LEDGER_QUEUE).map(({ data }) => data);
+    const expected = this.#withJobs.map(({ stamp }) => JSON.stringify(stamp));
+    if (deepEqual(found, expected)) return;
+    const text = `there are jobs of the runs [${found.join()}], but [${expected.join()}] have taken effect`;
+    this.#report("S41", text);
+  }
+
+  #wasTrueSince(first: LogIndex, labels: Labels): boolean {
+    for (let index = this.#scanned; index >= first; index -= 1)
+      if (this.#isTrueAt(index, labels)) return true;
+    return false;
+  }
+
+  #isTrueAt(index: LogIndex, labels: Labels): boolean {
+    return Object.entries(labels).every(([cell, label]) => this.#labelAt(cell, index) === label);
+  }
+
+  #labelsAt(index: LogIndex): Labels {
+    return Object.fromEntries(CELLS.map((cell) => [cell, this.#labelAt(cell, index)]));
+  }
+
+  #labelAt(cell: string, index: LogIndex): string | null {
+    const { store } = this.#machines.model;
+    if (cell === VERSION_CELL) return String(store.versionAt("ledger", index));
+    const found = store.at(CELL_PREFIX + cell, index);
+    return labelOf(found && fromStored(found.value));
+  }
+
+  #report(property: string, text: string): void {
+    this.#ghost.report(property, text, undefined);
+  }
+}

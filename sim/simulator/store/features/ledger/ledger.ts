@@ -1,0 +1,169 @@
+/** Programs that call the commands and queries of the machine in `machine.ts`, next to plain writes and reads of the same keys. */
+
+import type { RaftError } from "../../../../../src/raft/errors.ts";
+import { pause } from "../../../../../src/raft/util/scope.ts";
+import { STEADY_LEDGER } from "../../../schedule/deployment.ts";
+import type { Rng } from "../../../util/random.ts";
+import { CELL_PREFIX, CELLS, labelOf, ledgerOf, cellWith } from "./machine.ts";
+import type { Change, Plan, Run } from "./machine.ts";
+import { broken, says } from "../../clients/process.ts";
+import type { Process, Step } from "../../clients/process.ts";
+
+const CHANGES: readonly Change[] = ["small", "small", "large", "delete", "delete"];
+
+/** The codes of errors that no fault explains. */
+const UNEXPECTED: ReadonlySet<string> = new Set(["RAFT_INTERNAL", "RAFT_ROLLED_BACK"]);
+
+/** Time limit in milliseconds of a call after the faults, next to a steady writer. */
+const CONTENDED_MS = 10_000;
+
+/** Number of plain writes that the steady writer keeps in flight. */
+const STEADY_WRITES = 3;
+
+/** Makes a few rounds of simultaneous calls. Those of one round read each other's writes in flight, and conflict with plain writes. */
+export async function* ledger(process: Process): AsyncGenerator<Step, Step> {
+  const { clock, rng, number, ending } = process;
+  if (process.variant === STEADY_LEDGER) return await callSteadily(process);
+  let calls = 0;
+  for (let rounds = rng.between(3, 6); rounds > 0 && !ending.aborted; rounds -= 1) {
+    const round = Array.from({ length: rng.between(2, 6) }, async () => {
+      const id = `${number + 1}.${(calls += 1)}`;
+      const call = rng.pick([command, command, command, query, plainWrite, plainWrite, plainRead]);
+      if (rng.chance(500_000)) await pause(clock, rng.below(10));
+      await call(process, id, rng.pick([30, 2000, 2000, 2000]));
+    });
+    await Promise.all(round);
+    yield says("has ended a round");
+    await pause(clock, rng.below(500), ending);
+  }
+  return says("ends");
+}
+
+/** L14: after the faults, commands and queries end, although another client writes their key all the time. */
+export async function contend(process: Process): Promise<Step> {
+  const { kv, clock, number } = process;
+  const [cell = ""] = CELLS;
+  const over = new AbortController();
+  let writes = 0;
+  const writers = Array.from({ length: STEADY_WRITES }, async (_, writer) => {
+    await pause(clock, writer);
+    while (!over.signal.aborted)
+      await kv.put(CELL_PREFIX + cell, cellWith(`${number + 1}.steady.${(writes += 1)}`, "small"));
+  });
+  const plan = { reads: [cell], writes: [{ cell, change: "small" }], addsJob: false } as const;
+  const calls = async (): Promise<readonly Step[]> => [
+    await change(process, { ...plan, id: `${number + 1}.1`, throws: "never" }, CONTENDED_MS),
+    await change(process, { ...plan, id: `${number + 1}.2`, throws: "always" }, CONTENDED_MS),
+    await query(process, "", CONTENDED_MS),
+  ];
+  const [steps] = await Promise.all([calls().finally(() => over.abort()), ...writers]);
+  const failed = steps.find((step) => step.ledger?.seen === undefined);
+  if (failed === undefined) return says("has got all answers");
+  return broken("L14", `${failed.answer} next to a steady writer, after the faults have ended`);
+}
+
+/** Makes commands in three loops until the deadline, so that some are in flight when a version comes into force. */
+async function callSteadily(process: Process): Promise<Step> {
+  const { clock, number, ending, timeoutMs } = process;
+  const deadline = clock.now() + timeoutMs;
+  let calls = 0;
+  const callers = [3, 5, 8].map(async (pauseMs) => {
+    while (clock.now() < deadline && !ending.aborted) {
+      await command(process, `${number + 1}.${(calls += 1)}`, 2000);
+      await pause(clock, pauseMs, ending);
+    }
+  });
+  await Promise.all(callers);
+  return says("ends");
+}
+
+function command(process: Process, id: string, timeoutMs: number): Promise<Step> {
+  const { rng } = process;
+  const writes = someCells(rng, [0, 1, 1, 2]).map((cell) => ({ cell, change: rng.pick(CHANGES) }));
+  const plan: Plan = {
+    id,
+    reads: someCells(rng, [0, 1, 1, 2, 3]),
+    writes,
+    addsJob: rng.chance(200_000),
+    throws: rng.pick(["never", "never", "never", "if taken", "always"] as const),
+  };
+  return change(process, plan, timeoutMs, rng.chance(150_000) ? "amend" : "change");
+}
+
+function change(
+  process: Process,
+  plan: Plan,
+  timeoutMs: number,
+  name: "change" | "amend" = "change",
+): Promise<Step> {
+  const { store, clock } = process;
+  const { id } = plan;
+  return attempt(process, `${name} ${JSON.stringify(plan)}`, id, async () => {
+    try {
+      const run = await store.use(ledgerOf(clock), { timeoutMs })[name](plan);
+      return {
+        ...says(`returns ${JSON.stringify(run)}`),
+        ledger: { seen: run.read, returned: run },
+      };
+    } catch (error) {
+      if (!(error instanceof Error) || error.name !== "Declined") throw error;
+      const { run, outcome } = error as Error & { readonly run?: Run; readonly outcome?: string };
+      if (run?.id !== id || outcome !== "rejected" || error.message !== `${id} is declined`)
+        return broken("S40", `gets a changed error for ${id}: ${JSON.stringify(error)}`);
+      return { ...says(`throws ${JSON.stringify(run)}`), ledger: { seen: run.read, rejected: id } };
+    }
+  });
+}
+
+function query(process: Process, _id: string, timeoutMs: number): Promise<Step> {
+  const { store, clock, rng } = process;
+  const machine = store.use(ledgerOf(clock), { timeoutMs });
+  const name = rng.pick(["look", "scan"] as const);
+  return attempt(process, name, undefined, async () => {
+    const seen = await (name === "look" ? machine.look() : machine.scan(rng.below(8)));
+    return { ...says(`finds ${JSON.stringify(seen)}`), ledger: { seen } };
+  });
+}
+
+function plainWrite(process: Process, id: string, timeoutMs: number): Promise<Step> {
+  const { store, rng } = process;
+  const [cell, kind] = [rng.pick(CELLS), rng.pick(CHANGES)];
+  const key = CELL_PREFIX + cell;
+  const label = kind === "delete" ? null : id;
+  return attempt(process, label === null ? `delete ${key}` : `put ${key} ${id}`, id, async () => {
+    if (label === null) await store.delete(key, { timeoutMs });
+    else await store.put(key, cellWith(label, kind), { timeoutMs });
+    return { ...says("is acknowledged"), ledger: { seen: { [cell]: label } } };
+  });
+}
+
+function plainRead(process: Process, _id: string, timeoutMs: number): Promise<Step> {
+  const cell = process.rng.pick(CELLS);
+  return attempt(process, `get ${CELL_PREFIX}${cell}`, undefined, async () => {
+    const label = labelOf((await process.store.get(CELL_PREFIX + cell, { timeoutMs })).value);
+    return { ...says(`finds ${label}`), ledger: { seen: { [cell]: label } } };
+  });
+}
+
+/** Makes a call as an operation of its own, which also ends normally if the cluster rejects the call or does not answer. */
+function attempt(
+  { track }: Process,
+  text: string,
+  id: string | undefined,
+  call: () => Promise<Step>,
+): Promise<Step> {
+  return track(text, () =>
+    call().catch((error: unknown) => {
+      // The leader's refusal of a command that it does not know is a copy of its error, and no `RaftError`.
+      const { code, outcome } = error as Partial<RaftError>;
+      if (code === undefined || UNEXPECTED.has(code))
+        return broken("S27", `fails with ${String(error)}`);
+      const rejected = outcome === "rejected" ? id : undefined;
+      return { ...says(`fails with ${code} (${outcome})`), ledger: { rejected } };
+    }),
+  );
+}
+
+function someCells(rng: Rng, counts: readonly number[]): readonly string[] {
+  return rng.shuffled(CELLS).slice(0, rng.pick(counts));
+}

@@ -1,0 +1,258 @@
+/** Tours of queues, topics, workers and cron jobs. */
+
+import { onAbort, pause } from "../../../../../src/raft/util/scope.ts";
+import type { JobHandler } from "../../../../../src/store/client/jobs/attempt.ts";
+import type { KvQueue } from "../../../../../src/store/client/jobs/queue.ts";
+import { saga } from "../../../../../src/store/client/jobs/saga.ts";
+import type { SagaStep } from "../../../../../src/store/client/jobs/saga.ts";
+import type { JobState } from "../../../../../src/store/protocol/jobs.ts";
+import { defineQueue } from "../../../../../src/store/protocol/new-jobs.ts";
+import { withoutFrames } from "../../clients/process.ts";
+import { AMOUNT, dateAt, expect, failureOf, itemsOf, MONTH_MS } from "./tour.ts";
+import type { Tour } from "./tour.ts";
+
+export const settings: Tour = async ({ store }, name) => {
+  const queue = store.queue(name);
+  const given = {
+    maxAttempts: 7,
+    backoff: { baseMs: 30, maxMs: 70 },
+    maxRunning: 4,
+    maxWaiting: 11,
+    maxDeadLetters: 12,
+    maxTotalDeadLetters: 13,
+    rateLimit: { max: 3, perMs: 900 },
+    attemptTimeoutMs: 800,
+    keep: { jobs: 14, bytes: 15_000, ageMs: MONTH_MS },
+  };
+  const names = Object.keys(given) as (keyof typeof given)[];
+  const read = async (): Promise<object> => {
+    const listed = (await store.listQueues()).find((each) => each.name === name);
+    return Object.fromEntries(names.map((each) => [each, listed?.[each]]));
+  };
+  await queue.configure({});
+  const defaults = await read();
+  await queue.configure(given);
+  await queue.configure({ backoff: { baseMs: 30 }, keep: {} });
+  expect("the settings of a queue", await read(), given);
+  await queue.configure(Object.fromEntries(names.map((each) => [each, null])));
+  expect("the settings after null", await read(), defaults);
+
+  const times = {
+    cron: "30 2 29 2 *",
+    timeZone: "Europe/Berlin",
+    overlap: "allow",
+    catchUpMs: 5,
+  } as const;
+  await store.schedule(name, { ...times, queue: name, data: 1 });
+  const { cron, timeZone, overlap, catchUpMs } =
+    (await store.listSchedules()).find((each) => each.name === name) ?? {};
+  expect("a schedule", { cron, timeZone, overlap, catchUpMs }, times);
+  await queue.remove();
+  const left = (await store.listSchedules()).filter((each) => each.name === name);
+  expect("the schedules of a removed queue", left, []);
+};
+
+/** Without a worker, only the calls change the jobs. */
+export const waitingJobs: Tour = async ({ store, clock }, name) => {
+  const definition = defineQueue(name, AMOUNT);
+  const queue = store.queue(definition);
+  const at = dateAt(clock.wallTime() + MONTH_MS);
+  await queue.configure({ maxWaiting: 6, keep: { jobs: 5, ageMs: MONTH_MS }, backoff: null });
+  await failureOf("a job against its schema", queue.enqueue(-1), "RAFT_INVALID_COMMAND");
+  const added = await queue.enqueueMany([
+    ...["a", "b", "c"].map((id) => ({ id, data: 1 })),
+    { id: "d", data: 1, at },
+    { id: "a", data: 2 },
+  ]);
+  const statuses = added.map(({ id, status }) => `${id} ${status}`);
+  expect("enqueueMany", statuses, ["a added", "b added", "c added", "d added", "a updated"]);
+  expect("the data of an updated job", (await queue.get("a"))?.data, 2);
+  expect("the time of a job", (await queue.get("d"))?.dueAt, at);
+  const topic = store.topic<number>(name);
+  await topic.subscribe(definition);
+  await topic.publish(3, { id: "e" });
+  await store.transaction((tx) => tx.enqueue(definition, 4, { id: "f", delayMs: MONTH_MS }));
+  await failureOf("a job in a full queue", queue.enqueue(5), "RAFT_OVERLOADED");
+  const adding = store.transaction((tx) => tx.enqueue(definition, 5));
+  await failureOf("a transaction with a job for a full queue", adding, "RAFT_OVERLOADED");
+  const subscriptions = (await store.listSubscriptions()).filter((each) => each.topic === name);
+  expect("the subscriptions", subscriptions, [{ topic: name, queue: name }]);
+  await topic.unsubscribe(definition);
+  await store.transaction((tx) => tx.publish(name, 6));
+
+  expect("reschedule", await queue.reschedule("b", { delayMs: MONTH_MS }), true);
+  expect("cancel", [await queue.cancel("c"), await queue.cancel("z")], [true, false]);
+  expect("the waiting jobs", await idsOf(queue, "waiting"), ["a", "e"]);
+  expect("the delayed jobs", await idsOf(queue, "delayed"), ["b", "d", "f"]);
+  await failureOf("the result of a cancelled job", queue.result("c"), "RAFT_JOB_FAILED");
+  expect("delete", await queue.delete("c"), true);
+  await failureOf("the result of a deleted job", queue.result("c"), "RAFT_UNKNOWN_JOB");
+  await queue.pause();
+  const listed = (await store.listQueues()).find((each) => each.name === name);
+  expect("a listed queue", [listed?.isPaused, listed?.waiting, listed?.maxWaiting], [true, 2, 6]);
+  await queue.resume();
+  expect("empty", await queue.empty(), { deleted: 5, kept: 0 });
+  expect("remove", [await queue.remove(), await queue.remove()], [true, false]);
+};
+
+type Plan = "fails once" | "hangs once" | "dies once" | "dies" | "returns a map";
+
+/** Faults can repeat any attempt, so no check counts them. */
+export const runningJobs: Tour = async ({ store, clock }, name, signal) => {
+  const queue = store.queue<Plan>(name);
+  const options = { signal, timeoutMs: 10_000 };
+  /** The idempotency keys of the attempts of each job. */
+  const keys = new Map<string, Set<string>>();
+  let mayLive = false;
+  const handler: JobHandler<Plan> = async (job) => {
+    const { id, data, attempt, idempotencyKey } = job;
+    keys.set(`${id} ${data}`, new Set(keys.get(`${id} ${data}`)).add(idempotencyKey));
+    if (data === "dies" || (data === "dies once" && !mayLive)) return job.deadLetter(`${id} dies`);
+    if (data === "returns a map") return new Map();
+    if (data === "fails once" && attempt === 1) throw new Error("the job fails");
+    job.progress({ id });
+    if (data === "hangs once" && attempt === 1)
+      await new Promise((resolve) => onAbort(job.signal, () => resolve(undefined)));
+    await pause(clock, 10);
+    return { id, data };
+  };
+  const retries = { maxAttempts: 50, backoff: { baseMs: 10, maxMs: 50 } };
+  await queue.configure(retries);
+  queue.work(withoutFrames(handler), { signal, graceMs: 0 }).catch(() => undefined);
+  for (const data of ["fails once", "hangs once"] as const) {
+    await queue.enqueue(data, { id: "a", ...retries, attemptTimeoutMs: 400 });
+    expect("the result of a job", await queue.result("a", options), { id: "a", data });
+  }
+  const { state, attempts = 0, failures = [] } = (await queue.get("a")) ?? {};
+  expect(
+    "a job that has timed out",
+    [state, attempts > 1, failures.length > 0],
+    ["done", true, true],
+  );
+  await queue.enqueue("returns a map", { id: "b" });
+  await failureOf("a result that is no plain data", queue.result("b", options), "RAFT_NO_RESULT");
+
+  await queue.enqueueMany(["c", "d", "e"].map((id) => ({ id, data: "dies once", key: "k" })));
+  const letters = await itemsOf(queue.deadLetters({ signal }), 3);
+  expect(
+    "the dead letters",
+    letters.map(({ reason }) => reason),
+    ["c dies", "d dies", "e dies"],
+  );
+  await failureOf("the result of a dead letter", queue.result("c"), "RAFT_JOB_FAILED");
+  mayLive = true;
+  expect("the number of redriven jobs", await queue.redrive(), 3);
+  expect("a redriven job", await queue.result("e", options), { id: "e", data: "dies once" });
+  await queue.enqueueMany(["f", "g"].map((id) => ({ id, data: "dies", key: "k" })));
+  await failureOf("the result of a dead letter", queue.result("g", options), "RAFT_JOB_FAILED");
+  expect("the list of dead letters", await idsOf(queue, "dead"), ["f", "g"]);
+  expect("deleteDeadLetters", await queue.deleteDeadLetters(), { deleted: 2, kept: 0 });
+  expect("the finished jobs", await idsOf(queue, "done"), ["e", "d", "c", "b", "a", "a"]);
+
+  for (const [job, own] of keys) expect(`the number of idempotency keys of ${job}`, own.size, 1);
+  const all = new Set([...keys.values()].flatMap((own) => [...own]));
+  expect("the number of all idempotency keys", all.size, keys.size);
+};
+
+/** One command adds jobs to more queues than a small agenda keeps in memory. */
+export const manyQueues: Tour = async ({ store }, name, signal) => {
+  const names = ["a", "b", "c", "d"].map((each) => `${name}/${each}`);
+  for (const each of names)
+    store
+      .queue(each)
+      .work(() => each, { signal, graceMs: 0 })
+      .catch(() => undefined);
+  // In the second round, all workers are idle, so only this command can start the jobs.
+  for (const id of ["first", "second"]) {
+    await store.transaction((tx) => {
+      for (const each of names) tx.enqueue(each, null, { id, maxAttempts: 50 });
+    });
+    for (const each of names)
+      expect("the result of a job", await store.queue(each).result(id, { signal }), each);
+  }
+};
+
+/** One saga is done, and another one is undone. */
+export const sagas: Tour = async ({ store }, name, signal) => {
+  const queue = store.queue<boolean>(name);
+  /** The steps that have used each idempotency key. */
+  const users = new Map<string, Set<string>>();
+  const seen = new Set<string>();
+  const use = (key: string, id: string): unknown => users.set(key, new Set(users.get(key)).add(id));
+  const stepOf = (step: string, fails: boolean): SagaStep<boolean> => {
+    return {
+      name: step,
+      run(isDoomed, { id, idempotencyKey, results, fail }) {
+        use(idempotencyKey, id);
+        seen.add(`${step} after ${JSON.stringify(results)}`);
+        return fails && isDoomed ? fail("the step fails") : step.length;
+      },
+      undo: (_, { id, idempotencyKey }) => use(idempotencyKey, id),
+    };
+  };
+  await queue.configure({ maxAttempts: 50, backoff: { baseMs: 10, maxMs: 50 } });
+  const handler = withoutFrames(saga([stepOf("one", false), stepOf("other", true)]));
+  queue.work(handler, { signal, graceMs: 0 }).catch(() => undefined);
+  await queue.enqueueMany([
+    { id: "a", data: false },
+    { id: "b", data: true },
+  ]);
+  await queue.result("a", { signal });
+  await failureOf("an undone saga", queue.result("b", { signal }), "RAFT_JOB_FAILED");
+  const { finished, undone } = await queue.status();
+  expect("the numbers of finished and undone sagas", [finished, undone], [1, 1]);
+  expect("the results for the steps", [...seen], ["one after {}", 'other after {"one":3}']);
+  const ids = [...users.values()].map((each) => [...each].join()).toSorted();
+  expect("the steps of each idempotency key", ids, ["a/one", "a/other", "b/one", "b/other"]);
+};
+
+/** Two clients run the same cron job. */
+export const cronJobs: Tour = async ({ store, kv, clock, rng, hasCorrectClocks }, name, signal) => {
+  const times = rng.pick(["* * * * * *", { everyMs: 1000 }]);
+  const ids = new Map<string, Date>();
+  const stopping = new AbortController();
+  onAbort(signal, () => stopping.abort());
+  const options = {
+    signal: stopping.signal,
+    overlap: rng.pick(["skip", "allow"] as const),
+    timeZone: typeof times === "string" ? "Asia/Kathmandu" : undefined,
+    catchUpMs: 0,
+    graceMs: 0,
+  };
+  const run = (client: typeof store): Promise<void> =>
+    client.cron(
+      name,
+      times,
+      ({ id, scheduledAt }, tx) => {
+        ids.set(id, scheduledAt);
+        tx.increment(`${name}/${id}`);
+      },
+      options,
+    );
+  const running = Promise.allSettled([run(store), run(kv)]);
+  await pause(clock, 3000, signal);
+  stopping.abort();
+  await running;
+  const listed = (await store.listSchedules()).find((each) => each.name === name);
+  if (ids.size > 0) expect("the queue of a cron job", listed?.queue, `cron/${name}`);
+  await store.unschedule(name);
+  for (const [id, at] of ids) {
+    const time = at.toISOString().replace(/(:00)?\.000Z/, "Z");
+    expect("the id of an occurrence", id, `${name}/${time}`);
+  }
+  // An occurrence can come again after all clocks were set back.
+  for (const { key, value } of await itemsOf(store.scan({ prefix: `${name}/` })))
+    if (hasCorrectClocks) expect(`the number of runs of ${key}`, value, 1);
+};
+
+/** Reads a list in pages of two jobs. */
+async function idsOf(queue: Pick<KvQueue, "list">, state: JobState): Promise<readonly string[]> {
+  const ids: string[] = [];
+  let after: string | undefined;
+  do {
+    const { jobs, next } = await queue.list({ state, after, limit: 2 });
+    ids.push(...jobs.map(({ id }) => id));
+    after = next;
+  } while (after !== undefined);
+  return ids;
+}

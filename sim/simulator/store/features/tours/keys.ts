@@ -1,0 +1,156 @@
+/** Tours of values, ranges, leases and channels. */
+
+import type { ScanOptions } from "../../../../../src/store/protocol/ranges.ts";
+import type { Process } from "../../clients/process.ts";
+import { AMOUNT, dateAt, expect, expectMonth, failureOf, itemsOf, MONTH_MS } from "./tour.ts";
+import type { Tour } from "./tour.ts";
+
+export const values: Tour = async ({ store, clock }, name, signal) => {
+  const rows = store.table(name);
+  const value = { at: dateAt(clock.wallTime()), bytes: Uint8Array.of(1, 2), list: [null, "ü"] };
+  const { index } = await rows.put("a", value, { ttlMs: MONTH_MS });
+  const read = await rows.get("a");
+  expect("a value", [read.value, read.modifiedIndex], [value, index]);
+  expectMonth("a new key", read.expiresInMs);
+  const swapped = await rows.compareAndSet("a", { type: "value", value }, 1, { keepTtl: true });
+  expect("a compare-and-set", swapped.status, "ok");
+  expectMonth("a key after keepTtl", (await rows.get("a")).expiresInMs);
+  await rows.put("a", 2);
+  expect("the lifetime after a put", (await rows.get("a")).expiresInMs, undefined);
+  expect("the result of expire", (await rows.expire("a", MONTH_MS)).status, "ok");
+  expectMonth("a key after expire", (await rows.range()).entries[0]?.expiresInMs);
+  expect("expire of a missing key", (await rows.expire("z", MONTH_MS)).status, "not-found");
+
+  await store.increment(`${name}/n`, 2, { ttlMs: MONTH_MS });
+  const counted = await store.increment(`${name}/n`, 3, { ttlMs: 2 * MONTH_MS });
+  expect("a counter", counted.value, 5);
+  expectMonth("a counter", counted.expiresInMs);
+  for (const byte of [1, 2]) await store.append(`${name}/b`, Uint8Array.of(byte));
+  const { previous } = await rows.delete("b", { previous: true });
+  expect("appended bytes", previous?.value, Uint8Array.of(1, 2));
+
+  const amounts = store.table(name, AMOUNT);
+  await failureOf("a value against its schema", amounts.put("c", -1), "RAFT_INVALID_COMMAND");
+  const cache = await amounts.cache();
+  signal.addEventListener("abort", () => cache.close());
+  await store.transaction(async (tx) => {
+    const own = tx.table(amounts);
+    own.put("c", ((await own.get("a")) ?? 0) + 0.4, { ttlMs: MONTH_MS });
+    own.delete("a");
+  });
+  const written = await amounts.get("c");
+  expectMonth("a key of a transaction", written.expiresInMs);
+  await cache.reached(written.index);
+  expect("the cache of a table", [cache.has("a"), cache.get("c"), cache.size], [false, 2, 2]);
+  const [state] = await itemsOf(amounts.watch({ key: "c", signal }), 1);
+  expect("the state of a watch", state?.changes[0]?.value, 2);
+  expect("a read that has waited for another transaction", await readInLine(store, `${name}/t`), 2);
+};
+
+/** After its conflict, the first transaction keeps the second one waiting. It has read 1, but the key was 2 when the second one started. */
+async function readInLine(store: Process["store"], key: string): Promise<unknown> {
+  let runs = 0;
+  let second: Promise<unknown> | undefined;
+  await store.transaction(async (tx) => {
+    await tx.get(key);
+    if ((runs += 1) > 2) return;
+    await store.put(key, runs);
+    if (runs === 1) return tx.put(key, 0);
+    second = store.transaction((other) => other.get(key));
+    second.catch(() => undefined);
+  });
+  return await second;
+}
+
+export const ranges: Tour = async ({ store, rng }, name) => {
+  const rows = store.table<number>(name);
+  const all = ["a", "a/1", "a/2", "ab", "b", "b/1", "c"];
+  await Promise.all(all.map((key, at) => rows.put(key, at)));
+  for (let turns = 3; turns > 0; turns -= 1) {
+    const some = (): string | undefined => (rng.chance(400_000) ? rng.pick(all) : undefined);
+    const range: ScanOptions = { prefix: some(), start: some(), reverse: rng.chance(500_000) };
+    const end = some();
+    const { prefix = "", start = "", reverse } = range;
+    const keys = all.filter((key) => key.startsWith(prefix) && key >= start && key < (end ?? "z"));
+    const expected = reverse === true ? keys.toReversed() : keys;
+    const subject = `the range ${JSON.stringify({ ...range, end })}`;
+    const scanned = await itemsOf(rows.scan({ ...range, end }));
+    expect(
+      subject,
+      scanned.map(({ key }) => key),
+      expected,
+    );
+    const first = await rows.range({ ...range, end, limit: 2 });
+    const rest = first.more ? await rows.range({ ...range, end, after: first.next }) : undefined;
+    const paged = [...first.entries, ...(rest?.entries ?? [])];
+    expect(
+      `${subject} in pages`,
+      paged.map(({ key }) => key),
+      expected,
+    );
+  }
+  expect("the number of deleted keys", await rows.deletePrefix("a"), 4);
+  const left = await itemsOf(store.scan({ prefix: `${name}/` }));
+  expect(
+    "the keys after deletePrefix",
+    left.map(({ value }) => value),
+    [4, 5, 6],
+  );
+  expect("the number of deleted keys", await store.deletePrefix(`${name}/`), 3);
+};
+
+export const leases: Tour = async ({ store, rng }, name, signal) => {
+  const lease = await store.grantLease({ ttlMs: 60_000 });
+  signal.addEventListener("abort", () => void lease.release());
+  await store.put(`${name}/a`, 1, { lease });
+  const listed = (await store.listLeases()).find(({ id }) => id === lease.id);
+  expect("a listed lease", [listed?.ttlMs, listed?.keys, listed?.locks], [60_000, 1, 0]);
+  await store.lock(name).run(async (lock) => {
+    const holders = (await store.listLocks()).filter((each) => each.name === name);
+    expect(
+      "the holders of a lock",
+      holders.map(({ token }) => token),
+      [lock.token],
+    );
+  });
+  if (rng.chance(500_000)) await lease.release();
+  else await store.revokeLease(lease.id);
+  const { value } = await store.get(`${name}/a`);
+  if (!lease.signal.aborted) expect("the key of a lease that has ended", value, undefined);
+  await failureOf("a put with that lease", store.put(`${name}/b`, 1, { lease }), "RAFT_LOST");
+  expect("the role of the leader", (await store.waitForLeader()).role, "leader");
+};
+
+export const elections: Tour = async ({ store }, name, signal) => {
+  const election = store.election(name, { value: { name } });
+  const leaders = election.watch({ signal })[Symbol.asyncIterator]();
+  const expectNext = async (subject: string, leader: unknown): Promise<void> =>
+    expect(subject, await leaders.next(), { value: leader, done: false });
+  await expectNext("the leader of a new election", undefined);
+  const watch = store.watch({ key: `${name}.key`, state: false, signal });
+  await store.put(`${name}.key`, 1);
+  expect("the state of a watch without keys", (await itemsOf(watch, 1))[0]?.changes, []);
+  let hasLost = false;
+  await election.run(
+    async (leader) => {
+      const { value } = await leaders.next();
+      hasLost ||= leader.signal.aborted;
+      if (!hasLost) expect("the leader", value, { name });
+    },
+    { signal },
+  );
+  if (!hasLost) await expectNext("the leader after the election", undefined);
+};
+
+export const channels: Tour = async ({ store, kv }, name, signal) => {
+  const events = await store.channel<number>(name).subscribe({ signal });
+  const channel = kv.channel<number>(name);
+  await Promise.all([1, 2, 3].map((data) => channel.publish(data)));
+  await Promise.all([channel.publish(4), Promise.resolve().then(() => channel.publish(5))]);
+  let last = 0;
+  for await (const event of events) {
+    if (event.type === "gap") return;
+    expect("the next message of a channel", event.data, (last += 1));
+    if (last === 5) return;
+  }
+};

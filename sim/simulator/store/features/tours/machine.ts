@@ -1,0 +1,59 @@
+/** The tour of a machine that uses lifetimes, schemas, ranges, jobs and topics. */
+
+import { defineMachine, table } from "../../../../../src/store/protocol/machines.ts";
+import { AMOUNT, dateAt, expect, expectMonth, failureOf, itemsOf, MONTH_MS } from "./tour.ts";
+import type { Tour } from "./tour.ts";
+
+export const shop = defineMachine("shop", {
+  tables: { stock: table(AMOUNT), orders: table<{ at: Date }>() },
+  commands: {
+    stock({ stock }, key: string, amount: number, ttlMs: number) {
+      stock.set(key, amount, { ttlMs });
+    },
+    sell({ stock, orders, enqueue, publish }, key: string, at: Date) {
+      // Two writes of one key become one.
+      stock.set(key, 0, { keepTtl: true });
+      stock.set(key, 7, { keepTtl: true });
+      orders.set(`${key}/1`, { at });
+      orders.set(`${key}/2`, { at }, { ttlMs: MONTH_MS });
+      orders.set(`${key}/2`, { at }, { keepTtl: true });
+      publish(key, "sold");
+      return enqueue(key, at, { delayMs: MONTH_MS, priority: "low", key: "k", group: "g" });
+    },
+  },
+  queries: {
+    scan: async ({ orders }, key: string) =>
+      (await itemsOf(orders.scan({ prefix: `${key}/` }))).map(({ value }) => value.at),
+  },
+});
+
+export const machines: Tour = async ({ store, clock }, name) => {
+  const machine = store.use(shop);
+  const stock = store.table(shop, "stock");
+  const at = dateAt(clock.wallTime());
+  await failureOf("a command against a schema", machine.stock(name, -1, 1), "RAFT_INVALID_COMMAND");
+  await machine.stock(`${name}.brief`, 1, 300);
+  const brief = await stock.get(`${name}.brief`);
+  const restMs = brief.value === undefined ? 0 : (brief.expiresInMs ?? Infinity);
+  expect("the rest of a lifetime of 300 ms", Math.max(300, restMs), 300);
+  await machine.stock(name, 2.6, MONTH_MS);
+  expect("the output of a schema", (await stock.get(name)).value, 3);
+  await store.topic(name).subscribe(name);
+  const id = await machine.sell(name, at);
+  const sold = await stock.get(name);
+  expect("the last write of a command", sold.value, 7);
+  expectMonth("a key of a machine", sold.expiresInMs);
+  const order = await store.table(shop, "orders").get(`${name}/2`);
+  expectMonth("a key that a command has written twice", order.expiresInMs);
+  expect("the answer of a query", await machine.scan(name), [at, at]);
+  const queue = store.queue(name);
+  const { state, data, priority, key, group } = (await queue.get(id)) ?? {};
+  expect(
+    "the job of a command",
+    [state, data, priority, key, group],
+    ["delayed", at, "low", "k", "g"],
+  );
+  expect("the number of published jobs", (await queue.status()).waiting, 1);
+  expect("the result of remove", await queue.remove(), true);
+  expect("the version of a machine", await store.waitForVersion(shop, { timeoutMs: 5000 }), 0);
+};

@@ -1,0 +1,101 @@
+/**
+ * Compares the databases of two-phase commit with the decisions in the log, whenever one of them changes.
+ *
+ * S51: a transaction takes effect in all of its databases and in the store, or nowhere. S52: its caller is told the truth. L15: after the
+ * faults, nothing stays prepared and no decision is left, and recovery never needs an operator for a change of its own cluster.
+ */
+
+import type { LogIndex } from "../../../../../src/raft/core/types.ts";
+import { keyOf } from "../../../../../src/store/two-phase/records.ts";
+import { isObject } from "../../../../../src/raft/util/check-options.ts";
+import type { Ghost } from "../../../safety/ghost.ts";
+import type { Order } from "./databases.ts";
+import type { MachineChecks } from "../../checks/machine-checks.ts";
+import type { KvOperation } from "../../clients/operation.ts";
+import { counterOfOrder } from "./two-phase.ts";
+
+export class TwoPhaseChecks {
+  readonly #ghost: Ghost;
+  readonly #machines: MachineChecks;
+  /** All transactions that were reported while this cluster existed. */
+  readonly #orders = new Set<Order>();
+  /** The transactions that this cluster has decided. */
+  readonly #decided = new Set<Order>();
+  #scanned: LogIndex = 0;
+
+  constructor(ghost: Ghost, machines: MachineChecks) {
+    this.#ghost = ghost;
+    this.#machines = machines;
+  }
+
+  onCommit(): void {
+    const { model } = this.#machines;
+    this.#machines.follow();
+    while (this.#scanned < model.lastIndex) {
+      this.#scanned += 1;
+      for (const order of this.#orders) this.#checkEntry(order, this.#scanned);
+    }
+  }
+
+  onReturn({ step, cluster }: KvOperation): void {
+    if (step?.twoPhase === undefined) return;
+    const { type, orders } = step.twoPhase;
+    this.onCommit();
+    const isPresent = cluster !== undefined && cluster === this.#ghost.configuration?.clusterUid;
+    for (const order of orders) {
+      this.#orders.add(order);
+      this.#check(order);
+      if (type === "changed" || !isPresent || !this.#hasBegunHere(order)) continue;
+      if (type === "given-up") this.#report("L15", order, "is left to an operator");
+      else if ([...order.states.values()].includes("prepared"))
+        this.#report("L15", order, "stays prepared after the faults");
+      else if (this.#hasDecisionAt(order, this.#scanned))
+        this.#report("L15", order, "keeps its record after the faults");
+    }
+  }
+
+  #checkEntry(order: Order, index: LogIndex): void {
+    if (!this.#decided.has(order) && this.#hasDecisionAt(order, index)) {
+      this.#decided.add(order);
+      order.isDecided = true;
+      this.#check(order);
+    }
+    const count = this.#machines.model.store.dataAt(counterOfOrder(order.id), index) ?? 0;
+    if (count === (this.#decided.has(order) ? 1 : 0)) return;
+    this.#report("S51", order, `has written ${Number(count)} times to the store at index ${index}`);
+  }
+
+  #check(order: Order): void {
+    const { sources, states, isDecided, told } = order;
+    const all = sources.map((name) => states.get(name));
+    const lacksDecision = !isDecided && this.#hasBegunHere(order);
+    if (all.includes("committed") && (all.includes("aborted") || lacksDecision))
+      this.#report("S51", order, "is committed in a database, but not everywhere");
+    else if (isDecided && (all.includes("aborted") || all.includes(undefined)))
+      this.#report("S51", order, "cannot be committed in all databases");
+    if (told === undefined) return;
+    if (told === "rejected") {
+      if (isDecided) this.#report("S52", order, "was rejected");
+    } else if (
+      lacksDecision ||
+      sources.some((name) => !told.pending.includes(name) && states.get(name) !== "committed")
+    )
+      this.#report("S52", order, `has resolved with [${told.pending.join()}] pending`);
+  }
+
+  /** Whether this cluster has or had the record. Otherwise it knows nothing about the decision. */
+  #hasBegunHere({ id }: Order): boolean {
+    return this.#machines.model.store.keys.includes(keyOf(id));
+  }
+
+  #hasDecisionAt({ id }: Order, index: LogIndex): boolean {
+    const record: unknown = this.#machines.model.store.dataAt(keyOf(id), index);
+    return isObject(record) && record["state"] === "committed";
+  }
+
+  #report(property: string, { id, sources, states, isDecided }: Order, text: string): void {
+    const places = sources.map((name) => `${states.get(name) ?? "not prepared"} in ${name}`);
+    const state = [isDecided ? "decided" : "not decided", ...places].join(", ");
+    this.#ghost.report(property, `the transaction ${id} ${text}: it is ${state}`, undefined);
+  }
+}

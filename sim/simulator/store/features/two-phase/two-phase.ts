@@ -1,0 +1,121 @@
+/** Programs that change the databases of `databases.ts` with two-phase commit, and recover what other processes have left behind. */
+
+import { isRaftError } from "../../../../../src/raft/errors.ts";
+import type {
+  KvTwoPhase,
+  TwoPhaseTransaction,
+} from "../../../../../src/store/two-phase/coordinator.ts";
+import { pause, Scope } from "../../../../../src/raft/util/scope.ts";
+import { DATABASES, MAX_LATE_MS } from "./databases.ts";
+import type { Caller, Order } from "./databases.ts";
+import { broken, says } from "../../clients/process.ts";
+import type { Process, Step } from "../../clients/process.ts";
+import { listTwoPhase, twoPhase as coordinator } from "../../../../../src/store/two-phase/index.ts";
+
+/** Time in milliseconds in which recovery must finish everything after the faults. */
+const RECOVERED_WITHIN_MS = 20_000;
+
+/** The number at this key says how often the writes of a transaction have taken effect in the store. */
+export function counterOfOrder(id: string): string {
+  return `ordered/${id}`;
+}
+
+/** Runs recovery for a while. Most processes also make a few transactions, and can die or be paused before and after each call of a database. */
+export async function* twoPhase(process: Process): AsyncGenerator<Step, Step> {
+  const { clock, rng, ending, variant } = process;
+  if (variant === 0) return recoverOnly(process);
+  const life = new Scope(clock);
+  const orders = ordersOf(process, DATABASES, () => {
+    if (ending.aborted || life.hasEnded) return !life.hasEnded;
+    if (rng.chance(15_000)) process.freeze(rng.below(MAX_LATE_MS));
+    if (!rng.chance(15_000)) return true;
+    process.kill();
+    life.end();
+    return false;
+  });
+  process.disturbWrites();
+  if (rng.chance(300_000)) void orders.recover({ signal: life.signal, intervalMs: 500 });
+  for (let turns = rng.between(3, 8); turns > 0 && !ending.aborted; turns -= 1) {
+    const step = await Promise.race([order(process, orders), life.ended()]);
+    if (step === undefined) return says("dies");
+    yield step;
+  }
+  life.end();
+  return says("ends");
+}
+
+/** L15: after the faults, one process finishes all transactions. The checks know which changes belong to a former cluster. */
+export async function recoverAll(process: Process): Promise<Step> {
+  const { store, clock, databases } = process;
+  const scope = new Scope(clock).endAfter(RECOVERED_WITHIN_MS);
+  const recovery = ordersOf(process, DATABASES).recover({ signal: scope.signal, intervalMs: 1000 });
+  while (!scope.hasEnded && !(databases.isIdle && (await listTwoPhase(store)).length === 0))
+    await scope.sleep(200);
+  scope.end();
+  scope.dispose();
+  await recovery;
+  const orders = [...databases.orders.values()];
+  return { ...says("has recovered"), twoPhase: { type: "recovered", orders } };
+}
+
+/** Recovers with short rounds, so that these often fall between two steps of a coordinator. The process may lack a database. */
+async function recoverOnly(process: Process): Promise<Step> {
+  const { clock, rng, ending } = process;
+  const scope = new Scope(clock, ending).endAfter(rng.between(1000, 3000));
+  const known = rng.chance(250_000) ? [rng.pick(DATABASES)] : DATABASES;
+  await ordersOf(process, known).recover({ signal: scope.signal, intervalMs: rng.pick([50, 200]) });
+  scope.dispose();
+  return says("ends");
+}
+
+/** Makes one transaction. Its function may throw an error, ignore a failed `prepare`, or not wait for one. */
+async function order(process: Process, orders: KvTwoPhase): Promise<Step> {
+  const { clock, rng, databases, note } = process;
+  const sources = rng.shuffled(DATABASES).slice(0, rng.chance(100_000) ? 1 : 2);
+  const flaw = rng.chance(250_000) ? rng.pick(["throws", "ignores", "hurries"] as const) : "none";
+  let own: Order | undefined;
+  const run = async (tx: TwoPhaseTransaction): Promise<void> => {
+    const { id } = tx;
+    if (own !== undefined || databases.orders.has(id)) note(broken("S52", `repeats ${id}`));
+    own = { id, sources, states: new Map(), isDecided: false };
+    databases.orders.set(id, own);
+    note(about(own, `begins ${id}`));
+    tx.increment(counterOfOrder(id));
+    const prepare = (source: string) => tx.prepare(source, () => undefined);
+    if (flaw === "hurries") for (const source of sources) void prepare(source);
+    else if (flaw === "ignores") await Promise.allSettled(sources.map(prepare));
+    else for (const source of sources) await prepare(source);
+    if (rng.chance(300_000)) await pause(clock, rng.below(200));
+    if (flaw === "throws") throw new Error("the function gives up");
+  };
+  let told: Order["told"];
+  let answer: string;
+  try {
+    const { pending } = await orders.run(run, { timeoutMs: rng.pick([300, 1000]) });
+    told = { pending };
+    answer = `is committed, with [${pending.join()}] pending`;
+  } catch (error) {
+    if (!isRaftError(error)) throw error;
+    if (error.outcome === "rejected") told = "rejected";
+    answer = `fails with ${error.code} (${error.outcome})`;
+  }
+  if (own === undefined) return says(answer);
+  if (told !== undefined) own.told = told;
+  return about(own, `${own.id} ${answer}`);
+}
+
+function ordersOf(
+  { store, databases, clock, rng, ending, note }: Process,
+  names: readonly string[],
+  survives: Caller["survives"] = () => true,
+): KvTwoPhase {
+  const onChange = (changed: Order, text: string): void => note(about(changed, text));
+  const onGivenUp = (left: Order): void => note(about(left, `gives up ${left.id}`, "given-up"));
+  const caller = { clock, rng, ending, survives, onChange, onGivenUp };
+  const sources = names.map((name) => [name, databases.connect(name, caller)] as const);
+  return coordinator(store, "orders", Object.fromEntries(sources));
+}
+
+function about(subject: Order, text: string, type: "changed" | "given-up" = "changed"): Step {
+  return { ...says(text), twoPhase: { type, orders: [subject] } };
+}

@@ -1,0 +1,171 @@
+/** Programs that follow keys: with a watch, with a cache, and as instances of a service that know each other. */
+
+import { isRaftError } from "../../../../src/raft/errors.ts";
+import type { LogIndex } from "../../../../src/raft/core/types.ts";
+import type { KvValue } from "../../../../src/store/protocol/values.ts";
+import type { KvService } from "../../../../src/store/client/registry.ts";
+import type { KvEvent } from "../../../../src/store/client/watch.ts";
+import { settle } from "./locks.ts";
+import { broken, LEASE_TTL_MS, says } from "../clients/process.ts";
+import type { Process, Step } from "../clients/process.ts";
+import { pause, Scope } from "../../../../src/raft/util/scope.ts";
+
+const CACHED = "cached/";
+const SERVICE = "api";
+const SERVICE_KEYS = `_service/${SERVICE}/`;
+
+/** Time in milliseconds in which a copy must catch up after the faults. A connection that is half open delays a poll by ten seconds. */
+const CATCH_UP_MS = 25_000;
+
+/** Time in milliseconds for which a watch continues after a pause. */
+const SHORT_WATCH_MS = 200;
+
+/** Rebuilds the store from a watch of all keys. Halfway, another client continues the watch, and later repeats it from earlier indexes. */
+export async function* watch(process: Process): AsyncGenerator<Step, Step> {
+  const { kv, store, clock, rng, timeoutMs, ending, note } = process;
+  let copy = new Map<string, KvValue>();
+  let after: LogIndex | undefined;
+  const apply = ({ type, index, changes }: KvEvent): void => {
+    if (type === "state") copy.clear();
+    else if (changes.some((change) => change.index <= (after ?? 0)))
+      note(broken("S33", `receives a change up to index ${after} again`));
+    for (const change of changes) {
+      if (change.type === "put") copy.set(change.key, change.value);
+      else copy.delete(change.key);
+    }
+    after = index;
+  };
+  const { clusterUid } = await kv.status({ timeoutMs });
+  const first = new Scope(clock).endAfter(timeoutMs / 2);
+  for await (const event of kv.watch({ prefix: "", signal: first.signal })) {
+    apply(event);
+    const { type, index } = event;
+    yield { index, answer: `delivers the ${type}`, isState: type === "state", copy };
+  }
+  const earlier: { after: LogIndex | undefined; copy: typeof copy }[] = [];
+  for (let forMs = timeoutMs / 2; !ending.aborted; forMs = SHORT_WATCH_MS) {
+    earlier.push({ after, copy });
+    const start = rng.pick(earlier);
+    [after, copy] = [start.after, new Map(start.copy)];
+    const { signal } = new Scope(clock).endAfter(forMs);
+    for await (const event of store.watch({ prefix: "", after, signal })) {
+      // The log index of another cluster has no meaning.
+      if (process.onlyCluster() !== clusterUid) return says("ends");
+      apply(event);
+      const view = { prefix: "", keys: copy, from: event.index, until: event.index };
+      yield { ...says(`delivers the ${event.type}`), view };
+    }
+    // Meanwhile, the next leader can restart, install a snapshot, or forget the changes.
+    await pause(clock, rng.between(500, 2000), ending);
+  }
+  return says("ends");
+}
+
+/** Reads a cache, and changes its keys. Some processes keep it until the faults have ended. */
+export async function* cache(process: Process): AsyncGenerator<Step, Step> {
+  const { store, clock, rng, timeoutMs, ending } = process;
+  const prefix = rng.pick([CACHED, CACHED, CACHED, "", "k", "account-"]);
+  let from = await changeKeys(process);
+  const keys = await store.cache({ prefix, timeoutMs });
+  const look = (): Step => ({ ...says(`has ${keys.size} keys`), view: { prefix, keys, from } });
+  try {
+    for (let turns = rng.between(4, 12); turns > 0 && !ending.aborted; turns -= 1) {
+      yield look();
+      await unlessFailed(async () => {
+        const index = await changeKeys(process);
+        if (rng.chance(500_000)) return;
+        await keys.reached(index, { timeoutMs });
+        from = index;
+        process.note(look());
+      });
+      await pause(clock, rng.below(200), ending);
+    }
+    if (prefix !== CACHED || rng.chance(600_000)) return look();
+    while (!ending.aborted) {
+      await pause(clock, 1000, ending);
+      yield look();
+    }
+    const key = `${CACHED}last-${process.number}`;
+    await store.transaction({ then: [{ type: "put", key, value: 1 }] });
+    if (await comesTrue(process, () => keys.has(key))) return look();
+    return broken("L13", "has a cache that no longer follows the store");
+  } finally {
+    keys.close();
+  }
+}
+
+/** Registers an instance, and picks others. Some processes stay until the faults have ended, and must be registered then. */
+export async function* register(process: Process): AsyncGenerator<Step, Step> {
+  const { store, clock, rng, number, timeoutMs, ending, note } = process;
+  const address = `host${number}:80`;
+  const key = `${SERVICE_KEYS}${address}`;
+  const isStaying = rng.chance(250_000);
+  const isKept = await process.watchLease();
+  const startedAt = clock.now();
+  const load = (): number => (clock.now() === startedAt ? 1 : 2);
+  const registration = await store.register(SERVICE, { address, load });
+  note({ ...says("is registered"), owns: { key, leases: process.liveLeases() } });
+  let service: KvService | undefined;
+  try {
+    service = await store.service(SERVICE, { timeoutMs });
+    const endAt = isStaying ? Infinity : clock.now() + rng.below(2 * LEASE_TTL_MS);
+    do {
+      yield { ...lookAt(service), listed: key };
+      await pause(clock, rng.below(1000), ending);
+    } while (clock.now() < endAt && !ending.aborted);
+    const isKnown = (): boolean => service?.instances.get(address)?.load === 2;
+    if (isStaying && !(await comesTrue(process, isKnown)))
+      note(broken("L13", "is not registered with its current load"));
+    note({ ...says("is still registered"), listed: key });
+    if (rng.chance(200_000)) {
+      process.kill();
+      return says("dies");
+    }
+  } catch (error) {
+    if (!isRaftError(error)) throw error;
+  } finally {
+    service?.close();
+  }
+  await registration.release();
+  return settle(process, isKept());
+}
+
+function lookAt(service: KvService): Step {
+  const { instances } = service;
+  const [except] = instances.values();
+  const picked = service.pick({ except });
+  const isRight =
+    picked === undefined
+      ? instances.size <= 1
+      : instances.has(picked.address) && picked.address !== except?.address;
+  if (!isRight) return broken("S33", `picks ${picked?.address} among ${instances.size} instances`);
+  const keys = new Map([...instances].map(([at, { load }]) => [`${SERVICE_KEYS}${at}`, load]));
+  return { ...says(`knows ${keys.size} instances`), view: { prefix: SERVICE_KEYS, keys, from: 0 } };
+}
+
+/** Sets, deletes or lets expire a few cached keys at one log index, and returns this index. */
+async function changeKeys({ store, rng, timeoutMs }: Process): Promise<LogIndex> {
+  const then = Array.from({ length: rng.between(1, 4) }, () => {
+    const key = `${CACHED}${rng.below(8)}`;
+    if (rng.chance(300_000)) return { type: "delete", key } as const;
+    const ttlMs = rng.chance(200_000) ? rng.between(1000, 2000) : undefined;
+    return { type: "put", key, value: rng.below(1_000_000), ttlMs } as const;
+  });
+  return (await store.transaction({ then }, { timeoutMs })).index;
+}
+
+async function unlessFailed(call: () => Promise<void>): Promise<void> {
+  try {
+    await call();
+  } catch (error) {
+    if (!isRaftError(error)) throw error;
+  }
+}
+
+/** Returns false if the cluster answers, but the condition does not become true in time. */
+async function comesTrue({ store, clock }: Process, condition: () => boolean): Promise<boolean> {
+  await store.get(CACHED);
+  for (const deadline = clock.now() + CATCH_UP_MS; clock.now() < deadline; await pause(clock, 50))
+    if (condition()) return true;
+  return false;
+}

@@ -1,0 +1,87 @@
+/** The decoded commands of the golden log. Each is decoded once for all checks. */
+
+import type { LogIndex } from "../../../../src/raft/core/types.ts";
+import { decodeCommand, senderOf, stampOf } from "../../../../src/store/protocol/commands.ts";
+import type { KvCommand, Sender } from "../../../../src/store/protocol/commands.ts";
+import type { Caller } from "../../../../src/raft/interfaces/transport.ts";
+import { decodeSessionCommand } from "../../../../src/raft/protocol/sessions.ts";
+import type { SessionCommand } from "../../../../src/raft/protocol/sessions.ts";
+import type { GoldenLog } from "../../safety/ghost.ts";
+
+/** The roles of hostile clients. The keys of their sessions are 1, 2 and 3. All other clients have random keys, and the role of a member. */
+export const HOSTILE_CALLERS: readonly Caller[] = [
+  { role: "application", name: "mallory" },
+  { role: "application", name: "mallorý" },
+  { role: "operator", name: "mallory" },
+];
+
+export interface Reading {
+  readonly sessionCommand: SessionCommand | undefined;
+  /** The command of the state machine in it, if any. */
+  readonly command: KvCommand | undefined;
+  readonly stamp?: ReturnType<typeof stampOf>;
+  /** The name that the leader has put in front of the command. */
+  readonly sender?: Sender | undefined;
+  /** The true sender, if it is a hostile client. */
+  readonly hostile?: Caller | undefined;
+}
+
+/** `formatVersion`: the format version of the store before this command. */
+export function readingOf(payload: Uint8Array, formatVersion: number): Reading {
+  const sessionCommand = decodeSessionCommand(payload);
+  if (sessionCommand?.type !== "command" && sessionCommand?.type !== "plain")
+    return { sessionCommand, command: undefined };
+  const key = sessionCommand.type === "command" ? Number(sessionCommand.sessionKey) : 0;
+  return {
+    sessionCommand,
+    command: decodeCommand(sessionCommand.payload, formatVersion),
+    stamp: stampOf(sessionCommand.payload),
+    sender: senderOf(sessionCommand.payload),
+    hostile: HOSTILE_CALLERS[key - 1],
+  };
+}
+
+/** Returns the commands in a pack, or the command itself. */
+export function partsOf(command: KvCommand | undefined): readonly KvCommand[] {
+  if (command?.type === "pack") return command.puts;
+  if (command?.type === "job-pack") return command.jobs.filter((job) => job !== undefined);
+  return command === undefined ? [] : [command];
+}
+
+/** The texts that a command writes. Each text is written by only one operation, except in the keys of the library itself. */
+export function textsWrittenBy(command: KvCommand | undefined): readonly string[] {
+  return partsOf(command).flatMap((part) =>
+    "value" in part && typeof part.value === "string" && !part.key.startsWith("_")
+      ? part.value
+      : [],
+  );
+}
+
+export class Readings {
+  readonly #golden: GoldenLog;
+  /** By index. */
+  readonly #readings: (Reading | undefined)[] = [undefined];
+  /** The format version of the store after the last reading. */
+  #formatVersion = 1;
+
+  constructor(golden: GoldenLog) {
+    this.#golden = golden;
+  }
+
+  /** Returns `undefined` if no command is committed at `index`. */
+  at(index: LogIndex): Reading | undefined {
+    const last = Math.min(index, this.#golden.lastIndex);
+    while (this.#readings.length <= last) this.#readings.push(this.#read(this.#readings.length));
+    return this.#readings[index];
+  }
+
+  #read(index: LogIndex): Reading | undefined {
+    const entry = this.#golden.at(index)?.entry;
+    if (entry?.kind !== "command") return undefined;
+    const reading = readingOf(entry.payload, this.#formatVersion);
+    const { command } = reading;
+    if (command?.type === "format" && command.version === this.#formatVersion + 1)
+      this.#formatVersion += 1;
+    return reading;
+  }
+}

@@ -1,0 +1,69 @@
+/** A simple model of the finished jobs that queues keep: one array, the oldest first. */
+
+import type { Moment } from "../../../../src/store/state/moment.ts";
+import type {
+  FinishedState,
+  JobStatus,
+  QueueSettings,
+  SagaPosition,
+} from "../../../../src/store/protocol/jobs.ts";
+
+type Named = { readonly queue: string; readonly id: string };
+type Shown = Named &
+  Pick<JobStatus, "data" | "key" | "group" | "attempt" | "error"> &
+  Partial<Pick<JobStatus, "report">> & {
+    readonly saga?: SagaPosition | undefined;
+    readonly failed?:
+      { readonly reasons: readonly string[]; readonly stack: string | undefined } | undefined;
+  };
+type Result = Pick<JobStatus, "result" | "resultProblem">;
+type Kept = Shown & Result & Pick<JobStatus, "state" | "time">;
+
+export class NaiveFinished {
+  jobs: readonly Kept[] = [];
+
+  add(job: Shown, state: FinishedState, { time }: Moment, end: Result = {}): void {
+    const { queue, id, data, key, group, attempt, report, failed } = job;
+    const error = job.saga?.cause ?? job.error;
+    const { result, resultProblem } = end;
+    const texts = { data, key, group, report, error, result, resultProblem };
+    this.jobs = [...this.jobs, { queue, id, state, time, attempt, ...texts, failed }];
+  }
+
+  delete({ queue, id }: Named): boolean {
+    const before = this.jobs.length;
+    this.jobs = this.jobs.filter((job) => job.queue !== queue || job.id !== id);
+    return this.jobs.length < before;
+  }
+
+  /** The model never has so many jobs that the ten seconds would not count. */
+  trim({ name, settings }: { name: string; settings: QueueSettings }, time: number): void {
+    const { keepJobs, keepBytes, keepMs } = settings;
+    const step = Math.ceil(keepMs / 10);
+    const own = this.jobs.filter(({ queue }) => queue === name);
+    for (const [at, job] of own.entries()) {
+      if (job.time > time - (time % 10_000) - 10_000) return;
+      const bytes = own.slice(at).reduce((sum, each) => sum + bytesOf(each), 0);
+      const isOld = job.time + keepMs <= time - (time % step);
+      if (!isOld && own.length - at <= keepJobs && bytes <= keepBytes) return;
+      this.jobs = this.jobs.filter((other) => other !== job);
+    }
+  }
+}
+
+function bytesOf({
+  id,
+  data,
+  key,
+  group,
+  report,
+  result,
+  resultProblem,
+  error,
+  failed,
+}: Kept): number {
+  return (
+    [...(failed?.reasons ?? []), failed?.stack].join("").length +
+    Buffer.byteLength([id, data, key, group, report, result, resultProblem, error].join(""))
+  );
+}

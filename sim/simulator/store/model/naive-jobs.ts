@@ -1,0 +1,694 @@
+/**
+ * A simple but slow model of queues: one array of all jobs, which is searched for each step. It shares with the store only the random
+ * part of the back-off.
+ */
+
+import type { LogIndex } from "../../../../src/raft/core/types.ts";
+import type { KvCommand } from "../../../../src/store/protocol/commands.ts";
+import { DEFAULT_SETTINGS } from "../../../../src/store/protocol/jobs.ts";
+import type {
+  EndResult,
+  JobEnd,
+  QueueCapacity,
+  QueueSettings,
+  SagaPosition,
+  WorkerId,
+} from "../../../../src/store/protocol/jobs.ts";
+import type {
+  EnqueueOperation,
+  JobLimits,
+  JobOperation,
+  JobPriority,
+} from "../../../../src/store/protocol/job-operations.ts";
+import type { OperationResult } from "../../../../src/store/protocol/results.ts";
+import { reasonOfSharedLoss } from "../../../../src/store/state/jobs/suspects.ts";
+import type { Moment } from "../../../../src/store/state/moment.ts";
+import { refusalBy, stopGroups } from "./naive-capacity.ts";
+import { NaiveFinished } from "./naive-finished.ts";
+import { blockedIn, isHeld, isInLine } from "./naive-lines.ts";
+import type { Place } from "./naive-lines.ts";
+import { dueOf, isSuspect, laneOf, retryDelay } from "./naive-pace.ts";
+
+export interface NaiveQueue {
+  readonly name: string;
+  settings: QueueSettings & Partial<QueueCapacity>;
+  /** The groups that have too many dead letters. "" stands for the jobs without a group. */
+  stopped: readonly string[];
+  isPaused: boolean;
+  /** Cluster times of all starts. */
+  readonly starts: number[];
+  /** The starts that count for the rate limit, each with the time from which on it counts. */
+  counted: readonly number[];
+  finishedAt: number;
+  rampSince: number;
+  highestId: string;
+  /** Failures in a row. */
+  failures: number;
+  finished: number;
+  undone: number;
+  /** Number of jobs that have died. */
+  deaths: number;
+  /** The worker whose process gets no other jobs, and the claim on the suspect after it has started. */
+  hold?: (WorkerId & { readonly until: number; readonly claim?: number }) | undefined;
+}
+
+/** All that the last `enqueue` of an id has said. */
+interface NaiveOrder extends Pick<
+  NaiveJob,
+  "data" | "key" | "priority" | "group" | "dueAt" | "at"
+> {
+  readonly nonce: string | undefined;
+  readonly limits: JobLimits | undefined;
+}
+
+export interface NaiveJob {
+  readonly queue: string;
+  readonly id: string;
+  data: string;
+  readonly key: string | undefined;
+  readonly priority: JobPriority;
+  readonly group: string | undefined;
+  /** Ready jobs with the same priority and group have the same turn. The lowest one is next. */
+  turn: number;
+  state: "delayed" | "blocked" | "ready" | "running" | "dead";
+  /** Cluster time since which the job has its state. */
+  since: number;
+  dueAt: number;
+  /** The appointment of a delayed job, in milliseconds since 1970. Then `dueAt` has no meaning. */
+  at: number | undefined;
+  /** Numbers that rise with each change of this state, for all jobs together. */
+  order: number;
+  /** Whether it was the first due job with its key, and other jobs with this key must wait. */
+  isFirst: boolean;
+  attempt: number;
+  /** Attempts that were lost together with other jobs. */
+  sharedLosses: number;
+  isCleared?: boolean;
+  worker: NaiveWorker | undefined;
+  claim: number;
+  progress: string | undefined;
+  saga: SagaPosition | undefined;
+  isUndoing: boolean;
+  /** The job that was enqueued while this one was running. */
+  successor: NaiveOrder | undefined;
+  place?: Place | undefined;
+  reason: string;
+  /** The last report of a handler, and the reason of the last failure. */
+  report?: string | undefined;
+  error?: string | undefined;
+  /** The reasons of the last failures, the stack of the last one, and that of the present attempt. */
+  failed?: { readonly reasons: readonly string[]; readonly stack: string | undefined } | undefined;
+  stack?: string | undefined;
+  /** Number of a dead letter. */
+  number: number;
+  /** Set while the job runs, if it was cancelled or deleted. */
+  withdrawal?: "cancelled" | "deleted" | undefined;
+  readonly nonce: string | undefined;
+  readonly limits: JobLimits | undefined;
+  /** Whether a later job had the id of this dead letter. */
+  isSuperseded: boolean;
+}
+
+export interface NaiveWorker extends WorkerId {
+  readonly queue: string;
+  /** The process to which it belongs. */
+  readonly process: string;
+  concurrency: number;
+  claims: number;
+  /** Rises when the worker gets a job, and when it has a free place again. The worker with the lowest turn gets the next job. */
+  turn: number;
+  isAway?: boolean;
+}
+
+/** A lease that has ended. */
+interface EndedLease {
+  readonly id: LogIndex;
+  /** The first cluster time at which it has ended. */
+  readonly end: number;
+}
+
+export class NaiveJobs {
+  queues: NaiveQueue[] = [];
+  /** All jobs that have not finished, dead letters included. */
+  jobs: NaiveJob[] = [];
+  workers: NaiveWorker[] = [];
+  subscriptions: { readonly topic: string; readonly queue: string }[] = [];
+  finished: NaiveFinished = new NaiveFinished();
+  formatVersion = 1;
+  #order = 0;
+  /** The highest number of a dead letter in a queue that was removed. */
+  #removedDeaths = 0;
+
+  clone(): NaiveJobs {
+    const copy = new NaiveJobs();
+    const workers = new Map(this.workers.map((worker) => [worker, { ...worker }]));
+    copy.queues = this.queues.map((queue) => ({ ...queue, starts: [...queue.starts] }));
+    copy.jobs = this.jobs.map(({ worker, successor, ...job }) => ({
+      ...job,
+      worker: worker && workers.get(worker),
+      successor: successor && { ...successor },
+    }));
+    copy.workers = [...workers.values()];
+    copy.subscriptions = [...this.subscriptions];
+    copy.finished.jobs = this.finished.jobs;
+    copy.formatVersion = this.formatVersion;
+    copy.#order = this.#order;
+    copy.#removedDeaths = this.#removedDeaths;
+    return copy;
+  }
+
+  raiseFormat(version: number): void {
+    this.formatVersion = version;
+    for (const { name } of this.queues) stopGroups(this, name);
+  }
+
+  queue(name: string, { time }: Pick<Moment, "time">): NaiveQueue {
+    const found = this.queues.find((queue) => queue.name === name);
+    if (found !== undefined) return found;
+    const queue: NaiveQueue = {
+      name,
+      settings: DEFAULT_SETTINGS,
+      stopped: [],
+      isPaused: false,
+      starts: [],
+      counted: [],
+      finishedAt: time,
+      rampSince: time,
+      highestId: "",
+      failures: 0,
+      finished: 0,
+      undone: 0,
+      deaths: this.#removedDeaths,
+    };
+    this.queues.push(queue);
+    return queue;
+  }
+
+  configure(command: KvCommand<"configure-queue" | "configure-capacity">, moment: Moment): void {
+    const { type: _, queue: name, ...changes } = command;
+    const queue = this.queue(name, moment);
+    const given = Object.entries(changes)
+      .filter(([, value]) => value !== undefined)
+      .map(([each, value]) => [each, value ?? Reflect.get(DEFAULT_SETTINGS, each)] as const);
+    const maxMs = Math.max(queue.settings.maxMs, changes.baseMs ?? 0);
+    queue.settings = { ...queue.settings, maxMs, ...Object.fromEntries(given) };
+    stopGroups(this, name);
+  }
+
+  deleteLetter(letter: NaiveJob): void {
+    this.jobs = this.jobs.filter((job) => job !== letter);
+    stopGroups(this, letter.queue);
+  }
+
+  operate(operation: JobOperation, moment: Moment): OperationResult {
+    if (operation.type === "enqueue") return this.#enqueue(operation, moment);
+    const queues = this.subscriptions.filter(({ topic }) => topic === operation.topic);
+    for (const { queue } of queues) {
+      const refusal = refusalBy(this, queue);
+      if (refusal !== undefined) return { ...refusal, queue };
+    }
+    for (const { queue } of queues) this.#enqueue({ ...operation, type: "enqueue", queue }, moment);
+    return { status: "ok", previous: undefined };
+  }
+
+  #enqueue(operation: EnqueueOperation, moment: Moment): OperationResult {
+    const { queue: name, id, data, key, priority = "normal", group, nonce, limits } = operation;
+    const order = { data, key, priority, group, nonce, limits, ...dueOf(operation, moment) };
+    const all = this.jobs.filter((job) => job.queue === name && job.id === id);
+    const alive = all.find(({ state }) => state !== "dead");
+    const hasBegun = alive?.state === "running" || alive?.progress !== undefined;
+    const waiting = alive?.successor ?? (hasBegun ? undefined : alive);
+    const queue = this.queue(name, moment);
+    const refusal = refusalBy(this, name);
+    if (waiting === undefined && refusal !== undefined) return refusal;
+    if (id > queue.highestId) queue.highestId = id;
+    for (const job of all) job.isSuperseded = job.state === "dead";
+    if (waiting?.data === data) order.nonce = waiting.nonce;
+    if (alive === undefined) this.#add({ queue: name, id, ...order }, moment);
+    else if (waiting !== alive) this.#setSuccessor(alive, order, moment);
+    else this.#change(alive, order, moment);
+    return { status: waiting === undefined ? "added" : "updated", previous: undefined };
+  }
+
+  reschedule(command: KvCommand<"reschedule">, moment: Moment): "ok" | "not-found" {
+    const job = this.jobs.find(
+      ({ queue, id, state }) => queue === command.queue && id === command.id && state !== "dead",
+    );
+    if (job === undefined || (job.state === "running" && !job.successor)) return "not-found";
+    const due = dueOf(command, moment);
+    if (job.state !== "running") this.#change(job, { ...job, ...due }, moment);
+    if (job.successor) this.#setSuccessor(job, { ...job.successor, ...due }, moment);
+    return "ok";
+  }
+
+  #setSuccessor(job: NaiveJob, order: NaiveOrder | undefined, { time }: Moment): void {
+    const isDue = order !== undefined && order.at === undefined && order.dueAt <= time;
+    const keepsPlace = isDue && order.key === job.successor?.key && isInLine(job.place);
+    job.successor = order;
+    if (keepsPlace || this.formatVersion === 1) return;
+    job.place = undefined;
+    this.#unblock(job.queue);
+    if (order?.key !== undefined) this.#place(job, isDue ? "due" : "delayed");
+  }
+
+  /** A successor that is due enters the line of its key, but not before its job has entered a line. */
+  #place(job: NaiveJob, state: "due" | "delayed"): void {
+    const mustWait = job.state === "delayed" && job.key !== undefined && !job.isFirst;
+    job.place = {
+      state: state === "due" && !mustWait ? "blocked" : state,
+      order: (this.#order += 1),
+    };
+    this.#unblock(job.queue);
+  }
+
+  /** Returns the jobs and the successors that are delayed, in the order in which they were delayed. */
+  #delayed(moment: Moment) {
+    const all = this.jobs.flatMap((job) => {
+      const { place, successor } = job;
+      const own = { ...job, run: () => this.#addDue(job, moment) };
+      const run = () => void (job.place === place && this.#place(job, "due"));
+      return place && successor ? [own, { ...successor, ...place, run }] : [own];
+    });
+    return all
+      .filter(({ state }) => state === "delayed")
+      .toSorted((left, right) => left.order - right.order);
+  }
+
+  /** Changes a job that does not run. */
+  #change(job: NaiveJob, order: NaiveOrder, moment: Moment): void {
+    const { state, key, priority, group, data } = job;
+    const wasSuspect = isSuspect(job);
+    Object.assign(job, order);
+    if (data !== job.data)
+      Object.assign(job, { attempt: 0, report: undefined, error: undefined, failed: undefined });
+    if (data !== job.data) job.sharedLosses = 0;
+    const isDue = job.at === undefined && job.dueAt <= moment.time;
+    const hasSameLane =
+      priority === job.priority && group === job.group && wasSuspect === isSuspect(job);
+    const hasPlace = state === "blocked" || (state === "ready" && hasSameLane);
+    if (isDue && hasPlace && key === job.key) return;
+    if (key !== job.key || (!isDue && job.progress === undefined)) job.isFirst = false;
+    job.state = "delayed";
+    this.#unblock(job.queue);
+    if (isDue) this.#addDue(job, moment);
+    else Object.assign(job, { since: job.dueAt, order: (this.#order += 1) });
+  }
+
+  subscribe({ topic, queue, isSubscribed }: KvCommand<"subscribe">, max: number): boolean {
+    const rest = this.subscriptions.filter((each) => each.topic !== topic || each.queue !== queue);
+    if (isSubscribed && rest.filter((each) => each.topic === topic).length >= max) return false;
+    this.subscriptions = isSubscribed ? [...rest, { topic, queue }] : rest;
+    return true;
+  }
+
+  /** Adds a worker, or changes its concurrency. */
+  register({ lease, request, queue, concurrency }: KvCommand<"work">, process: string): void {
+    let worker = this.worker({ lease, request });
+    if (worker === undefined) {
+      worker = { lease, request, queue, process, concurrency: 0, claims: 0, turn: 0 };
+      this.workers.push(worker);
+    }
+    this.#changePlaces(worker, () => Object.assign(worker, { concurrency }));
+  }
+
+  worker(id: WorkerId): NaiveWorker | undefined {
+    return this.workers.find(({ lease, request }) => lease === id.lease && request === id.request);
+  }
+
+  /** The workers that can run further jobs. The first one gets the next job. */
+  freeWorkers(queue: string): readonly NaiveWorker[] {
+    return this.workers
+      .filter((worker) => worker.queue === queue && this.#hasPlace(worker))
+      .toSorted((left, right) => left.turn - right.turn);
+  }
+
+  jobsOf(worker: NaiveWorker | undefined): readonly NaiveJob[] {
+    return this.jobs
+      .filter((job) => worker !== undefined && job.worker === worker)
+      .toSorted((left, right) => left.claim - right.claim);
+  }
+
+  /** Ends a claim. `refusal` is the reason why the operations of the job were refused, if they were. */
+  end(id: WorkerId, end: JobEnd, refusal: string | undefined, moment: Moment): EndResult {
+    const job = this.claimed(id, end.claim);
+    if (job === undefined) return { status: "lost" };
+    this.#release(job);
+    if (this.#endWithdrawn(job, moment)) return { status: "lost" };
+    const queue = this.queue(job.queue, moment);
+    if (refusal !== undefined) {
+      this.#fail(job, refusal, moment);
+      return { status: "refused", reason: refusal };
+    }
+    if (end.type === "done" || end.type === "undone") {
+      queue[end.type === "done" ? "finished" : "undone"] += 1;
+      queue.finishedAt = moment.time;
+      queue.failures = 0;
+      this.finished.add(job, end.type, moment, end.type === "done" ? end : {});
+      this.#remove(job, moment);
+    } else if (end.type === "failed") this.#fail(job, end.reason, moment);
+    else if (end.type === "dead")
+      this.#bury(this.#noteFailure(job, end.reason), end.reason, end.isFinal, moment);
+    else if (end.type === "postponed") this.#postpone(job, moment.time + end.delayMs + 1);
+    else this.#return(job, moment);
+    return { status: "ok" };
+  }
+
+  claimed(id: WorkerId, claim: number): NaiveJob | undefined {
+    return this.jobsOf(this.worker(id)).find((job) => job.claim === claim);
+  }
+
+  leave(id: WorkerId, moment: Moment): void {
+    for (const job of this.#dismiss(id)) this.#return(job, moment);
+  }
+
+  attend({ workers }: KvCommand<"attendance">, moment: Moment): void {
+    for (const { awayAfter, ...id } of workers) {
+      const worker = this.worker(id);
+      if (worker === undefined) continue;
+      this.#changePlaces(worker, () => (worker.isAway = awayAfter !== undefined));
+      const unsent = this.jobsOf(worker).filter(({ claim }) => claim > (awayAfter ?? Infinity));
+      for (const job of unsent) this.#release(job);
+      for (const job of unsent) this.#return(job, moment);
+    }
+  }
+
+  /** Makes jobs fail whose worker has lost its lease. */
+  endLease(lease: LogIndex, moment: Moment): void {
+    const isShared = this.formatVersion > 1 && this.countJobs(lease) > 1;
+    for (const worker of this.workersOf(lease)) {
+      const process = `the process ${worker.process} that ran the job`;
+      const reason = `${process} has died, was blocked, or did not reach the cluster for too long`;
+      for (const job of this.#dismiss(worker)) this.#fail(job, reason, moment, isShared);
+    }
+  }
+
+  /** Returns the workers of a lease, in the order of the texts that the store keeps. */
+  workersOf(lease: LogIndex): readonly NaiveWorker[] {
+    return this.workers
+      .filter((worker) => worker.lease === lease)
+      .toSorted((left, right) => (String(left.request) < String(right.request) ? -1 : 1));
+  }
+
+  countJobs(lease: LogIndex): number {
+    return this.jobs.filter(({ worker }) => worker?.lease === lease).length;
+  }
+
+  /** Handles everything that is due, in the order in which it became due. */
+  expire(leases: readonly EndedLease[], moment: Moment): void {
+    const jobs = this.#delayed(moment)
+      .filter(({ at, dueAt }) => at === undefined && dueAt <= moment.time)
+      .map(({ dueAt, run }) => ({ time: dueAt, run }));
+    const ended = leases
+      .toSorted((left, right) => (String(left.id) < String(right.id) ? -1 : 1))
+      .map(({ id, end }) => ({ time: end, run: () => this.endLease(id, moment) }));
+    // Jobs that are due at the same time as the end of a lease come first.
+    const due = [...jobs, ...ended].toSorted((left, right) => left.time - right.time);
+    for (const { run } of due) run();
+  }
+
+  /** Makes jobs due whose appointment has come by the wall clock. */
+  keepAppointments(wallTime: number, moment: Moment): void {
+    const due = this.#delayed(moment)
+      .flatMap(({ at, run }) => (at === undefined || at > wallTime ? [] : { at, run }))
+      .toSorted((left, right) => left.at - right.at);
+    for (const { run } of due) run();
+  }
+
+  redrive(
+    name: string,
+    id: string | undefined,
+    moment: Moment,
+    { after, until }: Record<"after" | "until", number>,
+  ): number {
+    let count = 0;
+    for (const letter of this.letters(name)) {
+      if (letter.number <= after || letter.number > until) continue;
+      const isUsed = this.jobs.some(
+        (job) => job.queue === name && job.id === letter.id && job.state !== "dead",
+      );
+      if (isUsed || (id !== undefined && letter.id !== id)) continue;
+      if (letter.isSuperseded && letter.progress === undefined) continue;
+      letter.isUndoing ||= letter.isSuperseded;
+      this.deleteLetter(letter);
+      const { progress, saga, isUndoing } = letter;
+      Object.assign(this.#add({ ...letter, dueAt: moment.time }, moment), {
+        progress,
+        saga,
+        isUndoing,
+      });
+      count += 1;
+    }
+    return count;
+  }
+
+  delete(queue: string, id: string, moment: Moment): "ok" | "not-found" {
+    const found = this.jobs.filter((job) => job.queue === queue && job.id === id);
+    for (const letter of this.letters(queue)) if (letter.id === id) this.deleteLetter(letter);
+    for (const job of found) if (job.state !== "dead") this.#withdraw(job, "deleted", moment);
+    const wasKept = this.finished.delete({ queue, id });
+    return found.length === 0 && !wasKept ? "not-found" : "ok";
+  }
+
+  cancel(queue: string, id: string, moment: Moment): "ok" | "not-found" {
+    const found = this.jobs.find(
+      (job) => job.queue === queue && job.id === id && job.state !== "dead",
+    );
+    if (found !== undefined) this.#withdraw(found, "cancelled", moment);
+    return found === undefined ? "not-found" : "ok";
+  }
+
+  /** Deletes all jobs at once, because the model never has 1,000. */
+  empty(
+    { queue, withBegun, after = "", until }: KvCommand<"empty-queue">,
+    moment: Moment,
+  ): Record<"count" | "kept", number> {
+    const found = this.jobs
+      .filter((job) => job.queue === queue && job.state !== "dead")
+      .filter(({ id }) => id > after && id <= (until ?? id))
+      .toSorted((left, right) => (left.id < right.id ? -1 : 1));
+    let [count, kept] = [0, 0];
+    for (const job of found) {
+      const remains = !withBegun && (job.state === "running" || job.progress !== undefined);
+      if (job.successor !== undefined) count += 1;
+      if (job.state !== "running" && remains) kept += 1;
+      if (job.state !== "running" && !remains) count += 1;
+      this.#setSuccessor(job, undefined, moment);
+      if (!remains) this.#withdraw(job, "deleted", moment);
+    }
+    return { count, kept };
+  }
+
+  removeQueue(name: string): "ok" | "not-found" {
+    const found = this.queues.find((queue) => queue.name === name);
+    if (found === undefined) return "not-found";
+    this.finished.jobs = this.finished.jobs.filter(({ queue }) => queue !== name);
+    Object.assign(found, { settings: DEFAULT_SETTINGS, isPaused: false, finished: 0, undone: 0 });
+    stopGroups(this, name);
+    if ([...this.jobs, ...this.workers].some(({ queue }) => queue === name)) return "ok";
+    this.#removedDeaths = Math.max(this.#removedDeaths, found.deaths);
+    this.queues = this.queues.filter((queue) => queue !== found);
+    return "ok";
+  }
+
+  #withdraw(job: NaiveJob, how: "cancelled" | "deleted", moment: Moment): void {
+    this.#setSuccessor(job, undefined, moment);
+    if (how === "cancelled" && job.isUndoing) return;
+    job.withdrawal = job.withdrawal === "deleted" ? "deleted" : how;
+    if (job.state !== "running") this.#endWithdrawn(job, moment);
+  }
+
+  #endWithdrawn(job: NaiveJob, moment: Moment): boolean {
+    const { withdrawal } = job;
+    job.withdrawal = undefined;
+    if (withdrawal === "cancelled" && job.progress !== undefined)
+      this.#bury(job, "the job was cancelled", false, moment);
+    else if (withdrawal !== undefined) {
+      if (withdrawal === "cancelled") this.finished.add(job, withdrawal, moment);
+      this.#remove(job, moment);
+    }
+    return withdrawal !== undefined;
+  }
+
+  /** Dead letters, in the order of their deaths. */
+  letters(queue: string): readonly NaiveJob[] {
+    return this.jobs
+      .filter((job) => job.queue === queue && job.state === "dead")
+      .toSorted((left, right) => left.number - right.number);
+  }
+
+  /** Returns a number that is higher than all orders and turns so far. */
+  nextOrder(): number {
+    return (this.#order += 1);
+  }
+
+  /** Adds a job that is due. */
+  #addDue(job: NaiveJob, moment: Moment): void {
+    const order = (this.#order += 1);
+    Object.assign(job, { state: "blocked", since: moment.time, at: undefined, order });
+    this.#unblock(job.queue);
+    if (job.place?.state === "due") this.#place(job, "due");
+  }
+
+  #add(job: Pick<NaiveJob, "queue" | "id"> & NaiveOrder, moment: Moment, place?: Place): NaiveJob {
+    const { queue, id, data, key, priority, group, dueAt, at } = job;
+    const added: NaiveJob = {
+      queue,
+      id,
+      data,
+      key,
+      priority,
+      group,
+      turn: 0,
+      state: "delayed",
+      since: dueAt,
+      dueAt,
+      at,
+      order: (this.#order += 1),
+      isFirst: false,
+      attempt: 0,
+      sharedLosses: 0,
+      worker: undefined,
+      claim: 0,
+      progress: undefined,
+      saga: undefined,
+      isUndoing: false,
+      successor: undefined,
+      reason: "",
+      number: 0,
+      nonce: job.nonce,
+      limits: job.limits,
+      isSuperseded: false,
+    };
+    this.jobs.push(added);
+    if (place !== undefined && isInLine(place)) {
+      const line = { state: "blocked", order: place.order, isFirst: place.state === "first" };
+      Object.assign(added, line, { since: moment.time, at: undefined });
+      this.#unblock(queue);
+    } else if (at === undefined && dueAt <= moment.time) this.#addDue(added, moment);
+    return added;
+  }
+
+  /** Makes jobs ready that are due, if no other job with the same key has to end before. */
+  #unblock(queue: string): void {
+    const jobs = this.jobs.filter((job) => job.queue === queue);
+    for (const { job, order, isOwn } of blockedIn(jobs)) {
+      if (!(isOwn && job.isFirst) && isHeld(jobs, isOwn ? job.key : job.successor?.key)) continue;
+      if (!isOwn) {
+        job.place = { state: "first", order };
+        continue;
+      }
+      job.turn = laneOf(this.jobs, job)[0]?.turn ?? (this.#order += 1);
+      Object.assign(job, { state: "ready", isFirst: true, order: (this.#order += 1) });
+    }
+  }
+
+  #remove(job: NaiveJob, moment: Moment): void {
+    Object.assign(job, { state: "delayed", isFirst: false });
+    this.#unblock(job.queue);
+    this.jobs = this.jobs.filter((other) => other !== job);
+    if (job.successor !== undefined) this.#add({ ...job, ...job.successor }, moment, job.place);
+    job.place = undefined;
+  }
+
+  #release(job: NaiveJob): void {
+    const { worker } = job;
+    if (worker !== undefined) this.#changePlaces(worker, () => (job.worker = undefined));
+  }
+
+  #return(job: NaiveJob, moment: Moment): void {
+    if (this.#endWithdrawn(job, moment)) return;
+    job.attempt -= 1;
+    this.#addDue(job, moment);
+  }
+
+  #postpone(job: NaiveJob, dueAt: number): void {
+    job.attempt -= 1;
+    job.isCleared = true;
+    Object.assign(job, { state: "delayed", since: dueAt, dueAt, order: (this.#order += 1) });
+  }
+
+  #noteFailure(job: NaiveJob, reason: string): NaiveJob {
+    const reasons = [...(job.failed?.reasons ?? []), reason].slice(-5);
+    if (this.formatVersion > 1) job.failed = { reasons, stack: job.stack };
+    return job;
+  }
+
+  #fail(job: NaiveJob, cause: string, moment: Moment, isShared = false): void {
+    if (this.#endWithdrawn(job, moment)) return;
+    const [queue, own] = [this.queue(job.queue, moment), job.limits ?? {}];
+    queue.failures += 1;
+    if (queue.failures % 10 === 0) queue.rampSince = moment.time;
+    const { maxAttempts = queue.settings.maxAttempts, baseMs = queue.settings.baseMs } = own;
+    const maxMs = own.maxMs ?? Math.max(queue.settings.maxMs, own.baseMs ?? 0);
+    job.error = isShared ? reasonOfSharedLoss(cause, maxAttempts) : cause;
+    this.#noteFailure(job, job.error);
+    if (isShared) job.isCleared = false;
+    if (isShared && maxAttempts > 1 && job.sharedLosses < 8) job.sharedLosses += 1;
+    else if (job.attempt - job.sharedLosses >= maxAttempts)
+      return this.#bury(job, job.error, false, moment);
+    const seed = `${moment.index}/${job.attempt}/${job.queue}\0${job.id}`;
+    const dueAt = moment.time + retryDelay({ baseMs, maxMs }, job.attempt, seed) + 1;
+    Object.assign(job, { state: "delayed", since: dueAt, dueAt, order: (this.#order += 1) });
+  }
+
+  #bury(job: NaiveJob, reason: string, isFinal: boolean, moment: Moment): void {
+    if (job.progress !== undefined && !job.isUndoing && !isFinal) {
+      job.saga &&= {
+        ...job.saga,
+        cause: `the saga stopped at the step "${job.saga.step}": ${reason}`,
+      };
+      Object.assign(job, { isUndoing: true, attempt: 0, sharedLosses: 0, error: reason });
+      return this.#addDue(job, moment);
+    }
+    const queue = this.queue(job.queue, moment);
+    queue.deaths += 1;
+    this.finished.delete(job);
+    const previous = this.letters(job.queue).findLast(({ id }) => id === job.id);
+    if (
+      previous?.data === job.data &&
+      previous.progress === undefined &&
+      job.progress === undefined
+    )
+      this.deleteLetter(previous);
+    const isSuperseded = job.successor !== undefined;
+    this.#remove(job, moment);
+    const text = isFinal ? reason : reasonWithSteps(job, reason);
+    const letter = {
+      state: "dead",
+      since: moment.time,
+      reason: text,
+      number: queue.deaths,
+    } as const;
+    this.jobs.push({ ...job, ...letter, isSuperseded, isFirst: false, successor: undefined });
+    stopGroups(this, job.queue);
+  }
+
+  #dismiss(id: WorkerId): readonly NaiveJob[] {
+    const worker = this.worker(id);
+    const jobs = this.jobsOf(worker);
+    for (const job of jobs) job.worker = undefined;
+    this.workers = this.workers.filter((other) => other !== worker);
+    return jobs;
+  }
+
+  #hasPlace(worker: NaiveWorker): boolean {
+    const isReserved = this.queues.some(({ hold }) => hold?.lease === worker.lease);
+    return !isReserved && this.isAvailable(worker);
+  }
+
+  isAvailable(worker: NaiveWorker): boolean {
+    return worker.isAway !== true && this.jobsOf(worker).length < worker.concurrency;
+  }
+
+  /** Makes a change, after which the worker can have a free place again. */
+  #changePlaces(worker: NaiveWorker, change: () => unknown): void {
+    const hadPlace = this.#hasPlace(worker);
+    change();
+    if (!hadPlace && this.#hasPlace(worker)) worker.turn = this.#order += 1;
+  }
+}
+
+function reasonWithSteps({ saga }: NaiveJob, reason: string): string {
+  const before = saga === undefined ? "" : `the undo of the step "${saga.step}" failed: `;
+  return (saga?.cause === undefined ? "" : `${saga.cause}; then `) + before + reason;
+}

@@ -1,0 +1,104 @@
+/** The part of the model of queues that gives jobs to workers, and lets suspects run alone. */
+
+import type { Moment } from "../../../../src/store/state/moment.ts";
+import type { NaiveJob, NaiveJobs, NaiveQueue, NaiveWorker } from "./naive-jobs.ts";
+import { isAtLimit, isSuspect, laneOf, nextJob, withStart } from "./naive-pace.ts";
+
+/** Starts all jobs that can start. */
+export function assignJobs(model: NaiveJobs, { time }: Moment): void {
+  for (const queue of model.queues) model.finished.trim(queue, time);
+  const byName = model.queues.toSorted((left, right) => (left.name < right.name ? -1 : 1));
+  const isLast = (queue: NaiveQueue): boolean =>
+    queue.hold !== undefined || suspectOf(model, queue) !== undefined;
+  do for (const queue of model.queues) if (!isLast(queue)) startAll(model, queue, time);
+  while (byName.some((queue) => isLast(queue) && isolate(model, queue, time)));
+}
+
+function startAll(model: NaiveJobs, queue: NaiveQueue, time: number): void {
+  for (;;) {
+    const job = nextJob(model.jobs, queue);
+    const [worker] = model.freeWorkers(queue.name);
+    if (job === undefined || worker === undefined) return;
+    const { rateLimit, maxRunning } = queue.settings;
+    // The rate limit must allow a start at the end of the wait.
+    const until = queue.hold?.until ?? time;
+    const stillCounts = rateLimit && isAtLimit([time], { ...rateLimit, max: 1 }, until);
+    const others = stillCounts ? { ...rateLimit, max: rateLimit.max - 1 } : undefined;
+    const isScarce =
+      isAtLimit(queue.counted, others, time) || countRunning(model, queue) + 1 >= maxRunning;
+    if (isScarce && queue.hold !== undefined && queue.hold.claim === undefined) return;
+    if (!mayStart(model, queue, time)) return;
+    const turn = model.nextOrder();
+    for (const other of laneOf(model.jobs, job)) other.turn = turn;
+    start(model, queue, job, worker, time);
+  }
+}
+
+function start(
+  model: NaiveJobs,
+  queue: NaiveQueue,
+  job: NaiveJob,
+  worker: NaiveWorker,
+  time: number,
+): void {
+  queue.starts.push(time);
+  queue.counted = withStart(queue.counted, queue.settings.rateLimit, time);
+  worker.claims += 1;
+  worker.turn = model.nextOrder();
+  Object.assign(job, { state: "running", since: time, worker, claim: worker.claims });
+  job.attempt += 1;
+  job.stack = undefined;
+}
+
+function suspectOf(model: NaiveJobs, { name }: NaiveQueue): NaiveJob | undefined {
+  return model.jobs
+    .filter((job) => job.queue === name && job.state === "ready" && isSuspect(job))
+    .toSorted((left, right) => left.order - right.order)[0];
+}
+
+/** Holds a process, starts a suspect in it, or lets it go. If none of these is possible, starts other jobs and returns false. */
+function isolate(model: NaiveJobs, queue: NaiveQueue, time: number): boolean {
+  const { hold } = queue;
+  const job = suspectOf(model, queue);
+  const worker = hold === undefined ? model.freeWorkers(queue.name)[0] : model.worker(hold);
+  const canStart = job && worker && hold?.claim === undefined && model.isAvailable(worker);
+  const until = time + 15_000 * 2 ** (job?.sharedLosses ?? 0);
+  const isBusy = hold?.claim
+    ? model.claimed(hold, hold.claim) !== undefined
+    : canStart && model.countJobs(worker.lease) > 0;
+  const { rateLimit } = queue.settings;
+  const isPaced =
+    canStart &&
+    !isStopped(model, queue) &&
+    isAtLimit(queue.counted, rateLimit, time) &&
+    !isAtLimit(queue.counted, rateLimit, hold?.until ?? time);
+  const waits = hold !== undefined && time < hold.until && (isBusy || isPaced);
+  if (!waits && canStart && mayStart(model, queue, time, hold !== undefined)) {
+    if (hold !== undefined) start(model, queue, job, worker, time);
+    const { lease, request, claims } = worker;
+    queue.hold = { lease, request, until, ...(hold && { claim: claims }) };
+  } else if (!waits && hold !== undefined) {
+    queue.hold = undefined;
+    for (const each of model.workersOf(hold.lease)) each.turn = model.nextOrder();
+  } else startAll(model, queue, time);
+  return queue.hold !== hold;
+}
+
+function countRunning(model: NaiveJobs, { name }: NaiveQueue): number {
+  return model.jobs.filter((job) => job.queue === name && job.state === "running").length;
+}
+
+function isStopped(model: NaiveJobs, queue: NaiveQueue): boolean {
+  const { maxDeadLetters = 1_000, maxTotalDeadLetters = 10 * maxDeadLetters } = queue.settings;
+  const maxDead = model.formatVersion === 1 ? 1_000 : maxTotalDeadLetters;
+  const isFull = countRunning(model, queue) >= queue.settings.maxRunning;
+  return queue.isPaused || isFull || model.letters(queue.name).length >= maxDead;
+}
+
+function mayStart(model: NaiveJobs, queue: NaiveQueue, time: number, isSaved = false): boolean {
+  const running = countRunning(model, queue);
+  if (isStopped(model, queue)) return false;
+  if (isAtLimit(queue.counted, queue.settings.rateLimit, time)) return false;
+  if (time - Math.max(queue.finishedAt, queue.rampSince) > 60_000) queue.rampSince = time;
+  return isSaved || running < 8 * 2 ** Math.floor((time - queue.rampSince) / 1_000);
+}

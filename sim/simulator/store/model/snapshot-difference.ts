@@ -1,0 +1,180 @@
+/** Compares a snapshot with the model of the store. Reads the records as they are, without the code that uses them. */
+
+import { arrayFrom, decode, encode } from "../../../../src/raft/codec/msgpack.ts";
+import { compareText } from "../../../../src/raft/codec/text.ts";
+import type { LogIndex } from "../../../../src/raft/core/types.ts";
+import type { Table } from "../../../../src/raft/interfaces/tables.ts";
+import { Format } from "../../../../src/store/state/format.ts";
+import { pageCodec } from "../../../../src/store/state/jobs/finished.ts";
+import type { FinishedJob } from "../../../../src/store/state/jobs/finished.ts";
+import { JobRecords } from "../../../../src/store/state/jobs/records.ts";
+import { VersionsInForce } from "../../../../src/store/state/machine-versions.ts";
+import { plainCodec, versionedValueCodec } from "../../../../src/store/state/record-codecs.ts";
+import { UndoableTables } from "../../../../src/store/state/undoable-tables.ts";
+import type { KvResult } from "../../../../src/store/protocol/commands.ts";
+import { savedSessionsIn, SessionTable } from "../../../../src/raft/server/session-storage.ts";
+import { memoryTables } from "../../../../src/raft/tables/memory.ts";
+import { deepEqual } from "../../util/deep-equal.ts";
+import { jobRecordsOf } from "./job-records.ts";
+import type { Model } from "./model.ts";
+import type { StoreModel } from "./store-model.ts";
+
+/** Tables whose content follows from that of the others, or is not in the model. */
+const DERIVED = [
+  "appointments",
+  "deadlines",
+  "dead-letter-ids",
+  "finished-deadlines",
+  "finished-heads",
+  "finished-lists",
+  "key-ends",
+  "key-expiry-totals",
+  "lease-references",
+  "locks",
+  "removed-queues",
+  "session-marks",
+  "wall-time",
+  "wall-time-history",
+];
+const topicCodec = {
+  encode: ({ queues }: { readonly queues: readonly unknown[] }) => encode(queues),
+  decode: (bytes: Uint8Array) => ({ queues: arrayFrom(decode(bytes)) }),
+};
+const anyCodec = { encode: (bytes: Uint8Array) => bytes, decode: (bytes: Uint8Array) => bytes };
+
+/** Returns a description of the first difference between a snapshot and the model, or `undefined`. */
+export async function differenceFrom(
+  model: Model,
+  chunks: readonly Uint8Array[],
+): Promise<string | undefined> {
+  const tables = memoryTables();
+  const saved = savedSessionsIn<KvResult>(tables);
+  const format = new Format(tables, Infinity);
+  const versions = new VersionsInForce(tables);
+  const { queues, jobs, successors, workers } = new JobRecords(
+    new UndoableTables(tables, () => Promise.resolve()),
+  );
+  const found = {
+    keys: tables.table("keys", versionedValueCodec),
+    expiries: tables.table("key-expiries", plainCodec<object>()),
+    leases: tables.table("leases", plainCodec<object>()),
+    requests: tables.table("lock-requests", plainCodec<object>()),
+    queues,
+    jobs,
+    workers,
+    successors,
+    letters: tables.table("dead-letters", plainCodec<object>()),
+    finished: memoryTables().table("finished", plainCodec<object>()),
+    topics: tables.table("topics", topicCodec),
+    schedules: tables.table("schedules", plainCodec<object>()),
+  };
+  for (const name of DERIVED) tables.table(name, anyCodec);
+  const pages = tables.table("finished-jobs", pageCodec);
+  await tables.restore(streamOf(chunks));
+  await copyJobs(pages, found.finished);
+  format.load();
+  if (format.version !== model.store.formatVersion)
+    return `has format version ${format.version}, expected ${model.store.formatVersion}`;
+  versions.load();
+  const raised = new Map(model.store.raised.map(({ machine, version }) => [machine, version]));
+  if (!deepEqual(Object.fromEntries(versions.all), Object.fromEntries(raised)))
+    return "differs from the log in the versions of machines";
+
+  const expected = {
+    ...recordsOf(model.store, model.lastIndex),
+    ...jobRecordsOf(model.store.jobs),
+    schedules: model.store.schedules.records,
+  };
+  for (const name of Object.keys(expected) as (keyof typeof expected)[]) {
+    const key = await differingKey(found[name], expected[name]);
+    if (key !== undefined)
+      return `differs from the log in the record ${JSON.stringify(key)} of the ${name}`;
+  }
+  return sessionDifference(model, await SessionTable.load(saved, model.limits));
+}
+
+/** Numbers the finished jobs in the order of their queues and their ends, because the model has no pages. */
+async function copyJobs(pages: Table<FinishedJob[]>, target: Table<object>): Promise<void> {
+  const all: (FinishedJob & { readonly queue: string })[] = [];
+  for await (const [key, jobs] of pages.range())
+    all.push(...jobs.map((job) => ({ ...job, queue: key.slice(0, key.indexOf("\0")) })));
+  all.sort((left, right) => compareText(left.queue, right.queue) || left.position - right.position);
+  for (const [at, { failures, ...job }] of all.entries()) {
+    const reasons = failures?.map(({ reason }) => reason);
+    target.set(String(at), {
+      ...job,
+      failed: reasons && { reasons, stack: failures?.at(-1)?.stack },
+    });
+  }
+}
+
+/** The records that a snapshot must contain, by key. Properties that the model does not have are left out. */
+function recordsOf(store: StoreModel, index: LogIndex) {
+  const { leases, requests } = store.locks;
+  return {
+    keys: new Map(
+      store.keys.flatMap((key) => {
+        const version = store.at(key, index);
+        return version === undefined ? [] : [[key, version] as const];
+      }),
+    ),
+    expiries: new Map(
+      [...store.ends].map(([key, end]) => [
+        key,
+        "time" in end ? { deadline: end.time + 1 } : { lease: end.lease },
+      ]),
+    ),
+    leases: new Map(
+      leases.map(({ id, ttlMs, renewedAt }) => [
+        String(id),
+        { ttlMs, deadline: renewedAt + ttlMs + 1 },
+      ]),
+    ),
+    requests: new Map(
+      requests.map((request) => [`${request.name}\0${request.lease}/${request.request}`, request]),
+    ),
+  };
+}
+
+/** Returns the first key at which a table differs from the expected records. */
+async function differingKey(
+  table: Pick<Table<object>, "get" | "range">,
+  expected: ReadonlyMap<string, object>,
+): Promise<string | undefined> {
+  let found = 0;
+  for await (const [key, record] of table.range({})) {
+    const wanted = expected.get(key);
+    const known = Object.fromEntries(
+      Object.keys(wanted ?? {}).map((name) => [name, Reflect.get(record, name)]),
+    );
+    if (wanted === undefined || !deepEqual(known, wanted)) return key;
+    found += 1;
+  }
+  if (found === expected.size) return undefined;
+  return [...expected.keys()].find((key) => table.get(key) === undefined);
+}
+
+function sessionDifference(model: Model, table: SessionTable<KvResult>): string | undefined {
+  if (table.size !== model.sessions.size)
+    return `has ${table.size} sessions, expected ${model.sessions.size}`;
+  for (const [id, session] of model.sessions) {
+    const found = table.get(id);
+    const isSame =
+      found?.key === session.key &&
+      table.resultsOf(found).lowest === session.lowestOutstanding &&
+      found.lastActive === session.lastActive &&
+      deepEqual(
+        [...table.resultsOf(found).entries()].map(([sequence, record]) => [
+          sequence,
+          table.answerOf(record),
+        ]),
+        model.answersOf(session),
+      );
+    if (!isSame) return `differs from the log in session ${id}`;
+  }
+  return undefined;
+}
+
+async function* streamOf(chunks: readonly Uint8Array[]): AsyncGenerator<Uint8Array> {
+  yield* chunks;
+}

@@ -1,0 +1,597 @@
+/**
+ * A simple model of the state machine without sessions: the whole history of every key, and lists that are searched from the
+ * beginning. It shares no code with the store.
+ */
+
+import type { LogIndex } from "../../../../src/raft/core/types.ts";
+import { STORE_BOUNDS } from "../../../../src/store/protocol/bounds.ts";
+import type { StoreBounds } from "../../../../src/store/protocol/bounds.ts";
+import type { KvCommand, KvResult, Sender } from "../../../../src/store/protocol/commands.ts";
+import type {
+  EndResult,
+  JobCommand,
+  JobEnd,
+  WorkerId,
+} from "../../../../src/store/protocol/jobs.ts";
+import type { Expectation, KvOperation } from "../../../../src/store/protocol/keys.ts";
+import { readOf } from "../../../../src/store/protocol/machine-calls.ts";
+import type { CallResult } from "../../../../src/store/protocol/machine-calls.ts";
+import { versionsIn } from "../../../../src/store/protocol/machine-versions.ts";
+import type {
+  KvOperationResult,
+  Lifetime,
+  OperationResult,
+  TransactionResult,
+  VersionedValue,
+} from "../../../../src/store/protocol/results.ts";
+import type {
+  TransactionCommand,
+  TransactionOperation,
+} from "../../../../src/store/protocol/transactions.ts";
+import { refusalOf } from "../../../../src/store/state/transactions.ts";
+import { fromStored, lengthOf, MAX_VALUE_LENGTH } from "../../../../src/store/protocol/values.ts";
+import type { KvValue, StoredValue } from "../../../../src/store/protocol/values.ts";
+import type { Moment } from "../../../../src/store/state/moment.ts";
+import { isObject } from "../../../../src/raft/util/check-options.ts";
+import { deepEqual } from "../../util/deep-equal.ts";
+import type { Reading } from "./decoded-commands.ts";
+import { NaiveJobs } from "./naive-jobs.ts";
+import { NaiveLocks } from "./naive-locks.ts";
+import { NaiveSchedules } from "./naive-schedules.ts";
+import { assignJobs } from "./naive-starts.ts";
+
+/** The value of a key from `index` on. `undefined` if the key was deleted. */
+interface Version {
+  readonly index: LogIndex;
+  readonly value: StoredValue | undefined;
+}
+
+/** The last cluster time and the last wall time at which a key exists, or the lease to which it belongs. */
+type End = { readonly time: number; readonly wallTime?: number } | { readonly lease: LogIndex };
+
+const OK: KvOperationResult = { status: "ok", previous: undefined };
+const INVALID: KvOperationResult = { status: "invalid-command", previous: undefined };
+const TOO_LARGE: KvOperationResult = { status: "too-large", previous: undefined };
+const OVERLOADED = { status: "overloaded", previous: undefined } as const;
+const FULL = { status: "full", previous: undefined } as const;
+const LOST: KvOperationResult = { status: "lost", previous: undefined };
+
+const REPORTED = { report: "report", "report-stacks": "stack" };
+
+const FOREIGN_LEASE = "an application may not give a key the lease of another client";
+
+/** Maximum total length of the values in the results of a transaction. */
+const MAX_ANSWER_LENGTH = 4 * 2 ** 20;
+
+/** The statuses of operations that do not end a transaction. */
+const SUCCESSES: ReadonlySet<string> = new Set(["ok", "added", "updated"]);
+
+export class StoreModel {
+  readonly #versions: Map<string, Version[]>;
+  /** The keys that are not permanent. */
+  readonly ends: Map<string, End>;
+  readonly locks: NaiveLocks;
+  readonly jobs: NaiveJobs;
+  readonly schedules: NaiveSchedules;
+  /** The keys that their own client has taken away from a lease, or whose lease it has ended. */
+  readonly givenUp = new Set<string>();
+  /** The wall time minus the cluster time. `NaN` if the clocks do not agree. */
+  origin: number = NaN;
+  /** Each version of a machine that has come into force, in the order of the log. */
+  raised: readonly {
+    readonly machine: string;
+    readonly version: number;
+    readonly index: LogIndex;
+  }[] = [];
+  bounds: StoreBounds = STORE_BOUNDS;
+  /** The sender of the current command. */
+  #sender: Sender | undefined;
+
+  constructor(
+    versions: Map<string, Version[]> = new Map(),
+    ends: Map<string, End> = new Map(),
+    locks: NaiveLocks = new NaiveLocks(),
+    jobs: NaiveJobs = new NaiveJobs(),
+    schedules: NaiveSchedules = new NaiveSchedules(),
+  ) {
+    this.#versions = versions;
+    this.ends = ends;
+    this.locks = locks;
+    this.jobs = jobs;
+    this.schedules = schedules;
+  }
+
+  get formatVersion(): number {
+    return this.jobs.formatVersion;
+  }
+
+  get keys(): readonly string[] {
+    return [...this.#versions.keys()];
+  }
+
+  /** Returns the version of a key after all entries up to `index`, or `undefined` if the key was absent. */
+  at(key: string, index: LogIndex): VersionedValue | undefined {
+    const found = this.#versions.get(key)?.findLast((version) => version.index <= index);
+    return found?.value === undefined ? undefined : { value: found.value, index: found.index };
+  }
+
+  /** Like `at`, but returns only the value, as a client gets it. */
+  dataAt(key: string, index: LogIndex): KvValue | undefined {
+    const found = this.at(key, index);
+    return found && fromStored(found.value);
+  }
+
+  /** Returns the version of a machine that is in force after all entries up to `index`, or 0. */
+  versionAt(machine: string, index: LogIndex): number {
+    return (
+      this.raised.findLast((each) => each.machine === machine && each.index <= index)?.version ?? 0
+    );
+  }
+
+  /** Returns an independent copy with the latest version of each key. */
+  clone(): StoreModel {
+    const versions = new Map([...this.#versions].map(([key, all]) => [key, all.slice(-1)]));
+    const parts = [this.locks.clone(), this.jobs.clone(), this.schedules.clone()] as const;
+    const copy = new StoreModel(versions, new Map(this.ends), ...parts);
+    copy.origin = this.origin;
+    copy.bounds = this.bounds;
+    copy.raised = this.raised;
+    return copy;
+  }
+
+  /** Returns the expected result of a command, or of an invalid one. */
+  apply(
+    command: KvCommand | undefined,
+    moment: Moment,
+    { stamp, sender }: Pick<Reading, "stamp" | "sender"> = {},
+  ): KvResult {
+    this.#sender = sender;
+    this.locks.bounds = this.bounds;
+    if (stamp !== undefined) this.origin = stamp.origin ?? NaN;
+    this.jobs.expire(this.locks.expire(moment), moment);
+    this.#removeEnded(moment);
+    assignJobs(this.jobs, moment);
+    const isOwnEnd = command?.type === "end-lease" && !this.#isForeign(command.lease);
+    const leased = isOwnEnd || command?.type === "compare-and-set" ? [...this.ends.keys()] : [];
+    const answer = command === undefined ? INVALID : this.#executeIfAllowed(command, moment);
+    // A command can end a lease, too.
+    this.#removeEnded(moment);
+    for (const key of leased) if (!this.ends.has(key)) this.givenUp.add(key);
+    assignJobs(this.jobs, moment);
+    return answer;
+  }
+
+  #executeIfAllowed(command: KvCommand, moment: Moment): KvResult {
+    const job = command.type === "effects" ? command.job : undefined;
+    const endsJobs = command.type === "finish" || job !== undefined;
+    if (!endsJobs && this.#givesForeignLease(command)) return { status: "foreign" };
+    const lease = "lease" in command ? command.lease : job?.lease;
+    if (typeof lease !== "number" || !this.#isForeign(lease)) return this.#execute(command, moment);
+    if (this.#sender?.isOperator === false) return { status: "foreign" };
+    const result = this.#execute(command, moment);
+    return result.status === "ok" ? { status: "ok", forcedLease: lease } : result;
+  }
+
+  /** Returns whether an application gives a key the lease of another client, at any depth of a command. Format version 1 allows that. */
+  #givesForeignLease(part: unknown): boolean {
+    if (this.formatVersion === 1 || this.#sender?.isOperator !== false) return false;
+    if (!isObject(part) || part instanceof Uint8Array) return false;
+    if (isObject(part["lease"])) return this.#isForeign(part["lease"]["id"]);
+    return Object.values(part).some((each) => this.#givesForeignLease(each));
+  }
+
+  #isForeign(lease: unknown): boolean {
+    const found = this.locks.leases.find(({ id }) => id === lease);
+    return (
+      found !== undefined && this.#sender !== undefined && !deepEqual(found.owner, this.#sender)
+    );
+  }
+
+  #raiseVersions(versions: string, moment: Moment): KvResult {
+    for (const [machine, version] of versionsIn(versions))
+      if (version > this.versionAt(machine, moment.index))
+        this.raised = [...this.raised, { machine, version, index: moment.index }];
+    return OK;
+  }
+
+  #execute(command: KvCommand, moment: Moment): KvResult {
+    switch (command.type) {
+      case "format":
+        if (command.version !== this.formatVersion + 1) return INVALID;
+        this.jobs.raiseFormat(command.version);
+        return OK;
+      case "tick":
+        return OK;
+      case "pack":
+        for (const put of command.puts) this.#operate(put, moment);
+        return OK;
+      case "job-pack":
+        return this.#addJobs(command, moment);
+      case "transaction":
+        return this.#transaction(command, moment);
+      case "call":
+      case "finish-call":
+        return { status: "again" };
+      case "effects":
+        return this.#effects(command, moment);
+      case "raise-versions":
+        return this.#raiseVersions(command.versions, moment);
+      case "grant-lease":
+        this.locks.grant(command, moment, this.#sender);
+        return OK;
+      case "renew-lease": {
+        const isAlive = this.#hasLease(command.lease);
+        this.locks.renew(command.lease, command.lowestRequest, moment);
+        return isAlive ? OK : LOST;
+      }
+      case "end-lease":
+      case "revoke-lease":
+        this.locks.end(command.lease, moment);
+        this.jobs.endLease(command.lease, moment);
+        return OK;
+      case "acquire":
+        return {
+          status: "requested",
+          state: this.locks.acquire(command, moment, this.#isFull(command.lease)),
+        };
+      case "release":
+        this.locks.release(command, moment);
+        return OK;
+      case "get":
+      case "put":
+      case "delete":
+      case "append":
+      case "increment":
+      case "compare-and-set":
+      case "expire":
+      case "enqueue":
+      case "publish":
+        return this.#operate(command, moment);
+      case "set-schedule":
+        return this.schedules.set(command, moment, this.bounds.schedules) ? OK : FULL;
+      case "delete-schedule":
+        this.schedules.delete(command.name);
+        return OK;
+      case "clock":
+        this.jobs.keepAppointments(command.time, moment);
+        for (const step of command.steps ?? [])
+          this.schedules.carryOut(step, command.time, this.jobs, moment);
+        return OK;
+      default:
+        return this.#executeForJobs(command, moment);
+    }
+  }
+
+  #addJobs({ jobs }: KvCommand<"job-pack">, moment: Moment): KvResult {
+    const result = { status: "packed" as const, updated: [] as number[], full: [] as number[] };
+    for (const [at, job] of jobs.entries()) {
+      const status = job && this.#operate(job, moment).status;
+      if (status === "updated" || status === "full") result[status].push(at);
+    }
+    return result;
+  }
+
+  #executeForJobs(command: JobCommand, moment: Moment): KvResult {
+    const { jobs, locks } = this;
+    switch (command.type) {
+      case "configure-queue":
+      case "configure-capacity":
+        jobs.configure(command, moment);
+        return OK;
+      case "pause-queue": {
+        const found = jobs.queues.find(({ name }) => name === command.queue);
+        if (found === undefined) return { status: "not-found", previous: undefined };
+        found.isPaused = command.isPaused;
+        return OK;
+      }
+      case "work": {
+        const { lease, request, queue } = command;
+        jobs.queue(queue, moment);
+        const known = jobs.worker(command);
+        const isOther = known !== undefined && known.queue !== queue;
+        const status = known === undefined ? locks.useNumber(lease, request) : "ok";
+        if (status === "ok" && known === undefined && this.#isFull(lease)) return OVERLOADED;
+        const holder = locks.leases.find(({ id }) => id === lease)?.process ?? "";
+        if (status === "ok" && !isOther) jobs.register(command, holder);
+        return { status: isOther ? "refused" : status, previous: undefined };
+      }
+      case "attendance":
+        jobs.attend(command, moment);
+        return OK;
+      case "leave":
+        locks.useNumber(command.lease, command.request);
+        jobs.leave(command, moment);
+        return OK;
+      case "record": {
+        const job = jobs.claimed(command, command.claim);
+        if (job === undefined || job.withdrawal !== undefined) return LOST;
+        job.progress = command.progress;
+        const { step = job.saga?.step } = command;
+        if (step !== job.saga?.step)
+          Object.assign(job, {
+            attempt: 1,
+            sharedLosses: 0,
+            saga: { cause: job.saga?.cause, step },
+          });
+        return OK;
+      }
+      case "report":
+      case "report-stacks":
+        for (const { claim, report } of command.reports)
+          Object.assign(jobs.claimed(command, claim) ?? {}, { [REPORTED[command.type]]: report });
+        return OK;
+      case "finish": {
+        const ends = command.ends.map((end) => this.#end(command, end, moment));
+        return { status: "finished", ends };
+      }
+      case "redrive":
+        return this.#redrive(command, moment);
+      case "cancel-job":
+        return { status: jobs.cancel(command.queue, command.id, moment), previous: undefined };
+      case "reschedule":
+        return { status: jobs.reschedule(command, moment), previous: undefined };
+      case "delete-job":
+        return { status: jobs.delete(command.queue, command.id, moment), previous: undefined };
+      case "delete-dead-letters":
+        return this.#deleteDeadLetters(command);
+      case "empty-queue":
+        return this.#empty(command, moment);
+      case "remove-queue":
+        return { status: jobs.removeQueue(command.queue), previous: undefined };
+      case "subscribe":
+        return jobs.subscribe(command, this.bounds.subscriptions) ? OK : FULL;
+    }
+  }
+
+  #empty(command: KvCommand<"empty-queue">, moment: Moment): KvResult {
+    const { queue: name, after = "" } = command;
+    const { queues, jobs } = this.jobs;
+    const { until = queues.find((queue) => queue.name === name)?.highestId ?? "" } = command;
+    const last = jobs
+      .filter(
+        ({ queue, state, id }) => queue === name && state !== "dead" && id > after && id <= until,
+      )
+      .map(({ id }) => id)
+      .toSorted()[this.bounds.jobsPerCommand - 1];
+    const counts = this.jobs.empty({ ...command, until: last ?? until }, moment);
+    return {
+      status: "emptied",
+      ...counts,
+      next: last === undefined ? undefined : { after: last, until },
+    };
+  }
+
+  /** Returns the position up to which one command handles dead letters. */
+  #endOfPart(queue: string, after: number, until: number, id?: string): number {
+    const numbers = this.jobs
+      .letters(queue)
+      .filter(
+        (letter) =>
+          letter.number > after && letter.number <= until && letter.id === (id ?? letter.id),
+      )
+      .map(({ number }) => number);
+    const { jobsPerCommand } = this.bounds;
+    return numbers.length > jobsPerCommand ? (numbers[jobsPerCommand - 1] ?? until) : until;
+  }
+
+  #redrive({ queue, id, after = 0, until }: KvCommand<"redrive">, moment: Moment): KvResult {
+    const end = until ?? this.jobs.queues.find(({ name }) => name === queue)?.deaths ?? 0;
+    const last = this.#endOfPart(queue, after, end, id);
+    const count = this.jobs.redrive(queue, id, moment, { after, until: last });
+    return { status: "redriven", count, after: last, until: end };
+  }
+
+  #deleteDeadLetters({
+    queue,
+    withProgress,
+    after,
+    until,
+  }: Extract<JobCommand, { type: "delete-dead-letters" }>): KvResult {
+    const { jobs } = this;
+    const end = until ?? jobs.queues.find(({ name }) => name === queue)?.deaths ?? 0;
+    const last = this.#endOfPart(queue, after, end);
+    const found = jobs.letters(queue).filter(({ number }) => number > after && number <= last);
+    const deleted = found.filter(({ progress }) => withProgress || progress === undefined);
+    for (const letter of deleted) jobs.deleteLetter(letter);
+    const kept = found.length - deleted.length;
+    return { status: "deleted", count: deleted.length, kept, after: last, until: end };
+  }
+
+  #end(worker: WorkerId, end: JobEnd, moment: Moment): EndResult {
+    const job = this.jobs.claimed(worker, end.claim);
+    const isClaimed = job !== undefined && job.withdrawal === undefined;
+    const operations = end.type === "done" && isClaimed ? end.operations : [];
+    if (this.#givesForeignLease(operations))
+      return this.jobs.end(worker, end, FOREIGN_LEASE, moment);
+    const { failedAt, cause } = this.#operateAll(operations, moment);
+    const refused = operations[failedAt];
+    const refusal = refused && cause && refusalOf(refused, cause);
+    return this.jobs.end(worker, end, refusal, moment);
+  }
+
+  #transaction(command: TransactionCommand, moment: Moment): TransactionResult {
+    const before = command.when.map(({ key }) => this.at(key, moment.index));
+    const failedAt = command.when.findIndex(({ expected }, at) => !meets(expected, before[at]));
+    const branch = failedAt === -1 ? "then" : "else";
+    const { results, failedAt: refusedAt, cause } = this.#operateAll(command[branch], moment);
+    if (cause !== undefined) return { status: "aborted", branch, failedAt: refusedAt, cause };
+    if (branch === "then") return { status: "committed", results };
+    return { status: "conflict", failedAt, current: before[failedAt], results };
+  }
+
+  #effects(command: KvCommand<"effects">, moment: Moment): CallResult | EndResult {
+    const { reads, operations, outcome, job, by } = command;
+    const isInForce =
+      by === undefined
+        ? this.raised.length === 0
+        : by.version === this.versionAt(by.machine, moment.index);
+    if (!isInForce) return { status: "again" };
+    for (const read of reads) {
+      const current = readOf(read.key, this.at(read.key, moment.index)?.value);
+      if (!deepEqual(read, current)) return { status: "again" };
+    }
+    if (job?.end.type === "done") return this.#end(job, { ...job.end, operations }, moment);
+    if (job?.end.type === "failed") {
+      const { status } = this.#end(job, job.end, moment);
+      return status === "ok" ? { status: "refused", reason: job.end.reason } : { status: "lost" };
+    }
+    const { failedAt, cause } = this.#operateAll(operations, moment);
+    const refused = operations[failedAt];
+    if (refused === undefined || cause === undefined) return { status: "ended", outcome };
+    const reason = refusalOf(refused, cause).replace("tx.", "");
+    return { status: "aborted", isFull: cause.status === "full", reason };
+  }
+
+  /** Executes operations, unless one of them fails. Tries them on a copy first, because this model cannot undo them. */
+  #operateAll(
+    operations: readonly TransactionOperation[],
+    moment: Moment,
+  ): {
+    readonly results: readonly OperationResult[];
+    readonly failedAt: number;
+    /** The result of the operation that has failed, if any. */
+    readonly cause: OperationResult | undefined;
+  } {
+    if (operations.length === 0) return { results: [], failedAt: -1, cause: undefined };
+    const copy = this.clone();
+    let length = 0;
+    for (const [failedAt, operation] of operations.entries()) {
+      const tried = copy.#operate(operation, moment);
+      length += lengthOf(tried.previous?.value ?? "");
+      if (!SUCCESSES.has(tried.status)) return { results: [], failedAt, cause: tried };
+      if (length > MAX_ANSWER_LENGTH) return { results: [], failedAt, cause: TOO_LARGE };
+    }
+    const results = operations.map((operation) => this.#operate(operation, moment));
+    return { results, failedAt: -1, cause: undefined };
+  }
+
+  #operate(operation: TransactionOperation, moment: Moment): OperationResult {
+    if (operation.type !== "enqueue" && operation.type !== "publish")
+      return this.#operateOnKey(operation, moment);
+    return this.jobs.operate(operation, moment);
+  }
+
+  #operateOnKey(operation: KvOperation, { index, time }: Moment): KvOperationResult {
+    const { key } = operation;
+    const before = this.at(key, index);
+    const { status, value } = outcomeOf(operation, before);
+    if (status !== "ok") return { status, previous: before };
+    if (operation.type === "get") return { status, previous: before, ...this.#restOf(key, time) };
+    if (operation.type === "expire") {
+      if (before !== undefined) this.#endAfter(key, time + operation.ttlMs);
+      return { ...OK, ...this.#restOf(key, time) };
+    }
+    const lease = "lease" in operation ? operation.lease?.id : undefined;
+    if (lease !== undefined && !this.#hasLease(lease)) return LOST;
+    if (lease !== undefined && !deepEqual(this.ends.get(key), { lease }) && this.#isFull(lease))
+      return OVERLOADED;
+    this.#write(key, { index, value });
+    const keeps = ["append", "increment"].includes(operation.type);
+    const isKept =
+      before !== undefined &&
+      value !== undefined &&
+      (keeps || ("keepTtl" in operation && operation.keepTtl === true));
+    if (!isKept) this.ends.delete(key);
+    if (!isKept && "ttlMs" in operation && operation.ttlMs !== undefined)
+      this.#endAfter(key, time + operation.ttlMs);
+    if (lease !== undefined) this.ends.set(key, { lease });
+    if (operation.type === "increment")
+      return { status, previous: before, ...this.#restOf(key, time) };
+    return operation.previous === true ? { status, previous: before } : OK;
+  }
+
+  #endAfter(key: string, last: number): void {
+    this.ends.set(key, { time: last, wallTime: this.origin + last });
+  }
+
+  #restOf(key: string, time: number): Lifetime {
+    const end = this.ends.get(key);
+    if (end === undefined || "lease" in end || this.formatVersion === 1) return {};
+    const rests = [end.time - time, (end.wallTime ?? NaN) - this.origin - time];
+    return { expiresInMs: Math.max(1, Math.min(...rests.filter((rest) => !Number.isNaN(rest)))) };
+  }
+
+  #removeEnded({ index, time }: Moment): void {
+    for (const [key, end] of this.ends) {
+      const isOverdue = "time" in end && this.origin + time > (end.wallTime ?? NaN);
+      if ("time" in end ? time <= end.time && !isOverdue : this.#hasLease(end.lease)) continue;
+      this.#write(key, { index, value: undefined });
+      this.ends.delete(key);
+    }
+  }
+
+  #isFull(id: LogIndex): boolean {
+    const all = [...this.ends.values(), ...this.locks.requests, ...this.jobs.workers];
+    const own = all.filter((each) => "lease" in each && each.lease === id);
+    return own.length >= this.bounds.leaseReferences;
+  }
+
+  #hasLease(id: LogIndex): boolean {
+    return this.locks.leases.some((lease) => lease.id === id);
+  }
+
+  #write(key: string, version: Version): void {
+    const versions = this.#versions.get(key);
+    if (versions === undefined) this.#versions.set(key, [version]);
+    else versions.push(version);
+  }
+}
+
+/** Returns whether a client has received the data of a stored value. */
+export function isDataOf(stored: StoredValue | undefined, data: unknown): boolean {
+  return typeof stored === "object" ? deepEqual(fromStored(stored), data) : stored === data;
+}
+
+/** Returns the status of an operation and the new value of its key. */
+function outcomeOf(
+  operation: KvOperation,
+  before: VersionedValue | undefined,
+): Pick<KvOperationResult, "status"> & Pick<Version, "value"> {
+  switch (operation.type) {
+    case "get":
+    case "expire":
+      return { status: "ok", value: before?.value };
+    case "put":
+      return { status: "ok", value: operation.value };
+    case "delete":
+      return { status: "ok", value: undefined };
+    case "compare-and-set":
+      return meets(operation.expected, before)
+        ? { status: "ok", value: operation.value }
+        : { status: "mismatch", value: undefined };
+    case "append": {
+      const value = before === undefined ? operation.value : joined(before.value, operation.value);
+      if (value === undefined) return { status: "wrong-type", value };
+      if (lengthOf(value) > MAX_VALUE_LENGTH) return { status: "too-large", value: undefined };
+      return { status: "ok", value };
+    }
+    case "increment": {
+      const from = before === undefined ? 0 : before.value;
+      if (typeof from !== "number" || !Number.isSafeInteger(from))
+        return { status: "wrong-type", value: undefined };
+      const value = from + operation.by;
+      return Number.isSafeInteger(value)
+        ? { status: "ok", value }
+        : { status: "too-large", value: undefined };
+    }
+  }
+}
+
+/** Returns `undefined` if the values have different types or are numbers. */
+function joined(left: StoredValue, right: string | Uint8Array): string | Uint8Array | undefined {
+  if (typeof left === "string" && typeof right === "string") return left + right;
+  if (left instanceof Uint8Array && right instanceof Uint8Array)
+    return Buffer.concat([left, right]);
+  return undefined;
+}
+
+function meets(expected: Expectation, before: VersionedValue | undefined): boolean {
+  switch (expected.type) {
+    case "absent":
+      return before === undefined;
+    case "value":
+      return deepEqual(before?.value, expected.value);
+    case "index":
+      return before?.index === expected.index;
+  }
+}
