@@ -2,11 +2,11 @@
 
 import { newOperation } from "../simulator/engine/trace.ts";
 import type { Action } from "../simulator/schedule/action.ts";
-import { generate } from "../simulator/schedule/generate.ts";
+import { generateForRaft } from "../simulator/schedule/generate.ts";
 import { allowsLeases } from "../simulator/schedule/leases.ts";
 import { problemIn } from "../simulator/schedule/schedule-file.ts";
 import { idOf } from "../simulator/schedule/schedule.ts";
-import type { Fault, OperationType, Schedule } from "../simulator/schedule/schedule.ts";
+import type { CallType, Fault, Schedule } from "../simulator/schedule/schedule.ts";
 import type { PlayEvent } from "./recording.ts";
 
 export const MAX_DURATION_MS = 60_000;
@@ -28,7 +28,7 @@ const DEADLINE_MS = 3000;
 export type Click =
   | { readonly type: "begin"; readonly actions: readonly Action[] }
   | { readonly type: "end"; readonly faults: readonly number[] }
-  | { readonly type: "call"; readonly node: number; readonly call: OperationType };
+  | { readonly type: "call"; readonly node: number; readonly call: CallType };
 
 /** Returns a cluster without faults. Its links and disks are slow, so that messages and writes are visible. */
 export function calmSchedule(nodes: number): Schedule {
@@ -69,7 +69,7 @@ export function calmSchedule(nodes: number): Schedule {
 
 /** Returns the run of a seed without its liveness phase. It ends early if it would leave no room for the visitor's clicks. */
 export function scheduleOfSeed(seed: number): Schedule {
-  const whole = generate(seed, { profile: "raft" });
+  const whole = generateForRaft(seed, {});
   const durationMs = Math.min(
     whole.durationMs,
     limitOf(
@@ -85,7 +85,7 @@ export function scheduleOfSeed(seed: number): Schedule {
 
 /** Returns why the playground does not run a value, or `undefined` if it is a schedule within the limits. */
 export function refusalOf(found: unknown): string | undefined {
-  const problem = problemIn(found);
+  const problem = problemIn(found, []);
   if (problem !== undefined) return problem;
   const { profile, liveness, limits, drills } = found as Schedule;
   if (profile !== "raft" || liveness || limits !== undefined || drills !== undefined)

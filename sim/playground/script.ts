@@ -2,7 +2,7 @@
 
 import type { Role } from "../../src/raft/core/types.ts";
 import type { Action, MessageType } from "../simulator/schedule/action.ts";
-import type { OperationType, Schedule } from "../simulator/schedule/schedule.ts";
+import type { CallType, Schedule } from "../simulator/schedule/schedule.ts";
 import { termIn } from "./picture.ts";
 import type { Picture } from "./picture.ts";
 import { calmSchedule, FOREVER_MS, withAdded } from "./schedules.ts";
@@ -28,7 +28,7 @@ export function script(
 }
 
 export const begin = (...actions: Action[]): Click => ({ type: "begin", actions });
-export const call = (node: number, type: OperationType): Click => ({
+export const call = (node: number, type: CallType): Click => ({
   type: "call",
   node,
   call: type,

@@ -6,7 +6,7 @@ import { RaftError } from "../../src/raft/errors.ts";
 import type { StateMachine } from "../../src/raft/interfaces/state-machine.ts";
 import { throwIfInvalid } from "../../src/raft/util/check-options.ts";
 import { withCallsBetweenSteps, withDeployment } from "../simulator/schedule/deployment.ts";
-import { generate } from "../simulator/schedule/generate.ts";
+import { generate } from "../simulator/profiles/generate.ts";
 import { Rng } from "../simulator/util/random.ts";
 import { writeOutput } from "../simulator/util/writable.ts";
 import type { Schedule } from "../simulator/schedule/schedule.ts";

@@ -10,7 +10,7 @@ import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { expect, test } from "vitest";
 import { runSchedule } from "../../sim/simulator/store/run.ts";
-import { generate } from "../../sim/simulator/schedule/generate.ts";
+import { generate } from "../../sim/simulator/profiles/generate.ts";
 import { PROGRAM, temporaryFolder } from "../tools/cli/support.ts";
 import { installedCopy } from "../package/bundles.ts";
 
@@ -25,7 +25,7 @@ async function evaluate(script: string): Promise<unknown> {
 
 /** Prints the leaks of a run, and those of a part of it with a real timer. */
 const LEAKS = `
-  import { generate } from ${JSON.stringify(built("simulator/schedule/generate.js"))};
+  import { generate } from ${JSON.stringify(built("simulator/profiles/generate.js"))};
   import { guardAgainstLeaks } from ${JSON.stringify(built("simulator/engine/leak-guard.js"))};
   import { runSchedule } from ${JSON.stringify(built("simulator/store/run.js"))};
   const schedule = generate(7, { durationMs: 2000 });

@@ -6,8 +6,9 @@ import { expect, test } from "vitest";
 import { runProfile } from "../../sim/simulator/profiles/run.ts";
 import { REGRESSIONS_FOLDER } from "../../sim/simulator/report/explain.ts";
 import { scheduleIn } from "../../sim/simulator/schedule/schedule-file.ts";
+import { PROGRAM_TYPES } from "../../sim/simulator/store/features/features.ts";
 
 test.each(readdirSync(REGRESSIONS_FOLDER))("the schedule %s violates no property", async (name) => {
-  const { violation } = await runProfile(scheduleIn(join(REGRESSIONS_FOLDER, name)));
+  const { violation } = await runProfile(scheduleIn(join(REGRESSIONS_FOLDER, name), PROGRAM_TYPES));
   expect(violation).toBeUndefined();
 });

@@ -6,7 +6,7 @@
 import { runProfile } from "../profiles/run.ts";
 import { recordStates } from "../guided/abstract-state.ts";
 import type { Reached } from "../guided/abstract-state.ts";
-import { generate } from "../schedule/generate.ts";
+import { generate } from "../profiles/generate.ts";
 import type { GenerateOptions } from "../schedule/generate.ts";
 import type { Counts } from "../engine/recorder.ts";
 import type { Profile, Schedule } from "../schedule/schedule.ts";
@@ -14,6 +14,7 @@ import { scheduleIn } from "../schedule/schedule-file.ts";
 import { invocation } from "../util/invocation.ts";
 import { shellWord } from "../util/shell-quote.ts";
 import type { Violation } from "../engine/trace.ts";
+import { PROGRAM_TYPES } from "../store/features/features.ts";
 
 export interface SeedTask {
   readonly seed: number;
@@ -82,7 +83,9 @@ export async function runSeed(task: SeedTask): Promise<SeedResult> {
 /** Returns the schedule of a task. Throws if `file` does not contain a valid one. */
 export function scheduleOf(task: SeedTask): Schedule {
   if (task.schedule !== undefined) return task.schedule;
-  return task.file === undefined ? generate(task.seed, optionsOf(task)) : scheduleIn(task.file);
+  return task.file === undefined
+    ? generate(task.seed, optionsOf(task))
+    : scheduleIn(task.file, PROGRAM_TYPES);
 }
 
 export function optionsOf({ nodes, profile, seconds, rate }: SeedTask): GenerateOptions {

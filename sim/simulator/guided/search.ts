@@ -3,7 +3,7 @@
  * nodes and no liveness phase.
  */
 
-import { generate } from "../schedule/generate.ts";
+import { generate } from "../profiles/generate.ts";
 import type { GenerateOptions } from "../schedule/generate.ts";
 import { windowOf } from "../schedule/schedule-edits.ts";
 import type { Schedule } from "../schedule/schedule.ts";

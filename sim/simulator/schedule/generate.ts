@@ -1,25 +1,22 @@
 /**
- * Generates a schedule from a seed. Each seed draws the size of the cluster, which kinds of faults there are and how
- * strong they are, the limits, and the behaviour of the clients ("swarm testing"). The same seed and profile always
- * give the same schedule, on every JavaScript engine.
+ * Draws the parts of a schedule that all profiles have. Each seed draws the size of the cluster, which kinds of faults there are and how
+ * strong they are, the limits, and the behaviour of the clients ("swarm testing").
  */
 
 import type { NodeLimits, SnapshotPolicy } from "../../../src/raft/node/options.ts";
 import { MAX_CHUNK_BYTES } from "../../../src/raft/interfaces/storage.ts";
+import { withLedgers, withPrograms, withTwoPhase } from "./basic-programs.ts";
 import { drawFaults } from "./generate-faults.ts";
 import { drawCancelledJoint } from "./generate-members.ts";
 import { Rng } from "../util/random.ts";
-import { withDeployment, withSteadyCalls } from "./deployment.ts";
 import { allowsLeases, MAX_LEASE_DRIFT_PPM } from "./leases.ts";
-import { withQuotas, withSmallLimits } from "./limits.ts";
-import { DRILL_NAMES, PROGRAM_TYPES } from "./schedule.ts";
 import type {
+  CallType,
   ClientPlan,
   ClockModel,
   DiskModel,
   FaultProfile,
   NetworkModel,
-  OperationType,
   PlannedOperation,
   Profile,
   RaftSettings,
@@ -37,109 +34,11 @@ export interface GenerateOptions {
   readonly mayDeploy?: boolean;
 }
 
-export function generate(seed: number, options: GenerateOptions = {}): Schedule {
-  const { profile = "default" } = options;
-  if (profile === "raft") return generateForRaft(seed, options);
-  const isFree = (options.nodes ?? options.operationsPerSecond ?? options.mayDeploy) === undefined;
-  const isDrawn = profile === "default" && isFree && new Rng(seed, "generate kind").chance(80_000);
-  if (profile === "stopwatch" || isDrawn) return generateDrills(seed, profile, options);
-  const schedule = generateWith(seed, profile, options);
-  if (profile === "calm") return schedule;
-  const varied = withServices(withStaging(withOldFormat(withHostileClients(schedule))));
-  return options.mayDeploy === false
-    ? varied
-    : withSmallLimits(withQuotas(withTours(withVersions(varied))));
-}
-
-/** Draws a calm cluster with the default options, and drills for it. */
-function generateDrills(seed: number, profile: Profile, { nodes }: GenerateOptions): Schedule {
-  const rng = new Rng(seed, "generate drills");
-  const size = Math.max(3, nodes ?? rng.pick([3, 3, 5]));
-  const calm = generateWith(seed, "calm", {
-    nodes: size,
-    durationMs: 2000,
-    operationsPerSecond: 5,
-  });
-  return {
-    ...calm,
-    profile,
-    raft: rng.chance(200_000) ? { leaderGraceMs: 500 } : {},
-    network: { ...calm.network, mode: "stream", maxDelayUs: 1000, tailPpm: 0 },
-    disk: { ...calm.disk, syncMaxUs: 1000 },
-    reportsCrashes: true,
-    drills: rng.shuffled(DRILL_NAMES).slice(0, 14),
-  };
-}
-
-/** Replaces a few reads by tours of the API, in half of the seeds. */
-function withTours(schedule: Schedule): Schedule {
-  const rng = new Rng(schedule.seed, "generate tours");
-  if (rng.chance(500_000)) return schedule;
-  const reads = schedule.operations.filter(({ type }) => type === "get");
-  const chosen = rng.shuffled(reads).slice(0, 8);
-  const first = rng.below(100);
-  const operations = schedule.operations.map((operation): PlannedOperation => {
-    const at = chosen.indexOf(operation);
-    return at === -1 ? operation : { ...operation, type: "tour", key: first + at };
-  });
-  return { ...schedule, operations };
-}
-
-/** Deploys a version of the machine in a fifth of the seeds. */
-function withVersions(schedule: Schedule): Schedule {
-  const rng = new Rng(schedule.seed, "generate versions");
-  const isChosen = schedule.oldFormatUntilMs === undefined && rng.chance(200_000);
-  return isChosen ? withSteadyCalls(withDeployment(schedule)) : schedule;
-}
-
-/** Lets services read through their members, most often if they can use leases. */
-function withServices(schedule: Schedule): Schedule {
-  const rng = new Rng(schedule.seed, "generate services");
-  const hasLeases = allowsLeases(schedule) && schedule.raft.checkQuorum !== false;
-  if (!rng.chance(hasLeases ? 800_000 : 150_000)) return schedule;
-  // With few heartbeats per election timeout, read leases have gaps.
-  const { electionTimeoutMs = 500, heartbeatIntervalMs = 50 } = schedule.raft;
-  const oftenMs = Math.min(heartbeatIntervalMs, Math.floor(electionTimeoutMs / 7));
-  const raft = { ...schedule.raft, heartbeatIntervalMs: rng.pick([heartbeatIntervalMs, oftenMs]) };
-  return { ...schedule, raft, servicesReadEveryMs: rng.pick([30, 80, 80]) };
-}
-
-/** Replaces a few increments by hostile clients, in a third of the seeds. They start in groups with different roles. */
-function withHostileClients(schedule: Schedule): Schedule {
-  const rng = new Rng(schedule.seed, "generate hostile clients");
-  if (!rng.chance(333_333)) return schedule;
-  const chosen = schedule.operations.filter(({ type }) => type === "increment").slice(0, 6);
-  const operations = schedule.operations.map((operation): PlannedOperation => {
-    const at = chosen.indexOf(operation);
-    const atMs = chosen[at - (at % 3)]?.atMs ?? 0;
-    return at === -1 ? operation : { ...operation, type: "hostile", key: at % 3, atMs };
-  });
-  return { ...schedule, operations };
-}
-
-function withOldFormat(schedule: Schedule): Schedule {
-  const rng = new Rng(schedule.seed, "generate old format");
-  const isHostile = schedule.operations.some(({ type }) => type === "hostile");
-  if (!rng.chance(isHostile ? 500_000 : 125_000)) return schedule;
-  return { ...schedule, oldFormatUntilMs: rng.below(schedule.durationMs) };
-}
-
-/** Leaves so little memory to a third of the states on disk that usual commands are staged, and batches end early. */
-function withStaging(schedule: Schedule): Schedule {
-  const rng = new Rng(schedule.seed, "generate staging");
-  if (schedule.stateOnDisk === undefined || !rng.chance(333_333)) return schedule;
-  return {
-    ...schedule,
-    raft: { ...schedule.raft, maxApplyBytes: rng.pick([200, 400]) },
-    limits: { changedBytes: rng.pick([50, 500, 2000]) },
-  };
-}
-
 /**
  * Takes the schedule of the profile `default` or `members`. Its calls become plain writes and reads. There are fewer of them, because
  * Raft does not care what they contain.
  */
-function generateForRaft(seed: number, options: GenerateOptions): Schedule {
+export function generateForRaft(seed: number, options: GenerateOptions): Schedule {
   const rng = new Rng(seed, "generate raft alone");
   const faults = rng.pick(["default", "members"] as const);
   const rate = rng.pick([30, 10, 10, 4]);
@@ -154,7 +53,11 @@ function generateForRaft(seed: number, options: GenerateOptions): Schedule {
   return { ...schedule, profile: "raft", operations, ...pattern };
 }
 
-function generateWith(seed: number, profile: FaultProfile, options: GenerateOptions): Schedule {
+export function generateWith(
+  seed: number,
+  profile: FaultProfile,
+  options: GenerateOptions,
+): Schedule {
   const { durationMs = 20_000 } = options;
   const rng = (concern: string): Rng => new Rng(seed, `generate ${concern}`);
   // With few operations between two snapshots, a follower sometimes lacks just one entry.
@@ -169,24 +72,8 @@ function generateWith(seed: number, profile: FaultProfile, options: GenerateOpti
   const isTiny = profile === "tiny" || (profile !== "calm" && rng("tiny").chance(250_000));
   const raft = drawRaft(rng("raft"), profile, isTiny);
   const clients = withBalancers(rng("balancers"), drawClients(rng("clients"), nodes, profile));
-  const withoutLedgers = withPrograms(
-    rng("programs"),
-    inBursts(
-      rng("bursts"),
-      withCommands(
-        rng("commands"),
-        enlarged(
-          rng("large values"),
-          profile,
-          drawOperations(rng("operations"), clients.length, durationMs, operationsPerSecond),
-        ),
-      ),
-    ),
-  );
-  const operations = withTwoPhase(
-    rng("two-phase"),
-    withPacks(rng("packs"), profile, withLedgers(rng("ledgers"), withoutLedgers)),
-  );
+  const calls = drawOperations(rng("operations"), clients.length, durationMs, operationsPerSecond);
+  const operations = varied(rng, profile, calls);
   const state = drawState(rng("state"), profile, nodes);
   // With a state on disk, a member's own snapshots have no chunks.
   const hasLongSnapshots =
@@ -224,6 +111,18 @@ function generateWith(seed: number, profile: FaultProfile, options: GenerateOpti
       ? withLeases(rng("leases"), clocks, operations)
       : { clocks, operations }),
   };
+}
+
+/** Turns some plain calls into large writes, random commands, programs and packs. */
+function varied(
+  rng: (concern: string) => Rng,
+  profile: Profile,
+  calls: readonly PlannedOperation[],
+): readonly PlannedOperation[] {
+  const commands = withCommands(rng("commands"), enlarged(rng("large values"), profile, calls));
+  const programs = withPrograms(rng("programs"), inBursts(rng("bursts"), commands));
+  const packs = withPacks(rng("packs"), profile, withLedgers(rng("ledgers"), programs));
+  return withTwoPhase(rng("two-phase"), packs);
 }
 
 function drawChecks(rng: Rng): Pick<Schedule, "verifyEveryMs"> {
@@ -387,7 +286,7 @@ function drawOperations(
   perSecond: number,
 ): readonly PlannedOperation[] {
   const keys = rng.pick([1, 3, 8]);
-  const types: readonly OperationType[] = rng.chance(500_000)
+  const types: readonly CallType[] = rng.chance(500_000)
     ? ["get", "put", "cas", "delete", "append", "increment", "local-get"]
     : ["get", "get", "put", "append", "increment"];
   const deadlines = rng.pick([
@@ -414,77 +313,6 @@ function withCommands(
   return operations.map((operation) =>
     rng.chance(333_333) ? { ...operation, type: "command" } : operation,
   );
-}
-
-/** Minimum deadline of the calls of a program. With less time, most programs would end at their first call. */
-const MIN_PROGRAM_MS = 2000;
-
-/** Time in milliseconds within which the programs of a group start. */
-const GROUP_MS = 300;
-
-/** Replaces a few of the random commands by programs that make several calls. Most start in groups of one kind, so that they compete. */
-function withPrograms(
-  rng: Rng,
-  operations: readonly PlannedOperation[],
-): readonly PlannedOperation[] {
-  const once = PROGRAM_TYPES.filter(
-    (type) => !["ledger", "two-phase", "hostile", "tour"].includes(type),
-  );
-  const types = rng.shuffled([...once, "lock", "work"] as const);
-  let groups = 0;
-  let group: Pick<PlannedOperation, "type" | "atMs" | "key">[] = [];
-  return operations.map((operation, at) => {
-    if (operation.type !== "command") return operation;
-    // Seeds with few operations get programs, too.
-    if (group.length === 0 && rng.chance(at < 60 ? 200_000 : 15_000)) {
-      const type = types[groups++ % types.length] ?? "lock";
-      const size =
-        type === "watch" ? 1 : rng.between(type === "work" ? 1 : 2, type === "work" ? 3 : 4);
-      const key = rng.below(3);
-      group = Array.from({ length: size }, () => ({
-        type,
-        key,
-        atMs: Math.max(0, operation.atMs - rng.below(GROUP_MS)),
-      }));
-    }
-    const program = group.pop();
-    const deadlineMs = Math.max(MIN_PROGRAM_MS, operation.deadlineMs);
-    return program === undefined ? operation : { ...operation, ...program, deadlineMs };
-  });
-}
-
-/** Replaces a few writes by programs that use a machine, in half of the seeds. They start in groups, so that they compete. */
-function withLedgers(
-  rng: Rng,
-  operations: readonly PlannedOperation[],
-): readonly PlannedOperation[] {
-  if (rng.chance(500_000)) return operations;
-  const writes = operations
-    .filter(({ type, bytes }) => (type === "put" || type === "append") && bytes === undefined)
-    .toSorted((left, right) => left.atMs - right.atMs);
-  const groups = Array.from({ length: rng.between(2, 4) }, () => {
-    const first = rng.below(writes.length);
-    return writes.slice(first, first + rng.between(1, 3));
-  });
-  const chosen = new Set(groups.flat());
-  return operations.map((each) => (chosen.has(each) ? { ...each, type: "ledger" } : each));
-}
-
-/** Replaces a few reads by programs of two-phase commit, in a third of the seeds. Coordinators start together with processes that only recover. */
-function withTwoPhase(
-  rng: Rng,
-  operations: readonly PlannedOperation[],
-): readonly PlannedOperation[] {
-  if (!rng.chance(333_333)) return operations;
-  const reads = operations.filter(({ type }) => type === "get");
-  const programs = new Map<PlannedOperation, PlannedOperation>();
-  for (let groups = rng.between(1, 3); groups > 0; groups -= 1) {
-    const group = reads.splice(rng.below(reads.length), rng.between(2, 4));
-    const atMs = group[0]?.atMs ?? 0;
-    for (const [key, read] of group.entries())
-      programs.set(read, { ...read, type: "two-phase", key, atMs });
-  }
-  return operations.map((each) => programs.get(each) ?? each);
 }
 
 /** Adds further puts to some puts, in half of the seeds. Some have the same key, and some give up before the others. */

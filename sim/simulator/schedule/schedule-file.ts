@@ -2,9 +2,9 @@
 
 import { readFileSync } from "node:fs";
 import { messageOf } from "../../../src/raft/errors.ts";
-import { generate } from "./generate.ts";
+import { generateWith } from "./generate.ts";
 import { USUAL_LIMITS } from "./limits.ts";
-import { DRILL_NAMES, MEMBER_EVENTS, OPERATION_TYPES, TRIGGER_EVENTS } from "./schedule.ts";
+import { CALL_TYPES, DRILL_NAMES, MEMBER_EVENTS, TRIGGER_EVENTS } from "./schedule.ts";
 import type { Schedule } from "./schedule.ts";
 
 /** Minimum size of a segment: one page for the header and one for records. */
@@ -15,24 +15,24 @@ const CHECKED_BY_NODE = ["raft", "snapshot"];
 
 /**
  * Returns the schedule in the file of `--schedule`. Throws if it is not valid; otherwise the run would fail later and
- * seem to have found a bug.
+ * seem to have found a bug. `programs`: the types of operations that it may have next to single calls.
  */
-export function scheduleIn(file: string): Schedule {
+export function scheduleIn(file: string, programs: readonly string[]): Schedule {
   let found: unknown;
   try {
     found = JSON.parse(readFileSync(file, "utf8"));
   } catch (error) {
     throw new Error(`--schedule ${file} cannot be read: ${messageOf(error)}`, { cause: error });
   }
-  const problem = problemIn(found);
+  const problem = problemIn(found, programs);
   if (problem === undefined) return found as Schedule;
   throw new RangeError(`--schedule ${file} is not a valid schedule: ${problem}`);
 }
 
 /** Returns why a value is not a valid schedule, or `undefined` if it is one. */
-export function problemIn(found: unknown): string | undefined {
+export function problemIn(found: unknown, programs: readonly string[]): string | undefined {
   // A generated schedule has all required properties.
-  return shapeProblem("", found, generate(0, { profile: "calm" })) ?? problemOf(found);
+  return shapeProblem("", found, generateWith(0, "calm", {})) ?? problemOf(found, programs);
 }
 
 /** Returns what is missing in `found` or has another type than in `model`, also in nested objects and arrays. */
@@ -57,7 +57,7 @@ function isLimit([name, value]: [string, unknown]): boolean {
 }
 
 /** Returns the first invalid value of a schedule whose types are correct. */
-function problemOf(found: unknown): string | undefined {
+function problemOf(found: unknown, programs: readonly string[]): string | undefined {
   const {
     nodes,
     founders = nodes,
@@ -74,9 +74,9 @@ function problemOf(found: unknown): string | undefined {
   if (!Number.isInteger(nodes) || nodes < 1 || nodes > 7)
     return `nodes must be a whole number from 1 to 7, not ${nodes}`;
   if (!Number.isInteger(founders) || founders < 1) return "founders must be a whole number from 1";
-  const unknown = operations.findIndex(({ type }) => !OPERATION_TYPES.includes(type));
-  if (unknown >= 0)
-    return `operations[${unknown}].type must be one of ${OPERATION_TYPES.join(", ")}`;
+  const types = [...CALL_TYPES, ...programs];
+  const unknown = operations.findIndex(({ type }) => !types.includes(type));
+  if (unknown >= 0) return `operations[${unknown}].type must be one of ${types.join(", ")}`;
   if (!Number.isSafeInteger(disk.segmentBytes) || disk.segmentBytes < MIN_SEGMENT_BYTES)
     return `disk.segmentBytes must be at least ${MIN_SEGMENT_BYTES}`;
   return firstOf(faults, (fault, at) => faultProblem(`faults[${at}]`, fault));

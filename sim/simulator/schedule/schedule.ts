@@ -1,6 +1,6 @@
 /**
  * The schedule of a run: everything that happens in it, as plain data. The same schedule always gives the same run.
- * Schedules are generated from a seed (`generate.ts`), saved to files, and shrunk by removing parts.
+ * Schedules are generated from a seed (`profiles/generate.ts`), saved to files, and shrunk by removing parts.
  *
  * Any part of a schedule is a valid schedule, because whatever cannot be applied is skipped: a fault of a node that
  * does not exist, or of the leader when no node leads. Each fault and operation derives its random numbers from its
@@ -218,7 +218,8 @@ export interface PlannedOperation {
   readonly together?: readonly Pick<PlannedOperation, "key" | "deadlineMs">[];
 }
 
-export const OPERATION_TYPES = [
+/** The operations that are a single call. */
+export const CALL_TYPES = [
   "get",
   "put",
   "cas",
@@ -228,49 +229,14 @@ export const OPERATION_TYPES = [
   "local-get",
   /** A random command for leases, locks, transactions or keys that expire. */
   "command",
-  /** A program that rebuilds the store from its changes until the deadline. */
-  "watch",
-  /** A program that moves money between accounts. */
-  "transfer",
-  /** A program that uses a resource under a lock or a semaphore. */
-  "lock",
-  /** A program that adds jobs and runs a worker. */
-  "work",
-  /** A program that reads a cache and changes its keys. */
-  "cache",
-  /** A program that is a candidate in an election. */
-  "elect",
-  /** A program that registers an instance of a service, and follows the others. */
-  "register",
-  /** A program that calls the commands and queries of a machine, and writes its keys directly. */
-  "ledger",
-  /** A program that changes two databases with two-phase commit. With the key 0, it only runs recovery. */
-  "two-phase",
-  /** A program that sends odd requests. The key chooses its role. */
-  "hostile",
-  /** A program that uses one part of the API with all its options. The key chooses the part. */
-  "tour",
 ] as const;
-export type OperationType = (typeof OPERATION_TYPES)[number];
+export type CallType = (typeof CALL_TYPES)[number];
 
-/** Programs make several calls. */
-export const PROGRAM_TYPES = [
-  "watch",
-  "transfer",
-  "lock",
-  "work",
-  "cache",
-  "elect",
-  "register",
-  "ledger",
-  "two-phase",
-  "hostile",
-  "tour",
-] as const;
-export type ProgramType = (typeof PROGRAM_TYPES)[number];
+/** A `CallType`, or the type of a feature of the store, whose program makes several calls. */
+export type OperationType = string;
 
-export function isProgram(type: OperationType): type is ProgramType {
-  return PROGRAM_TYPES.some((each) => each === type);
+export function isCall(type: OperationType): type is CallType {
+  return CALL_TYPES.some((each) => each === type);
 }
 
 export interface Fault {

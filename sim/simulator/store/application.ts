@@ -11,14 +11,12 @@ import { isDeployed } from "../schedule/deployment.ts";
 import { allowsLeases } from "../schedule/leases.ts";
 import { limitsOf } from "../schedule/limits.ts";
 import { KvChecks } from "./checks/checks.ts";
-import { NOTES } from "./features/hostile/hostile.ts";
 import { ledgerOptions } from "./features/ledger/machine.ts";
 import { withDeliveries } from "./features/jobs/claim-checks.ts";
 import type { KvOperation } from "./clients/operation.ts";
-import { shop } from "./features/tours/machine.ts";
 import { steadyClocksOf } from "./checks/wall-clocks.ts";
 import { KvWorkload } from "./clients/workload.ts";
-import { tally } from "./features/jobs/tally.ts";
+import { FEATURES } from "./features/features.ts";
 
 export const kvApplication: Application<KvOperation> = kvApplicationOf(() => FORMAT_VERSION);
 
@@ -41,7 +39,8 @@ export function kvApplicationOf(
         clock,
         isDeployed(schedule, scheduler.nowUs),
       );
-      const options = { clock, tables, machines: [...machines, NOTES, tally, shop], runCommands };
+      const others = FEATURES.flatMap((feature) => feature.machines ?? []);
+      const options = { clock, tables, machines: [...machines, ...others], runCommands };
       const member = storeOfBuild(formatVersionOf(slot), { ...options, ...server }, limits);
       return withDeliveries({
         ...member,

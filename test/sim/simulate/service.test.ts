@@ -6,7 +6,7 @@ import { expect, test } from "vitest";
 import { Fates } from "../../../sim/simulate/service/fates.ts";
 import { simulate, SimulationError } from "../../../sim/simulate/index.ts";
 import type { SimulateStoreOptions } from "../../../sim/simulate/index.ts";
-import { generate } from "../../../sim/simulator/schedule/generate.ts";
+import { generate } from "../../../sim/simulator/profiles/generate.ts";
 import { defineMachine, table } from "../../../src/index.ts";
 import { RaftError } from "../../../src/raft/errors.ts";
 

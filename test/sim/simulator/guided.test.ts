@@ -11,6 +11,7 @@ import { problemIn } from "../../../sim/simulator/schedule/schedule-file.ts";
 import { PROFILES } from "../../../sim/simulator/schedule/schedule.ts";
 import type { Schedule } from "../../../sim/simulator/schedule/schedule.ts";
 import { Rng } from "../../../sim/simulator/util/random.ts";
+import { PROGRAM_TYPES } from "../../../sim/simulator/store/features/features.ts";
 
 const OPTIONS = { profile: "members", durationMs: 1000 } as const;
 
@@ -80,7 +81,7 @@ describe("continued schedules", () => {
         let schedule = shortSchedule(first, { profile: name });
         for (let n = 0; n < 5; n += 1) {
           schedule = continued(schedule, atMs + 100 * n, rng);
-          expect(problemIn(schedule)).toBeUndefined();
+          expect(problemIn(schedule, PROGRAM_TYPES)).toBeUndefined();
           for (const items of [schedule.faults, schedule.operations])
             expect(new Set(items.map(({ id }) => id)).size).toBe(items.length);
         }

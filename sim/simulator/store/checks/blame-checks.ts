@@ -5,7 +5,7 @@
 
 import type { LogIndex } from "../../../../src/raft/core/types.ts";
 import type { NaiveJob } from "../model/naive-jobs.ts";
-import { QUEUE } from "../clients/process.ts";
+import { QUEUE } from "../features/jobs/queue.ts";
 import type { StoreModel } from "../model/store-model.ts";
 
 /** Minimum time in milliseconds for which a process waits for other jobs before it runs a suspect, and for the suspect. */

@@ -6,27 +6,21 @@ import type { Limits } from "../../schedule/schedule.ts";
 import { historyOf } from "./to-history.ts";
 import type { Ghost, NodeView } from "../../safety/ghost.ts";
 import { checkWitness } from "../../history/witness.ts";
-import { ClaimChecks } from "../features/jobs/claim-checks.ts";
 import { ClientChecks } from "./client-checks.ts";
-import { JobChecks } from "../features/jobs/job-checks.ts";
 import { LeaseChecks } from "./lease-checks.ts";
-import { LedgerChecks } from "../features/ledger/ledger-checks.ts";
 import { MachineChecks } from "./machine-checks.ts";
 import type { KvOperation } from "../clients/operation.ts";
-import { ProgramChecks } from "./program-checks.ts";
-import { TwoPhaseChecks } from "../features/two-phase/two-phase-checks.ts";
 import { problemOfWrongClock } from "./wall-clocks.ts";
+import type { Scene } from "../clients/process.ts";
+import type { FeatureChecks } from "../features/feature.ts";
+import { FEATURES } from "../features/features.ts";
 
 export class KvChecks implements ApplicationChecks<KvOperation> {
   readonly #ghost: Ghost;
   readonly #machines: MachineChecks;
   readonly #clients: ClientChecks;
   readonly #leases: LeaseChecks;
-  readonly #jobs: JobChecks;
-  readonly #claims: ClaimChecks;
-  readonly #programs: ProgramChecks;
-  readonly #ledger: LedgerChecks;
-  readonly #twoPhase: TwoPhaseChecks;
+  readonly #features: readonly FeatureChecks[];
   readonly #hasSimilarClocks: boolean;
   readonly #wrongUntilUs: number;
 
@@ -42,11 +36,9 @@ export class KvChecks implements ApplicationChecks<KvOperation> {
     this.#machines = new MachineChecks(ghost, true, limits);
     this.#clients = new ClientChecks(ghost, this.#machines);
     this.#leases = new LeaseChecks(ghost);
-    this.#jobs = new JobChecks(ghost, this.#machines);
-    this.#claims = new ClaimChecks(ghost, this.#machines);
-    this.#programs = new ProgramChecks(ghost, this.#machines, hasSimilarClocks);
-    this.#ledger = new LedgerChecks(ghost, this.#machines);
-    this.#twoPhase = new TwoPhaseChecks(ghost, this.#machines);
+    this.#features = FEATURES.flatMap(({ checks = [] }) => checks).map(
+      (Checks) => new Checks(ghost, this.#machines),
+    );
     this.#hasSimilarClocks = hasSimilarClocks;
   }
 
@@ -56,8 +48,7 @@ export class KvChecks implements ApplicationChecks<KvOperation> {
 
   onCommit(): void {
     this.#clients.onCommit();
-    this.#ledger.onCommit();
-    this.#twoPhase.onCommit();
+    for (const checks of this.#features) checks.onCommit?.();
     if (this.#hasSimilarClocks) this.#leases.onCommit();
     const { golden } = this.#ghost;
     const last = golden.at(golden.lastIndex);
@@ -67,7 +58,7 @@ export class KvChecks implements ApplicationChecks<KvOperation> {
   }
 
   onApplied(view: NodeView, { commands, results, observed }: AppliedBatch): void {
-    this.#claims.onObserved(observed);
+    for (const checks of this.#features) checks.onObserved?.(observed);
     this.#machines.onApplied(view, commands, results);
   }
 
@@ -77,17 +68,19 @@ export class KvChecks implements ApplicationChecks<KvOperation> {
 
   onInvoke(operation: KvOperation): void {
     this.#clients.onInvoke(operation);
-    this.#ledger.onInvoke(operation);
+    for (const checks of this.#features) checks.onInvoke?.(operation);
   }
 
   onReturn(operation: KvOperation): void {
     this.#clients.onReturn(operation);
     this.#leases.onReturn(operation);
-    this.#programs.onReturn(operation);
-    this.#claims.onReturn(operation);
-    this.#ledger.onReturn(operation);
-    this.#twoPhase.onReturn(operation);
-    if (this.#hasSimilarClocks) this.#jobs.checkClaim(operation);
+    const { step, error } = operation;
+    if (error === "RAFT_ROLLED_BACK")
+      this.#report(operation, "S17", "is told that the cluster was rolled back");
+    if (error?.startsWith("RAFT_") === false) this.#report(operation, "S27", `fails with ${error}`);
+    if (step === undefined) return;
+    const scene = this.#sceneOf(operation);
+    for (const check of step.checks) check(scene);
   }
 
   /** Checks that the whole history is linearizable, and that nothing has outlived its lease, and that all jobs have ended. */
@@ -95,7 +88,7 @@ export class KvChecks implements ApplicationChecks<KvOperation> {
     const isAtRest = settled.length > 0 && history.every(({ outcome }) => outcome !== undefined);
     if (isAtRest) {
       this.#leases.checkRest(this.#machines.model.store);
-      this.#jobs.checkRest(history);
+      for (const checks of this.#features) checks.checkRest?.();
     }
     const verdict = checkWitness(historyOf(history), { golden: this.#machines.executed() });
     if (verdict.type === "linearizable") return;
@@ -104,5 +97,26 @@ export class KvChecks implements ApplicationChecks<KvOperation> {
         ? `keys ${verdict.keys.join(", ")} are undecided`
         : JSON.stringify(verdict.violation);
     this.#ghost.report("LIN", `the history is not linearizable: ${text}`, undefined);
+  }
+
+  #sceneOf(operation: KvOperation): Scene {
+    const { cluster } = operation;
+    this.#machines.follow();
+    return {
+      operation,
+      model: this.#machines.model,
+      isPresent: cluster !== undefined && cluster === this.#ghost.configuration?.clusterUid,
+      hasSimilarClocks: this.#hasSimilarClocks,
+      report: (property, text) => this.#report(operation, property, text),
+      checksOf: (type) => {
+        for (const checks of this.#features) if (checks instanceof type) return checks;
+        throw new RangeError(`no feature lists ${type.name} in its checks`);
+      },
+    };
+  }
+
+  #report({ client, type }: KvOperation, property: string, text: string | undefined): void {
+    if (text !== undefined)
+      this.#ghost.report(property, `client ${client + 1} (${type}) ${text}`, undefined);
   }
 }

@@ -1,8 +1,7 @@
 /**
  * Checks of client results. S17: a result is correct. S19: a read reflects everything that was acknowledged before it began, and equals
- * the model's state at its index. S32: a resource that checks tokens accepts no write of an earlier holder of its lock. S33: a copy of
- * the store that follows a watch equals the model, too. S34: transfers between accounts keep the total. S58: a read through
- * the own member equals the model at one index, which is at least the last one that was committed when the read began.
+ * the model's state at its index. S58: a read through the own member equals the model at one index,
+ * which is at least the last one that was committed when the read began.
  */
 
 import type { LogIndex } from "../../../../src/raft/core/types.ts";
@@ -12,8 +11,6 @@ import type { MachineChecks } from "./machine-checks.ts";
 import { indexIn } from "./exactly-once.ts";
 import { CELL_PREFIX, CELLS, labelOf, VERSION_CELL } from "../features/ledger/machine.ts";
 import type { KvOperation, OwnRead } from "../clients/operation.ts";
-import { isDataOf } from "../model/store-model.ts";
-import type { Step } from "../clients/process.ts";
 import { textsWrittenBy } from "../model/decoded-commands.ts";
 
 export class ClientChecks {
@@ -46,10 +43,6 @@ export class ClientChecks {
     if (operation.ownRead !== undefined && committed > 0)
       this.#checkOwnRead(operation, operation.ownRead, committed);
     if (outcome === "rejected") return this.#onRejected(operation);
-    const total = operation.step?.total ?? 0;
-    if (total !== 0) this.#report("S34", operation, `found accounts with a total of ${total}`);
-    if (operation.step?.isOverwriting === true)
-      this.#report("S32", operation, "has overwritten the value of a later holder of the lock");
     if (outcome !== "ok" || index === undefined) return;
 
     this.#machines.follow();
@@ -60,7 +53,7 @@ export class ClientChecks {
         `returned a result of index ${index}, which is not committed`,
       );
     }
-    if ((type === "get" || operation.step?.isState === true) && index < floor) {
+    if ((type === "get" || operation.step?.isRead === true) && index < floor) {
       const text = `reflects index ${index}, although index ${floor} was acknowledged before it began`;
       return this.#report("S19", operation, text);
     }
@@ -69,9 +62,7 @@ export class ClientChecks {
     } else if (type === "command") {
       this.#machines.once.onReply(operation, index);
       this.#checkResult(operation, index, operation.result);
-    } else if (operation.step !== undefined) {
-      this.#checkCopy(operation, index, operation.step.copy);
-    } else {
+    } else if (operation.step === undefined) {
       this.#checkWrite(operation, index);
     }
     // The index of a local read counts too: what it has returned is committed, so later linearizable reads must reflect
@@ -135,17 +126,6 @@ export class ClientChecks {
     if (hasValues && first <= lastIndex) return;
     const text = `${operation.call} ${operation.answer}, although index ${committed} was committed before it began`;
     this.#ghost.report(hasValues ? "S61" : "S58", text, undefined);
-  }
-
-  #checkCopy(operation: KvOperation, index: LogIndex, copy: Step["copy"]): void {
-    const { store } = this.#machines.model;
-    const differs = (key: string): boolean =>
-      !isDataOf(store.at(key, index)?.value, copy?.get(key));
-    const key = copy && [...store.keys, ...copy.keys()].find(differs);
-    if (key === undefined) return;
-    const [found, expected] = [copy?.get(key), store.at(key, index)?.value];
-    const text = `has the value ${JSON.stringify(found)} for ${key} at index ${index}, expected ${JSON.stringify(expected)}`;
-    this.#report("S33", operation, text);
   }
 
   #checkWrite(operation: KvOperation, index: LogIndex): void {

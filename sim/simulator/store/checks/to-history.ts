@@ -8,6 +8,7 @@ import type { Call, HistoryValue, Operation, Result, ResultStatus } from "../../
 import { LEDGER_PREFIX } from "../features/ledger/machine.ts";
 import type { KvOperation } from "../clients/operation.ts";
 import { isForRandomCommands } from "../clients/random-command.ts";
+import { isCall } from "../../schedule/schedule.ts";
 
 /**
  * Converts operations, which must be in the order of their start. An unfinished operation has an unknown outcome. Random commands and
@@ -56,19 +57,9 @@ export function goldenCommand(
 }
 
 function callOf({ type, key, value, expected }: KvOperation): Call | undefined {
+  if (!isCall(type)) return undefined;
   switch (type) {
     case "command":
-    case "watch":
-    case "transfer":
-    case "lock":
-    case "work":
-    case "cache":
-    case "elect":
-    case "register":
-    case "ledger":
-    case "two-phase":
-    case "hostile":
-    case "tour":
       return undefined;
     case "get":
       return { op: "get", key };

@@ -11,9 +11,9 @@ import type { ActionType } from "../../schedule/action.ts";
 import type { Schedule } from "../../schedule/schedule.ts";
 import { Rng } from "../../util/random.ts";
 import { momentText } from "../model/naive-schedules.ts";
-import { broken } from "../clients/process.ts";
-import type { Step } from "../clients/process.ts";
 import type { StoreModel } from "../model/store-model.ts";
+import { broken, says } from "../clients/process.ts";
+import type { Step } from "../clients/process.ts";
 
 /** After these actions, the wrong clock may be that of the only voter. */
 const SHRINKING: ReadonlySet<ActionType> = new Set([
@@ -48,7 +48,7 @@ export async function readEnded(kv: KvClient, key: string, index: LogIndex): Pro
       ? (await kv.get(key, options)).modifiedIndex
       : (await kv.range({ start: key, end: `${key}\0` }, options)).entries[0]?.index;
   if (found === index) return broken("S47", `reads ${key} of entry ${index} after its lifetime`);
-  return { index: undefined, answer: `does not find ${key} of entry ${index}` };
+  return says(`does not find ${key} of entry ${index}`);
 }
 
 /** Returns what a wrong clock has done to the store, if anything. `time` and `committedUs` are those of its last entry. */

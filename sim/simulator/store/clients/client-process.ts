@@ -1,13 +1,18 @@
 /** Connects clients of the store, each in a simulated process of its own. */
 
 import type { Calls } from "../../../../src/raft/client/calls.ts";
+import type { CallOptions } from "../../../../src/raft/client/options.ts";
+import type { LogIndex } from "../../../../src/raft/core/types.ts";
+import type { Applied } from "../../../../src/raft/interfaces/results.ts";
+import type { Rules } from "../../../../src/raft/util/check-options.ts";
+import { Scope } from "../../../../src/raft/util/scope.ts";
 import { silentLogger } from "../../../../src/raft/util/logging.ts";
 import type { Caller, ClientLink } from "../../../../src/raft/interfaces/transport.ts";
 import { storeCalls } from "../../../../src/store/client/calls.ts";
 import { KvClient } from "../../../../src/store/client/client.ts";
 import { ClientLeases } from "../../../../src/store/client/leases.ts";
 import type { StoreBounds } from "../../../../src/store/protocol/bounds.ts";
-import type { KvCommand } from "../../../../src/store/protocol/commands.ts";
+import type { KvCommand, ResultOf } from "../../../../src/store/protocol/commands.ts";
 import { encodeCommand } from "../../../../src/store/protocol/commands.ts";
 import type { WorkloadWorld } from "../../cluster/application.ts";
 import { Oscillator, SimClock } from "../../engine/clock.ts";
@@ -20,7 +25,7 @@ import type { ClientPlan } from "../../schedule/schedule.ts";
 import { Rng } from "../../util/random.ts";
 import { Attempts, ObservedCalls } from "../checks/attempts.ts";
 import { AwkwardCalls } from "./awkward-calls.ts";
-import { handlesOf, LEASE_TTL_MS } from "./process.ts";
+import { LEASE_TTL_MS } from "./process.ts";
 import type { Handles } from "./process.ts";
 
 const BALANCER = "balancer:1";
@@ -118,6 +123,64 @@ export function linkToLeader(
   const slots = Array.from({ length: schedule.nodes }, (_, slot) => slot);
   const resolve = (): number | undefined => slots.find((slot) => nodeAt(slot)?.isLeader);
   return new SimClientLink({ clients: network, actor, seed: schedule.seed, resolve, caller });
+}
+
+/**
+ * Returns the handles of a client. The renewals of its lease, and the answers, take up to `maxDelayMs`. The name and process of this machine
+ * must not influence the run.
+ */
+function handlesOf(
+  calls: AwkwardCalls,
+  process: number,
+  rng: Rng,
+  maxDelayMs: number,
+  bounds: StoreBounds,
+): Handles {
+  const delay = (): Promise<void> =>
+    new Promise((resolve) => {
+      clock.setTimer(rng.below(maxDelayMs), resolve);
+    });
+  const { clock } = calls.settings;
+  /** When the last successful request for each lease was sent. */
+  const renewedAt = new Map<LogIndex, number>();
+  const own = storeCalls(calls);
+  async function call<Command extends KvCommand>(
+    command: Command,
+    options?: CallOptions,
+    rules?: Rules,
+    timeline?: string,
+  ): Promise<Applied<ResultOf<Command["type"]>>> {
+    const sentAt = clock.now();
+    if (command.type === "grant-lease") {
+      const granted = await own.call({ ...command, host: "simulated", process }, options);
+      renewedAt.set(granted.index, sentAt);
+      return granted;
+    }
+    if (command.type !== "renew-lease") return own.call(command, options, rules, timeline);
+    await delay();
+    const renewed = await own.call(command, options, rules, timeline);
+    await delay();
+    // The signal aborts when the client gives the lease up. A late answer does not undo that.
+    const isGivenUp = options?.signal?.aborted === true;
+    if (renewed.result.status === "ok" && !isGivenUp) renewedAt.set(command.lease, sentAt);
+    return renewed;
+  }
+  const leases = new ClientLeases(Object.assign(storeCalls(calls, undefined, bounds), { call }), {
+    ...calls.settings,
+    leaseTtlMs: LEASE_TTL_MS,
+  });
+  const store = new KvClient(calls, leases);
+  return {
+    store,
+    onlyCluster: () => calls.onlyCluster(),
+    // Timers have whole milliseconds.
+    liveLeases: () =>
+      [...renewedAt].flatMap(([id, at]) => (clock.now() > at + 0.9 * LEASE_TTL_MS + 2 ? [] : [id])),
+    async watchLease() {
+      const lease = await leases.own(new Scope(clock));
+      return () => (lease.isLost() ? undefined : lease.id);
+    },
+  };
 }
 
 /**

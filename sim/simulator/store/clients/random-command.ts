@@ -21,7 +21,10 @@ const PREFIX = "~";
 export const MAX_TTL_MS = 3000;
 
 /** Maximum time in milliseconds until a job runs again that has failed: the back-off before the last attempt, with the default settings. */
-export const MAX_BACKOFF_MS = 8000;
+const MAX_BACKOFF_MS = 8000;
+
+/** Time in milliseconds until all has expired that a command has created. A job fails when the lease of its worker ends. */
+export const LAST_EXPIRY_MS: number = MAX_TTL_MS + MAX_BACKOFF_MS;
 
 /** Few values, so that conditions often hold. */
 const VALUES = [0, 1, toStored({ list: [null, "ü"], bytes: Uint8Array.of(2) })];

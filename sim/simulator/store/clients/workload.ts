@@ -17,53 +17,43 @@ import type { KvValue } from "../../../../src/store/protocol/values.ts";
 import type { StartedMember, Workload, WorkloadWorld } from "../../cluster/application.ts";
 import { onTime } from "../../engine/timetable.ts";
 import { KIND } from "../../engine/scheduler.ts";
+import type { Scheduler } from "../../engine/scheduler.ts";
 import { newOperation } from "../../engine/trace.ts";
 import { allowsLeases, MAX_LEASE_DRIFT_PPM } from "../../schedule/leases.ts";
-import { isProgram } from "../../schedule/schedule.ts";
-import type {
-  ClientPlan,
-  OperationType,
-  PlannedOperation,
-  ProgramType,
-} from "../../schedule/schedule.ts";
+import { isCall } from "../../schedule/schedule.ts";
+import type { CallType, ClientPlan, PlannedOperation } from "../../schedule/schedule.ts";
 import { Rng } from "../../util/random.ts";
 import { Attempts } from "../checks/attempts.ts";
 import { connect, linkToLeader } from "./client-process.ts";
 import type { ClientProcess } from "./client-process.ts";
-import { Databases } from "../features/two-phase/databases.ts";
 import { checkErrors } from "../checks/error-checks.ts";
-import { lastVisit } from "../features/hostile/hostile.ts";
-import { contend } from "../features/ledger/ledger.ts";
-import { lastTurns } from "../features/locks.ts";
 import { answerText, callText, commandText } from "./operation.ts";
 import type { KvOperation } from "./operation.ts";
-import { Bookings, FINISH_MS, LEASE_TTL_MS, QUEUE, Resource } from "./process.ts";
-import type { JobData, Process, Step } from "./process.ts";
-import { PROGRAMS } from "../features/programs.ts";
+import { FINISH_MS, LAST_RENEWAL_MS, LEASE_TTL_MS } from "./process.ts";
+import type { Process, Step } from "./process.ts";
 import {
   HOURLY_SCHEDULE,
   isOneTimeCode,
-  MAX_BACKOFF_MS,
+  LAST_EXPIRY_MS,
   MAX_TTL_MS,
   oneTimeCode,
   randomCommand,
 } from "./random-command.ts";
 import { Services } from "./services.ts";
-import { recoverAll } from "../features/two-phase/two-phase.ts";
 import { readEnded, steadyClocksOf } from "../checks/wall-clocks.ts";
-import { endSchedules, finishJobs } from "../features/jobs/jobs.ts";
+import type { Ending, Feature } from "../features/feature.ts";
+import { FEATURES } from "../features/features.ts";
+import { END_SCHEDULES } from "../features/jobs/end-schedules.ts";
 
 /** The type of an operation on a single key. */
-type KeyOperationType = Exclude<OperationType, "command" | ProgramType>;
+type KeyOperationType = Exclude<CallType, "command">;
 
 interface Client extends ClientProcess {
   /** The last known value of each key, which a compare-and-set of this client expects. */
   readonly seen: Map<string, KvValue | undefined>;
 }
 
-type PlannedProgram = Pick<PlannedOperation, "id" | "key" | "deadlineMs"> & {
-  readonly type: ProgramType;
-};
+type PlannedProgram = Pick<PlannedOperation, "id" | "type" | "key" | "deadlineMs">;
 
 const PROGRAM_PLAN: ClientPlan = { attemptTimeoutMs: 300, retryBaseMs: 20 };
 
@@ -90,20 +80,13 @@ export class KvWorkload implements Workload<KvOperation> {
   readonly finishMs: number = FINISH_MS;
   readonly #world: WorkloadWorld<KvOperation>;
   readonly #clients: Client[] = [];
-  readonly #resource = new Resource();
-  readonly #bookings = new Bookings();
-  readonly #databases: Databases;
+  /** The objects that programs share, by their class. */
+  readonly #shared = new Map<unknown, unknown>();
   readonly #services: Services;
   readonly #attempts: Attempts;
   /** Aborts when the faults have ended. */
   readonly #ending = new AbortController();
-  /** The programs that run jobs. */
-  readonly #workPrograms: Promise<void>[] = [];
-  readonly #ledgerPrograms: Promise<void>[] = [];
-  readonly #twoPhasePrograms: Promise<void>[] = [];
-  readonly #hostilePrograms: Promise<void>[] = [];
-  /** The other programs that have processes of their own. */
-  readonly #programs: Promise<void>[] = [];
+  readonly #programs: { readonly feature: Feature; readonly ended: Promise<void> }[] = [];
   readonly #randomCommands: Promise<void>[] = [];
   #unplanned = FIRST_UNPLANNED;
   /** The ids of the latest leases. */
@@ -114,25 +97,15 @@ export class KvWorkload implements Workload<KvOperation> {
   constructor(world: WorkloadWorld<KvOperation>) {
     this.#world = world;
     this.#attempts = new Attempts(world.ghost);
-    this.#databases = new Databases(world.scheduler);
     this.#services = new Services(world);
     world.scheduler.steadyClocks = steadyClocksOf(world.schedule);
     for (const plan of world.schedule.clients) this.#connect(plan);
   }
 
   get maxTtlMs(): number {
-    const { operations } = this.#world.schedule;
-    // Late renewals can still arrive after the lock was released.
-    const hasLeases = operations.some(
-      ({ type }) => isProgram(type) && type !== "watch" && type !== "ledger",
-    );
-    // A job fails when the lease of its worker ends.
-    const hasCommands = operations.some(({ type }) =>
-      ["command", "hostile", "tour"].includes(type),
-    );
-    return Math.max(
-      hasCommands ? MAX_TTL_MS + MAX_BACKOFF_MS : 0,
-      hasLeases ? 3 * LEASE_TTL_MS : 0,
+    return this.#world.schedule.operations.reduce(
+      (max, { type }) => Math.max(max, maxTtlOf(type)),
+      0,
     );
   }
 
@@ -150,8 +123,8 @@ export class KvWorkload implements Workload<KvOperation> {
       const who = this.#clients[client % Math.max(1, this.#clients.length)];
       const lease = hasLeases && planned.lease === true;
       if (who === undefined) return;
-      if (type === "command") this.#randomCommands.push(this.#command(who, id, deadlineMs));
-      else if (isProgram(type)) this.#startProgram(who, { ...planned, type });
+      if (!isCall(type)) this.#startProgram(who, planned);
+      else if (type === "command") this.#randomCommands.push(this.#command(who, id, deadlineMs));
       else this.#call(who, id, type, `k${key}`, deadlineMs, { bytes, lease, isPlain });
       for (const put of together)
         this.#call(who, this.#unplanned++, "put", `k${put.key}`, put.deadlineMs, { isPlain });
@@ -181,82 +154,53 @@ export class KvWorkload implements Workload<KvOperation> {
     );
   }
 
-  /** Stops all programs, runs the jobs that are left with another one, and deletes all schedules. */
+  /** Stops all programs, and runs their endings. */
   finish(timeoutMs: number): readonly KvOperation[] {
     this.#ending.abort();
     this.#world.scheduler.wallLeadMs = WALL_LEAD_MS;
-    return [
-      ...this.#endAfter(this.#workPrograms, "finish all jobs", finishJobs, timeoutMs),
-      ...this.#endAfter(this.#programs, "end all programs", lastTurns, timeoutMs),
-      ...this.#endAfter(
-        this.#ledgerPrograms,
-        "compete with a writer",
-        contend,
-        timeoutMs,
-        "ledger",
-      ),
-      ...this.#endAfter(
-        this.#twoPhasePrograms,
-        "recover all transactions",
-        recoverAll,
-        timeoutMs,
-        "two-phase",
-      ),
-      ...this.#endAfter(
-        [...this.#randomCommands, ...this.#hostilePrograms],
-        "delete all schedules",
-        async (process) => {
-          if (this.#hostilePrograms.length > 0) await lastVisit(process);
-          return endSchedules(process);
-        },
-        timeoutMs,
-      ),
-    ];
+    const endings = new Set([...FEATURES.flatMap(({ ending }) => ending ?? []), END_SCHEDULES]);
+    return [...endings].flatMap((ending) => this.#runEnding(ending, timeoutMs) ?? []);
   }
 
-  /** Runs a program after others have ended, if there are any. */
-  #endAfter(
-    others: readonly Promise<void>[],
-    call: string,
-    program: (process: Process) => Promise<Step>,
-    timeoutMs: number,
-    type: ProgramType = "work",
-  ): readonly KvOperation[] {
-    if (others.length === 0) return [];
+  #runEnding(ending: Ending, timeoutMs: number): KvOperation | undefined {
+    const { type, call, program } = ending;
+    const programs = this.#programs.filter(({ feature }) => feature.ending === ending);
+    const others = programs.map(({ ended }) => ended);
+    if (ending === END_SCHEDULES) others.push(...this.#randomCommands);
+    if (others.length === 0) return undefined;
     const client = this.#connect(PROGRAM_PLAN, -MAX_LEASE_DRIFT_PPM);
     const id = this.#unplanned++;
     const operation = this.#begin(client, id, { type, ...NO_KEY, call });
     Promise.all(others)
-      .then(() => program(this.#processOf(client, { id, type, key: 0, deadlineMs: timeoutMs })))
+      .then(async () => {
+        const process = this.#processOf(client, { id, type, key: 0, deadlineMs: timeoutMs });
+        for (const { beforeEnding } of new Set(programs.map(({ feature }) => feature)))
+          if (beforeEnding !== undefined) await beforeEnding(process);
+        return program(process);
+      })
       .then(
         (step) => this.#endStep(operation, step),
         (error: unknown) => this.#fail(operation, error),
       );
-    return [operation];
+    return operation;
   }
 
-  /**
-   * Runs a program. Except for a watch, it has a new process, which may be killed. Its clock is as slow as leases allow, so it notices late
-   * that it has lost a lock.
-   */
-  #startProgram(shared: Client, planned: PlannedProgram): void {
-    if (planned.type === "watch") return void this.#run(shared, planned);
-    const delaysMs = planned.type === "tour" ? [0] : RENEWAL_DELAYS_MS;
-    const client = this.#connect(PROGRAM_PLAN, -MAX_LEASE_DRIFT_PPM, delaysMs);
-    const running = this.#run(client, planned);
-    if (planned.type === "work") this.#workPrograms.push(running);
-    else if (planned.type === "ledger") this.#ledgerPrograms.push(running);
-    else if (planned.type === "two-phase") this.#twoPhasePrograms.push(running);
-    else if (planned.type === "hostile") this.#hostilePrograms.push(running);
-    else if (planned.type === "tour") this.#randomCommands.push(running);
-    else this.#programs.push(running);
+  /** Runs a program. The clock of a new process is as slow as leases allow, so it notices late that it has lost a lock. */
+  #startProgram(named: Client, planned: PlannedProgram): void {
+    const feature = featureOf(planned.type);
+    const delaysMs = feature.isPunctual === true ? [0] : RENEWAL_DELAYS_MS;
+    const client =
+      feature.sharesClient === true
+        ? named
+        : this.#connect(PROGRAM_PLAN, -MAX_LEASE_DRIFT_PPM, delaysMs);
+    this.#programs.push({ feature, ended: this.#run(client, feature, planned) });
   }
 
   #connect(plan: ClientPlan, driftPpm?: number, delaysMs?: readonly number[]): Client {
     const world = { ...this.#world, attempts: this.#attempts };
     const process = connect(world, this.#clients.length, plan, driftPpm, delaysMs);
     for (const each of [process.kv, process.store]) checkErrors(each, world);
-    const client = { ...process, queue: process.store.queue<JobData>(QUEUE), seen: new Map() };
+    const client = { ...process, seen: new Map() };
     this.#clients.push(client);
     return client;
   }
@@ -372,9 +316,9 @@ export class KvWorkload implements Workload<KvOperation> {
   }
 
   /** Runs a program. Each of its steps is an operation. */
-  async #run(client: Client, planned: PlannedProgram): Promise<void> {
+  async #run(client: Client, { program }: Feature, planned: PlannedProgram): Promise<void> {
     const { id, type } = planned;
-    const steps = PROGRAMS[type](this.#processOf(client, planned));
+    const steps = program(this.#processOf(client, planned));
     for (let next = id, isOver = false; !isOver; next = this.#unplanned++) {
       const operation = this.#begin(client, next, { type, ...NO_KEY, call: type });
       try {
@@ -392,9 +336,6 @@ export class KvWorkload implements Workload<KvOperation> {
     return {
       ...client,
       variant: key,
-      resource: this.#resource,
-      bookings: this.#bookings,
-      databases: this.#databases,
       rng: new Rng(schedule.seed, `program ${id}`),
       timeoutMs,
       hasCorrectClocks: this.#hasCorrectClocks,
@@ -403,7 +344,10 @@ export class KvWorkload implements Workload<KvOperation> {
       kill: () => (client.actor.isAlive = false),
       freeze: (durationMs) => (client.actor.gateUs = scheduler.nowUs + 1000 * durationMs),
       block: (durationMs) => client.clock.block(durationMs),
-      disturbWrites: () => (client.calls.hasAwkwardWrites = true),
+      shared: <World>(Type: new (scheduler: Scheduler) => World) => {
+        if (!this.#shared.has(Type)) this.#shared.set(Type, new Type(scheduler));
+        return this.#shared.get(Type) as World;
+      },
       note: (step) =>
         this.#endStep(
           this.#begin(client, this.#unplanned++, { type, ...NO_KEY, call: type }),
@@ -477,6 +421,17 @@ export class KvWorkload implements Workload<KvOperation> {
     operation.endStep = this.#world.scheduler.steps;
     this.#world.onReturn(operation);
   }
+}
+
+function featureOf(type: string): Feature {
+  const feature = FEATURES.find((each) => each.type === type);
+  if (feature === undefined) throw new RangeError(`no feature has the type ${type}`);
+  return feature;
+}
+
+function maxTtlOf(type: string): number {
+  if (isCall(type)) return type === "command" ? LAST_EXPIRY_MS : 0;
+  return featureOf(type).maxTtlMs ?? LAST_RENEWAL_MS;
 }
 
 function run(

@@ -1,16 +1,22 @@
 /** Programs that compete for locks, for the permits of a semaphore, and in an election. */
 
+import type { LogIndex } from "../../../../src/raft/core/types.ts";
 import { isRaftError } from "../../../../src/raft/errors.ts";
 import { LockHandle } from "../../../../src/store/client/locks.ts";
 import type { HeldLock, KvLock } from "../../../../src/store/client/locks.ts";
-import { broken, isNotAborted, LEASE_TTL_MS, LOCK, says } from "../clients/process.ts";
-import type { Holding, Process, Step } from "../clients/process.ts";
 import { pause, Scope } from "../../../../src/raft/util/scope.ts";
+import { broken, isNotAborted, LEASE_TTL_MS, says } from "../clients/process.ts";
+import type { Process, Step } from "../clients/process.ts";
+import type { Ending, Feature } from "./feature.ts";
+import { hasReleased, hasWritten, holds, ownsNothing } from "./lock-checks.ts";
+import type { Holding } from "./lock-checks.ts";
+import { viewOf } from "./watch-checks.ts";
 
 /** A lock, and the rules for its holders. */
 type Claim = Omit<Holding, "token" | "leases">;
 type Holder = Pick<HeldLock, "token" | "signal">;
 
+const LOCK = "resource";
 const WRITER: Claim = { name: LOCK, maxHolders: 1 };
 const READER: Claim = { name: LOCK, maxHolders: Infinity };
 const PERMIT: Claim = { name: "pool", maxHolders: 2 };
@@ -21,8 +27,25 @@ const ELECTION_KEY = `_election/${ELECTION}`;
 /** Time in milliseconds in which a lock must be granted after the faults. A connection that is half open delays a poll by ten seconds. */
 const GRANT_MS = 15_000;
 
+export const LAST_TURNS: Ending = { type: "work", call: "end all programs", program: lastTurns };
+
+export const locks: Feature = { type: "lock", program: lock, ending: LAST_TURNS };
+export const elections: Feature = { type: "elect", program: elect, ending: LAST_TURNS };
+
+/** A number that is changed under a lock. It rejects a token that is lower than the last one it saw. */
+class Resource {
+  value = 0;
+  #token: LogIndex = 0;
+
+  accepts(token: LogIndex): boolean {
+    if (token < this.#token) return false;
+    this.#token = token;
+    return true;
+  }
+}
+
 /** Requests a lock or a permit a few times, in all possible ways. The process can be paused or killed while it holds it. */
-export async function* lock(process: Process): AsyncGenerator<Step, Step> {
+async function* lock(process: Process): AsyncGenerator<Step, Step> {
   const { rng, variant, ending, note } = process;
   for (let turns = rng.between(1, 4); turns > 0 && !ending.aborted; turns -= 1) {
     const claim = variant % 3 === 1 ? PERMIT : rng.pick([WRITER, WRITER, READER]);
@@ -38,7 +61,7 @@ export async function* lock(process: Process): AsyncGenerator<Step, Step> {
 }
 
 /** Is a candidate for a while, and watches who leads. */
-export async function* elect(process: Process): AsyncGenerator<Step, Step> {
+async function* elect(process: Process): AsyncGenerator<Step, Step> {
   const { store, clock, rng, number, ending, note } = process;
   const isKept = await process.watchLease();
   const election = store.election(ELECTION, { value: number });
@@ -72,7 +95,7 @@ export async function* elect(process: Process): AsyncGenerator<Step, Step> {
 }
 
 /** Requests the lock twice after all other programs have ended, so that one request has to wait for the other. */
-export async function lastTurns({ store, clock }: Process): Promise<Step> {
+async function lastTurns({ store, clock }: Process): Promise<Step> {
   const turn = (): Promise<void> =>
     store.lock(LOCK).run(() => pause(clock, 10), { timeoutMs: GRANT_MS });
   const turns = await Promise.allSettled([turn(), turn()]);
@@ -120,7 +143,8 @@ function lockOf({ store }: Process, claim: Claim): KvLock {
  * this says that the lock is lost.
  */
 async function hold(process: Process, holder: Holder, claim: Claim): Promise<boolean> {
-  const { resource, clock, rng, note, freeze } = process;
+  const { clock, rng, note, freeze } = process;
+  const resource = process.shared(Resource);
   if (!hasToken(holder)) {
     note(broken("S32", `gets the lock ${claim.name} although it is lost`));
     return false;
@@ -132,7 +156,7 @@ async function hold(process: Process, holder: Holder, claim: Claim): Promise<boo
   let isOverwriting = false;
   for (let isLast = false; ; isLast = clock.now() >= endAt) {
     const held = { ...claim, token, leases: process.liveLeases() };
-    note({ ...says(`has ${claim.name} with the token ${token}`), held, isOverwriting });
+    note(says(`has ${claim.name} with the token ${token}`, hasWritten(isOverwriting), holds(held)));
     if (isLast) return true;
     const before = claim === WRITER && resource.accepts(token) ? resource.value : undefined;
     await pause(clock, rng.below(300));
@@ -141,7 +165,7 @@ async function hold(process: Process, holder: Holder, claim: Claim): Promise<boo
       resource.value = before + 1;
     }
     if (usesSignal ? await isNotAborted(clock, holder.signal) : hasToken(holder)) continue;
-    note({ ...says(`has lost ${claim.name}`), isOverwriting });
+    note(says(`has lost ${claim.name}`, hasWritten(isOverwriting)));
     return false;
   }
 }
@@ -151,7 +175,8 @@ async function release({ note }: Process, held: HeldLock, claim: Claim): Promise
   await held.release();
   if (hasToken(held)) note(broken("S32", "still has a token after it has released the lock"));
   const isConfirmed = held instanceof LockHandle && !held.lease.isLost();
-  if (claim === WRITER && isConfirmed) note({ ...says("has released the lock"), released: token });
+  if (claim === WRITER && isConfirmed)
+    note(says("has released the lock", hasReleased(LOCK, token)));
 }
 
 function hasToken(holder: Holder): boolean {
@@ -163,13 +188,11 @@ function hasToken(holder: Holder): boolean {
 }
 
 async function watchLeaders({ note }: Process, leaders: AsyncIterable<unknown>): Promise<void> {
+  const sees = viewOf(ELECTION_KEY);
   try {
     for await (const leader of leaders) {
       const keys = new Map(leader === undefined ? [] : [[ELECTION_KEY, Number(leader)]]);
-      note({
-        ...says(`sees the leader ${String(keys.get(ELECTION_KEY))}`),
-        view: { prefix: ELECTION_KEY, keys, from: 0 },
-      });
+      note(says(`sees the leader ${String(keys.get(ELECTION_KEY))}`, sees(keys)));
     }
   } catch (error) {
     if (!isRaftError(error)) throw error;
@@ -186,8 +209,5 @@ export async function settle(process: Process, keptLease?: number): Promise<Step
     await pause(clock, 50);
     await store.transaction({ then: [] }, { timeoutMs });
   }
-  return {
-    ...says("has released everything"),
-    idle: { lease: keptLease, live: process.liveLeases() },
-  };
+  return says("has released everything", ownsNothing(keptLease, process.liveLeases()));
 }

@@ -5,10 +5,14 @@ import type { LogIndex } from "../../../../src/raft/core/types.ts";
 import type { KvValue } from "../../../../src/store/protocol/values.ts";
 import type { KvService } from "../../../../src/store/client/registry.ts";
 import type { KvEvent } from "../../../../src/store/client/watch.ts";
-import { settle } from "./locks.ts";
+import { LAST_TURNS, settle } from "./locks.ts";
+import { pause, Scope } from "../../../../src/raft/util/scope.ts";
 import { broken, LEASE_TTL_MS, says } from "../clients/process.ts";
 import type { Process, Step } from "../clients/process.ts";
-import { pause, Scope } from "../../../../src/raft/util/scope.ts";
+import type { Feature } from "./feature.ts";
+import { owns } from "./lock-checks.ts";
+import { hasCopy, isListed, viewOf } from "./watch-checks.ts";
+import type { View } from "./watch-checks.ts";
 
 const CACHED = "cached/";
 const SERVICE = "api";
@@ -20,8 +24,12 @@ const CATCH_UP_MS = 25_000;
 /** Time in milliseconds for which a watch continues after a pause. */
 const SHORT_WATCH_MS = 200;
 
+export const watches: Feature = { type: "watch", program: watch, sharesClient: true, maxTtlMs: 0 };
+export const caches: Feature = { type: "cache", program: cache, ending: LAST_TURNS };
+export const registry: Feature = { type: "register", program: register, ending: LAST_TURNS };
+
 /** Rebuilds the store from a watch of all keys. Halfway, another client continues the watch, and later repeats it from earlier indexes. */
-export async function* watch(process: Process): AsyncGenerator<Step, Step> {
+async function* watch(process: Process): AsyncGenerator<Step, Step> {
   const { kv, store, clock, rng, timeoutMs, ending, note } = process;
   let copy = new Map<string, KvValue>();
   let after: LogIndex | undefined;
@@ -40,7 +48,11 @@ export async function* watch(process: Process): AsyncGenerator<Step, Step> {
   for await (const event of kv.watch({ prefix: "", signal: first.signal })) {
     apply(event);
     const { type, index } = event;
-    yield { index, answer: `delivers the ${type}`, isState: type === "state", copy };
+    yield {
+      ...says(`delivers the ${type}`, hasCopy(copy, index)),
+      index,
+      isRead: type === "state",
+    };
   }
   const earlier: { after: LogIndex | undefined; copy: typeof copy }[] = [];
   for (let forMs = timeoutMs / 2; !ending.aborted; forMs = SHORT_WATCH_MS) {
@@ -52,8 +64,7 @@ export async function* watch(process: Process): AsyncGenerator<Step, Step> {
       // The log index of another cluster has no meaning.
       if (process.onlyCluster() !== clusterUid) return says("ends");
       apply(event);
-      const view = { prefix: "", keys: copy, from: event.index, until: event.index };
-      yield { ...says(`delivers the ${event.type}`), view };
+      yield says(`delivers the ${event.type}`, viewOf("")(copy, event.index, event.index));
     }
     // Meanwhile, the next leader can restart, install a snapshot, or forget the changes.
     await pause(clock, rng.between(500, 2000), ending);
@@ -62,12 +73,13 @@ export async function* watch(process: Process): AsyncGenerator<Step, Step> {
 }
 
 /** Reads a cache, and changes its keys. Some processes keep it until the faults have ended. */
-export async function* cache(process: Process): AsyncGenerator<Step, Step> {
+async function* cache(process: Process): AsyncGenerator<Step, Step> {
   const { store, clock, rng, timeoutMs, ending } = process;
   const prefix = rng.pick([CACHED, CACHED, CACHED, "", "k", "account-"]);
   let from = await changeKeys(process);
   const keys = await store.cache({ prefix, timeoutMs });
-  const look = (): Step => ({ ...says(`has ${keys.size} keys`), view: { prefix, keys, from } });
+  const sees = viewOf(prefix);
+  const look = (): Step => says(`has ${keys.size} keys`, sees(keys, from));
   try {
     for (let turns = rng.between(4, 12); turns > 0 && !ending.aborted; turns -= 1) {
       yield look();
@@ -95,7 +107,7 @@ export async function* cache(process: Process): AsyncGenerator<Step, Step> {
 }
 
 /** Registers an instance, and picks others. Some processes stay until the faults have ended, and must be registered then. */
-export async function* register(process: Process): AsyncGenerator<Step, Step> {
+async function* register(process: Process): AsyncGenerator<Step, Step> {
   const { store, clock, rng, number, timeoutMs, ending, note } = process;
   const address = `host${number}:80`;
   const key = `${SERVICE_KEYS}${address}`;
@@ -104,19 +116,20 @@ export async function* register(process: Process): AsyncGenerator<Step, Step> {
   const startedAt = clock.now();
   const load = (): number => (clock.now() === startedAt ? 1 : 2);
   const registration = await store.register(SERVICE, { address, load });
-  note({ ...says("is registered"), owns: { key, leases: process.liveLeases() } });
+  note(says("is registered", owns(key, process.liveLeases())));
+  const sees = viewOf(SERVICE_KEYS);
   let service: KvService | undefined;
   try {
     service = await store.service(SERVICE, { timeoutMs });
     const endAt = isStaying ? Infinity : clock.now() + rng.below(2 * LEASE_TTL_MS);
     do {
-      yield { ...lookAt(service), listed: key };
+      yield lookAt(service, sees, key);
       await pause(clock, rng.below(1000), ending);
     } while (clock.now() < endAt && !ending.aborted);
     const isKnown = (): boolean => service?.instances.get(address)?.load === 2;
     if (isStaying && !(await comesTrue(process, isKnown)))
       note(broken("L13", "is not registered with its current load"));
-    note({ ...says("is still registered"), listed: key });
+    note(says("is still registered", isListed(key)));
     if (rng.chance(200_000)) {
       process.kill();
       return says("dies");
@@ -130,7 +143,7 @@ export async function* register(process: Process): AsyncGenerator<Step, Step> {
   return settle(process, isKept());
 }
 
-function lookAt(service: KvService): Step {
+function lookAt(service: KvService, sees: View, ownKey: string): Step {
   const { instances } = service;
   const [except] = instances.values();
   const picked = service.pick({ except });
@@ -140,7 +153,7 @@ function lookAt(service: KvService): Step {
       : instances.has(picked.address) && picked.address !== except?.address;
   if (!isRight) return broken("S33", `picks ${picked?.address} among ${instances.size} instances`);
   const keys = new Map([...instances].map(([at, { load }]) => [`${SERVICE_KEYS}${at}`, load]));
-  return { ...says(`knows ${keys.size} instances`), view: { prefix: SERVICE_KEYS, keys, from: 0 } };
+  return says(`knows ${keys.size} instances`, sees(keys), isListed(ownKey));
 }
 
 /** Sets, deletes or lets expire a few cached keys at one log index, and returns this index. */

@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { optionsFrom } from "../../../../sim/simulator/batch/command-line.ts";
-import { generate } from "../../../../sim/simulator/schedule/generate.ts";
+import { generate } from "../../../../sim/simulator/profiles/generate.ts";
 import { PROFILES } from "../../../../sim/simulator/schedule/schedule.ts";
 import { workersFor } from "../../../../sim/simulator/util/parse-integer.ts";
 

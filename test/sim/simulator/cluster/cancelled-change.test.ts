@@ -6,7 +6,7 @@
 import { expect, test } from "vitest";
 import type { TraceEvent } from "../../../../sim/simulator/engine/trace.ts";
 import { runSchedule } from "../../../../sim/simulator/store/run.ts";
-import { generate } from "../../../../sim/simulator/schedule/generate.ts";
+import { generate } from "../../../../sim/simulator/profiles/generate.ts";
 import type { Schedule } from "../../../../sim/simulator/schedule/schedule.ts";
 
 const schedule: Schedule = {

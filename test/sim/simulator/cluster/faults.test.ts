@@ -3,7 +3,7 @@
 import { runSchedule } from "../../../../sim/simulator/store/run.ts";
 import { describe, expect, test } from "vitest";
 import { faultText } from "../../../../sim/simulator/report/fault-words.ts";
-import { generate } from "../../../../sim/simulator/schedule/generate.ts";
+import { generate } from "../../../../sim/simulator/profiles/generate.ts";
 import type { Fault, Schedule } from "../../../../sim/simulator/schedule/schedule.ts";
 import type { Action, ActionType } from "../../../../sim/simulator/schedule/action.ts";
 import type { TraceEvent } from "../../../../sim/simulator/engine/trace.ts";

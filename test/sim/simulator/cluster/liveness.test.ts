@@ -4,7 +4,7 @@ import { runApplication } from "../../../../sim/simulator/cluster/run.ts";
 import { expect, test } from "vitest";
 import type { StateMachine } from "../../../../src/raft/interfaces/state-machine.ts";
 import type { Application } from "../../../../sim/simulator/cluster/application.ts";
-import { generate } from "../../../../sim/simulator/schedule/generate.ts";
+import { generate } from "../../../../sim/simulator/profiles/generate.ts";
 import { kvApplication } from "../../../../sim/simulator/store/application.ts";
 import type { KvOperation } from "../../../../sim/simulator/store/clients/operation.ts";
 import { randomCommand } from "../../../../sim/simulator/store/clients/random-command.ts";

@@ -6,8 +6,8 @@
 
 import { runSchedule } from "../../../../sim/simulator/store/run.ts";
 import { expect, test } from "vitest";
-import { isProgram } from "../../../../sim/simulator/schedule/schedule.ts";
-import { generate } from "../../../../sim/simulator/schedule/generate.ts";
+import { isCall } from "../../../../sim/simulator/schedule/schedule.ts";
+import { generate } from "../../../../sim/simulator/profiles/generate.ts";
 import type { Fault, Schedule } from "../../../../sim/simulator/schedule/schedule.ts";
 import type { TraceEvent } from "../../../../sim/simulator/engine/trace.ts";
 
@@ -35,7 +35,7 @@ function scheduleOf(seed: number, preVote: boolean): Schedule {
   // Locks and jobs can be lost without a fault, because some renewals of their leases take long. After random commands, the run would
   // wait until everything that they have created has expired.
   const operations = calm.operations
-    .filter(({ type }) => !isProgram(type) && type !== "command")
+    .filter(({ type }) => isCall(type) && type !== "command")
     .map((operation) => ({ ...operation, deadlineMs: 2000 }));
   return { ...calm, raft: { ...calm.raft, preVote }, operations, faults: CUT };
 }

@@ -3,7 +3,7 @@
 import { expect, test } from "vitest";
 import { runProfile } from "../../../../sim/simulator/profiles/run.ts";
 import type { Action } from "../../../../sim/simulator/schedule/action.ts";
-import { generate } from "../../../../sim/simulator/schedule/generate.ts";
+import { generate } from "../../../../sim/simulator/profiles/generate.ts";
 import { withStaleConfiguration } from "../../../../sim/simulator/schedule/generate-members.ts";
 import type { Schedule, When } from "../../../../sim/simulator/schedule/schedule.ts";
 import { Rng } from "../../../../sim/simulator/util/random.ts";

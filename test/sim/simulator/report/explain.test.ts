@@ -6,8 +6,9 @@ import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { explain } from "../../../../sim/simulator/report/explain.ts";
 import { scheduleIn } from "../../../../sim/simulator/schedule/schedule-file.ts";
-import { generate } from "../../../../sim/simulator/schedule/generate.ts";
+import { generate } from "../../../../sim/simulator/profiles/generate.ts";
 import { commandOf } from "../../../../sim/simulator/batch/seed-run.ts";
+import { PROGRAM_TYPES } from "../../../../sim/simulator/store/features/features.ts";
 
 test("explain writes a report and a schedule with the violation, named after the original seed", async () => {
   const folder = await mkdtemp(join(tmpdir(), "quorate explain-"));
@@ -22,7 +23,7 @@ test("explain writes a report and a schedule with the violation, named after the
 
   const files = (await readdir(folder)).toSorted();
   expect(files.map((file) => file.slice(file.indexOf(".")))).toEqual([".html", ".json"]);
-  expect(scheduleIn(join(folder, "s7-seed-6.json"))).toMatchObject({
+  expect(scheduleIn(join(folder, "s7-seed-6.json"), PROGRAM_TYPES)).toMatchObject({
     nodes: 3,
     violated: "S7: a lie",
   });

@@ -12,7 +12,7 @@ import { chromium } from "playwright-core";
 import type { Browser, Page } from "playwright-core";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { simulate } from "../../../../sim/simulate/index.ts";
-import { generate } from "../../../../sim/simulator/schedule/generate.ts";
+import { generate } from "../../../../sim/simulator/profiles/generate.ts";
 import { reportHtml } from "../../../../sim/simulator/report/report.ts";
 import type { Outcome } from "../../../../sim/simulator/cluster/outcome.ts";
 import type { TraceEvent } from "../../../../sim/simulator/engine/trace.ts";

@@ -3,7 +3,7 @@
 import type { ReportData } from "../../../../sim/simulator/report/report-page.ts";
 import { runSchedule } from "../../../../sim/simulator/store/run.ts";
 import { describe, expect, test } from "vitest";
-import { generate } from "../../../../sim/simulator/schedule/generate.ts";
+import { generate } from "../../../../sim/simulator/profiles/generate.ts";
 import { reportHtml } from "../../../../sim/simulator/report/report.ts";
 import type { Schedule } from "../../../../sim/simulator/schedule/schedule.ts";
 import type { Action } from "../../../../sim/simulator/schedule/action.ts";

@@ -1,7 +1,7 @@
 /** Tests of shrinking: the result contains what the violation needs, and nothing else. */
 
 import { describe, expect, test } from "vitest";
-import { generate } from "../../../../sim/simulator/schedule/generate.ts";
+import { generate } from "../../../../sim/simulator/profiles/generate.ts";
 import {
   decisionsOf,
   keepNodes,

@@ -4,7 +4,7 @@ import { runSchedule } from "../../../../sim/simulator/store/run.ts";
 import { describe, expect, test } from "vitest";
 import { causalPast } from "../../../../sim/simulator/engine/causal-past.ts";
 import { faultText } from "../../../../sim/simulator/report/fault-words.ts";
-import { generate } from "../../../../sim/simulator/schedule/generate.ts";
+import { generate } from "../../../../sim/simulator/profiles/generate.ts";
 import type { Schedule } from "../../../../sim/simulator/schedule/schedule.ts";
 import type { Action } from "../../../../sim/simulator/schedule/action.ts";
 import { storyOf } from "../../../../sim/simulator/report/story.ts";

@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 import { runSchedule } from "../../../../sim/simulator/store/run.ts";
-import { generate } from "../../../../sim/simulator/schedule/generate.ts";
+import { generate } from "../../../../sim/simulator/profiles/generate.ts";
 import type { Fault, Schedule } from "../../../../sim/simulator/schedule/schedule.ts";
 
 test("a change may be requested before the first configuration is committed", async () => {

@@ -2,7 +2,7 @@
 
 import { afterEach, expect, test, vi } from "vitest";
 import { runSchedule } from "../../../../sim/simulator/store/run.ts";
-import { generate } from "../../../../sim/simulator/schedule/generate.ts";
+import { generate } from "../../../../sim/simulator/profiles/generate.ts";
 import { problemIn } from "../../../../sim/simulator/schedule/schedule-file.ts";
 import type { PlannedOperation, Schedule } from "../../../../sim/simulator/schedule/schedule.ts";
 import { Operation } from "../../../../src/raft/client/operation.ts";
@@ -93,5 +93,5 @@ test.each([
   [{ limits: { maxSessions: -1 } }, "limits must have whole numbers"],
   [{ drills: ["nap"] }, "drills must be a list"],
 ])("a schedule with %j is invalid", (fields, problem) => {
-  expect(problemIn({ ...calm(), ...fields })).toContain(problem);
+  expect(problemIn({ ...calm(), ...fields }, [])).toContain(problem);
 });

@@ -39,6 +39,10 @@ import { MachineChecks } from "../../../../sim/simulator/store/checks/machine-ch
 import { MessageChecks } from "../../../../sim/simulator/safety/messages.ts";
 import { NodeObserver } from "../../../../sim/simulator/safety/observer.ts";
 import type { KvOperation } from "../../../../sim/simulator/store/clients/operation.ts";
+import { says } from "../../../../sim/simulator/store/clients/process.ts";
+import { hasWritten } from "../../../../sim/simulator/store/features/lock-checks.ts";
+import { findsTotal } from "../../../../sim/simulator/store/features/transfers.ts";
+import { hasCopy } from "../../../../sim/simulator/store/features/watch-checks.ts";
 
 interface Told {
   readonly property: string;
@@ -813,9 +817,9 @@ describe("checks of results", () => {
 
   test("a copy of the store that lacks a change violates S33, and a copy older than an acknowledged write S19", () => {
     commit(opening, copy(2, "a"), copy(3, "b", 2));
-    const checks = new ClientChecks(ghost, machines);
-    const watch = (id: number, index: number, value: string, isState: boolean): void => {
-      const step = { index, answer: "", isState, copy: new Map([["k", value]]) };
+    const checks = new KvChecks(ghost);
+    const watch = (id: number, index: number, value: string, isRead: boolean): void => {
+      const step = { ...says("", hasCopy(new Map([["k", value]]), index)), index, isRead };
       const event = operation(id, "watch", { index, step });
       checks.onInvoke(event);
       checks.onReturn(event);
@@ -830,20 +834,18 @@ describe("checks of results", () => {
   });
 
   test("accounts with another total than 0 violate S34", () => {
-    const checks = new ClientChecks(ghost, machines);
-    const step = { index: undefined, answer: "" };
-    checks.onReturn(operation(1, "transfer", { step: { ...step, total: 0 } }));
+    const checks = new KvChecks(ghost);
+    checks.onReturn(operation(1, "transfer", { step: says("", findsTotal(0)) }));
     expect(properties()).toEqual([]);
-    checks.onReturn(operation(2, "transfer", { step: { ...step, total: 1 } }));
+    checks.onReturn(operation(2, "transfer", { step: says("", findsTotal(1)) }));
     expect(properties()).toEqual(["S34"]);
   });
 
   test("a write that the resource accepts from an earlier holder of its lock violates S32", () => {
-    const checks = new ClientChecks(ghost, machines);
-    const step = { index: undefined, answer: "" };
-    checks.onReturn(operation(1, "lock", { step: { ...step, isOverwriting: false } }));
+    const checks = new KvChecks(ghost);
+    checks.onReturn(operation(1, "lock", { step: says("", hasWritten(false)) }));
     expect(properties()).toEqual([]);
-    checks.onReturn(operation(2, "lock", { step: { ...step, isOverwriting: true } }));
+    checks.onReturn(operation(2, "lock", { step: says("", hasWritten(true)) }));
     expect(properties()).toEqual(["S32"]);
   });
 

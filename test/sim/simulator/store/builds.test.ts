@@ -3,7 +3,7 @@
 import { expect, test } from "vitest";
 import { runApplication } from "../../../../sim/simulator/cluster/run.ts";
 import { kvApplicationOf } from "../../../../sim/simulator/store/application.ts";
-import { generate } from "../../../../sim/simulator/schedule/generate.ts";
+import { generate } from "../../../../sim/simulator/profiles/generate.ts";
 import type { Schedule } from "../../../../sim/simulator/schedule/schedule.ts";
 import { FORMAT_VERSION } from "../../../../src/store/protocol/commands.ts";
 

@@ -5,12 +5,14 @@ import { JobChecks } from "../../../../sim/simulator/store/features/jobs/job-che
 import { MachineChecks } from "../../../../sim/simulator/store/checks/machine-checks.ts";
 import { NaiveJobs } from "../../../../sim/simulator/store/model/naive-jobs.ts";
 import { assignJobs } from "../../../../sim/simulator/store/model/naive-starts.ts";
-import type { KvOperation } from "../../../../sim/simulator/store/clients/operation.ts";
-import { Bookings, QUEUE } from "../../../../sim/simulator/store/clients/process.ts";
-import type { Step } from "../../../../sim/simulator/store/clients/process.ts";
 import { QueueLimits } from "../../../../sim/simulator/store/checks/queue-limits.ts";
 import { problemOf } from "../../../../sim/simulator/store/checks/schedule-checks.ts";
-import { counterOf, orderOf } from "../../../../sim/simulator/store/features/jobs/jobs.ts";
+import {
+  Bookings,
+  counterOf,
+  orderOf,
+  QUEUE,
+} from "../../../../sim/simulator/store/features/jobs/queue.ts";
 import { Ghost } from "../../../../sim/simulator/safety/ghost.ts";
 import { encodeSessionCommand } from "../../../../src/raft/protocol/sessions.ts";
 import { encodeCommand } from "../../../../src/store/protocol/commands.ts";
@@ -79,13 +81,12 @@ function effectsOf(id: string): readonly TransactionOperation[] {
   ];
 }
 
-function operation(step: Omit<Step, "index" | "answer">): KvOperation {
-  return { client: 0, step: { index: undefined, answer: "", ...step } } as KvOperation;
-}
+const begin = (id: string, attempt: number): void => checks.checkClaim(0, id, attempt);
 
-const begin = (id: string, attempt: number): void =>
-  checks.checkClaim(operation({ job: { id, attempt } }));
-const rest = (): void => checks.checkRest([operation({ bookings })]);
+function rest(): void {
+  checks.onJobsEnded(bookings);
+  checks.checkRest();
+}
 
 test("a handler that begins without a valid claim on its job violates S35", () => {
   enqueue("a");
@@ -132,7 +133,8 @@ test("a job that was done twice or has disappeared violates S36", () => {
 });
 
 test("a schedule whose next occurrence has passed at rest violates L13", () => {
-  checks.checkRest([operation({ late: "s" })]);
+  checks.onSchedulesEnded("s");
+  checks.checkRest();
   expect(properties).toEqual(["L13"]);
 });
 

@@ -11,14 +11,14 @@ import {
 import type { Run } from "../../../../sim/simulator/store/features/ledger/machine.ts";
 import { MachineChecks } from "../../../../sim/simulator/store/checks/machine-checks.ts";
 import type { KvOperation } from "../../../../sim/simulator/store/clients/operation.ts";
-import { says } from "../../../../sim/simulator/store/clients/process.ts";
-import type { LedgerAnswer } from "../../../../sim/simulator/store/clients/process.ts";
 import { Ghost } from "../../../../sim/simulator/safety/ghost.ts";
 import { encodeCommand } from "../../../../src/store/protocol/commands.ts";
 import type { KvCommand } from "../../../../src/store/protocol/commands.ts";
 import type { TransactionOperation } from "../../../../src/store/protocol/transactions.ts";
 import { toStored } from "../../../../src/store/protocol/values.ts";
 import { encodeSessionCommand } from "../../../../src/raft/protocol/sessions.ts";
+import type { Scene } from "../../../../sim/simulator/store/clients/process.ts";
+import type { LedgerAnswer } from "../../../../sim/simulator/store/features/ledger/ledger-checks.ts";
 
 const RUN: Run = { id: "1.1", stamp: "s1", read: { a: null }, written: { b: "s1" }, addsJob: true };
 const SECOND_RUN: Run = { ...RUN, stamp: "s2", written: { b: "s2" } };
@@ -67,9 +67,9 @@ function commitRun(run: Run, without?: "write" | "job" | "receipt"): void {
 
 /** Begins a call. Returns the function that ends it. */
 function begin(): (ledger: LedgerAnswer) => void {
-  const operation = { id: 1, client: 0, type: "ledger", cluster: "uid" } as KvOperation;
+  const operation = { id: 1, client: 0, type: "ledger" } as KvOperation;
   checks.onInvoke(operation);
-  return (ledger) => checks.onReturn({ ...operation, step: { ...says(""), ledger } });
+  return (ledger) => checks.onAnswer(ledger, { operation, isPresent: true } as unknown as Scene);
 }
 
 test("a command that returns the run that has taken effect is correct", () => {

@@ -7,7 +7,7 @@ import {
   oddQuery,
 } from "../../../../sim/simulator/store/features/hostile/odd-requests.ts";
 import { runSchedule } from "../../../../sim/simulator/store/run.ts";
-import { generate } from "../../../../sim/simulator/schedule/generate.ts";
+import { generate } from "../../../../sim/simulator/profiles/generate.ts";
 import { Rng } from "../../../../sim/simulator/util/random.ts";
 import { decode } from "../../../../src/raft/codec/msgpack.ts";
 import { commands, decodeCommand } from "../../../../src/store/protocol/commands.ts";

@@ -1,20 +1,28 @@
 /** Tests that each check of what programs see reports a violation of its property. */
 
 import { beforeEach, expect, test } from "vitest";
-import { MachineChecks } from "../../../../sim/simulator/store/checks/machine-checks.ts";
 import type { KvOperation } from "../../../../sim/simulator/store/clients/operation.ts";
-import { LOCK, says } from "../../../../sim/simulator/store/clients/process.ts";
-import type { Step } from "../../../../sim/simulator/store/clients/process.ts";
-import { ProgramChecks } from "../../../../sim/simulator/store/checks/program-checks.ts";
 import { Ghost } from "../../../../sim/simulator/safety/ghost.ts";
 import { encodeSessionCommand } from "../../../../src/raft/protocol/sessions.ts";
 import { encodeCommand } from "../../../../src/store/protocol/commands.ts";
 import type { KvCommand } from "../../../../src/store/protocol/commands.ts";
+import { KvChecks } from "../../../../sim/simulator/store/checks/checks.ts";
+import { says } from "../../../../sim/simulator/store/clients/process.ts";
+import type { StepCheck } from "../../../../sim/simulator/store/clients/process.ts";
+import {
+  hasReleased,
+  holds,
+  owns,
+  ownsNothing,
+} from "../../../../sim/simulator/store/features/lock-checks.ts";
+import { counts } from "../../../../sim/simulator/store/features/transfers.ts";
+import { viewOf } from "../../../../sim/simulator/store/features/watch-checks.ts";
+
+const LOCK = "resource";
 
 let properties: string[] = [];
 let ghost: Ghost;
-let machines: MachineChecks;
-let checks: ProgramChecks;
+let checks: KvChecks;
 
 beforeEach(() => {
   ghost = new Ghost(
@@ -22,8 +30,7 @@ beforeEach(() => {
     () => 0,
   );
   ghost.golden.configuration = { clusterUid: "uid", voters: [], votersOutgoing: [], learners: [] };
-  machines = new MachineChecks(ghost);
-  checks = new ProgramChecks(ghost, machines, true);
+  checks = new KvChecks(ghost, true);
 });
 
 /** Commits a command. Returns its index. */
@@ -54,17 +61,13 @@ function acquire(process: number, mode: "read" | "write") {
   };
 }
 
-function viewOf(values: Record<string, number>): Partial<Step> {
-  return { view: { prefix: "c/", keys: new Map(Object.entries(values)), from: 0 } };
-}
-
 /** Returns the properties that a step of the first client violates. */
-function violatedBy(step: Partial<Step>, cluster: string = "uid"): readonly string[] {
+function violatedBy(check: StepCheck, cluster: string = "uid"): readonly string[] {
   properties = [];
   checks.onReturn({
     client: 0,
     type: "lock",
-    step: { ...says(""), ...step },
+    step: says("", check),
     cluster,
   } as KvOperation);
   return properties;
@@ -72,57 +75,59 @@ function violatedBy(step: Partial<Step>, cluster: string = "uid"): readonly stri
 
 test("a client that still believes to hold a lock that it has lost violates S32, unless clocks differ or it uses another cluster", () => {
   const held = acquire(0, "write");
-  expect(violatedBy({ held })).toEqual([]);
-  expect(violatedBy({ released: held.token })).toEqual(["S32"]);
+  expect(violatedBy(holds(held))).toEqual([]);
+  expect(violatedBy(hasReleased(LOCK, held.token))).toEqual(["S32"]);
 
   commit({ type: "end-lease", lease: held.lease });
 
-  expect(violatedBy({ held })).toEqual(["S32"]);
-  expect(violatedBy({ held }, "former")).toEqual([]);
-  checks = new ProgramChecks(ghost, machines, false);
-  expect(violatedBy({ held })).toEqual([]);
-  expect(violatedBy({ held: { ...held, leases: [] } })).toEqual(["S32"]);
+  expect(violatedBy(holds(held))).toEqual(["S32"]);
+  expect(violatedBy(holds(held), "former")).toEqual([]);
+  checks = new KvChecks(ghost, false);
+  expect(violatedBy(holds(held))).toEqual([]);
+  expect(violatedBy(holds({ ...held, leases: [] }))).toEqual(["S32"]);
 });
 
 test("a lock with too many holders, or a leader whose key has another value, violates S32", () => {
   const held = acquire(0, "read");
-  expect(violatedBy({ held: { ...held, announces: 1 } })).toEqual(["S32"]);
+  expect(violatedBy(holds({ ...held, announces: 1 }))).toEqual(["S32"]);
 
   acquire(1, "read");
 
-  expect(violatedBy({ held: { ...held, maxHolders: 2 } })).toEqual([]);
-  expect(violatedBy({ held })).toEqual(["S32"]);
+  expect(violatedBy(holds({ ...held, maxHolders: 2 }))).toEqual([]);
+  expect(violatedBy(holds(held))).toEqual(["S32"]);
 });
 
 test("a cache that mixes two moments, or goes back to an earlier one, violates S33", () => {
   commit({ type: "put", key: "c/a", value: 1 });
   commit({ type: "put", key: "c/a", value: 2 });
   commit({ type: "put", key: "c/b", value: 3 });
+  const view = viewOf("c/");
+  const sees = (values: Record<string, number>) => view(new Map(Object.entries(values)));
 
-  expect(violatedBy(viewOf({ "c/a": 1, "c/b": 3 }))).toEqual(["S33"]);
-  expect(violatedBy(viewOf({ "c/a": 2 }))).toEqual([]);
-  expect(violatedBy(viewOf({ "c/a": 1 }))).toEqual(["S33"]);
+  expect(violatedBy(sees({ "c/a": 1, "c/b": 3 }))).toEqual(["S33"]);
+  expect(violatedBy(sees({ "c/a": 2 }))).toEqual([]);
+  expect(violatedBy(sees({ "c/a": 1 }))).toEqual(["S33"]);
 });
 
 test("a transaction that takes effect more or less often than its caller is told violates S34", () => {
   commit({ type: "put", key: "n", value: 2 });
 
-  expect(violatedBy({ counted: { key: "n", min: 1, max: 2 } })).toEqual([]);
-  expect(violatedBy({ counted: { key: "n", min: 1, max: 1 } })).toEqual(["S34"]);
-  expect(violatedBy({ counted: { key: "n", min: 3, max: 3 } })).toEqual(["S34"]);
+  expect(violatedBy(counts({ key: "n", min: 1, max: 2 }))).toEqual([]);
+  expect(violatedBy(counts({ key: "n", min: 1, max: 1 }))).toEqual(["S34"]);
+  expect(violatedBy(counts({ key: "n", min: 3, max: 3 }))).toEqual(["S34"]);
 });
 
 test("a client that has released everything, but still has a place at a lock or a key, violates L12", () => {
   const { lease } = acquire(0, "write");
-  expect(violatedBy({ idle: { lease, live: [lease] } })).toEqual(["L12"]);
+  expect(violatedBy(ownsNothing(lease, [lease]))).toEqual(["L12"]);
   // A lease that the client has given up keeps its places until it expires.
-  expect(violatedBy({ idle: { lease: undefined, live: [] } })).toEqual([]);
+  expect(violatedBy(ownsNothing(undefined, []))).toEqual([]);
   commit({ type: "release", name: LOCK, lease, request: 1 });
-  expect(violatedBy({ idle: { lease, live: [lease] } })).toEqual([]);
-  expect(violatedBy({ owns: { key: "k", leases: [lease] } })).toEqual(["S33"]);
+  expect(violatedBy(ownsNothing(lease, [lease]))).toEqual([]);
+  expect(violatedBy(owns("k", [lease]))).toEqual(["S33"]);
 
   commit({ type: "put", key: "k", value: 1, lease: { id: lease } });
 
-  expect(violatedBy({ owns: { key: "k", leases: [lease] } })).toEqual([]);
-  expect(violatedBy({ idle: { lease, live: [lease] } })).toEqual(["L12"]);
+  expect(violatedBy(owns("k", [lease]))).toEqual([]);
+  expect(violatedBy(ownsNothing(lease, [lease]))).toEqual(["L12"]);
 });

@@ -3,13 +3,11 @@
 import { beforeEach, expect, test } from "vitest";
 import type { Order } from "../../../../sim/simulator/store/features/two-phase/databases.ts";
 import { MachineChecks } from "../../../../sim/simulator/store/checks/machine-checks.ts";
-import type { KvOperation } from "../../../../sim/simulator/store/clients/operation.ts";
-import { says } from "../../../../sim/simulator/store/clients/process.ts";
 import { runSchedule } from "../../../../sim/simulator/store/run.ts";
 import { TwoPhaseChecks } from "../../../../sim/simulator/store/features/two-phase/two-phase-checks.ts";
-import { counterOfOrder } from "../../../../sim/simulator/store/features/two-phase/two-phase.ts";
+import { counterOfOrder } from "../../../../sim/simulator/store/features/two-phase/databases.ts";
 import { Ghost } from "../../../../sim/simulator/safety/ghost.ts";
-import { generate } from "../../../../sim/simulator/schedule/generate.ts";
+import { generate } from "../../../../sim/simulator/profiles/generate.ts";
 import { keyOf } from "../../../../src/store/two-phase/records.ts";
 import { encodeCommand } from "../../../../src/store/protocol/commands.ts";
 import type { TransactionOperation } from "../../../../src/store/protocol/transactions.ts";
@@ -55,8 +53,7 @@ function commit(...then: TransactionOperation[]): void {
 }
 
 function note(type: "changed" | "given-up" | "recovered"): void {
-  const operation = { id: 1, client: 0, type: "two-phase", cluster: "uid" } as KvOperation;
-  checks.onReturn({ ...operation, step: { ...says(""), twoPhase: { type, orders: [order] } } });
+  checks.onNews(type, [order], true);
 }
 
 function set(source: string, state: "prepared" | "committed" | "aborted"): void {
@@ -122,9 +119,10 @@ test("a run with two-phase commit commits and aborts changes, and can be repeate
   const { violation, history, hash } = await runSchedule(schedule);
 
   expect(violation).toBeUndefined();
-  const { orders = [] } =
-    history.find(({ step }) => step?.twoPhase?.type === "recovered")?.step?.twoPhase ?? {};
-  const states = new Set(orders.flatMap((each) => [...each.states.values()]));
-  expect(states).toEqual(new Set(["committed", "aborted"]));
+  const changes = history.flatMap(
+    ({ answer = "" }) => /^has (\w+) \S+ in /.exec(answer)?.[1] ?? [],
+  );
+  expect(new Set(changes)).toEqual(new Set(["prepared", "committed", "aborted"]));
+  expect(history.map(({ answer }) => answer)).toContain("has recovered");
   expect((await runSchedule(schedule)).hash).toBe(hash);
 });

@@ -30,15 +30,19 @@ import { pause, Scope } from "../../../../../src/raft/util/scope.ts";
 import { HOSTILE_CALLERS } from "../../model/decoded-commands.ts";
 import { oddCommand, oddQuery } from "./odd-requests.ts";
 import type { Material } from "./odd-requests.ts";
-import { broken, says } from "../../clients/process.ts";
+import { LAST_EXPIRY_MS, MAX_TTL_MS } from "../../clients/random-command.ts";
+import { broken, LAST_RENEWAL_MS, says } from "../../clients/process.ts";
 import type { Process, Step } from "../../clients/process.ts";
-import { MAX_TTL_MS } from "../../clients/random-command.ts";
+import type { Feature } from "../feature.ts";
+import type { PlannedOperation, Schedule } from "../../../schedule/schedule.ts";
+import { Rng } from "../../../util/random.ts";
+import { END_SCHEDULES } from "../jobs/end-schedules.ts";
 
 type Reply = ClientResponse | { readonly type: "waiting" | "lost" };
 type Send = (body: RequestBody) => Promise<Reply>;
 
 /** A machine with the names that odd requests often have. It does not check its arguments. */
-export const NOTES: Machine = defineMachine("a", {
+const NOTES: Machine = defineMachine("a", {
   tables: { notes: table<KvValue>() },
   commands: { a: ({ notes }, key: string, value: KvValue) => notes.set(key, value) },
   queries: { b: ({ notes }, prefix: string) => notes.range({ prefix }) },
@@ -68,8 +72,31 @@ const OF_OPERATORS: readonly RequestBody[] = [
 /** These errors mean that the member has met an exception. */
 const UNCLEAR = ["RAFT_INTERNAL", "RAFT_QUERY_FAILED", "RAFT_APPLY_FAILED"];
 
+export const hostile: Feature = {
+  type: "hostile",
+  plan: withHostileClients,
+  program: visitMembers,
+  machines: [NOTES],
+  beforeEnding: lastVisit,
+  ending: END_SCHEDULES,
+  maxTtlMs: Math.max(LAST_EXPIRY_MS, LAST_RENEWAL_MS),
+};
+
+/** Replaces a few increments by hostile clients, in a third of the seeds. They start in groups with different roles, which the key chooses. */
+function withHostileClients(schedule: Schedule): Schedule {
+  const rng = new Rng(schedule.seed, "generate hostile clients");
+  if (!rng.chance(333_333)) return schedule;
+  const chosen = schedule.operations.filter(({ type }) => type === "increment").slice(0, 6);
+  const operations = schedule.operations.map((operation): PlannedOperation => {
+    const at = chosen.indexOf(operation);
+    const atMs = chosen[at - (at % 3)]?.atMs ?? 0;
+    return at === -1 ? operation : { ...operation, type: "hostile", key: at % 3, atMs };
+  });
+  return { ...schedule, operations };
+}
+
 /** Visits members until one has accepted a session. */
-export async function* hostile(process: Process): AsyncGenerator<Step, Step> {
+async function* visitMembers(process: Process): AsyncGenerator<Step, Step> {
   const { clock, variant, ending } = process;
   for (let visits = 0; visits < 5 && !ending.aborted; visits += 1) {
     const end = yield* visit(process, variant % HOSTILE_CALLERS.length, false);
@@ -80,7 +107,7 @@ export async function* hostile(process: Process): AsyncGenerator<Step, Step> {
 }
 
 /** Visits the leader after the faults, when no request can be lost. */
-export async function lastVisit(process: Process): Promise<void> {
+async function lastVisit(process: Process): Promise<void> {
   const who = process.rng.below(HOSTILE_CALLERS.length);
   for await (const step of visit(process, who, true)) process.note(step);
 }

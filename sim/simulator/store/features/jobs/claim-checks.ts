@@ -9,8 +9,7 @@ import type { MachineAnswer, MachineQuery } from "../../../../../src/store/proto
 import type { ApplicationMember } from "../../../cluster/application.ts";
 import type { Ghost } from "../../../safety/ghost.ts";
 import type { MachineChecks } from "../../checks/machine-checks.ts";
-import type { KvOperation } from "../../clients/operation.ts";
-import type { RunningHandler } from "../../clients/process.ts";
+import type { Scene } from "../../clients/process.ts";
 
 /** Time in milliseconds in which a leader that has nothing else to do must take back a claim. */
 const NOTICED_MS = 1000;
@@ -55,6 +54,13 @@ export function withDeliveries(store: KvStore): ApplicationMember {
   return { stateMachine, onClient, whileLeading, observe };
 }
 
+interface RunningHandler {
+  /** The key of its job. */
+  readonly key: string;
+  /** The leases to which its worker can belong. */
+  readonly leases: readonly LogIndex[];
+}
+
 /** A claim, with the entry that has made it. */
 interface Claim extends Pick<Entry, "index" | "term"> {
   readonly id: string;
@@ -79,12 +85,12 @@ export class ClaimChecks {
     if (observed instanceof Deliveries) this.#members.add(observed);
   }
 
-  onReturn({ client, step, cluster }: KvOperation): void {
-    if (step?.ends !== undefined) this.#handlers.delete(step.ends);
-    const handler = step?.begins;
-    // The model only describes the present cluster.
-    if (handler === undefined || cluster !== this.#ghost.configuration?.clusterUid) return;
-    this.#machines.follow();
+  onHandlerEnd(handler: RunningHandler): void {
+    this.#handlers.delete(handler);
+  }
+
+  onHandlerBegin(handler: RunningHandler, { operation: { client }, isPresent }: Scene): void {
+    if (!isPresent) return;
     const isLeased = ({ leases }: RunningHandler): boolean =>
       leases.length > 0 && leases.every((lease) => this.#hasLease(lease));
     const overlaps = [...this.#handlers].some((each) => each.key === handler.key && isLeased(each));

@@ -9,8 +9,9 @@ import type { Ghost } from "../../../safety/ghost.ts";
 import { partsOf } from "../../model/decoded-commands.ts";
 import { indexIn } from "../../checks/exactly-once.ts";
 import type { MachineChecks } from "../../checks/machine-checks.ts";
-import { QUEUE } from "../../clients/process.ts";
-import type { JobData, Process } from "../../clients/process.ts";
+import type { Process } from "../../clients/process.ts";
+import { QUEUE, queueOf } from "./queue.ts";
+import type { JobData } from "./queue.ts";
 
 const SAVE = "edit-save";
 
@@ -22,7 +23,9 @@ export function isEdit(id: string): boolean {
 }
 
 /** Adds a few edits, until `signal` aborts. Never rejects. */
-export async function edit({ queue, clock, rng }: Process, signal: AbortSignal): Promise<void> {
+export async function edit(process: Process, signal: AbortSignal): Promise<void> {
+  const { clock, rng } = process;
+  const queue = queueOf(process);
   for (const isSave of [true, true, false]) {
     const data = { isSaga: false, isPoison: false, key: undefined, version: rng.below(2 ** 30) };
     const id = isSave ? SAVE : `edit-delete-${data.version}`;

@@ -10,30 +10,36 @@ import { partsOf } from "../../model/decoded-commands.ts";
 import { checkEdits, isEdit } from "./edits.ts";
 import { indexIn } from "../../checks/exactly-once.ts";
 import type { MachineChecks } from "../../checks/machine-checks.ts";
-import type { KvOperation } from "../../clients/operation.ts";
-import { Bookings, QUEUE } from "../../clients/process.ts";
-import type { JobData } from "../../clients/process.ts";
 import type { NaiveJob } from "../../model/naive-jobs.ts";
 import { checkReminders, isReminder } from "./reminders.ts";
-import { counterOf, endsWithCommand, orderOf } from "./jobs.ts";
 import { markOf } from "./tally.ts";
+import type { StepCheck } from "../../clients/process.ts";
+import { Bookings, counterOf, endsWithCommand, orderOf, QUEUE } from "./queue.ts";
+import type { JobData } from "./queue.ts";
 
 interface AddedJob extends JobData {
   readonly id: string;
 }
 
+/** The handler of a job begins at this moment, or runs and has not been told to stop. */
+export function hasClaim(id: string, attempt: number): StepCheck {
+  return ({ checksOf, operation, hasSimilarClocks }) => {
+    if (hasSimilarClocks) checksOf(JobChecks).checkClaim(operation.client, id, attempt);
+  };
+}
+
 export class JobChecks {
   readonly #ghost: Ghost;
   readonly #machines: MachineChecks;
+  #bookings: Bookings | undefined;
+  #late: string | undefined;
 
   constructor(ghost: Ghost, machines: MachineChecks) {
     this.#ghost = ghost;
     this.#machines = machines;
   }
 
-  checkClaim({ client, step }: KvOperation): void {
-    if (step?.job === undefined) return;
-    const { id, attempt } = step.job;
+  checkClaim(client: number, id: string, attempt: number): void {
     const found = this.#find(id);
     // A job that is neither there nor done can be from an earlier cluster.
     const isKnown = found !== undefined || this.#isDone(id);
@@ -43,13 +49,20 @@ export class JobChecks {
     this.#report("S35", text);
   }
 
-  /** Must be called at rest. */
-  checkRest(history: readonly KvOperation[]): void {
-    const late = history.find(({ step }) => step?.late !== undefined)?.step?.late;
-    if (late !== undefined)
-      this.#report("L13", `at rest, the next occurrence of ${late} has passed`);
-    const last = history.findLast(({ step }) => step?.bookings !== undefined);
-    const bookings = last?.step?.bookings;
+  /** `bookings`: the effects of all sagas. */
+  onJobsEnded(bookings: Bookings): void {
+    this.#bookings = bookings;
+  }
+
+  /** `late`: the name of a schedule whose next occurrence has passed although a leader had time to notice it. */
+  onSchedulesEnded(late: string | undefined): void {
+    this.#late = late;
+  }
+
+  checkRest(): void {
+    if (this.#late !== undefined)
+      this.#report("L13", `at rest, the next occurrence of ${this.#late} has passed`);
+    const bookings = this.#bookings;
     if (bookings === undefined) return;
     checkReminders(this.#ghost, this.#machines);
     checkEdits(this.#ghost, this.#machines);

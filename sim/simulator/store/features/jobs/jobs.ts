@@ -8,26 +8,20 @@ import { saga } from "../../../../../src/store/client/jobs/saga.ts";
 import type { SagaStep } from "../../../../../src/store/client/jobs/saga.ts";
 import type { Rng } from "../../../util/random.ts";
 import { edit, editHandler, isEdit } from "./edits.ts";
-import {
-  Bookings,
-  broken,
-  isNotAborted,
-  LEASE_TTL_MS,
-  says,
-  withoutFrames,
-} from "../../clients/process.ts";
-import type { JobData, Process, Step } from "../../clients/process.ts";
 import { isReminder, redriveReminders, remind, reminderHandler } from "./reminders.ts";
-import { periodOf } from "../../checks/schedule-checks.ts";
 import { workStubbornly } from "./stubborn-worker.ts";
 import { pause } from "../../../../../src/raft/util/scope.ts";
 import { tally, TOTAL_KEY } from "./tally.ts";
+import { broken, isNotAborted, LEASE_TTL_MS, says, withoutFrames } from "../../clients/process.ts";
+import type { Process, Step } from "../../clients/process.ts";
+import type { Feature } from "../feature.ts";
+import { ClaimChecks } from "./claim-checks.ts";
+import { hasClaim, JobChecks } from "./job-checks.ts";
+import { Bookings, counterOf, endsWithCommand, orderOf, QUEUE, queueOf } from "./queue.ts";
+import type { JobData } from "./queue.ts";
 
 /** Time limit of each call in milliseconds. */
 const CALL_MS = 2000;
-
-/** Time in milliseconds in which a leader must handle what is due. */
-const DUE_MS = 10_000;
 
 const CONCURRENCY = 2;
 
@@ -38,24 +32,18 @@ const SETTINGS = {
   rateLimit: { max: 8, perMs: 500 },
 } as const;
 
-/** The number at this key says how often a job was done. */
-export function counterOf(id: string): string {
-  return `done/${id}`;
-}
-
-/** The text at this key has the ids of all jobs with the same key that were done, in this order. */
-export function orderOf(key: string): string {
-  return `order/${key}`;
-}
-
-/** About every second job that is no saga ends with a command. */
-export function endsWithCommand(id: string, { isSaga }: JobData): boolean {
-  return !isSaga && id.charCodeAt(id.length - 1) % 2 === 0;
-}
+export const jobs: Feature = {
+  type: "work",
+  program: work,
+  checks: [JobChecks, ClaimChecks],
+  machines: [tally],
+  ending: { type: "work", call: "finish all jobs", program: finishJobs },
+};
 
 /** Adds jobs, and runs a worker for a while. */
-export async function* work(process: Process): AsyncGenerator<Step, Step> {
-  const { queue, clock, rng, kill, freeze, ending } = process;
+async function* work(process: Process): AsyncGenerator<Step, Step> {
+  const { clock, rng, kill, freeze, ending } = process;
+  const queue = queueOf(process);
   await queue.configure(SETTINGS, { timeoutMs: CALL_MS });
   const added = await Promise.allSettled(
     Array.from({ length: 6 }, () => {
@@ -69,7 +57,7 @@ export async function* work(process: Process): AsyncGenerator<Step, Step> {
     }),
   );
   const count = added.filter(({ status }) => status === "fulfilled").length;
-  yield { index: undefined, answer: `has added ${count} jobs` };
+  yield says(`has added ${count} jobs`);
 
   const stopping = new AbortController();
   const limits = { concurrency: CONCURRENCY, graceMs: rng.pick([0, 300]), signal: stopping.signal };
@@ -88,7 +76,7 @@ export async function* work(process: Process): AsyncGenerator<Step, Step> {
     await pause(clock, 2 * LEASE_TTL_MS, ending);
   if (rng.chance(400_000)) {
     kill();
-    return { index: undefined, answer: "dies" };
+    return says("dies");
   }
   if (rng.chance(500_000)) {
     freeze(1.5 * LEASE_TTL_MS);
@@ -100,46 +88,28 @@ export async function* work(process: Process): AsyncGenerator<Step, Step> {
 }
 
 /** Runs a worker until no job is left, or the time is over. */
-export async function finishJobs(process: Process): Promise<Step> {
-  const { queue, clock, timeoutMs, countJobs, bookings } = process;
+async function finishJobs(process: Process): Promise<Step> {
+  const { clock, timeoutMs } = process;
+  const bookings = process.shared(Bookings);
   const deadline = clock.now() + timeoutMs - 2 * CALL_MS;
-  const end = { index: undefined, answer: "has no jobs left", bookings };
+  const end = says("has no jobs left", ({ checksOf }) => checksOf(JobChecks).onJobsEnded(bookings));
   await redriveReminders(process);
-  if ((await countJobs()) === 0) return end;
+  if ((await countJobs(process)) === 0) return end;
   const stopping = new AbortController();
-  const working = queue.work(withoutFrames(handlerOf(process)), {
+  const working = queueOf(process).work(withoutFrames(handlerOf(process)), {
     graceMs: 0,
     signal: stopping.signal,
   });
-  while ((await countJobs()) > 0 && clock.now() < deadline) await pause(clock, 100);
+  while ((await countJobs(process)) > 0 && clock.now() < deadline) await pause(clock, 100);
   stopping.abort();
   await working;
   return end;
 }
 
-/**
- * Waits until a leader has handled all occurrences that are due, then deletes all schedules. Otherwise, the leader would find further ones at
- * rest, because the wall clock jumps.
- */
-export async function endSchedules(process: Process): Promise<Step> {
-  const { kv, clock, schedules } = process;
-  const deadline = clock.now() + DUE_MS;
-  // A copy of a command can arrive after its client has given up.
-  await pause(clock, CALL_MS / 2);
-  let all = await schedules();
-  // The schedule of a hostile client may never occur, and that client can make a queue so small that it stays full.
-  const late = (): string | undefined =>
-    all.find(
-      (each) =>
-        periodOf(each) !== undefined && !each.isQueueFull && (each.next ?? 0) <= clock.wallTime(),
-    )?.name;
-  while (late() !== undefined && clock.now() < deadline) {
-    await pause(clock, 100);
-    all = await schedules();
-  }
-  const end = { index: undefined, answer: "has deleted all schedules", late: late() };
-  for (const { name } of all) await kv.unschedule(name);
-  return end;
+/** Returns the number of jobs in the queue that have not ended. */
+async function countJobs({ store }: Process): Promise<number> {
+  const found = (await store.listQueues()).find(({ name }) => name === QUEUE);
+  return found === undefined ? 0 : found.waiting + found.delayed + found.running;
 }
 
 /** Adds a check that the worker does not run too many handlers at a time. */
@@ -174,7 +144,8 @@ function keyFor(rng: Rng): string | undefined {
   return rng.chance(500_000) ? undefined : rng.pick(["x", "y"]);
 }
 
-function handlerOf({ clock, rng, bookings, note, liveLeases }: Process): JobHandler<JobData> {
+function handlerOf({ clock, rng, shared, note, liveLeases }: Process): JobHandler<JobData> {
+  const bookings = shared(Bookings);
   const pass = (job: Pick<KvJob, "signal">): Promise<void> =>
     pause(clock, rng.below(300), job.signal);
   const steps = Bookings.steps.map((name): SagaStep<JobData> => {
@@ -200,7 +171,7 @@ function handlerOf({ clock, rng, bookings, note, liveLeases }: Process): JobHand
     if (isReminder(id)) return reminderHandler(rng)(job, tx);
     if (isEdit(id)) return editHandler({ clock })(job, tx);
     const noteClaim = (verb: string): void => {
-      note({ ...says(`${verb} ${id} (attempt ${attempt})`), job: { id, attempt } });
+      note(says(`${verb} ${id} (attempt ${attempt})`, hasClaim(id, attempt)));
       if (liveLeases().length === 0)
         note(broken("S35", `${verb} ${id} too long after the last renewal`));
     };

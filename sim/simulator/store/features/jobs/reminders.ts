@@ -12,8 +12,9 @@ import type { Rng } from "../../../util/random.ts";
 import { partsOf } from "../../model/decoded-commands.ts";
 import { indexIn } from "../../checks/exactly-once.ts";
 import type { MachineChecks } from "../../checks/machine-checks.ts";
-import { QUEUE } from "../../clients/process.ts";
-import type { JobData, Process } from "../../clients/process.ts";
+import type { Process } from "../../clients/process.ts";
+import { QUEUE, queueOf } from "./queue.ts";
+import type { JobData } from "./queue.ts";
 
 const IDS: readonly string[] = ["reminder-0", "reminder-1"];
 
@@ -35,7 +36,9 @@ function lastRunOf(id: string): string {
 }
 
 /** Adds and redrives a few reminders, until `signal` aborts. Never rejects. */
-export async function remind({ queue, clock, rng }: Process, signal: AbortSignal): Promise<void> {
+export async function remind(process: Process, signal: AbortSignal): Promise<void> {
+  const { clock, rng } = process;
+  const queue = queueOf(process);
   const id = rng.pick(IDS);
   const options = { signal, timeoutMs: 2000 };
   for (let turns = 5; turns > 0 && !signal.aborted; turns -= 1) {
@@ -49,7 +52,8 @@ export async function remind({ queue, clock, rng }: Process, signal: AbortSignal
 }
 
 /** Redrives the dead letters of all reminders, as an operator does after an outage. */
-export async function redriveReminders({ queue }: Process): Promise<void> {
+export async function redriveReminders(process: Process): Promise<void> {
+  const queue = queueOf(process);
   if ((await queue.status()).dead === 0) return;
   for (const id of IDS) await queue.redrive({ id });
 }

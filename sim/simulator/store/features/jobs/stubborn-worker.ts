@@ -6,9 +6,10 @@
 import type { JobHandler } from "../../../../../src/store/client/jobs/attempt.ts";
 import type { KvQueue } from "../../../../../src/store/client/jobs/queue.ts";
 import { pause } from "../../../../../src/raft/util/scope.ts";
+import { tally } from "./tally.ts";
 import { broken, LEASE_TTL_MS, says, withoutFrames } from "../../clients/process.ts";
 import type { Process, Step } from "../../clients/process.ts";
-import { tally } from "./tally.ts";
+import { ClaimChecks } from "./claim-checks.ts";
 
 /** All times are in milliseconds. */
 const BLOCK_MS = 0.3 * LEASE_TTL_MS;
@@ -60,12 +61,20 @@ function handlerOf(process: Process, queue: KvQueue<Data>): JobHandler<Data> {
       return;
     }
     const handler = { key: data.key, leases: liveLeases() };
-    note({ ...says(`begins the handler of ${id}`), begins: handler });
+    note(
+      says(`begins the handler of ${id}`, (scene) =>
+        scene.checksOf(ClaimChecks).onHandlerBegin(handler, scene),
+      ),
+    );
     const method = rng.pick(["cancel", "delete", undefined, undefined] as const);
     if (method !== undefined) queue[method](id, CALL).catch(() => undefined);
     const withdrawnMs = rng.between(MAX_WITHDRAWN_MS / 4, MAX_WITHDRAWN_MS);
     await pause(clock, method === undefined ? TIMED_OUT_MS : withdrawnMs);
-    note({ ...says(`ends the handler of ${id}`), ends: handler });
+    note(
+      says(`ends the handler of ${id}`, ({ checksOf }) =>
+        checksOf(ClaimChecks).onHandlerEnd(handler),
+      ),
+    );
   };
 }
 

@@ -24,6 +24,17 @@ import {
 import type { Labels, Run } from "./machine.ts";
 import type { MachineChecks } from "../../checks/machine-checks.ts";
 import type { KvOperation } from "../../clients/operation.ts";
+import type { Scene } from "../../clients/process.ts";
+
+/** The answer to a call on the keys of the machine. It is empty if the outcome of the call is unknown. */
+export interface LedgerAnswer {
+  /** Values that the keys must have had together at some moment of the call. */
+  readonly seen?: Labels;
+  /** The result of a command. */
+  readonly returned?: Run;
+  /** The id of the call if it was rejected. */
+  readonly rejected?: string | undefined;
+}
 
 /** A call that has taken effect. A plain write has no run. */
 interface Effect {
@@ -59,20 +70,18 @@ export class LedgerChecks {
     this.#checkJobs();
   }
 
-  onReturn({ id, client, call, step, cluster }: KvOperation): void {
+  onAnswer({ seen, returned, rejected }: LedgerAnswer, { operation, isPresent }: Scene): void {
+    const { id, client, call, answer } = operation;
     const first = this.#atStart.get(id) ?? 0;
-    this.#atStart.delete(id);
-    if (step?.ledger === undefined) return;
-    const { seen, returned, rejected } = step.ledger;
     const report = (property: string, text: string): void =>
-      this.#report(property, `client ${client + 1}: ${call} ${step.answer}, but ${text}`);
+      this.#report(property, `client ${client + 1}: ${call} ${answer}, but ${text}`);
     this.onCommit();
     if (rejected !== undefined) {
       this.#rejected.add(rejected);
       if (this.#effects.has(rejected)) report("S41", "it has taken effect");
     }
     // The history only describes the present cluster.
-    if (cluster === undefined || cluster !== this.#ghost.configuration?.clusterUid) return;
+    if (!isPresent) return;
     if (returned !== undefined) {
       const effect = this.#effects.get(returned.id)?.run;
       if (!deepEqual(effect, hasEffect(returned) ? returned : undefined))

@@ -6,8 +6,11 @@ import { STEADY_LEDGER } from "../../../schedule/deployment.ts";
 import type { Rng } from "../../../util/random.ts";
 import { CELL_PREFIX, CELLS, labelOf, ledgerOf, cellWith } from "./machine.ts";
 import type { Change, Plan, Run } from "./machine.ts";
-import { broken, says } from "../../clients/process.ts";
 import type { Process, Step } from "../../clients/process.ts";
+import { broken, says } from "../../clients/process.ts";
+import type { Feature } from "../feature.ts";
+import { LedgerChecks } from "./ledger-checks.ts";
+import type { LedgerAnswer } from "./ledger-checks.ts";
 
 const CHANGES: readonly Change[] = ["small", "small", "large", "delete", "delete"];
 
@@ -20,8 +23,22 @@ const CONTENDED_MS = 10_000;
 /** Number of plain writes that the steady writer keeps in flight. */
 const STEADY_WRITES = 3;
 
+/** `application.ts` gives each member its version of the machine. */
+export const ledger: Feature = {
+  type: "ledger",
+  program: callInRounds,
+  checks: [LedgerChecks],
+  ending: { type: "ledger", call: "compete with a writer", program: contend },
+  maxTtlMs: 0,
+};
+
+/** The step of one call. */
+interface Call extends Step {
+  readonly isAnswered?: boolean;
+}
+
 /** Makes a few rounds of simultaneous calls. Those of one round read each other's writes in flight, and conflict with plain writes. */
-export async function* ledger(process: Process): AsyncGenerator<Step, Step> {
+async function* callInRounds(process: Process): AsyncGenerator<Step, Step> {
   const { clock, rng, number, ending } = process;
   if (process.variant === STEADY_LEDGER) return await callSteadily(process);
   let calls = 0;
@@ -40,7 +57,7 @@ export async function* ledger(process: Process): AsyncGenerator<Step, Step> {
 }
 
 /** L14: after the faults, commands and queries end, although another client writes their key all the time. */
-export async function contend(process: Process): Promise<Step> {
+async function contend(process: Process): Promise<Step> {
   const { kv, clock, number } = process;
   const [cell = ""] = CELLS;
   const over = new AbortController();
@@ -51,13 +68,13 @@ export async function contend(process: Process): Promise<Step> {
       await kv.put(CELL_PREFIX + cell, cellWith(`${number + 1}.steady.${(writes += 1)}`, "small"));
   });
   const plan = { reads: [cell], writes: [{ cell, change: "small" }], addsJob: false } as const;
-  const calls = async (): Promise<readonly Step[]> => [
+  const calls = async (): Promise<readonly Call[]> => [
     await change(process, { ...plan, id: `${number + 1}.1`, throws: "never" }, CONTENDED_MS),
     await change(process, { ...plan, id: `${number + 1}.2`, throws: "always" }, CONTENDED_MS),
     await query(process, "", CONTENDED_MS),
   ];
   const [steps] = await Promise.all([calls().finally(() => over.abort()), ...writers]);
-  const failed = steps.find((step) => step.ledger?.seen === undefined);
+  const failed = steps.find(({ isAnswered }) => isAnswered !== true);
   if (failed === undefined) return says("has got all answers");
   return broken("L14", `${failed.answer} next to a steady writer, after the faults have ended`);
 }
@@ -77,7 +94,7 @@ async function callSteadily(process: Process): Promise<Step> {
   return says("ends");
 }
 
-function command(process: Process, id: string, timeoutMs: number): Promise<Step> {
+function command(process: Process, id: string, timeoutMs: number): Promise<Call> {
   const { rng } = process;
   const writes = someCells(rng, [0, 1, 1, 2]).map((cell) => ({ cell, change: rng.pick(CHANGES) }));
   const plan: Plan = {
@@ -95,37 +112,34 @@ function change(
   plan: Plan,
   timeoutMs: number,
   name: "change" | "amend" = "change",
-): Promise<Step> {
+): Promise<Call> {
   const { store, clock } = process;
   const { id } = plan;
   return attempt(process, `${name} ${JSON.stringify(plan)}`, id, async () => {
     try {
       const run = await store.use(ledgerOf(clock), { timeoutMs })[name](plan);
-      return {
-        ...says(`returns ${JSON.stringify(run)}`),
-        ledger: { seen: run.read, returned: run },
-      };
+      return told(`returns ${JSON.stringify(run)}`, { seen: run.read, returned: run });
     } catch (error) {
       if (!(error instanceof Error) || error.name !== "Declined") throw error;
       const { run, outcome } = error as Error & { readonly run?: Run; readonly outcome?: string };
       if (run?.id !== id || outcome !== "rejected" || error.message !== `${id} is declined`)
         return broken("S40", `gets a changed error for ${id}: ${JSON.stringify(error)}`);
-      return { ...says(`throws ${JSON.stringify(run)}`), ledger: { seen: run.read, rejected: id } };
+      return told(`throws ${JSON.stringify(run)}`, { seen: run.read, rejected: id });
     }
   });
 }
 
-function query(process: Process, _id: string, timeoutMs: number): Promise<Step> {
+function query(process: Process, _id: string, timeoutMs: number): Promise<Call> {
   const { store, clock, rng } = process;
   const machine = store.use(ledgerOf(clock), { timeoutMs });
   const name = rng.pick(["look", "scan"] as const);
   return attempt(process, name, undefined, async () => {
     const seen = await (name === "look" ? machine.look() : machine.scan(rng.below(8)));
-    return { ...says(`finds ${JSON.stringify(seen)}`), ledger: { seen } };
+    return told(`finds ${JSON.stringify(seen)}`, { seen });
   });
 }
 
-function plainWrite(process: Process, id: string, timeoutMs: number): Promise<Step> {
+function plainWrite(process: Process, id: string, timeoutMs: number): Promise<Call> {
   const { store, rng } = process;
   const [cell, kind] = [rng.pick(CELLS), rng.pick(CHANGES)];
   const key = CELL_PREFIX + cell;
@@ -133,15 +147,15 @@ function plainWrite(process: Process, id: string, timeoutMs: number): Promise<St
   return attempt(process, label === null ? `delete ${key}` : `put ${key} ${id}`, id, async () => {
     if (label === null) await store.delete(key, { timeoutMs });
     else await store.put(key, cellWith(label, kind), { timeoutMs });
-    return { ...says("is acknowledged"), ledger: { seen: { [cell]: label } } };
+    return told("is acknowledged", { seen: { [cell]: label } });
   });
 }
 
-function plainRead(process: Process, _id: string, timeoutMs: number): Promise<Step> {
+function plainRead(process: Process, _id: string, timeoutMs: number): Promise<Call> {
   const cell = process.rng.pick(CELLS);
   return attempt(process, `get ${CELL_PREFIX}${cell}`, undefined, async () => {
     const label = labelOf((await process.store.get(CELL_PREFIX + cell, { timeoutMs })).value);
-    return { ...says(`finds ${label}`), ledger: { seen: { [cell]: label } } };
+    return told(`finds ${label}`, { seen: { [cell]: label } });
   });
 }
 
@@ -150,8 +164,8 @@ function attempt(
   { track }: Process,
   text: string,
   id: string | undefined,
-  call: () => Promise<Step>,
-): Promise<Step> {
+  call: () => Promise<Call>,
+): Promise<Call> {
   return track(text, () =>
     call().catch((error: unknown) => {
       // The leader's refusal of a command that it does not know is a copy of its error, and no `RaftError`.
@@ -159,9 +173,14 @@ function attempt(
       if (code === undefined || UNEXPECTED.has(code))
         return broken("S27", `fails with ${String(error)}`);
       const rejected = outcome === "rejected" ? id : undefined;
-      return { ...says(`fails with ${code} (${outcome})`), ledger: { rejected } };
+      return told(`fails with ${code} (${outcome})`, { rejected });
     }),
   );
+}
+
+function told(text: string, answer: LedgerAnswer): Call {
+  const step = says(text, (scene) => scene.checksOf(LedgerChecks).onAnswer(answer, scene));
+  return { ...step, isAnswered: answer.seen !== undefined };
 }
 
 function someCells(rng: Rng, counts: readonly number[]): readonly string[] {

@@ -5,13 +5,18 @@
 
 import { isRaftError } from "../../../../../src/raft/errors.ts";
 import { Scope } from "../../../../../src/raft/util/scope.ts";
-import { broken, says } from "../../clients/process.ts";
-import type { Process, Step } from "../../clients/process.ts";
 import { impatience } from "./impatience.ts";
 import { cronJobs, manyQueues, runningJobs, sagas, settings, waitingJobs } from "./jobs.ts";
 import { channels, elections, leases, ranges, values } from "./keys.ts";
-import { machines } from "./machine.ts";
+import { machines, shop } from "./machine.ts";
 import { Mismatch } from "./tour.ts";
+import { broken, LAST_RENEWAL_MS, says } from "../../clients/process.ts";
+import type { Process, Step } from "../../clients/process.ts";
+import type { Feature } from "../feature.ts";
+import type { PlannedOperation, Schedule } from "../../../schedule/schedule.ts";
+import { Rng } from "../../../util/random.ts";
+import { END_SCHEDULES } from "../jobs/end-schedules.ts";
+import { LAST_EXPIRY_MS } from "../../clients/random-command.ts";
 
 const TOURS = Object.entries({
   values,
@@ -35,7 +40,31 @@ const MAX_TOUR_MS = 15_000;
 /** No fault causes these errors. A tour catches them where it expects them. */
 const REFUSALS = ["RAFT_JOB_FAILED", "RAFT_UNKNOWN_JOB", "RAFT_NO_RESULT", "RAFT_COMMAND_FAILED"];
 
-export async function* tour(process: Process): AsyncGenerator<Step, Step> {
+export const tours: Feature = {
+  type: "tour",
+  plan: withTours,
+  program: tour,
+  machines: [shop],
+  ending: END_SCHEDULES,
+  maxTtlMs: Math.max(LAST_EXPIRY_MS, LAST_RENEWAL_MS),
+  isPunctual: true,
+};
+
+/** Replaces a few reads by tours of the API, in half of the seeds. The key chooses the tour. */
+function withTours(schedule: Schedule): Schedule {
+  const rng = new Rng(schedule.seed, "generate tours");
+  if (rng.chance(500_000)) return schedule;
+  const reads = schedule.operations.filter(({ type }) => type === "get");
+  const chosen = rng.shuffled(reads).slice(0, 8);
+  const first = rng.below(100);
+  const operations = schedule.operations.map((operation): PlannedOperation => {
+    const at = chosen.indexOf(operation);
+    return at === -1 ? operation : { ...operation, type: "tour", key: first + at };
+  });
+  return { ...schedule, operations };
+}
+
+async function* tour(process: Process): AsyncGenerator<Step, Step> {
   const { store, clock, number, variant } = process;
   const [subject, run] = TOURS[variant % TOURS.length] ?? ["values", values];
   const name = `_tour${number}`;

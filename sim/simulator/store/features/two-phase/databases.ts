@@ -30,6 +30,11 @@ export interface Order {
   told?: "rejected" | { readonly pending: readonly string[] };
 }
 
+/** The number at this key says how often the writes of a transaction have taken effect in the store. */
+export function counterOfOrder(id: string): string {
+  return `ordered/${id}`;
+}
+
 /** The process that calls a database. */
 export interface Caller {
   readonly clock: Clock;

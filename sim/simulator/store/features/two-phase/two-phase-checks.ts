@@ -9,10 +9,12 @@ import type { LogIndex } from "../../../../../src/raft/core/types.ts";
 import { keyOf } from "../../../../../src/store/two-phase/records.ts";
 import { isObject } from "../../../../../src/raft/util/check-options.ts";
 import type { Ghost } from "../../../safety/ghost.ts";
+import { counterOfOrder } from "./databases.ts";
 import type { Order } from "./databases.ts";
 import type { MachineChecks } from "../../checks/machine-checks.ts";
-import type { KvOperation } from "../../clients/operation.ts";
-import { counterOfOrder } from "./two-phase.ts";
+
+/** Transactions have just changed, recovery leaves them to an operator, or it had time to finish them. */
+export type News = "changed" | "given-up" | "recovered";
 
 export class TwoPhaseChecks {
   readonly #ghost: Ghost;
@@ -37,11 +39,8 @@ export class TwoPhaseChecks {
     }
   }
 
-  onReturn({ step, cluster }: KvOperation): void {
-    if (step?.twoPhase === undefined) return;
-    const { type, orders } = step.twoPhase;
+  onNews(type: News, orders: readonly Order[], isPresent: boolean): void {
     this.onCommit();
-    const isPresent = cluster !== undefined && cluster === this.#ghost.configuration?.clusterUid;
     for (const order of orders) {
       this.#orders.add(order);
       this.#check(order);

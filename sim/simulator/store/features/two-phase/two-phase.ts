@@ -6,22 +6,27 @@ import type {
   TwoPhaseTransaction,
 } from "../../../../../src/store/two-phase/coordinator.ts";
 import { pause, Scope } from "../../../../../src/raft/util/scope.ts";
-import { DATABASES, MAX_LATE_MS } from "./databases.ts";
+import { counterOfOrder, Databases, DATABASES, MAX_LATE_MS } from "./databases.ts";
 import type { Caller, Order } from "./databases.ts";
-import { broken, says } from "../../clients/process.ts";
-import type { Process, Step } from "../../clients/process.ts";
 import { listTwoPhase, twoPhase as coordinator } from "../../../../../src/store/two-phase/index.ts";
+import type { Process, Step } from "../../clients/process.ts";
+import { broken, says } from "../../clients/process.ts";
+import type { Feature } from "../feature.ts";
+import { TwoPhaseChecks } from "./two-phase-checks.ts";
+import type { News } from "./two-phase-checks.ts";
 
 /** Time in milliseconds in which recovery must finish everything after the faults. */
 const RECOVERED_WITHIN_MS = 20_000;
 
-/** The number at this key says how often the writes of a transaction have taken effect in the store. */
-export function counterOfOrder(id: string): string {
-  return `ordered/${id}`;
-}
+export const twoPhase: Feature = {
+  type: "two-phase",
+  program: coordinate,
+  checks: [TwoPhaseChecks],
+  ending: { type: "two-phase", call: "recover all transactions", program: recoverAll },
+};
 
 /** Runs recovery for a while. Most processes also make a few transactions, and can die or be paused before and after each call of a database. */
-export async function* twoPhase(process: Process): AsyncGenerator<Step, Step> {
+async function* coordinate(process: Process): AsyncGenerator<Step, Step> {
   const { clock, rng, ending, variant } = process;
   if (variant === 0) return recoverOnly(process);
   const life = new Scope(clock);
@@ -33,7 +38,7 @@ export async function* twoPhase(process: Process): AsyncGenerator<Step, Step> {
     life.end();
     return false;
   });
-  process.disturbWrites();
+  process.calls.hasAwkwardWrites = true;
   if (rng.chance(300_000)) void orders.recover({ signal: life.signal, intervalMs: 500 });
   for (let turns = rng.between(3, 8); turns > 0 && !ending.aborted; turns -= 1) {
     const step = await Promise.race([order(process, orders), life.ended()]);
@@ -45,8 +50,9 @@ export async function* twoPhase(process: Process): AsyncGenerator<Step, Step> {
 }
 
 /** L15: after the faults, one process finishes all transactions. The checks know which changes belong to a former cluster. */
-export async function recoverAll(process: Process): Promise<Step> {
-  const { store, clock, databases } = process;
+async function recoverAll(process: Process): Promise<Step> {
+  const { store, clock } = process;
+  const databases = process.shared(Databases);
   const scope = new Scope(clock).endAfter(RECOVERED_WITHIN_MS);
   const recovery = ordersOf(process, DATABASES).recover({ signal: scope.signal, intervalMs: 1000 });
   while (!scope.hasEnded && !(databases.isIdle && (await listTwoPhase(store)).length === 0))
@@ -54,8 +60,7 @@ export async function recoverAll(process: Process): Promise<Step> {
   scope.end();
   scope.dispose();
   await recovery;
-  const orders = [...databases.orders.values()];
-  return { ...says("has recovered"), twoPhase: { type: "recovered", orders } };
+  return about([...databases.orders.values()], "has recovered", "recovered");
 }
 
 /** Recovers with short rounds, so that these often fall between two steps of a coordinator. The process may lack a database. */
@@ -70,7 +75,8 @@ async function recoverOnly(process: Process): Promise<Step> {
 
 /** Makes one transaction. Its function may throw an error, ignore a failed `prepare`, or not wait for one. */
 async function order(process: Process, orders: KvTwoPhase): Promise<Step> {
-  const { clock, rng, databases, note } = process;
+  const { clock, rng, note } = process;
+  const databases = process.shared(Databases);
   const sources = rng.shuffled(DATABASES).slice(0, rng.chance(100_000) ? 1 : 2);
   const flaw = rng.chance(250_000) ? rng.pick(["throws", "ignores", "hurries"] as const) : "none";
   let own: Order | undefined;
@@ -79,7 +85,7 @@ async function order(process: Process, orders: KvTwoPhase): Promise<Step> {
     if (own !== undefined || databases.orders.has(id)) note(broken("S52", `repeats ${id}`));
     own = { id, sources, states: new Map(), isDecided: false };
     databases.orders.set(id, own);
-    note(about(own, `begins ${id}`));
+    note(about([own], `begins ${id}`));
     tx.increment(counterOfOrder(id));
     const prepare = (source: string) => tx.prepare(source, () => undefined);
     if (flaw === "hurries") for (const source of sources) void prepare(source);
@@ -101,21 +107,23 @@ async function order(process: Process, orders: KvTwoPhase): Promise<Step> {
   }
   if (own === undefined) return says(answer);
   if (told !== undefined) own.told = told;
-  return about(own, `${own.id} ${answer}`);
+  return about([own], `${own.id} ${answer}`);
 }
 
 function ordersOf(
-  { store, databases, clock, rng, ending, note }: Process,
+  { store, shared, clock, rng, ending, note }: Process,
   names: readonly string[],
   survives: Caller["survives"] = () => true,
 ): KvTwoPhase {
-  const onChange = (changed: Order, text: string): void => note(about(changed, text));
-  const onGivenUp = (left: Order): void => note(about(left, `gives up ${left.id}`, "given-up"));
+  const onChange = (changed: Order, text: string): void => note(about([changed], text));
+  const onGivenUp = (left: Order): void => note(about([left], `gives up ${left.id}`, "given-up"));
   const caller = { clock, rng, ending, survives, onChange, onGivenUp };
-  const sources = names.map((name) => [name, databases.connect(name, caller)] as const);
+  const sources = names.map((name) => [name, shared(Databases).connect(name, caller)] as const);
   return coordinator(store, "orders", Object.fromEntries(sources));
 }
 
-function about(subject: Order, text: string, type: "changed" | "given-up" = "changed"): Step {
-  return { ...says(text), twoPhase: { type, orders: [subject] } };
+function about(orders: readonly Order[], text: string, news: News = "changed"): Step {
+  return says(text, ({ checksOf, isPresent }) =>
+    checksOf(TwoPhaseChecks).onNews(news, orders, isPresent),
+  );
 }

@@ -1,38 +1,17 @@
-/** Programs of clients. Each one uses a feature of the store as an application does, with several calls. */
+/** Transactions that move money between accounts. S34: they keep the total, and each takes effect as often as its caller is told. */
 
 import { isRaftError } from "../../../../src/raft/errors.ts";
 import type { Expectation } from "../../../../src/store/protocol/keys.ts";
 import type { TransactionClient } from "../../../../src/store/client/transactions.ts";
-import type { ProgramType } from "../../schedule/schedule.ts";
-import { cache, register, watch } from "./watches.ts";
-import { hostile } from "./hostile/hostile.ts";
-import { ledger } from "./ledger/ledger.ts";
-import { elect, lock } from "./locks.ts";
-import { broken, says } from "../clients/process.ts";
-import type { Process, Step } from "../clients/process.ts";
-import { tour } from "./tours/tours.ts";
-import { twoPhase } from "./two-phase/two-phase.ts";
-import { work } from "./jobs/jobs.ts";
+import { LAST_TURNS } from "./locks.ts";
 import { pause } from "../../../../src/raft/util/scope.ts";
-
-/** Each step is an operation of its own. */
-type Program = (process: Process) => AsyncGenerator<Step, Step>;
+import type { Process, Step, StepCheck } from "../clients/process.ts";
+import { broken, inModel, says } from "../clients/process.ts";
+import type { Feature } from "./feature.ts";
 
 const ACCOUNTS: readonly string[] = ["account-0", "account-1", "account-2"];
 
-export const PROGRAMS: Readonly<Record<ProgramType, Program>> = {
-  watch,
-  transfer,
-  lock,
-  work,
-  cache,
-  elect,
-  register,
-  ledger,
-  "two-phase": twoPhase,
-  hostile,
-  tour,
-};
+export const transfers: Feature = { type: "transfer", program: transfer, ending: LAST_TURNS };
 
 /** The error with which the function of a transaction gives up. */
 class Regret extends Error {
@@ -72,11 +51,11 @@ async function* transfer(process: Process): AsyncGenerator<Step, Step> {
       else if (!isRaftError(error)) throw error;
       else if (plan === "move" && error.outcome === "unknown") counted.max += 1;
     }
-    yield {
-      ...says(`wants to ${plan}, and finds a total of ${total}`),
-      total,
-      counted: { ...counted },
-    };
+    yield says(
+      `wants to ${plan}, and finds a total of ${total}`,
+      findsTotal(total),
+      counts(counted),
+    );
   }
   return moveIfUnchanged(process);
 }
@@ -90,7 +69,7 @@ async function takeSeat({ store, clock, rng, timeoutMs }: Process): Promise<Step
     tx.increment(key);
   };
   await store.transaction(take, { timeoutMs });
-  return { ...says(`has asked for ${key}`), counted: { key, min: 1, max: 1 } };
+  return says(`has asked for ${key}`, counts({ key, min: 1, max: 1 }));
 }
 
 /** Reads the accounts in any order, slowly enough for other transfers to come in between. */
@@ -135,5 +114,20 @@ async function moveIfUnchanged({ store, rng, timeoutMs }: Process): Promise<Step
     },
     { timeoutMs },
   );
-  return { index, answer: `is ${status}` };
+  return { ...says(`is ${status}`), index };
+}
+
+export function findsTotal(total: number): StepCheck {
+  return ({ report }) => {
+    if (total !== 0) report("S34", `found accounts with a total of ${total}`);
+  };
+}
+
+/** Checks that a counter is in the range that follows from the results of the transactions that increment it. */
+export function counts({ key, min, max }: { key: string; min: number; max: number }): StepCheck {
+  return inModel("S34", ({ model }) => {
+    const count = Number(model.store.at(key, Infinity)?.value ?? 0);
+    if (count >= min && count <= max) return undefined;
+    return `expects ${min} to ${max} transactions on ${key}, but ${count} have taken effect`;
+  });
 }

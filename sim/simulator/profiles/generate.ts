@@ -1,0 +1,83 @@
+/** Generates a schedule from a seed. The same seed and profile always give the same schedule, on every JavaScript engine. */
+
+import { withDeployment, withSteadyCalls } from "../schedule/deployment.ts";
+import { generateForRaft, generateWith } from "../schedule/generate.ts";
+import type { GenerateOptions } from "../schedule/generate.ts";
+import { allowsLeases } from "../schedule/leases.ts";
+import { withQuotas, withSmallLimits } from "../schedule/limits.ts";
+import { DRILL_NAMES } from "../schedule/schedule.ts";
+import type { Profile, Schedule } from "../schedule/schedule.ts";
+import { FEATURES } from "../store/features/features.ts";
+import { hostile } from "../store/features/hostile/hostile.ts";
+import { Rng } from "../util/random.ts";
+
+export function generate(seed: number, options: GenerateOptions = {}): Schedule {
+  const { profile = "default" } = options;
+  if (profile === "raft") return generateForRaft(seed, options);
+  const isFree = (options.nodes ?? options.operationsPerSecond ?? options.mayDeploy) === undefined;
+  const isDrawn = profile === "default" && isFree && new Rng(seed, "generate kind").chance(80_000);
+  if (profile === "stopwatch" || isDrawn) return generateDrills(seed, profile, options);
+  const schedule = generateWith(seed, profile, options);
+  if (profile === "calm") return schedule;
+  const features = options.mayDeploy === false ? [hostile] : FEATURES;
+  const planned = features.reduce((each, { plan }) => plan?.(each) ?? each, schedule);
+  const varied = withServices(withStaging(withOldFormat(planned)));
+  return options.mayDeploy === false ? varied : withSmallLimits(withQuotas(withVersions(varied)));
+}
+
+/** Draws a calm cluster with the default options, and drills for it. */
+function generateDrills(seed: number, profile: Profile, { nodes }: GenerateOptions): Schedule {
+  const rng = new Rng(seed, "generate drills");
+  const size = Math.max(3, nodes ?? rng.pick([3, 3, 5]));
+  const calm = generateWith(seed, "calm", {
+    nodes: size,
+    durationMs: 2000,
+    operationsPerSecond: 5,
+  });
+  return {
+    ...calm,
+    profile,
+    raft: rng.chance(200_000) ? { leaderGraceMs: 500 } : {},
+    network: { ...calm.network, mode: "stream", maxDelayUs: 1000, tailPpm: 0 },
+    disk: { ...calm.disk, syncMaxUs: 1000 },
+    reportsCrashes: true,
+    drills: rng.shuffled(DRILL_NAMES).slice(0, 14),
+  };
+}
+
+/** Deploys a version of the machine in a fifth of the seeds. */
+function withVersions(schedule: Schedule): Schedule {
+  const rng = new Rng(schedule.seed, "generate versions");
+  const isChosen = schedule.oldFormatUntilMs === undefined && rng.chance(200_000);
+  return isChosen ? withSteadyCalls(withDeployment(schedule)) : schedule;
+}
+
+/** Lets services read through their members, most often if they can use leases. */
+function withServices(schedule: Schedule): Schedule {
+  const rng = new Rng(schedule.seed, "generate services");
+  const hasLeases = allowsLeases(schedule) && schedule.raft.checkQuorum !== false;
+  if (!rng.chance(hasLeases ? 800_000 : 150_000)) return schedule;
+  // With few heartbeats per election timeout, read leases have gaps.
+  const { electionTimeoutMs = 500, heartbeatIntervalMs = 50 } = schedule.raft;
+  const oftenMs = Math.min(heartbeatIntervalMs, Math.floor(electionTimeoutMs / 7));
+  const raft = { ...schedule.raft, heartbeatIntervalMs: rng.pick([heartbeatIntervalMs, oftenMs]) };
+  return { ...schedule, raft, servicesReadEveryMs: rng.pick([30, 80, 80]) };
+}
+
+function withOldFormat(schedule: Schedule): Schedule {
+  const rng = new Rng(schedule.seed, "generate old format");
+  const isHostile = schedule.operations.some(({ type }) => type === "hostile");
+  if (!rng.chance(isHostile ? 500_000 : 125_000)) return schedule;
+  return { ...schedule, oldFormatUntilMs: rng.below(schedule.durationMs) };
+}
+
+/** Leaves so little memory to a third of the states on disk that usual commands are staged, and batches end early. */
+function withStaging(schedule: Schedule): Schedule {
+  const rng = new Rng(schedule.seed, "generate staging");
+  if (schedule.stateOnDisk === undefined || !rng.chance(333_333)) return schedule;
+  return {
+    ...schedule,
+    raft: { ...schedule.raft, maxApplyBytes: rng.pick([200, 400]) },
+    limits: { changedBytes: rng.pick([50, 500, 2000]) },
+  };
+}

@@ -1,0 +1,48 @@
+/** The interface between the simulation of the store and a feature that it uses. */
+
+import type { Machine } from "../../../../src/store/protocol/machines.ts";
+import type { Ghost } from "../../safety/ghost.ts";
+import type { Schedule } from "../../schedule/schedule.ts";
+import type { MachineChecks } from "../checks/machine-checks.ts";
+import type { KvOperation } from "../clients/operation.ts";
+import type { Process, Step } from "../clients/process.ts";
+
+export interface Feature {
+  /** The `type` of the planned operations that start the program. */
+  readonly type: string;
+  /**
+   * Puts such operations into a generated schedule, with random numbers of its own. Only the features that
+   * `schedule/basic-programs.ts` places have no plan.
+   */
+  readonly plan?: (schedule: Schedule) => Schedule;
+  /** Uses the feature as an application does. Each step is an operation of its own, and brings its own checks. */
+  readonly program: (process: Process) => AsyncGenerator<Step, Step>;
+  /** The checks that follow the log, or remember earlier steps. Each cluster has an instance of each class. */
+  readonly checks?: readonly (new (ghost: Ghost, machines: MachineChecks) => FeatureChecks)[];
+  /** The machines that all members need for the program. */
+  readonly machines?: readonly Machine[];
+  readonly ending?: Ending;
+  /** Runs in the process of the ending, before its program. */
+  readonly beforeEnding?: (process: Process) => Promise<void>;
+  /** Longest time in milliseconds until something expires that the program has created. Default `LAST_RENEWAL_MS`. */
+  readonly maxTtlMs?: number;
+  /** Whether the program runs on the client that the schedule names. By default it has a new process, which may be killed. */
+  readonly sharesClient?: boolean;
+  /** Whether the renewals of its lease are never delayed. Default false. */
+  readonly isPunctual?: boolean;
+}
+
+/** A last program after the faults. It runs once, when the programs of all features with this ending have ended, if there were any. */
+export interface Ending extends Pick<KvOperation, "type" | "call"> {
+  readonly program: (process: Process) => Promise<Step>;
+}
+
+export interface FeatureChecks {
+  /** Called when the golden log may have grown. */
+  onCommit?(): void;
+  /** Called with the return value of `observe` of a member. */
+  onObserved?(observed: unknown): void;
+  onInvoke?(operation: KvOperation): void;
+  /** Called at the end of a run if all calls have ended, and the cluster is at rest. */
+  checkRest?(): void;
+}

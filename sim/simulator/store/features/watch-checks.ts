@@ -1,0 +1,60 @@
+/**
+ * Compares copies of keys with the model. S33: a copy equals the store at one log index, which never decreases. S57: an instance stays in the
+ * registry unless its lease expires.
+ */
+
+import type { LogIndex } from "../../../../src/raft/core/types.ts";
+import type { KvValue, StoredValue } from "../../../../src/store/protocol/values.ts";
+import { inModel } from "../clients/process.ts";
+import type { StepCheck } from "../clients/process.ts";
+import { isDataOf } from "../model/store-model.ts";
+
+type Keys = ReadonlyMap<string, KvValue>;
+
+/** Checks that the store had these keys at one log index between `from` and `until`, by default the last one. */
+export type View = (keys: Keys, from?: LogIndex, until?: LogIndex) => StepCheck;
+
+/** Returns the check for one copy of all keys with a prefix. Without `until`, the copy must not go back to an earlier index. */
+export function viewOf(prefix: string): View {
+  let reached: LogIndex = 0;
+  return (keys, from = 0, until) =>
+    inModel("S33", ({ model: { store, lastIndex } }) => {
+      const first = until === undefined ? Math.max(from, reached) : from;
+      const last = until ?? lastIndex;
+      const all = [...store.keys.filter((key) => key.startsWith(prefix)), ...keys.keys()];
+      const valueAt = (key: string, index: LogIndex): StoredValue | undefined =>
+        key.startsWith(prefix) ? store.at(key, index)?.value : undefined;
+      let wrong: string | undefined;
+      for (let index = first; index <= last; index += 1) {
+        const differs = (key: string): boolean => !isDataOf(valueAt(key, index), keys.get(key));
+        if (wrong === undefined || !differs(wrong)) wrong = all.find(differs);
+        if (wrong !== undefined) continue;
+        if (until === undefined) reached = index;
+        return undefined;
+      }
+      return `has keys with the prefix "${prefix}" that the store had at no index from ${first} to ${last}; at the last one, ${wrong} differs`;
+    });
+}
+
+/** The client has all keys of the store at this index. */
+export function hasCopy(copy: Keys, index: LogIndex): StepCheck {
+  return ({ model: { store }, report }) => {
+    const differs = (key: string): boolean => !isDataOf(store.at(key, index)?.value, copy.get(key));
+    const key = [...store.keys, ...copy.keys()].find(differs);
+    if (key === undefined) return;
+    const [found, expected] = [copy.get(key), store.at(key, index)?.value];
+    report(
+      "S33",
+      `has the value ${JSON.stringify(found)} for ${key} at index ${index}, expected ${JSON.stringify(expected)}`,
+    );
+  };
+}
+
+/** The instance with this key is registered, and has not been released. */
+export function isListed(key: string): StepCheck {
+  return inModel("S57", ({ model }) =>
+    model.store.givenUp.has(key)
+      ? "was missing in the registry, although its lease had not expired"
+      : undefined,
+  );
+}
