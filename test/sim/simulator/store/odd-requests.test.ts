@@ -4,9 +4,12 @@ import { execFile } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { expect, test } from "vitest";
-import { oddCommand, oddQuery } from "../../../../sim/simulator/store/odd-requests.ts";
+import {
+  oddCommand,
+  oddQuery,
+} from "../../../../sim/simulator/store/features/hostile/odd-requests.ts";
 import { runSchedule } from "../../../../sim/simulator/store/run.ts";
-import { generate } from "../../../../sim/simulator/schedule/generate.ts";
+import { generate } from "../../../../sim/simulator/profiles/generate.ts";
 import { Rng } from "../../../../sim/simulator/util/random.ts";
 import { decode } from "../../../../src/raft/codec/msgpack.ts";
 import { commands, decodeCommand } from "../../../../src/store/protocol/commands.ts";

@@ -1,0 +1,122 @@
+/** All checks that depend on the key-value store. */
+
+import type { ApplicationChecks, AppliedBatch } from "../../safety/application-checks.ts";
+import type { LogIndex } from "../../../../src/raft/core/types.ts";
+import type { Limits } from "../../schedule/schedule.ts";
+import { historyOf } from "./to-history.ts";
+import type { Ghost, NodeView } from "../../safety/ghost.ts";
+import { checkWitness } from "../../history/witness.ts";
+import { ClientChecks } from "./client-checks.ts";
+import { LeaseChecks } from "./lease-checks.ts";
+import { MachineChecks } from "./machine-checks.ts";
+import type { KvOperation } from "../clients/operation.ts";
+import { problemOfWrongClock } from "./wall-clocks.ts";
+import type { Scene } from "../clients/process.ts";
+import type { FeatureChecks } from "../features/feature.ts";
+import { FEATURES } from "../features/features.ts";
+
+export class KvChecks implements ApplicationChecks<KvOperation> {
+  readonly #ghost: Ghost;
+  readonly #machines: MachineChecks;
+  readonly #clients: ClientChecks;
+  readonly #leases: LeaseChecks;
+  readonly #features: readonly FeatureChecks[];
+  readonly #hasSimilarClocks: boolean;
+  readonly #wrongUntilUs: number;
+
+  /** `hasSimilarClocks`: whether the clocks run at such similar speeds that leases are reliable. `wrongUntilUs`: until when one wall clock can be wrong. */
+  constructor(
+    ghost: Ghost,
+    hasSimilarClocks: boolean = true,
+    wrongUntilUs: number = 0,
+    limits?: Limits,
+  ) {
+    this.#wrongUntilUs = wrongUntilUs;
+    this.#ghost = ghost;
+    this.#machines = new MachineChecks(ghost, true, limits);
+    this.#clients = new ClientChecks(ghost, this.#machines);
+    this.#leases = new LeaseChecks(ghost);
+    this.#features = FEATURES.flatMap(({ checks = [] }) => checks).map(
+      (Checks) => new Checks(ghost, this.#machines),
+    );
+    this.#hasSimilarClocks = hasSimilarClocks;
+  }
+
+  get duplicates(): number {
+    return this.#machines.model.duplicates;
+  }
+
+  onCommit(): void {
+    this.#clients.onCommit();
+    for (const checks of this.#features) checks.onCommit?.();
+    if (this.#hasSimilarClocks) this.#leases.onCommit();
+    const { golden } = this.#ghost;
+    const last = golden.at(golden.lastIndex);
+    if (last === undefined || last.timeUs >= this.#wrongUntilUs) return;
+    const problem = problemOfWrongClock(this.#machines.model.store, last.entry.time, last.timeUs);
+    if (problem !== undefined) this.#ghost.report("S48", problem, undefined);
+  }
+
+  onApplied(view: NodeView, { commands, results, observed }: AppliedBatch): void {
+    for (const checks of this.#features) checks.onObserved?.(observed);
+    this.#machines.onApplied(view, commands, results);
+  }
+
+  checkSnapshot(view: NodeView, index: LogIndex, chunks: readonly Uint8Array[]): Promise<void> {
+    return this.#machines.checkSnapshot(view, index, chunks);
+  }
+
+  onInvoke(operation: KvOperation): void {
+    this.#clients.onInvoke(operation);
+    for (const checks of this.#features) checks.onInvoke?.(operation);
+  }
+
+  onReturn(operation: KvOperation): void {
+    this.#clients.onReturn(operation);
+    this.#leases.onReturn(operation);
+    const { step, error } = operation;
+    if (error === "RAFT_ROLLED_BACK")
+      this.#report(operation, "S17", "is told that the cluster was rolled back");
+    if (error?.startsWith("RAFT_") === false) this.#report(operation, "S27", `fails with ${error}`);
+    if (step === undefined) return;
+    const scene = this.#sceneOf(operation);
+    for (const check of step.checks) check(scene);
+  }
+
+  /** Checks that the whole history is linearizable, and that nothing has outlived its lease, and that all jobs have ended. */
+  checkEnd(history: readonly KvOperation[], settled: readonly number[]): void {
+    const isAtRest = settled.length > 0 && history.every(({ outcome }) => outcome !== undefined);
+    if (isAtRest) {
+      this.#leases.checkRest(this.#machines.model.store);
+      for (const checks of this.#features) checks.checkRest?.();
+    }
+    const verdict = checkWitness(historyOf(history), { golden: this.#machines.executed() });
+    if (verdict.type === "linearizable") return;
+    const text =
+      verdict.type === "undecided"
+        ? `keys ${verdict.keys.join(", ")} are undecided`
+        : JSON.stringify(verdict.violation);
+    this.#ghost.report("LIN", `the history is not linearizable: ${text}`, undefined);
+  }
+
+  #sceneOf(operation: KvOperation): Scene {
+    const { cluster } = operation;
+    this.#machines.follow();
+    return {
+      operation,
+      model: this.#machines.model,
+      isPresent: cluster !== undefined && cluster === this.#ghost.configuration?.clusterUid,
+      hasSimilarClocks: this.#hasSimilarClocks,
+      report: (property, text) => this.#report(operation, property, text),
+      checksOf: (type) => {
+        for (const checks of this.#features) if (checks instanceof type) return checks;
+        throw new RangeError(`no feature lists ${type.name} in its checks`);
+      },
+    };
+  }
+
+  #report({ client, type }: KvOperation, property: string, text: string | undefined): void {
+    if (text !== undefined)
+      this.#ghost.report(property, `client ${client + 1} (${type}) ${text}`, undefined);
+  }
+}
