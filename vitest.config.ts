@@ -80,8 +80,8 @@ export default defineConfig(({ mode }) => ({
     hookTimeout: 60_000,
     // Test files of one worker share the modules that they import, because loading them again takes longer than most tests.
     isolate: false,
-    // Two more than processors, because many tests wait for disks and for other processes.
-    maxWorkers: availableParallelism() + 2,
+    // More than processors, because many tests wait for disks, and slow ones also for timers and other processes.
+    maxWorkers: availableParallelism() + (mode === "slow" ? 4 : 2),
     server: { deps: { external: [/\/dist\/(?:src|sim|bench|bundles)\//] } },
   },
 }));

@@ -107,7 +107,7 @@ test("another build is reached only through its package.json, and each build has
   expect(new Set(signs)).toEqual(new Set(["1,1"]));
 });
 
-test("--rtt adds one round trip to a write", async () => {
+test("--rtt adds one round trip to a write @nightly", async () => {
   const args = "--only writes --clients 1 --rtt 200 --seconds 1 --warm-up 0.0001 --json";
 
   const { figures, failures } = JSON.parse(

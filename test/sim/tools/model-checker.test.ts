@@ -84,7 +84,7 @@ describe("no property is violated by a change of the voters", () => {
   });
 });
 
-test("rule 73: a lost disk leads to a second leader or loses a committed entry only if servers with an empty disk vote @slow", async () => {
+test("rule 73: a lost disk leads to a second leader or loses a committed entry only if servers with an empty disk vote @nightly", async () => {
   const change = { before: [0, 1, 2], after: [0, 2] };
   const find = "  return configurationOf(state).voters.length > 0;";
   const changed = await copyWith("empty-disk", [

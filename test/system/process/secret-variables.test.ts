@@ -5,6 +5,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, expect, test, vi } from "vitest";
 import { connect, embed } from "../../../src/index.ts";
+import { silentLogger } from "../../../src/raft/util/logging.ts";
 import { createSecret, createToken } from "../../../src/raft/transport/tokens.ts";
 import { TcpClientLink } from "../../../src/raft/transport/tcp-client.ts";
 import {

@@ -294,7 +294,7 @@ class Pods {
 
 describe("the documented commands for Kubernetes", () => {
   test(
-    "a cluster of pods grows, shrinks, is upgraded and survives lost disks @slow",
+    "a cluster of pods grows, shrinks, is upgraded and survives lost disks @nightly",
     async () => {
       const manifest = textOf("deploy/kubernetes.yaml");
       const pods = new Pods(await temporaryFolder(), await freeBasePort(10), manifest);

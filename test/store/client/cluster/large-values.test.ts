@@ -12,7 +12,7 @@ import { TcpClientLink } from "../../../../src/raft/transport/tcp-client.ts";
 import { TcpTransport } from "../../../../src/raft/transport/tcp.ts";
 import { MemoryDisk, memoryStorage } from "../../../../src/raft/storage/memory.ts";
 
-test("64 values of 1 MiB are written, replaced and read concurrently @slow", async () => {
+test("64 values of 1 MiB are written, replaced and read concurrently @nightly", async () => {
   const transport = new TcpTransport({ listen: "127.0.0.1:0" });
   const node = await RaftNode.start({
     id: "n1",

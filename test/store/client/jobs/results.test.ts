@@ -183,7 +183,7 @@ test("store rule 74: result rejects if a job is cancelled while it is delayed, o
   expect((await queue.list({ state: "cancelled" })).jobs).toHaveLength(2);
 });
 
-test("store rule 72: the callers of 3,000 jobs get their results although the queue keeps none @slow", async () => {
+test("store rule 72: the callers of 3,000 jobs get their results although the queue keeps none @nightly", async () => {
   await using db = await testCluster();
   const queue = db.queue<number>("q");
   await queue.configure({ keep: { jobs: 0 } });

@@ -93,7 +93,7 @@ async function take(steps: ReturnType<typeof recover>, count = Infinity): Promis
 }
 
 describe("a recovery of data", () => {
-  test("rule 97: a recovery that is interrupted after any step can be repeated @slow", async () => {
+  test("rule 97: a recovery that is interrupted after any step can be repeated @nightly", async () => {
     const folder = await temporaryFolder();
     const original = join(folder, "original");
     await writeMember(original);
