@@ -96,7 +96,7 @@ test("a check in a query before a write in a command is found, and the error sho
   expect(error.story).toMatch(/shop\.sold\(\) returns \d[^]*calls shop\.add\(\)/);
 });
 
-test("the same check inside the command passes, with a handler that calls a command", async () => {
+test("the same check inside the command passes, with a handler that calls a command @slow", async () => {
   const left: number[] = [];
 
   const { answered } = await simulate({

@@ -232,7 +232,7 @@ describe("known bugs of the core", () => {
     expect(eager?.steps.length).toBeLessThanOrEqual(moves);
   });
 
-  test("explore finds the known bug E03, and storyOf describes the path to the violation", async () => {
+  test("explore finds the known bug E03, and storyOf describes the path to the violation @slow", async () => {
     const core = await copyWith("story", mutants.find(({ id }) => id === "E03")?.changes ?? []);
     const { found } = core.explore(elections);
     const lines = (found && core.storyOf(elections, found))?.split("\n") ?? [];

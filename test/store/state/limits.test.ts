@@ -232,7 +232,7 @@ describe("a member whose memory is always full", () => {
     ]),
   ];
 
-  test("store rule 114: the member has the same results and the same state as one that never pauses, also after crashes", async () => {
+  test("store rule 114: the member has the same results and the same state as one that never pauses, also after crashes @slow", async () => {
     const commands = fc.array(command, { maxLength: 60, size: "max" });
     const restarts = fc.array(fc.tuple(fc.nat(20), fc.nat(5)), { maxLength: 3 });
     const memory = fc.constantFrom(1, 500);

@@ -42,7 +42,7 @@ describe("faults in a report", () => {
     expect(faults).toMatchObject([{ fromUs: 200_000, toUs: 200_000 }]);
   });
 
-  test("a fault that occurs again before it has ended is shown twice with its full duration", async () => {
+  test("a fault that occurs again before it has ended is shown twice with its full duration @slow", async () => {
     const action: Action = { type: "isolate", target: "subject", forMs: 900, ...CUT };
     const { faults } = await dataOf({
       faults: [

@@ -7,7 +7,7 @@ import { SoloMember } from "../../support/solo-member.ts";
 import { INVALID } from "../../../../src/store/protocol/results.ts";
 import { KvMachine } from "../../../../src/store/member/state-machine.ts";
 
-test("store rules 2 and 7: a key expires in an idle cluster, which then writes nothing", async () => {
+test("store rules 2 and 7: a key expires in an idle cluster, which then writes nothing @slow", async () => {
   const member = await SoloMember.start();
   const { clock, node } = member;
   const client = KvClient.connect(member.clientOptions());

@@ -1,3 +1,5 @@
+// @module-tag slow
+
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import type { NaiveJob } from "../../../../sim/simulator/store/model/naive-jobs.ts";
@@ -395,7 +397,7 @@ function statusOf({ id: name, state, since, key, priority, attempt }: NaiveJob) 
   return { id: name, state: isWaiting ? "waiting" : state, time: since, key, priority, attempt };
 }
 
-test("queues have the same jobs, claims and dead letters as arrays that are searched @slow", async () => {
+test("queues have the same jobs, claims and dead letters as arrays that are searched", async () => {
   await fc.assert(
     fc.asyncProperty(
       fc.constantFrom<1 | 3 | 20>(1, 3, 20),

@@ -228,7 +228,7 @@ test("a schedule waits for another leader if this one does not know its time zon
   expect(await store.next()).toEqual([undefined]);
 });
 
-test("an occurrence adds its job later if the queue was full, or else counts as skipped", async () => {
+test("an occurrence adds its job later if the queue was full, or else counts as skipped @slow", async () => {
   const store = new ScheduledStore();
   await store.schedule();
   await store.lead("2030-01-01 02:00");
