@@ -68,7 +68,10 @@ describe("reproducible runs", () => {
     const copy = JSON.parse(JSON.stringify(schedule)) as Schedule;
     const two = await runProfile(copy, { onEvent: (event) => second.push(event) });
     expect(two.hash).toBe(one.hash);
-    expect(second).toEqual(first);
+    // The steps of programs contain their checks, which are new functions in each run.
+    expect(second.map((event) => JSON.stringify(event))).toEqual(
+      first.map((event) => JSON.stringify(event)),
+    );
     expect(first.length).toBeGreaterThan(100);
   });
 
