@@ -6,7 +6,6 @@ import { dirname, join, relative, resolve } from "node:path";
 import { defineConfig } from "vitest/config";
 import type { Plugin } from "vitest/config";
 import { DefaultReporter } from "vitest/node";
-import type { TestModule } from "vitest/node";
 
 /** The tags of the tests that each mode runs. */
 const TIERS: Readonly<Record<string, string[]>> = {
@@ -50,9 +49,7 @@ const builtModules: Plugin = {
 
 /** Prints only failures and the summary. Unlike Vitest's reporter "minimal", it shows the progress in a terminal. */
 class FailuresOnly extends DefaultReporter {
-  override printTestModule(module: TestModule): void {
-    if (module.state() === "failed") super.printTestModule(module);
-  }
+  override printTestModule(): void {}
 }
 
 export default defineConfig(({ mode }) => ({

@@ -42,7 +42,7 @@ spec:
     spec:
       containers:
         - name: quorate
-          image: quorate:0.3.0
+          image: quorate:0.4.0
           # The pods in --peers found the cluster. Every other pod waits until it is added: "quorate members add".
           args:
             - node

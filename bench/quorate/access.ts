@@ -1,7 +1,7 @@
 /** Creates the clients of a cluster, in the benchmark and in its child processes. */
 
 import type { Credentials, KvClient, KvClientOptions } from "../../src/index.ts";
-import { clientsOf, linkClassOf } from "./build.ts";
+import { clientsOf, importFrom } from "./build.ts";
 
 /** Settings for the clients of a cluster. They must survive JSON, so certificates are texts. */
 export interface Access {
@@ -27,7 +27,7 @@ export async function clientsFor(access: Access): Promise<NewClient> {
   const connect = await clientsOf(folder);
   if (shortcuts === undefined)
     return (options) => connect({ endpoints, ...credentials, ...options });
-  const Link = await linkClassOf(folder);
+  const { TcpClientLink: Link } = await importFrom(folder, "quorate/client");
   return (options) => {
     const tcp = new Link(credentials);
     const link: KvClientOptions["link"] = {

@@ -27,6 +27,8 @@ export type Connect = (options: Main.KvClientOptions) => Main.KvClient;
 interface Exports {
   readonly quorate: typeof Main;
   readonly "quorate/adapters": typeof Adapters;
+  readonly "quorate/client": typeof Client;
+  readonly "quorate/raft": typeof Library;
   readonly "quorate/core": typeof Core;
 }
 
@@ -60,23 +62,6 @@ export async function importFrom<Name extends keyof Exports>(
   name: Name,
 ): Promise<Exports[Name]> {
   return (await load(folder, name)) as Exports[Name];
-}
-
-/** Imports `quorate/raft`. Version 0.2.0 has its exports in three entry points. */
-export async function libraryOf(folder: string): Promise<typeof Library> {
-  const names = isOld(folder) ? ["quorate", "quorate/storage", "quorate/tcp"] : ["quorate/raft"];
-  const parts = await Promise.all(names.map((name) => load(folder, name)));
-  return Object.assign({}, ...parts) as typeof Library;
-}
-
-/** Imports `TcpClientLink`, which version 0.2.0 has in another entry point. */
-export async function linkClassOf(folder: string): Promise<typeof Client.TcpClientLink> {
-  const name = isOld(folder) ? "quorate/tcp" : "quorate/client";
-  return ((await load(folder, name)) as typeof Client).TcpClientLink;
-}
-
-function isOld(folder: string): boolean {
-  return !("./raft" in manifestOf(folder).exports);
 }
 
 function load(folder: string, name: string): Promise<unknown> {

@@ -1,7 +1,7 @@
 /** A process that embeds one member: `embedded-member.js OPTIONS`, where OPTIONS is a `MemberOptions` as JSON. */
 
 import { runLoad, serveJobs, tellParent } from "../load/serve-jobs.ts";
-import { libraryOf } from "./build.ts";
+import { importFrom } from "./build.ts";
 import type { MemberOptions } from "./embedded-cluster.ts";
 import { EmbeddedTarget } from "./embedded-target.ts";
 import { MapMachine } from "./map-machine.ts";
@@ -11,7 +11,7 @@ const NEVER = 2 ** 50;
 const { build, id, members, folder, snapshots } = JSON.parse(
   process.argv[2] ?? "",
 ) as MemberOptions;
-const { fileStorage, RaftNode, TcpTransport } = await libraryOf(build);
+const { fileStorage, RaftNode, TcpTransport } = await importFrom(build, "quorate/raft");
 
 const startedAt = performance.now();
 const node = await RaftNode.start({

@@ -22,8 +22,7 @@ const db = await embed({
   data: folder,
   machines: pathToFileURL(programPath("quorate/counter-machine.js")),
   thread,
-  // Version 0.2.0 refuses this option.
-  ...(consistency && { consistency }),
+  consistency,
 });
 if (keepsReading === true) {
   const keys = new Keys({ random: true });

@@ -121,10 +121,7 @@ const peerMessages = format<PeerMessage>(
       { ...head, success: true, matchIndex: 43 },
       { ...head, success: false, prevLogIndex: 44, hint: last },
     ],
-    Heartbeat: [
-      { ...head, leaderCommit: 39, promise: true, round: 3, time: 5000 },
-      { ...head, leaderCommit: 39, promise: "short", round: 3, time: 5000 },
-    ],
+    Heartbeat: [{ ...head, leaderCommit: 39, promise: true, round: 3, time: 5000 }],
     HeartbeatResponse: [{ ...head, round: 3, busy: true, lastApplied: 38 }],
     InstallSnapshot: [{ ...head, snapshot }],
     InstallSnapshotResponse: [{ ...head, matchIndex: 40 }],
@@ -234,7 +231,6 @@ export const FORMATS: Readonly<Record<string, Format>> = {
       ],
       waiting: [{ ids: [3, 4] }],
       cluster: [
-        { clusterUid: "uid", addresses: ["n1:1"], stateMachine: "counter" },
         {
           clusterUid: "uid",
           addresses: ["n1:1"],

@@ -1,6 +1,9 @@
-/** `npm run formats:record` records the formats of this build in a new folder, whose name is the version in `package.json`. */
+/**
+ * `npm run formats:record` records the formats of this build in the folder whose name is the version in `package.json`. Until this version is
+ * released, it replaces an earlier recording.
+ */
 
-import { cp, mkdtemp, rm, writeFile } from "node:fs/promises";
+import { cp, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { existsSync } from "node:fs";
 import { syncBuiltinESMExports } from "node:module";
 import os from "node:os";
@@ -250,9 +253,10 @@ function textOf(recording: Recording): string {
 }
 
 const target = join(ROOT, version());
-if (existsSync(target))
+const changelog = await readFile(join(ROOT, "../../CHANGELOG.md"), "utf8");
+if (existsSync(target) && !changelog.includes(`## ${version()}\n\nNot released yet.`))
   throw new Error(
-    `${target} exists, and a released recording never changes: raise the version in package.json`,
+    `${target} exists, and the changelog does not say "Not released yet.": raise the version in package.json, because a released recording never changes`,
   );
 
 // Leases contain the name of the machine.
@@ -262,6 +266,7 @@ syncBuiltinESMExports();
 const temporary = await mkdtemp(join(os.tmpdir(), "quorate-formats-"));
 try {
   await record(temporary);
+  await rm(target, { recursive: true, force: true });
   await cp(temporary, target, { recursive: true, filter: (path) => !WITHOUT_DATA.test(path) });
 } finally {
   await rm(temporary, { recursive: true });

@@ -254,7 +254,7 @@ describe("the formats that are too small for a recording", () => {
   });
 });
 
-describe("the recordings are complete (if not, raise the version and run npm run formats:record)", () => {
+describe("the recordings are complete (if not, run npm run formats:record)", () => {
   const recordings = versions.map(recordingOf);
 
   test("the version in package.json has a recording and a section in the changelog", () => {
@@ -292,13 +292,15 @@ describe("the recordings are complete (if not, raise the version and run npm run
 
     const paths = (await Promise.all(versions.map(recordsOf))).flatMap(Object.keys);
 
-    // These tables only have records while a command is being applied.
+    // "format" gets its record when the version first rises. The others only have records while a command is being applied.
     const empty = names.filter((name) => !paths.some((path) => path.startsWith(`${name}/`)));
-    expect(empty).toEqual(["undo", "released-locks", "touched-queues"]);
+    expect(empty).toEqual(["undo", "format", "released-locks", "touched-queues"]);
   });
 
   test("each kind of change of the log is recorded, and so are a snapshot file and a table file of LevelDB", () => {
-    const files = readdirSync(ROOT, { recursive: true, encoding: "utf8" });
+    const files = readdirSync(ROOT, { recursive: true, encoding: "utf8" }).filter((name) =>
+      versions.some((version) => name.startsWith(`${version}/`)),
+    );
     const segments = files.filter((name) => name.includes("/segment-"));
 
     const changes = segments.flatMap((name) => changesIn(readFileSync(join(ROOT, name))));

@@ -16,7 +16,7 @@ export type Propose = (command: KvCommand) => Promise<number>;
 
 const DAY_MS = 86_400_000;
 const YEAR_MS = 365 * DAY_MS;
-const HOLDER = { host: "recorder", process: 7, wallTime: RECORDED_AT };
+const HOLDER = { host: "recorder", process: 7 };
 
 /** Leaves a lease, two requests for a lock, a worker and a transaction of two phases unfinished. */
 export async function fillStore(client: KvClient, propose: Propose): Promise<Recording["ids"]> {

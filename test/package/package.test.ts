@@ -180,7 +180,7 @@ describe("the code that a program loads", () => {
     return { parts, bundles: bundles.length, modules: modules.length };
   }
 
-  /** Each import of version 0.2.0 has loaded so many files. */
+  /** Each import loaded so many files before the package had bundles. */
   const FORMER_FILES = 253;
 
   test("quorate/raft loads only the library", async () => {

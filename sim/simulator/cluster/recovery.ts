@@ -160,7 +160,7 @@ function chooseAmong(disks: readonly OpenedDisk[]): Choose {
       const given = disks.filter(({ view }) => survivors.includes(view));
       return mostRecent(given, lost).view;
     } catch (error) {
-      if (isRaftError(error, "RAFT_RECOVERY_REFUSED")) return error.message;
+      if (isRaftError(error, "RAFT_CHANGE_UNSAFE")) return error.message;
       throw error;
     }
   };

@@ -21,7 +21,7 @@ export function generate(seed: number, options: GenerateOptions = {}): Schedule 
   if (profile === "calm") return schedule;
   const features = options.mayDeploy === false ? [hostile] : FEATURES;
   const planned = features.reduce((each, { plan }) => plan?.(each) ?? each, schedule);
-  const varied = withServices(withStaging(withOldFormat(planned)));
+  const varied = withServices(withStaging(withUpgrade(planned)));
   return options.mayDeploy === false ? varied : withSmallLimits(withQuotas(withVersions(varied)));
 }
 
@@ -48,8 +48,7 @@ function generateDrills(seed: number, profile: Profile, { nodes }: GenerateOptio
 /** Deploys a version of the machine in a fifth of the seeds. */
 function withVersions(schedule: Schedule): Schedule {
   const rng = new Rng(schedule.seed, "generate versions");
-  const isChosen = schedule.oldFormatUntilMs === undefined && rng.chance(200_000);
-  return isChosen ? withSteadyCalls(withDeployment(schedule)) : schedule;
+  return rng.chance(170_000) ? withSteadyCalls(withDeployment(schedule)) : schedule;
 }
 
 /** Lets services read through their members, most often if they can use leases. */
@@ -64,11 +63,11 @@ function withServices(schedule: Schedule): Schedule {
   return { ...schedule, raft, servicesReadEveryMs: rng.pick([30, 80, 80]) };
 }
 
-function withOldFormat(schedule: Schedule): Schedule {
-  const rng = new Rng(schedule.seed, "generate old format");
-  const isHostile = schedule.operations.some(({ type }) => type === "hostile");
-  if (!rng.chance(isHostile ? 500_000 : 125_000)) return schedule;
-  return { ...schedule, oldFormatUntilMs: rng.below(schedule.durationMs) };
+/** Gives the members a build with the next format in an eighth of the seeds. The cluster raises its format if all of them restart. */
+function withUpgrade(schedule: Schedule): Schedule {
+  const rng = new Rng(schedule.seed, "generate upgrade");
+  if (!rng.chance(125_000)) return schedule;
+  return { ...schedule, upgradeAtMs: rng.below(Math.ceil(schedule.durationMs / 4)) };
 }
 
 /** Leaves so little memory to a third of the states on disk that usual commands are staged, and batches end early. */

@@ -18,49 +18,39 @@ import { steadyClocksOf } from "./checks/wall-clocks.ts";
 import { KvWorkload } from "./clients/workload.ts";
 import { FEATURES } from "./features/features.ts";
 
-export const kvApplication: Application<KvOperation> = kvApplicationOf(() => FORMAT_VERSION);
-
-/**
- * Like `kvApplication`, with members of several builds. `formatVersionOf` returns the highest format version that the build of a node
- * supports, and is called at each of its starts.
- */
-export function kvApplicationOf(
-  formatVersionOf: (slot: number) => number,
-): Application<KvOperation> {
-  return {
-    member: ({ schedule, scheduler, slot, clock, store }) => {
-      const { oldFormatUntilMs = 0 } = schedule;
-      const limits = limitsOf(schedule);
-      const { sessionTimeoutMs, maxSessions, maxResultsPerSession, maxOutstanding } = limits;
-      const server = { sessionTimeoutMs, maxSessions, maxResultsPerSession, maxOutstanding };
-      const tables = store === undefined ? memoryTables() : durableTables(store, clock, limits);
-      const { machines = [], runCommands } = ledgerOptions(
-        slot,
-        clock,
-        isDeployed(schedule, scheduler.nowUs),
-      );
-      const others = FEATURES.flatMap((feature) => feature.machines ?? []);
-      const options = { clock, tables, machines: [...machines, ...others], runCommands };
-      const member = storeOfBuild(formatVersionOf(slot), { ...options, ...server }, limits);
-      return withDeliveries({
-        ...member,
-        onClient: (host, connection) => reportingErrors(member.onClient(host, connection), clock),
-        whileLeading: (cluster) =>
-          member.whileLeading(
-            scheduler.nowUs < 1000 * oldFormatUntilMs ? { ...cluster, formatVersion: 1 } : cluster,
-          ),
-      });
-    },
-    workload: (world) => new KvWorkload(world),
-    checks: (ghost, schedule) =>
-      new KvChecks(
-        ghost,
-        allowsLeases(schedule),
-        steadyClocksOf(schedule)?.wrong?.untilUs,
-        limitsOf(schedule),
-      ),
-  };
-}
+export const kvApplication: Application<KvOperation> = {
+  member: ({ schedule, scheduler, slot, clock, store }) => {
+    const isUpgraded = scheduler.nowUs >= 1000 * (schedule.upgradeAtMs ?? Infinity);
+    const limits = limitsOf(schedule);
+    const { sessionTimeoutMs, maxSessions, maxResultsPerSession, maxOutstanding } = limits;
+    const server = { sessionTimeoutMs, maxSessions, maxResultsPerSession, maxOutstanding };
+    const tables = store === undefined ? memoryTables() : durableTables(store, clock, limits);
+    const { machines = [], runCommands } = ledgerOptions(
+      slot,
+      clock,
+      isDeployed(schedule, scheduler.nowUs),
+    );
+    const others = FEATURES.flatMap((feature) => feature.machines ?? []);
+    const options = { clock, tables, machines: [...machines, ...others], runCommands };
+    const member = storeOfBuild(
+      FORMAT_VERSION + Number(isUpgraded),
+      { ...options, ...server },
+      limits,
+    );
+    return withDeliveries({
+      ...member,
+      onClient: (host, connection) => reportingErrors(member.onClient(host, connection), clock),
+    });
+  },
+  workload: (world) => new KvWorkload(world),
+  checks: (ghost, schedule) =>
+    new KvChecks(
+      ghost,
+      allowsLeases(schedule),
+      steadyClocksOf(schedule)?.wrong?.untilUs,
+      limitsOf(schedule),
+    ),
+};
 
 /** No client sends an invalid frame. So an exception must not just close its connection, but becomes an uncaught one (S27). */
 function reportingErrors(handler: ConnectionHandler, clock: Clock): ConnectionHandler {

@@ -1,4 +1,4 @@
-/** A log of odd commands that depends only on its seed. Its first half has format version 1, and the rest has version 2. */
+/** A log of odd commands that depends only on its seed. */
 
 import type { LogIndex } from "../../../src/raft/core/types.ts";
 import type { AppliedCommand } from "../../../src/raft/interfaces/state-machine.ts";
@@ -46,8 +46,6 @@ export function* oddLog(seed: number, length: number): Generator<AppliedCommand>
   };
   const entryAt = (index: LogIndex): Uint8Array => {
     const sessionKey = 2n ** 63n;
-    if (index === Math.ceil(length / 2))
-      return plain(encodeCommand({ type: "format", version: 2 }));
     if (sessions.length === 0 || rng.chance(20_000)) {
       sessions = [
         ...sessions.slice(-SESSION_LIMITS.maxSessions),
@@ -83,7 +81,7 @@ function plain(payload: Uint8Array): Uint8Array {
 /** Returns commands that grant a lease, and give it a worker. */
 function beginning(rng: Rng, lease: LogIndex): KvCommand[] {
   return [
-    { type: "grant-lease", ttlMs: 3000, host: "h", process: 1, wallTime: EARLIEST_MS },
+    { type: "grant-lease", ttlMs: 3000, host: "h", process: 1 },
     { type: "work", lease, request: 21, queue: rng.pick(["a", "b"]), concurrency: 10 },
     { type: "tick" },
   ];

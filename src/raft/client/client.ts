@@ -59,9 +59,9 @@ const VERIFY_TIMEOUT_MS = 3_600_000;
  * - `RAFT_TOO_LARGE`: the command or the query is too large.
  * - `RAFT_SESSION_EXPIRED`: the members have forgotten the client's session, or the result of this command, before the
  *   client received an answer.
- * - `RAFT_WRONG_STATE_MACHINE`: the members' state machine does not match the option `stateMachine`.
+ * - `RAFT_WRONG_CLUSTER`: the members belong to another cluster, or their state machine does not match the option `stateMachine`.
  * - `RAFT_ROLLED_BACK`: the cluster has lost writes that this client has seen.
- * - `RAFT_HANDSHAKE_REFUSED`, `RAFT_WRONG_CLUSTER` and others: every endpoint refuses this client permanently.
+ * - `RAFT_HANDSHAKE_REFUSED` and others: every endpoint refuses this client permanently.
  *
  * **Members that change.** While it is connected, the client learns the addresses of all members. So it keeps working when they are
  * replaced one by one, even if none of its endpoints exists any more. If it cannot reach the addresses that the members use among
@@ -152,7 +152,7 @@ export class RaftClient<Machine extends StateMachine = StateMachine> implements 
    * - `RAFT_INVALID_OPTION`: the change is invalid.
    * - `RAFT_CHANGE_PENDING`: another change is in progress.
    * - `RAFT_CHANGE_UNSAFE`: no voter would be left, or new members do not respond or have old data.
-   * - `RAFT_WRONG_NODE`, `RAFT_WRONG_CLUSTER`, `RAFT_WRONG_STATE_MACHINE`: another member answers at the address of a new one.
+   * - `RAFT_WRONG_NODE`, `RAFT_WRONG_CLUSTER`: another member answers at the address of a new one.
    * - `RAFT_REPLACED`: the change was cancelled.
    */
   changeMembers(change: MemberChange, options?: CallOptions): Promise<MembersChanged> {
@@ -189,7 +189,7 @@ export class RaftClient<Machine extends StateMachine = StateMachine> implements 
   /**
    * Makes all members compute a checksum of their state at the same log index, and resolves with the comparison. Writes continue meanwhile.
    * The client needs the operator role, and the state machine needs a `records` method. A large state takes minutes, so once a leader has
-   * answered, the default `timeoutMs` is an hour. Rejects with `RAFT_INVALID_COMMAND` if the leader has version 0.2.0.
+   * answered, the default `timeoutMs` is an hour.
    */
   async verify(options: CallOptions = {}): Promise<Verification> {
     await this.waitForLeader(options);
@@ -202,13 +202,8 @@ export class RaftClient<Machine extends StateMachine = StateMachine> implements 
         { timeoutMs, signal },
       );
     } catch (cause) {
-      if (isRaftError(cause, "RAFT_TIMEOUT"))
-        throw rejection(cause.code, `the check has not ended within ${timeoutMs} ms`);
-      if (!isRaftError(cause, "RAFT_INVALID_COMMAND")) throw cause;
-      throw rejection(
-        cause.code,
-        "the leader is too old to compare states: upgrade it, or let a newer member lead",
-      );
+      if (!isRaftError(cause, "RAFT_TIMEOUT")) throw cause;
+      throw rejection(cause.code, `the check has not ended within ${timeoutMs} ms`);
     }
   }
 

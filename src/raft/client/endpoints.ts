@@ -63,7 +63,6 @@ const REFUSALS: ReadonlySet<RaftErrorCode> = new Set([
   "RAFT_HANDSHAKE_REFUSED",
   "RAFT_WRONG_CLUSTER",
   "RAFT_WRONG_NODE",
-  "RAFT_WRONG_STATE_MACHINE",
   "RAFT_BAD_FRAME",
 ]);
 

@@ -26,7 +26,7 @@ export function wrongStateMachine(
       ? `: if the commands and queries are meant for it, connect with { endpoints, stateMachine: "${stateMachine}" }`
       : `, but this client is for "${expected}": check the endpoints`;
   const text = `the member at ${address} runs the state machine "${stateMachine}"${problem}`;
-  return new RaftError("RAFT_WRONG_STATE_MACHINE", text);
+  return new RaftError("RAFT_WRONG_CLUSTER", text);
 }
 
 export class KnownCluster {

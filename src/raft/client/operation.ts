@@ -330,7 +330,6 @@ const MEMBERS_ADVICE: typeof ADVICE = {
   // Another member than the expected one answers at the address of a new member.
   RAFT_WRONG_NODE: "give up",
   RAFT_WRONG_CLUSTER: "give up",
-  RAFT_WRONG_STATE_MACHINE: "give up",
   RAFT_HANDSHAKE_REFUSED: "give up",
 };
 

@@ -31,7 +31,7 @@ export interface ClientOptions {
   readonly endpoints: string | readonly string[];
   /**
    * The name of the state machine that the commands and queries are meant for. The client refuses members that run a different state
-   * machine, with `RAFT_WRONG_STATE_MACHINE`. Without this option, `propose` and `read` only work with a state machine that has no name,
+   * machine, with `RAFT_WRONG_CLUSTER`. Without this option, `propose` and `read` only work with a state machine that has no name,
    * and all other calls work with any cluster.
    */
   readonly stateMachine?: string | undefined;

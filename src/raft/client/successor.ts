@@ -72,9 +72,9 @@ export class SuccessorWatch {
     });
   }
 
-  /** Records which member is at the other end. Members of version 0.2.0 do not identify themselves, so they are not watched. */
-  onSender(sender: Sender | undefined, dialled: string): void {
-    this.#member = sender && { ...sender, dialled };
+  /** Records which member is at the other end. */
+  onSender(sender: Sender, dialled: string): void {
+    this.#member = { ...sender, dialled };
   }
 
   /** Starts watching for silence, unless the watch is already running. Call it each time that requests are sent. */
@@ -152,7 +152,7 @@ export class SuccessorWatch {
           other.close();
         });
       } catch {
-        // That member is down, full or too old. The next one may know more.
+        // That member is down or full. The next one may know more.
       }
     }
     return undefined;

@@ -95,10 +95,7 @@ const LOG_TESTS: Tests<Run> = {
     run.renew();
     await assertRejects(run.open({ ...IDENTITY, name: "b" }), "RAFT_WRONG_NODE");
     run.renew();
-    await assertRejects(
-      run.open({ ...IDENTITY, stateMachine: "other" }),
-      "RAFT_WRONG_STATE_MACHINE",
-    );
+    await assertRejects(run.open({ ...IDENTITY, stateMachine: "other" }), "RAFT_WRONG_CLUSTER");
     run.renew();
     await run.open();
   },

@@ -51,7 +51,7 @@ export function sendHeartbeats(state: RaftState, leadership: Leadership): void {
   leadership.heartbeatDeadline = state.now + state.options.heartbeatIntervalMs;
   leadership.newsDeadline = Infinity;
   const time = clusterTimeNow(state, leadership);
-  const promise = state.now < leadership.leaseWantedUntil && "short";
+  const promise = state.now < leadership.leaseWantedUntil;
   for (const progress of leadership.progress.values()) {
     send(state, {
       type: "Heartbeat",
@@ -86,8 +86,7 @@ export function onHeartbeat(state: RaftState, message: Heartbeat): void {
   assert(message.term === state.currentTerm, "the message has the current term");
   followLeader(state, message.from, message.time);
   if (message.promise) {
-    const part = message.promise === "short" ? PROMISE_PART : 1;
-    const until = state.now + part * state.options.electionTimeoutMs;
+    const until = state.now + PROMISE_PART * state.options.electionTimeoutMs;
     state.promisedUntil = Math.max(state.promisedUntil, until);
   }
   adoptCommit(state, message.leaderCommit);

@@ -25,7 +25,7 @@ import { configurationOf, headerTo, seedFrom } from "./state.ts";
 import type { Leadership, RaftState } from "./state.ts";
 import type { NodeId } from "./types.ts";
 
-/** The duration of a short promise, as a fraction of the minimum election timeout. */
+/** The duration of a promise, as a fraction of the minimum election timeout. */
 export const PROMISE_PART = 0.4;
 
 /** The fraction of a promise's duration on which a server relies. The rest is a margin for clocks that run at different speeds. */

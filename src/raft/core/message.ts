@@ -82,11 +82,8 @@ export interface Heartbeat extends MessageHeader {
   readonly type: "Heartbeat";
   /** The leader's commit index, capped at the receiver's match index so that the receiver can adopt it without checking its log. */
   readonly leaderCommit: LogIndex;
-  /**
-   * Whether the receiver must promise not to vote, so that the leader gets a lease (thesis 6.4.1). A `"short"` promise lasts 0.4 of the
-   * minimum election timeout. `true` asks for the whole timeout, and is the only promise that version 0.2.0 knows.
-   */
-  readonly promise: boolean | "short";
+  /** Whether the receiver must promise not to vote for a while, so that the leader gets a lease (thesis 6.4.1). */
+  readonly promise: boolean;
   /** Number of the round, from 1. Each round of heartbeats gets the next number. */
   readonly round: number;
   /** Cluster time of the leader, in milliseconds. */

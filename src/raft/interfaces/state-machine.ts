@@ -39,7 +39,7 @@ export interface StateMachine<
 > {
   /**
    * The name of the state machine, for example `"counter"`. It has 1 to 64 characters, and identifies what the commands and the state mean.
-   * Default `"unnamed"`. Members, clients, data folders and backups with different names refuse each other with `RAFT_WRONG_STATE_MACHINE`,
+   * Default `"unnamed"`. Members, clients, data folders and backups with different names refuse each other with `RAFT_WRONG_CLUSTER`,
    * before anything is written. So the name must stay the same in all versions of your program.
    */
   readonly name?: string | undefined;

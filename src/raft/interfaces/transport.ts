@@ -47,10 +47,7 @@ export interface StateRequest {
   readonly minIndex: LogIndex;
 }
 
-/**
- * Like `StateRequest`, but even a quarantined member answers, because an operator has chosen that member's state. Needs protocol revision
- * 2.
- */
+/** Like `StateRequest`, but even a quarantined member answers, because an operator has chosen that member's state. */
 export interface RepairRequest extends Omit<StateRequest, "type"> {
   readonly type: "RepairRequest";
 }
@@ -127,10 +124,7 @@ export interface VerdictMessage {
   readonly verification: Verification;
 }
 
-/**
- * The messages with which members compare their states. They need protocol revision 2 (see `PeerIdentity`), as do read leases and short
- * promises.
- */
+/** The messages with which members compare their states. */
 export type VerificationMessage = ChecksumRequest | ChecksumReport | VerdictMessage;
 
 /** Any message between members: Raft messages of the core, and messages about snapshots, disk space, clocks, verification and founding. */
@@ -160,10 +154,7 @@ export interface PeerIdentity {
   readonly formatVersion: number;
   /** The name of the member's state machine. */
   readonly stateMachine: string;
-  /**
-   * The protocol revision, which says what messages the member understands. Default 1. Members of version 0.3.0 or later have revision 2,
-   * and also accept several chunks of a snapshot at once.
-   */
+  /** The protocol revision, which a later version raises to say that it understands further messages. Default 1. */
   readonly revision?: number | undefined;
   /** The `handshakeLabel` of the member's state machine, if there is one. */
   readonly label?: string | undefined;
@@ -290,7 +281,6 @@ export interface PeerRefusal {
   readonly code:
     | "RAFT_WRONG_CLUSTER"
     | "RAFT_WRONG_NODE"
-    | "RAFT_WRONG_STATE_MACHINE"
     | "RAFT_HANDSHAKE_REFUSED"
     /** The peer was removed from the cluster. */
     | "RAFT_REMOVED"

@@ -32,7 +32,7 @@ export interface MemberVerdict {
   readonly storeId: string;
   /** Whether the member has the same state as a majority of the voters. `"undecided"` means that no majority has the same state. */
   readonly result: "equal" | "differs" | "undecided" | "unchecked";
-  /** The reason why the member was not checked, for example that it runs an old version, is slow, or is absent. */
+  /** The reason why the member was not checked, for example that it is slow or absent. */
   readonly reason: string | undefined;
   /** The checksum of the member's state. Equal states have equal checksums. `undefined` if the member was not checked. */
   readonly checksum: string | undefined;

@@ -361,7 +361,7 @@ export class RaftNode<
    * A repeated call takes effect only once. A change that has begun continues even if the call ends early or the leader changes. Exception:
    * the next change cancels a change that only adds members, if a new member has made no progress for 20 election timeouts. Rejects with
    * `RAFT_NOT_LEADER`, `RAFT_INVALID_OPTION`, `RAFT_CHANGE_PENDING`, `RAFT_CHANGE_UNSAFE`, or `RAFT_REPLACED` (the change was cancelled).
-   * If the wrong member answers at an address, the code is `RAFT_WRONG_NODE`, `RAFT_WRONG_CLUSTER` or `RAFT_WRONG_STATE_MACHINE`. The codes
+   * If the wrong member answers at an address, the code is `RAFT_WRONG_NODE` or `RAFT_WRONG_CLUSTER`. The codes
    * `RAFT_LEADERSHIP_LOST`, `RAFT_ABORTED` and `RAFT_STOPPED` can have the outcome `"unknown"`.
    */
   changeMembers(change: MemberChange, options: NodeChangeOptions = {}): Promise<MembersChanged> {

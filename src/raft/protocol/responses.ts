@@ -32,7 +32,7 @@ import type { LeaderHint } from "../errors.ts";
 import { oneOf, optional } from "../util/check-options.ts";
 
 /** Version of the protocol, at the start of every frame. Frames with another version are rejected. */
-export const PROTOCOL_VERSION: number = 10;
+export const PROTOCOL_VERSION: number = 11;
 
 /** Maximum size of a frame with several requests or responses, in bytes. A frame with only one can be larger. */
 export const TARGET_FRAME_BYTES: number = 128 * 1024;
@@ -73,8 +73,8 @@ export interface ClusterInfo {
   readonly addresses: readonly string[];
   /** Name of the state machine. */
   readonly stateMachine: string;
-  /** The node that sent this information. Missing if the node is older than version 0.3.0. */
-  readonly sender?: Sender | undefined;
+  /** The node that sent this information. */
+  readonly sender: Sender;
 }
 
 /**
@@ -141,9 +141,7 @@ const itemRule = variants({
     clusterUid: anyText,
     addresses: arrayOf(anyText, MAX_ADDRESSES),
     stateMachine: anyText,
-    sender: optional(
-      namedFields({ id: anyText, address: anyText, term: natural, spreadMs: natural }),
-    ),
+    sender: namedFields({ id: anyText, address: anyText, term: natural, spreadMs: natural }),
   },
 });
 

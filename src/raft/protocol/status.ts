@@ -19,7 +19,7 @@ import { leaderHintRule } from "./responses.ts";
 export interface RemoteStatus {
   readonly id: string;
   readonly address: string;
-  /** The version of quorate that the node runs, such as `"0.2.0"`, or `"unknown"` in a bundle. */
+  /** The version of quorate that the node runs, such as `"0.4.0"`, or `"unknown"` in a bundle. */
   readonly version?: string | undefined;
   /** Random id of the cluster, or `""` if the node has none yet. */
   readonly clusterUid: string;

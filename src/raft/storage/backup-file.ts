@@ -11,10 +11,10 @@ import type { Backup } from "../interfaces/state-machine.ts";
 import { BlockReader, encodeBlocks } from "../codec/blocks.ts";
 import { arrayFrom, decode, encode, naturalFrom, stringFrom } from "../codec/msgpack.ts";
 import { PRIVATE_FILE, syncFolder } from "../util/folders.ts";
-import { version as packageVersion } from "../util/version.ts";
+import { verifyVersion } from "./checks.ts";
 
 const FORMAT = "quorate-backup";
-const VERSION = 5;
+const VERSION = 6;
 
 /** Maximum size of a block in bytes. A larger length means that the file is damaged or is not a backup. */
 const MAX_BLOCK_BYTES = 16 * 1024 * 1024;
@@ -85,9 +85,8 @@ async function* bodiesOf(backup: Backup): AsyncGenerator<Uint8Array> {
 function headerFrom(path: string, bytes: Uint8Array): readonly unknown[] {
   const [format, version, ...fields] = arrayFrom(decode(bytes));
   if (format !== FORMAT) throw damaged(path, "it is not a backup");
-  if (version === VERSION && fields.length === 5) return fields;
-  const problem = `has version ${String(version)} of the format, but quorate ${packageVersion()} reads only version ${VERSION}`;
-  throw new RaftError("RAFT_FORMAT_VERSION", `the backup ${path} ${problem}`);
+  verifyVersion(`the backup ${path}`, version, VERSION, fields[4]);
+  return fields;
 }
 
 /** Yields the chunks of the state that a backup file contains. */

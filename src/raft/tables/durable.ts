@@ -51,9 +51,7 @@ import {
 } from "./records.ts";
 import type { StoreKeys, TableChange, TableRecord, TableStore } from "./records.ts";
 
-const VERSION = 2;
-/** The format version while staged changes are being moved. It keeps older builds out, because they would not see these changes. */
-const VERSION_WHILE_MOVING = 3;
+const VERSION = 4;
 const CHECKSUM_BYTES = 4;
 
 /** Prefix of the paths of staged changes. It sorts after the names of all tables. */
@@ -305,9 +303,9 @@ class DurableTables implements Tables, DurableState, TableMemory {
     const content = await readingSnapshot(
       Promise.resolve().then(() => arrayFrom(decode(unseal(path, bytes)))),
     );
-    const [version, storeId, number, generation, index] = content;
+    const [version, storeId, number, generation, index, moving] = content;
     // Data that counts as missing is deleted.
-    if (version !== VERSION && version !== VERSION_WHILE_MOVING) {
+    if (version !== VERSION) {
       const text = `the tables have version ${String(version)} of their format, expected version ${VERSION}`;
       throw new RaftError(
         "RAFT_FORMAT_VERSION",
@@ -316,7 +314,7 @@ class DurableTables implements Tables, DurableState, TableMemory {
     }
     if (storeId !== this.#storeId || path !== metaPath(naturalFrom(number))) return false;
     this.#number = naturalFrom(number);
-    const isMoving = version === VERSION_WHILE_MOVING;
+    const isMoving = moving === true;
     this.#generation = naturalFrom(generation);
     this.#meta = { index: naturalFrom(index), generation: this.#generation, isMoving };
     return true;
@@ -400,8 +398,8 @@ class DurableTables implements Tables, DurableState, TableMemory {
       const meta = given ?? this.#meta;
       const number = this.#number + 1;
       const path = metaPath(number);
-      const version = meta.isMoving === true ? VERSION_WHILE_MOVING : VERSION;
-      const content = encode([version, this.#storeId, number, meta.generation, meta.index]);
+      const { generation, index, isMoving } = meta;
+      const content = encode([VERSION, this.#storeId, number, generation, index, isMoving]);
       const replaced: readonly TableChange[] = [
         [metaPath(this.#number), undefined],
         [path, seal(path, content)],

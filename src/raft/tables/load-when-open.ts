@@ -1,17 +1,18 @@
 /** Lets a state machine load something from its tables as soon as they are open. */
 
+import type { LogIndex } from "../core/types.ts";
 import type { DurableState } from "../interfaces/state-machine.ts";
 
-/** Wraps `durable` so that `open` also calls `load`. If `load` fails, the state is closed again. */
+/** Wraps `durable` so that `open` also calls `load`, with the log index of the state. If `load` fails, the state is closed again. */
 export function loadWhenOpen(
   durable: DurableState,
-  load: () => Promise<void> | void,
+  load: (index: LogIndex) => Promise<void> | void,
 ): DurableState {
   return {
     open: async (storeId) => {
       const index = await durable.open(storeId);
       try {
-        await load();
+        await load(index);
       } catch (error) {
         // If the state was damaged, it notes that now, and counts as missing at the next start.
         await durable.close();

@@ -30,7 +30,7 @@ import type { PeerMessage } from "../interfaces/transport.ts";
 import { integer, oneOf, optional, trueOrFalse } from "../util/check-options.ts";
 
 /** Version of the message format. Members with different versions cannot communicate, so a handshake must compare it. */
-export const WIRE_VERSION = "11";
+export const WIRE_VERSION = "12";
 
 /** Id of the only Raft group. Messages contain it so that several groups can share a connection in the future. */
 const GROUP = 0;
@@ -46,9 +46,6 @@ const WIRE_TYPE = {
   ReadIndex: 15,
   ReadIndexResponse: 16,
 } as const;
-
-/** The values of a heartbeat's `promise` field. Each value is sent as its position in this list. */
-const PROMISES = [false, true, "short"] as const;
 
 /** Initial size in bytes of the buffer for a message. It is enough unless the message has a snapshot or the server ids are long. */
 const USUAL_BYTES = 128;
@@ -178,7 +175,7 @@ function writeMessage(writer: ByteWriter, message: PeerMessage): void {
     case "Heartbeat":
       writer.integer(message.term);
       writer.integer(message.leaderCommit);
-      writer.byte(PROMISES.indexOf(message.promise));
+      writer.byte(Number(message.promise));
       writer.integer(message.round);
       return writer.integer(message.time);
     case "HeartbeatResponse":
@@ -237,8 +234,8 @@ function readMessage(reader: ByteReader): PeerMessage {
     }
     case WIRE_TYPE.Heartbeat: {
       const leaderCommit = reader.integer();
-      const promise = PROMISES[reader.byte()];
-      check(promise !== undefined, "a promise must be 0, 1 or 2");
+      const promise = [false, true][reader.byte()];
+      check(promise !== undefined, "a promise must be 0 or 1");
       const round = reader.integer();
       const time = reader.integer();
       return { type: "Heartbeat", from, to, term, leaderCommit, promise, round, time };

@@ -122,7 +122,7 @@ export class TcpTransport implements Transport {
   }
 
   /**
-   * Starts listening and dials the peers; see `Transport.start`. Rejects with `RAFT_INSECURE` if other machines could connect without
+   * Starts listening and dials the peers; see `Transport.start`. Rejects with `RAFT_INVALID_OPTION` if other machines could connect without
    * credentials and the option `insecure` is not set.
    */
   async start(context: TransportContext, handler: TransportHandler): Promise<void> {
@@ -137,7 +137,7 @@ export class TcpTransport implements Transport {
     const address = parseAddress(listen);
     if (security.serverOptions() === undefined && insecure !== true && !isLoopback(address.host)) {
       throw new RaftError(
-        "RAFT_INSECURE",
+        "RAFT_INVALID_OPTION",
         `without a secret, everyone who can reach ${listen} can read all commands, vote, and write to the log: ` +
           'create one with "quorate secret" and set QUORATE_SECRET on all members, use certificates, or set the option insecure if the network is protected by other means',
       );

@@ -82,7 +82,7 @@ export interface MonitoringEvents {
     /** Whether this member's current state differs from the majority's, and whether the member therefore answers no clients. */
     readonly differs: boolean;
     readonly isQuarantined: boolean;
-    /** Number of members that were not checked, for example because they run an older version, were too slow, or were absent. */
+    /** Number of members that were not checked, for example because they were too slow or absent. */
     readonly unchecked: number;
   };
   /** When a member's certificate or its CA certificate expires, in milliseconds since 1970. Reported on loading, and once a minute. */

@@ -1,6 +1,5 @@
 /** The store for express-session and @fastify/session. A request that changes nothing usually writes nothing, and no request undoes a logout. */
 
-import { RaftError } from "../../raft/errors.ts";
 import { systemClock } from "../../raft/interfaces/clock.ts";
 import type { Clock } from "../../raft/interfaces/clock.ts";
 import { checkOptions, integer, isObject } from "../../raft/util/check-options.ts";
@@ -141,9 +140,7 @@ class Sessions {
 
   async get(id: string): Promise<Session | null> {
     const { value, expiresInMs } = await this.#db.get(this.#prefix + keyFor(id));
-    if (typeof value !== "string") return null;
-    if (expiresInMs === undefined)
-      throw new RaftError("RAFT_FORMAT_VERSION", "sessions need quorate 0.3.0 on all members");
+    if (typeof value !== "string" || expiresInMs === undefined) return null;
     const session = sessionIn(value, expiresInMs);
     session.quorate = new Loaded(id, value, this.#clock.now() + expiresInMs);
     return session;

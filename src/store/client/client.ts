@@ -131,7 +131,7 @@ export function partsOf(client: KvClient): ClientParts {
  *
  * Calls that do not await each other run concurrently and can take effect in any order. They reject with the same errors as the calls of a
  * `RaftClient`, and with `RAFT_INVALID_COMMAND` if a key, a value or another argument is invalid. `RaftClient` also describes what happens
- * when the members change. If the members run a state machine other than the store, all calls reject with `RAFT_WRONG_STATE_MACHINE`.
+ * when the members change. If the members run a state machine other than the store, all calls reject with `RAFT_WRONG_CLUSTER`.
  */
 export class KvClient implements AsyncDisposable {
   readonly #calls: Calls;
@@ -228,11 +228,7 @@ export class KvClient implements AsyncDisposable {
     value: Value,
     options?: PutOptions,
   ): Promise<KvWrite> {
-    if (options === undefined)
-      return orReject(
-        () =>
-          this.#putPlain(key, stored(value)) ?? this.#write({ type: "put", key, value }, options),
-      );
+    if (options === undefined) return orReject(() => this.#putPlain(key, stored(value)));
     return this.#write({ type: "put", key, value, ...changeFrom(options) }, options, putRules);
   }
 
@@ -394,11 +390,10 @@ export class KvClient implements AsyncDisposable {
 
   /**
    * Waits until the machine's `version` or a higher version is active, and resolves with the active version. From then on, no older version
-   * runs, so a migration can begin. The call has no time limit by default. Rejects like a read, and with `RAFT_FORMAT_VERSION` while a
-   * member runs quorate 0.2.0.
+   * runs, so a migration can begin. The call has no time limit by default. Rejects like a read.
    */
   waitForVersion(machine: Machine, options: CallOptions = {}): Promise<number> {
-    return waitForVersion(this.#store, this.#calls.settings.clock, machine, options);
+    return waitForVersion(this.#store, machine, options);
   }
 
   /**

@@ -192,12 +192,10 @@ export class ClientLeases {
   async #grant(ttlMs: number, options: CallOptions): Promise<ClientLease> {
     const { clock } = this.settings;
     const { signal, timeoutMs = this.settings.timeoutMs } = options;
-    const holder = { ttlMs, host: hostname(), process: process.pid };
+    const command = { type: "grant-lease", ttlMs, host: hostname(), process: process.pid } as const;
     const deadline = clock.now() + timeoutMs;
     for (let sentAt = clock.now(); sentAt < deadline; sentAt = clock.now()) {
       this.closing.throwIfAborted();
-      const wallTime = Math.max(0, Math.floor(clock.wallTime()));
-      const command = { type: "grant-lease", ...holder, wallTime } as const;
       const { index: id } = await this.calls.call(command, {
         signal,
         timeoutMs: deadline - sentAt,
@@ -527,24 +525,21 @@ export class LeasedKey {
   }
 
   /**
-   * Sets the value. Resolves when this has succeeded or the lease is lost. Rejects only with `RAFT_FORMAT_VERSION`. Stops retrying when
+   * Sets the value. Resolves when this has succeeded or the lease is lost. Never rejects. Stops retrying when
    * `ending` aborts, unless the key may already exist, because deleting the key requires the log index of the write.
    */
   async set(value: StoredValue, ending: AbortSignal): Promise<void> {
     let mayExist = false;
-    let refusal: unknown;
     const put = async ({ signal }: Scope): Promise<void> => {
       try {
         const command = { type: "put", key: this.#key, value, lease: this.#lease } as const;
         this.#index = writeFrom(await this.#lease.call(command, { signal }), command).index;
       } catch (error) {
         mayExist ||= !isRaftError(error) || error.outcome !== "rejected";
-        if (!isRaftError(error, "RAFT_FORMAT_VERSION")) throw error;
-        refusal = error;
+        throw error;
       }
     };
     await this.#lease.insist(put, () => mayExist || !ending.aborted);
-    if (refusal !== undefined) throw refusal;
   }
 
   /** Returns whether the key is missing, or false if the read fails. Never rejects. */

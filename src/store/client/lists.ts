@@ -4,7 +4,6 @@ import { readRules } from "../../raft/client/calls.ts";
 import type { ReadOptions } from "../../raft/client/options.ts";
 import { compareText } from "../../raft/codec/text.ts";
 import { checkOptions, integer } from "../../raft/util/check-options.ts";
-import { FIXED_CAPACITY } from "../protocol/jobs.ts";
 import type { QueueSettings, QueueStatus, Subscription } from "../protocol/jobs.ts";
 import type { KvListedLease } from "../protocol/leases.ts";
 import { nameRule } from "../protocol/locks.ts";
@@ -147,9 +146,7 @@ export function listedQueue(queue: QueueStatus): KvListedQueue {
   const { baseMs, maxMs, rateLimit, timeoutMs, keepJobs, keepBytes, keepMs, ...others } = queue;
   const keep = { jobs: keepJobs, bytes: keepBytes, ageMs: keepMs };
   const settings = { backoff: { baseMs, maxMs }, rateLimit, attemptTimeoutMs: timeoutMs, keep };
-  // Members of version 0.2.0 do not send these fields.
-  const missing = "maxWaiting" in queue ? {} : { ...FIXED_CAPACITY, stoppedGroups: 0 };
-  return { ...others, ...missing, ...settings };
+  return { ...others, ...settings };
 }
 
 /** Converts a lock entry to a `KvListedLock`. `now` is the cluster time in milliseconds. */

@@ -16,6 +16,8 @@ import { existsSync, readdirSync, statSync } from "node:fs";
 import { mkdir, readdir, rename, rm, rmdir } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import { RaftError, storageFailure } from "../../raft/errors.ts";
+import { readOnlyFolder } from "../../raft/storage/log/file-folder.ts";
+import { verifyLogVersion } from "../../raft/storage/log/segments.ts";
 import { createFolder, isGone, PRIVATE_FOLDER, syncFolder } from "../../raft/util/folders.ts";
 import type { FileId } from "../../raft/util/folders.ts";
 
@@ -31,6 +33,14 @@ export const OLD_DATA = "before-recovery";
 /** Whether `folder` contains data, even if it is incomplete. */
 export function hasData(folder: string): boolean {
   return [GUARD, "log"].some((name) => existsSync(join(folder, name)));
+}
+
+/** Rejects with `RAFT_FORMAT_VERSION` if another version has written the log in `folder`, or that of an interrupted replacement. */
+export async function verifyFormat(folder: string): Promise<void> {
+  for (const place of [folder, placesIn(folder).complete]) {
+    const files = readOnlyFolder(place);
+    if (existsSync(join(place, "log"))) await verifyLogVersion(files, await files.list());
+  }
 }
 
 /** Identifies the data in `folder`. Returns `undefined` if the folder has no data or cannot be read. */

@@ -101,7 +101,7 @@ const OWN_LINK =
  * ```
  *
  * Resolves when the member has started, which can be before the cluster has a leader. Rejects with `RAFT_INVALID_OPTION`,
- * `RAFT_WRONG_MEMBERS` if the folder does not fit `peers`, or like `RaftNode.start`.
+ * `RAFT_WRONG_CLUSTER` if the folder does not fit `peers`, or like `RaftNode.start`.
  */
 export async function embed(options: EmbedOptions = {}): Promise<Embedded> {
   const given = settingsOf(options);

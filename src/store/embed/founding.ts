@@ -29,14 +29,12 @@ const IDLE: ReadonlySet<CommandType> = new Set([
   "format",
   "raise-versions",
   "tick",
-  "get",
   "grant-lease",
   "renew-lease",
   "end-lease",
   "revoke-lease",
   "delete-schedule",
   "configure-queue",
-  "configure-capacity",
   "pause-queue",
   "subscribe",
   "work",
@@ -49,7 +47,7 @@ const ENTRIES_PER_READ = 1000;
 const MAX_ENTRIES = 20_000;
 
 /**
- * Prepares the data folder, and records whether a new folder starts as a cluster of one. Rejects with `RAFT_WRONG_MEMBERS` like
+ * Prepares the data folder, and records whether a new folder starts as a cluster of one. Rejects with `RAFT_WRONG_CLUSTER` like
  * `assertSameKind`.
  */
 export async function prepareFolder(

@@ -2,7 +2,7 @@
 
 import { isRaftError, rejection } from "../../raft/errors.ts";
 import type { RaftErrorCode } from "../../raft/errors.ts";
-import { refusalError, storeCalls } from "../client/calls.ts";
+import { refusalError } from "../client/calls.ts";
 import type { StoreCalls } from "../client/calls.ts";
 import type { ClientParts, KvClient } from "../client/client.ts";
 import { uuidOf } from "../client/jobs/attempt.ts";
@@ -17,8 +17,6 @@ import type { KvWrite, Transaction } from "../client/keys.ts";
 import { ChangeReader } from "../client/watch.ts";
 import type { Step } from "../client/watch.ts";
 import type { Selection } from "../protocol/changes.ts";
-import { keysAndWritesIn, leasesIn } from "../protocol/commands.ts";
-import type { KvCommand } from "../protocol/commands.ts";
 import type { WorkerId } from "../protocol/jobs.ts";
 import type { KvOperation } from "../protocol/keys.ts";
 import type { AcquireCommand } from "../protocol/locks.ts";
@@ -67,28 +65,12 @@ export async function isOwnCluster({ client, calls }: Context, cluster: string):
 
 /** Executes an operation that can give its key a lease. */
 export async function write(context: Context, operation: KvOperation<unknown>): Promise<KvWrite> {
-  return writeFrom(await callWithOwnLeases(context, storedOperation(operation)), operation);
+  return writeFrom(await context.store.call(storedOperation(operation)), operation);
 }
 
 export async function transact(context: Context, transaction: Transaction) {
   const command = transactionCommand(transaction, context.ids);
-  return transactionFrom(await callWithOwnLeases(context, command));
-}
-
-/** Sends a command with the rights of an application, so it can attach keys only to leases that belong to HTTP callers. */
-async function callWithOwnLeases<Command extends KvCommand>(
-  { store, calls }: Context,
-  command: Command,
-) {
-  try {
-    return await store.call(command);
-  } catch (error) {
-    if (!isRaftError(error, "RAFT_FORBIDDEN") || error.outcome !== "rejected") throw error;
-    // Members of version 0.2.0 refuse to check such a command. They do check one that ends no jobs.
-    for (const lease of new Set(leasesIn(keysAndWritesIn(command))))
-      await store.call({ type: "finish", lease, request: 1, ends: [] });
-    return await storeCalls(calls).call(command);
-  }
+  return transactionFrom(await context.store.call(command));
 }
 
 export async function nextEvent(

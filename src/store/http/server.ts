@@ -58,14 +58,17 @@ const TIMEOUTS = {
 
 const rules = { ...httpRules, listen: hostAndPort, tls: anything, insecure: trueOrFalse };
 
-/** Starts the server of `quorate http`. Rejects with `RAFT_INVALID_OPTION`, `RAFT_INSECURE` or `RAFT_ADDRESS_IN_USE`. */
+/** Starts the server of `quorate http`. Rejects with `RAFT_INVALID_OPTION` or `RAFT_ADDRESS_IN_USE`. */
 export async function serveHttp(client: KvClient, options: HttpServerOptions): Promise<HttpServer> {
   checkOptions(options, rules, ["listen"]);
   const { listen, tls, token, insecure = false } = options;
   const address = parseAddress(listen);
   if (!isLoopback(address.host) && !insecure && (tls === undefined || token === undefined)) {
     const advice = "use TLS and a token (--https-cert, --https-key, --token-file), or --insecure";
-    throw rejection("RAFT_INSECURE", `other machines could use the store at ${listen}: ${advice}`);
+    throw rejection(
+      "RAFT_INVALID_OPTION",
+      `other machines could use the store at ${listen}: ${advice}`,
+    );
   }
   const front = new Front(client, options);
   const server = serverWith(tls).on("request", front.handle);

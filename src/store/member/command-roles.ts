@@ -18,8 +18,6 @@ import {
   encodeCommand,
   FORMAT_VERSION,
   isFixed,
-  keysAndWritesIn,
-  leasesIn,
   typeIn,
 } from "../protocol/commands.ts";
 import type { CommandType, Forced, KvCommand, KvResult } from "../protocol/commands.ts";
@@ -42,7 +40,6 @@ const SENDERS: Readonly<Record<CommandType, "anyone" | "holder" | "operator" | "
   publish: "anyone",
   subscribe: "anyone",
   "configure-queue": "anyone",
-  "configure-capacity": "anyone",
   "pause-queue": "anyone",
   "empty-queue": "anyone",
   "remove-queue": "anyone",
@@ -127,10 +124,7 @@ export const storeRights: CommandRights = {
 /** Encodes a command so that it can only use the leases of an application, whatever role the client has. */
 export function encodeAsApplication(command: KvCommand): Uint8Array {
   const payload = encodeCommand(command);
-  const isForKeys = ["put", "compare-and-set", "transaction"].includes(command.type);
-  // Members of version 0.2.0 refuse a name in front of these, so they only get one if necessary.
-  const isNamed = isForKeys ? leasesIn(keysAndWritesIn(command)).length > 0 : isOfHolder(payload);
-  return isNamed ? attributed(payload, HTTP_APPLICATION) : payload;
+  return isOfHolder(payload) ? attributed(payload, HTTP_APPLICATION) : payload;
 }
 
 /** Returns whether the command's entry in `SENDERS` is "holder". Returns false for a plain put, which names no lease. */

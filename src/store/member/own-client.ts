@@ -67,9 +67,8 @@ function keepBoard(member: OwnHost, board: Board): void {
 function mark(board: Board, entry: Entry): void {
   const wrapped = entry.kind === "command" ? decodeSessionCommand(entry.payload) : undefined;
   if (wrapped === undefined || !("payload" in wrapped)) return;
-  const command = decodeCommand(wrapped.payload, FORMAT_VERSION);
-  // It can be valid all the same, because format version 1 is less strict.
-  if (command === undefined) return board.markAll(entry.index);
   board.markTime(entry, stampOf(wrapped.payload) !== undefined);
-  for (const key of keysWrittenBy(command)) board.mark(key, entry.index);
+  const command = decodeCommand(wrapped.payload, FORMAT_VERSION);
+  for (const key of command === undefined ? [] : keysWrittenBy(command))
+    board.mark(key, entry.index);
 }

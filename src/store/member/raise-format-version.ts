@@ -1,5 +1,6 @@
 /** Chooses the format version of the cluster, which `state/format.ts` explains: the leader raises it once all members support the next one. */
 
+import type { LogIndex } from "../../raft/core/types.ts";
 import type { DurableState, LedCluster } from "../../raft/interfaces/state-machine.ts";
 import { loadWhenOpen } from "../../raft/tables/load-when-open.ts";
 import type { KvCommand } from "../protocol/commands.ts";
@@ -20,12 +21,12 @@ export function formatCommandDue(
 export function flushingFormat(
   durable: DurableState,
   format: Format,
-  load: () => Promise<void>,
+  load: (index: LogIndex) => Promise<void>,
 ): DurableState {
   let flushed = 0;
   return {
-    ...loadWhenOpen(durable, async () => {
-      await load();
+    ...loadWhenOpen(durable, async (index) => {
+      await load(index);
       flushed = format.version;
     }),
     flush: (index) => {

@@ -61,14 +61,9 @@ export function declarationOf(
   return table[type] as Declaration;
 }
 
-/** Returns a rule that accepts any command in a table. The fields in `last` are appended to the fields of each command. */
-export function commandIn<Table extends Declarations>(
-  table: Table,
-  last?: Rules,
-): Rule<CommandIn<Table>> {
-  const all = Object.entries(table).map(
-    ([type, { fields }]) => [type, { ...fields, ...last }] as const,
-  );
+/** Returns a rule that accepts any command in a table. */
+export function commandIn<Table extends Declarations>(table: Table): Rule<CommandIn<Table>> {
+  const all = Object.entries(table).map(([type, { fields }]) => [type, fields] as const);
   const rule = refined(variants<Record<string, Rules>>(Object.fromEntries(all)), (given) =>
     declarationOf(table, given).problem?.(given),
   );

@@ -16,7 +16,6 @@ import {
   dataRule,
   jobIdRule,
   MAX_DELAY_MS,
-  MAX_WAITING,
   problemOfTime,
   queueRule,
   timeRules,
@@ -106,7 +105,7 @@ export const DEFAULT_SETTINGS: QueueSettings = Object.freeze({
   keepMs: 86_400_000,
 });
 
-/** The limits for the jobs that a queue stores. They can be configured from format version 2 on. */
+/** The limits for the jobs that a queue stores. */
 export interface QueueCapacity {
   /** Number of waiting and delayed jobs at which the queue refuses new jobs. */
   readonly maxWaiting: number;
@@ -115,13 +114,6 @@ export interface QueueCapacity {
   /** Number of dead letters of all groups at which the queue starts no more jobs. */
   readonly maxTotalDeadLetters: number;
 }
-
-/** The limits of all queues in format version 1. */
-export const FIXED_CAPACITY: QueueCapacity = Object.freeze({
-  maxWaiting: MAX_WAITING,
-  maxDeadLetters: MAX_DEAD_LETTERS,
-  maxTotalDeadLetters: MAX_DEAD_LETTERS,
-});
 
 /** Returns the rule for the change of a setting: `undefined` keeps its value, and `null` selects its default. */
 export function changeOf<Value>(rule: Rule<Value>): Rule<Value | null | undefined> {
@@ -192,16 +184,9 @@ export type JobReport = Fields<typeof reportRules>;
 export const jobCommands = {
   /** Changes the given settings of a queue, and keeps the other settings. */
   "configure-queue": command({
-    fields: { queue: queueRule, ...changeRules },
-    result: resultOf<Bare<"ok">>(),
-    whenDiskIsFull: "use-reserve",
-  }),
-  /** Like `configure-queue`, but can also change the limits for waiting jobs and dead letters. */
-  "configure-capacity": command({
     fields: { queue: queueRule, ...changeRules, ...capacityRules },
     result: resultOf<Bare<"ok">>(),
     whenDiskIsFull: "use-reserve",
-    since: 2,
   }),
   /** Stops a queue from starting jobs, or lets it continue. */
   "pause-queue": command({
@@ -241,7 +226,6 @@ export const jobCommands = {
     },
     result: resultOf<Bare<"ok">>(),
     whenDiskIsFull: "refuse",
-    since: 2,
   }),
   /**
    * Ends jobs of a worker in the given order. The ends can have at most 1,024 operations in total. The result has a status for each end.
@@ -420,10 +404,7 @@ export const jobQueries = {
    * id, has ended.
    */
   job: { queue: queueRule, id: jobIdRule, since: optional(integer(0)) },
-  /**
-   * Asks for a page of schedules, sorted by name. The page starts after the name `after`. With `name`, asks only for that schedule.
-   * Members of version 0.2.0 ignore `name`.
-   */
+  /** Asks for a page of schedules, sorted by name. The page starts after the name `after`. With `name`, asks only for that schedule. */
   schedules: { after: optional(queueRule), limit, name: optional(queueRule) },
   /** Asks for a page of subscriptions, sorted by topic. The page starts after the topic `after`. An empty answer marks the end. */
   subscriptions: { after: optional(queueRule) },
@@ -536,7 +517,7 @@ export interface QueueStatus extends QueueSettings, QueueCapacity {
   readonly workers: number;
 }
 
-/** A job in any state. `data`, `report` and `result` are JSON texts. `time`, `addedAt` and `startedAt` count milliseconds from `epoch`. */
+/** A job in any state. `data`, `report` and `result` are JSON texts. `time`, `addedAt` and `startedAt` are cluster times in the state, and milliseconds since 1970 in answers. */
 export interface JobStatus {
   readonly id: string;
   readonly state: JobState;
@@ -548,11 +529,6 @@ export interface JobStatus {
   readonly addedAt?: number | undefined;
   /** The start of the last attempt of a job that has finished. */
   readonly startedAt?: number | undefined;
-  /**
-   * The date that the time 0 stands for, in milliseconds since 1970. Clients of version 0.2.0 need it. From format version 2 on, it is 0,
-   * because the times in answers are already dates.
-   */
-  readonly epoch?: number | undefined;
   readonly key: string | undefined;
   readonly priority: JobPriority;
   /** Number of attempts that were counted so far. */
@@ -572,8 +548,6 @@ export interface JobStatus {
 
 /** A page of the jobs of a queue. A page can be short or even empty although more jobs follow. */
 interface JobList {
-  /** The current cluster time in milliseconds. */
-  readonly time: number;
   readonly jobs: readonly JobStatus[];
   /** Pass it as `after` to continue. `undefined` at the end of the list. */
   readonly next: string | undefined;
@@ -581,8 +555,6 @@ interface JobList {
 
 /** The job with an id. */
 interface FoundJob {
-  /** The current cluster time in milliseconds. */
-  readonly time: number;
   readonly job: JobStatus | undefined;
   /** Set if the job has not ended. Pass it in the next query to wait for the last job that was added with this id. */
   readonly since: number | undefined;

@@ -4,7 +4,7 @@ import type { LogIndex } from "../../raft/core/types.ts";
 import type { FullDiskAdvice } from "../../raft/interfaces/state-machine.ts";
 import { integer, must, optional, trueOrFalse } from "../../raft/util/check-options.ts";
 import type { Rule } from "../../raft/util/check-options.ts";
-import { appended, fields, ruleOf, variants } from "../../raft/codec/rules.ts";
+import { fields, ruleOf, variants } from "../../raft/codec/rules.ts";
 import { command, resultOf } from "./declarations.ts";
 import type { KvOperationResult } from "./results.ts";
 import { appendableFrom, isWellFormed, keyFrom, lengthOf, valueFrom } from "./values.ts";
@@ -132,9 +132,8 @@ const ttl = integer(1, MAX_KEY_TTL_MS);
 const expiry = {
   ttlMs: optional(ttl),
   lease: optional(fields({ id: leaseId })),
-  keepTtl: appended(trueOrFalse),
+  keepTtl: optional(trueOrFalse),
 };
-const since = ({ keepTtl }: Expiry): number => (keepTtl === undefined ? 1 : 2);
 
 /** The rules of a `Condition`. */
 export const condition = { key, expected };
@@ -157,7 +156,6 @@ export const keyOperations = {
     problem: problemOfExpiry,
     result,
     whenDiskIsFull: adviceForWrite,
-    since,
   }),
   delete: command({ fields: { key, previous }, result, whenDiskIsFull: "accept" }),
   "compare-and-set": command({
@@ -165,7 +163,6 @@ export const keyOperations = {
     problem: problemOfExpiry,
     result,
     whenDiskIsFull: adviceForWrite,
-    since,
   }),
   append: command({
     fields: { key, value: ruleOf(appendableFrom), previous },
@@ -178,7 +175,7 @@ export const keyOperations = {
     whenDiskIsFull: "refuse",
   }),
   // It can make room, and adds little.
-  expire: command({ fields: { key, ttlMs: ttl }, result, whenDiskIsFull: "use-reserve", since: 2 }),
+  expire: command({ fields: { key, ttlMs: ttl }, result, whenDiskIsFull: "use-reserve" }),
 };
 
 /** The fields of an operation that sets a key, or deletes it if there is no value. */
@@ -199,10 +196,9 @@ function adviceForWrite(write: Write): FullDiskAdvice {
   return write.lease !== undefined && isSmall ? "use-reserve" : "refuse";
 }
 
-/** Returns the expiry in the options of a write. `keepTtl: false` is left out, because format version 1 lacks the field. */
+/** Returns the expiry in the options of a write. */
 export function expiryIn(options: Expiry | undefined): Expiry {
-  const keepTtl = options?.keepTtl === false ? undefined : options?.keepTtl;
-  return { ttlMs: options?.ttlMs, lease: options?.lease, keepTtl };
+  return { ttlMs: options?.ttlMs, lease: options?.lease, keepTtl: options?.keepTtl };
 }
 
 /** Maximum value of `limit`. */

@@ -32,8 +32,6 @@ export const leaseCommands = {
       host: textUpTo(255),
       /** The id of the process that holds the lease, for operators. */
       process: integer(0),
-      /** The wall-clock time of that process, in milliseconds since 1970. */
-      wallTime: integer(0),
     },
     result: resultOf<Bare<"ok">>(),
     whenDiskIsFull: "accept",

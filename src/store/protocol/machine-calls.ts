@@ -4,19 +4,10 @@
  */
 
 import { createHash } from "node:crypto";
-import {
-  anyText,
-  appended,
-  arrayOf,
-  fields,
-  natural,
-  ruleOf,
-  variants,
-} from "../../raft/codec/rules.ts";
+import { anyText, arrayOf, fields, natural, ruleOf, variants } from "../../raft/codec/rules.ts";
 import type { Accepted } from "../../raft/codec/rules.ts";
 import { must, optional } from "../../raft/util/check-options.ts";
 import { command, resultOf } from "./declarations.ts";
-import { isDataText } from "./plain-data.ts";
 import type { Bare } from "./results.ts";
 import { adviceForAll, excessOf, MAX_TRANSACTION_ITEMS, operationList } from "./transactions.ts";
 import { isStoredText, keyFrom, lengthOf, sameValue, textUpTo, valueFrom } from "./values.ts";
@@ -67,9 +58,9 @@ const effects = {
   operations: operationList,
   outcome,
   /** The job that ends together with the command. `operations` replaces the operations in `end`. */
-  job: appended(fields({ ...leaseRequest, end: endAfterCommandRule })),
+  job: optional(fields({ ...leaseRequest, end: endAfterCommandRule })),
   /** The machine and the version that computed these effects. Missing as long as no machine has a version in force. */
-  by: appended(fields({ machine: name, version: natural })),
+  by: optional(fields({ machine: name, version: natural })),
 };
 
 export const machineCommands = {
@@ -87,7 +78,6 @@ export const machineCommands = {
     fields: { ...leaseRequest, end: doneRule, ...target, id: name },
     result: resultOf<EndResult | Extract<CallResult, { status: "ended" | "again" }>>(),
     whenDiskIsFull: "accept",
-    since: 2,
   }),
   /**
    * Executes the operations if the keys in `reads` are unchanged and the machine version in `by` is in force. Otherwise returns `AGAIN`.
@@ -101,14 +91,12 @@ export const machineCommands = {
       // Work that has begun goes on, as with `finish`.
       return job !== undefined && advice === "refuse" ? "use-reserve" : advice;
     },
-    since: ({ job, by }) => ((job ?? by) === undefined ? 1 : 2),
   }),
   /** Raises the machine versions that are in force. `machine-versions.ts` defines the format of `versions`. Only the leader sends it. */
   "raise-versions": command({
     fields: { versions: anyText },
     result: resultOf<Bare<"ok">>(),
     whenDiskIsFull: "accept",
-    since: 2,
   }),
 };
 
@@ -120,8 +108,8 @@ export const machineQueries = {
 
 export interface VersionAnswer {
   readonly type: "version";
-  /** The version of the machine that is in force. `undefined` in format version 1. */
-  readonly version: number | undefined;
+  /** The version of the machine that is in force. */
+  readonly version: number;
 }
 
 export interface CallAnswer {
@@ -132,9 +120,7 @@ export interface CallAnswer {
 /** Describes the value that a command has read. */
 export function readOf(key: string, found: StoredValue | undefined): Read {
   const isLong = found !== undefined && lengthOf(found) > MAX_REPEATED_LENGTH;
-  // The leader refuses a command with a text that is not JSON, and version 0.2.0 may have stored one.
-  const hasDigest = isLong || (isStoredText(found) && !isDataText(found.json));
-  return hasDigest ? { key, digest: digestOf(found) } : { key, value: found };
+  return isLong ? { key, digest: digestOf(found) } : { key, value: found };
 }
 
 /** Returns whether a key still has the value that a command has read. */

@@ -5,7 +5,7 @@
  * more `$`. We use no serialization library: conditions compare the text, so the text must not change when a dependency changes.
  *
  * A date is `{"$date":"2030-01-31T12:00:00.000Z","$bytes":null}`. The second field distinguishes a date from an ordinary object with a
- * field `$date`, which version 0.2.0 stored without escaping. That version never wrote such a `$bytes`, and refused it over HTTP.
+ * field `$date`, so only one name needs escaping.
  */
 
 import { isDate } from "node:util/types";
@@ -26,8 +26,8 @@ const MAX_DEPTH = 100;
 const BYTES = "$bytes";
 const LIKE_BYTES = /^\$+bytes$/;
 
-/** The suffix of every date that `textOf` encodes. It cannot appear anywhere else, because quotes within a string are escaped. */
-export const END_OF_DATE = ',"$bytes":null}';
+/** The suffix of every date that `textOf` encodes. */
+const END_OF_DATE = ',"$bytes":null}';
 
 /**
  * Matches an RFC 3339 timestamp, including the six-digit years of `toISOString`. The offset is required, because otherwise the moment would

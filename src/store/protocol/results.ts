@@ -45,7 +45,7 @@ type StatusForJobs =
 export interface Lifetime {
   /**
    * The key's remaining lifetime in milliseconds, at least 1, independent of the caller's clock. Missing if the key is permanent or belongs
-   * to a lease, and always missing while the cluster uses format version 1.
+   * to a lease.
    */
   readonly expiresInMs?: number;
 }

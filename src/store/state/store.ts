@@ -29,7 +29,6 @@ import type {
   ResultOf,
   Sender,
 } from "../protocol/commands.ts";
-import { withoutNeeds } from "../protocol/dates.ts";
 import type { KvOperation } from "../protocol/keys.ts";
 import type { RequestId } from "../protocol/locks.ts";
 import { AGAIN } from "../protocol/machine-calls.ts";
@@ -53,7 +52,7 @@ import { Expiry } from "./expiry.ts";
 import type { JobListener } from "./jobs/jobs.ts";
 
 /** Error text for the use of another client's lease. It is replicated as the reason of a failed job. */
-export const FOREIGN_LEASE = "an application may not give a key the lease of another client";
+const FOREIGN_LEASE = "an application may not give a key the lease of another client";
 
 type Obstacle = typeof FOREIGN | typeof EXCESSIVE;
 
@@ -106,15 +105,9 @@ export class StoreState {
     this.format = new Format(this.tables, formatVersion);
     this.versions = new VersionsInForce(this.tables);
     this.deadlines = new Deadlines(this.tables);
-    this.leases = new Leases(this.tables, this.deadlines, this.format);
+    this.leases = new Leases(this.tables, this.deadlines);
     this.locks = new Locks(this.tables, this.leases, listener.onLockRequest);
-    this.keys = new Keys(
-      this.tables,
-      this.deadlines,
-      this.leases,
-      this.format,
-      listener.beforeKeyChange,
-    );
+    this.keys = new Keys(this.tables, this.deadlines, this.leases, listener.beforeKeyChange);
     this.jobs = new Jobs(this.tables, this, listener);
     this.schedules = new Schedules(this.tables, this.jobs, listener.onSchedule);
     this.expiry = new Expiry(this, listener);
@@ -136,7 +129,7 @@ export class StoreState {
   apply(entry: Entry): KvResult | Promise<KvResult> {
     const { wallTime } = this.keys.expiries;
     const stamp = stampOf(entry.payload);
-    if (stamp !== undefined) wallTime.onStamp(stamp.origin, entry.time, this.format.version);
+    if (stamp !== undefined) wallTime.onStamp(stamp.origin, entry.time);
     const now = wallTime.at(entry.time) ?? -1;
     if (!this.expiry.isDue(entry.time, now)) return this.#execute(entry);
     return this.expiry.expireDue(entry, now).then(() => this.#execute(entry));
@@ -152,10 +145,10 @@ export class StoreState {
     if (command === undefined) return INVALID;
     this.#sender = senderOf(entry.payload);
     // Each job of a `finish` is refused on its own.
-    const isChecked = this.format.version > 1 && command.type !== "finish";
+    const isChecked = command.type !== "finish";
     // The job of a command fails if it uses a foreign lease.
     const sender = command.type === "effects" && command.job ? undefined : this.#sender;
-    const obstacle = isChecked ? this.obstacleTo(keysAndWritesIn(command), sender) : undefined;
+    const obstacle = isChecked ? this.#obstacleTo(keysAndWritesIn(command), sender) : undefined;
     if (obstacle !== undefined) return obstacle;
     const lease = this.#sender && this.#foreignLeaseIn(command, this.#sender);
     if (lease === undefined) return this.#handle(command, entry);
@@ -166,14 +159,14 @@ export class StoreState {
   }
 
   #handle(command: KvCommand, entry: Entry): KvResult | Promise<KvResult> {
-    const result = handle(this.#handlers, command.type, withoutNeeds(command), entry);
+    const result = handle(this.#handlers, command.type, command, entry);
     if (isPromise(result)) return this.#assignAfter(result, entry);
     const assigning = this.jobs.assign(entry);
     return assigning === undefined ? result : assigning.then(() => result);
   }
 
   /** Returns `FOREIGN` if the items name another application's lease, `EXCESSIVE` if they touch too much data, otherwise `undefined`. */
-  obstacleTo(items: readonly KeyItem[], sender: Sender | undefined): Obstacle | undefined {
+  #obstacleTo(items: readonly KeyItem[], sender: Sender | undefined): Obstacle | undefined {
     if (items.length === 0) return undefined;
     const isForeign = (lease: LogIndex): boolean =>
       sender?.isOperator === false && this.leases.isForeign(lease, sender);
@@ -186,7 +179,7 @@ export class StoreState {
     operations: readonly TransactionOperation[],
     moment: Moment,
   ): Steps<string | undefined> {
-    const obstacle = this.format.version > 1 && this.obstacleTo(operations, this.#sender);
+    const obstacle = this.#obstacleTo(operations, this.#sender);
     if (obstacle) return obstacle === FOREIGN ? FOREIGN_LEASE : TOUCHES_TOO_MUCH;
     // If these operations are undone, all changes that were not reported are forgotten, also those of earlier jobs in the command.
     this.reportChanges();
@@ -210,10 +203,7 @@ export class StoreState {
       this.keys.operate(operation, moment);
     const execute: Execute = (operations, moment) => this.#executeForJob(operations, moment);
     return {
-      format: ({ version }) => {
-        if (!this.format.raise(version)) return INVALID;
-        return version === 2 ? this.jobs.upgrade().then(() => OK) : OK;
-      },
+      format: ({ version }) => (this.format.raise(version) ? OK : INVALID),
       get: operate,
       put: operate,
       pack: ({ puts }, moment) => {

@@ -53,7 +53,7 @@ export async function checkBackup(path: string): Promise<BackupSummary> {
 
 /**
  * Yields the export of a store's backup line by line, without line breaks, and returns the counts. Memory use does not depend on the number
- * of keys, but grows by a few hundred bytes per job. Rejects like `readBackup`, and with `RAFT_WRONG_STATE_MACHINE`.
+ * of keys, but grows by a few hundred bytes per job. Rejects like `readBackup`, and with `RAFT_WRONG_CLUSTER`.
  */
 export async function* exportBackup(
   path: string,
@@ -62,7 +62,7 @@ export async function* exportBackup(
   const { stateMachine, index, createdAt, time } = await readBackup(path);
   if (stateMachine !== STORE_NAME) {
     const text = `only the key-value store can be exported, but the backup belongs to ${JSON.stringify(stateMachine)}`;
-    throw rejection("RAFT_WRONG_STATE_MACHINE", text);
+    throw rejection("RAFT_WRONG_CLUSTER", text);
   }
   const snapshot = (): AsyncIterable<Uint8Array> => chunksIn(path);
   const {

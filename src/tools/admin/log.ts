@@ -155,29 +155,22 @@ function describeCommand(
   if (session?.type === "close")
     return { type: "close-session", content: { session: session.sessionId } };
   const bytes = session?.payload ?? payload;
-  const command = isStore
-    ? (decodeCommand(bytes, FORMAT_VERSION) ?? decodeCommand(bytes, 1))
-    : undefined;
+  const command = isStore ? decodeCommand(bytes, FORMAT_VERSION) : undefined;
   if (command === undefined) return { type: "command", content: { bytes: plain(bytes) } };
   const { type, ...fields } = command;
   return { type, content: plain(fields) as DescribedEntry["content"] };
 }
 
-/** Maximum nesting depth shown for a command. Valid commands are less deep, but version 0.2.0 accepted extra fields with any content. */
-const MAX_DEPTH = 20;
-
 /** Converts bytes to text if they are text, and otherwise to hexadecimal digits. Leaves out properties that are `undefined`. */
-function plain(value: unknown, depth: number = 0): unknown {
-  if (depth > MAX_DEPTH) return "...";
-  if (typeof value === "bigint") return String(value);
+function plain(value: unknown): unknown {
   if (value instanceof Uint8Array) {
     const bytes = Buffer.from(value);
     return isUtf8(bytes) && !bytes.some((byte) => byte < 32)
       ? bytes.toString()
       : { hex: bytes.toString("hex") };
   }
-  if (Array.isArray(value)) return value.map((item) => plain(item, depth + 1));
+  if (Array.isArray(value)) return value.map(plain);
   if (!isObject(value)) return value;
   const fields = Object.entries(value).filter(([, field]) => field !== undefined);
-  return Object.fromEntries(fields.map(([name, field]) => [name, plain(field, depth + 1)]));
+  return Object.fromEntries(fields.map(([name, field]) => [name, plain(field)]));
 }

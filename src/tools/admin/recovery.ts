@@ -24,7 +24,7 @@ export interface Founder {
 
 /**
  * Writes a state (for example from `readBackup`) to an empty storage, and closes the storage. A node started with this storage is the only
- * member of a new cluster, and refuses members of the old cluster. If the storage has data, rejects with `RAFT_RECOVERY_REFUSED` and
+ * member of a new cluster, and refuses members of the old cluster. If the storage has data, rejects with `RAFT_CHANGE_UNSAFE` and
  * changes nothing. Also rejects if the storage or the chunks fail.
  */
 export async function foundCluster(
@@ -59,7 +59,7 @@ export class Survivor {
 
   /**
    * Returns the survivor whose log has all committed entries that still exist. `survivors` must not be empty. As `lost`, pass the ids of
-   * all other members, or `"all"` if the storages are older copies. Throws `RAFT_RECOVERY_REFUSED` if the survivors belong to different
+   * all other members, or `"all"` if the storages are older copies. Throws `RAFT_CHANGE_UNSAFE` if the survivors belong to different
    * clusters. If `lost` is a list, it also throws when the survivors can still elect a leader, or when a member is in neither list.
    */
   static mostRecent(survivors: readonly Survivor[], lost: readonly string[] | "all"): Survivor {
@@ -85,7 +85,7 @@ export class Survivor {
   /**
    * Applies the whole log to `machine`, and passes the state to `foundCluster`, with the id and the address of this member. Create
    * `machine` as you would to start the member. If you use `withClients`, pass the `stateMachine` that it returns. `target` must be empty.
-   * Rejects with `RAFT_RECOVERY_REFUSED` if the state is lost.
+   * Rejects with `RAFT_CHANGE_UNSAFE` if the state is lost.
    */
   async recoverTo(target: Storage, machine: StateMachine): Promise<void> {
     const { state, storeId } = this.#opened;

@@ -166,7 +166,7 @@ function embeddedEndpoints(): readonly string[] | undefined {
   if (note === undefined) return undefined;
   try {
     // The signal 0 only checks that the process exists.
-    if (note.pid !== undefined) process.kill(note.pid, 0);
+    process.kill(note.pid, 0);
   } catch (error) {
     if (codeOf(error) === "ESRCH") return undefined;
   }

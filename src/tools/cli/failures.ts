@@ -46,8 +46,7 @@ export function exitCodeOf(error: unknown): number {
   const isWrongUsage =
     error instanceof UsageError ||
     (isRaftError(error, "RAFT_INVALID_OPTION") && !isFromSystem(error.cause)) ||
-    isRaftError(error, "RAFT_INVALID_COMMAND") ||
-    isRaftError(error, "RAFT_INSECURE");
+    isRaftError(error, "RAFT_INVALID_COMMAND");
   return isWrongUsage ? 2 : 1;
 }
 

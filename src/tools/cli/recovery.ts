@@ -4,7 +4,12 @@ import { Survivor } from "../admin/index.ts";
 import { isRaftError, RaftError } from "../../raft/errors.ts";
 import { STORE_NAME } from "../../index.ts";
 import { fileStorage } from "../../raft/index.ts";
-import { finishReplacement, hasData, replaceData } from "../../store/embed/data-folder.ts";
+import {
+  finishReplacement,
+  hasData,
+  replaceData,
+  verifyFormat,
+} from "../../store/embed/data-folder.ts";
 import { storeIn } from "../../store/embed/member.ts";
 
 export interface RecoverOptions {
@@ -22,13 +27,14 @@ export interface MemberFolder {
 
 /**
  * Turns the member with the most recent log into the only member of a new cluster, and returns its folder. Yields between the steps, at
- * each point where a crash could interrupt the work. Rejects with `RAFT_RECOVERY_REFUSED`, or with a storage error.
+ * each point where a crash could interrupt the work. Rejects with `RAFT_CHANGE_UNSAFE`, or with a storage error.
  */
 export async function* recoverFolders({
   folders,
   lost,
   clusterId,
 }: RecoverOptions): AsyncGenerator<void, MemberFolder> {
+  for (const { path } of folders) await verifyFormat(path);
   for (const folder of folders) if (await finishReplacement(folder.path)) return folder;
   const opened = new Map<Survivor, string>();
   try {
@@ -48,7 +54,7 @@ export async function* recoverFolders({
 
 async function openFolder({ name, path }: MemberFolder, clusterId: string): Promise<Survivor> {
   if (!hasData(path))
-    throw new RaftError("RAFT_RECOVERY_REFUSED", `${path} contains no data of a member`);
+    throw new RaftError("RAFT_CHANGE_UNSAFE", `${path} contains no data of a member`);
   try {
     return await Survivor.open(fileStorage(path), {
       clusterId,
@@ -58,11 +64,7 @@ async function openFolder({ name, path }: MemberFolder, clusterId: string): Prom
   } catch (error) {
     if (isRaftError(error, "RAFT_LOCKED")) {
       const text = `${path} is in use: stop ${name} first`;
-      throw new RaftError("RAFT_RECOVERY_REFUSED", text, { cause: error });
-    }
-    if (isRaftError(error, "RAFT_WRONG_STATE_MACHINE")) {
-      const text = `${path} is not a folder of the key-value store, which is all that this command can recover: restore a backup instead`;
-      throw new RaftError("RAFT_RECOVERY_REFUSED", text, { cause: error });
+      throw new RaftError("RAFT_LOCKED", text, { cause: error });
     }
     throw error;
   }

@@ -135,8 +135,8 @@ export async function runSchedule(client: KvClient, { text }: Fields): Promise<s
   const query = { type: "schedules", after: undefined, limit: 1, name } as const;
   const { schedules, data } = (await callsOf(client).ask(query, CALL)).answer;
   const [schedule] = schedules;
-  if (schedule === undefined) throw new Unchanged("the schedule does not exist any more");
-  if (data === undefined) throw new Unchanged("this needs quorate 0.3.0 on all members");
+  if (schedule === undefined || data === undefined)
+    throw new Unchanged("the schedule does not exist any more");
   const id = `${name}/${new Date(systemClock.wallTime()).toJSON()}`;
   await client.queue(schedule.queue).enqueue(valueFromJson(data), { ...CALL, id });
   return `Added the job ${id}.`;

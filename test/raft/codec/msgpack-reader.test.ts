@@ -11,9 +11,6 @@ import {
 } from "../../../src/raft/codec/msgpack-reader.ts";
 import { decode, encode } from "../../../src/raft/codec/msgpack.ts";
 
-const STRICT = { isLenient: false };
-const LENIENT = { isLenient: true };
-
 const text = fc.oneof(fc.string({ unit: "binary" }), fc.string({ minLength: 250, maxLength: 300 }));
 const { value } = fc.letrec<{ value: unknown }>((tie) => ({
   value: fc.oneof(
@@ -40,8 +37,8 @@ function nested(depth: number): unknown {
 }
 
 test("store rule 110: the reader returns each value that msgpackr has encoded", () => {
-  const property = fc.property(value, fc.constantFrom(STRICT, LENIENT), (given, reading) => {
-    expect(comparable(readValue(encode(given), reading))).toEqual(comparable(given));
+  const property = fc.property(value, (given) => {
+    expect(comparable(readValue(encode(given)))).toEqual(comparable(given));
   });
   fc.assert(property, { numRuns: 300 });
 });
@@ -54,30 +51,20 @@ test("store rule 110: the reader either refuses changed bytes, or returns the sa
     const bytes = Uint8Array.from(original.toSpliced(at % original.length, removed, ...added));
     let read: unknown;
     try {
-      read = readValue(bytes, STRICT);
+      read = readValue(bytes);
     } catch (error) {
       return isVerdict(error);
     }
     expect(comparable(read)).toEqual(comparable(decode(bytes)));
-    expect(readValue(bytes, LENIENT)).toEqual(read);
     return true;
   });
   fc.assert(property, { numRuns: 2000 });
 });
 
-test("store rule 110: a lenient reader skips any further fields of a JSON value", () => {
-  const others = fc.dictionary(fc.string({ maxLength: 3 }), fc.oneof(fc.jsonValue(), value));
-  const property = fc.property(others, others, (before, after) => {
-    const bytes = encode([{ ...before, json: "1", ...after }, "next"]);
-    expect(readValue(bytes, LENIENT)).toEqual([{ json: "1" }, "next"]);
-  });
-  fc.assert(property, { numRuns: 100 });
-});
-
 const halves = (count: number) => [Array(count - 2 - 500).fill(0), Array(500).fill(0)];
 
-test.each([STRICT, LENIENT])("store rule 110: the limits are exact with %o", (reading) => {
-  const read = (data: unknown) => () => readValue(encode(data), reading);
+test("store rule 110: the limits are exact", () => {
+  const read = (data: unknown) => () => readValue(encode(data));
 
   expect(read(nested(MAX_DEPTH))).not.toThrow();
   expect(read(nested(MAX_DEPTH + 1))).toThrow("more than 8 nested arrays");

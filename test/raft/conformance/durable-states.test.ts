@@ -16,7 +16,7 @@ import {
   stateMachineConformance,
 } from "../../../src/raft/conformance/state-machine.ts";
 import type { DurableStateFixture } from "../../../src/raft/conformance/state-machine.ts";
-import { command, range, sample } from "../../store/support/histories.ts";
+import { command, range, sample, withoutLifetimes } from "../../store/support/histories.ts";
 import { DurableJournal } from "../../support/durable-journal.ts";
 import type { StateDisk } from "../../support/durable-journal.ts";
 import { TestDisk } from "../tables/support.ts";
@@ -48,17 +48,19 @@ describe("the key-value store on disk", () => {
       {
         ...kvHistory,
         create: () =>
-          kvStore({ tables: durableTables(new TestDisk().store(), systemClock) }).stateMachine,
+          withoutLifetimes(
+            kvStore({ tables: durableTables(new TestDisk().store(), systemClock) }).stateMachine,
+          ),
       },
       4,
     ),
     ...durableStateConformance({
       ...kvHistory,
-      create: () => kvStore().stateMachine,
+      create: () => withoutLifetimes(kvStore().stateMachine),
       async createPlace() {
         const folder = await mkdtemp(join(tmpdir(), "quorate-"));
         return {
-          create: () => kvStore({ tables: levelTables(folder) }).stateMachine,
+          create: () => withoutLifetimes(kvStore({ tables: levelTables(folder) }).stateMachine),
           dispose: () => rm(folder, { recursive: true }),
         };
       },

@@ -77,7 +77,7 @@ export class NaiveStorage implements Storage {
     if (clusterId !== identity.clusterId) throw new RaftError("RAFT_WRONG_CLUSTER", clusterId);
     if (name !== identity.name) throw new RaftError("RAFT_WRONG_NODE", name);
     if (disk.identity.stateMachine !== identity.stateMachine)
-      throw new RaftError("RAFT_WRONG_STATE_MACHINE", identity.stateMachine);
+      throw new RaftError("RAFT_WRONG_CLUSTER", identity.stateMachine);
     disk.owner = this;
     this.discardStaged();
     const { hardState, snapshot, compacted, entries } = disk;

@@ -9,6 +9,8 @@ import { ELECTION_MS, HEARTBEAT_MS } from "./support/server.ts";
 import type { Server, Setup } from "./support/server.ts";
 import { follower, leaderInAgreement } from "./support/story.ts";
 
+const PROMISE_MS = 0.4 * ELECTION_MS;
+
 /** Time between the starts of two voters. */
 const RANK_MS = ELECTION_MS / 20;
 
@@ -180,15 +182,23 @@ describe("rule 111: a follower keeps its promise if it is told that its leader i
     expect(grants(tell(following(), "c"))).toEqual([true, true]);
   });
 
-  test.each<readonly [string, () => Server]>([
-    ["a promise", promising],
-    ["a promise and a heartbeat without one", () => promising().receive(from("c", 3).heartbeat())],
-    ["a promise and an append", () => promising().receive(from("c", 3).append())],
-    ["a restart and a heartbeat", () => promising().restart().receive(from("c", 3).heartbeat())],
-  ])("after %s it neither votes nor campaigns for an election timeout", (_, make) => {
+  test.each<readonly [string, () => Server, number]>([
+    ["a promise", promising, PROMISE_MS],
+    [
+      "a promise and a heartbeat without one",
+      () => promising().receive(from("c", 3).heartbeat()),
+      PROMISE_MS,
+    ],
+    ["a promise and an append", () => promising().receive(from("c", 3).append()), PROMISE_MS],
+    [
+      "a restart and a heartbeat",
+      () => promising().restart().receive(from("c", 3).heartbeat()),
+      ELECTION_MS,
+    ],
+  ])("after %s it neither votes nor campaigns until the promise ends", (_, make, durationMs) => {
     const a = make();
     a.sent();
-    tell(a, "c").advance(ELECTION_MS - 1);
+    tell(a, "c").advance(durationMs - 1);
     expect(a.sent()).toEqual([]);
     expect(grants(a)).toEqual([false, false]);
 
@@ -200,7 +210,7 @@ describe("rule 111: a follower keeps its promise if it is told that its leader i
     for (const log of [[], [3]]) {
       const a = following({ log }).receive(from("c", 3).heartbeat(0, 1, 0, true));
       tell(a, "c").receive(from("c", 4).preVote([0, 0]));
-      expect(a.raft.deadline).toBe(a.now + ELECTION_MS);
+      expect(a.raft.deadline).toBe(a.now + PROMISE_MS);
     }
   });
 
@@ -259,7 +269,7 @@ describe("rule 120: followers hurry if their leader is silent", () => {
   });
 
   test("a follower keeps its promise", () => {
-    expect(grants(promising().advance(ELECTION_MS - 1))).toEqual([false, false]);
+    expect(grants(promising().advance(PROMISE_MS - 1))).toEqual([false, false]);
   });
 });
 
@@ -338,7 +348,7 @@ describe("rule 112: a lease rests only on promises", () => {
   ])("a leader asks for promises for two election timeouts after %s lease read", (_, read) => {
     const a = read(leaderInAgreement());
     for (const end = a.now + 2 * ELECTION_MS - HEARTBEAT_MS; a.now < end;) beat(a);
-    expect(promises(a)).toEqual(["short"]);
+    expect(promises(a)).toEqual([true]);
     beat(a).sent();
     expect(promises(beat(a))).toEqual([false]);
   });

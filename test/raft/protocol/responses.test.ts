@@ -28,6 +28,8 @@ const error: fc.Arbitrary<RaftError> = fc
   })
   .map(({ code, message, ...options }) => new RaftError(code, message, options));
 
+const SENDER = { id: "n1", address: "n1:1", term: 1, spreadMs: 0 };
+
 const response: fc.Arbitrary<ClientResponse | ClusterInfo> = fc.oneof(
   fc.record({
     type: fc.constant("done" as const),
@@ -40,6 +42,7 @@ const response: fc.Arbitrary<ClientResponse | ClusterInfo> = fc.oneof(
     type: fc.constant("cluster" as const),
     clusterUid: fc.string(),
     stateMachine: fc.string(),
+    sender: fc.constant(SENDER),
     addresses: fc.array(fc.string(), { maxLength: MAX_ADDRESSES }),
   }),
 );
@@ -50,6 +53,7 @@ const CLUSTER: ClusterInfo = {
   clusterUid: "uid",
   addresses: ["n1:1"],
   stateMachine: "counter",
+  sender: SENDER,
 };
 const MEMBER = {
   id: "n1",

@@ -20,7 +20,7 @@ import { defineMachine, table } from "../../../src/store/protocol/machines.ts";
 import { queries } from "../../../src/store/protocol/queries.ts";
 import type { MachineQuery } from "../../../src/store/protocol/queries.ts";
 import { encodeAsApplication, storeRights } from "../../../src/store/member/command-roles.ts";
-import { storeOfBuild } from "../../../src/store/member/kv-store.ts";
+import { kvStore } from "../../../src/store/member/kv-store.ts";
 import { decode } from "../../../src/raft/codec/msgpack.ts";
 import { RaftNode } from "../../../src/raft/node/node.ts";
 import { encodeMemberRequest, KINDS } from "../../../src/raft/protocol/requests.ts";
@@ -59,11 +59,9 @@ class World {
   readonly #network = new MemoryNetwork({ clock: this.clock });
   readonly #disk = new MemoryDisk();
   #node: RaftNode | undefined;
-  #formatVersion = FORMAT_VERSION;
 
-  static async start(formatVersion: number = FORMAT_VERSION): Promise<World> {
+  static async start(): Promise<World> {
     const world = new World();
-    world.#formatVersion = formatVersion;
     await world.restart();
     return world;
   }
@@ -72,7 +70,7 @@ class World {
   async restart(): Promise<void> {
     const { clock } = this;
     if (this.#node !== undefined) await clock.settle(this.#node.stop());
-    const store = storeOfBuild(this.#formatVersion, { clock, machines: [counter, simplest] });
+    const store = kvStore({ clock, machines: [counter, simplest] });
     const record = (line: string): void => void this.log.push(line);
     const starting = RaftNode.start({
       id: "n1",
@@ -179,7 +177,7 @@ const COMMAND_ROWS: Record<CommandType, string> = {
   ...all(STORE, "acquire", "release", "work", "record", "report", "finish", "leave"),
   ...all(STORE, "enqueue", "job-pack", "publish", "subscribe", "set-schedule", "delete-schedule"),
   ...all(STORE, "configure-queue", "pause-queue", "empty-queue", "remove-queue", "redrive"),
-  ...all(STORE, "configure-capacity", "report-stacks", "expire", "finish-call"),
+  ...all(STORE, "report-stacks", "expire", "finish-call"),
   ...all(STORE, "reschedule", "cancel-job", "delete-job", "delete-dead-letters"),
   ...all(FORCE, "revoke-lease"),
   ...all(LEADER, "format", "tick", "clock", "attendance", "effects", "raise-versions"),
@@ -292,8 +290,8 @@ describe("a command in another encoding", () => {
 });
 
 /** Starts a member on which the caller holds a lock. */
-async function holding(caller: Caller, formatVersion?: number) {
-  const world = await World.start(formatVersion);
+async function holding(caller: Caller) {
+  const world = await World.start();
   const client = world.client(caller);
   await world.clock.settle(client.lock("l").acquire());
   const locks = () => world.clock.settle(client.listLocks());
@@ -316,10 +314,10 @@ describe("the lease of an application", () => {
     );
   });
 
-  describe.each([1, FORMAT_VERSION])("in format version %i", (version) => {
+  describe("the places of a lease", () => {
     /** Starts a member on which the sender runs a job with a lease of its own. */
     async function start(holder: Caller, sender: Caller) {
-      const { world, id } = await holding(holder, version);
+      const { world, id } = await holding(holder);
       const own = sender === ann ? { name: "http", role: "application" as const } : sender;
       const [client, observer] = [world.client(own), world.client(ann)];
       void client.queue("q").work(() => new Promise(() => undefined));
@@ -347,12 +345,9 @@ describe("the lease of an application", () => {
 
           const outcome = await world.command(sender, encode(command));
 
-          // The job fails instead. In format version 1, its worker reports that.
-          const ofJob = version === 1 ? "RAFT_INVALID_COMMAND" : "finished";
-          const isNew = command.type === "report-stacks" || place === "finish-call.lease";
-          const refusal = version === 1 && isNew ? "invalid-command" : "RAFT_FORBIDDEN";
-          const ofCall = version > 1 && place.startsWith("finish-call.end") ? "refused" : refusal;
-          expect(outcome, place).toBe(place.startsWith("finish.ends") ? ofJob : ofCall);
+          // The job fails instead.
+          const ofCall = place.startsWith("finish-call.end") ? "refused" : "RAFT_FORBIDDEN";
+          expect(outcome, place).toBe(place.startsWith("finish.ends") ? "finished" : ofCall);
           expect(await leases(), place).toEqual(before);
         }
       },
@@ -361,7 +356,6 @@ describe("the lease of an application", () => {
     test("store rule 122: an application can give its own lease to a key in each place", async () => {
       for (const place of commandsWithLease(1, 1).keys()) {
         if (!place.endsWith(".id") || place.startsWith("effects")) continue;
-        if (version === 1 && place.startsWith("finish-call")) continue;
         const { world, leases, own } = await start(shop, blog);
 
         await world.command(blog, commandsWithLease(own, own).get(place) as KvCommand);
@@ -539,7 +533,7 @@ test("the log names the operator of each change of the members, backup and repor
       "asks to cancel a change of the members",
       "asks to transfer the leadership to 'n2'",
       "asks to compare the states of the members",
-      "the states of n1 are equal at index 3",
+      "the states of n1 are equal at index 2",
       "asks to replace the state of this member",
       "asks to take a backup",
       "asks to read diagnostics",

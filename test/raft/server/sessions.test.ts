@@ -10,7 +10,7 @@ import type { KvResult } from "../../../src/store/protocol/commands.ts";
 import { KvMachine } from "../../../src/store/member/state-machine.ts";
 import { kvStore } from "../../../src/store/member/kv-store.ts";
 import { stateMachineConformance } from "../../../src/raft/conformance/state-machine.ts";
-import { command, range, sample } from "../../store/support/histories.ts";
+import { command, range, sample, withoutLifetimes } from "../../store/support/histories.ts";
 
 /** The key of all sessions, unless a test uses another one. */
 const KEY = 2n ** 64n - 5n;
@@ -160,7 +160,7 @@ describe("KvMachine with sessions", () => {
     sessionTimeoutMs: 100,
   };
   const cases = stateMachineConformance({
-    create: () => withSessions(new KvMachine(), options),
+    create: () => withSessions(withoutLifetimes(new KvMachine()), options),
     commands: (seed) => [
       encodeSessionCommand({ type: "open", sessionKey: KEY }),
       ...sample(command, seed, 80).map((what, n) => mixed(encodeCommand(what), n)),

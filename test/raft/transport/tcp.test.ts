@@ -879,7 +879,7 @@ describe("listening", () => {
   test("listening on an address of another machine rejects with RAFT_INVALID_OPTION", async () => {
     await expect(
       TestNode.start("n1", { listen: "localhost.invalid:0" }).catch((error: unknown) => error),
-    ).resolves.toMatchObject({ code: "RAFT_INSECURE" });
+    ).resolves.toMatchObject({ code: "RAFT_INVALID_OPTION" });
     const address = "192.0.2.1:0";
     await expect(TestNode.start("n1", { listen: address, insecure: true })).rejects.toMatchObject({
       code: "RAFT_INVALID_OPTION",
@@ -897,7 +897,7 @@ describe("listening", () => {
     for (const listen of ["0.0.0.0:0", "[::]:0", "10.1.2.3:1", "example.com:1"]) {
       for (const options of [{ listen }, { address: listen }]) {
         await expect(TestNode.start("n1", options)).rejects.toMatchObject({
-          code: "RAFT_INSECURE",
+          code: "RAFT_INVALID_OPTION",
           message: expect.stringContaining(listen),
         });
       }

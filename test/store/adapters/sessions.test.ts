@@ -200,14 +200,6 @@ test("a loaded session does not show its id in a log, and a copy of it does not 
   expect((await db.get("_sessions/default/copy")).value).not.toContain("quorate");
 });
 
-test("a session whose lifetime the cluster cannot tell is an error, and not a logout", async () => {
-  await using db = await testCluster();
-  // Format version 1 gives this answer for each key.
-  await db.put("_sessions/default/a", JSON.stringify({ cookie: { expires: true } }));
-
-  await expect(promisesOf(db).get("a")).rejects.toMatchObject({ code: "RAFT_FORMAT_VERSION" });
-});
-
 test("a cookie that has ended deletes its session, and one that ends in 1,000 years is stored", async () => {
   await using db = await testCluster();
   const store = promisesOf(db);

@@ -4,7 +4,6 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { randomCommand } from "../../../sim/simulator/store/clients/random-command.ts";
 import { Rng } from "../../../sim/simulator/util/random.ts";
-import { Members } from "../../../src/raft/node/members/members.ts";
 import type { KvClientOptions } from "../../../src/store/client/client.ts";
 import { OwnReads } from "../../../src/store/client/own-reads.ts";
 import type { KvStoreOptions } from "../../../src/store/member/kv-store.ts";
@@ -13,7 +12,6 @@ import { Board, BOARD_BYTES, MAX_OWN_LENGTH } from "../../../src/store/protocol/
 import type { Port } from "../../../src/store/protocol/board.ts";
 import { keysWrittenBy } from "../../../src/store/protocol/commands.ts";
 import { defineMachine, table } from "../../../src/store/protocol/machines.ts";
-import { configuration } from "../../raft/core/support/world.ts";
 import { newBilling, oldBilling } from "../support/billing.ts";
 import { TestStore } from "../support/test-store.ts";
 import { World } from "../support/world.ts";
@@ -312,7 +310,6 @@ describe("store rule 151: a lease read uses a kept value until an entry changes 
 
   test("the marks name every key that a random command changes", async () => {
     const [store, rng] = [new TestStore(), new Rng(1, "marks")];
-    await store.apply({ type: "format", version: 2 });
     const range = { type: "range", limit: 1000, reverse: false } as const;
     const versions = async (): Promise<Map<string, number>> => {
       const answer = await store.machine.query(range);
@@ -331,25 +328,6 @@ describe("store rule 151: a lease read uses a kept value until an entry changes 
       expect(keysWrittenBy(command)).toEqual(expect.arrayContaining(changed));
     }
     expect(changes).toBeGreaterThan(100);
-  });
-
-  test("members of version 0.2.0 are asked for long promises, and never for a read lease", () => {
-    const members = new Members({ id: "a/1", address: "a:1", formatVersion: 2 }, new Map(), 500);
-    const peer = { name: "b", address: "b:1", clusterUid: "", formatVersion: 1, stateMachine: "" };
-    members.announce({ ...peer, nodeId: "old" }, configuration("a"));
-    members.announce({ ...peer, nodeId: "new", revision: 2 }, configuration("a"));
-    const sentTo = (to: string) => {
-      const head = { from: "a/1", to, term: 1 };
-      const beat = { ...head, leaderCommit: 0, promise: "short", round: 1, time: 0 } as const;
-      return [
-        members.forReceiver({ ...beat, type: "Heartbeat" }),
-        members.forReceiver({ ...head, type: "LeaseRequest", run: 1, askedAt: 0 }),
-      ];
-    };
-
-    expect(sentTo("new")).toMatchObject([{ promise: "short" }, { type: "LeaseRequest" }]);
-    for (const to of ["old", "unknown"])
-      expect(sentTo(to)).toMatchObject([{ promise: true }, undefined]);
   });
 });
 

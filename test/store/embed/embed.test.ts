@@ -106,14 +106,14 @@ describe("one member per folder (embedding rule 14)", () => {
     const alone = await start({ data });
     await alone.put("key", "kept");
     await alone.close();
-    await expect(start(optionsOf(1))).rejects.toMatchObject({ code: "RAFT_WRONG_MEMBERS" });
+    await expect(start(optionsOf(1))).rejects.toMatchObject({ code: "RAFT_WRONG_CLUSTER" });
 
     const reachable = await start({ data, address: addressOf(1) });
     const joined = await Promise.all([2, 3].map((n) => start({ ...optionsOf(n), join: true })));
     await Promise.all(joined.map((db) => db.ready()));
     await reachable.close();
 
-    await expect(start({ data })).rejects.toMatchObject({ code: "RAFT_WRONG_MEMBERS" });
+    await expect(start({ data })).rejects.toMatchObject({ code: "RAFT_WRONG_CLUSTER" });
     const grown = await start(optionsOf(1));
     await grown.ready();
     expect((await grown.member.status()).members).toHaveLength(3);
@@ -159,7 +159,7 @@ describe("options (embedding rule 15)", () => {
   test("a member beyond loopback needs tls or insecure", async () => {
     const options = { data: await temporaryFolder(), address: "a.invalid:7000" };
 
-    await expect(start(options)).rejects.toMatchObject({ code: "RAFT_INSECURE" });
+    await expect(start(options)).rejects.toMatchObject({ code: "RAFT_INVALID_OPTION" });
   });
 
   test("a port that stays in use is an error @slow", async () => {

@@ -72,24 +72,6 @@ describe("the data folder (embedding rule 24)", () => {
 
     expect(existsSync(join(data, ".gitignore"))).toBe(false);
   });
-
-  test("a process follows a member of 0.2.0, and writes that note, too, when it takes over", async () => {
-    const data = await temporaryFolder();
-    const old = await start({ data });
-    await vi.waitFor(() => expect(readNote(data)?.role).toBe("leader"), PATIENCE_MS);
-    const { pid: _, ...note } = readNote(data) ?? {};
-    writeFileSync(join(data, "member.json"), JSON.stringify(note));
-    rmSync(join(data, "member"));
-    const db = await start({ data });
-
-    await old.close();
-
-    await db.put("key", 1);
-    await vi.waitFor(
-      () => expect(readFileSync(join(data, "member.json"), "utf8")).toContain('"pid"'),
-      PATIENCE_MS,
-    );
-  });
 });
 
 /** Founds a cluster of one, and returns the options that start its folder with peers. */
@@ -152,7 +134,7 @@ describe("a cluster of one that gets peers (embedding rule 25)", () => {
   ])("one that had %s is refused", async (_, use) => {
     const optionsOf = await foundedAlone(use);
 
-    await expect(start(optionsOf(1))).rejects.toMatchObject({ code: "RAFT_WRONG_MEMBERS" });
+    await expect(start(optionsOf(1))).rejects.toMatchObject({ code: "RAFT_WRONG_CLUSTER" });
   });
 
   test("a move that fails leaves no state without its log", async () => {
@@ -172,7 +154,7 @@ describe("a cluster of one that gets peers (embedding rule 25)", () => {
     const { optionsOf } = await threeMembers();
     await start({ data: optionsOf(1).data });
 
-    await expect(start(optionsOf(1))).rejects.toMatchObject({ code: "RAFT_WRONG_MEMBERS" });
+    await expect(start(optionsOf(1))).rejects.toMatchObject({ code: "RAFT_WRONG_CLUSTER" });
   });
 
   test.each(["restore", "recover"])(
@@ -195,7 +177,7 @@ describe("a cluster of one that gets peers (embedding rule 25)", () => {
       });
       rmSync(join(data, "before-recovery"), { recursive: true, force: true });
 
-      await expect(start(optionsOf(1))).rejects.toMatchObject({ code: "RAFT_WRONG_MEMBERS" });
+      await expect(start(optionsOf(1))).rejects.toMatchObject({ code: "RAFT_WRONG_CLUSTER" });
     },
   );
 });

@@ -282,5 +282,8 @@ test("SIGHUP makes the server load its secret, its token and its certificate aga
 test("quorate http refuses to listen beyond loopback without protection, with the exit code 2 (http rule 10)", async () => {
   const { code, stderr } = await new Program("http", "--listen", "0.0.0.0:0").ended;
 
-  expect([code, stderr]).toEqual([2, expect.stringMatching(/^RAFT_INSECURE: .*--token-file/)]);
+  expect([code, stderr]).toEqual([
+    2,
+    expect.stringMatching(/^RAFT_INVALID_OPTION: .*--token-file/),
+  ]);
 });

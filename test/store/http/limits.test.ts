@@ -142,7 +142,7 @@ test("a server refuses a short token without quoting it, and an open address wit
   await expect(short).rejects.toThrow(/^the token must have at least 16 characters[^2]*$/);
   for (const options of [{}, { token: TOKEN }, { tls: { cert: "c", key: "k" } }]) {
     const open = serveHttp(client, { listen: "0.0.0.0:0", ...options });
-    await expect(open).rejects.toMatchObject({ code: "RAFT_INSECURE" });
+    await expect(open).rejects.toMatchObject({ code: "RAFT_INVALID_OPTION" });
   }
 });
 

@@ -279,12 +279,12 @@ test("store rule 130: the dates of jobs stay the same after outages, also if the
 
 test("store rule 130: a long outage keeps its place among any number of short ones", () => {
   const wallTime = new WallTime(memoryTables(), STORE_BOUNDS.wallPeriods);
-  wallTime.onStamp(1_000_000, 0, 2);
-  wallTime.onStamp(undefined, 100, 2);
-  wallTime.onStamp(2_000_000, 110, 2);
+  wallTime.onStamp(1_000_000, 0);
+  wallTime.onStamp(undefined, 100);
+  wallTime.onStamp(2_000_000, 110);
 
   for (let election = 1; election <= 1_000; election += 1)
-    wallTime.onStamp(2_000_000 + election, 1_000 * election, 2);
+    wallTime.onStamp(2_000_000 + election, 1_000 * election);
 
   expect([99, 105].map((time) => wallTime.originOf(time))).toEqual([1_000_000, 2_000_000]);
   expect(wallTime.originOf(1_000_000)).toBe(2_001_000);

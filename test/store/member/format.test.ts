@@ -1,4 +1,4 @@
-/** Tests of the replicated format version: members of two builds in one cluster. Build 2 supports the format versions 1 and 2. */
+/** Tests of the replicated format version: members of two builds in one cluster. Build 2 also supports a next format, which has no new commands. */
 
 import { expect, test } from "vitest";
 import { decodeSessionCommand } from "../../../src/raft/protocol/sessions.ts";
@@ -20,23 +20,8 @@ import { MemoryNetwork } from "../../../src/raft/transport/memory.ts";
 import { seededRandom } from "../../support/random.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import { TestDisk } from "../../raft/tables/support.ts";
-import { saga } from "../../../src/store/client/jobs/saga.ts";
-import { defineMachine, table } from "../../../src/store/protocol/machines.ts";
 
 const IDS = ["n1", "n2", "n3"];
-
-const dated = defineMachine("dated", {
-  tables: { dates: table<Date>() },
-  commands: {
-    take: (_, at: Date) => at.getTime(),
-    write: ({ dates }) => dates.set("key", new Date(0)),
-    give: () => new Date(0),
-    fail() {
-      throw Object.assign(new Error("its own"), { at: new Date(0) });
-    },
-  },
-  queries: { ask: (_, at: Date) => at.getTime(), tell: () => new Date(0) },
-});
 
 interface Member {
   readonly node: RaftNode;
@@ -90,7 +75,7 @@ class Builds {
     this.#logs.set(id, log);
     const state = states.get(id)?.store();
     const tables: Tables = state === undefined ? memoryTables() : durableTables(state, clock);
-    const store = storeOfBuild(build, { clock, tables, machines: [dated] });
+    const store = storeOfBuild(build, { clock, tables });
     const starting = RaftNode.start({
       id,
       members: IDS.map((each) => ({ id: each, address: `${each}:1` })),
@@ -160,107 +145,6 @@ const REFUSAL = {
     "the store has format version 2, and this version of quorate supports only 1: start",
   ) as string,
 };
-
-test("store rules 160 to 163: before format version 2, each new call about lifetimes and jobs says why it is rejected", async () => {
-  const cluster = await Builds.start(1);
-  const { client } = cluster;
-  const queue = client.queue("queue");
-  const machine = defineMachine("machine", { commands: { run: () => undefined } });
-  const message: unknown = expect.stringContaining("needs a higher format version");
-  await cluster.settle(client.put("key", 1, { ttlMs: 3_600_000, keepTtl: false }));
-  void queue.work((job, tx) =>
-    job.data === "call" ? tx.use(machine).run() : tx.put("key", 2, { keepTtl: true }),
-  );
-
-  for (const call of [() => client.expire("key", 1), () => client.put("key", 2, { keepTtl: true })])
-    await expect(cluster.settle<unknown>(call())).rejects.toMatchObject({
-      code: "RAFT_FORMAT_VERSION",
-      outcome: "rejected",
-      message,
-    });
-  for (const data of ["call", "put"]) {
-    const { id } = await cluster.settle(queue.enqueue(data, { maxAttempts: 1 }));
-    await expect(cluster.settle(queue.result(id))).rejects.toMatchObject({ message });
-  }
-
-  const read = await cluster.settle(client.get("key"));
-  expect([read.value, read.expiresInMs]).toEqual([1, undefined]);
-});
-
-test("store rule 171: each call with a date is rejected before format version 2, and works afterwards", async () => {
-  const cluster = await Builds.start(1);
-  const { client } = cluster;
-  const [at, calls] = [new Date(0), client.use(dated)];
-  const all: (() => Promise<unknown>)[] = [
-    () => client.put("key", at),
-    () => client.put("key", { at }, { ttlMs: 60_000 }),
-    () => client.compareAndSet("key", { type: "value", value: at }, 1),
-    () => client.transaction((tx) => tx.enqueue("queue", [at])),
-    () => client.queue("queue").enqueue({ at }),
-    () => client.topic("topic").publish({ at }),
-    () => client.schedule("schedule", { everyMs: 1e9, queue: "queue", data: at }),
-    () => client.election("election", { value: at }).run(() => undefined),
-    () => calls.take(at),
-    () => calls.write(),
-    () => calls.give(),
-    () => calls.ask(at),
-    () => calls.tell(),
-  ];
-  const message: unknown = expect.stringContaining("needs a higher format version");
-  const refusal = { code: "RAFT_FORMAT_VERSION", outcome: "rejected", message };
-  // These puts would share a log entry with the first one.
-  const others = [
-    () => calls.fail().catch((error: Error) => error.message),
-    () => client.put("a", [1]),
-    () => client.put("b", ',"$bytes":null}'),
-  ];
-
-  const ends = await cluster.settle(Promise.allSettled([...all, ...others].map((call) => call())));
-
-  expect(ends).toMatchObject([
-    ...all.map(() => ({ reason: refusal })),
-    { value: "its own" },
-    { value: { status: "ok" } },
-    { value: { status: "ok" } },
-  ]);
-  expect((await cluster.settle(client.range())).entries).toMatchObject([
-    { key: "a" },
-    { key: "b" },
-  ]);
-  expect(await cluster.settle(client.listQueues())).toEqual([]);
-  for (const id of IDS) {
-    await cluster.stop(id);
-    await cluster.boot(id, 2);
-  }
-  await cluster.untilVersion(2);
-  for (const call of all) await cluster.settle(call());
-});
-
-test("store rule 171: before format version 2, a job or a step that returns a date is done, and says why it has no result", async () => {
-  const cluster = await Builds.start(1);
-  const [jobs, sagas] = [cluster.client.queue("jobs"), cluster.client.queue("sagas")];
-  void jobs.work(() => new Date(0));
-  void sagas.work(
-    saga([
-      { name: "first", run: () => new Date(0) },
-      {
-        name: "second",
-        run: (_, { results }) => expect(() => results["first"]).toThrow("higher format version"),
-      },
-    ]),
-  );
-
-  await cluster.settle(
-    Promise.all([jobs, sagas].map((queue) => queue.enqueue(1, { id: "a", maxAttempts: 1 }))),
-  );
-
-  const message: unknown = expect.stringContaining("needs a higher format version");
-  await expect(cluster.settle(jobs.result("a"))).rejects.toMatchObject({
-    code: "RAFT_NO_RESULT",
-    message,
-  });
-  expect(await cluster.settle(sagas.result("a"))).toBeUndefined();
-});
 
 test("the format version rises one step at a time, and other steps are invalid commands", async () => {
   const machine = new KvMachine(memoryTables(), { formatVersion: 3 });
@@ -420,21 +304,4 @@ test("a member that returns to an old build just after the format version was ra
   await cluster.boot("n2", 2);
   await cluster.settle(cluster.node("n2").ready());
   expect(cluster.versions).toEqual([2, 2, 2]);
-});
-
-test("a failed attempt costs two log entries in format version 1, where its stack is an unknown command", async () => {
-  const cluster = await Builds.start(1);
-  const queue = cluster.client.queue("q");
-  const stop = new AbortController();
-  const working = queue.work(() => Promise.reject(new Error("no")), { signal: stop.signal });
-  await cluster.clock.advance(1000);
-  await cluster.settle(queue.enqueue(null, { maxAttempts: 1 }));
-  const before = cluster.leader?.status().lastIndex ?? 0;
-
-  await cluster.clock.advance(3000);
-
-  expect((cluster.leader?.status().lastIndex ?? Infinity) - before).toBeLessThanOrEqual(2);
-  expect(await cluster.settle(queue.status())).toMatchObject({ dead: 1 });
-  stop.abort();
-  await cluster.settle(working);
 });

@@ -22,7 +22,6 @@ class Locked {
       ttlMs: 10_000,
       host: "host",
       process: 7,
-      wallTime: 0,
     });
     locked.holder = { ...locked.holder, lease: store.index };
     locked.waiting = { ...locked.waiting, lease: store.index };

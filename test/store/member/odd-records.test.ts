@@ -2,15 +2,10 @@
 
 import * as fc from "fast-check";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
-import { defineMachine, table } from "../../../src/index.ts";
 import { KvClient } from "../../../src/store/client/client.ts";
 import { valueFromJson, valueToJson } from "../../../src/index.ts";
-import { KvMachine } from "../../../src/store/member/state-machine.ts";
-import { encodeCommand } from "../../../src/store/protocol/commands.ts";
-import type { KvCommand } from "../../../src/store/protocol/commands.ts";
 import { Cron } from "../../../src/store/protocol/cron.ts";
 import { dataIn, isDataText } from "../../../src/store/protocol/plain-data.ts";
-import { Run } from "../../../src/store/member/machines/recorded-effects.ts";
 import { failure, outcome, setUp } from "../support/client.ts";
 import { entryOf, nested, ODD_TEXTS } from "../support/odd-texts.ts";
 import { WorkerWorld } from "../support/workers.ts";
@@ -43,24 +38,6 @@ describe.each(ODD_TEXTS)("store rule 105: a stored text that %s", (_, json) => {
     };
     await outcome(clock, run());
     await client.close();
-  });
-
-  test("the leader accepts the command of a machine that has read it", async () => {
-    const machine = defineMachine("m", {
-      tables: { values: table<string>() },
-      commands: { read: ({ values }) => values.get("odd") },
-    });
-    const call = { type: "call", machine: "m", name: "read", arguments: [], id: "i" } as const;
-    const run = new Run(call, { get: () => ({ json }), checkTime: () => undefined });
-    const store = new KvMachine();
-    const apply = (index: number, command: KvCommand) =>
-      store.apply([{ index, term: 1, time: 0, payload: encodeCommand(command) }]);
-    await apply(1, { type: "put", key: "m/values/odd", value: { json } });
-
-    run.execute(machine);
-
-    expect(() => store.checkCommand(encodeCommand(run.effects))).not.toThrow();
-    expect(await apply(2, run.effects)).toMatchObject([{ outcome: { value: json } }]);
   });
 
   test("a job with this data is listed, and can be deleted", async () => {

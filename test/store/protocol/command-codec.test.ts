@@ -64,7 +64,13 @@ test("a command does not keep the sign of zero, because a snapshot would lose it
 });
 
 /** The order of the fields is that of the declaration, and none is left out, so that `packed` can encode them without the rules. */
-const fullPut = { ...put, previous: undefined, ttlMs: undefined, lease: undefined };
+const fullPut = {
+  ...put,
+  previous: undefined,
+  ttlMs: undefined,
+  lease: undefined,
+  keepTtl: undefined,
+};
 const fullSet = {
   type: "compare-and-set",
   ...absent,
@@ -72,6 +78,7 @@ const fullSet = {
   previous: undefined,
   ttlMs: undefined,
   lease: undefined,
+  keepTtl: undefined,
 };
 const fullEnqueue = {
   ...enqueue,
@@ -254,16 +261,4 @@ test.each([
   expect(() => machineQueryFrom(query)).toThrow(
     expect.objectContaining({ code: "RAFT_INVALID_COMMAND" }),
   );
-});
-
-test("format version 1 accepts a long transaction with an extension of msgpackr, as version 0.2.0 does", () => {
-  const then = Array.from({ length: 400 }, () => ({ ...put, value: Uint8Array.of(7) }));
-  const long = { type: "transaction", when: [], then, else: [] } as const;
-  const hex = Buffer.from(encodeCommand(long)).toString("hex");
-  const withTypedArray = Buffer.from(hex.replace("c40107", "d5740107"), "hex");
-
-  const decoded = decodeCommand(withTypedArray, 1);
-
-  expect(decoded && encodeCommand(decoded)).toEqual(encodeCommand(long));
-  expect(decodeCommand(withTypedArray, 2)).toBeUndefined();
 });

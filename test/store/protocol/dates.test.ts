@@ -10,7 +10,6 @@ import {
   valueFromJson,
   valueToJson,
 } from "../../../src/index.ts";
-import { hasDate } from "../../../src/store/protocol/dates.ts";
 import { fromStored, toStored } from "../../../src/store/protocol/values.ts";
 import { testCluster } from "../../../src/store/testing/index.ts";
 
@@ -42,12 +41,8 @@ test.each([
   [{ $date: ISO, $bytes: null }, `{"$$bytes":null,"$date":"${ISO}"}`],
   [{ 'a,"$bytes': null }, String.raw`{"a,\"$bytes":null}`],
   [[TEXT], JSON.stringify([TEXT])],
-])("store rule 170: %j is no date, and has the same text as in version 0.2.0", (value, json) => {
-  expect([toStored(value), fromStored({ json }), hasDate({ json })]).toEqual([
-    { json },
-    value,
-    false,
-  ]);
+])("store rule 170: %j is no date", (value, json) => {
+  expect([toStored(value), fromStored({ json })]).toEqual([{ json }, value]);
 });
 
 test.each([
@@ -112,19 +107,11 @@ test("store rule 170: dates pass through machines, jobs, progress, results, sche
   expect(seen).toEqual([at, at]);
 });
 
-test("store rule 171: after the first date of a client, its puts with dates share a log entry", async () => {
+test("puts with dates share a log entry", async () => {
   await using db = await testCluster();
   await db.put("first", at);
 
   const [one, two] = await Promise.all([db.put("a", at), db.put("b", at)]);
 
   expect(one.index).toBe(two.index);
-});
-
-test("store rule 171: the mark of a command with a date does not become a part of the state", async () => {
-  await using db = await testCluster();
-
-  await db.schedule("dated", { cron: "1 0 * * *", queue: "q", data: at });
-
-  expect(JSON.stringify(await db.listSchedules())).not.toContain("needs");
 });

@@ -1,19 +1,22 @@
-/** Tests that the validity of a command depends only on its bytes and the format version. */
+/** Tests that the validity of a command depends only on its bytes. */
 
 import { describe, expect, test } from "vitest";
 import { isStackOverflow } from "../../../src/raft/errors.ts";
 import { KvMachine } from "../../../src/store/member/state-machine.ts";
-import { decodeCommand, encodeCommand } from "../../../src/store/protocol/commands.ts";
+import {
+  decodeCommand,
+  encodeCommand,
+  FORMAT_VERSION,
+} from "../../../src/store/protocol/commands.ts";
 import type { KvCommand } from "../../../src/store/protocol/commands.ts";
 import { copyOf } from "../../../src/store/protocol/values.ts";
 import { decodeResult, encodeResult } from "../../../src/raft/protocol/encoded-result.ts";
 import { EXAMPLES, finish, put } from "../support/example-commands.ts";
-import { LENIENT_VALUES, nestedArrays, PLAIN_VALUES } from "../support/odd-commands.ts";
-import { putOf, withField } from "../support/odd-commands.ts";
+import { PLAIN_VALUES, putOf, REFUSED_VALUES } from "../support/odd-commands.ts";
 import { ODD_TEXTS } from "../support/odd-texts.ts";
 
-function valueIn(payload: Uint8Array, version: number): unknown {
-  const command = decodeCommand(payload, version) as KvCommand<"put"> | undefined;
+function valueIn(payload: Uint8Array): unknown {
+  const command = decodeCommand(payload, FORMAT_VERSION) as KvCommand<"put"> | undefined;
   return command && copyOf(command.value);
 }
 
@@ -45,41 +48,25 @@ function withLittleStack<Value>(call: () => Value): readonly Value[] {
   return results;
 }
 
-test.each(PLAIN_VALUES)(
-  "store rule 110: a put of %s has the verdict of 0.2.0 in both format versions",
-  (_, value, stored) => {
-    expect([valueIn(putOf(value), 1), valueIn(putOf(value), 2)]).toEqual([stored, stored]);
-  },
-);
-
-describe.each(LENIENT_VALUES)("a put with %s", (_, value, stored) => {
-  test("store rule 110: the put is valid in format version 1, as in 0.2.0, and invalid in version 2", () => {
-    expect([valueIn(putOf(value), 1), valueIn(putOf(value), 2)]).toEqual([stored, undefined]);
-  });
-
-  test("store rule 112: the leader refuses the put", () => {
-    expect(() => check(putOf(value))).toThrow(REFUSED);
-  });
+test.each(PLAIN_VALUES)("store rule 110: a put of %s has a fixed verdict", (_, value, stored) => {
+  expect(valueIn(putOf(value))).toEqual(stored);
 });
 
-test.each([2000, 20_000, 1_000_000])(
-  "store rule 110: a field with %i nested lists is skipped in format version 1, because some member may have acknowledged the put",
-  (depth) => {
-    const payload = putOf(withField(nestedArrays(depth)));
-    expect([valueIn(payload, 1), valueIn(payload, 2)]).toEqual([{ json: "1" }, undefined]);
-    expect(() => check(payload)).toThrow(REFUSED);
+test.each(REFUSED_VALUES)(
+  "store rules 110 and 112: a put with %s is invalid, and the leader refuses it",
+  (_, value) => {
+    expect(valueIn(putOf(value))).toBeUndefined();
+    expect(() => check(putOf(value))).toThrow(REFUSED);
   },
 );
 
 test.each([
-  ["a plain put", encodeCommand(put), 2],
-  ["a transaction", encodeCommand({ type: "transaction", when: [], then: [put], else: [] }), 2],
-  ["a put with a deep field", putOf(withField(nestedArrays(500))), 1],
-  ["a put with an extension", putOf(withField(`d47300 ${nestedArrays(50)}`)), 1],
-])("store rule 111: a full stack never makes %s invalid", (_, payload, version) => {
-  const expected = decodeCommand(payload, version);
+  ["a plain put", encodeCommand(put)],
+  ["a transaction", encodeCommand({ type: "transaction", when: [], then: [put], else: [] })],
+])("store rule 111: a full stack never makes %s invalid", (_, payload) => {
+  const expected = decodeCommand(payload, FORMAT_VERSION);
 
-  const results = withLittleStack(() => decodeCommand(payload, version));
+  const results = withLittleStack(() => decodeCommand(payload, FORMAT_VERSION));
 
   expect(expected).toBeDefined();
   expect(results).toEqual(results.map(() => expected));

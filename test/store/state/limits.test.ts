@@ -38,10 +38,9 @@ const KEYS = times(16, (n) => `large/${n}`);
 const deletes = KEYS.map((key) => ({ type: "delete", key }) as const);
 
 /** Returns a store with the large values, in which the key "last" has a value of this length. */
-async function storeWith(version: number, length: number) {
+async function storeWith(length: number) {
   const queues = new QueueStore();
   const { store } = queues;
-  await store.apply({ type: "format", version });
   for (const key of KEYS) await store.apply({ type: "put", key, value: LARGE });
   await store.apply({ type: "put", key: "last", value: "v".repeat(length) });
   return queues;
@@ -56,7 +55,7 @@ describe.each<readonly [string, KvCommand]>([
   ["the other branch", { ...transaction(deletes), else: [last] }],
   [
     "a condition",
-    { ...transaction(deletes), when: [{ key: "last", expected: { type: "index", index: 18 } }] },
+    { ...transaction(deletes), when: [{ key: "last", expected: { type: "index", index: 17 } }] },
   ],
   [
     "the write of a machine",
@@ -64,30 +63,20 @@ describe.each<readonly [string, KvCommand]>([
   ],
 ])("a command whose last key is in %s", (_, command) => {
   test("store rule 113: the command can touch 16 MiB", async () => {
-    const { store } = await storeWith(2, 0);
+    const { store } = await storeWith(0);
     await store.apply(command);
     expect(store.get("large/0")).toBeUndefined();
   });
 
   test("store rule 113: the command has no effect if it touches one character more", async () => {
-    const { store } = await storeWith(2, 1);
+    const { store } = await storeWith(1);
     expect(await store.apply(command)).toEqual({ status: "excessive" });
     expect(store.get("large/0")).toBeDefined();
-  });
-
-  test("store rule 113: in format version 1, the leader refuses one character more, but the entry takes effect", async () => {
-    const [within, above] = [await storeWith(1, 0), await storeWith(1, 1)];
-    const payload = encodeCommand(command);
-
-    expect(() => within.store.machine.checkCommand(payload)).not.toThrow();
-    expect(() => above.store.machine.checkCommand(payload)).toThrow(TOUCHES_TOO_MUCH);
-    await above.store.apply(command);
-    expect(above.store.get("large/0")).toBeUndefined();
   });
 });
 
 test("store rule 113: the reads of a machine count, and a key that is named twice counts once", async () => {
-  const { store } = await storeWith(2, 1);
+  const { store } = await storeWith(1);
   const reads = [{ key: "last", value: "v" }];
   const effects = { type: "effects", reads, operations: deletes, outcome } as const;
 
@@ -98,13 +87,12 @@ test("store rule 113: the reads of a machine count, and a key that is named twic
 });
 
 test.each([
-  [1, 1, "ok"],
-  [2, 0, "ok"],
-  [2, 1, TOUCHES_TOO_MUCH],
+  [0, "ok"],
+  [1, TOUCHES_TOO_MUCH],
 ])(
-  "store rule 113: in format version %i, a job whose writes touch 16 MiB and %i characters ends with: %s",
-  async (version, length, status) => {
-    const queues = await storeWith(version, length);
+  "store rule 113: a job whose writes touch 16 MiB and %i characters ends with: %s",
+  async (length, status) => {
+    const queues = await storeWith(length);
     const worker = await queues.worker();
     for (const id of ["greedy", "modest"]) await queues.enqueue(id);
 
@@ -167,7 +155,7 @@ function entriesOf(commands: readonly KvCommand[], stepMs: number): AppliedComma
   });
 }
 
-const grant = { type: "grant-lease", ttlMs: 2_000, host: "h", process: 1, wallTime: 0 } as const;
+const grant = { type: "grant-lease", ttlMs: 2_000, host: "h", process: 1 } as const;
 
 const typed = <const Type, Fields extends object>(
   type: Type,

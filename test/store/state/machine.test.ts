@@ -11,7 +11,7 @@ import { stateMachineConformance } from "../../../src/raft/conformance/state-mac
 import { encodeBlocks } from "../../../src/raft/codec/blocks.ts";
 import { encode } from "../../../src/raft/codec/msgpack.ts";
 import { isPromise } from "../../../src/raft/util/promises.ts";
-import { command, range, sample } from "../support/histories.ts";
+import { command, range, sample, withoutLifetimes } from "../support/histories.ts";
 import { NaiveStore } from "../support/naive-store.ts";
 import { TestStore } from "../support/test-store.ts";
 
@@ -64,7 +64,7 @@ function blocks(...values: readonly unknown[]): AsyncGenerator<Uint8Array> {
 describe("conformance of KvMachine", () => {
   const malformed = Uint8Array.of(0xc1);
   const cases = stateMachineConformance({
-    create: () => new KvMachine(),
+    create: () => withoutLifetimes(new KvMachine()),
     commands: (seed) => [...sample(command, seed, 60).map(encodeCommand), malformed],
     queries: (seed) => [
       { type: "range", start: undefined, end: undefined, limit: 1000, reverse: false } as const,
@@ -80,6 +80,7 @@ test("KvMachine returns the same results as a naive store, including ranges and 
   await fc.assert(
     fc.asyncProperty(history, async (steps) => {
       const store = new TestStore();
+      withoutLifetimes(store.machine);
       const model = new NaiveStore();
       for (const step of steps) {
         store.time += 10;

@@ -29,7 +29,6 @@ export class Coordination {
   time = 0;
   /** The requests that `Locks` has reported, with their states at that moment. */
   readonly changes: (RequestId & Pick<RequestState, "status">)[] = [];
-  readonly format: { version: number } = { version: 1 };
   readonly deadlines: Deadlines;
   readonly leases: Leases;
   readonly locks: Locks;
@@ -42,8 +41,8 @@ export class Coordination {
     const tables = new UndoableTables(given, () => Promise.resolve());
     this.#tables = tables;
     this.deadlines = new Deadlines(tables);
-    this.leases = new Leases(tables, this.deadlines, this.format);
-    this.keys = new Keys(tables, this.deadlines, this.leases, this.format, ignore);
+    this.leases = new Leases(tables, this.deadlines);
+    this.keys = new Keys(tables, this.deadlines, this.leases, ignore);
     this.locks = new Locks(tables, this.leases, (request) => {
       this.changes.push({ ...request, status: this.locks.state(request).status });
     });
@@ -53,12 +52,7 @@ export class Coordination {
       onLoss: ignore,
       onQueue: ignore,
     });
-    const dates = new JobDates(
-      this.format,
-      this.keys.expiries.wallTime,
-      systemClock,
-      () => this.time,
-    );
+    const dates = new JobDates(this.keys.expiries.wallTime, systemClock, () => this.time);
     this.answers = new JobAnswers(this.jobs, this.leases, new Notifier(), dates);
   }
 
@@ -92,7 +86,7 @@ export class Coordination {
   /** Returns the id of a new lease. */
   grant(ttlMs: number = 15_000, process: number = 1): Promise<number> {
     return this.apply((moment) => {
-      const holder = { host: "host", process, wallTime: 0 };
+      const holder = { host: "host", process };
       this.leases.grant({ type: "grant-lease", ttlMs, ...holder }, moment);
       return moment.index;
     });
@@ -119,7 +113,7 @@ export class Coordination {
   async execute(command: KvCommand, moment: Moment): Promise<KvResult> {
     switch (command.type) {
       case "grant-lease":
-        this.leases.grant({ ...command, wallTime: 0 }, moment);
+        this.leases.grant({ ...command }, moment);
         return OK;
       case "renew-lease":
         return this.leases.renew(command.lease, command.lowestRequest, moment) ? OK : LOST;

@@ -1,7 +1,6 @@
 /** Examples of each command of the store, with their bytes. */
 
 import type { CommandType, KvCommand } from "../../../src/store/protocol/commands.ts";
-import { WITH_DATES } from "../../../src/store/protocol/dates.ts";
 
 export const put = { type: "put", key: "k", value: "v" } as const;
 export const get = { type: "get", key: "k" } as const;
@@ -12,7 +11,6 @@ export const grant = {
   ttlMs: 2_000,
   host: "h",
   process: 1,
-  wallTime: 9,
 } as const;
 export const acquire = {
   type: "acquire",
@@ -52,11 +50,10 @@ export const EXAMPLES: {
     [{ ...put, key: "ü", value: Uint8Array.of(7) }, "03 0002 c3bc 00000001 07"],
     [
       { ...put, value: -1.5, ttlMs: 300 },
-      "00 96 a3707574 a16bcbbff8000000000000d40000cd012cd40000",
+      "00 97 a3707574 a16bcbbff8000000000000d40000cd012cd40000d40000",
     ],
-    [{ ...put, previous: true, lease: { id: 7 } }, "00 96 a3707574 a16ba176c3d400009107"],
+    [{ ...put, previous: true, lease: { id: 7 } }, "00 97 a3707574 a16ba176c3d400009107d40000"],
     [{ ...put, keepTtl: true }, "00 97 a3707574 a16ba176d40000d40000d40000c3"],
-    [{ ...put, ...WITH_DATES }, "00 98 a3707574 a16ba176d40000d40000d40000d4000002"],
     [{ ...put, value: { json: "[]" } }, "05 0001 6b 00000002 5b5d"],
     [{ ...put, value: -1.5 }, "06 0001 6b 00000008 bff8000000000000"],
   ],
@@ -70,15 +67,15 @@ export const EXAMPLES: {
   "compare-and-set": [
     [
       { type: "compare-and-set", ...absent, value: "", ttlMs: 1 },
-      "00 97 af636f6d706172652d616e642d736574 a16b91a6616273656e74a0d4000001d40000",
+      "00 98 af636f6d706172652d616e642d736574 a16b91a6616273656e74a0d4000001d40000d40000",
     ],
     [
       { type: "compare-and-set", key: "k", expected: { type: "index", index: 9 } },
-      "00 97 af636f6d706172652d616e642d736574 a16b92a5696e64657809d40000d40000d40000d40000",
+      "00 98 af636f6d706172652d616e642d736574 a16b92a5696e64657809d40000d40000d40000d40000d40000",
     ],
     [
       { type: "compare-and-set", key: "k", expected: { type: "value", value: 1 }, value: 2 },
-      "00 97 af636f6d706172652d616e642d736574 a16b92a576616c75650102d40000d40000d40000",
+      "00 98 af636f6d706172652d616e642d736574 a16b92a576616c75650102d40000d40000d40000d40000",
     ],
   ],
   append: [[{ type: "append", key: "k", value: "v" }, "00 94 a6617070656e64 a16ba176d40000"]],
@@ -88,10 +85,10 @@ export const EXAMPLES: {
   transaction: [
     [
       { type: "transaction", when: [absent], then: [put], else: [get] },
-      "00 94 ab7472616e73616374696f6e 9192a16b91a6616273656e749196a3707574a16ba176d40000d40000d400009192a3676574a16b",
+      "00 94 ab7472616e73616374696f6e 9192a16b91a6616273656e749197a3707574a16ba176d40000d40000d40000d400009192a3676574a16b",
     ],
   ],
-  "grant-lease": [[grant, "00 95 ab6772616e742d6c65617365 cd07d0a1680109"]],
+  "grant-lease": [[grant, "00 94 ab6772616e742d6c65617365 cd07d0a16801"]],
   "renew-lease": [
     [{ type: "renew-lease", lease: 7, lowestRequest: 2 }, "01 93 ab72656e65772d6c65617365 0702"],
   ],
@@ -129,21 +126,15 @@ export const EXAMPLES: {
   ],
   "configure-queue": [
     [
-      { type: "configure-queue", queue: "q", ...settings },
-      "00 9b af636f6e6669677572652d7175657565 a1710501020392060704 d40000d40000d40000",
-    ],
-  ],
-  "configure-capacity": [
-    [
       {
-        type: "configure-capacity",
+        type: "configure-queue",
         queue: "q",
         ...settings,
         maxWaiting: 8,
         maxDeadLetters: 9,
         maxTotalDeadLetters: null,
       },
-      "00 9e b2636f6e6669677572652d6361706163697479 a1710501020392060704 d40000d40000d40000 0809c0",
+      "00 9e af636f6e6669677572652d7175657565 a1710501020392060704d40000d40000d400000809c0",
     ],
   ],
   "pause-queue": [
@@ -275,7 +266,7 @@ export const EXAMPLES: {
         operations: [],
         outcome: { type: "returned", value: 2 },
       },
-      "00 94 a765666665637473 9193a16b01d40000 90 92a872657475726e656402",
+      "00 96 a765666665637473 9193a16b01d400009092a872657475726e656402d40000d40000",
     ],
     [
       {

@@ -1,6 +1,8 @@
 /** Random commands. They use few keys, so that they affect each other, and values of all types. */
 
 import * as fc from "fast-check";
+import type { StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
+import type { KvRangeAnswer } from "../../../src/store/protocol/results.ts";
 import type { Expectation, KvOperation, KvQuery } from "../../../src/store/protocol/keys.ts";
 import type { TransactionCommand } from "../../../src/store/protocol/transactions.ts";
 import { toStored } from "../../../src/store/protocol/values.ts";
@@ -101,4 +103,16 @@ export function sample<Value>(
   count: number,
 ): Value[] {
   return fc.sample(arbitrary, { seed, numRuns: count });
+}
+
+/** Removes the lifetimes from the answers of a store to range queries. They are no part of the state, but estimates that depend on a clock. */
+export function withoutLifetimes<Machine extends Pick<StateMachine<unknown, never>, "query">>(
+  machine: Machine,
+): Machine {
+  const query = machine.query.bind(machine);
+  machine.query = async (...given) => {
+    const { entries, ...rest } = (await query(...given)) as KvRangeAnswer;
+    return { ...rest, entries: entries.map(({ expiresInMs: _, ...entry }) => entry) };
+  };
+  return machine;
 }

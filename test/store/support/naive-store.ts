@@ -18,7 +18,8 @@ export class NaiveStore {
 
   apply(command: KeyCommand, moment: Moment): KvResult {
     for (const [key, end] of this.ends) if (moment.time > end) this.#delete(key);
-    if (command.type !== "transaction") return resultFor(command, this.operate(command, moment));
+    if (command.type !== "transaction")
+      return this.#resultFor(command, this.operate(command, moment), moment);
     const [state, ends] = [new Map(this.state), new Map(this.ends)];
     const failedCondition = command.when.findIndex(
       ({ key, expected }) => !holds(expected, this.state.get(key)),
@@ -34,7 +35,7 @@ export class NaiveStore {
         [this.state, this.ends] = [state, ends];
         return { status: "aborted", branch, failedAt, cause };
       }
-      results.push(resultFor(operation, cause));
+      results.push(this.#resultFor(operation, cause, moment));
     }
     if (branch === "then") return { status: "committed", results };
     return { status: "conflict", failedAt: failedCondition, current, results };
@@ -74,14 +75,22 @@ export class NaiveStore {
     this.state.delete(key);
     this.ends.delete(key);
   }
-}
 
-/** Removes the previous value from a successful result, unless the operation returns it. */
-function resultFor(operation: KvOperation, result: KvOperationResult): KvOperationResult {
-  if (operation.type === "get" || operation.type === "increment") return result;
-  if (operation.type === "expire") return { status: "ok", previous: undefined };
-  if (operation.previous === true || result.status !== "ok") return result;
-  return { status: "ok", previous: undefined };
+  /** Removes the previous value from a successful result, unless the operation returns it. Adds the lifetime of a key that was read. */
+  #resultFor(
+    operation: KvOperation,
+    result: KvOperationResult,
+    { time }: Moment,
+  ): KvOperationResult {
+    if (result.status !== "ok") return result;
+    if (operation.type === "get" || operation.type === "increment") {
+      const end = this.ends.get(operation.key);
+      return end === undefined ? result : { ...result, expiresInMs: Math.max(1, end - time) };
+    }
+    return "previous" in operation && operation.previous === true
+      ? result
+      : { status: "ok", previous: undefined };
+  }
 }
 
 type Effect =

@@ -1,4 +1,4 @@
-/** Stored texts that no client writes. Members of 0.2.0 accept them, so a store can have them. */
+/** Stored texts that no client writes. The leader refuses them in a value, but the data of a job is not checked. */
 
 import { encodeCommand } from "../../../src/store/protocol/commands.ts";
 import type { KvCommand } from "../../../src/store/protocol/commands.ts";

@@ -49,13 +49,6 @@ export class QueueStore {
     this.store.machine.onLeading(1);
   }
 
-  /** Returns a store with format version 2. */
-  static async current(tables?: Tables): Promise<QueueStore> {
-    const store = new QueueStore(tables);
-    await store.store.apply({ type: "format", version: 2 });
-    return store;
-  }
-
   get index(): number {
     return this.store.index;
   }
@@ -74,7 +67,7 @@ export class QueueStore {
   }
 
   async grant(ttlMs: number = 15_000): Promise<number> {
-    const holder = { host: "host", process: this.index, wallTime: this.clock.wallTime() };
+    const holder = { host: "host", process: this.index };
     await this.store.apply({ type: "grant-lease", ttlMs, ...holder });
     return this.index;
   }

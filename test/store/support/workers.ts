@@ -79,7 +79,7 @@ export class WorkerWorld {
   /** Returns the numbers of jobs in the queue that are not 0. */
   async counts(): Promise<Readonly<Record<string, number>>> {
     const query = { type: "queues", after: undefined, limit: 1 } as const;
-    const answer = await answerOf(() => this.members.store.answers.answer(query, () => 0));
+    const answer = await answerOf(() => this.members.store.answers.answer(query));
     const [queue] = answer.type === "queues" ? answer.queues : [];
     if (queue === undefined) return {};
     const { waiting, delayed, running, dead, finished, undone } = queue;
@@ -90,7 +90,7 @@ export class WorkerWorld {
   /** Returns the jobs that have not ended, as "id state attempt". */
   async jobs(): Promise<readonly string[]> {
     const query = { type: "jobs", queue: "q", after: undefined, limit: 1_000 } as const;
-    const answer = await answerOf(() => this.members.store.answers.answer(query, () => 0));
+    const answer = await answerOf(() => this.members.store.answers.answer(query));
     const jobs = answer.type === "jobs" ? answer.jobs : [];
     return jobs.map(({ id, state, attempt }) => `${id} ${state} ${attempt}`);
   }

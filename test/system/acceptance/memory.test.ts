@@ -12,19 +12,16 @@ import { setTimeout as delay } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { describe, expect, test } from "vitest";
 import { decode } from "../../../src/raft/codec/msgpack.ts";
+import { encodeCommand, STORE_NAME } from "../../../src/store/protocol/commands.ts";
 import type { KvCommand } from "../../../src/store/protocol/commands.ts";
 import type { JobEnd } from "../../../src/store/protocol/jobs.ts";
 import type { MachineQuery } from "../../../src/store/protocol/queries.ts";
 import type { TransactionOperation } from "../../../src/store/protocol/transactions.ts";
 import { encodeMemberRequest } from "../../../src/raft/protocol/requests.ts";
+import { fileStorage, RaftNode, TcpTransport } from "../../../src/raft/index.ts";
+import { encodeSessionCommand } from "../../../src/raft/protocol/sessions.ts";
 import { LevelTableStore } from "../../../src/raft/tables/level.ts";
-import {
-  wrongKeys,
-  fullWindows,
-  largePut,
-  transaction,
-  writeHarmfulLog,
-} from "../process/attacks.ts";
+import { fullWindows, largePut, transaction } from "../process/attacks.ts";
 import { Clients, forEach, long, MIB, plain, SmallMember, times } from "../process/small-heap.ts";
 import type { Request, StartOptions } from "../process/small-heap.ts";
 
@@ -507,6 +504,32 @@ describe("machines", () => {
   }
 });
 
+/** Gives the only member of a cluster no state, and a log whose last entry lets 60,000 long keys expire. */
+async function writeMassExpiry({ folder, address }: SmallMember): Promise<void> {
+  await using node = await RaftNode.start({
+    id: "n1",
+    members: [{ id: "n1", address }],
+    storage: fileStorage(folder),
+    transport: new TcpTransport(),
+    snapshot: { everyBytes: 1024 * MIB },
+    stateMachine: {
+      name: STORE_NAME,
+      apply: (commands) => commands.map(() => undefined),
+      query: () => undefined,
+      async *snapshot() {},
+      restore: () => Promise.resolve(),
+    },
+  });
+  const propose = (command: KvCommand) =>
+    node.propose(encodeSessionCommand({ type: "plain", payload: encodeCommand(command) }));
+  const put = (n: number) =>
+    ({ type: "put", key: String(n).padEnd(1000, "-"), value: 1, ttlMs: 10_000 }) as const;
+  await node.waitForLeader();
+  await forEach(60, (part) => propose(transaction(times(1000, (n) => put(1000 * part + n)))), 4);
+  await delay(10_100);
+  await propose({ type: "put", key: "last", value: 1 });
+}
+
 /** Returns what a member was doing with its staged changes when it was killed. */
 async function stageOf({ folder }: SmallMember): Promise<string> {
   const store = new LevelTableStore(join(folder, "state"));
@@ -518,8 +541,8 @@ async function stageOf({ folder }: SmallMember): Promise<string> {
   const meta = await first("meta/", "meta0");
   const staged = await first("data/0000000/~", "data/0000001");
   await store.close();
-  // The checksum and the head of a list come before the version.
-  return meta?.[5] === 3 ? "moving" : staged === undefined ? "empty" : "staging";
+  // The last field says whether changes are being moved. 0xc3 is true in MessagePack.
+  return meta?.at(-1) === 0xc3 ? "moving" : staged === undefined ? "empty" : "staging";
 }
 
 describe("crashes", () => {
@@ -528,7 +551,7 @@ describe("crashes", () => {
     { timeout: TIMEOUT_MS },
     async () => {
       const [member] = await SmallMember.cluster("n1");
-      await writeHarmfulLog(member);
+      await writeMassExpiry(member);
 
       const stages: string[] = [];
       for (let ms = 1000; !stages.includes("moving") || stages.at(-1) === "staging"; ms *= 1.15) {
@@ -540,7 +563,8 @@ describe("crashes", () => {
       }
       await member.start();
 
-      expect(await member.survives(wrongKeys(new Clients(member)))).toEqual([]);
+      const { entries } = await member.survives(new Clients(member).kv.range());
+      expect(entries).toMatchObject([{ key: "last" }]);
       expect(stages).toContain("staging");
       report(`${stages.length} kills`, member);
     },

@@ -3,7 +3,6 @@
  *
  *     npm run check:kubernetes                    sets up a cluster with cluster.sh, and removes it again
  *     npm run check:kubernetes -- -t drain        runs one drill
- *     BUILD=../old npm run check:kubernetes       takes 0.2.0 from a checkout that is built already
  *
  * If you interrupt it, the cluster keeps running: `cluster.sh down FOLDER` removes it, with the folder that the check has printed.
  *
@@ -21,7 +20,6 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
 import type { TestContext } from "vitest";
-import { earlierBuild } from "../acceptance/upgrade/earlier-build.ts";
 import { ROOT } from "../../support/example.ts";
 import { guide, Installation, NODE, SERVICE, shell } from "./installation.ts";
 import type { Client, Report, Shape } from "./installation.ts";
@@ -46,7 +44,7 @@ beforeAll(async () => {
     for (const name of ["PATH", "KUBECONFIG", "KUBECACHEDIR", "BUILD_IMAGE"])
       vi.stubEnv(name, values.shift());
   }
-  await buildImages(ROOT, ({ image }) => image);
+  await buildImages(({ image }) => image);
   installations = [NODE, SERVICE].map((shape) => new Installation(shape, scratch));
   await Promise.all(installations.map((each) => each.install()));
 });
@@ -57,12 +55,12 @@ afterAll(async () => {
   rmSync(scratch, { recursive: true });
 });
 
-/** Packs a checkout, and builds the images of both shapes from this package. */
-async function buildImages(checkout: string, tagOf: (shape: Shape) => string): Promise<void> {
+/** Packs this build, and builds the images of both shapes from this package. */
+async function buildImages(tagOf: (shape: Shape) => string): Promise<void> {
   const build = process.env["BUILD_IMAGE"];
   assert(build, "KUBECONFIG is set, so set BUILD_IMAGE, too: see the top of this file");
   const context = mkdtempSync(join(scratch, "image-"));
-  await shell('npm pack --silent --ignore-scripts --pack-destination "$1"', checkout, context);
+  await shell('npm pack --silent --ignore-scripts --pack-destination "$1"', ROOT, context);
   cpSync(join(ROOT, "deploy/service/server.mjs"), join(context, "server.mjs"));
   for (const shape of [NODE, SERVICE])
     await shell(build, context, join(ROOT, shape.folder, "Dockerfile"), tagOf(shape));
@@ -212,24 +210,20 @@ drill("a restored backup has all writes from before the backup", async (pods, co
   expect({ others, holdsLock: report.holdsLock }).toEqual({ others: [], holdsLock: false });
 });
 
-describe("the pods run 0.2.0", () => {
+// Both tags have this build. `npm run test:upgrade` tests members of different builds.
+describe("the pods run an image with an earlier tag", () => {
   beforeAll(async () => {
     await Promise.all(installations.map((each) => each.remove()));
-    const [checkout, removeCheckout] = await earlierBuild();
-    try {
-      await buildImages(checkout, ({ name }) => `${name}:earlier`);
-    } finally {
-      await removeCheckout();
-    }
+    await buildImages(({ name }) => `${name}:earlier`);
     installations = installations.map(({ shape }) => new Installation(shape, scratch));
     await Promise.all(installations.map((each) => each.install(`${each.shape.name}:earlier`)));
   });
 
   drill("an upgrade pauses writes for at most a second", async (pods, context) => {
-    const version = "kubectl exec quorate-0 -- quorate --version";
-    const before = await pods.run(version);
+    const image = "kubectl get pod quorate-0 --output 'jsonpath={.spec.containers[0].image}'";
+    const before = await pods.run(image);
     const report = await undisturbed(pods, context, () => pods.run(...guide("# upgrade")));
-    expect(await pods.run(version)).not.toBe(before);
+    expect(await pods.run(image)).not.toBe(before);
     expect(report.longestPauseMs).toBeLessThanOrEqual(MAX_PAUSE_MS);
   });
 });

@@ -2,23 +2,10 @@
 // @module-tag slow
 
 import { expect, test } from "vitest";
-import { wrongKeys, harmfulCommands, largeValues, writeHarmfulLog } from "./attacks.ts";
+import { harmfulCommands, largeValues } from "./attacks.ts";
 import { Clients, forEach, SmallMember, times } from "./small-heap.ts";
 
 const timeout = 300_000;
-
-test(
-  "store rules 110 and 114: a member applies the harmful entries that version 0.2.0 has accepted",
-  { timeout },
-  async () => {
-    const [member] = await SmallMember.cluster("n1");
-    await writeHarmfulLog(member);
-
-    await member.start();
-
-    expect(await member.survives(wrongKeys(new Clients(member)))).toEqual([]);
-  },
-);
 
 test(
   "store rules 112, 113, 116 and 117: a member refuses harmful commands, and survives many calls for large values",

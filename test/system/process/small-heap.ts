@@ -32,7 +32,6 @@ const MACHINES = fileURLToPath(new URL("greedy-machine.mjs", import.meta.url));
 export interface StartOptions {
   /** A program that takes the arguments of `quorate node`. Default: that of this build. */
   readonly program?: string;
-  readonly heapMiB?: number;
   readonly secret?: string;
 }
 
@@ -78,9 +77,9 @@ export class SmallMember {
   }
 
   /** Kills the process if there is one, and starts another one. */
-  async start({ program = PROGRAM, heapMiB = 256, secret }: StartOptions = {}): Promise<void> {
+  async start({ program = PROGRAM, secret }: StartOptions = {}): Promise<void> {
     await this.kill();
-    const flags = [`--max-old-space-size=${heapMiB}`, "--trace-gc"];
+    const flags = ["--max-old-space-size=256", "--trace-gc"];
     const env = { ...process.env, QUORATE_SECRET: secret };
     const child = spawn(process.execPath, [...flags, program, ...this.#arguments], { env });
     this.#child = child;
@@ -162,7 +161,7 @@ export class Clients {
 
   /** Returns the id of a new lease. */
   async grant(ttlMs = 3_600_000): Promise<number> {
-    const holder = { host: "語".repeat(255), process: 1, wallTime: Date.now() };
+    const holder = { host: "語".repeat(255), process: 1 };
     return (await this.raw.propose(encodeCommand({ type: "grant-lease", ttlMs, ...holder }))).index;
   }
 

@@ -53,7 +53,7 @@ test("a backup of a member becomes a new cluster, but never replaces the data in
 
   await expect(
     foundCluster(fileStorage(old), founder, await readBackup(file)),
-  ).rejects.toMatchObject({ code: "RAFT_RECOVERY_REFUSED" });
+  ).rejects.toMatchObject({ code: "RAFT_CHANGE_UNSAFE" });
   await foundCluster(fileStorage(join(folder, "new")), founder, await readBackup(file));
 
   expect(await readLog(old, { limit: 10 })).toEqual(before);

@@ -17,7 +17,7 @@ import { kvStore } from "../../../src/store/member/index.ts";
 import { TcpTransport } from "../../../src/raft/transport/tcp.ts";
 import { clusterArguments, freePorts, quorate, startMember, temporaryFolder } from "./support.ts";
 
-const WRONG = { code: "RAFT_WRONG_STATE_MACHINE", outcome: "rejected" };
+const WRONG = { code: "RAFT_WRONG_CLUSTER", outcome: "rejected" };
 
 /** Counts its commands, whatever their bytes are. */
 function counter(name: string | undefined): StateMachine<number, void, number> {
@@ -127,7 +127,7 @@ test("a member with another state machine cannot be added, and knows that", asyn
 
   const added = await quorate("members", "add", `n2=${other.address}`, "--endpoints", address);
 
-  expect(added.stderr).toMatch(/^RAFT_WRONG_STATE_MACHINE: .*"counter", but n2 .* "phonebook"/);
+  expect(added.stderr).toMatch(/^RAFT_WRONG_CLUSTER: .*"counter", but n2 .* "phonebook"/);
   expect(node.status().members).toHaveLength(1);
   await vi.waitFor(
     () => expect(other.node.status().waitingFor).toContain('runs "counter"'),
@@ -142,7 +142,7 @@ test("the commands for members work with any state machine, and those of the sto
   expect(await run("status", "--ready")).toMatchObject({ code: 0, stderr: "" });
   expect((await run("members")).stdout).toMatch(/n1 +\S+ +leader/);
   for (const args of [["kv", "put", "a", "b"], ["locks"], ["jobs", "list"], ["schedules"]]) {
-    const stderr = expect.stringMatching(/^RAFT_WRONG_STATE_MACHINE: /);
+    const stderr = expect.stringMatching(/^RAFT_WRONG_CLUSTER: /);
     expect(await run(...args)).toMatchObject({ code: 1, stderr });
   }
   expect((await node.read()).answer).toBe(0);
@@ -172,7 +172,7 @@ test("a restored backup and its folder only open with their own state machine", 
   expect(restored.stdout).not.toContain("quorate node");
   const [args = []] = clusterArguments(folder, port, ["n1"]);
   expect((await startMember(...args).ended).stderr).toContain(
-    'RAFT_WRONG_STATE_MACHINE: this data belongs to the state machine "counter", not to "quorate/kv"',
+    'RAFT_WRONG_CLUSTER: this data belongs to the state machine "counter", not to "quorate/kv"',
   );
   expect((await quorate("log", data)).stdout).toMatch(/state machine +counter/);
   const again = await start(port, { ...served("counter"), storage: fileStorage(data) });

@@ -118,7 +118,7 @@ describe("invalid arguments", () => {
     [
       "listening beyond loopback without TLS",
       [...NODE, "--listen", "0.0.0.0:7101"],
-      "RAFT_INSECURE: without a secret, everyone who can reach 0.0.0.0:7101",
+      "RAFT_INVALID_OPTION: without a secret, everyone who can reach 0.0.0.0:7101",
     ],
     [
       "an election timeout that is not a number",

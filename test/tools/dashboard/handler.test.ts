@@ -16,7 +16,6 @@ import { memoryStorage, RaftNode, TcpTransport } from "../../../src/raft/index.t
 import { silentLogger } from "../../../src/raft/util/logging.ts";
 import { partsOf } from "../../../src/store/client/client.ts";
 import { kvStore } from "../../../src/store/member/index.ts";
-import { FIXED_CAPACITY } from "../../../src/store/protocol/jobs.ts";
 import { dashboardHandler } from "../../../src/tools/admin/index.ts";
 import type { DashboardOptions } from "../../../src/tools/admin/index.ts";
 import type { Answers, Change, Outcome } from "../../../src/tools/dashboard/api.ts";
@@ -322,16 +321,6 @@ test.each([
   expect(await change("add-job", { queue: "q", data: "1" })).toBe(expected);
 });
 
-test("a queue has its fixed limits if the members do not send any, like those of 0.2.0", async () => {
-  await using client = connect(address);
-  const { ask } = await mounted({}, client);
-  const answer = { type: "queues", queues: [{ name: "old" }], jobs: [] };
-  vi.spyOn(partsOf(client).leases.calls, "ask").mockResolvedValue({ index: 1, answer });
-
-  expect((await ask("queues")).items).toMatchObject([FIXED_CAPACITY]);
-  expect((await ask("jobs", { queue: "old" })).queue).toMatchObject(FIXED_CAPACITY);
-});
-
 test("a schedule shows its next run, and runs now with its data", async () => {
   const { ask, change, pages } = await mounted();
   const [names, data] = [numbered("report-", 60), { since: new Date(0) }];
@@ -352,15 +341,6 @@ test("a schedule shows its next run, and runs now with its data", async () => {
   expect(await nextOf()).toBe(next);
   expect(await change("run-schedule", { name: "report" })).toMatch(/^409 .*does not exist/);
   expect(await pages("schedules", {})).toEqual([names.slice(0, 50), names.slice(50)]);
-});
-
-test("a schedule does not run now if the members do not send its data, like those of 0.2.0", async () => {
-  await using client = connect(address);
-  const { change } = await mounted({ allowChanges: true }, client);
-  const answer = { type: "schedules", schedules: [{ name: "first", queue: "of-first" }] };
-  vi.spyOn(partsOf(client).leases.calls, "ask").mockResolvedValue({ index: 1, answer });
-
-  expect(await change("run-schedule", { name: "second" })).toMatch(/^409 .*needs quorate 0.3.0/);
 });
 
 test("the list of tables has machines and plain tables, also behind many other keys", async () => {

@@ -26,16 +26,10 @@ export class Attempts {
   readonly #ghost: () => Ghost;
   /** For each command of a session: the attempts that were sent, and are neither rejected nor committed. */
   readonly #open = new Map<string, number>();
-  #scanned = { ghost: undefined as Ghost | undefined, index: 0, isRaised: false };
+  #scanned = { ghost: undefined as Ghost | undefined, index: 0 };
 
   constructor(ghost: () => Ghost) {
     this.#ghost = ghost;
-  }
-
-  /** Whether the log has not raised the format version yet. */
-  get hasOldFormat(): boolean {
-    this.follow();
-    return !this.#scanned.isRaised;
   }
 
   /** Counts an attempt that was sent (1) or rejected (-1). */
@@ -49,12 +43,11 @@ export class Attempts {
   /** Counts the attempts that were committed since the last call. */
   follow(): void {
     const ghost = this.#ghost();
-    if (ghost !== this.#scanned.ghost) this.#scanned = { ghost, index: 0, isRaised: false };
+    if (ghost !== this.#scanned.ghost) this.#scanned = { ghost, index: 0 };
     while (this.#scanned.index < ghost.golden.lastIndex) {
       const entry = ghost.golden.at((this.#scanned.index += 1))?.entry;
       if (entry?.kind !== "command") continue;
-      const { sessionCommand, command } = readingOf(entry.payload, Infinity);
-      this.#scanned.isRaised ||= sessionCommand?.type === "plain" && command?.type === "format";
+      const { sessionCommand, command } = readingOf(entry.payload);
       if (sessionCommand?.type !== "command" || REWRITTEN.includes(command?.type ?? "")) continue;
       if (this.#open.has(nameOf(sessionCommand))) this.count(sessionCommand, -1);
     }

@@ -34,7 +34,6 @@ export class BlameChecks {
       const { worker, isUndoing, withdrawal, saga } = job;
       return worker ? { job, lease: worker.lease, isUndoing, withdrawal, step: saga?.step } : [];
     });
-    if (store.formatVersion === 1) this.#claims = [];
     const lost = before.filter(({ lease }) => !store.locks.leases.some(({ id }) => id === lease));
     for (const claim of lost.filter((each) => isWatched(each) && hasCompany(each, lost))) {
       const { job, step, isUndoing } = claim;

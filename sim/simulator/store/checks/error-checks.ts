@@ -9,7 +9,6 @@ import type { KvClient } from "../../../../src/store/client/client.ts";
 import type { WorkloadWorld } from "../../cluster/application.ts";
 import { losesSessions, measuresDisks, shrinks } from "../../schedule/limits.ts";
 import type { Schedule } from "../../schedule/schedule.ts";
-import type { Attempts } from "./attempts.ts";
 
 /** A call at its start. */
 interface Call {
@@ -24,8 +23,6 @@ interface Failure extends Call {
   readonly schedule: Schedule;
   readonly isLate: boolean;
   readonly isClosed: boolean;
-  /** Whether the store had format version 1 at the start of the call. */
-  readonly hadOldFormat: boolean;
 }
 
 /** These methods return an object with further methods, or an iteration. */
@@ -38,9 +35,6 @@ const NESTING = /^(table\.|channel\.|election\.|service)|\.(run|remove)$|^transa
 const READS =
   /(^|\.)(get|range|list\w*|status|cache|service|result|reached|look|scan|watch|waitFor\w+)$/;
 const IN_PARTS = /enqueueMany|deletePrefix|^queue\.(redrive|deleteDeadLetters|empty|remove)$/;
-
-/** These methods write a date or use another part of format version 2, in any simulated client. */
-const NEEDS_NEW_FORMAT = /^(expire|use\.)/;
 
 const ALLOWED: Readonly<Partial<Record<RaftErrorCode, (failure: Failure) => boolean>>> = {
   RAFT_TIMEOUT: ({ isLate }) => isLate,
@@ -58,8 +52,6 @@ const ALLOWED: Readonly<Partial<Record<RaftErrorCode, (failure: Failure) => bool
     (failure.error.outcome === "unknown" || hasLease(failure)) &&
     (isReplaced(failure) || losesSessions(failure.schedule)),
   RAFT_LOST: (failure) => hasLease(failure) || isReplaced(failure),
-  RAFT_FORMAT_VERSION: (failure) =>
-    (failure.hadOldFormat && NEEDS_NEW_FORMAT.test(failure.method)) || isReplaced(failure),
   // Half of the members lack the command `amend`.
   RAFT_INVALID_COMMAND: (failure) =>
     isCertain(failure) &&
@@ -82,12 +74,11 @@ const checkedErrors = new WeakSet<object>();
 /** Checks the errors of all methods of a client, and of the objects that they return. */
 export function checkErrors(
   client: KvClient,
-  world: Pick<WorkloadWorld<never>, "schedule" | "ghost"> & { readonly attempts?: Attempts },
+  world: Pick<WorkloadWorld<never>, "schedule" | "ghost">,
 ): KvClient {
   const { settings, closing } = partsOf(client).calls;
   return withChecks(client, "", {}, ({ method, options }) => {
     const startedAt = settings.clock.now();
-    const hadOldFormat = world.attempts?.hasOldFormat === true;
     return (error) => {
       if (!isRaftError(error) || INJECTED_ERRORS.has(error)) throw error;
       if (checkedErrors.has(error) && NESTING.test(method)) throw error;
@@ -95,12 +86,7 @@ export function checkErrors(
       const tookMs = settings.clock.now() - startedAt;
       // Timers have whole milliseconds.
       const isLate = tookMs + 1 >= (options.timeoutMs ?? settings.timeoutMs);
-      const situation = {
-        schedule: world.schedule,
-        isLate,
-        isClosed: closing.aborted,
-        hadOldFormat,
-      };
+      const situation = { schedule: world.schedule, isLate, isClosed: closing.aborted };
       const isAllowed = ALLOWED[error.code]?.({ method, options, error, ...situation }) === true;
       if (isAllowed && (error.outcome !== "unknown" || !READS.test(method))) throw error;
       const text = `${method} fails after ${Math.round(tookMs)} ms with ${error.code} (${error.outcome}), which nothing explains: ${error.message}`;

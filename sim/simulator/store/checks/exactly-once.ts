@@ -88,7 +88,7 @@ export class OnceChecks {
 }
 
 function copyIn(payload: Uint8Array): Copy {
-  const { sessionCommand, command, hostile } = readingOf(payload, Infinity);
+  const { sessionCommand, command, hostile } = readingOf(payload);
   if (sessionCommand?.type !== "command") return { name: undefined, texts: [] };
   return {
     name: `command ${sessionCommand.sequence} of session ${sessionCommand.sessionId} with key ${sessionCommand.sessionKey}`,

@@ -117,7 +117,7 @@ export function randomCommand(
       };
     case "lease": {
       const ttlMs = rng.pick([2000, MAX_TTL_MS]);
-      const holder = { host: "simulated", process: 1, wallTime: 0 };
+      const holder = { host: "simulated", process: 1 };
       if (rng.chance(300_000)) return { type: "grant-lease", ttlMs, ...holder };
       if (rng.chance(100_000)) return { type: "end-lease", lease };
       return { type: "renew-lease", lease, lowestRequest: rng.between(1, 6) };
@@ -242,7 +242,7 @@ function randomJobCommand(rng: Rng, lease: LogIndex, workers: readonly WorkerId[
       const retries = { maxAttempts: rng.between(1, 3), baseMs: rng.pick([10, 200]), maxMs: 300 };
       const all = { queue, ...retries, ...limits, ...keep };
       if (rng.chance(500_000)) return { type: "configure-queue", ...all };
-      return { type: "configure-capacity", ...all, maxDeadLetters: rng.pick([1, 2, null]) };
+      return { type: "configure-queue", ...all, maxDeadLetters: rng.pick([1, 2, null]) };
     }
     case "schedule":
       return randomScheduleCommand(rng);

@@ -1,7 +1,12 @@
 /** The decoded commands of the golden log. Each is decoded once for all checks. */
 
 import type { LogIndex } from "../../../../src/raft/core/types.ts";
-import { decodeCommand, senderOf, stampOf } from "../../../../src/store/protocol/commands.ts";
+import {
+  decodeCommand,
+  FORMAT_VERSION,
+  senderOf,
+  stampOf,
+} from "../../../../src/store/protocol/commands.ts";
 import type { KvCommand, Sender } from "../../../../src/store/protocol/commands.ts";
 import type { Caller } from "../../../../src/raft/interfaces/transport.ts";
 import { decodeSessionCommand } from "../../../../src/raft/protocol/sessions.ts";
@@ -26,15 +31,14 @@ export interface Reading {
   readonly hostile?: Caller | undefined;
 }
 
-/** `formatVersion`: the format version of the store before this command. */
-export function readingOf(payload: Uint8Array, formatVersion: number): Reading {
+export function readingOf(payload: Uint8Array): Reading {
   const sessionCommand = decodeSessionCommand(payload);
   if (sessionCommand?.type !== "command" && sessionCommand?.type !== "plain")
     return { sessionCommand, command: undefined };
   const key = sessionCommand.type === "command" ? Number(sessionCommand.sessionKey) : 0;
   return {
     sessionCommand,
-    command: decodeCommand(sessionCommand.payload, formatVersion),
+    command: decodeCommand(sessionCommand.payload, FORMAT_VERSION),
     stamp: stampOf(sessionCommand.payload),
     sender: senderOf(sessionCommand.payload),
     hostile: HOSTILE_CALLERS[key - 1],
@@ -61,8 +65,6 @@ export class Readings {
   readonly #golden: GoldenLog;
   /** By index. */
   readonly #readings: (Reading | undefined)[] = [undefined];
-  /** The format version of the store after the last reading. */
-  #formatVersion = 1;
 
   constructor(golden: GoldenLog) {
     this.#golden = golden;
@@ -77,11 +79,6 @@ export class Readings {
 
   #read(index: LogIndex): Reading | undefined {
     const entry = this.#golden.at(index)?.entry;
-    if (entry?.kind !== "command") return undefined;
-    const reading = readingOf(entry.payload, this.#formatVersion);
-    const { command } = reading;
-    if (command?.type === "format" && command.version === this.#formatVersion + 1)
-      this.#formatVersion += 1;
-    return reading;
+    return entry?.kind === "command" ? readingOf(entry.payload) : undefined;
   }
 }

@@ -20,7 +20,6 @@ interface Queue {
 
 /** The parts of `NaiveJobs` that the limits use. */
 interface Model {
-  readonly formatVersion: number;
   readonly queues: readonly Queue[];
   readonly jobs: readonly Job[];
   letters(queue: string): readonly Job[];
@@ -40,7 +39,7 @@ export function refusalBy(model: Model, name: string): Bare<"full"> | undefined 
 /** Must be called after each change of the dead letters of a queue or of their limit. A group that continues gets the last turn. */
 export function stopGroups(model: Model, name: string): void {
   const queue = model.queues.find((each) => each.name === name);
-  if (queue === undefined || model.formatVersion === 1) return;
+  if (queue === undefined) return;
   const { maxDeadLetters = 1_000 } = queue.settings;
   const groups = model.letters(name).map(({ group = "" }) => group);
   const isStopped = (group: string) =>

@@ -134,7 +134,6 @@ export class NaiveJobs {
   workers: NaiveWorker[] = [];
   subscriptions: { readonly topic: string; readonly queue: string }[] = [];
   finished: NaiveFinished = new NaiveFinished();
-  formatVersion = 1;
   #order = 0;
   /** The highest number of a dead letter in a queue that was removed. */
   #removedDeaths = 0;
@@ -151,15 +150,9 @@ export class NaiveJobs {
     copy.workers = [...workers.values()];
     copy.subscriptions = [...this.subscriptions];
     copy.finished.jobs = this.finished.jobs;
-    copy.formatVersion = this.formatVersion;
     copy.#order = this.#order;
     copy.#removedDeaths = this.#removedDeaths;
     return copy;
-  }
-
-  raiseFormat(version: number): void {
-    this.formatVersion = version;
-    for (const { name } of this.queues) stopGroups(this, name);
   }
 
   queue(name: string, { time }: Pick<Moment, "time">): NaiveQueue {
@@ -184,7 +177,7 @@ export class NaiveJobs {
     return queue;
   }
 
-  configure(command: KvCommand<"configure-queue" | "configure-capacity">, moment: Moment): void {
+  configure(command: KvCommand<"configure-queue">, moment: Moment): void {
     const { type: _, queue: name, ...changes } = command;
     const queue = this.queue(name, moment);
     const given = Object.entries(changes)
@@ -245,7 +238,7 @@ export class NaiveJobs {
     const isDue = order !== undefined && order.at === undefined && order.dueAt <= time;
     const keepsPlace = isDue && order.key === job.successor?.key && isInLine(job.place);
     job.successor = order;
-    if (keepsPlace || this.formatVersion === 1) return;
+    if (keepsPlace) return;
     job.place = undefined;
     this.#unblock(job.queue);
     if (order?.key !== undefined) this.#place(job, isDue ? "due" : "delayed");
@@ -374,7 +367,7 @@ export class NaiveJobs {
 
   /** Makes jobs fail whose worker has lost its lease. */
   endLease(lease: LogIndex, moment: Moment): void {
-    const isShared = this.formatVersion > 1 && this.countJobs(lease) > 1;
+    const isShared = this.countJobs(lease) > 1;
     for (const worker of this.workersOf(lease)) {
       const process = `the process ${worker.process} that ran the job`;
       const reason = `${process} has died, was blocked, or did not reach the cluster for too long`;
@@ -609,7 +602,7 @@ export class NaiveJobs {
 
   #noteFailure(job: NaiveJob, reason: string): NaiveJob {
     const reasons = [...(job.failed?.reasons ?? []), reason].slice(-5);
-    if (this.formatVersion > 1) job.failed = { reasons, stack: job.stack };
+    job.failed = { reasons, stack: job.stack };
     return job;
   }
 

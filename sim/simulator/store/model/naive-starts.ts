@@ -90,9 +90,8 @@ function countRunning(model: NaiveJobs, { name }: NaiveQueue): number {
 
 function isStopped(model: NaiveJobs, queue: NaiveQueue): boolean {
   const { maxDeadLetters = 1_000, maxTotalDeadLetters = 10 * maxDeadLetters } = queue.settings;
-  const maxDead = model.formatVersion === 1 ? 1_000 : maxTotalDeadLetters;
   const isFull = countRunning(model, queue) >= queue.settings.maxRunning;
-  return queue.isPaused || isFull || model.letters(queue.name).length >= maxDead;
+  return queue.isPaused || isFull || model.letters(queue.name).length >= maxTotalDeadLetters;
 }
 
 function mayStart(model: NaiveJobs, queue: NaiveQueue, time: number, isSaved = false): boolean {

@@ -83,6 +83,7 @@ export class StoreModel {
     readonly version: number;
     readonly index: LogIndex;
   }[] = [];
+  formatVersion = 1;
   bounds: StoreBounds = STORE_BOUNDS;
   /** The sender of the current command. */
   #sender: Sender | undefined;
@@ -99,10 +100,6 @@ export class StoreModel {
     this.locks = locks;
     this.jobs = jobs;
     this.schedules = schedules;
-  }
-
-  get formatVersion(): number {
-    return this.jobs.formatVersion;
   }
 
   get keys(): readonly string[] {
@@ -136,6 +133,7 @@ export class StoreModel {
     copy.origin = this.origin;
     copy.bounds = this.bounds;
     copy.raised = this.raised;
+    copy.formatVersion = this.formatVersion;
     return copy;
   }
 
@@ -172,9 +170,9 @@ export class StoreModel {
     return result.status === "ok" ? { status: "ok", forcedLease: lease } : result;
   }
 
-  /** Returns whether an application gives a key the lease of another client, at any depth of a command. Format version 1 allows that. */
+  /** Returns whether an application gives a key the lease of another client, at any depth of a command. */
   #givesForeignLease(part: unknown): boolean {
-    if (this.formatVersion === 1 || this.#sender?.isOperator !== false) return false;
+    if (this.#sender?.isOperator !== false) return false;
     if (!isObject(part) || part instanceof Uint8Array) return false;
     if (isObject(part["lease"])) return this.#isForeign(part["lease"]["id"]);
     return Object.values(part).some((each) => this.#givesForeignLease(each));
@@ -198,7 +196,7 @@ export class StoreModel {
     switch (command.type) {
       case "format":
         if (command.version !== this.formatVersion + 1) return INVALID;
-        this.jobs.raiseFormat(command.version);
+        this.formatVersion = command.version;
         return OK;
       case "tick":
         return OK;
@@ -275,7 +273,6 @@ export class StoreModel {
     const { jobs, locks } = this;
     switch (command.type) {
       case "configure-queue":
-      case "configure-capacity":
         jobs.configure(command, moment);
         return OK;
       case "pause-queue": {
@@ -506,7 +503,7 @@ export class StoreModel {
 
   #restOf(key: string, time: number): Lifetime {
     const end = this.ends.get(key);
-    if (end === undefined || "lease" in end || this.formatVersion === 1) return {};
+    if (end === undefined || "lease" in end) return {};
     const rests = [end.time - time, (end.wallTime ?? NaN) - this.origin - time];
     return { expiresInMs: Math.max(1, Math.min(...rests.filter((rest) => !Number.isNaN(rest)))) };
   }

@@ -192,7 +192,7 @@ export class Founder {
     this.#waitingFor = text;
     const { logger } = this.#context;
     if (reason === "members") logger.info(`waits: ${text}`);
-    else if (reason === "lists") logger.warn(`RAFT_WRONG_MEMBERS: ${text}`);
+    else if (reason === "lists") logger.warn(`RAFT_WRONG_CLUSTER: ${text}`);
     else logger.warn(`waits: ${text}`);
   }
 

@@ -57,7 +57,7 @@ interface Founder {
 }
 
 /**
- * Returns the survivor with the most recent log. It has every committed entry that is left. Throws `RAFT_RECOVERY_REFUSED` if the survivors
+ * Returns the survivor with the most recent log. It has every committed entry that is left. Throws `RAFT_CHANGE_UNSAFE` if the survivors
  * can still elect a leader, or if a member is neither a survivor nor named in `lost`. There must be at least one survivor.
  */
 export function mostRecent<Each extends Survivor>(
@@ -89,7 +89,7 @@ export function mostRecentCopy<Each extends Survivor>(copies: readonly Each[]): 
 
 /**
  * Reads the state at the end of the log into `machine` and captures it. `stateIndex` is the log index of the state that a durable
- * machine has found; it is 0 for a new machine in memory. Rejects with `RAFT_RECOVERY_REFUSED` if the state is lost.
+ * machine has found; it is 0 for a new machine in memory. Rejects with `RAFT_CHANGE_UNSAFE` if the state is lost.
  */
 export async function stateAtEnd(
   storage: Storage,
@@ -259,5 +259,5 @@ function refuseLostState(): never {
 }
 
 function refused(reason: string): RaftError {
-  return new RaftError("RAFT_RECOVERY_REFUSED", reason);
+  return new RaftError("RAFT_CHANGE_UNSAFE", reason);
 }

@@ -42,8 +42,8 @@ export interface CheckHost {
   readonly state: Readonly<RaftState>;
   /** Returns the result of the last check that this member knows of. */
   readonly last: () => Verification | undefined;
-  /** Returns the reason if a member cannot be asked. */
-  readonly obstacleOf: (id: NodeId) => string | undefined;
+  /** Returns whether a member has ever introduced itself. */
+  readonly isKnown: (id: NodeId) => boolean;
   /** Sends a message to any member, including this member itself. */
   readonly send: (message: ChecksumRequest | VerdictMessage) => void;
 }
@@ -159,7 +159,7 @@ export class Checks {
   }
 
   #begin(now: number, restarts: number): void {
-    const { state, obstacleOf } = this.#host;
+    const { state, isKnown } = this.#host;
     this.#number += 1;
     this.#isWanted = false;
     this.#callers.push(...this.#nextCallers.splice(0));
@@ -173,8 +173,7 @@ export class Checks {
       majorityAt: undefined,
     };
     for (const { id } of membersOf(configurationOf(state))) {
-      const obstacle = obstacleOf(id);
-      if (obstacle !== undefined) check.findings.set(id, obstacle);
+      if (!isKnown(id)) check.findings.set(id, "it does not respond");
       else check.working.set(id, { heardAt: now, progress: 0, progressAt: now });
     }
     this.#check = check;
@@ -185,11 +184,8 @@ export class Checks {
   #ask(check: Check, now: number): void {
     const from = this.#settings.raft.id;
     check.askedAt = now;
-    for (const to of check.working.keys()) {
-      const obstacle = this.#host.obstacleOf(to);
-      if (obstacle !== undefined) settle(check, to, obstacle);
-      else this.#host.send({ type: "ChecksumRequest", from, to, ...check.request });
-    }
+    for (const to of check.working.keys())
+      this.#host.send({ type: "ChecksumRequest", from, to, ...check.request });
   }
 
   #continue(check: Check, now: number): void {
@@ -226,8 +222,7 @@ export class Checks {
     if (verification === undefined) return;
     const from = this.#settings.raft.id;
     for (const { id: to } of membersOf(configurationOf(this.#host.state)))
-      if (this.#host.obstacleOf(to) === undefined)
-        this.#host.send({ type: "Verdict", from, to, verification });
+      if (this.#host.isKnown(to)) this.#host.send({ type: "Verdict", from, to, verification });
   }
 
   #timeOf(electionTimeouts: number): number {

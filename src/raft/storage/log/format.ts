@@ -13,11 +13,10 @@
  */
 
 import { crc32 } from "node:zlib";
-import { RaftError } from "../../errors.ts";
 import { readInteger, readUint32, writeInteger, writeUint32 } from "../../codec/bytes.ts";
 import { arrayFrom, decode, encode, naturalFrom, stringFrom } from "../../codec/msgpack.ts";
 import { bodyIn, encodeBlock } from "../../codec/blocks.ts";
-import { version as packageVersion } from "../../util/version.ts";
+import { verifyVersion } from "../checks.ts";
 import type { FoundingRecord } from "../../core/founding.ts";
 import type {
   EntryId,
@@ -31,7 +30,7 @@ import type {
 /** Space in bytes for the header of a segment. It is a whole page, so that no later write touches the header. */
 export const HEADER_BYTES = 4096;
 /** Version of the files of the log. A build with a higher version must still read this version; see docs/reference/versions.md. */
-const VERSION = 13;
+const VERSION = 14;
 const RECORD_HEADER_BYTES = 24;
 const ALIGNMENT = 8;
 const ZEROS = Buffer.alloc(64 * 1024);
@@ -97,12 +96,7 @@ export function decodeHeader(bytes: Uint8Array): SegmentHeader | undefined {
   const body = bodyIn(bytes);
   if (body === undefined) return undefined;
   const [version, number, clusterId, name, storeId, stateMachine] = arrayFrom(decode(body));
-  if (version !== VERSION) {
-    throw new RaftError(
-      "RAFT_FORMAT_VERSION",
-      `the log has format version ${naturalFrom(version)}, but quorate ${packageVersion()} reads only version ${VERSION}: start the version that has written it`,
-    );
-  }
+  verifyVersion("the log", version, VERSION, stateMachine);
   return {
     number: naturalFrom(number),
     clusterId: stringFrom(clusterId),

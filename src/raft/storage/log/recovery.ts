@@ -67,7 +67,7 @@ function compareIdentity(
   }
   if (stateMachine !== expected.stateMachine) {
     throw new RaftError(
-      "RAFT_WRONG_STATE_MACHINE",
+      "RAFT_WRONG_CLUSTER",
       `this data belongs to the state machine "${stateMachine}", not to "${expected.stateMachine}": use the program that has written it, or another folder`,
     );
   }

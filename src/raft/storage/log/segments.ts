@@ -4,7 +4,7 @@
  * faster than one that grows.
  */
 
-import { encodeHeader, HEADER_BYTES, seal, seedOf } from "./format.ts";
+import { decodeHeader, encodeHeader, HEADER_BYTES, seal, seedOf } from "./format.ts";
 import type { SegmentHeader } from "./format.ts";
 import { publish, UNFINISHED, withFile } from "./folder.ts";
 import type { LogFile, LogFolder } from "./folder.ts";
@@ -162,6 +162,17 @@ export class Segments {
     // A later segment must not disappear before an earlier one.
     await this.#folder.sync();
   }
+}
+
+/** Rejects with `RAFT_FORMAT_VERSION` if another version has written the log among the files `names`. Call it before any file is changed. */
+export async function verifyLogVersion(folder: LogFolder, names: readonly string[]): Promise<void> {
+  const [first] = segmentNumbers(names);
+  if (first === undefined) return;
+  decodeHeader(
+    await withFile(folder, nameOf(first), (file) =>
+      file.read(0, Math.min(file.size, HEADER_BYTES)),
+    ),
+  );
 }
 
 /** Returns the numbers of the segments among `names`, in ascending order. */

@@ -21,7 +21,7 @@ import type { LogFolder } from "./folder.ts";
 import { Guard } from "./guard.ts";
 import type { LogState } from "./log-state.ts";
 import { recoverLog } from "./recovery.ts";
-import { Segments } from "./segments.ts";
+import { Segments, verifyLogVersion } from "./segments.ts";
 import { Snapshots } from "./snapshots.ts";
 import { Writer } from "./write-and-sync.ts";
 import type { WriterContext } from "./write-and-sync.ts";
@@ -133,6 +133,7 @@ export class LogStorage implements Storage {
     // A killed process may have changed names that are not durable yet.
     await folder.sync();
     const names = await folder.list();
+    await verifyLogVersion(folder, names);
     for (const name of names) if (UNFINISHED_NAME.test(name)) await folder.remove(name);
     if (folder.gauge !== undefined) {
       this.#meter = new DiskMeter(identity.name, folder, folder.gauge, this.#settings);

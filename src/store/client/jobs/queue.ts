@@ -225,20 +225,14 @@ export class KvQueue<Data = unknown, Result = unknown, Output = Data> {
 
   /**
    * Changes the settings that are given, for all processes. The others keep their values. `null` selects the default of a setting. Rejects
-   * like a write, and with `RAFT_INVALID_OPTION`. The limits for waiting jobs and dead letters need version 0.3.0 on all members. Otherwise the
-   * call rejects with `RAFT_FORMAT_VERSION`, and changes nothing.
+   * like a write, and with `RAFT_INVALID_OPTION`.
    */
   async configure(settings: QueueOptions, options?: CallOptions): Promise<void> {
     checkOptions(settings, queueRules);
     const { backoff, keep, attemptTimeoutMs: timeoutMs, ...others } = settings;
     const changes = { ...others, ...(backoff === null ? { baseMs: null, maxMs: null } : backoff) };
-    const { maxWaiting, maxDeadLetters, maxTotalDeadLetters } = settings;
-    const hasCapacity = [maxWaiting, maxDeadLetters, maxTotalDeadLetters].some(
-      (limit) => limit !== undefined,
-    );
-    const type = hasCapacity ? "configure-capacity" : "configure-queue";
     await this.#calls.call(
-      { type, queue: this.name, timeoutMs, ...changes, ...keepOf(keep) },
+      { type: "configure-queue", queue: this.name, timeoutMs, ...changes, ...keepOf(keep) },
       options,
     );
   }

@@ -405,10 +405,7 @@ class Registration {
     }
     for (const { end, resolve } of ends) {
       if (end.type === "done" && end.result !== undefined) {
-        const resultProblem =
-          problem.code === "RAFT_FORMAT_VERSION"
-            ? problem.message
-            : "the result and the writes to tx are too large together";
+        const resultProblem = "the result and the writes to tx are too large together";
         return this.#send([{ end: { ...end, result: undefined, resultProblem }, resolve }]);
       }
       resolve(await this.#refuse(end, problem));

@@ -45,10 +45,8 @@ export class JobAnswers {
     this.#notifier = notifier;
   }
 
-  /** `timeOf` returns the cluster time of the last command in milliseconds. */
   answer(
     query: Exclude<QueryForJobs, QueryForJobs<"schedules">>,
-    timeOf: () => number,
   ): AnswerOfJobs | Wait | Promise<AnswerOfJobs> {
     switch (query.type) {
       case "worker":
@@ -68,12 +66,10 @@ export class JobAnswers {
       case "queues":
         return this.#listQueues(query).then((queues) => ({ type: "queues", queues }));
       case "jobs":
-        return this.#lookups
-          .list(query)
-          .then((list) => ({ type: "jobs", ...list, time: timeOf() }));
+        return this.#lookups.list(query).then((list) => ({ type: "jobs", ...list }));
       case "job": {
         const found = this.#lookups.find(query);
-        return found instanceof Wait ? found : { type: "job", ...found, time: timeOf() };
+        return found instanceof Wait ? found : { type: "job", ...found };
       }
     }
   }

@@ -43,9 +43,10 @@ export class Watches {
     this.#waiting.answer();
   }
 
-  /** Reports that the state was replaced. */
-  onRestored(): void {
+  /** Reports that the state was replaced, and its log index if that is known. */
+  onRestored(index?: LogIndex): void {
     this.#recent.clear();
+    if (index !== undefined) this.#recent.reach(index);
   }
 
   query(query: ChangesQuery): ChangesAnswer | Wait | Promise<Wait> {

@@ -8,7 +8,7 @@ import { ReadyJobs } from "./ready.ts";
 import { capacityOf, keyOfJob } from "./records.ts";
 import type { JobRecords, Queue } from "./records.ts";
 
-type Changes = Pick<KvCommand<"configure-capacity">, keyof QueueCapacity>;
+type Changes = Pick<KvCommand<"configure-queue">, keyof QueueCapacity>;
 
 /** The changes that select all defaults. */
 export const DEFAULT_CAPACITY: Changes = {
@@ -21,7 +21,7 @@ export const DEFAULT_CAPACITY: Changes = {
 export function refusalBy(queue: Readonly<Queue> | undefined): typeof FULL | undefined {
   if (queue === undefined || queue.waiting + queue.delayed < capacityOf(queue).maxWaiting)
     return undefined;
-  const maxWaiting = queue.capacity?.maxWaiting;
+  const maxWaiting = queue.capacity.maxWaiting;
   return maxWaiting === undefined ? FULL : Object.assign({ maxWaiting }, FULL);
 }
 
@@ -37,17 +37,20 @@ export class Capacities {
   }
 
   /**
-   * Changes the given limits of a queue. `null` selects the default. Has no effect if the queue does not exist or has no `capacity` (format
-   * version 1). The caller must not hold a draft.
+   * Changes the given limits of a queue. `null` selects the default. Has no effect if the queue does not exist.
+   * The caller must not hold a draft.
    */
-  async change(name: string, changes: Changes): Promise<void> {
-    const { queues, deadGroups } = this.#records;
-    const queue = queues.open(name);
-    if (queue?.capacity === undefined) return;
+  change(name: string, changes: Changes): Promise<void> | undefined {
+    const queue = this.#records.queues.open(name);
+    if (queue === undefined) return;
     const before = capacityOf(queue);
     for (const [limit, value] of Object.entries(changes))
       if (value !== undefined) queue.capacity = { ...queue.capacity, [limit]: value ?? undefined };
-    if (capacityOf(queue).maxDeadLetters === before.maxDeadLetters) return;
+    if (capacityOf(queue).maxDeadLetters !== before.maxDeadLetters) return this.#checkGroups(name);
+  }
+
+  async #checkGroups(name: string): Promise<void> {
+    const { queues, deadGroups } = this.#records;
     const start = keyOfJob(name, "");
     for await (const [key] of deadGroups.range({ start, end: `${name}\x01` })) {
       this.countDead(queues.linked(name), key.slice(start.length) || undefined, 0);
@@ -57,7 +60,6 @@ export class Capacities {
 
   /** Adds `added` to a group's number of dead letters. Stops the group at its limit, and resumes it below the limit. */
   countDead(queue: Queue, group: string | undefined, added: number): void {
-    if (queue.capacity === undefined) return;
     const { deadGroups } = this.#records;
     const key = keyOfJob(queue.name, group ?? "");
     const before = deadGroups.get(key) ?? { dead: 0, isStopped: false };

@@ -30,14 +30,8 @@ interface Part {
   readonly last: number;
 }
 
-/** When a job has died: a cluster time, or a date in format version 1. */
-interface Death {
-  readonly time?: number;
-  readonly diedAt?: number;
-}
-
-/** A dead letter as it is stored. */
-export type Letter = Omit<DeadLetter, "isSuperseded" | "diedAt"> & Death;
+/** A dead letter as it is stored. `time` is the cluster time at which the job has died. */
+export type Letter = Omit<DeadLetter, "isSuperseded" | "diedAt"> & { readonly time: number };
 
 type Listed = Letter & Pick<DeadLetter, "isSuperseded">;
 
@@ -82,7 +76,7 @@ export class DeadLetters {
    * Adds a dead letter. It replaces the previous dead letter with the same id if both have the same data and no progress. Otherwise, a
    * program that adds the same job again and again would stop the queue.
    */
-  add(queue: Queue, jobKey: string, job: Job, reason: string, death: Death): void {
+  add(queue: Queue, jobKey: string, job: Job, reason: string, time: number): void {
     const { id, attempt, progress, saga, isUndoing, failures } = job;
     const previousKey = letterKey(queue.name, this.#ids.get(jobKey)?.positions.at(-1) ?? 0);
     const previous = this.#letters.get(previousKey);
@@ -91,7 +85,7 @@ export class DeadLetters {
     this.#capacities.countDead(queue, job.group, 1);
     queue.dead += 1;
     queue.deaths += 1;
-    const letter = { id, ...contentOf(job), reason, attempt, progress, saga, isUndoing, ...death };
+    const letter = { id, ...contentOf(job), reason, attempt, progress, saga, isUndoing, time };
     this.#letters.set(letterKey(queue.name, queue.deaths), {
       ...letter,
       report: job.report,

@@ -1,4 +1,4 @@
-/** The last failed attempts of a job, from format version 2 on. */
+/** The last failed attempts of a job. */
 
 import { MAX_FAILURES } from "../../protocol/jobs.ts";
 import type { JobStatus } from "../../protocol/jobs.ts";

@@ -2,9 +2,9 @@
 
 import type { Table } from "../../../raft/interfaces/tables.ts";
 import { roughSizeOf } from "../../../raft/protocol/responses.ts";
-import { PRIORITIES } from "../../protocol/job-operations.ts";
+import { MAX_WAITING, PRIORITIES } from "../../protocol/job-operations.ts";
 import type { EnqueueOperation, JobLimits, JobPriority } from "../../protocol/job-operations.ts";
-import { DEFAULT_SETTINGS, FIXED_CAPACITY } from "../../protocol/jobs.ts";
+import { DEFAULT_SETTINGS, MAX_DEAD_LETTERS } from "../../protocol/jobs.ts";
 import type {
   JobFailure,
   QueueCapacity,
@@ -44,8 +44,8 @@ export interface Queue extends Mutable<Omit<QueueStatus, Derived>>, Pace {
   deaths: number;
   /** The cluster time in milliseconds of the last deadline that the queue set to start further jobs. */
   wakeAt: number;
-  /** The limits that were configured. From format version 2 on, each queue has this field, and counts its dead letters by group. */
-  capacity?: { readonly [Name in keyof QueueCapacity]?: number | undefined };
+  /** The limits that were configured. */
+  capacity: { readonly [Name in keyof QueueCapacity]?: number | undefined };
   stoppedGroups?: number;
   /** The suspects that can start; see `suspects.ts`. */
   suspects?: Readonly<LinkedList>;
@@ -154,7 +154,7 @@ export interface Job extends JobContent, Links {
 /** A job that waits until another one with the same id has ended. */
 export interface Successor extends JobContent, DueTime, Partial<Links> {
   /**
-   * The successor's state in the waiting line of its key. `undefined` if the successor has no key or was added in format version 1. "due"
+   * The successor's state in the waiting line of its key. `undefined` if the successor has no key. "due"
    * means that the preceding job is still delayed, and that the successor enters the line right after that job.
    */
   place?: "delayed" | "due" | "blocked" | "holding" | undefined;
@@ -254,6 +254,7 @@ export function newQueue(name: string, time: number): Queue {
     deaths: 0,
     wakeAt: 0,
     ...newPace(time),
+    capacity: {},
   };
 }
 
@@ -328,9 +329,7 @@ export function changeSettings(settings: QueueSettings, changes: SettingsChanges
 
 /** Returns the limits for the waiting jobs and the dead letters of a queue. */
 export function capacityOf({ capacity }: Pick<Queue, "capacity">): QueueCapacity {
-  if (capacity === undefined) return FIXED_CAPACITY;
-  const { maxWaiting = FIXED_CAPACITY.maxWaiting, maxDeadLetters = FIXED_CAPACITY.maxDeadLetters } =
-    capacity;
+  const { maxWaiting = MAX_WAITING, maxDeadLetters = MAX_DEAD_LETTERS } = capacity;
   const { maxTotalDeadLetters = GROUPS_IN_TOTAL * maxDeadLetters } = capacity;
   return { maxWaiting, maxDeadLetters, maxTotalDeadLetters };
 }

@@ -7,6 +7,7 @@ import type { Command } from "commander";
 import { Dashboard } from "../../dashboard/server.ts";
 import { isRaftError, RaftError } from "../../../raft/errors.ts";
 import { connect } from "../../../index.ts";
+import { verifyFormat } from "../../../store/embed/data-folder.ts";
 import { onAbort } from "../../../raft/util/scope.ts";
 import {
   DEFAULT_BASE_PORT,
@@ -75,6 +76,8 @@ async function startCluster(flags: StartFlags): Promise<void> {
     ...(heartbeatInterval === undefined ? [] : [`--heartbeat-interval=${heartbeatInterval}`]),
   ];
   const before = memberIds(MAX_MEMBERS).filter((id) => existsSync(join(folder, id)));
+  // Otherwise, new members would create their folders next to the refused ones.
+  for (const id of before) await verifyFormat(join(folder, id));
   const ids = memberIds(
     Math.max(wanted ?? MEMBER_IDS.length, Number(before.at(-1)?.slice(1) ?? 0)),
   );

@@ -77,7 +77,7 @@ test("rule 74: members with different lists found no cluster, and all of them sa
   for (const text of waitsOf(cluster, ...cluster.ids)) {
     expect(text).toMatch(/^the lists of members differ: /);
   }
-  expect(cluster.log.filter((line) => line.startsWith("RAFT_WRONG_MEMBERS"))).toHaveLength(5);
+  expect(cluster.log.filter((line) => line.startsWith("RAFT_WRONG_CLUSTER"))).toHaveLength(5);
   await cluster.stop();
 });
 

@@ -148,7 +148,7 @@ describe("a recovery is refused", () => {
   ])("%s", (_, survivors, lost, message) => {
     expect(() => mostRecent(survivors, lost)).toThrow(
       expect.objectContaining({
-        code: "RAFT_RECOVERY_REFUSED",
+        code: "RAFT_CHANGE_UNSAFE",
         message: expect.stringContaining(message) as string,
       }),
     );

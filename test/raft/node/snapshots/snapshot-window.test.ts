@@ -1,9 +1,8 @@
 /** The rate of a snapshot on lines with a long round trip or little bandwidth, in simulated time. */
 
-import { expect, onTestFinished, test, vi } from "vitest";
+import { expect, onTestFinished, test } from "vitest";
 import { MAX_CHUNK_BYTES } from "../../../../src/raft/interfaces/storage.ts";
 import type { PeerMessage } from "../../../../src/raft/interfaces/transport.ts";
-import { Members } from "../../../../src/raft/node/members/members.ts";
 import { Cluster } from "../../../support/cluster.ts";
 import { Journal } from "../../../support/journal.ts";
 import { bytes, Wire } from "../support/outcome.ts";
@@ -62,14 +61,6 @@ test("rule 123: a snapshot is ten times as fast as with one chunk per round trip
   const { wire, finish } = await startTransfer({ chunks: 256 });
   expect(await finish()).toBeLessThan((256 * ROUND_TRIP_MS) / 10);
   expect(wire.count("SnapshotChunk")).toBe(256);
-});
-
-test("rule 123: a member of 0.2.0 gets one chunk per round trip", async () => {
-  const introductionOf = vi.spyOn(Members.prototype, "introductionOf");
-  onTestFinished(() => introductionOf.mockRestore());
-  const { finish } = await startTransfer({ chunks: 20 });
-  introductionOf.mockReturnValue({ revision: undefined } as never);
-  expect(await finish()).toBeGreaterThanOrEqual(19 * ROUND_TRIP_MS);
 });
 
 test.each([

@@ -1,47 +1,33 @@
-/** Runs clusters of the key-value store whose nodes get a new build at their first restart. */
+/** Runs clusters of the key-value store whose nodes get a build with a next format at their first restart. */
 
 import { expect, test } from "vitest";
 import { runApplication } from "../../../../sim/simulator/cluster/run.ts";
-import { kvApplicationOf } from "../../../../sim/simulator/store/application.ts";
 import { generate } from "../../../../sim/simulator/profiles/generate.ts";
-import type { Schedule } from "../../../../sim/simulator/schedule/schedule.ts";
-import { FORMAT_VERSION } from "../../../../src/store/protocol/commands.ts";
+import { kvApplication } from "../../../../sim/simulator/store/application.ts";
+import { readingOf } from "../../../../sim/simulator/store/model/decoded-commands.ts";
 
-/** Runs a schedule. Returns how often a leader has proposed a higher format version. */
-async function raisesIn(schedule: Schedule): Promise<number> {
-  const starts = new Map<number, number>();
-  let raises = 0;
-  const application = kvApplicationOf((slot) => {
-    const count = (starts.get(slot) ?? 0) + 1;
-    starts.set(slot, count);
-    return count === 1 ? FORMAT_VERSION : FORMAT_VERSION + 1;
-  });
-  const { violation } = await runApplication(
-    {
-      ...application,
-      member: (place) => {
-        const member = application.member(place);
-        return {
-          ...member,
-          whileLeading: (cluster) => {
-            const command = member.whileLeading?.(cluster);
-            raises += Number(command !== undefined);
-            return command;
-          },
-        };
-      },
-    },
-    schedule,
-  );
-  const { seed } = schedule;
-  expect({ seed, violation }).toEqual({ seed, violation: undefined });
-  return raises;
-}
-
-test("clusters raise their format version in the middle of faults without a violation @slow", async () => {
-  // In each of these runs, a leader raises the version, and members crash.
-  for (const seed of [57, 61, 67]) {
+test.each([57, 61, 67])(
+  "the cluster of seed %i raises its format version in the middle of faults @slow",
+  async (seed) => {
     const schedule = generate(seed, { nodes: 3, durationMs: 8000, operationsPerSecond: 5 });
-    expect(await raisesIn(schedule)).toBeGreaterThan(0);
-  }
-});
+    let isRaised = false;
+    const member: typeof kvApplication.member = (place) => {
+      const built = kvApplication.member(place);
+      return {
+        ...built,
+        whileLeading(cluster) {
+          const command = built.whileLeading?.(cluster);
+          isRaised ||= command !== undefined && readingOf(command).command?.type === "format";
+          return command;
+        },
+      };
+    };
+
+    const { violation } = await runApplication(
+      { ...kvApplication, member },
+      { ...schedule, upgradeAtMs: 1 },
+    );
+
+    expect({ violation, isRaised }).toEqual({ violation: undefined, isRaised: true });
+  },
+);

@@ -64,7 +64,7 @@ function enqueue(id: string, isSaga: boolean = false): void {
 
 /** Registers a worker, which gets all jobs. Returns a function that ends one of them with these operations. */
 function startWorker(): (claim: number, ...operations: readonly TransactionOperation[]) => void {
-  const lease = commit({ type: "grant-lease", ttlMs: 2000, host: "", process: 1, wallTime: 0 });
+  const lease = commit({ type: "grant-lease", ttlMs: 2000, host: "", process: 1 });
   const worker = { lease, request: 1 };
   commit({ type: "work", ...worker, queue: QUEUE, concurrency: 10 });
   return (claim, ...operations) => {

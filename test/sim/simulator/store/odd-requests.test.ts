@@ -40,7 +40,7 @@ test("odd requests include a valid one for each declared command and query", () 
   expect(queryTypes).toEqual(new Set([...Object.keys(queries), "invalid"]));
 });
 
-test("hostile clients of each role violate no property while changes are staged and the format version rises", async () => {
+test("hostile clients of each role violate no property while changes are staged", async () => {
   const calm = generate(1, { profile: "calm", nodes: 3, durationMs: 3000, operationsPerSecond: 0 });
   const operations = [0, 1, 2, 3, 4, 5].map((id) => {
     return {
@@ -56,7 +56,6 @@ test("hostile clients of each role violate no property while changes are staged 
   const { violation, history } = await runSchedule({
     ...calm,
     operations,
-    oldFormatUntilMs: 2000,
     stateOnDisk: {},
     limits: { changedBytes: 500 },
   });

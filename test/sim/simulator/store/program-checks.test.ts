@@ -49,7 +49,6 @@ function acquire(process: number, mode: "read" | "write") {
     ttlMs: 2000,
     host: "simulated",
     process,
-    wallTime: 0,
   });
   const request = { name: LOCK, lease, request: 1, mode, permits: undefined, wait: true };
   return {

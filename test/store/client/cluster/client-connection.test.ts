@@ -57,7 +57,14 @@ async function openConnection(clock: ManualClock): Promise<{
   const link: ClientLink = {
     connect: async (_address, handler) => {
       handlers.push(handler);
-      receive({ type: "cluster", clusterUid: "uid", addresses: [], stateMachine: "quorate/kv" });
+      const sender = { id: "n1", address: "n1:1", term: 1, spreadMs: 0 };
+      receive({
+        type: "cluster",
+        clusterUid: "uid",
+        addresses: [],
+        stateMachine: "quorate/kv",
+        sender,
+      });
       return {
         remote: "n1:1",
         caller: { name: "n1", role: "member" },

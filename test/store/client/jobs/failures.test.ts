@@ -4,7 +4,6 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import { MAX_STACK_LENGTH } from "../../../../src/store/protocol/jobs.ts";
 import { testCluster } from "../../../../src/store/testing/index.ts";
 import { silentLogger } from "../../../../src/raft/util/logging.ts";
-import { Coordination } from "../../support/coordination.ts";
 import { QueueStore } from "../../support/queue-store.ts";
 
 async function start() {
@@ -77,7 +76,7 @@ test("a long stack keeps its frames, and an attempt without a stack has none of 
 });
 
 test("store rule 129: the leader logs the jobs whose process was lost", async () => {
-  const store = await QueueStore.current();
+  const store = new QueueStore();
   await store.configure({ maxAttempts: 2, baseMs: 1 });
   await store.enqueue("a");
   const lines: string[] = [];
@@ -86,7 +85,7 @@ test("store rule 129: the leader logs the jobs whose process was lost", async ()
   for (let loss = 0; loss < 2; loss += 1) {
     await store.worker({ lease: await store.grant() });
     await store.pass(16_000);
-    store.store.machine.commandDue({ time: store.store.time, formatVersion: 2, logger });
+    store.store.machine.commandDue({ time: store.store.time, formatVersion: undefined, logger });
     await store.pass(100);
   }
 
@@ -99,7 +98,7 @@ test("store rule 129: the leader logs the jobs whose process was lost", async ()
 });
 
 test("store rule 129: the leader counts the dead letters that it does not log one by one", async () => {
-  const store = await QueueStore.current();
+  const store = new QueueStore();
   const lease = await store.grant(60_000);
   for (const queue of ["q", "r", "s"]) {
     for (let job = 0; job < 80; job += 1)
@@ -111,7 +110,7 @@ test("store rule 129: the leader counts the dead letters that it does not log on
   const logger = { ...silentLogger, warn: (line: string) => lines.push(line) };
 
   await store.pass(60_000);
-  store.store.machine.commandDue({ time: store.store.time, formatVersion: 2, logger });
+  store.store.machine.commandDue({ time: store.store.time, formatVersion: undefined, logger });
 
   expect(lines.filter((line) => line.includes("is a dead letter"))).toHaveLength(100);
   expect(lines.slice(100)).toEqual([
@@ -120,17 +119,9 @@ test("store rule 129: the leader counts the dead letters that it does not log on
   ]);
 });
 
-test("store rule 130: the member finds all dates of format version 2, even if the clocks have never agreed", async () => {
-  const store = await QueueStore.current();
-  const grant = {
-    type: "grant-lease",
-    ttlMs: 60_000,
-    host: "h",
-    process: 1,
-    wallTime: 5e12,
-  } as const;
-  await store.store.apply(grant);
-  const worker = await store.worker({ lease: store.index, concurrency: 3 });
+test("store rule 130: the member finds all dates, even if the clocks have never agreed", async () => {
+  const store = new QueueStore();
+  const worker = await store.worker({ concurrency: 3 });
   for (const id of ["done", "dead", "running", "waiting"])
     await store.enqueue(id, { limits: { maxAttempts: 1 } });
 
@@ -141,26 +132,7 @@ test("store rule 130: the member finds all dates of format version 2, even if th
 
   const dates = (await store.dead()).map(({ diedAt }) => diedAt);
   for (const state of ["done", "dead", "running"] as const)
-    for (const { epoch = NaN, time, failures = [] } of await store.jobs("q", state))
-      dates.push(epoch + time, ...failures.map((failure) => failure.time));
+    for (const { time, failures = [] } of await store.jobs("q", state))
+      dates.push(time, ...failures.map((failure) => failure.time));
   expect(dates).toEqual(Array.from({ length: 6 }, () => 5_000));
-});
-
-test("a job of format version 1 keeps no failures", async () => {
-  const store = new QueueStore();
-  await store.enqueue("a");
-
-  await store.fail(await store.worker(), 1);
-
-  expect(await store.jobs()).toMatchObject([{ error: "r", failures: undefined }]);
-});
-
-test("store rule 130: only a lease of format version 1 keeps the clock of its holder", async () => {
-  const state = new Coordination();
-  const old = await state.grant();
-
-  state.format.version = 2;
-
-  expect(state.leases.get(old)).toHaveProperty("epoch");
-  expect(state.leases.get(await state.grant())).not.toHaveProperty("epoch");
 });

@@ -7,7 +7,7 @@ import { MemoryDisk } from "../../../../src/raft/storage/memory.ts";
 import { memoryTables } from "../../../../src/raft/tables/memory.ts";
 import { pause } from "../../../../src/raft/util/scope.ts";
 import { KvClient } from "../../../../src/store/client/client.ts";
-import { kvStore, storeOfBuild } from "../../../../src/store/member/kv-store.ts";
+import { kvStore } from "../../../../src/store/member/kv-store.ts";
 import { plainCodec } from "../../../../src/store/state/record-codecs.ts";
 import { Cluster } from "../../../support/cluster.ts";
 import type { JournalOptions } from "../../../support/cluster.ts";
@@ -22,14 +22,14 @@ function named(name: string, version?: number) {
 }
 
 /** Starts members with these machines. `build` is their highest format version. */
-async function start(machines: readonly Machine[], { size = 3, build = 2 } = {}) {
+async function start(machines: readonly Machine[], { size = 3 } = {}) {
   /** The types of messages that never arrive. */
   const lost = new Set<string>();
   const cluster = Cluster.prepare({ size, policy: ({ type }) => (lost.has(type) ? [] : [2]) });
   const { clock, network } = cluster;
-  const optionsOf = (own: readonly Machine[], format = 2) =>
-    storeOfBuild(format, { clock, machines: own }) as unknown as JournalOptions;
-  for (const id of cluster.ids) await cluster.boot(id, undefined, optionsOf(machines, build));
+  const optionsOf = (own: readonly Machine[]) =>
+    kvStore({ clock, machines: own }) as unknown as JournalOptions;
+  for (const id of cluster.ids) await cluster.boot(id, undefined, optionsOf(machines));
   const clients: KvClient[] = [];
   const connect = (id: string): KvClient => {
     const link = network.clientLink(`client ${clients.length}`);
@@ -146,7 +146,6 @@ describe("store rule 154: apply refuses the effects of a version that is not in 
 
   test("an entry that was in flight while the version changed must run again", async () => {
     const store = new TestStore();
-    await store.apply({ type: "format", version: 2 });
     const statusOf = async (machine: string, version: number) =>
       (await store.apply({ type: "effects", by: { machine, version }, ...effects })).status;
     expect(await store.apply({ type: "effects", ...effects })).toMatchObject({ status: "ended" });
@@ -226,7 +225,7 @@ describe("store rule 155: other members pass calls on and hand over", () => {
     await deploy("n2", [V2]);
     await cluster.shutDown("n3");
     const tables = memoryTables();
-    const store = storeOfBuild(2, { clock, machines: [V2], tables });
+    const store = kvStore({ clock, machines: [V2], tables });
     await cluster.boot("n3", undefined, store as unknown as JournalOptions);
     await done(db.waitForVersion(V2));
     await lead("n2");
@@ -358,44 +357,13 @@ describe("store rule 157: calls fail if no voter has the version in force", () =
   });
 });
 
-describe("store rule 158: versions need format version 2", () => {
+describe("store rule 158: a new cluster", () => {
   test("the first calls of a new cluster wait for its version", async () => {
     const { db, done } = await start([V2]);
 
     const calls = [db.use(V2).add(100), db.waitForVersion(V2), db.use(V2).total()] as const;
 
     expect(await done(Promise.all(calls))).toMatchObject([100, 2, { code: "new" }]);
-  });
-
-  test("during an upgrade that also adds a version, the last old member runs all calls", async () => {
-    const { cluster, db, done, failure, deploy } = await start([oldBilling()], { build: 1 });
-    for (const id of ["n1", "n2"]) await deploy(id, [V2]);
-
-    expect(await done(db.use(V2).add(100))).toBe(100);
-    expect((await done(db.use(V2).total())).code).toBe("old");
-    expect(await failure(db.waitForVersion(V2))).toMatchObject({
-      code: "RAFT_FORMAT_VERSION",
-      message: expect.stringContaining("need format version 2") as string,
-    });
-
-    await cluster.shutDown("n3");
-    const adding = db.use(V2).add(100);
-    await deploy("n3", [V2], 3000);
-    expect(await done(adding)).toBe(200);
-  });
-
-  test("calls are rejected if that member stays away", async () => {
-    const { cluster, clock, db, failure, deploy } = await start([oldBilling()], { build: 1 });
-    for (const id of ["n1", "n2"]) await deploy(id, [V2]);
-
-    await cluster.shutDown("n3");
-    await clock.advance(11_000);
-
-    expect(await failure(db.use(V2).add(100))).toMatchObject({
-      code: "RAFT_FORMAT_VERSION",
-      outcome: "rejected",
-      message: expect.stringContaining("need format version 2") as string,
-    });
   });
 });
 

@@ -41,7 +41,7 @@ test("store rule 10: a key that expires and is set by the same command is report
 
 test("the keys of a lease that ends are reported as expired", async () => {
   const store = new TestStore();
-  await store.apply({ type: "grant-lease", ttlMs: 2000, host: "h", process: 1, wallTime: 0 });
+  await store.apply({ type: "grant-lease", ttlMs: 2000, host: "h", process: 1 });
   const lease = { id: store.index };
   await store.apply({ type: "put", key: "a", value: 1, lease });
   await store.apply({ type: "put", key: "b", value: 1, lease });

@@ -5,7 +5,7 @@ import { silentLogger } from "../../../../src/raft/util/logging.ts";
 import type { KvCommand } from "../../../../src/store/protocol/commands.ts";
 import { QueueStore } from "../../support/queue-store.ts";
 
-const CONFIGURE = { type: "configure-capacity", queue: "q" } as const;
+const CONFIGURE = { type: "configure-queue", queue: "q" } as const;
 
 /** Makes dead letters with the ids "GROUP-1", "GROUP-2" and so on. */
 async function addLetters(
@@ -32,7 +32,7 @@ test.each([
 ])(
   "store rule 127: 1,000 dead letters of the group %s stop only this group",
   async (group, others) => {
-    const store = await QueueStore.current();
+    const store = new QueueStore();
     await addLetters(store, group, 1_000);
 
     await addJobs(store);
@@ -41,19 +41,6 @@ test.each([
     expect(await store.status()).toMatchObject({ waiting: 1, stoppedGroups: 1 });
   },
 );
-
-test("store rule 127: dead letters from format version 1 count for their group", async () => {
-  const store = new QueueStore();
-  await addLetters(store, "a", 1_000);
-  await addJobs(store);
-  const worker = await store.worker();
-  expect(await store.running(worker)).toEqual([]);
-  expect(await store.store.apply(CONFIGURE)).toMatchObject({ status: "invalid-command" });
-
-  await store.store.apply({ type: "format", version: 2 });
-
-  expect(await store.running(worker)).toEqual(["b", "none"]);
-});
 
 test.each<KvCommand>([
   { type: "delete-job", queue: "q", id: "a-1" },
@@ -64,7 +51,7 @@ test.each<KvCommand>([
 ])(
   "store rule 127: a group that a lower limit has stopped continues after $type",
   async (command) => {
-    const store = await QueueStore.current();
+    const store = new QueueStore();
     await addLetters(store, "a", 2);
     await addJobs(store);
     await store.store.apply({ ...CONFIGURE, maxDeadLetters: 2 });
@@ -79,7 +66,7 @@ test.each<KvCommand>([
 );
 
 test("store rule 127: a queue stops at ten times the limit of a group, unless its total limit is set", async () => {
-  const store = await QueueStore.current();
+  const store = new QueueStore();
   await store.store.apply({ ...CONFIGURE, maxDeadLetters: 1 });
   for (let group = 0; group < 10; group += 1) await addLetters(store, `g${group}`, 1);
   await addJobs(store);
@@ -92,19 +79,19 @@ test("store rule 127: a queue stops at ten times the limit of a group, unless it
 });
 
 test("store rule 83: the leader warns about a stopped group", async () => {
-  const store = await QueueStore.current();
+  const store = new QueueStore();
   await store.store.apply({ ...CONFIGURE, maxDeadLetters: 2 });
   await addLetters(store, "a", 2);
   const lines: string[] = [];
   const logger = { ...silentLogger, warn: (line: string) => void lines.push(line) };
 
-  store.store.machine.commandDue({ time: store.time, formatVersion: 2, logger });
+  store.store.machine.commandDue({ time: store.time, formatVersion: undefined, logger });
 
   expect(lines.join()).toMatch(/has 2 dead letters.*stopped groups: 1.*From 20 on/);
 });
 
 test("store rule 128: a refusal names the configured limit, and null selects the default", async () => {
-  const store = await QueueStore.current();
+  const store = new QueueStore();
   await store.store.apply({ ...CONFIGURE, maxWaiting: 3 });
   await addJobs(store);
   const worker = await store.worker({ queue: "r" });

@@ -4,7 +4,7 @@ import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { systemClock } from "../../../../src/raft/interfaces/clock.ts";
 import type { AppliedCommand } from "../../../../src/raft/interfaces/state-machine.ts";
-import { encodeCommand } from "../../../../src/store/protocol/commands.ts";
+import { encodeCommand, stamped } from "../../../../src/store/protocol/commands.ts";
 import type { KvCommand } from "../../../../src/store/protocol/commands.ts";
 import { DEFAULT_SETTINGS } from "../../../../src/store/protocol/jobs.ts";
 import type { JobEnd } from "../../../../src/store/protocol/jobs.ts";
@@ -18,7 +18,7 @@ import { sample } from "../../support/histories.ts";
 /** The first commands create a lease with two workers. */
 const LEASE = 1;
 const SETUP: readonly KvCommand[] = [
-  { type: "grant-lease", ttlMs: 2_000, host: "host", process: 1, wallTime: 0 },
+  { type: "grant-lease", ttlMs: 2_000, host: "host", process: 1 },
   { type: "work", lease: LEASE, request: 1, queue: "q", concurrency: 2 },
   { type: "work", lease: LEASE, request: 2, queue: "q", concurrency: 3 },
   { type: "subscribe", topic: "t", queue: "q", isSubscribed: true },
@@ -103,7 +103,8 @@ const queries = [
 ] as const;
 
 function payloadsOf(commands: readonly KvCommand[]): readonly Uint8Array[] {
-  return [...SETUP, ...commands].map(encodeCommand);
+  // Without a stamp, the dates in answers would depend on the clock.
+  return [...SETUP, ...commands].map((each) => stamped(encodeCommand(each), 0));
 }
 
 describe("conformance of queues", () => {
@@ -112,12 +113,10 @@ describe("conformance of queues", () => {
       const machine = new KvMachine();
       return {
         apply: (commands: readonly AppliedCommand[]) => machine.apply(commands),
-        // A member that has restored a snapshot does not know the time before its next command.
         async query(query: (typeof queries)[number]) {
           // Only a leader shows the jobs of workers.
           machine.onLeading(Number.MAX_SAFE_INTEGER);
-          const answer = withoutWait(await machine.query(query), { type: "worker", jobs: [] });
-          return { ...(answer as object), time: 0 };
+          return withoutWait(await machine.query(query), { type: "worker", jobs: [] });
         },
         snapshot: () => machine.snapshot(),
         restore: (chunks: AsyncIterable<Uint8Array>) => machine.restore(chunks),

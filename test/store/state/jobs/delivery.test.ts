@@ -37,9 +37,7 @@ test("store rule 29: a job that fails too often becomes a dead letter, and can r
   await store.fail(worker, 1, "first");
   await store.pass(1_001);
   await store.fail(worker, 2, "second");
-  // The cluster time began with the wall clock of the worker.
-  const diedAt = store.clock.wallTime() + 1_001;
-  const letter = { id: "a", data: '"a"', key: "k", reason: "second", attempt: 2, diedAt };
+  const letter = { id: "a", data: '"a"', key: "k", reason: "second", attempt: 2, diedAt: 1_001 };
   expect(await store.dead()).toMatchObject([letter]);
   expect(await store.jobs()).toEqual([]);
 
@@ -48,20 +46,6 @@ test("store rule 29: a job that fails too often becomes a dead letter, and can r
   expect(await store.dead()).toEqual([]);
   expect(await store.claimed(worker)).toMatchObject([{ id: "a", claim: 3, attempt: 1, key: "k" }]);
   expect(await store.store.apply(redrive)).toMatchObject({ status: "redriven", count: 0 });
-});
-
-test("a snapshot with a dead letter can be restored, whatever the wall clock of its worker said", async () => {
-  const store = new QueueStore();
-  await store.configure({ maxAttempts: 1 });
-  const holder = { host: "host", process: 1, wallTime: Number.MAX_SAFE_INTEGER };
-  await store.store.apply({ type: "grant-lease", ttlMs: 15_000, ...holder });
-  await store.worker({ lease: store.index });
-  await store.enqueue("a");
-  await store.pass(15_001);
-  const copy = new QueueStore();
-  await copy.store.machine.restore(store.store.machine.snapshot());
-  const [letter] = await copy.dead();
-  expect(new Date(letter?.diedAt ?? NaN).getTime()).toBeGreaterThan(0);
 });
 
 test("store rules 30 and 33: a job that kills its process at every attempt becomes a dead letter (sidekiq#4069, bullmq#3282)", async () => {

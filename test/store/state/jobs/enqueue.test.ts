@@ -199,16 +199,6 @@ test("a queue that does not exist cannot be paused, and is not created", async (
   expect(await store.store.apply(pause)).toMatchObject({ status: "ok" });
 });
 
-test("a job waits longer and longer, even if nothing else happens in the cluster", async () => {
-  const store = new QueueStore();
-  await store.pass(1_000);
-  await store.enqueue("a");
-  await store.clock.advance(3_600_000);
-  const list = { type: "jobs", queue: "q", after: undefined, limit: 1 } as const;
-  const { time, jobs } = await store.query(list);
-  expect(time - (jobs[0]?.time ?? 0)).toBe(3_600_000);
-});
-
 test("the lists of queues and jobs show their settings, states and processes, and can be continued", async () => {
   const store = new QueueStore();
   await store.configure({ maxRunning: 1, timeoutMs: 5 });

@@ -160,7 +160,7 @@ const action = fc.oneof(
   {
     weight: 3,
     arbitrary: fc.record({
-      type: of("configure-capacity"),
+      type: of("configure-queue"),
       queue,
       maxWaiting: fc.constantFrom(undefined, null, null, 6),
       maxDeadLetters: fc.constantFrom(undefined, null, 1, 1, 2),
@@ -239,8 +239,7 @@ class Run {
 
   async #apply(command: KvCommand): Promise<Compared> {
     const { store } = this.actual;
-    const isKnown = command.type !== "configure-capacity" || this.model.formatVersion > 1;
-    const expected = this.model.apply(isKnown ? command : undefined, {
+    const expected = this.model.apply(command, {
       index: store.index + 1,
       time: store.time,
     });
@@ -271,7 +270,7 @@ class Run {
         return { type: "record", ...worker, claim, progress: "p", step: `s${step.back % 2}` };
       }
       case "grant-lease":
-        return { ...step, host: "host", process: 1, wallTime: 0 };
+        return { ...step, host: "host", process: 1 };
       case "end-lease":
         return { type: "end-lease", lease: this.model.locks.leases.at(-1 - step.at)?.id ?? 1 };
       case "pass":
@@ -401,11 +400,9 @@ test("queues have the same jobs, claims and dead letters as arrays that are sear
   await fc.assert(
     fc.asyncProperty(
       fc.constantFrom<1 | 3 | 20>(1, 3, 20),
-      fc.constantFrom(1, 2, 2),
       history,
-      async (concurrency, version, actions) => {
+      async (concurrency, actions) => {
         const run = new Run();
-        await run.step({ type: "format", version });
         await run.start(concurrency);
         for (const each of actions)
           for (const [actual, expected] of await run.step(each))
@@ -427,7 +424,7 @@ test("queues with suspects and a rate limit start the same jobs as those arrays"
         const run = new Run();
         const [burst, restart] = [{ type: "burst", count: 5 }, { type: "restart" }] as const;
         const settings = { ...DEFAULT_SETTINGS, type: "configure-queue", queue: "q", rateLimit };
-        const start = [{ type: "format", version: 2 }, { ...burst, queue: "q" }, restart, restart];
+        const start = [{ ...burst, queue: "q" }, restart, restart];
         const wait = [{ ...burst, queue: "r" }, restart, settings, { ...burst, queue: "q" }];
         for (const each of [...start, ...wait, ...actions] as Action[])
           for (const [actual, expected] of await run.step(each))

@@ -62,7 +62,7 @@ test("finished jobs count about as much as other records with the same content",
   let plainBytes = 0;
 
   const bytes = await bytesOf((tables) => {
-    const finished = new FinishedJobs(tables, { version: 2 });
+    const finished = new FinishedJobs(tables);
     return () => {
       for (let index = 1; index <= MAX_KEPT_JOBS; index += 1)
         finished.add(job, { state: "done" }, { index, time: index }, holder);

@@ -8,7 +8,7 @@ const key = "k";
 
 /** Returns a store whose worker runs the job "x". */
 async function runningX(first: string | undefined): Promise<[QueueStore, WorkerId]> {
-  const store = await QueueStore.current();
+  const store = new QueueStore();
   const worker = await store.worker();
   await store.enqueue("x", { key: first });
   return [store, worker];
@@ -87,13 +87,4 @@ test("store rule 40: a job does not take the key that the postponed job with its
   await store.enqueue("y", { key });
 
   expect(await rounds(store, worker)).toBe("x x y");
-});
-
-test("a job that waits for its id has no place in its key in format version 1", async () => {
-  const store = new QueueStore();
-  const worker = await store.worker();
-
-  for (const id of ["x", "x", "y"]) await store.enqueue(id, { key });
-
-  expect(await rounds(store, worker)).toBe("x y x");
 });

@@ -44,7 +44,7 @@ async function runAll(store: QueueStore, durationMs: number): Promise<[string[],
 
 /** Returns a store in which "a" and "b" become suspects after a second. */
 async function withSuspects(): Promise<QueueStore> {
-  const store = await QueueStore.current();
+  const store = new QueueStore();
   await store.configure({ baseMs: 1, maxMs: 1 });
   for (const id of ["a", "b"]) await store.enqueue(id);
   for (let losses = 0; losses < 2; losses += 1) await kill(store, await store.worker());
@@ -62,7 +62,7 @@ test.each([
 ])(
   "store rule 125, store rule 126: only $poison of the queue $queue dies, with $maxAttempts attempts and healthy jobs of $durationMs ms (bull#2188)",
   async ({ poison, queue, maxAttempts, durationMs }) => {
-    const store = await QueueStore.current();
+    const store = new QueueStore();
     const limits = { maxAttempts };
     for (let job = 0; job < 9; job += 1) {
       await store.enqueue(`healthy-${job}`, { limits });
@@ -76,14 +76,14 @@ test.each([
 );
 
 test("store rule 125: a job that kills its process does so twice more than it has attempts", async () => {
-  const store = await QueueStore.current();
+  const store = new QueueStore();
   for (const id of ["poison", "healthy"]) await store.enqueue(id);
 
   expect(await runAll(store, 20_000)).toEqual([["poison"], 7]);
 });
 
 test("store rule 125: a job that was lost with others keeps all its attempts, and is not isolated yet", async () => {
-  const store = await QueueStore.current();
+  const store = new QueueStore();
   for (const id of ["a", "b"]) await store.enqueue(id);
 
   await kill(store, await store.worker());
@@ -92,23 +92,16 @@ test("store rule 125: a job that was lost with others keeps all its attempts, an
   expect(await store.claimed(await store.worker())).toMatchObject([again, again]);
 });
 
-test.each([
-  { version: 2, maxAttempts: 1 },
-  { version: 1, maxAttempts: 2 },
-])(
-  "store rule 125: all jobs die with maxAttempts $maxAttempts in format version $version",
-  async ({ version, maxAttempts }) => {
-    const store = new QueueStore();
-    await store.store.apply({ type: "format", version });
-    await store.configure({ maxAttempts });
-    for (const id of ["healthy", "poison"]) await store.enqueue(id);
+test("store rule 125: all jobs die if they have only one attempt", async () => {
+  const store = new QueueStore();
+  await store.configure({ maxAttempts: 1 });
+  for (const id of ["healthy", "poison"]) await store.enqueue(id);
 
-    expect(await runAll(store, 20_000)).toEqual([["healthy", "poison"], maxAttempts]);
-  },
-);
+  expect(await runAll(store, 20_000)).toEqual([["healthy", "poison"], 1]);
+});
 
 test("store rule 125: the dead letter of a job with one attempt says that it may be innocent", async () => {
-  const store = await QueueStore.current();
+  const store = new QueueStore();
   for (const id of ["a", "b"]) await store.enqueue(id, { limits: { maxAttempts: 1 } });
 
   await kill(store, await store.worker());

@@ -8,7 +8,7 @@ import { TestStore, turnsUntil } from "../../support/test-store.ts";
 
 /** Returns the id of a new lease. */
 async function grant(store: TestStore, ttlMs: number = 10_000): Promise<number> {
-  await store.apply({ type: "grant-lease", ttlMs, host: "host", process: 1, wallTime: 0 });
+  await store.apply({ type: "grant-lease", ttlMs, host: "host", process: 1 });
   return store.index;
 }
 

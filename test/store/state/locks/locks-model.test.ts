@@ -42,7 +42,7 @@ const history = fc
 type Action = typeof action extends fc.Arbitrary<infer Each> ? Each : never;
 
 function leaseOf({ ttlMs }: { readonly ttlMs: number }): GrantLeaseCommand {
-  return { type: "grant-lease", ttlMs, host: "", process: 1, wallTime: 0 };
+  return { type: "grant-lease", ttlMs, host: "", process: 1 };
 }
 
 /** Executes a step on both. Returns their results. */

@@ -248,7 +248,7 @@ test("locks that are released before the next flush of a state on disk leave not
   const tables = durableTables(new TestDisk().store(), systemClock);
   await tables.durable?.open("log");
   const store = new TestStore(new KvMachine(tables));
-  const holder = { host: "host", process: 1, wallTime: 0 };
+  const holder = { host: "host", process: 1 };
   await store.apply({ type: "grant-lease", ttlMs: 15_000, ...holder });
   const lease = store.index;
   const lockAndRelease = async (from: number, to: number): Promise<number | undefined> => {

@@ -1,4 +1,4 @@
-/** Three member processes, each of which runs the old or the new build. */
+/** Three member processes, each of which runs the old or the new build. n2 is `quorate node`, and the others are services with `embed`. */
 
 import { spawn } from "node:child_process";
 import type { ChildProcess } from "node:child_process";
@@ -8,10 +8,11 @@ import { join } from "node:path";
 import { onTestFinished } from "vitest";
 import { commandOf } from "../../../../bench/quorate/build.ts";
 import { freePorts, temporaryFolder } from "../../../tools/cli/support.ts";
-import { ROOT } from "./earlier-build.ts";
 
 export type Version = "old" | "new";
-export type Shape = "quorate node" | "embed";
+
+/** The folder of each build. */
+export type Builds = Readonly<Record<Version, string>>;
 
 export const IDS = ["n1", "n2", "n3"] as const;
 
@@ -21,7 +22,6 @@ export interface Ended {
 }
 
 interface Member {
-  readonly version: Version;
   readonly child: ChildProcess;
   readonly ended: Promise<Ended>;
 }
@@ -29,25 +29,23 @@ interface Member {
 export class Deployment {
   readonly endpoints: readonly string[];
   readonly folder: string;
-  readonly #shape: Shape;
   readonly #members = new Map<string, Member>();
 
-  private constructor(shape: Shape, folder: string, basePort: number) {
-    this.#shape = shape;
+  private constructor(folder: string, basePort: number) {
     this.folder = folder;
     this.endpoints = IDS.map((_, at) => `127.0.0.1:${basePort + at}`);
   }
 
   /** Creates a project for each build, in which `quorate` means this build. */
-  static async create(shape: Shape, checkout: string): Promise<Deployment> {
+  static async create(builds: Builds): Promise<Deployment> {
     const folder = await temporaryFolder();
-    for (const [version, build] of Object.entries({ old: checkout, new: ROOT })) {
+    for (const [version, build] of Object.entries(builds)) {
       await mkdir(join(folder, version, "node_modules"), { recursive: true });
       await symlink(build, join(folder, version, "node_modules/quorate"));
       for (const file of ["bank.mjs", "service.mjs"])
         await cp(join(import.meta.dirname, file), join(folder, version, file));
     }
-    return new Deployment(shape, folder, await freePorts());
+    return new Deployment(folder, await freePorts());
   }
 
   /** Starts a member, and resolves when it has ended. */
@@ -56,7 +54,7 @@ export class Deployment {
     const env = { QUORATE_ID: id, QUORATE_PEERS: peers, QUORATE_DATA: join(this.folder, id) };
     const place = ["--id", id, "--peers", peers, "--data", env.QUORATE_DATA];
     const member =
-      this.#shape === "embed"
+      id !== "n2"
         ? this.#spawn(version, ["service.mjs"], env)
         : this.#spawn(version, [
             this.#command(version),
@@ -69,13 +67,12 @@ export class Deployment {
     return member.ended;
   }
 
-  /** Ends a member with a signal, and returns its version. */
-  async end(id: string, signal: NodeJS.Signals): Promise<Version> {
+  /** Ends a member with a signal. */
+  async end(id: string, signal: NodeJS.Signals): Promise<void> {
     const member = this.#members.get(id);
     if (member === undefined) throw new Error(`${id} was never started`);
     if (!member.child.kill(signal)) throw new Error(`${id} has ended: ${(await member.ended).log}`);
     await member.ended;
-    return member.version;
   }
 
   /** Runs the command line of a build. */
@@ -102,6 +99,6 @@ export class Deployment {
       child.kill("SIGKILL");
       await ended;
     });
-    return { version, child, ended };
+    return { child, ended };
   }
 }

@@ -4,7 +4,7 @@ import { setTimeout as delay } from "node:timers/promises";
 
 export class Repeated {
   /** Number of calls that have succeeded. */
-  calls = 0;
+  #calls = 0;
   readonly #ending = new AbortController();
   readonly #ended: Promise<void>;
 
@@ -15,10 +15,10 @@ export class Repeated {
   }
 
   /** Resolves after so many more calls. Rejects with the first error. */
-  async step(calls = 200): Promise<void> {
-    const enough = this.calls + calls;
+  async step(calls: number): Promise<void> {
+    const enough = this.#calls + calls;
     const wait = async (): Promise<void> => {
-      while (this.calls < enough) await delay(10);
+      while (this.#calls < enough) await delay(10);
     };
     await Promise.race([wait(), this.#ended]);
   }
@@ -32,7 +32,7 @@ export class Repeated {
     const { signal } = this.#ending;
     while (!signal.aborted) {
       await call();
-      this.calls += 1;
+      this.#calls += 1;
     }
   }
 }

@@ -15,7 +15,6 @@ import type { KvClient } from "../../../../src/index.ts";
 import { partsOf } from "../../../../src/store/client/client.ts";
 import { scheduleCommand } from "../../../../src/store/client/jobs/schedules.ts";
 import { exportBackup, importFile } from "../../../../src/tools/admin/index.ts";
-import type { ExportCounts } from "../../../../src/tools/admin/index.ts";
 import {
   clusterArguments,
   freePorts,
@@ -173,19 +172,22 @@ test("data that is not one line of JSON is exported as a reader gets it, and for
   expect(data).toEqual([JSON.stringify(forged), '{"z":1,"a":2}', JSON.stringify(forged)]);
 });
 
-test("a backup of version 0.2.0 can be exported", async () => {
-  const lines: string[] = [];
-  const path = fileURLToPath(new URL("../../../formats/0.2.0/quorate.backup", import.meta.url));
-  for await (const line of exportBackup(path)) lines.push(line);
-  const store = await startStore();
-  const { keys: count, jobs, schedules } = JSON.parse(lines.at(-1) ?? "") as ExportCounts;
-  expect(Math.min(count, jobs, schedules)).toBeGreaterThan(0);
-  const imported = await importFile(store.db, fileWith(store, lines.slice(1, -1)));
-  expect({ ...imported, keys: imported.keys + imported.expired }).toMatchObject({
-    keys: count,
-    jobs,
-    schedules,
-  });
+test("an export of version 0.3.0 is imported", async () => {
+  const { db } = await startStore();
+
+  await importFile(
+    db,
+    fileURLToPath(new URL("../../../formats/refused/export.jsonl", import.meta.url)),
+  );
+
+  expect((await db.range()).entries.filter(({ key }) => !key.startsWith("_"))).toMatchObject([
+    { key: "json", value: { bytes: Uint8Array.of(0, 255), date: new Date("2030-01-31T12:00Z") } },
+    { key: "passing", value: 1, expiresInMs: expect.any(Number) },
+    { key: "seats/owners/A1", value: "ann" },
+    { key: "text", value: "grüße" },
+  ]);
+  expect(await db.queue("mail").get("waiting")).toMatchObject({ state: "waiting", data: "hello" });
+  expect(await db.listSchedules()).toMatchObject([{ name: "yearly", cron: "0 3 1 1 *" }]);
 });
 
 test("an import reads a pipe that has a name @slow", async () => {

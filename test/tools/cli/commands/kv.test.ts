@@ -206,7 +206,7 @@ describe("quorate locks", () => {
     mode: LockMode,
   ): Promise<{ readonly lease: number; readonly token: number | undefined }> {
     const store = storeCalls(calls);
-    const holder = { ttlMs: 60_000, host: "host", process, wallTime: 0 };
+    const holder = { ttlMs: 60_000, host: "host", process };
     const { index: lease } = await store.call({ type: "grant-lease", ...holder });
     const { state } = (
       await store.call({ type: "acquire", name, lease, request: 1, mode, wait: true })

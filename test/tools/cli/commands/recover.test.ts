@@ -132,7 +132,7 @@ describe("a recovery of data", () => {
     await writeMember(path);
     await take(recover(path));
     const state = await stateIn(path);
-    await expect(take(recover(path))).rejects.toMatchObject({ code: "RAFT_RECOVERY_REFUSED" });
+    await expect(take(recover(path))).rejects.toMatchObject({ code: "RAFT_CHANGE_UNSAFE" });
     expect(await stateIn(path)).toEqual(state);
   });
 
@@ -165,7 +165,7 @@ describe("a recovery of data", () => {
     const member = fileStorage(path, SMALL);
     await member.open(identityOf("n3"));
     await expect(take(recover(path))).rejects.toMatchObject({
-      code: "RAFT_RECOVERY_REFUSED",
+      code: "RAFT_LOCKED",
       message: expect.stringContaining("in use") as string,
     });
     await member.close();
@@ -176,7 +176,7 @@ describe("a recovery of data", () => {
 test("a recovery is refused if the folder has no data, and creates nothing there", async () => {
   const folder = await temporaryFolder();
   const recovering = take(recover(folder));
-  await expect(recovering).rejects.toMatchObject({ code: "RAFT_RECOVERY_REFUSED" });
+  await expect(recovering).rejects.toMatchObject({ code: "RAFT_CHANGE_UNSAFE" });
   expect(await readdir(folder)).toEqual([]);
 });
 
@@ -184,8 +184,8 @@ test("a recovery is refused if the folder belongs to another state machine", asy
   const path = join(await temporaryFolder(), "n3");
   await writeMember(path, "counter");
   await expect(take(recover(path))).rejects.toMatchObject({
-    code: "RAFT_RECOVERY_REFUSED",
-    message: expect.stringContaining("not a folder of the key-value store") as string,
+    code: "RAFT_WRONG_CLUSTER",
+    message: expect.stringContaining('the state machine "counter"') as string,
   });
-  expect(await stateIn(path)).toBe("RAFT_WRONG_STATE_MACHINE");
+  expect(await stateIn(path)).toBe("RAFT_WRONG_CLUSTER");
 });

@@ -149,7 +149,7 @@ async function* visit(
 async function settle(send: Send, session: Numbering): Promise<LogIndex> {
   const propose = (command: KvCommand): Promise<Reply> =>
     send(numbered(session, encodeCommand(command)));
-  const holder = { host: HOST, process: 0, wallTime: 0 };
+  const holder = { host: HOST, process: 0 };
   const granted = await propose({ type: "grant-lease", ttlMs: MAX_TTL_MS, ...holder });
   if (granted.type !== "done") return 1;
   const jobs = ["a", "b", "c", "d"].map(

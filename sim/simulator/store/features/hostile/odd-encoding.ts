@@ -36,9 +36,7 @@ const NOT_UTF8 = ["eda080", "e080af", "f09f98", "fffe80"];
 /** Returns a value that no rule expects. It has at most `maxDepth` nested arrays. */
 export function junk(rng: Rng, maxDepth: number): unknown {
   const depth = rng.pick([7, 9, 490, rng.between(500, maxDepth)]);
-  // In format version 1, an extension makes a member pass the command to msgpackr.
-  const core = depth > 500 && depth % 2 === 1 ? "d442 01" : "00";
-  if (rng.chance(250_000)) return new Raw("91".repeat(depth) + core);
+  if (rng.chance(250_000)) return new Raw("91".repeat(depth) + "00");
   return rng.pick(rng.pick([EXTENSIONS, WRONG_TYPES, WRONG_TYPES]));
 }
 

@@ -51,7 +51,7 @@ const ODD_TEXTS = [
 
 const ODD_JSON = ["-0", '"\\ud800"', '{"__proto__":1}', '{"$bytes":"!"}', " [ ] ", '"\uFFFD"'];
 
-/** Returns an encoded command. Most are valid, and some only until format version 2. */
+/** Returns an encoded command. Most are valid. */
 export function oddCommand(material: Material): Uint8Array {
   const { rng, leases, workers, names } = material;
   // Random commands fit together better, so they reach deeper states.

@@ -46,11 +46,11 @@ export function editHandler({ clock }: Pick<Process, "clock">): JobHandler<JobDa
 export function checkEdits(ghost: Ghost, machines: MachineChecks): void {
   const { store, lastIndex } = machines.model;
   const text = store.at(EDITED, lastIndex)?.value;
-  if (typeof text !== "string" || store.formatVersion === 1) return;
+  if (typeof text !== "string") return;
   const done = text.split("\n");
   /** The edit that was done last, among those so far. */
   let last = { index: 0, position: -1 };
-  for (let index = lastFormatIn(machines) + 1; index <= lastIndex; index += 1) {
+  for (let index = 1; index <= lastIndex; index += 1) {
     if (indexIn(machines.resultAt(index)) !== index) continue;
     for (const part of partsOf(machines.readings.at(index)?.command)) {
       if (part.type !== "enqueue" || part.queue !== QUEUE || !isEdit(part.id)) continue;
@@ -63,11 +63,4 @@ export function checkEdits(ghost: Ghost, machines: MachineChecks): void {
       }
     }
   }
-}
-
-/** Returns the index of the last command that may have raised the format version, or 0. Format version 1 does not keep the order. */
-function lastFormatIn({ model, readings }: MachineChecks): number {
-  let index = model.lastIndex;
-  while (index > 0 && readings.at(index)?.command?.type !== "format") index -= 1;
-  return index;
 }

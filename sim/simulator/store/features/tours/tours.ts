@@ -65,11 +65,9 @@ function withTours(schedule: Schedule): Schedule {
 }
 
 async function* tour(process: Process): AsyncGenerator<Step, Step> {
-  const { store, clock, number, variant } = process;
+  const { clock, number, variant } = process;
   const [subject, run] = TOURS[variant % TOURS.length] ?? ["values", values];
   const name = `_tour${number}`;
-  // Only format version 2 has this command.
-  await store.expire(name, 1);
   yield says(`begins the tour of ${subject}`);
   const scope = new Scope(clock).endAfter(MAX_TOUR_MS);
   try {

@@ -1,0 +1,238 @@
+/** Tests the promises of docs/reference/versions.md with real processes. The old build is this one, and the new build has the next format. */
+
+import assert from "node:assert/strict";
+import { createHash } from "node:crypto";
+import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { Level } from "level";
+import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
+import { clientsOf } from "../../../../bench/quorate/build.ts";
+import { HistoryRecorder } from "../../../../sim/simulator/history/history.ts";
+import type { HistoryValue } from "../../../../sim/simulator/history/history.ts";
+import { checkLinearizability } from "../../../../sim/simulator/history/linearizability.ts";
+import { defineMachine, table } from "../../../../src/index.ts";
+import type { KvClient } from "../../../../src/index.ts";
+import { ROOT } from "../../../support/example.ts";
+import { Deployment, IDS } from "./deployment.ts";
+import type { Version } from "./deployment.ts";
+import { newCalls, writeNextBuild } from "./next-build.ts";
+import { Repeated } from "./repeated.ts";
+
+const TIMEOUT_MS = 10 * 60_000;
+const PATIENT = { timeout: 60_000, interval: 50 };
+const SILENT = { info: () => undefined, warn: () => undefined, error: () => undefined };
+
+/** The names and types of `bank.mjs`. Clients run none of its code. */
+const bank = defineMachine("bank", {
+  tables: { accounts: table<number>() },
+  commands: { deposit: (_tables, _name: string): number => 0 },
+  queries: { balance: (_tables, _name: string): number => 0 },
+});
+
+const builds = { old: ROOT, new: mkdtempSync(join(tmpdir(), "quorate-test-")) };
+
+beforeAll(() => writeNextBuild(builds.new));
+afterAll(() => rmSync(builds.new, { recursive: true }));
+
+async function clientOf(version: Version, endpoints: readonly string[]): Promise<KvClient> {
+  const options = { endpoints, timeoutMs: PATIENT.timeout, leaseTtlMs: 20_000, logger: SILENT };
+  const client = (await clientsOf(builds[version]))(options);
+  onTestFinished(() => client.close());
+  return client;
+}
+
+async function fill(client: KvClient): Promise<void> {
+  await client.put("kept", { text: "tea", bytes: Uint8Array.of(0, 255) });
+  await client.use(bank).deposit("ann");
+  await client.queue("later").enqueue("now", { id: "waiting" });
+  await client.schedule("tick", { everyMs: 1000, queue: "orders", data: null });
+}
+
+/** Checks that the data of `fill` is there, and that its job runs. */
+async function checkData(client: KvClient): Promise<void> {
+  expect((await client.get("kept")).value).toEqual({ text: "tea", bytes: Uint8Array.of(0, 255) });
+  expect(await client.use(bank).balance("ann")).toBe(1);
+  expect(await client.listSchedules()).toMatchObject([{ name: "tick" }]);
+  void client.queue("later").work(({ data }) => data);
+  expect(await client.queue("later").result("waiting", { timeoutMs: PATIENT.timeout })).toBe("now");
+}
+
+/** Clients of both builds that use keys, a machine, a lock and a queue. Any error of a call fails the test. */
+class Load {
+  readonly history = new HistoryRecorder();
+  readonly jobs: string[] = [];
+  readonly #users: Repeated[] = [];
+  #token = 0;
+
+  add(name: Version, client: KvClient): void {
+    void client.queue("orders").work((job, tx) => tx.increment(`done/${job.id}`));
+    const reader = new Repeated(async () => {
+      const operation = this.history.start(`${name} reader`, { op: "get", key: "shared" });
+      const value = (await client.get("shared")).value as HistoryValue | undefined;
+      operation.complete({ status: "ok", previous: { value, index: undefined }, index: undefined });
+    });
+    const writer = new Repeated(async () => {
+      const value = this.history.operations.length;
+      const operation = this.history.start(`${name} writer`, { op: "put", key: "shared", value });
+      await client.put("shared", value);
+      operation.complete({ status: "ok", previous: undefined, index: undefined });
+    });
+    let deposits = 0;
+    const customer = new Repeated(async () => {
+      deposits += 1;
+      assert.equal(await client.use(bank).deposit(name), deposits);
+      const { id } = await client.queue("orders").enqueue(null, { maxAttempts: 20 });
+      this.jobs.push(id);
+      await client.lock("door").run(({ token }) => {
+        assert(token > this.#token, `the token ${token} follows ${this.#token}`);
+        this.#token = token;
+      });
+    });
+    this.#users.push(reader, writer, customer);
+  }
+
+  async step(): Promise<void> {
+    await Promise.all(this.#users.map((user) => user.step(20)));
+  }
+
+  async end(): Promise<void> {
+    await Promise.all(this.#users.map((user) => user.end()));
+  }
+}
+
+/** Returns how often each job of the queue `orders` has taken effect. */
+async function effectsOf(client: KvClient): Promise<Map<string, unknown>> {
+  const effects = new Map<string, unknown>();
+  for await (const { key, value } of client.scan({ prefix: "done/" }))
+    effects.set(key.slice("done/".length), value);
+  return effects;
+}
+
+/** Checks that each job takes effect once, and that the schedule goes on. */
+async function checkJobs(client: KvClient, ids: readonly string[]): Promise<void> {
+  const done = async () => [...(await effectsOf(client)).keys()];
+  const ticks = async () => (await done()).filter((id) => id.startsWith("tick/")).length;
+  await expect.poll(ticks, PATIENT).toBeGreaterThan(await ticks());
+  await expect.poll(done, PATIENT).toEqual(expect.arrayContaining([...ids]));
+  expect(new Set((await effectsOf(client)).values())).toEqual(new Set([1]));
+}
+
+/** Starts the old build on the data of an upgraded member that was killed, and of one that was stopped. */
+async function checkRefusals(deployment: Deployment, client: KvClient): Promise<void> {
+  const results = async () => (await client.verify()).members.map(({ result }) => result);
+  for (const [id, signal] of [
+    ["n2", "SIGKILL"],
+    ["n1", "SIGTERM"],
+  ] as const) {
+    await deployment.end(id, signal);
+    const before = await contentOf(join(deployment.folder, id));
+    expect((await deployment.start(id, "old")).log).toContain("RAFT_FORMAT_VERSION");
+    // After a crash, each start brings the guard up to date with the log.
+    const expected = signal === "SIGKILL" ? { ...before, guard: expect.any(String) } : before;
+    expect(await contentOf(join(deployment.folder, id))).toEqual(expected);
+    void deployment.start(id, "new");
+    await expect.poll(results, PATIENT).toEqual(IDS.map(() => "equal"));
+  }
+}
+
+const sumOf = (bytes: Uint8Array): string => createHash("sha256").update(bytes).digest("hex");
+
+/** Returns checksums of the files and records in a data folder. LevelDB rearranges its files whenever it is opened. */
+async function contentOf(folder: string): Promise<Record<string, string>> {
+  const content: Record<string, string> = {};
+  for (const name of readdirSync(folder, { recursive: true, encoding: "utf8" })) {
+    const path = join(folder, name);
+    if (!name.startsWith("state") && statSync(path).isFile())
+      content[name] = sumOf(readFileSync(path));
+  }
+  const encodings = { keyEncoding: "hex", valueEncoding: "view" };
+  const state = new Level<string, Uint8Array>(join(folder, "state"), encodings);
+  for await (const [key, value] of state.iterator()) content[key] = sumOf(value);
+  await state.close();
+  return content;
+}
+
+test(
+  "an upgrade with kills and a way back loses nothing, repeats nothing, and enables the new commands at its end",
+  { timeout: TIMEOUT_MS },
+  async () => {
+    const deployment = await Deployment.create(builds);
+    for (const id of IDS) void deployment.start(id, "old");
+    const old = await clientOf("old", deployment.endpoints);
+    const client = await clientOf("new", deployment.endpoints);
+    const calls = await newCalls(builds.new, client, "sum");
+    await fill(old);
+    const held = await old.lock("held").acquire();
+    const waiting = client.lock("held").acquire();
+    const load = new Load();
+    load.add("old", old);
+    load.add("new", client);
+    await load.step();
+
+    /** Restarts a member with a build. The member then leads, is killed, and leads again. */
+    async function replace(id: string, version: Version, first: NodeJS.Signals): Promise<void> {
+      for (const signal of [first, "SIGKILL"] as const) {
+        await deployment.end(id, signal);
+        await load.step();
+        void deployment.start(id, version);
+        await expect.poll(() => client.transferLeadership(id).then(() => id), PATIENT).toBe(id);
+        await load.step();
+      }
+    }
+
+    for (const [id, version, signal] of [
+      ["n1", "new", "SIGTERM"],
+      ["n2", "new", "SIGKILL"],
+      ["n2", "old", "SIGKILL"],
+      ["n1", "old", "SIGTERM"],
+      ["n3", "new", "SIGKILL"],
+      ["n1", "new", "SIGTERM"],
+    ] as const) {
+      await replace(id, version, signal);
+      for (const call of calls)
+        await expect(call()).rejects.toMatchObject({
+          code: "RAFT_FORMAT_VERSION",
+          outcome: "rejected",
+        });
+    }
+    await replace("n2", "new", "SIGTERM");
+    for (const call of calls) await expect.poll(() => call().then(() => true), PATIENT).toBe(true);
+    await load.step();
+    await load.end();
+
+    expect((await old.get("sum")).value).toBe(9);
+    expect(checkLinearizability(load.history.operations)).toMatchObject({ type: "linearizable" });
+    expect(held.signal.aborted).toBe(false);
+    expect(await Promise.race([waiting, Promise.resolve("waits")])).toBe("waits");
+    const { token } = held;
+    await held.release();
+    expect((await waiting).token).toBeGreaterThan(token);
+    await checkJobs(client, load.jobs);
+    await checkData(client);
+    await checkRefusals(deployment, client);
+  },
+);
+
+test("the new build restores a backup of the old one, and raises its format version", async () => {
+  const deployment = await Deployment.create(builds);
+  const [address = ""] = deployment.endpoints;
+  const [file, data] = [join(deployment.folder, "backup"), join(deployment.folder, "n1")];
+  void deployment.start("n1", "old", ["n1"]);
+  const old = await clientOf("old", [address]);
+  await fill(old);
+  await old.close();
+  expect(await deployment.quorate("old", "backup", file)).toMatchObject({ code: 0 });
+  await deployment.end("n1", "SIGKILL");
+  rmSync(data, { recursive: true });
+
+  const place = ["--id", "n1", "--address", address, "--data", data];
+  expect(await deployment.quorate("new", "restore", file, ...place)).toMatchObject({ code: 0 });
+  void deployment.start("n1", "new", ["n1"]);
+
+  const client = await clientOf("new", [address]);
+  await checkData(client);
+  for (const call of await newCalls(builds.new, client, "sum"))
+    await expect.poll(() => call().then(() => true), PATIENT).toBe(true);
+  expect((await client.get("sum")).value).toBe(9);
+});
