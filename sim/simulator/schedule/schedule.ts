@@ -96,6 +96,7 @@ export const DRILL_NAMES = [
   "killed-reader",
   "transfer-with-reader",
   "frozen-watched-member",
+  "rolling-restart",
   "repair",
   "full-disk",
   "time-limit",

@@ -64,6 +64,11 @@ export interface TableMemory {
    * result.
    */
   spill(): Promise<void>;
+  /**
+   * Carries some memory over an orderly restart, next to the state. `close` stores the parts that `save` returns, unless space is low.
+   * Returns the parts that the last process has stored next to the opened state, all of them or none, and only once.
+   */
+  keep(save: () => readonly Uint8Array[]): readonly Uint8Array[];
 }
 
 /**

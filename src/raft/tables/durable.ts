@@ -6,6 +6,7 @@
  *   data/0000003/accounts/alice        the key `alice` of the table `accounts`, in generation 3
  *   data/0000003/~accounts/alice       a staged change of this key; an empty record deletes it
  *   data/0000003/~~note                the note of the node, which is not a part of the state
+ *   data/0000003/~~kept/0000000/2      the first of two parts of `keep`, from a `close` until the next `open`
  * ```
  *
  * - Each batch replaces `meta/n` by `meta/n+1`. If the database has lost a batch but not the next one, it contains two such
@@ -57,7 +58,9 @@ const CHECKSUM_BYTES = 4;
 /** Prefix of the paths of staged changes. It sorts after the names of all tables. */
 const STAGED = "~";
 const NOTE = "~~note";
+const KEPT = "~~kept";
 const STAGED_BATCH_BYTES = 128 * 1024;
+const KEPT_BATCH_BYTES = 4 * 1024 * 1024;
 const DELETION = new Uint8Array(0);
 
 /** The key range that covers the records of all tables. */
@@ -109,6 +112,10 @@ class DurableTables implements Tables, DurableState, TableMemory {
   #skipsDamage = false;
   /** The last batch. After a failed batch or flush, all later ones fail, too. */
   #writing: Promise<void> = Promise.resolve();
+  /** The parts that `keep` returns, and its argument. */
+  #kept: Uint8Array[] = [];
+  #save: (() => readonly Uint8Array[]) | undefined;
+  #isSpaceLow = false;
 
   constructor(store: TableStore, clock: Clock, bounds: Bounds) {
     this.#usage = new Usage(bounds);
@@ -181,6 +188,11 @@ class DurableTables implements Tables, DurableState, TableMemory {
     await this.#writeChanges(this.#meta, { sync: false });
   }
 
+  keep(save: () => readonly Uint8Array[]): readonly Uint8Array[] {
+    this.#save = save;
+    return this.#kept.splice(0);
+  }
+
   flush(index: LogIndex): Promise<void> {
     const flush = this.#flush(index);
     this.#flushing = flush.catch(() => {
@@ -230,6 +242,7 @@ class DurableTables implements Tables, DurableState, TableMemory {
   }
 
   async reclaim(effort: ReclaimEffort): Promise<void> {
+    this.#isSpaceLow = effort !== "usual";
     await this.#store.reclaim?.(effort);
   }
 
@@ -247,6 +260,7 @@ class DurableTables implements Tables, DurableState, TableMemory {
 
   async close(): Promise<void> {
     await this.#flushing;
+    await this.#writeKept().catch(() => undefined);
     await this.#writing.catch(() => undefined);
     if (this.#damage !== undefined) await this.#markDamage();
     await this.#store.close();
@@ -282,6 +296,7 @@ class DurableTables implements Tables, DurableState, TableMemory {
     try {
       if (await this.#readMeta()) {
         await this.#emptyStage();
+        await this.#takeKept();
         isUsable = true;
       }
     } catch (error) {
@@ -320,6 +335,30 @@ class DurableTables implements Tables, DurableState, TableMemory {
     return true;
   }
 
+  /** Each batch is synced. Otherwise a loss of power could drop one of them but not the next, and the state would count as lost. */
+  async #writeKept(): Promise<void> {
+    // The first batch deletes a damaged database.
+    const parts = this.#number === 0 || this.#isSpaceLow ? [] : (this.#save?.() ?? []);
+    this.#save = undefined;
+    if (parts.length === 0) return;
+    const records = parts.map((part, at) => [keptPath(at, parts.length), part] as const);
+    for (const batch of inParts(sealed(dataPath(this.#generation), records), KEPT_BATCH_BYTES))
+      await this.#write(undefined, batch, { sync: true });
+  }
+
+  /** Reads the parts of `keep` and deletes them, because they do not fit any later state. */
+  async #takeKept(): Promise<void> {
+    const prefix = dataPath(this.#generation);
+    const range = { start: `${prefix + KEPT}/`, end: `${prefix + KEPT}0`, reverse: false };
+    const found: TableRecord[] = [];
+    for await (const page of this.#store.pages(range)) found.push(...page);
+    if (found.length === 0) return;
+    const deletions = found.map(([key]): TableChange => [key, undefined]);
+    await this.#write(undefined, deletions, { sync: true });
+    const parts = found.map(([, record], at) => contentOf(keptPath(at, found.length), record));
+    if (parts.every((part) => part !== undefined)) this.#kept = parts;
+  }
+
   /** Reads another generation from now on. */
   #begin(generation: number): void {
     this.#generation = generation;
@@ -346,7 +385,7 @@ class DurableTables implements Tables, DurableState, TableMemory {
     if (this.#stage === "empty") await this.#write(meta, sealed(prefix, changes), options);
     else {
       // LevelDB keeps several copies of a batch in memory.
-      for (const part of inParts(sealed(prefix + STAGED, changes, DELETION)))
+      for (const part of inParts(sealed(prefix + STAGED, changes, DELETION), STAGED_BATCH_BYTES))
         await this.#write(this.#meta, part, { sync: false });
       await this.#write(meta, [], options);
     }
@@ -550,6 +589,11 @@ function dataPath(generation: number): string {
   return `data/${sortable(generation)}/`;
 }
 
+/** The checksum covers this path, so it also reveals a missing part. */
+function keptPath(at: number, count: number): string {
+  return `${KEPT}/${sortable(at)}/${count}`;
+}
+
 function sortable(number: number): string {
   return number.toString(36).padStart(7, "0");
 }
@@ -571,12 +615,15 @@ function* sealed(
     yield [prefix + path, value === DELETED ? deletion : seal(path, value)];
 }
 
-function* inParts(changes: Iterable<TableChange>): Generator<readonly TableChange[]> {
+function* inParts(
+  changes: Iterable<TableChange>,
+  maxBytes: number,
+): Generator<readonly TableChange[]> {
   let [part, bytes]: [TableChange[], number] = [[], 0];
   for (const change of changes) {
     part.push(change);
     bytes += CHANGE_BYTES + change[0].length + (change[1]?.length ?? 0);
-    if (bytes < STAGED_BATCH_BYTES) continue;
+    if (bytes < maxBytes) continue;
     yield part;
     [part, bytes] = [[], 0];
   }

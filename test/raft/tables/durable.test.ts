@@ -544,3 +544,42 @@ test.each([false, true])(
     await store.close();
   },
 );
+
+/** Three parts that need two batches. */
+const KEPT = [1, 2, 3].map((fill) => Buffer.alloc(2 ** 21, fill));
+
+async function keepOn(disk: TestDisk): Promise<Tables> {
+  const { tables } = await openOn(disk);
+  await tables.durable?.flush(1);
+  tables.memory?.keep(() => KEPT);
+  return tables;
+}
+
+/** Returns the first byte of each part that a new process finds. */
+async function keptOn(disk: TestDisk): Promise<unknown> {
+  disk.crash();
+  const { tables, index } = await openOn(disk);
+  expect(index).toBe(1);
+  return tables.memory?.keep(() => []).map((part) => part[0]);
+}
+
+test("only the next process finds the memory that was kept", async () => {
+  const disk = new TestDisk();
+  await (await keepOn(disk)).durable?.close();
+  expect([await keptOn(disk), await keptOn(disk)]).toEqual([[1, 2, 3], []]);
+});
+
+test.for([
+  ["the last batch fails", 2],
+  ["space is low", 0],
+] as const)("no memory is kept if %s, and the tables close", async ([, failing]) => {
+  const disk = new TestDisk();
+  const { durable } = await keepOn(disk);
+  if (failing === 0) await durable?.reclaim?.("urgent");
+  let batches = 0;
+  disk.onStep = (step) => {
+    if (step === "before the batch" && (batches += 1) === failing) throw new Error("no space");
+  };
+  await durable?.close();
+  expect(await keptOn(disk)).toEqual([]);
+});

@@ -18,14 +18,20 @@ export class World {
 
   static async start(
     options: Pick<ClusterOptions, "storage" | "diskMs" | "policy"> & {
-      readonly timing?: Pick<JournalOptions, "electionTimeoutMs" | "heartbeatIntervalMs">;
+      readonly timing?: Pick<
+        JournalOptions,
+        "electionTimeoutMs" | "heartbeatIntervalMs" | "snapshot"
+      >;
     } = {},
-    store: (id: string) => KvStoreOptions = () => ({}),
+    store: (id: string, clock: Cluster["clock"]) => KvStoreOptions = () => ({}),
   ): Promise<World> {
     const cluster: Cluster = Cluster.prepare({
       ...options,
       node: (id) => ({
-        ...(kvStore({ ...store(id), clock: cluster.clock }) as unknown as JournalOptions),
+        ...(kvStore({
+          ...store(id, cluster.clock),
+          clock: cluster.clock,
+        }) as unknown as JournalOptions),
         ...options.timing,
       }),
     });

@@ -69,9 +69,7 @@ const DRILLS: Readonly<Record<DrillName, Drill>> = {
     minMs: 0,
   },
   "stopped-leader": pauseOfWrites("a clean stop of the leader", WORK_MS, ({ leader }) => {
-    // Otherwise the stop would count as a failure.
-    if (leader.incarnation !== undefined) leader.incarnation.isHurt = true;
-    void leader.node?.stop();
+    void stop(leader);
   }),
   "lonely-leader": {
     subject: "the time until a leader without a majority steps down",
@@ -153,6 +151,11 @@ const DRILLS: Readonly<Record<DrillName, Drill>> = {
       await writer.db.put(key, 1);
       return lab.time(changed);
     },
+  },
+  "rolling-restart": {
+    subject: "the time in which a busy subscriber catches up after a rolling restart",
+    maxMs: 250,
+    measure: restartInTurn,
   },
   // No document promises this time. It has two checks of half a second each.
   repair: {
@@ -391,6 +394,34 @@ async function stepsDown(lab: Lab, fail: () => void): Promise<number> {
   fail();
   db.put(lab.name(), 1).catch(() => undefined);
   return lab.time(lab.until(() => node?.isLeader !== true));
+}
+
+async function stop({ incarnation, node }: SimProcess): Promise<void> {
+  // Otherwise the stop would count as a failure.
+  if (incarnation !== undefined) incarnation.isHurt = true;
+  await node?.stop();
+}
+
+async function restartInTurn(lab: Lab): Promise<number> {
+  const { simulation } = lab;
+  const { db } = await lab.client();
+  const channel = db.channel(lab.name());
+  const events = await channel.subscribe();
+  await channel.publish(1);
+  // A member does not apply the entries before its last snapshot again.
+  for (let left = simulation.schedule.snapshot.everyEntries ?? 0; left > 0; left -= 1)
+    await db.put("_lab", left);
+  for (const process of simulation.processes) {
+    await stop(process);
+    simulation.crash(process.slot);
+    simulation.start(process.slot);
+    await lab.sleep(ELECTION_TIMEOUT_MS);
+  }
+  const startedAt = lab.now;
+  const [event] = await itemsOf(events, 1);
+  if (event?.type !== "message" && simulation.schedule.stateOnDisk !== undefined)
+    throw new Error("it has got a gap");
+  return lab.now - startedAt;
 }
 
 function hang(lab: Lab, processes: readonly SimProcess[]): void {

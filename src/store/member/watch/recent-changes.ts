@@ -1,11 +1,13 @@
 /**
- * The recent changes of one member, in memory. They are neither replicated nor part of snapshots. After a restart or a restore there
- * are none, and only later changes are known.
+ * The recent changes of one member, in memory. They are neither replicated nor part of snapshots. An orderly restart keeps them if
+ * the state is on disk. After a crash or a restore there are none, and only later changes are known.
  *
  * The changes are stored encoded, so they need no more memory than their content and cause no work for the garbage collector.
  */
 
+import { decode, encode } from "../../../raft/codec/msgpack.ts";
 import type { LogIndex } from "../../../raft/core/types.ts";
+import { PROTOCOL_VERSION } from "../../../raft/protocol/responses.ts";
 import type { StoreBounds } from "../../protocol/bounds.ts";
 import { STORE_BOUNDS } from "../../protocol/bounds.ts";
 import {
@@ -88,11 +90,36 @@ export class RecentChanges {
     this.#end = Math.max(this.#end, index);
   }
 
-  /** Forgets everything, because the state has been replaced. */
-  clear(): void {
+  /** Returns all changes, for `reset` in the next process. They are encoded as in an answer. */
+  save(): readonly Uint8Array[] {
+    if (this.#start === undefined) return [];
+    const blocks = this.#blocks.map(({ bytes, end }) => bytes.subarray(0, end));
+    return [encode([PROTOCOL_VERSION, this.#start]), ...blocks];
+  }
+
+  /**
+   * Forgets everything, because the state has been replaced by one at `index`, if that is known. Keeps the `saved` changes up to `index`.
+   * The later ones will be applied again.
+   */
+  reset(index?: LogIndex, [head, ...saved]: readonly Uint8Array[] = []): void {
     this.#blocks = [];
     this.#bytes = 0;
-    this.#start = undefined;
+    this.#start = index;
+    if (index === undefined) return;
+    this.reach(index);
+    const [version, start = index] = head === undefined ? [] : (decode(head) as number[]);
+    if (version !== PROTOCOL_VERSION) return;
+    this.#start = Math.min(start, index);
+    for (const part of saved) {
+      const block = { bytes: Buffer.from(part), end: 0, last: 0 };
+      while (block.end < part.length && indexAt(part, block.end) <= index) {
+        block.last = indexAt(part, block.end);
+        block.end += sizeAt(part, block.end);
+      }
+      if (block.end === 0) break;
+      this.#blocks.push(block);
+      this.#bytes += part.length;
+    }
   }
 
   /**

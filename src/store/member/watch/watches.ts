@@ -6,6 +6,7 @@
 
 import type { LogIndex } from "../../../raft/core/types.ts";
 import type { Clock } from "../../../raft/interfaces/clock.ts";
+import type { TableMemory } from "../../../raft/interfaces/tables.ts";
 import { repeated } from "../../../raft/interfaces/waiting.ts";
 import type { Wait } from "../../../raft/interfaces/waiting.ts";
 import type { StoreBounds } from "../../protocol/bounds.ts";
@@ -43,10 +44,10 @@ export class Watches {
     this.#waiting.answer();
   }
 
-  /** Reports that the state was replaced, and its log index if that is known. */
-  onRestored(index?: LogIndex): void {
-    this.#recent.clear();
-    if (index !== undefined) this.#recent.reach(index);
+  /** Reports that the state was opened or replaced, and its log index if that is known. `memory` keeps the changes over a restart. */
+  onRestored(index?: LogIndex, memory?: TableMemory): void {
+    const saved = memory?.keep(() => this.#recent.save());
+    this.#recent.reset(index, saved);
   }
 
   query(query: ChangesQuery): ChangesAnswer | Wait | Promise<Wait> {

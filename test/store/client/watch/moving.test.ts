@@ -1,8 +1,10 @@
 /** Tests of watches in a cluster of real nodes whose members fail. Disks, network and time are simulated. */
 
 import { expect, test } from "vitest";
+import { durableTables } from "../../../../src/raft/tables/durable.ts";
 import type { KvClient } from "../../../../src/store/client/client.ts";
 import type { KvEvent } from "../../../../src/store/client/watch.ts";
+import { TestDisk } from "../../../raft/tables/support.ts";
 import { World } from "../../support/world.ts";
 
 /** Follows the key `n`, whose value increases by 1 with each write. */
@@ -28,6 +30,35 @@ class Counter {
     }
   }
 }
+
+test("store rule 13: busy and waiting readers miss nothing in a rolling restart", async () => {
+  const disks: Record<string, TestDisk> = {};
+  const world = await World.start({ timing: { snapshot: { everyEntries: 3 } } }, (id, clock) => ({
+    tables: durableTables((disks[id] ??= new TestDisk()).store(), clock),
+  }));
+  const { cluster } = world;
+  const { clock } = cluster;
+  const db = world.client("n1");
+  const channel = db.channel<string>("news");
+  const [busy, waiting] = [await clock.settle(channel.subscribe()), new Counter(db)];
+  await clock.advance(100);
+  const sent = [];
+  for (const id of [...cluster.ids, ...cluster.ids]) {
+    // The log replays only the messages after the last snapshot.
+    for (const data of [`${id} a`, `${id} b`]) {
+      await clock.settle(channel.publish(data));
+      sent.push(data);
+    }
+    await cluster.shutDown(id);
+    await cluster.boot(id);
+  }
+  for (const data of sent)
+    expect((await clock.settle(busy.next())).value).toEqual({ type: "message", data });
+  await clock.settle(db.increment("n"));
+  await clock.until(() => waiting.last === 1, 2000);
+  expect(waiting.states).toBe(1);
+  expect(await world.stop()).toBe(0);
+});
 
 test("store rule 13: a watch continues when its member restarts", async () => {
   const world = await World.start();

@@ -95,7 +95,7 @@ test("store rules 9, 10 and 12: a member finds the same changes as a naive model
     for (const each of steps) {
       if ("gap" in each) end += each.gap;
       if ("restore" in each) {
-        recent.clear();
+        recent.reset();
         model.restore(end);
         continue;
       }
