@@ -29,6 +29,7 @@ jobs:
           init-shell: none
       - run: npm ci
       - run: npm run test:nightly
+      - run: npm run test:upgrade
       - run: .ci/nodes
 
   sim:

@@ -3,9 +3,17 @@
  * Its member was killed, and the zeros at the end of its segments were cut off. `export.test.ts` imports its export.
  */
 
-import { cpSync, mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
+import {
+  cpSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  statSync,
+  writeFileSync,
+} from "node:fs";
 import { join } from "node:path";
 import { afterEach, expect, test } from "vitest";
+import { verifyFormat } from "../../src/store/embed/data-folder.ts";
 import { embed } from "../../src/index.ts";
 import { fileStorage, MemoryNetwork, RaftNode } from "../../src/raft/index.ts";
 import { storeIn } from "../../src/store/embed/member.ts";
@@ -73,15 +81,24 @@ test.each(Object.entries(OPENERS))(
   },
 );
 
-test("quorate recover does not finish a recovery that 0.3.0 has begun", async () => {
+test("quorate recover and restore do not finish a recovery that 0.3.0 has begun", async () => {
   const folder = join(await temporaryFolder(), "n1");
   cpSync(join(ROOT, "refused/member/log"), join(folder, "recovery/log"), { recursive: true });
   mkdirSync(join(folder, "before-recovery"));
   const before = contentAround(folder);
 
   expect(await errorOf("recover", folder, "--copies")).toMatch(REFUSAL);
+  const place = ["--id", "n1", "--address", "127.0.0.1:1", "--data", folder];
+  expect(await errorOf("restore", join(ROOT, "0.4.0/quorate.backup"), ...place)).toMatch(REFUSAL);
 
   expect(contentAround(folder)).toEqual(before);
+});
+
+test("a log that cannot be read gets a code, not an error of the system", async () => {
+  const folder = await temporaryFolder();
+  writeFileSync(join(folder, "log"), "");
+
+  await expect(verifyFormat(folder)).rejects.toMatchObject({ code: "RAFT_STORAGE_FAILED" });
 });
 
 test("quorate restore refuses a backup of 0.3.0, names the way across, and writes nothing", async () => {

@@ -68,8 +68,7 @@ function withServices(schedule: Schedule): Schedule {
 /** Gives the members a build with the next format in an eighth of the seeds. The cluster raises its format if all of them restart. */
 function withUpgrade(schedule: Schedule): Schedule {
   const rng = new Rng(schedule.seed, "generate upgrade");
-  if (!rng.chance(125_000)) return schedule;
-  return { ...schedule, upgradeAtMs: rng.below(Math.ceil(schedule.durationMs / 4)) };
+  return rng.chance(125_000) ? { ...schedule, upgrades: true } : schedule;
 }
 
 /** Leaves so little memory to a third of the states on disk that usual commands are staged, and batches end early. */

@@ -222,7 +222,7 @@ export function plainer(schedule: Schedule): readonly Schedule[] {
     { ...schedule, disk: PLAIN_DISK },
     { ...schedule, stateOnDisk: undefined },
     { ...schedule, stateOnDisk: schedule.stateOnDisk && {} },
-    { ...schedule, upgradeAtMs: undefined },
+    { ...schedule, upgrades: undefined },
     { ...schedule, deployAtMs: undefined },
     { ...schedule, reportsCrashes: undefined },
     { ...schedule, verifyEveryMs: undefined },

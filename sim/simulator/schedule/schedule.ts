@@ -47,8 +47,8 @@ export interface Schedule {
   readonly disk: DiskModel;
   /** Keeps the state of the key-value store on the disks. Without it, the store is in memory. */
   readonly stateOnDisk?: StateModel | undefined;
-  /** Members that start from this time on support a next format version of the store, which has no new commands. */
-  readonly upgradeAtMs?: number | undefined;
+  /** Whether nodes get a build with a next format version of the store, which has no new commands. Founders get it when they restart. */
+  readonly upgrades?: boolean | undefined;
   /** Members that start from this time on have a higher version of the machines. */
   readonly deployAtMs?: number | undefined;
   /** Whether transports report a crashed peer as gone, as after the end of a process. Otherwise it is only silent, like a dead machine. */

@@ -20,7 +20,9 @@ import { FEATURES } from "./features/features.ts";
 
 export const kvApplication: Application<KvOperation> = {
   member: ({ schedule, scheduler, slot, clock, store }) => {
-    const isUpgraded = scheduler.nowUs >= 1000 * (schedule.upgradeAtMs ?? Infinity);
+    // An upgraded cluster refuses to add a node with the old build.
+    const isFounding = scheduler.nowUs === 0 && slot < (schedule.founders ?? schedule.nodes);
+    const isUpgraded = schedule.upgrades === true && !isFounding;
     const limits = limitsOf(schedule);
     const { sessionTimeoutMs, maxSessions, maxResultsPerSession, maxOutstanding } = limits;
     const server = { sessionTimeoutMs, maxSessions, maxResultsPerSession, maxOutstanding };

@@ -35,11 +35,18 @@ export function hasData(folder: string): boolean {
   return [GUARD, "log"].some((name) => existsSync(join(folder, name)));
 }
 
-/** Rejects with `RAFT_FORMAT_VERSION` if another version has written the log in `folder`, or that of an interrupted replacement. */
+/**
+ * Rejects with `RAFT_FORMAT_VERSION` if another version has written the log in `folder`, or that of an interrupted replacement, and with
+ * `RAFT_STORAGE_FAILED`.
+ */
 export async function verifyFormat(folder: string): Promise<void> {
-  for (const place of [folder, placesIn(folder).complete]) {
-    const files = readOnlyFolder(place);
-    if (existsSync(join(place, "log"))) await verifyLogVersion(files, await files.list());
+  try {
+    for (const place of [folder, placesIn(folder).complete]) {
+      const files = readOnlyFolder(place);
+      if (existsSync(join(place, "log"))) await verifyLogVersion(files, await files.list());
+    }
+  } catch (error) {
+    throw storageFailure(error, `cannot read the log in ${folder}`);
   }
 }
 
@@ -109,8 +116,9 @@ export async function* replaceData(
   }
 }
 
-/** Completes a replacement that was interrupted while it moved files. Returns whether there was one. */
+/** Completes a replacement that was interrupted while it moved files. Returns whether there was one. Rejects like `verifyFormat`. */
 export async function finishReplacement(folder: string): Promise<boolean> {
+  await verifyFormat(folder);
   if (!isMoving(folder)) return false;
   const isPending = (await readdir(placesIn(folder).complete)).length > 0;
   for await (const _ of moveData(folder));

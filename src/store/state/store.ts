@@ -144,12 +144,12 @@ export class StoreState {
     const command = decodeCommand(entry.payload, this.format.version);
     if (command === undefined) return INVALID;
     this.#sender = senderOf(entry.payload);
-    // Each job of a `finish` is refused on its own.
-    const isChecked = command.type !== "finish";
-    // The job of a command fails if it uses a foreign lease.
+    // If the writes of a job are refused, the job must fail. `#executeForJob` does that, so it checks them.
+    const items = command.type === "finish" ? [] : keysAndWritesIn(command);
     const sender = command.type === "effects" && command.job ? undefined : this.#sender;
-    const obstacle = isChecked ? this.#obstacleTo(keysAndWritesIn(command), sender) : undefined;
+    const obstacle = this.#obstacleTo(items, sender);
     if (obstacle !== undefined) return obstacle;
+    // The command itself can act for a lease, too. Only an operator may do that for a foreign one, and is told so.
     const lease = this.#sender && this.#foreignLeaseIn(command, this.#sender);
     if (lease === undefined) return this.#handle(command, entry);
     if (this.#sender?.isOperator !== true) return FOREIGN;

@@ -4,12 +4,7 @@ import { Survivor } from "../admin/index.ts";
 import { isRaftError, RaftError } from "../../raft/errors.ts";
 import { STORE_NAME } from "../../index.ts";
 import { fileStorage } from "../../raft/index.ts";
-import {
-  finishReplacement,
-  hasData,
-  replaceData,
-  verifyFormat,
-} from "../../store/embed/data-folder.ts";
+import { finishReplacement, hasData, replaceData } from "../../store/embed/data-folder.ts";
 import { storeIn } from "../../store/embed/member.ts";
 
 export interface RecoverOptions {
@@ -27,14 +22,14 @@ export interface MemberFolder {
 
 /**
  * Turns the member with the most recent log into the only member of a new cluster, and returns its folder. Yields between the steps, at
- * each point where a crash could interrupt the work. Rejects with `RAFT_CHANGE_UNSAFE`, or with a storage error.
+ * each point where a crash could interrupt the work. Rejects with `RAFT_CHANGE_UNSAFE`, `RAFT_LOCKED`, `RAFT_FORMAT_VERSION`, or another
+ * storage error.
  */
 export async function* recoverFolders({
   folders,
   lost,
   clusterId,
 }: RecoverOptions): AsyncGenerator<void, MemberFolder> {
-  for (const { path } of folders) await verifyFormat(path);
   for (const folder of folders) if (await finishReplacement(folder.path)) return folder;
   const opened = new Map<Survivor, string>();
   try {

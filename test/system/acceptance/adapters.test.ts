@@ -41,8 +41,6 @@ async function setUp() {
   const [first, second] = await Promise.all([embedded(1), embedded(2)]);
   const remote = connect([3, 1, 2].map(addressOf));
   onTestFinished(() => remote.close());
-  // This needs format version 2, and so all three members.
-  await expect.poll(() => remote.expire("none", 1), { timeout: 30_000 }).toBeDefined();
   await expect.poll(() => remote.transferLeadership("n3"), { timeout: 30_000 }).toBeUndefined();
   return { first, second, remote, kill };
 }

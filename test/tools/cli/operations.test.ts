@@ -35,7 +35,7 @@ function commandsIn(page: string, text: string): readonly string[] {
 /** Runs a command. Returns what it prints, and rejects if it fails. */
 async function outputOf(...args: readonly string[]): Promise<string> {
   const ended = await quorate(...args);
-  expect({ args, ...ended }).toMatchObject({ args, code: 0 });
+  expect(ended.code, `quorate ${args.join(" ")}\n${ended.stderr}`).toBe(0);
   return ended.stdout;
 }
 

@@ -25,9 +25,15 @@ test.each([57, 61, 67])(
 
     const { violation } = await runApplication(
       { ...kvApplication, member },
-      { ...schedule, upgradeAtMs: 1 },
+      { ...schedule, upgrades: true },
     );
 
     expect({ violation, isRaised }).toEqual({ violation: undefined, isRaised: true });
   },
 );
+
+test("an upgraded cluster can add a spare node that has never restarted @nightly", async () => {
+  const schedule = { ...generate(2, { profile: "members" }), upgrades: true };
+
+  expect((await runApplication(kvApplication, schedule)).violation).toBeUndefined();
+});

@@ -88,7 +88,6 @@ const action = fc.oneof(
     }),
   },
   { weight: 1, arbitrary: fc.record({ type: of("leave"), at }) },
-  { weight: 1, arbitrary: fc.record({ type: of("format"), version: fc.constant<number>(2) }) },
   { weight: 2, arbitrary: fc.record({ type: of("attendance"), at, awayAfter: option(fc.nat(3)) }) },
   {
     weight: 16,
