@@ -64,6 +64,8 @@ const GENTLE = {
   ownValuesLength: [400, 2000],
   ownRequests: [1, 3],
   itemsPerPart: [1, 2, 3],
+  runningBytes: [100, 1000],
+  pacedBytes: [1, 300],
 } as const satisfies Record<
   Exclude<keyof Limits, keyof typeof HARSH | "historyBlockBytes">,
   readonly number[]

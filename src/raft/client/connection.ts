@@ -23,6 +23,9 @@ import { onAbort, Scope } from "../util/scope.ts";
 /** The time limit for an answer grows by one millisecond for every this many bytes of the request. */
 const BYTES_PER_MS = 1024;
 
+/** Size in bytes from which a request is cancelled if its caller gives up. */
+const LARGE_BYTES = 1024;
+
 /** Maximum wait for the answer to a request while the node still answers pings, as a multiple of the normal time limit. */
 const MAX_PATIENCE = 30;
 
@@ -174,6 +177,18 @@ export class ClientConnection<Owner> implements ConnectionHandler {
   get unanswered(): Owner[] {
     const inFlight = Array.from(this.#inFlight.entries(), ([, { owner }]) => owner);
     return [...this.#waiting.values(), ...inFlight];
+  }
+
+  /** Returns the id of the owner's request if it is in flight and large, so that it may still wait for its turn on the node. */
+  idOfLarge(owner: Owner): number | undefined {
+    for (const [id, sent] of this.#inFlight.entries())
+      if (sent.owner === owner && sent.bytes >= LARGE_BYTES) return id;
+    return undefined;
+  }
+
+  /** Returns whether the node has answered a ping since this time. */
+  wasAliveAfter(time: number): boolean {
+    return this.#aliveAt > time;
   }
 
   send(outgoing: readonly OutgoingRequest<Owner>[]): void {

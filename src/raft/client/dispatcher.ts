@@ -353,7 +353,12 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
 
   #onFailed(owner: Exclude<RequestOwner, SharedCommand>, error: RaftError): void {
     // The response to a cancellation.
-    if (owner instanceof Operation && owner.settled && owner.waitingId !== undefined) return;
+    if (
+      owner instanceof Operation &&
+      owner.settled &&
+      (owner.waitingId !== undefined || error.code === "RAFT_ABORTED")
+    )
+      return;
     if (error.code === "RAFT_NOT_ADMITTED") this.#notAdmitted = error;
     const advice = adviceOn(error.code, typeof owner === "string" ? undefined : owner.request);
     if (owner === "session") {
@@ -393,7 +398,8 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
     operation.fail(code, message, cause ?? operation.lastError ?? earlier);
     this.#lanes[operation.lane].pending -= 1;
     this.#lanes[operation.lane].queue.delete(operation);
-    if (operation.waitingId !== undefined) this.#current.abandoned.push(operation.waitingId);
+    const id = operation.hasPlace ? this.#connection?.idOfLarge(operation) : operation.waitingId;
+    if (id !== undefined) this.#current.abandoned.push(id);
     // Other writes may have waited for this one, if it was the oldest of its session.
     this.#scheduleSending();
   }
@@ -642,12 +648,19 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
     if (operation.waitingId !== undefined)
       return this.#fail(operation, "RAFT_TIMEOUT", `the query has waited for ${timeoutMs} ms`);
     const who = isForAnyNode(request) ? "any node" : "a leader";
-    const why = this.#notAdmitted === undefined ? "" : ` (${this.#notAdmitted.message})`;
-    const text = `no answer from ${who} within ${timeoutMs} ms${why}`;
+    const why = this.#notAdmitted?.message ?? this.#overloadFor(operation);
+    const text = `no answer from ${who} within ${timeoutMs} ms${why === undefined ? "" : ` (${why})`}`;
     // If the call was sent, the cause is the node that has not answered, and not the nodes that could not be reached.
     const problems = isQueued ? this.#endpoints.problemsSince(startedAt) : "";
     const cause = isQueued ? this.#endpoints.lastFailureSince(startedAt) : undefined;
     this.#fail(operation, "RAFT_TIMEOUT", problems === "" ? text : `${text}: ${problems}`, cause);
+  }
+
+  /** Describes the signs of an overload that the client has seen during a call, if any. */
+  #overloadFor({ lastError, startedAt }: Operation): string | undefined {
+    if (lastError?.code === "RAFT_OVERLOADED") return `overloaded: ${lastError.message}`;
+    const isAlive = this.#connection?.wasAliveAfter(startedAt) === true;
+    return isAlive ? "the member answers pings, so it is overloaded or slow" : undefined;
   }
 
   #unsettled(): Operation[] {

@@ -61,4 +61,10 @@ export interface CompletionHandler<Value> {
    * @internal
    */
   refusal?(): RaftError | undefined;
+  /**
+   * Returns whether a new read should be answered in a later turn of the event loop.
+   *
+   * @internal
+   */
+  isBusy?(): boolean;
 }

@@ -62,7 +62,7 @@ export class Reads<Query, Answer> {
   readonly #machine: Pick<StateMachine<unknown, Query, Answer>, "query">;
   readonly #maxReads: number;
   readonly #hooks: ReadHooks;
-  /** Queued reads by consistency. Local reads wait for the state machine to be idle; the others wait for the next turn. */
+  /** Queued reads by consistency. Local reads, and confirmed ones whose handler was busy, wait for the state machine to be idle. The others wait for the next turn. */
   readonly #queues: Record<Consistency, Read<Query, Answer>[]> = {
     linearizable: [],
     lease: [],
@@ -124,13 +124,13 @@ export class Reads<Query, Answer> {
 
   /** Answers all reads that are ready. The state machine must be idle, and must have applied everything up to `lastApplied`. */
   answer(lastApplied: LogIndex): void {
+    for (const read of this.#takeQueue("local")) this.#askNew(read, lastApplied);
     const isReady = ({ index }: ConfirmedReads<Query, Answer>): boolean => index <= lastApplied;
     if (this.#confirmed.some(isReady)) {
       const ready = this.#confirmed.filter(isReady);
       this.#confirmed = this.#confirmed.filter((each) => !isReady(each));
-      for (const { reads } of ready) for (const read of reads) this.#ask(read, lastApplied);
+      for (const { reads } of ready) for (const read of reads) this.#askNew(read, lastApplied);
     }
-    for (const read of this.#takeQueue("local")) this.#ask(read, lastApplied);
     if (this.#woken.length === 0) return;
     for (const { read, answer } of this.#woken.splice(0))
       if (this.#waiting.has(read)) this.#ask(read, lastApplied, answer);
@@ -182,6 +182,12 @@ export class Reads<Query, Answer> {
   #fail(reads: readonly Read<Query, Answer>[], error: RaftError): void {
     for (const read of reads) this.#remove(read);
     for (const { handler, requestId } of reads) handler.failed(requestId, error);
+  }
+
+  #askNew(read: Read<Query, Answer>, index: LogIndex): void {
+    if (read.handler.isBusy?.() !== true) return this.#ask(read, index);
+    this.#queues.local.push(read);
+    this.#hooks.onWake();
   }
 
   /** Runs the query of a read. If the state machine has woken the query with an `answer` function, calls that function instead. */

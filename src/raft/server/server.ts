@@ -1,6 +1,6 @@
 /**
- * Serves one client connection on a node. Requests are passed to the node as soon as they arrive. The connection itself
- * is the handler for all results, so that a command needs neither a promise nor a closure.
+ * Serves one client connection on a node. Requests are passed to the node as soon as they arrive, except that large commands take turns
+ * (`command-queue.ts`). The connection itself is the handler for all results, so that a command needs neither a promise nor a closure.
  *
  * Limits protect the node from its clients. New requests are refused with `RAFT_OVERLOADED` if the connection has too many unanswered
  * requests, if the client does not read its responses, or if the unanswered queries of all clients are too large. A response that does not
@@ -23,6 +23,9 @@ import type { Bounds } from "../util/bounds.ts";
 import { BOUNDS } from "../util/bounds.ts";
 import { requestsChannel } from "../util/channels.ts";
 import { BackupSender } from "./backup-sender.ts";
+import { CommandQueue } from "./command-queue.ts";
+import type { CommandLoad } from "./command-queue.ts";
+import { Pace } from "../util/pace.ts";
 import { Guard } from "./authorization.ts";
 import type { CommandRights } from "./authorization.ts";
 import { runMemberRequest } from "./member-requests.ts";
@@ -179,6 +182,8 @@ const TOO_MANY_WAITING = rejection(
   "too many queries are waiting on this member",
 );
 
+const NO_ROOM_FOR_COMMAND = rejection("RAFT_OVERLOADED", "too many large commands are waiting on this member");
+
 const UNREAD = "clients have not read earlier responses of this member yet";
 const NO_ROOM_FOR_ANSWER = rejection("RAFT_OVERLOADED", UNREAD);
 /** The error for a result that does not fit in the outbox. The client resends the command, and its session may still have the result. */
@@ -192,6 +197,9 @@ interface SharedState {
   readonly writes: TrafficMeter;
   readonly reads: TrafficMeter;
   readonly patient: PatientCommands;
+  readonly load: CommandLoad;
+  /** Counts the answers to reads. */
+  readonly pace: Pace;
   readonly unread: Unread;
   /** Number of requests that wait for a change. */
   waiting: number;
@@ -221,6 +229,7 @@ export class ClientServer<Query, Result, Answer>
       this.#complete(id, index, answer, "answer");
     },
     refusal: () => (this.#outbox.isFull ? NO_ROOM_FOR_ANSWER : undefined),
+    isBusy: () => this.#shared.pace.pause !== undefined,
     failed: (id, error) => {
       if (!this.#waiting.has(id)) this.#shared.reads.onFailure();
       this.#fail(id, error);
@@ -244,6 +253,7 @@ export class ClientServer<Query, Result, Answer>
   readonly #backup: BackupSender;
   readonly #guard: Guard;
   readonly #outbox: Outbox;
+  readonly #commands: CommandQueue;
   readonly #reader: Reader = { hasGone: false, onGone: new Set() };
   /** The id of the last request. Ids must increase: a repeated id would overwrite a waiting request, which could then never be ended. */
   #lastId = -1;
@@ -268,7 +278,11 @@ export class ClientServer<Query, Result, Answer>
     this.#connection = connection;
     this.#options = options;
     this.#maxOutstanding = options.maxOutstanding ?? 1024;
-    this.#shared = sharedStateOf(host, options.clock);
+    const { clock, bounds = BOUNDS } = options;
+    this.#shared = sharedStateOf(host, clock, bounds);
+    this.#commands = new CommandQueue(this.#shared.load, clock, bounds, (command, id) =>
+      this.#propose(command, id),
+    );
     this.#shared.connections.add(this);
     this.#backup = new BackupSender(() => host.capture(), options.clock);
     this.#guard = new Guard(connection, host.logger, options.rights);
@@ -304,6 +318,7 @@ export class ClientServer<Query, Result, Answer>
   onClose(): void {
     this.#closed = true;
     this.#outbox.close();
+    this.#commands.withdrawAll();
     this.#shared.connections.delete(this);
     for (const cancel of this.#waiting.values()) cancel(CANCELLED);
     this.#reader.hasGone = true;
@@ -317,7 +332,7 @@ export class ClientServer<Query, Result, Answer>
   }
 
   completed(requestId: number, index: LogIndex, result: Result): void {
-    this.#shared.writes.onAnswer(this.#takeWrites(requestId));
+    this.#shared.writes.onAnswer(this.#endCommand(requestId));
     const { errorIn } = this.#options;
     const outcome = result as SessionResult<unknown>;
     const error = errorIn && outcome.type === "applied" ? errorIn(outcome.result) : undefined;
@@ -328,11 +343,13 @@ export class ClientServer<Query, Result, Answer>
   }
 
   failed(requestId: number, error: RaftError): void {
-    this.#shared.writes.onFailure(this.#takeWrites(requestId));
+    this.#shared.writes.onFailure(this.#endCommand(requestId));
     this.#fail(requestId, error);
   }
 
-  #takeWrites(id: number): number {
+  /** Returns the number of writes in the command. */
+  #endCommand(id: number): number {
+    this.#commands.onEnd(id);
     const writes = this.#packs.get(id);
     if (writes !== undefined) this.#packs.delete(id);
     return writes ?? 1;
@@ -382,6 +399,7 @@ export class ClientServer<Query, Result, Answer>
       const text = `the result cannot be serialized: ${messageOf(cause)}`;
       return this.#fail(id, new RaftError("RAFT_INTERNAL", text, { outcome: "unknown", cause }));
     }
+    if (kind === "answer" && !this.#waiting.has(id)) this.#shared.pace.count(bytes);
     if (bytes <= SMALL_BYTES || this.#outbox.hasRoomFor(bytes, kind))
       this.#answer({ type: "done", id, index, value }, bytes);
     else this.#fail(id, kind === "result" ? NO_ROOM_FOR_RESULT : NO_ROOM_FOR_ANSWER);
@@ -397,7 +415,7 @@ export class ClientServer<Query, Result, Answer>
     switch (request.type) {
       case "propose":
         this.#outstanding += 1;
-        this.#propose(request.command, request.id);
+        if (!this.#commands.add(request.command, request.id)) this.#fail(request.id, NO_ROOM_FOR_COMMAND);
         return;
       case "read":
       case "lease-read":
@@ -464,7 +482,10 @@ export class ClientServer<Query, Result, Answer>
   }
 
   #cancel(id: number, ids: unknown): void {
-    for (const each of arrayFrom(ids)) this.#waiting.get(naturalFrom(each))?.(CANCELLED);
+    for (const each of arrayFrom(ids).map(naturalFrom)) {
+      if (this.#commands.withdraw(each)) this.#fail(each, CANCELLED);
+      else this.#waiting.get(each)?.(CANCELLED);
+    }
     this.#respond({ type: "done", id, index: 0, value: null });
   }
 
@@ -557,6 +578,7 @@ export class ClientServer<Query, Result, Answer>
 function sharedStateOf(
   host: Pick<ClientHost<unknown>, "on" | "status">,
   clock: Clock,
+  bounds: Bounds,
 ): SharedState {
   const known = sharedStates.get(host);
   if (known !== undefined) return known;
@@ -568,6 +590,8 @@ function sharedStateOf(
     writes,
     reads,
     patient: new PatientCommands(clock),
+    load: { runningBytes: 0, waitingBytes: 0, queues: new Set<CommandQueue>() },
+    pace: new Pace(clock, bounds.pacedBytes),
     unread: { bytes: 0, large: new Set<Outbox>() },
     waiting: 0,
     queryBytes: 0,

@@ -15,6 +15,7 @@ import { isError, messageOf, RaftError } from "../errors.ts";
 import { systemClock } from "../interfaces/clock.ts";
 import { type Frame, FrameParser } from "./frame.ts";
 import { unproven, type Proof } from "./authentication.ts";
+import type { Pace } from "../util/pace.ts";
 import type { ConnectionHandler } from "../interfaces/transport.ts";
 
 /** Idle time after which the operating system checks whether the other side still exists (TCP keep-alive). */
@@ -74,6 +75,8 @@ export const KEEP_ALIVE_MS = 1000;
 export class FrameSocket {
   readonly remote: string;
   readonly proof: Proof;
+  /** Shared by sockets that together could keep the event loop busy with large frames. */
+  pace: Pace | undefined;
   readonly #socket: Socket;
   readonly #parser: FrameParser;
   readonly #queue: SendQueue;
@@ -220,6 +223,7 @@ export class FrameSocket {
 
   #receive(chunk: Buffer): void {
     if (this.#closed !== undefined) return;
+    this.pace?.count(chunk.length);
     this.#parser.push(chunk);
     this.#deliver();
   }
@@ -230,6 +234,9 @@ export class FrameSocket {
       while (this.#closed === undefined && this.#handler !== undefined && !this.#isPaused) {
         const frame = this.#parser.next();
         if (frame === undefined) {
+          const pause = this.#parser.isMidFrame ? this.pace?.pause : undefined;
+          void pause?.then(() => this.#deliver());
+          if (pause !== undefined) break;
           this.#socket.resume();
           if (this.#parser.isMidFrame) this.#handler.onProgress?.();
           return;

@@ -30,6 +30,7 @@ import { LogOnce } from "../util/logging.ts";
 import { nameIn } from "./peers.ts";
 import { isBulk } from "./messages.ts";
 import { PeerLink, type Introduced, type TcpContext } from "./peer-link.ts";
+import { Pace } from "../util/pace.ts";
 import { TcpConnection } from "./tcp-client.ts";
 import { type ConnectionLimits, connectionLimits } from "../util/ports.ts";
 import { TcpPeer } from "./tcp-peer.ts";
@@ -103,6 +104,8 @@ export class TcpTransport implements Transport {
   /** The newest incoming connection from each peer, by node id. */
   readonly #accepted = new Map<NodeId, PeerLink>();
   readonly #clients = new Map<TcpConnection, Origin>();
+  /** Counts what the clients send. */
+  #pace: Pace | undefined;
   /** One controller for each call of `identify` that is waiting. */
   readonly #questions = new Set<AbortController>();
   /** One abort controller for each relay connection that is open or being opened on behalf of a client. */
@@ -432,6 +435,7 @@ export class TcpTransport implements Transport {
     context: TcpContext,
     origin: AcceptedClient,
   ): PeerRefusal | undefined {
+    socket.pace = this.#pace ??= new Pace(context.clock);
     const connection = new TcpConnection(socket, context.clock, welcome(context), origin);
     // The node may call `relay` at once, which needs the origin.
     this.#clients.set(connection, origin);

@@ -5,6 +5,7 @@ import { RaftError } from "../../../src/raft/errors.ts";
 import { Metrics } from "../../../src/store/metrics/index.ts";
 import { encodeCommand } from "../../../src/store/protocol/commands.ts";
 import { encodeSessionCommand } from "../../../src/raft/protocol/sessions.ts";
+import { Reads } from "../../../src/raft/node/reads.ts";
 import { ClientServer } from "../../../src/raft/server/server.ts";
 import type { ClientServerOptions, ClientHost } from "../../../src/raft/server/server.ts";
 import { decodeResponses } from "../../../src/raft/protocol/responses.ts";
@@ -567,6 +568,75 @@ describe("the queries that a member has not answered", () => {
     send(world.connection, 0, 3000, membersRequest(0, "ready"));
 
     expect((await world.responses()).length).toBeGreaterThan(1900);
+  });
+});
+
+test("store rule 118: large answers are spread over turns of the event loop", async () => {
+  const world = new World();
+  let asked = 0;
+  const reads: Reads<unknown, unknown> = new Reads(
+    { query: () => new Uint8Array(MIB + (asked += 1)) },
+    Infinity,
+    { onDamage: () => undefined, onWake: () => world.clock.defer(() => reads.answer(1)) },
+  );
+  world.host.submitRead = (query, handler, requestId) =>
+    void reads.add({ query, handler, requestId }, "local");
+  for (let id = 0; id < 10; id += 1) world.receive({ type: "local-read", id, query: id });
+
+  reads.answer(1);
+
+  expect(asked).toBe(4);
+  await world.clock.settle();
+  expect(asked).toBe(10);
+});
+
+describe("large commands", () => {
+  const command = new Uint8Array(4 * MIB);
+  const large = (id: number): ClientRequest => ({ type: "propose", id, command });
+  const idsIn = ({ submitted }: World): number[] => submitted.map(({ requestId }) => requestId);
+  const answerAll = async (world: World): Promise<void> => {
+    for (const { handler, requestId } of world.submitted) {
+      handler.completed(requestId, 1, "done");
+      await world.clock.settle();
+    }
+  };
+
+  test("store rule 118: connections take turns, each in its order, and a small command of another one does not wait", async () => {
+    const world = new World();
+    world.receive(large(1), large(2), propose(3));
+    world.connect().receive(requestFrame([large(11)]));
+    world.connect().receive(requestFrame([propose(21)]));
+    expect(idsIn(world)).toEqual([1, 21]);
+
+    await answerAll(world);
+
+    expect(idsIn(world)).toEqual([1, 21, 2, 11, 3]);
+  });
+
+  test("store rule 118: a waiting command is dropped if it is cancelled or its connection closes", async () => {
+    const world = new World();
+    const other = world.connect();
+    world.receive(large(1), large(2), { type: "cancel", id: 3, query: [1, 2] });
+    other.receive(requestFrame([large(11)]));
+    other.close();
+    await world.clock.settle();
+
+    await answerAll(world);
+
+    expect(idsIn(world)).toEqual([1]);
+    expect(await world.responses()).toMatchObject([
+      { type: "failed", id: 2, error: { code: "RAFT_ABORTED", outcome: "rejected" } },
+      { type: "done", id: 3 },
+      { type: "done", id: 1 },
+    ]);
+  });
+
+  test("store rule 118: a command is refused if 32 MiB of its connection are waiting", async () => {
+    const world = new World();
+    for (let id = 1; id <= 10; id += 1) world.receive(large(id));
+    expect(await world.responses()).toMatchObject([
+      { type: "failed", id: 10, error: { code: "RAFT_OVERLOADED", outcome: "rejected" } },
+    ]);
   });
 });
 

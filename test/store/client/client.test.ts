@@ -457,11 +457,11 @@ describe("busy nodes", () => {
     const value = new Uint8Array(1024 * 1024);
     const calls = Array.from({ length: 40 }, (_, n) => client.put(`k${n}`, value));
     await clock.settle();
-    expect(cluster.held).toHaveLength(16);
+    expect(cluster.frames).toHaveLength(16);
 
     cluster.release(3);
     await clock.settle();
-    expect(cluster.held).toHaveLength(16);
+    expect(cluster.frames).toHaveLength(19);
     for (let left = 37; left > 0; left -= 1) {
       cluster.release(1);
       await clock.settle();
@@ -828,6 +828,7 @@ describe("sessions", () => {
     expect(await second).toMatchObject({
       code: "RAFT_TIMEOUT",
       outcome: "rejected",
+      message: expect.stringContaining("ms (overloaded: the session has too many writes"),
       cause: { code: "RAFT_OVERLOADED" },
     });
     await first;

@@ -9,25 +9,26 @@ import type { Clock } from "../../../raft/interfaces/clock.ts";
 import type { TableMemory } from "../../../raft/interfaces/tables.ts";
 import { repeated } from "../../../raft/interfaces/waiting.ts";
 import type { Wait } from "../../../raft/interfaces/waiting.ts";
+import { Pace } from "../../../raft/util/pace.ts";
 import type { StoreBounds } from "../../protocol/bounds.ts";
 import { STORE_BOUNDS } from "../../protocol/bounds.ts";
 import { answerWith, LOST } from "../../protocol/changes.ts";
 import type { ChangesAnswer, ChangesQuery, KvChange } from "../../protocol/changes.ts";
-import { AnswerPace } from "./answer-pace.ts";
 import { RecentChanges } from "./recent-changes.ts";
 import { WaitingPolls } from "./waiting-polls.ts";
 
 export class Watches {
   readonly #recent: RecentChanges;
   readonly #waiting: WaitingPolls;
-  readonly #pace: AnswerPace;
+  /** Each client gets a copy of its own of a large answer. */
+  readonly #pace: Pace;
 
   constructor(clock: Clock, bounds: StoreBounds = STORE_BOUNDS) {
     this.#recent = new RecentChanges(bounds);
     this.#waiting = new WaitingPolls(clock, this.#recent, bounds.collectedBytes, (answer) =>
       this.#whenDue(answer),
     );
-    this.#pace = new AnswerPace(clock);
+    this.#pace = new Pace(clock, bounds.pacedBytes);
   }
 
   /** Reports changes of a command that is being applied. If a command changes a key several times, clients only see the last change. */
@@ -57,13 +58,18 @@ export class Watches {
     const found = this.#recent.find(query.after, query);
     if (found === undefined) return LOST;
     const isNews = found.changes.length > 0 || found.end < this.#recent.end;
-    if (isNews || !query.wait) return this.#pace.count(answerWith(found.changes, found.end));
+    if (isNews || !query.wait) return this.#counted(answerWith(found.changes, found.end));
     return this.#waiting.wait(query);
   }
 
   /** Returns the answer when there is room for it. Many polls can end at the same moment. */
   #whenDue(answer: ChangesAnswer): ChangesAnswer | Promise<ChangesAnswer> {
     const { pause } = this.#pace;
-    return pause === undefined ? this.#pace.count(answer) : pause.then(() => this.#whenDue(answer));
+    return pause === undefined ? this.#counted(answer) : pause.then(() => this.#whenDue(answer));
+  }
+
+  #counted(answer: ChangesAnswer): ChangesAnswer {
+    this.#pace.count(answer.encoded.length);
+    return answer;
   }
 }
