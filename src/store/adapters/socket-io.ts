@@ -3,14 +3,10 @@
  * watches. A packet that is too large for a message is sent in parts.
  */
 
-import { decode, encode } from "../../raft/codec/msgpack.ts";
+import type { EventEmitter } from "node:events";
+import { arrayFrom, decode, encode } from "../../raft/codec/msgpack.ts";
 import { messageOf } from "../../raft/errors.ts";
-import {
-  checkOptions,
-  hasMethods,
-  isObject,
-  throwIfInvalid,
-} from "../../raft/util/check-options.ts";
+import { checkOptions, hasMethods, throwIfInvalid } from "../../raft/util/check-options.ts";
 import { warningEvery } from "../../raft/util/logging.ts";
 import { pause } from "../../raft/util/scope.ts";
 import type { KvChannel } from "../client/channels.ts";
@@ -23,6 +19,16 @@ const PART_BYTES = 128 * 1024;
 
 /** Maximum number of senders whose last packet is incomplete. A sender can die before the last part. */
 const MAX_INCOMPLETE = 64;
+
+/** The packet type `EVENT` of socket.io-parser, and the message type `BROADCAST` of socket.io-adapter. */
+const [EVENT, BROADCAST] = [2, 3];
+
+/** The decoder's limits are meant for clients. One message of a server can hold the data of all its clients. */
+const NO_LIMITS = {
+  maxAttachments: Infinity,
+  maxPayloadElements: Infinity,
+  maxBinaryDepth: Infinity,
+};
 
 const RETRY_MS = 1000;
 const WARN_EVERY_MS = 10_000;
@@ -38,12 +44,27 @@ interface ClusterAdapter {
   readonly uid: string;
   /** The clients of this server. */
   readonly sids: ReadonlyMap<string, unknown>;
-  readonly nsp: { readonly name: string; readonly server: { readonly opts?: object } };
+  readonly nsp: { readonly name: string; readonly server: Server };
   init(): void;
   close(): void;
+  broadcast(packet: unknown, audience: Audience): Promise<void>;
+  publishAndReturnOffset(message: unknown): Promise<unknown>;
   onMessage(message: unknown): void;
   onResponse(response: unknown): void;
   emit(event: "gap"): void;
+}
+
+interface Audience {
+  readonly rooms: ReadonlySet<string>;
+  readonly except?: ReadonlySet<string>;
+  readonly flags?: { readonly local?: boolean };
+}
+
+/** The parts of a server of socket.io that this file uses. */
+interface Server {
+  readonly opts?: object;
+  readonly encoder: { encode(packet: object): readonly unknown[] };
+  readonly _parser: { readonly Decoder: new () => EventEmitter & { add(frame: unknown): void } };
 }
 
 /** One part of a packet. `from` and `to` are adapter ids. Only a response has `to`. */
@@ -103,7 +124,15 @@ export function socketIoAdapter<Adapter>(
       await hub.delete(this);
     }
 
-    /** Sends a message to the other servers. The base class awaits this method before it serves its own clients, and ignores errors. */
+    /** Serves all clients at once. The base class serves its own clients later, when the caller may have changed the data. */
+    override async broadcast(packet: unknown, audience: Audience): Promise<void> {
+      const { rooms, except = [], flags } = audience;
+      const data = { packet, opts: { rooms: [...rooms], except: [...except], flags } };
+      if (!flags?.local) void this.publishAndReturnOffset({ type: BROADCAST, data });
+      await super.broadcast(packet, { ...audience, flags: { ...flags, local: true } });
+    }
+
+    /** Sends a message to the other servers. Logs errors instead of rejecting. */
     async doPublish(message: unknown): Promise<void> {
       hub.send(this, message);
       // A listener of "disconnect" can run after `close`. Its packet makes the other servers count this one again, and wait for its answers.
@@ -166,7 +195,7 @@ class Hub {
       this.#warn(`other servers of socket.io may have missed packets: ${messageOf(error)}`, "send");
     };
     try {
-      const [namespace, all] = [keyFor(nsp.name), encode(asSent(packet))];
+      const [namespace, all] = [keyFor(nsp.name), encodeWith(nsp.server, packet)];
       const serial = (this.#serial += 1);
       for (let start = 0; start < all.length; start += PART_BYTES) {
         const bytes = all.subarray(start, start + PART_BYTES);
@@ -222,7 +251,10 @@ class Hub {
     }
     for (const adapter of receivers)
       this.#guarded(() => {
-        const packet = decode(Buffer.concat(parts.map(({ bytes }) => bytes)));
+        const packet = decodeWith(
+          adapter.nsp.server,
+          Buffer.concat(parts.map(({ bytes }) => bytes)),
+        );
         if (to === undefined) adapter.onMessage(packet);
         else adapter.onResponse(packet);
       });
@@ -247,16 +279,23 @@ class Hub {
   }
 }
 
-/** Converts data as socket.io does for its own clients. msgpackr would ignore `toJSON` of a plain object, and send the fields that it hides. */
-function asSent(item: unknown): unknown {
-  if (!isObject(item))
-    return typeof item === "function" || typeof item === "symbol" ? undefined : item;
-  if (item instanceof ArrayBuffer) return new Uint8Array(item);
-  if (ArrayBuffer.isView(item))
-    return new Uint8Array(item.buffer, item.byteOffset, item.byteLength);
-  const data: unknown = typeof item["toJSON"] === "function" ? item["toJSON"]() : item;
-  if (Array.isArray(data)) return data.map(asSent);
-  if (!isObject(data)) return data;
-  // It arrives as an object. msgpackr fails on an object with more than 65,535 fields, or with the fields `constructor` and `toJSON`.
-  return new Map(Object.entries(data).map(([name, part]) => [name, asSent(part)]));
+/** Encodes a message as an event, with the parser of the server. Any other serializer would treat some data differently. */
+function encodeWith({ encoder }: Server, message: unknown): Uint8Array {
+  const frames = encoder.encode({ type: EVENT, nsp: "/", data: ["message", message] });
+  return encode(frames.map(textOrBuffer));
+}
+
+function decodeWith({ _parser: parser }: Server, bytes: Uint8Array): unknown {
+  let message: unknown;
+  const decoder = new parser.Decoder();
+  Object.assign(Reflect.get(decoder, "opts") ?? {}, NO_LIMITS);
+  decoder.on("decoded", ({ data }: { data: unknown[] }) => (message = data[1]));
+  for (const frame of arrayFrom(decode(bytes))) decoder.add(textOrBuffer(frame));
+  return message;
+}
+
+function textOrBuffer(frame: unknown): string | Buffer {
+  if (ArrayBuffer.isView(frame))
+    return Buffer.from(frame.buffer, frame.byteOffset, frame.byteLength);
+  return typeof frame === "string" ? frame : Buffer.from(frame as ArrayBuffer);
 }

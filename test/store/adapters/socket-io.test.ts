@@ -1,6 +1,8 @@
 /** Tests the adapter for socket.io with three servers and their clients. */
 
 import { randomBytes } from "node:crypto";
+import { EventEmitter } from "node:events";
+import { deserialize, serialize } from "node:v8";
 import { Server } from "socket.io";
 import { ClusterAdapterWithHeartbeat } from "socket.io-adapter";
 import { expect, onTestFinished, test, vi } from "vitest";
@@ -10,11 +12,11 @@ import { testCluster } from "../../../src/store/testing/index.ts";
 import { chats, Gate, untilEnd } from "./support.ts";
 import type { Chat } from "./support.ts";
 
-async function setUp() {
+async function setUp(parser?: unknown) {
   const db = await testCluster();
   onTestFinished(() => db.close());
   const clients = [db.connect(), db.connect(), db.connect()] as const;
-  const [a, b, c] = (await chats(clients)) as [Chat, Chat, Chat];
+  const [a, b, c] = (await chats(clients, parser)) as [Chat, Chat, Chat];
   return { db, clients, a, b, c };
 }
 
@@ -55,10 +57,52 @@ test("store rule 186: the clients of other servers get the same data as those of
     { constructor: 1, toJSON: 1, symbol: Symbol("a") },
     Object.fromEntries(Array(70_000).fill(0).entries()),
   );
+  const half = "a😀".slice(0, 2);
+  a.io.emit(half, half.repeat(100), { [half]: bytes }, JSON.parse('{ "__proto__": 1 }'));
+  a.io.emit("boxed", Object("ab"), Object(1), { key: { toJSON: (key: string) => key } });
+  a.io.emit(
+    "own",
+    JSON.parse('{ "__proto__": 1 }'),
+    Object.assign(() => 1, { toJSON: () => 2 }),
+  );
   a.io.emit("end");
 
-  expect(await own).toHaveLength(4);
+  expect(await own).toHaveLength(7);
   expect(JSON.stringify(await other)).toBe(JSON.stringify(await own));
+});
+
+test("store rule 186: all clients get the data as it was at the emit, although it changes afterwards", async () => {
+  const { a, b } = await setUp();
+  const received = (await Promise.all([a.join(), b.join()])).map(untilEnd);
+
+  for (const state = { n: 1 }; state.n < 3; state.n += 1) a.io.emit("state", state);
+  a.io.emit("end");
+
+  for (const events of received) expect(await events).toEqual([1, 2].map((n) => ["state", { n }]));
+});
+
+test("store rule 186: with another parser, packets and acknowledgements keep the types that it supports", async () => {
+  class Encoder {
+    encode = (packet: unknown) => [serialize(packet)];
+  }
+  class Decoder extends EventEmitter {
+    add = (bytes: Buffer) => this.emit("decoded", deserialize(Buffer.from(bytes)));
+    destroy = () => undefined;
+  }
+  const { a, b } = await setUp({ Encoder, Decoder });
+  (await b.join()).on("echo", (data: unknown, answer: (data: unknown) => void) => answer(data));
+  const data = [new Date(5), new Map([[1, 2n]]), NaN];
+
+  expect(await a.io.timeout(30_000).emitWithAck("echo", data)).toEqual([data]);
+});
+
+test("store rule 186: rooms keep their names, and the limits for the packets of clients do not apply between servers", async () => {
+  const { a, b } = await setUp();
+  await b.join("/", "\ud800");
+  const data = Array.from({ length: 11 }, (_, n) => Buffer.of(n));
+  for (const socket of b.io.of("/").sockets.values()) socket.data = data;
+
+  expect(await a.io.in("\ud800").fetchSockets()).toMatchObject([{ data }]);
 });
 
 test("store rule 186: packets of all sizes around that of a part arrive in order", async () => {

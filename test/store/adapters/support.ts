@@ -130,24 +130,24 @@ export interface Chat {
 }
 
 /** Starts a server of socket.io for each client, and resolves when they know each other in both namespaces. */
-export async function chats(clients: readonly KvClient[]): Promise<Chat[]> {
-  const all = await Promise.all(clients.map(chatOn));
+export async function chats(clients: readonly KvClient[], parser?: unknown): Promise<Chat[]> {
+  const all = await Promise.all(clients.map((db) => chatOn(db, parser)));
   const [namespaces, [first]] = [all.flatMap(({ io }) => [io.of("/"), io.of("/other")]), clients];
   for (const { adapter } of namespaces)
     while ((await adapter.serverCount()) < all.length) await first?.put("pause", 1);
   return all;
 }
 
-async function chatOn(db: KvClient): Promise<Chat> {
+async function chatOn(db: KvClient, parser: unknown): Promise<Chat> {
   const server = createServer();
-  const io = new Server(server, { maxHttpBufferSize: 2 ** 24 });
+  const io = new Server(server, { maxHttpBufferSize: 2 ** 24, parser });
   io.adapter(socketIoAdapter(db, ClusterAdapterWithHeartbeat));
   onTestFinished(() => io.close());
   for (const name of ["/", "/other"])
     io.of(name).on("connection", (socket) => socket.join(socket.handshake.auth["rooms"] as []));
   const url = await listen(server);
   const join: Chat["join"] = (namespace = "/", ...rooms) => {
-    const options = { transports: ["websocket"], forceNew: true, auth: { rooms } };
+    const options = { transports: ["websocket"], forceNew: true, auth: { rooms }, parser };
     const socket = connectTo(url + namespace, options);
     onTestFinished(() => void socket.close());
     return new Promise((resolve) => socket.once("connect", () => resolve(socket)));
