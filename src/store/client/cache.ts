@@ -1,5 +1,6 @@
 /** A copy of some keys in the memory of a client, which follows every change. */
 
+import { isDate } from "node:util/types";
 import { callRules } from "../../raft/client/calls.ts";
 import type { Calls } from "../../raft/client/calls.ts";
 import type { CallOptions } from "../../raft/client/options.ts";
@@ -47,8 +48,9 @@ export async function loadCache<Value>(
 }
 
 /**
- * A read-only `Map` of all keys with a prefix. It follows the store, and all changes of one command appear together. All callers share its
- * values, so arrays and objects are frozen. Keys include the `prefix`. In a cache from `KvTable.cache`, they omit the name of the table.
+ * A read-only `Map` of all keys with a prefix. It follows the store, and all changes of one command appear together. No caller can change
+ * what another one reads: arrays and objects are frozen, and each read copies dates and bytes. Keys include the `prefix`. In a cache from
+ * `KvTable.cache`, they omit the name of the table.
  *
  * While the cluster is unavailable or cannot be reached, the cache keeps the last values that it has received. Then it continues by
  * itself. If the cluster was replaced or rolled back, the cache loads all keys again.
@@ -129,7 +131,7 @@ export class KvCache<Value = KvValue> implements ReadonlyMap<string, Value>, Dis
 
   /** Returns the value of a key from memory, or `undefined`. To see a recent write, await `reached` first. */
   get(key: string): Value | undefined {
-    return this.#values.get(key);
+    return forReader(this.#values.get(key));
   }
 
   /** Returns whether the cache contains a key. */
@@ -139,7 +141,7 @@ export class KvCache<Value = KvValue> implements ReadonlyMap<string, Value>, Dis
 
   /** Calls `callback` for each key, in the order of `entries`. */
   forEach(callback: (value: Value, key: string, map: ReadonlyMap<string, Value>) => void): void {
-    for (const [key, value] of this.#values) callback(value, key, this);
+    for (const [key, value] of this) callback(value, key, this);
   }
 
   /** Iterates over the keys, in the order of `entries`. */
@@ -148,13 +150,13 @@ export class KvCache<Value = KvValue> implements ReadonlyMap<string, Value>, Dis
   }
 
   /** Iterates over the values, in the order of `entries`. */
-  values(): MapIterator<Value> {
-    return this.#values.values();
+  *values(): MapIterator<Value> {
+    for (const value of this.#values.values()) yield forReader(value);
   }
 
   /** Iterates over the pairs of key and value, which are not sorted. If the loop awaits something, the cache can change meanwhile. */
-  entries(): MapIterator<[string, Value]> {
-    return this.#values.entries();
+  *entries(): MapIterator<[string, Value]> {
+    for (const [key, value] of this.#values) yield [key, forReader(value)];
   }
 
   /** Iterates like `entries`. */
@@ -201,9 +203,19 @@ export class KvCache<Value = KvValue> implements ReadonlyMap<string, Value>, Dis
   }
 }
 
-/** Freezes all arrays and objects in a value. Bytes and dates cannot be frozen. */
+/** Freezes the parts of a value that readers can share. Dates and bytes cannot be frozen, so the objects around them stay unfrozen, too. */
 function frozen(value: unknown): unknown {
-  if (!isObject(value) || value instanceof Uint8Array) return value;
-  for (const part of Object.values(value)) frozen(part);
-  return Object.freeze(value);
+  if (!isObject(value) || value instanceof Uint8Array || isDate(value)) return value;
+  return Object.values(value).map(frozen).every(Object.isFrozen) ? Object.freeze(value) : value;
+}
+
+/** Copies the parts of a value that `frozen` has left unfrozen. */
+function forReader<Value>(value: Value): Value {
+  if (Object.isFrozen(value)) return value;
+  if (value instanceof Uint8Array) return new Uint8Array(value) as Value;
+  // oxlint-disable-next-line no-restricted-globals -- This reads no clock.
+  if (isDate(value)) return new Date(value) as Value;
+  if (Array.isArray(value)) return Object.freeze(value.map(forReader)) as Value;
+  const fields = Object.entries(value as object).map(([name, part]) => [name, forReader(part)]);
+  return Object.freeze(Object.fromEntries(fields)) as Value;
 }

@@ -153,3 +153,25 @@ test("cache rejects if its options are invalid, or if no member answers in time"
   const signal = AbortSignal.abort();
   expect((await failure(clock, client.cache({ prefix: "", signal }))).code).toBe("RAFT_ABORTED");
 });
+
+test("no reader of a cache can change what another one reads", async () => {
+  const { clock, client } = setUp();
+  const task = { due: [new Date(5)], file: Uint8Array.of(1), tags: ["a"] };
+  await outcome(clock, client.put("a", task));
+  await outcome(clock, client.put("b", Uint8Array.of(1)));
+  const cache = (await outcome(clock, client.cache({ prefix: "" }))) as KvCache<unknown>;
+
+  const read = [cache.get("a"), cache.get("b"), ...cache.values(), ...new Map(cache).values()];
+  cache.forEach((value) => read.push(value));
+  for (const value of read as (typeof task | Uint8Array)[]) {
+    if (value instanceof Uint8Array) value.fill(0);
+    else {
+      value.due[0]?.setTime(0);
+      value.file.fill(0);
+      expect(() => value.tags.pop()).toThrow(TypeError);
+      expect(() => value.due.pop()).toThrow(TypeError);
+    }
+  }
+
+  expect([...cache.values()]).toEqual([task, Uint8Array.of(1)]);
+});
