@@ -1,6 +1,8 @@
-/** The store for Keyv 5, and so for cache-manager. */
+/** The store for Keyv 5 and 6, and so for cache-manager. */
 
+import type { CallOptions } from "../../raft/client/options.ts";
 import { systemClock } from "../../raft/interfaces/clock.ts";
+import type { Clock } from "../../raft/interfaces/clock.ts";
 import { checkOptions } from "../../raft/util/check-options.ts";
 import { partsOf } from "../client/client.ts";
 import type { KvClient } from "../client/client.ts";
@@ -20,7 +22,10 @@ export interface KeyvStoreOptions {
   readonly ttlMs?: number | undefined;
 }
 
-/** The methods that Keyv calls. They reject with the same errors as the reads and writes of `KvClient`. */
+/**
+ * The main methods that Keyv calls. Calls for the same key take effect in their order. They reject with the same errors as the reads and
+ * writes of `KvClient`.
+ */
 export interface KeyvStore {
   readonly opts: { readonly dialect: string };
   namespace?: string | undefined;
@@ -54,33 +59,43 @@ interface Entry {
  * ```
  */
 export function keyvStore(db: KvClient, options: KeyvStoreOptions = {}): KeyvStore {
-  partsOf(db);
+  const order = new Order(partsOf(db).calls.settings);
   checkOptions(options, { name: nameRule, ttlMs: ttlRule });
   const { name = "default", ttlMs = DAY_MS } = options;
-  // With `useKeyPrefix: false`, Keyv leaves the namespace to the store.
+  // Keyv 6, and Keyv 5 with `useKeyPrefix: false`, leave the namespace to the store.
   const prefixOf = (namespace = store.namespace ?? ""): string =>
     `_keyv/${name}/${keyFor(namespace.replaceAll(/[%/]/g, encodeURIComponent))}/`;
+  const read = (given: string): Promise<Entry | undefined> => {
+    const key = prefixOf() + keyFor(given);
+    return order.run(key, "read", async (limit) => visible((await db.get(key, limit)).value));
+  };
+  let isKeyv6 = false;
   const store: KeyvStore = {
-    // Keyv iterates only over the stores of a few databases.
+    // Keyv 5 iterates only over the stores of a few databases.
     opts: { dialect: "etcd" },
-    async get<Value>(key: string) {
-      return visible((await db.get(prefixOf() + keyFor(key))).value)?.value as Value | undefined;
-    },
+    namespace: undefined,
+    get: async <Value>(key: string) => (await read(key))?.value as Value | undefined,
     async set(given, value, ttl = 0) {
       if (ttl < 0) return void (await store.delete(given));
-      const [key, lifetimeMs] = [keyFor(given), ttl ? ttlOf(ttl) : undefined];
+      const [short, lifetimeMs] = [keyFor(given), ttl ? ttlOf(ttl) : undefined];
       const visibleMs = lifetimeMs && lifetimeMs - Math.min(MARGIN_MS, lifetimeMs / 10);
       const hiddenAt = visibleMs && systemClock.wallTime() + visibleMs;
-      const entry: Entry = { value, key: key === given ? undefined : given, hiddenAt };
-      await db.put(prefixOf() + key, entry, { ttlMs: lifetimeMs ?? ttlMs });
+      const entry: Entry = { value, key: short === given ? undefined : given, hiddenAt };
+      const [key, expiry] = [prefixOf() + short, { ttlMs: lifetimeMs ?? ttlMs }];
+      await order.run(key, "write", (limit) => db.put(key, entry, { ...limit, ...expiry }));
     },
-    async delete(key) {
-      const { previous } = await db.delete(prefixOf() + keyFor(key), { previous: true });
-      return visible(previous?.value) !== undefined;
+    async delete(given) {
+      const key = prefixOf() + keyFor(given);
+      const remove = (limit?: CallOptions) => db.delete(key, { ...limit, previous: true });
+      return visible((await order.run(key, "write", remove)).previous?.value) !== undefined;
     },
-    clear: async () => void (await db.deletePrefix(prefixOf())),
+    async clear() {
+      const prefix = prefixOf();
+      await order.runAlone(() => db.deletePrefix(prefix));
+    },
     async *iterator<Value>(namespace?: string) {
       const prefix = prefixOf(namespace);
+      await order.idle();
       for await (const { key, value } of db.scan({ prefix })) {
         const entry = visible(value);
         if (entry !== undefined)
@@ -89,7 +104,76 @@ export function keyvStore(db: KvClient, options: KeyvStoreOptions = {}): KeyvSto
     },
     on: () => store,
   };
-  return store;
+  const has = async (key: string) => (await read(key)) !== undefined;
+  // Keyv 6 tells a store its namespace only if the store has that field and these methods.
+  Object.assign(store, {
+    has,
+    hasMany: async (keys: string[]) => await Promise.all(keys.map(has)),
+    getMany: async (keys: string[]) => await Promise.all(keys.map((key) => store.get(key))),
+    setMany: async (all: { key: string; value: unknown; ttl?: number }[]) =>
+      await Promise.all(
+        all.map(({ key, value, ttl }) => store.set(key, value, ttl).then(() => true)),
+      ),
+    async deleteMany(keys: string[]) {
+      const results = await Promise.all(keys.map((key) => store.delete(key)));
+      return isKeyv6 ? results : results.every(Boolean);
+    },
+  });
+  // The versions expect different results from `deleteMany`, and only Keyv 6 reads this property.
+  return Object.defineProperty(store, "capabilities", { get: () => void (isKeyv6 = true) });
+}
+
+/** The calls in flight for one key. The promises resolve when all writes, or all calls, have ended. */
+interface Line {
+  readonly writes: Promise<unknown> | undefined;
+  readonly all: Promise<unknown>;
+}
+
+/** Keeps calls in order, as a connection to Redis does. Reads do not wait for each other, and neither do calls for different keys. */
+class Order {
+  readonly #settings: { readonly clock: Clock; readonly timeoutMs: number };
+  readonly #lines = new Map<string, Line>();
+  /** The end of the last call of `runAlone`, while that call is in flight. */
+  #alone: Promise<unknown> | undefined;
+
+  constructor(settings: { readonly clock: Clock; readonly timeoutMs: number }) {
+    this.#settings = settings;
+  }
+
+  /** Runs `call` after the earlier calls for `key`. The wait counts toward its time limit, so a line cannot grow forever. */
+  run<Result>(
+    key: string,
+    kind: "read" | "write",
+    call: (limit?: CallOptions) => Promise<Result>,
+  ): Promise<Result> {
+    const { clock, timeoutMs } = this.#settings;
+    const [line, deadline] = [this.#lines.get(key), clock.now() + timeoutMs];
+    const before = (kind === "write" ? line?.all : line?.writes) ?? this.#alone;
+    const rest = () => ({ timeoutMs: Math.max(1, Math.ceil(deadline - clock.now())) });
+    const result = before?.then(() => call(rest())) ?? call();
+    const end = endOf(result);
+    const next = { writes: kind === "write" ? end : before, all: line?.all.then(() => end) ?? end };
+    this.#lines.set(key, next);
+    void next.all.then(() => this.#lines.get(key) === next && this.#lines.delete(key));
+    return result;
+  }
+
+  /** Runs `call` after all earlier calls, and before all later ones. */
+  async runAlone(call: () => Promise<unknown>): Promise<void> {
+    const result = this.idle().then(call);
+    const end = (this.#alone = endOf(result));
+    this.#lines.clear();
+    await result.finally(() => this.#alone === end && (this.#alone = undefined));
+  }
+
+  /** Resolves when all earlier calls have ended. */
+  idle(): Promise<unknown> {
+    return Promise.all([this.#alone, ...[...this.#lines.values()].map(({ all }) => all)]);
+  }
+}
+
+function endOf(call: Promise<unknown>): Promise<unknown> {
+  return call.catch(() => undefined);
 }
 
 function visible(value: unknown): Entry | undefined {

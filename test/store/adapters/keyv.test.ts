@@ -3,17 +3,115 @@
 import keyvTestSuite, { keyvIteratorTests } from "@keyv/test-suite";
 import { createCache } from "cache-manager";
 import { Keyv } from "keyv";
+import { Keyv as Keyv6 } from "keyv6";
 import * as vitest from "vitest";
 import { afterAll, describe, expect, onTestFinished, test, vi } from "vitest";
+import type { KvClient } from "../../../src/index.ts";
 import { keyvStore } from "../../../src/store/adapters/index.ts";
 import { testCluster } from "../../../src/store/testing/index.ts";
-import { HOUR_MS, ODD_KEYS } from "./support.ts";
+import { Gate, HOUR_MS, ODD_KEYS } from "./support.ts";
 
 describe("the official suite of Keyv", async () => {
   const db = await testCluster();
   afterAll(() => db.close());
   keyvTestSuite(vitest, Keyv, () => keyvStore(db));
   keyvIteratorTests(vitest, Keyv, () => keyvStore(db));
+});
+
+// The suite for Keyv 6 is not published.
+describe("the same suite with Keyv 6", async () => {
+  const db = await testCluster();
+  afterAll(() => db.close());
+  // Keyv 6 has changed this result for all stores.
+  const changed = /deleteMany.*nonexistent/;
+  const register: (name: string, run: () => unknown) => void = test;
+  const it = (name: string, run: () => unknown) => changed.test(name) || register(name, run);
+  for (const tests of [keyvTestSuite, keyvIteratorTests])
+    tests({ ...vitest, it } as never, Keyv6 as never, () => keyvStore(db));
+});
+
+describe.each([
+  {
+    version: 5,
+    open: (db: KvClient, namespace?: string) =>
+      new Keyv(keyvStore(db), namespace === undefined ? {} : { namespace }),
+  },
+  {
+    version: 6,
+    open: (db: KvClient, namespace?: string) =>
+      new Keyv6(keyvStore(db), namespace === undefined ? {} : { namespace }) as never as Keyv,
+  },
+])("Keyv $version", ({ version, open }) => {
+  test("store rule 182: iterator and clear see only their own namespace, also if there is none", async () => {
+    await using db = await testCluster();
+    const all = [undefined, "a", "a/b", "ab"].map((namespace) => open(db, namespace));
+    for (const [n, keyv] of all.entries()) await keyv.set("k", n);
+
+    for (const [n, keyv] of all.entries()) {
+      expect(await entriesOf(keyv)).toEqual([["k", n]]);
+      await keyv.clear();
+      expect(await keyv.has("k")).toBe(false);
+    }
+  });
+
+  test("store rule 185: the calls for many keys keep lifetimes, and have the results of this version", async () => {
+    await using db = await testCluster();
+    const keyv = open(db);
+    const entries = [
+      { key: "a", value: 1, ttl: HOUR_MS },
+      { key: "b", value: 2 },
+    ];
+
+    expect(await keyv.setMany(entries)).toEqual([true, true]);
+    expect(await keyv.getMany(["a", "b", "c"])).toEqual([1, 2, undefined]);
+    await db.advance(2 * HOUR_MS);
+    expect(await keyv.hasMany(["a", "b"])).toEqual([false, true]);
+    expect(await keyv.deleteMany(["a", "b"])).toEqual(version === 5 ? false : [false, true]);
+  });
+
+  test("store rule 185: a get does not overtake a delete that is not awaited", async () => {
+    await using db = await testCluster();
+    const keyv = open(db);
+    await keyv.set("k", 1);
+
+    expect(await Promise.all([keyv.delete("k"), keyv.get("k")])).toEqual([true, undefined]);
+  });
+});
+
+test("store rule 185: the calls of a store take effect in their order, also after one has failed", async () => {
+  await using db = await testCluster();
+  const store = keyvStore(db);
+  const get = db.get.bind(db);
+  // Without the order, each write would overtake the reads before it.
+  db.get = (key) => db.put("pause", 1).then(() => get(key));
+
+  const results = await Promise.all([
+    store.set("k", 1),
+    store.get("k"),
+    store.set("k", new Map()).catch(() => "failed"),
+    store.set("k", 2),
+    store.get("k"),
+    store.clear(),
+    store.get("k"),
+    store.set("k", 3),
+    store.iterator().next(),
+  ]);
+
+  expect(results.filter(Boolean)).toEqual([1, "failed", 2, { done: false, value: ["k", 3] }]);
+});
+
+test("store rule 185: the wait for earlier calls counts toward the time limit of a call", async () => {
+  await using db = await testCluster();
+  const [store, gate, limits] = [keyvStore(db), new Gate(), [] as unknown[]];
+  db.put = (_key, _value, options) =>
+    gate.opened.then(() => limits.push(options?.timeoutMs) as never);
+
+  const writes = Promise.all([store.set("k", 1), store.set("k", 2)]);
+  await db.advance(HOUR_MS);
+  gate.open();
+  await writes;
+
+  expect(limits).toEqual([undefined, 1]);
 });
 
 async function entriesOf(keyv: Keyv): Promise<unknown[]> {
