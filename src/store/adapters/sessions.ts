@@ -141,9 +141,7 @@ class Sessions {
   async get(id: string): Promise<Session | null> {
     const { value, expiresInMs } = await this.#db.get(this.#prefix + keyFor(id));
     if (typeof value !== "string" || expiresInMs === undefined) return null;
-    const session = sessionIn(value, expiresInMs);
-    session.quorate = new Loaded(id, value, this.#clock.now() + expiresInMs);
-    return session;
+    return this.#load(id, value, expiresInMs);
   }
 
   async set(id: string, session: Session): Promise<void> {
@@ -192,11 +190,10 @@ class Sessions {
 
   async all(): Promise<Session[]> {
     const sessions = [];
-    for await (const { key, value, expiresInMs = 0 } of this.#db.scan({ prefix: this.#prefix }))
-      sessions.push({
-        ...sessionIn(value as string, expiresInMs),
-        id: key.slice(this.#prefix.length),
-      });
+    for await (const { key, value, expiresInMs = 0 } of this.#db.scan({ prefix: this.#prefix })) {
+      const id = key.slice(this.#prefix.length);
+      sessions.push({ ...this.#load(id, value as string, expiresInMs), id });
+    }
     return sessions;
   }
 
@@ -209,6 +206,16 @@ class Sessions {
 
   async clear(): Promise<void> {
     await this.#db.deletePrefix(this.#prefix);
+  }
+
+  /** Parses a stored session, and marks it as loaded. */
+  #load(id: string, text: string, restMs: number): Session {
+    const session = JSON.parse(text) as Required<Session>;
+    const { cookie } = session;
+    // @fastify/session compares this with its own clock.
+    cookie.expires = cookie.expires ? new Date(systemClock.wallTime() + restMs).toJSON() : null;
+    session.quorate = new Loaded(id, text, this.#clock.now() + restMs);
+    return session;
   }
 
   /** Renews the key if a renewal is still due. Reads the key first, because another request may have renewed it in the meantime. */
@@ -248,12 +255,4 @@ function textOf(session: Session): string {
   const originalMaxAge = (ageMs && Math.round(ageMs / 100) * 100) || ageMs;
   const times = { expires: Boolean(cookie.expires), originalMaxAge, originalExpires: undefined };
   return JSON.stringify({ ...session, quorate: undefined, cookie: { ...cookie, ...times } });
-}
-
-function sessionIn(text: string, restMs: number): Session {
-  const session = JSON.parse(text) as Required<Session>;
-  const { cookie } = session;
-  // @fastify/session compares this with its own clock.
-  cookie.expires = cookie.expires ? new Date(systemClock.wallTime() + restMs).toJSON() : null;
-  return session;
 }

@@ -109,7 +109,7 @@ test("store rule 182: a session of any id is kept apart, and ends after a day wi
 
   for (const [n, id] of ODD_KEYS.entries())
     expect(await store.get(id)).toMatchObject({ cookie: { expires: null }, n });
-  expect(await other.all()).toEqual([{ id: "", cookie: { expires: null } }]);
+  expect(await other.all()).toMatchObject([{ id: "", cookie: { expires: null } }]);
   await other.clear();
   await db.advance(23 * HOUR_MS);
   expect([await store.length(), await other.length()]).toEqual([ODD_KEYS.length, 0]);
@@ -144,6 +144,19 @@ test("store rule 183: the request that has created a session cannot undo its log
   await store.set("a", Object.assign(created, { n: 3 }));
 
   expect(await store.get("a")).toBeNull();
+});
+
+test("store rule 183: a session from all can be changed, but does not come back after its logout", async () => {
+  await using db = await testCluster();
+  const store = promisesOf(db);
+  for (const id of ["a", "b"]) await store.set(id, { cookie: {}, n: 1 });
+  const all = (await store.all()) as { id: string }[];
+  await new Promise((resolve) => sessionStore(db.connect()).destroy("a", resolve));
+
+  for (const each of all) await store.set(each.id, each);
+  for (const each of all) await store.set(each.id, { ...each, n: 2 });
+
+  expect(await store.all()).toMatchObject([{ id: "b", n: 2 }]);
 });
 
 test("store rule 183: a millisecond that express-session loses of originalMaxAge is no change", async () => {
