@@ -1,6 +1,6 @@
 /** The store for express-rate-limit. Each client has one counter, which expires at the end of its window. */
 
-import { RaftError } from "../../raft/errors.ts";
+import { rejection } from "../../raft/errors.ts";
 import { systemClock } from "../../raft/interfaces/clock.ts";
 import {
   checkOptions,
@@ -10,10 +10,14 @@ import {
 } from "../../raft/util/check-options.ts";
 import { partsOf } from "../client/client.ts";
 import type { KvClient } from "../client/client.ts";
+import { numberIn } from "../client/keys.ts";
+import type { Transaction } from "../client/keys.ts";
+import type { KvOperationResult } from "../protocol/results.ts";
+import type { KvValue } from "../protocol/values.ts";
 import { keyFor, nameRule, ttlOf } from "./keys.ts";
 
-/** Maximum number of blocked keys that a store remembers. */
-const MAX_BLOCKED = 10_000;
+/** Maximum number of blocked keys, and of windows, that a store remembers. */
+const MAX_REMEMBERED = 10_000;
 
 /**
  * The increments of a transaction that subtracts 1 from a counter, without a read or a retry. If the counter becomes negative, the second
@@ -26,7 +30,7 @@ export interface RateLimitStoreOptions {
   /**
    * The same `limit` that you pass to express-rate-limit. If this option is set, this process remembers up to 10,000 blocked keys until
    * their windows end, so a flood of requests causes no writes. This process does not notice if another process resets a remembered key or
-   * lowers its count.
+   * lowers its count. The option has no effect if the `limit` of the limiter is a function.
    */
   readonly limit?: number | undefined;
   /** Time limit of a call in milliseconds. After a timeout, the limiter's `passOnStoreError` option applies. Default 1,000. */
@@ -44,7 +48,10 @@ export interface RateLimitStore {
   init(options: { readonly windowMs: number; readonly limit?: unknown }): void;
   get(key: string): Promise<Hits | undefined>;
   increment(key: string): Promise<Hits>;
-  /** Subtracts 1 from a counter. Never creates a counter and never makes it negative. */
+  /**
+   * Subtracts 1 from a counter, but only in the window in which this store has last counted the key. The store remembers that window for
+   * the last 10,000 keys. Never creates a counter and never makes it negative.
+   */
   decrement(key: string): Promise<void>;
   resetKey(key: string): Promise<void>;
   resetAll(): Promise<void>;
@@ -77,6 +84,8 @@ export function rateLimitStore(
   const { clock } = partsOf(db).calls.settings;
   const prefix = `_limits/${name}/`;
   const blocked = new Map<string, Blocked>();
+  // The window in which this store has last counted each key.
+  const windows = new Map<string, number>();
   let [ttlMs, limit] = [60_000, options.limit ?? Infinity];
   const hitIfBlocked = (key: string): Hits | undefined => {
     const known = blocked.get(key);
@@ -86,14 +95,13 @@ export function rateLimitStore(
     return undefined;
   };
   const hit = async (key: string): Promise<Hits> => {
-    const now = clock.now();
-    const { value, expiresInMs } = await db.increment(key, 1, { ttlMs, timeoutMs });
-    if (value === undefined)
-      throw new RaftError("RAFT_INVALID_COMMAND", `another program has written the key ${key}`);
-    if (value > limit && expiresInMs !== undefined && !blocked.has(key))
-      blocked.set(key, { hits: value, until: now + expiresInMs, uncounted: 0 });
-    if (blocked.size > MAX_BLOCKED) blocked.delete(blocked.keys().next().value as string);
-    return hitsOf(value, expiresInMs ?? ttlMs);
+    const sentAt = clock.now();
+    const { hits, restMs, window } = await count(db, key, ttlMs, timeoutMs);
+    remember(windows, key, window);
+    // The window ends no earlier, however late the answer is. The limiter relies on that when it decides whether to decrement.
+    const until = sentAt + restMs;
+    if (hits > limit && !blocked.has(key)) remember(blocked, key, { hits, until, uncounted: 0 });
+    return hitsOf(hits, until - clock.now());
   };
   return {
     prefix,
@@ -101,6 +109,7 @@ export function rateLimitStore(
       ttlMs = ttlOf(limiter.windowMs);
       // Below the limit of the limiter, requests would pass without being counted.
       if (typeof limiter.limit === "number") limit = Math.max(limit, limiter.limit);
+      if (typeof limiter.limit === "function") limit = Infinity;
     },
     async get(given) {
       const { value, expiresInMs = ttlMs } = await db.get(prefix + keyFor(given), { timeoutMs });
@@ -122,8 +131,8 @@ export function rateLimitStore(
       const known = blocked.get(key);
       if (known !== undefined && known.uncounted > 0) return void (known.uncounted -= 1);
       blocked.delete(key);
-      const then = DECREMENT.map((by) => ({ type: "increment", key, by }) as const);
-      await db.transaction({ then }, { timeoutMs });
+      const window = windows.get(key);
+      if (window !== undefined) await db.transaction(decrementOf(key, window), { timeoutMs });
     },
     async resetKey(given) {
       const key = prefix + keyFor(given);
@@ -135,6 +144,36 @@ export function rateLimitStore(
       blocked.clear();
     },
   };
+}
+
+/** Counts a request. The first one of a window also writes a second key, whose log index then identifies the `window`. */
+async function count(db: KvClient, key: string, ttlMs: number, timeoutMs: number) {
+  const increment = { type: "increment", key, by: 1, ttlMs } as const;
+  const when = [{ key, expected: { type: "absent" } }] as const;
+  const then = [increment, { type: "put", key: markOf(key), value: "", ttlMs }] as const;
+  const otherwise = [increment, { type: "get", key: markOf(key) }] as const;
+  const answer = await db.transaction({ when, then, else: otherwise }, { timeoutMs });
+  if (answer.status === "aborted")
+    throw rejection("RAFT_INVALID_COMMAND", `another program has written the key ${key}`);
+  const [counter, mark] = answer.results as KvOperationResult<KvValue>[];
+  const window = mark?.previous?.index ?? answer.index;
+  return { hits: numberIn(counter?.previous) + 1, restMs: counter?.expiresInMs ?? ttlMs, window };
+}
+
+function decrementOf(key: string, window: number): Transaction {
+  const when = [{ key: markOf(key), expected: { type: "index", index: window } }] as const;
+  return { when, then: DECREMENT.map((by) => ({ type: "increment", key, by })) };
+}
+
+/** Returns `_limits/+NAME/KEY`. That is no counter, because no name contains a "+". */
+function markOf(key: string): string {
+  return key.replace("/", "/+");
+}
+
+/** Sets an entry, and forgets the oldest one if there are too many. */
+function remember<Value>(map: Map<string, Value>, key: string, value: Value): void {
+  map.delete(key);
+  if (map.set(key, value).size > MAX_REMEMBERED) map.delete(map.keys().next().value as string);
 }
 
 /** Builds the result for the limiter. `resetTime` uses the local clock, as the limiter does, so clock skew cannot affect `Retry-After`. */

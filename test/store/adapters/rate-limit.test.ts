@@ -5,7 +5,7 @@ import type { KvClient } from "../../../src/index.ts";
 import { rateLimitStore } from "../../../src/store/adapters/index.ts";
 import type { RateLimitStoreOptions } from "../../../src/store/adapters/index.ts";
 import { testCluster } from "../../../src/store/testing/index.ts";
-import { HOUR_MS, limitedApp, ODD_KEYS } from "./support.ts";
+import { Gate, HOUR_MS, limitedApp, ODD_KEYS } from "./support.ts";
 
 const windowMs = 60_000;
 
@@ -34,6 +34,50 @@ test("store rule 184: a window starts again, and Retry-After is right with a wro
     [200, null],
     [429, "60"],
   ]);
+});
+
+/** Lets `around` delay, change or replace each write of the stores on this client. */
+function intercept(
+  db: KvClient,
+  around: (write: () => Promise<unknown>) => Promise<unknown>,
+): void {
+  const transaction = db.transaction.bind(db) as (...all: unknown[]) => Promise<unknown>;
+  db.transaction = ((...all: unknown[]) => around(() => transaction(...all))) as never;
+}
+
+test("store rule 184: resetTime is not after the end of the window, although the answer is late", async () => {
+  await using db = await testCluster();
+  intercept(db, (write) => write().then((answer) => db.advance(windowMs).then(() => answer)));
+
+  const { resetTime } = await storeOn(db).increment("a");
+
+  expect(resetTime.getTime()).toBeLessThanOrEqual(Date.now());
+});
+
+test("store rule 184: a delayed decrement does not lower the count of a later window", async () => {
+  await using db = await testCluster();
+  const [slow, gate] = [db.connect(), new Gate()];
+  const [store, other] = [storeOn(slow), storeOn(db)];
+  await store.increment("a");
+  intercept(slow, (write) => gate.opened.then(write));
+
+  const decrement = store.decrement("a");
+  await db.advance(windowMs + 10);
+  await other.increment("a");
+  gate.open();
+  await decrement;
+
+  expect(await other.get("a")).toMatchObject({ totalHits: 1 });
+});
+
+test("store rule 184: each instance can take back its request, whichever has begun the window", async () => {
+  await using db = await testCluster();
+  const stores = [storeOn(db), storeOn(db.connect())];
+
+  await Promise.all(stores.map((store) => store.increment("a")));
+  await Promise.all(stores.map((store) => store.decrement("a")));
+
+  expect(await storeOn(db).get("a")).toMatchObject({ totalHits: 0 });
 });
 
 test("store rule 182: each key of a stranger is counted apart, and expires", async () => {
@@ -99,12 +143,12 @@ test("store rule 184: a reset and a decrement of a counted request end a block t
 
 test("store rule 184: with the option limit, the requests of a flood that time out are blocked, too", async () => {
   await using db = await testCluster();
-  const increment = db.increment.bind(db);
-  db.increment = async (...all) => {
-    const result = await increment(...all);
-    if (result.value === 4) throw new Error("too late");
+  let writes = 0;
+  intercept(db, async (write) => {
+    const result = await write();
+    if ((writes += 1) === 4) throw new Error("too late");
     return result;
-  };
+  });
   const store = storeOn(db, { limit: 2 });
 
   const flood = await Promise.all([1, 2, 3, 4].map(() => store.increment("a")));
@@ -112,25 +156,30 @@ test("store rule 184: with the option limit, the requests of a flood that time o
   expect(flood.map(({ totalHits }) => totalHits)).toEqual([1, 2, 3, 4]);
 });
 
-test("store rule 184: a limit of the store that is lower than that of the limiter leaves no request uncounted", async () => {
-  await using db = await testCluster();
-  const open = () => limitedApp(rateLimitStore(db, "login", { limit: 1 }), { limit: 4 });
-  const [a, b] = [await open(), await open()];
+test.each([4, () => 4])(
+  "store rule 184: a limit of the store that is lower than that of the limiter leaves no request uncounted: %#",
+  async (limit) => {
+    await using db = await testCluster();
+    const open = () => limitedApp(rateLimitStore(db, "login", { limit: 1 }), { limit });
+    const [a, b] = [await open(), await open()];
 
-  const statuses = [];
-  for (const app of [a, a, a, a, b]) statuses.push((await fetch(app)).status);
+    const statuses = [];
+    for (const app of [a, a, a, a, b]) statuses.push((await fetch(app)).status);
 
-  expect(statuses).toEqual([200, 200, 200, 200, 429]);
-});
+    expect(statuses).toEqual([200, 200, 200, 200, 429]);
+  },
+);
 
 test("store rule 184: a store forgets the oldest of more than 10,000 blocked keys", async () => {
   await using db = await testCluster();
   const store = storeOn(db, { limit: 0 });
-  const written: string[] = [];
-  db.increment = async (key) => ({ value: written.push(key), expiresInMs: windowMs }) as never;
+  const results = [{ status: "ok", expiresInMs: windowMs }, { status: "ok" }];
+  let writes = 0;
+  intercept(db, async () => ({ index: (writes += 1), status: "committed", results }));
   for (let n = 0; n <= 10_000; n += 1) await store.increment(`${n}`);
 
-  for (const key of ["1", "0"]) await store.increment(key);
-
-  expect(written.slice(10_001)).toEqual(["_limits/login/0"]);
+  await store.increment("1");
+  expect(writes).toBe(10_001);
+  await store.increment("0");
+  expect(writes).toBe(10_002);
 });
