@@ -61,6 +61,15 @@ export class Guard<Connection extends { query(...args: unknown[]): unknown }> {
     const view = new Proxy(db, {
       get: (_, key) =>
         key === "query" ? query : key === "release" ? () => undefined : Reflect.get(db, key),
+      // With a copy as its options, a new client of `pg` would take over the socket.
+      ownKeys() {
+        const text =
+          "the connection of tx.prepare cannot be copied. If a library such as Prisma takes it for options, give it a Pool that uses the connection";
+        throw new RaftError(
+          "RAFT_NOT_PREPARED",
+          `${text}: Object.assign(new Pool(), { connect: async () => sql, query: sql.query })`,
+        );
+      },
     });
     // An ORM wraps the refusal in an error of its own, which does not say what to do.
     return work(view).finally(() => {

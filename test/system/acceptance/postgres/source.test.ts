@@ -2,7 +2,7 @@
 
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { Client } from "pg";
+import { Client, Pool } from "pg";
 import type { PoolClient, PoolConfig } from "pg";
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { postgresSource } from "../../../../src/store/two-phase/index.ts";
@@ -97,6 +97,24 @@ test.each([
 
   const prepared = "select gid from pg_prepared_xacts where database = current_database()";
   expect([await column(prepared), await count()]).toEqual([[], 0]);
+});
+
+test("a library that takes the connection for its options fails with an error that says what to do", async () => {
+  const { source, count } = await database();
+
+  // The adapter of Prisma does this with all that is not a Pool.
+  const prepared = source.prepare(
+    "a",
+    (db) => increment(db).then(() => new Pool(db as object).query("select 1")),
+    never,
+  );
+
+  await expect(prepared).rejects.toMatchObject({
+    code: "RAFT_NOT_PREPARED",
+    message: expect.stringContaining("give it a Pool"),
+  });
+
+  expect([await source.prepared(), await count()]).toEqual([[], 0]);
 });
 
 test("two-phase rule 13: the work can use savepoints, and the word commit in texts and comments", async () => {
