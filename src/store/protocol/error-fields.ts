@@ -26,8 +26,11 @@ const MIN_FIELDS = 30;
 /** The client sets these properties of an error itself. */
 const NOT_FIELDS = new Set(["name", "message", "stack", "outcome"]);
 
-/** JavaScript and zod 4 hide these properties from `Object.keys`. */
-const HIDDEN = ["cause", "errors", "issues"];
+/**
+ * These properties count even if they are hidden, inherited or getters, as in JavaScript, zod and http-errors. Other getters are not called,
+ * because they can return something that differs between members, such as a stack.
+ */
+const KNOWN = ["cause", "errors", "issues", "code", "status", "statusCode", "expose", "headers"];
 
 /** The field that marks a nested error, to distinguish it from an ordinary object with a name and a message. */
 const MARK = "$error";
@@ -112,8 +115,8 @@ function plainFields(error: object, limits: (typeof LIMITS)[number]): object {
 }
 
 function namesIn(error: object): readonly string[] {
-  const hidden = HIDDEN.filter((name) => Object.hasOwn(error, name));
-  return [...new Set([...hidden, ...Object.keys(error)])].filter((name) => !NOT_FIELDS.has(name));
+  const known = KNOWN.filter((name) => name in error);
+  return [...new Set([...known, ...Object.keys(error)])].filter((name) => !NOT_FIELDS.has(name));
 }
 
 function revived(item: unknown): unknown {

@@ -40,6 +40,24 @@ test.each<[string, () => unknown, object]>([
   for (const error of await errorsOf(fail)) expect(error).toMatchObject({ name, issues: [issue] });
 });
 
+test("store rule 173: a status arrives also if it is inherited, hidden or behind a getter", async () => {
+  // The package http-errors defines its classes in this way.
+  class Inherited extends Error {}
+  const fields = { status: 404, statusCode: 404, expose: true, code: "GONE", headers: { a: "b" } };
+  Object.assign(Inherited.prototype, fields);
+  const [hidden, computed] = [new Error(), new (class extends Error {})()];
+  for (const [name, value] of Object.entries(fields)) {
+    Object.defineProperty(hidden, name, { value });
+    Object.defineProperty(Object.getPrototypeOf(computed), name, { get: () => value });
+  }
+
+  for (const cause of [new Inherited(), hidden, computed])
+    for (const error of await errorsOf(() => {
+      throw Object.assign(cause, { errors: [new Inherited()] });
+    }))
+      expect(error).toMatchObject({ ...fields, errors: [fields] });
+});
+
 test("store rule 173: causes and the errors of an AggregateError arrive as errors, and other objects stay objects", async () => {
   const root = Object.assign(new TypeError("root"), { code: "E_ROOT", at: new Date(5) });
   const lookalike = { name: "email", message: "is missing" };
