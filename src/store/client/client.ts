@@ -8,7 +8,8 @@ import type { Logger } from "../../raft/interfaces/logger.ts";
 import type { MemberChange, MembersChanged } from "../../raft/interfaces/members.ts";
 import type { Verification } from "../../raft/interfaces/verification.ts";
 import type { RemoteStatus } from "../../raft/protocol/status.ts";
-import { hasMethods, throwIfInvalid } from "../../raft/util/check-options.ts";
+import { rejection } from "../../raft/errors.ts";
+import { format, hasMethods, throwIfInvalid } from "../../raft/util/check-options.ts";
 import type { Rules } from "../../raft/util/check-options.ts";
 import { escaping } from "../../raft/util/logging.ts";
 import { orReject } from "../../raft/util/promises.ts";
@@ -261,20 +262,27 @@ export class KvClient implements AsyncDisposable {
   }
 
   /**
-   * Adds `by`, a safe integer, to the value of a key. A key that does not exist counts as 0. The `status` is
-   * `"wrong-type"` if the current value is not a safe integer, and `"too-large"` if the sum would not be one.
+   * Adds `by`, a safe integer, to the value of a key. A key that does not exist counts as 0. Rejects with `RAFT_INVALID_COMMAND` if the
+   * current value or the sum is not a safe integer.
    *
    * `ttlMs` applies only if this call creates the key. Later increments do not extend the lifetime, so you can count within a time window:
    *
    * ```ts
-   * const { value = Infinity, expiresInMs } = await db.increment(`requests/${user}`, 1, { ttlMs: 60_000 });
+   * const { value, expiresInMs } = await db.increment(`requests/${user}`, 1, { ttlMs: 60_000 });
    * if (value > 100) throw new Error(`too many requests: try again in ${expiresInMs} ms`);
    * ```
    */
   async increment(key: string, by: number = 1, options?: IncrementOptions): Promise<KvIncrement> {
     const operation = { type: "increment", key, by, ttlMs: options?.ttlMs } as const;
     const write = await this.#write(operation, options, incrementRules);
-    return { ...write, value: write.status === "ok" ? numberIn(write.previous) + by : undefined };
+    if (write.status !== "ok") {
+      const what = write.status === "wrong-type" ? "its value" : "the sum";
+      throw rejection(
+        "RAFT_INVALID_COMMAND",
+        `cannot increment ${format(key)}: ${what} is not a safe integer`,
+      );
+    }
+    return { ...write, status: "ok", value: numberIn(write.previous) + by };
   }
 
   /**

@@ -59,8 +59,9 @@ export interface KvWrite<Value = KvValue> extends Pick<KvOperationResult<Value>,
 
 /** The result of `increment`. */
 export interface KvIncrement extends KvWrite, Lifetime {
-  /** The new number, or `undefined` if `status` is not `"ok"`. */
-  readonly value: number | undefined;
+  readonly status: "ok";
+  /** The new number. */
+  readonly value: number;
 }
 
 /** The result of `expire`. */

@@ -182,7 +182,12 @@ export const ROUTES: Readonly<Record<string, Route>> = {
   }),
   "keys/increment": route("unsafe", "Adds to a number, by default 1.", {
     request: writes.increment,
-    answer: { ...written, value: maybe(whole(commands.increment.fields.by)), expiresInMs },
+    answer: {
+      ...written,
+      status: choice("ok"),
+      value: whole(commands.increment.fields.by),
+      expiresInMs,
+    },
     run: ({ key: name, by, ...options }, { client }) => client.increment(name, by, options),
   }),
   "keys/expire": route("safe", "Changes the lifetime of a key that exists.", {

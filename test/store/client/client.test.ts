@@ -49,10 +49,15 @@ describe("calls", () => {
     });
     expect(await run(client.increment("n", 5))).toMatchObject({ status: "ok", value: 5 });
     expect(await run(client.increment("n"))).toMatchObject({ status: "ok", value: 6 });
-    expect(await run(client.increment("a"))).toMatchObject({
-      status: "wrong-type",
-      value: undefined,
-    });
+    for (const [key, by] of [
+      ["a", 1],
+      ["n", Number.MAX_SAFE_INTEGER],
+    ] as const)
+      expect(await run(client.increment(key, by).catch((error: unknown) => error))).toMatchObject({
+        code: "RAFT_INVALID_COMMAND",
+        outcome: "rejected",
+        message: expect.stringContaining(`cannot increment "${key}"`),
+      });
     const swap = client.compareAndSet("a", { type: "index", index: 2 }, "no");
     expect(await run(swap)).toMatchObject({ status: "mismatch", previous: { index: 3 } });
     const bytes = Uint8Array.of(0, 255, 7);

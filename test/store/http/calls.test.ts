@@ -18,7 +18,7 @@ test("the calls for keys have the results of KvClient, and a missing key or a mi
     status: "ok",
     previous: { value: "x", index: put.index },
   });
-  expect(await front.call("keys/increment", { key: "a" })).toMatchObject({ status: "wrong-type" });
+  expect(await front.post("keys/increment", { key: "a" })).toMatchObject({ status: 400 });
   expect(await front.call("keys/increment", { key: "n", by: -2 })).toMatchObject({ value: -2 });
   const swap = { key: "a", expected: { type: "value", value: "xy" }, value: null };
   expect(await front.call("keys/compare-and-set", swap)).toMatchObject({ status: "ok" });

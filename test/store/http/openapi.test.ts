@@ -96,7 +96,6 @@ test("real requests and answers of all calls match the document", async () => {
   await call("keys/put", { key: "a", bytes: "AQI=", previous: true, ttlMs: 60_000 });
   await call("keys/append", { key: "a", bytes: "Aw==", previous: true });
   await call("keys/get", { key: "a", consistency: "local" });
-  await call("keys/increment", { key: "a" });
   await call("keys/increment", { key: "n", by: 2 });
   await call("keys/expire", { key: "n", ttlMs: 60_000 });
   await call("keys/put", { key: "n", value: 2, keepTtl: true });

@@ -160,7 +160,11 @@ const OBSERVERS: Record<string, (db: KvClient) => Promise<boolean>> = {
   command: (db) => db.use(codes).use("a"),
   condition: async (db) =>
     (await db.compareAndSet("codes/all/a", { type: "absent" }, "x")).status !== "ok",
-  increment: async (db) => (await db.increment("codes/all/a")).status !== "ok",
+  increment: (db) =>
+    db.increment("codes/all/a").then(
+      () => false,
+      () => true,
+    ),
   watch: async (db) => {
     for await (const { changes } of db.watch({ prefix: "codes/" })) return changes.length > 0;
     throw new Error("the watch has ended");

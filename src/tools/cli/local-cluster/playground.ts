@@ -168,16 +168,16 @@ export class PlaygroundCounter {
     }
   }
 
-  #onValue(value: number | undefined): void {
+  #onValue(value: number): void {
     const now = systemClock.now();
     this.#longestMs = Math.max(this.#longestMs, now - this.#acknowledgedAt);
     this.#acknowledgedAt = now;
     if (this.#last !== undefined) {
-      const surplus = (value ?? 0) - this.#last - 1;
+      const surplus = value - this.#last - 1;
       this.#missing += Math.max(0, -surplus);
       this.#repeated += Math.max(0, surplus);
     }
     this.#last = value;
-    this.#value = value ?? this.#value;
+    this.#value = value;
   }
 }
