@@ -105,11 +105,10 @@ export function rateLimitStore(
   };
   return {
     prefix,
-    init(limiter) {
-      ttlMs = ttlOf(limiter.windowMs);
+    init({ windowMs, limit: given = 0 }) {
+      ttlMs = ttlOf(windowMs);
       // Below the limit of the limiter, requests would pass without being counted.
-      if (typeof limiter.limit === "number") limit = Math.max(limit, limiter.limit);
-      if (typeof limiter.limit === "function") limit = Infinity;
+      limit = Math.max(limit, typeof given === "number" ? given : Infinity);
     },
     async get(given) {
       const { value, expiresInMs = ttlMs } = await db.get(prefix + keyFor(given), { timeoutMs });
