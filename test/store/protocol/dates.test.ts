@@ -41,7 +41,7 @@ test.each([
   [{ $date: ISO, $bytes: null }, `{"$$bytes":null,"$date":"${ISO}"}`],
   [{ 'a,"$bytes': null }, String.raw`{"a,\"$bytes":null}`],
   [[TEXT], JSON.stringify([TEXT])],
-])("store rule 170: %j is no date", (value, json) => {
+])("store rule 171: %j is no date", (value, json) => {
   expect([toStored(value), fromStored({ json })]).toEqual([{ json }, value]);
 });
 
