@@ -91,6 +91,7 @@ export class KvCache<Value = KvValue> implements ReadonlyMap<string, Value>, Dis
     const problem = (ms: number): string =>
       `the cache did not reach log index ${index} within ${ms} ms`;
     const limit = callScope(clock, { signal, timeoutMs }, problem);
+    limit.endWith(this.#ending.signal, () => rejection("RAFT_STOPPED", "the cache is closed"));
     try {
       await this.#waitFor(index, limit.signal);
     } catch (error) {
@@ -103,7 +104,7 @@ export class KvCache<Value = KvValue> implements ReadonlyMap<string, Value>, Dis
   async #waitFor(index: LogIndex, signal: AbortSignal): Promise<void> {
     // The first request does not wait for a change: perhaps only other keys have changed.
     for (let wait = false; !this.#hasReached(index); wait = true) {
-      if (this.#ending.signal.aborted) throw rejection("RAFT_STOPPED", "the cache is closed");
+      signal.throwIfAborted();
       this.#apply(await this.#reader.next(this.#position, wait, { signal }));
     }
   }
@@ -183,7 +184,7 @@ export class KvCache<Value = KvValue> implements ReadonlyMap<string, Value>, Dis
   #apply({ event, position }: Step): void {
     const { index, timeline } = this.#position;
     const isSameTimeline = position.timeline === timeline;
-    if (isSameTimeline && position.index <= index) return;
+    if (this.#ending.signal.aborted || (isSameTimeline && position.index <= index)) return;
     if (event.type === "state") {
       this.#values.clear();
       this.#change(event.changes);

@@ -153,3 +153,17 @@ test("cache rejects if its options are invalid, or if no member answers in time"
   const signal = AbortSignal.abort();
   expect((await failure(clock, client.cache({ prefix: "", signal }))).code).toBe("RAFT_ABORTED");
 });
+
+test("close rejects a reached that waits, and the values stay as they are", async () => {
+  const { clock, client } = setUp();
+  const { index } = await outcome(clock, client.put("a", 1));
+  const cache = await outcome(clock, client.cache({ prefix: "" }));
+  const reached = cache.reached(index + 1).catch((error: unknown) => error);
+  await clock.settle();
+
+  cache.close();
+  await outcome(clock, client.put("a", 2));
+  await clock.settle();
+
+  expect([await reached, cache.get("a")]).toMatchObject([{ code: "RAFT_STOPPED" }, 1]);
+});
