@@ -1,6 +1,7 @@
 /** Wraps a state machine so that checkers see its inputs and outputs. Its behaviour stays the same. */
 
 import type { AppliedCommand, StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
+import { loadWhenOpen } from "../../../src/raft/tables/load-when-open.ts";
 import { wrapped } from "./wrapped-machine.ts";
 
 export interface MachineObserver {
@@ -21,16 +22,12 @@ export function observed<Result, Query, Answer>(
   return {
     ...wrapped(machine),
     durable: durable && {
-      open: (storeId) => durable.open(storeId),
+      ...loadWhenOpen(durable, () => undefined),
       flush(index) {
         onFlush?.(index);
         onFlush = undefined;
         return durable.flush(index);
       },
-      unflushedBytes: (commandBytes) => durable.unflushedBytes?.(commandBytes) ?? commandBytes,
-      readNote: () => durable.readNote?.(),
-      saveNote: async (note) => await durable.saveNote?.(note),
-      close: () => durable.close(),
     },
     apply(commands, maxBytes) {
       const results = machine.apply(commands, maxBytes);

@@ -19,7 +19,7 @@ export interface StorageObserver {
 export function observedStorage(
   storage: Storage,
   { onSwitch, onRead, onFailed, measure }: StorageObserver,
-): Storage {
+): Required<Storage> {
   const staged = new Map<string, Uint8Array[]>();
   const observed = (writing: Promise<void>): Promise<void> =>
     writing.catch((error: unknown) => {
@@ -55,6 +55,13 @@ export function observedStorage(
       return storage.dropSnapshot(id);
     },
     recordFounding: (record) => observed(storage.recordFounding(record)),
+    // The simulated disk has no place for the copy, but the node must still produce it.
+    async keepAside({ chunks }) {
+      for await (const _ of chunks);
+      return "nowhere";
+    },
+    dropAside: async () => undefined,
+    checkFiles: async () => await storage.checkFiles?.(),
     close: () => storage.close(),
   };
 }

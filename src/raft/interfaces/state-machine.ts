@@ -44,8 +44,8 @@ export interface StateMachine<
    */
   readonly name?: string | undefined;
   /**
-   * Applies the commands in order. Returns one result for each command, in the same order. Ignore `maxBytes`: the node passes it only to
-   * the built-in key-value store.
+   * Applies the commands in order. Returns one result for each command, in the same order. Later commands must not change a result,
+   * so copy what you return from the state. Ignore `maxBytes`: the node passes it only to the built-in key-value store.
    */
   apply(
     commands: readonly AppliedCommand[],
@@ -60,7 +60,7 @@ export interface StateMachine<
   readonly stopsEarly?: boolean | undefined;
   /**
    * Answers a query from the current state without changing it. It is never called while `apply` or `restore` is running, but
-   * later commands can be applied while it awaits something itself.
+   * later commands can be applied while it awaits something itself. As with results, copy what you return from the state.
    *
    * The node always passes `index`: the state contains exactly the commands up to this log index.
    *
@@ -82,7 +82,7 @@ export interface StateMachine<
    * snapshots can be read at the same time: one for the disk, one for each member that is far behind, and a backup.
    */
   snapshot(): AsyncIterable<Uint8Array>;
-  /** Replaces the whole state with a snapshot. The chunk sizes can differ from the sizes that `snapshot` yielded. */
+  /** Replaces the whole state with a snapshot. The chunk sizes can differ from those of `snapshot`. If the node stops, `chunks` throws. */
   restore(chunks: AsyncIterable<Uint8Array>): Promise<void>;
   /**
    * Returns the replicated state as records, so that the members can compare it (see `RaftNode.verify`). Equal states must give equal records on
@@ -108,13 +108,13 @@ export interface StateMachine<
    */
   readonly handshakeLabel?: string | undefined;
   /**
-   * Converts a command of `RaftNode.propose` or `submit` to the payload that `apply` receives. By default the payload is the command
+   * Converts a command of `RaftNode.propose`, `submit` or `whileLeading` to the payload that `apply` receives. By default the payload is the command
    * itself. Only needed if the log also has other commands, as with `withClients`. If it throws, the command is rejected with
    * `RAFT_INVALID_COMMAND`.
    *
    * @internal
    */
-  encodeCommand?(command: Command): Uint8Array;
+  encodeCommand?(command: Command, isOfLeaderTask?: boolean): Uint8Array;
   /**
    * Checks a command before it enters the log, also if a client has sent it. `payload` is what `apply` would receive. If it throws, the
    * command is rejected with `RAFT_INVALID_COMMAND` and this message. An error with the code `RAFT_TOO_LARGE`, `RAFT_FORBIDDEN` or
@@ -210,7 +210,7 @@ export interface DurableState {
    * Deletes the state atomically to free its disk space: after a crash, `open` finds the whole state or none. The node calls it just before
    * `restore`, if the disk has no room for both states. The snapshot is on the disk by then.
    */
-  discard?(): Promise<void>;
+  discard?: (() => Promise<void>) | undefined;
   /**
    * Returns the bytes that were last passed to `saveNote`. Returns `undefined` if `restore` has replaced the state since then.
    *
@@ -229,6 +229,11 @@ export interface DurableState {
    * @internal
    */
   skipDamage?(): void;
+  /**
+   * Called when the node stops, before it waits for `apply`, `restore`, `flush` and `discard`. Those that would take long may reject now, if
+   * they leave the disk as a crash would. It must not throw.
+   */
+  interrupt?(): void;
   /** Waits for running operations and releases all resources. Changes that were not flushed may be lost. */
   close(): Promise<void>;
 }
@@ -315,7 +320,7 @@ export interface Voters {
 
 /**
  * A function with which the leader creates its own commands, for example to expire data. The node proposes the returned command, and
- * `apply` receives its bytes unchanged. Usually there is nothing to do, and the function returns `undefined`.
+ * `apply` receives its bytes unchanged, without `checkCommand`. Usually there is nothing to do, and the function returns `undefined`.
  *
  * The node calls the function about once per heartbeat interval, beginning when the state machine has applied all commands of former
  * leaders. If the function returns a command, the next call waits until that command has been applied or has failed. A command can be

@@ -63,7 +63,9 @@ export class LeaderTaskCaller {
   #call(cluster: LedCluster): Uint8Array | undefined {
     try {
       const command: unknown = this.#settings.whileLeading(cluster);
-      if (command === undefined || command instanceof Uint8Array) return command;
+      if (command === undefined) return undefined;
+      if (command instanceof Uint8Array)
+        return this.#settings.stateMachine.encodeCommand?.(command, true) ?? command;
       throw new TypeError(`it must return a Uint8Array or undefined, not ${format(command)}`);
     } catch (cause) {
       throw applyError("the function whileLeading has failed", cause);

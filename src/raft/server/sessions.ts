@@ -150,10 +150,8 @@ type Admitted<Result> =
   /** The command has no session. It is executed, and its result is not kept. */
   | { readonly type: "plain" };
 
-class SessionMachine<Result, Query, Answer> implements StateMachine<
-  LoggedResult<Result>,
-  Query,
-  Answer
+class SessionMachine<Result, Query, Answer> implements Required<
+  StateMachine<LoggedResult<Result>, Query, Answer>
 > {
   readonly name: string | undefined;
   readonly durable: DurableState | undefined;
@@ -225,7 +223,7 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
   }
 
   /** Returns the durable state of the inner state machine, with the sessions as a part of it. */
-  #withSessions(durable: DurableState): DurableState {
+  #withSessions(durable: DurableState): Required<DurableState> {
     return {
       ...loadWhenOpen(durable, () => this.#load()),
       flush: (index) => {
@@ -285,8 +283,8 @@ class SessionMachine<Result, Query, Answer> implements StateMachine<
   }
 
   /** Encodes a command without a session. */
-  encodeCommand(command: Uint8Array): Uint8Array {
-    const payload = this.#machine.encodeCommand?.(command) ?? command;
+  encodeCommand(command: Uint8Array, isOfLeaderTask?: boolean): Uint8Array {
+    const payload = this.#machine.encodeCommand?.(command, isOfLeaderTask) ?? command;
     return encodeSessionCommand({ type: "plain", payload });
   }
 

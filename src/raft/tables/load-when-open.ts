@@ -7,7 +7,7 @@ import type { DurableState } from "../interfaces/state-machine.ts";
 export function loadWhenOpen(
   durable: DurableState,
   load: (index: LogIndex) => Promise<void> | void,
-): DurableState {
+): Required<DurableState> {
   return {
     open: async (storeId) => {
       const index = await durable.open(storeId);
@@ -24,7 +24,9 @@ export function loadWhenOpen(
     unflushedBytes: (commandBytes) => durable.unflushedBytes?.(commandBytes) ?? commandBytes,
     reclaim: async (effort) => await durable.reclaim?.(effort),
     checkFiles: async () => await durable.checkFiles?.(),
-    discard: async () => await durable.discard?.(),
+    // The node counts on the space that it frees, so it must not be faked.
+    discard: durable.discard?.bind(durable),
+    interrupt: () => durable.interrupt?.(),
     readNote: () => durable.readNote?.(),
     saveNote: async (note) => await durable.saveNote?.(note),
     skipDamage: () => durable.skipDamage?.(),

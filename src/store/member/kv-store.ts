@@ -5,7 +5,6 @@ import { rejection } from "../../raft/errors.ts";
 import { systemClock } from "../../raft/interfaces/clock.ts";
 import type { LeaderTask } from "../../raft/interfaces/state-machine.ts";
 import type { Tables } from "../../raft/interfaces/tables.ts";
-import { encodeSessionCommand } from "../../raft/protocol/sessions.ts";
 import type { RemoteStatus } from "../../raft/protocol/status.ts";
 import { serverRules, withHooks } from "../../raft/server/with-clients.ts";
 import type { MachineWithClients, ServerOptions } from "../../raft/server/with-clients.ts";
@@ -152,8 +151,7 @@ export function storeOfBuild(
     whileLeading: (cluster) => {
       machine.onLeading(cluster.term);
       const command = deployment.commandDue(cluster) ?? machine.commandDue(cluster);
-      if (command === undefined) return undefined;
-      return encodeSessionCommand({ type: "plain", payload: encodeCommand(command) });
+      return command && encodeCommand(command);
     },
   });
 }

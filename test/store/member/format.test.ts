@@ -1,7 +1,6 @@
 /** Tests of the replicated format version: members of two builds in one cluster. Build 2 also supports a next format, which has no new commands. */
 
 import { expect, test } from "vitest";
-import { decodeSessionCommand } from "../../../src/raft/protocol/sessions.ts";
 import type { RaftError } from "../../../src/raft/errors.ts";
 import type { AppliedCommand } from "../../../src/raft/interfaces/state-machine.ts";
 import type { Tables } from "../../../src/raft/interfaces/tables.ts";
@@ -129,8 +128,7 @@ class Builds {
 /** Asks the store which version it would raise if all members supported every version. */
 function versionOf({ whileLeading }: KvStore): number {
   const payload = whileLeading({ term: 1, time: 0, formatVersion: Infinity });
-  const plain = payload && decodeSessionCommand(payload);
-  const command = plain?.type === "plain" ? decodeCommand(plain.payload, 1) : undefined;
+  const command = payload && decodeCommand(payload, 1);
   if (command?.type !== "format") throw new Error("the store returned another command");
   return command.version - 1;
 }

@@ -380,7 +380,7 @@ function tellParent(event: MemberEvent): void {
 
 // A transport that can lose all messages between this member and the others.
 
-class SeparableTransport implements Transport {
+class SeparableTransport implements Required<Transport> {
   /** Whether messages arrive. Clients can connect in both cases. */
   areReachable = true;
   readonly #transport: Transport;

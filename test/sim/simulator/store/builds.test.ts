@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 import { runApplication } from "../../../../sim/simulator/cluster/run.ts";
 import { generate } from "../../../../sim/simulator/profiles/generate.ts";
 import { kvApplication } from "../../../../sim/simulator/store/application.ts";
-import { readingOf } from "../../../../sim/simulator/store/model/decoded-commands.ts";
+import { decodeCommand, FORMAT_VERSION } from "../../../../src/store/protocol/commands.ts";
 
 test.each([57, 61, 67])(
   "the cluster of seed %i raises its format version in the middle of faults @slow",
@@ -17,7 +17,8 @@ test.each([57, 61, 67])(
         ...built,
         whileLeading(cluster) {
           const command = built.whileLeading?.(cluster);
-          isRaised ||= command !== undefined && readingOf(command).command?.type === "format";
+          isRaised ||=
+            command !== undefined && decodeCommand(command, FORMAT_VERSION)?.type === "format";
           return command;
         },
       };
