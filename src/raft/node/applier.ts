@@ -6,7 +6,7 @@
 
 import type { ApplyTask } from "../core/ready.ts";
 import type { CommandEntry, Entry, LogIndex, SnapshotMeta } from "../core/types.ts";
-import { isRaftError, RaftError } from "../errors.ts";
+import { isRaftError, RaftError, rejection } from "../errors.ts";
 import { isPromise } from "../util/promises.ts";
 import type { EntryRange, Storage } from "../interfaces/storage.ts";
 import { applyError, storageError } from "./failures.ts";
@@ -112,7 +112,7 @@ export class Applier<Result> {
     if (!this.#isReceived) await this.#flush();
   }
 
-  /** Starts no further `apply`. A running one goes on to its end. */
+  /** Starts no further `apply`, and lets a running `restore` fail at its next chunk. */
   stop(): void {
     this.#isStopped = true;
   }
@@ -209,7 +209,12 @@ export class Applier<Result> {
     const { machine, storage } = this.#options;
     let failure: unknown;
     // The error of the disk is the cause, whatever the state machine makes of it.
-    const chunks = snapshotChunks(storage, id, (cause) => (failure = cause));
+    const chunks = snapshotChunks(
+      storage,
+      id,
+      () => this.#isStopped,
+      (cause) => (failure = cause),
+    );
     try {
       await machine.restore(chunks);
     } catch (cause) {
@@ -245,11 +250,13 @@ export async function storedEntries(
 async function* snapshotChunks(
   storage: Storage,
   id: string,
+  isStopped: () => boolean,
   onFailure: (cause: unknown) => void,
 ): AsyncGenerator<Uint8Array> {
   for (let chunk = 0; ; chunk += 1) {
     let bytes: Uint8Array | undefined;
     try {
+      if (isStopped()) throw rejection("RAFT_STOPPED", "this node has stopped");
       bytes = await storage.readChunk(id, chunk);
       if (bytes === undefined && chunk === 0) {
         const text = `snapshot ${id} has no content, because a durable state machine has kept it`;

@@ -20,7 +20,7 @@
 
 import { crc32 } from "node:zlib";
 import type { LogIndex } from "../core/types.ts";
-import { isRaftError, RaftError } from "../errors.ts";
+import { isRaftError, RaftError, rejection } from "../errors.ts";
 import type { Clock } from "../interfaces/clock.ts";
 import type { DurableState, ReclaimEffort } from "../interfaces/state-machine.ts";
 import type { KeyRange, Table, TableMemory, Tables, ValueCodec } from "../interfaces/tables.ts";
@@ -30,6 +30,7 @@ import { continueCrc, readUint32 } from "../codec/bytes.ts";
 import { readingSnapshot } from "../codec/blocks.ts";
 import type { Bounds } from "../util/bounds.ts";
 import { BOUNDS } from "../util/bounds.ts";
+import { Scope } from "../util/scope.ts";
 import {
   applyChanges,
   CHANGE_BYTES,
@@ -109,11 +110,14 @@ class DurableTables implements Tables, DurableState, TableMemory {
   #skipsDamage = false;
   /** The last batch. After a failed batch or flush, all later ones fail, too. */
   #writing: Promise<void> = Promise.resolve();
+  /** Ends when the node stops. */
+  readonly #running: Scope;
 
   constructor(store: TableStore, clock: Clock, bounds: Bounds) {
     this.#usage = new Usage(bounds);
     this.#store = store;
     this.#clock = clock;
+    this.#running = new Scope(clock);
   }
 
   get durable(): DurableState {
@@ -178,6 +182,9 @@ class DurableTables implements Tables, DurableState, TableMemory {
     await this.#flushing;
     if (this.#usage.recentBytes <= this.#usage.bounds.changedBytes) return;
     this.#stage = "waiting";
+    // The stage holds a part of a command, so no later flush may complete it.
+    if (this.#running.hasEnded)
+      await (this.#writing = this.#writing.then(() => this.#running.signal.throwIfAborted()));
     await this.#writeChanges(this.#meta, { sync: false });
   }
 
@@ -242,7 +249,11 @@ class DurableTables implements Tables, DurableState, TableMemory {
     await this.#flushing;
     this.#begin(this.#number + 1);
     await this.#flush(0);
-    await this.#clearing;
+    await this.#running.race(this.#clearing);
+  }
+
+  interrupt(): void {
+    this.#running.end(rejection("RAFT_STOPPED", "this node has stopped"));
   }
 
   async close(): Promise<void> {
@@ -254,7 +265,7 @@ class DurableTables implements Tables, DurableState, TableMemory {
 
   async #reopenEmpty(): Promise<void> {
     this.#hasPassedDamage = false;
-    await this.#clearing;
+    await this.#running.race(this.#clearing);
     await this.#writing;
     // No note is written from now on.
     this.#number = 0;
@@ -360,6 +371,7 @@ class DurableTables implements Tables, DurableState, TableMemory {
     const prefix = dataPath(this.#generation);
     const range = { start: prefix + STAGED, end: `${prefix + STAGED}~`, reverse: false };
     for await (const page of this.#store.pages(range)) {
+      this.#running.signal.throwIfAborted();
       const changes = page.flatMap(([key, value]): TableChange[] => {
         const place = prefix + key.slice(range.start.length);
         const moved: TableChange = [place, value.length === 0 ? undefined : value];

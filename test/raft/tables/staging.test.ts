@@ -6,8 +6,10 @@ import { expect, test } from "vitest";
 import { systemClock } from "../../../src/raft/interfaces/clock.ts";
 import type { Table, Tables } from "../../../src/raft/interfaces/tables.ts";
 import { durableTables } from "../../../src/raft/tables/durable.ts";
+import { loadWhenOpen } from "../../../src/raft/tables/load-when-open.ts";
 import { memoryTables } from "../../../src/raft/tables/memory.ts";
 import { BOUNDS } from "../../../src/raft/util/bounds.ts";
+import { DurableJournal } from "../../support/durable-journal.ts";
 import { numberCodec, TestDisk } from "./support.ts";
 
 const KEYS = ["a", "b", "c", "d", "e", "f", "g", "~", "😀", "\uffff"].toSorted();
@@ -211,4 +213,30 @@ test("store rule 115: a table remembers only a limited number of missing keys th
 
   // The deletion of a key that is known to be missing takes no memory.
   expect(all.durable?.unflushedBytes?.(0)).toBeGreaterThanOrEqual(2000 * 32);
+});
+
+test.each([
+  ["a spill", (all: Tables) => all.memory?.spill(), [0, undefined]],
+  ["the move of staged changes", (all: Tables) => all.durable?.flush(7), [7, 1]],
+  ["a discard", (all: Tables) => all.durable?.discard?.(), [0, undefined]],
+])("an interrupt ends %s, and the next start finds a whole state", async (name, work, expected) => {
+  const disk = new TestDisk();
+  const { all, tables } = Member.on(disk);
+  await all.durable?.open("store");
+  tables.left.set("a", 1);
+  await all.memory?.spill();
+  tables.left.set("b", 1);
+
+  all.durable?.interrupt?.();
+
+  await expect(work(all)).rejects.toMatchObject({ code: "RAFT_STOPPED" });
+  if (name === "a spill") await expect(all.durable?.flush(7)).rejects.toThrow("stopped");
+  await all.durable?.close();
+  const next = Member.on(disk);
+  expect([await next.all.durable?.open("store"), next.tables.left.get("a")]).toEqual(expected);
+});
+
+test("a wrapper of a durable state offers discard only if the state has it", () => {
+  const { durable } = new DurableJournal({ saved: undefined });
+  expect(loadWhenOpen(durable, () => undefined).discard).toBeUndefined();
 });
