@@ -29,6 +29,7 @@ import type { NodeObserver } from "../safety/observer.ts";
 import { KIND } from "../engine/scheduler.ts";
 import type { Actor, Scheduler } from "../engine/scheduler.ts";
 import { slowed, withSlowSnapshots } from "./slow-machine.ts";
+import { misreading } from "./wrapped-machine.ts";
 
 /** Chance that a crash loses the state of a fragile node, in millionths. */
 const LOST_STATE_PPM = 300_000;
@@ -96,6 +97,8 @@ export class SimProcess {
   extraCostUs = 0;
   /** Time that the state machine takes for each batch, in microseconds. */
   applyUs: number;
+  /** Whether checks of the state find a record that the node does not have. */
+  misreads = false;
   /** The node has stopped because of a damaged disk, and stays down. */
   isLost = false;
   /** Number of members in the node's list, in addition to itself. */
@@ -279,7 +282,10 @@ export class SimProcess {
       incarnation.node = await startNode({
         stateMachine: observed(
           withSlowSnapshots(
-            slowed(stateMachine, () => this.#applying(actor)),
+            slowed(
+              misreading(stateMachine, () => this.misreads),
+              () => this.#applying(actor),
+            ),
             scheduler,
             actor,
           ),

@@ -12,6 +12,7 @@ import type { EntryId, NodeId, Term } from "../../../src/raft/core/types.ts";
 import type { FoundingMessage, PeerMessage } from "../../../src/raft/interfaces/transport.ts";
 import type { Verification } from "../../../src/raft/interfaces/verification.ts";
 import { describeVerification } from "../../../src/raft/node/verification/verdict.ts";
+import { MISREAD_TABLE } from "../cluster/wrapped-machine.ts";
 import { deepEqual } from "../util/deep-equal.ts";
 import { idText, sameEntry } from "./ghost.ts";
 import type { Ghost, NodeView } from "./ghost.ts";
@@ -133,6 +134,8 @@ export class MessageChecks {
 
   /** S54. */
   #checkVerdict(view: NodeView, verification: Verification): void {
+    const tables = verification.members.flatMap(({ differences }) => differences);
+    if (tables.length > 0 && tables.every(({ table }) => table === MISREAD_TABLE)) return;
     if (verification.outcome === "different" || verification.outcome === "no-majority")
       this.#ghost.report("S54", describeVerification(verification), view.slot);
   }

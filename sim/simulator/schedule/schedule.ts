@@ -95,6 +95,7 @@ export const DRILL_NAMES = [
   "silent-address",
   "killed-reader",
   "transfer-with-reader",
+  "transfer-with-quarantine",
   "frozen-watched-member",
   "repair",
   "full-disk",

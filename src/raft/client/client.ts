@@ -203,7 +203,8 @@ export class RaftClient<Machine extends StateMachine = StateMachine> implements 
       );
     } catch (cause) {
       if (!isRaftError(cause, "RAFT_TIMEOUT")) throw cause;
-      throw rejection(cause.code, `the check has not ended within ${timeoutMs} ms`);
+      const text = `the check has not ended within ${timeoutMs} ms`;
+      throw new RaftError(cause.code, text, { outcome: cause.outcome });
     }
   }
 

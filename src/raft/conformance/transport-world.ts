@@ -309,6 +309,7 @@ export function messagesOfEveryType(from: string, to: string): readonly PeerMess
       ...base,
       round: Number.MAX_SAFE_INTEGER,
       busy: true,
+      unfit: true,
       lastApplied: 7,
     },
     { type: "InstallSnapshot", ...base, snapshot },

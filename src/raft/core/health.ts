@@ -13,7 +13,7 @@ import { hasQuorum } from "./quorum.ts";
 import { becomeFollower } from "./role.ts";
 import { configurationOf } from "./state.ts";
 import type { Leadership, RaftState, Resignation } from "./state.ts";
-import { maySucceed, startTransfer } from "./transfer.ts";
+import { startTransfer, successorOf } from "./transfer.ts";
 import type { NodeId } from "./types.ts";
 
 /** Number of checks in a row without progress after which a member is stalled. By then, TCP has resent a lost packet three times. */
@@ -136,17 +136,14 @@ function hasWorseDisk(state: RaftState, voters: readonly Progress[]): boolean {
   );
 }
 
-/**
- * Returns a voter that has applied the entries on which the leader's state machine has been stuck for several checks. If there are several
- * such voters, returns the one with the longest log, because a successor needs all entries.
- */
+/** Returns a successor that has applied the entries on which the leader's state machine has been stuck for several checks. */
 function fasterVoter(state: RaftState, leadership: Leadership): NodeId | undefined {
   const { applying = Infinity, lastApplied } = state;
-  const [faster] = [...leadership.progress.values()]
-    .filter(
-      ({ id, active, health }) => active && health.lastApplied >= applying && maySucceed(state, id),
-    )
-    .toSorted((a, b) => b.matchIndex - a.matchIndex);
+  const faster = successorOf(
+    state,
+    leadership,
+    ({ active, health }) => active && health.lastApplied >= applying,
+  );
   const isIdle = faster !== undefined && lastApplied === leadership.checkedApplied;
   leadership.idleApplyChecks = isIdle ? leadership.idleApplyChecks + 1 : 0;
   leadership.checkedApplied = lastApplied;

@@ -95,6 +95,7 @@ export function onHeartbeat(state: RaftState, message: Heartbeat): void {
     ...headerTo(state, message.from),
     round: message.round,
     busy: isBusy(state),
+    unfit: state.isUnfit,
     lastApplied: state.lastApplied,
   });
   state.isReceiving = false;
@@ -109,6 +110,7 @@ export function onHeartbeatResponse(
   progress.round = Math.max(progress.round, message.round);
   const { health, timedHeartbeat } = progress;
   health.lastApplied = message.lastApplied;
+  health.isUnfit = message.unfit;
   health.wasBusy ||= message.busy;
   health.isTransferring ||= message.busy;
   if (timedHeartbeat !== undefined && message.round >= timedHeartbeat.round) {

@@ -41,6 +41,8 @@ interface Health {
   idleChecks: number;
   /** The last entry that the member's state machine has applied, according to its last response to a heartbeat. */
   lastApplied: LogIndex;
+  /** Whether the member is unfit to lead, according to the same response. */
+  isUnfit: boolean;
 }
 
 /** The progress of one other member, as its leader sees it. */
@@ -130,6 +132,7 @@ export function newProgress(id: NodeId, lastIndex: LogIndex): Progress {
       brokenTransfers: 0,
       idleChecks: 0,
       lastApplied: 0,
+      isUnfit: false,
     },
   };
 }

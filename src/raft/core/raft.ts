@@ -183,6 +183,9 @@ function handle(state: RaftState, input: Input): void {
       return onReading(state);
     case "transfer":
       return onTransfer(state, input);
+    case "fitness":
+      state.isUnfit = input.isUnfit;
+      return undefined;
     case "changeMembers":
       return onChangeMembers(state, input);
     case "cancelChange":
@@ -272,6 +275,7 @@ function answerStale(state: RaftState, message: Message): void {
         type: "HeartbeatResponse",
         round: 0,
         busy: false,
+        unfit: false,
         lastApplied: 0,
       });
     case "InstallSnapshot":

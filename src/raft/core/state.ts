@@ -91,6 +91,8 @@ export interface RaftState {
   resignation: Resignation | undefined;
   /** Whether a part of the leader's entries or snapshot has arrived since the last response to a heartbeat. */
   isReceiving: boolean;
+  /** The value of the last input `fitness`. */
+  isUnfit: boolean;
   forwarding: Forwarding;
   /** This server's read lease. It ends at `until`, which never decreases. `askedAt` is the time of the last request for a lease. */
   readonly readLease: { until: number; askedAt: number };
@@ -319,6 +321,7 @@ export function createState(options: RaftOptions, stored: StoredState, now: numb
     leadership: undefined,
     resignation: undefined,
     isReceiving: false,
+    isUnfit: false,
     forwarding: { reads: [], request: seedFrom(options.seed) * 2 ** 20, requestedAt: -Infinity },
     readLease: { until: -Infinity, askedAt: -Infinity },
     durability: newDurability(stored.lastIndex),

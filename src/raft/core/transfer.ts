@@ -8,6 +8,7 @@ import { send } from "./durability.ts";
 import { campaign, mayCampaign } from "./election.ts";
 import { has, isLastCommitted, isVoter, lastConfiguration } from "./membership.ts";
 import type { TimeoutNow } from "./message.ts";
+import type { Progress } from "./progress.ts";
 import type { Input } from "./ready.ts";
 import { becomeFollower } from "./role.ts";
 import { configurationOf, headerTo } from "./state.ts";
@@ -19,7 +20,7 @@ export function onTransfer(state: RaftState, input: Input & { type: "transfer" }
   const { leadership } = state;
   if (leadership === undefined) return;
   const { transfer } = leadership;
-  const target = input.target ?? transfer?.target ?? successorOf(state, leadership);
+  const target = input.target ?? transfer?.target ?? successorOf(state, leadership)?.id;
   if (target === undefined || target === transfer?.target || !maySucceed(state, target)) return;
 
   startTransfer(state, leadership, target);
@@ -39,7 +40,7 @@ export function isRetired(state: RaftState): boolean {
 /** Starts a leadership transfer, because this leader is no longer a voter. */
 export function handOver(state: RaftState, leadership: Leadership): void {
   if (leadership.transfer !== undefined) return;
-  const target = successorOf(state, leadership);
+  const target = successorOf(state, leadership)?.id;
   if (target === undefined) return;
   startTransfer(state, leadership, target);
   // The other members, also removed ones, learn that the change is committed.
@@ -52,10 +53,12 @@ export function handOver(state: RaftState, leadership: Leadership): void {
  */
 export function continueTransfer(state: RaftState, leadership: Leadership): void {
   const { transfer, progress } = leadership;
-  if (transfer === undefined || transfer.asked || state.now < leadership.grantedUntil) return;
-  const { lastIndex } = state.log;
-  if (progress.get(transfer.target)?.matchIndex !== lastIndex) return;
+  if (transfer === undefined || transfer.asked) return;
+  const target = progress.get(transfer.target);
   const mustLeave = isRetired(state);
+  if (target?.health.isUnfit === true && !mustLeave) return giveUpTransfer(state, leadership);
+  const { lastIndex } = state.log;
+  if (target?.matchIndex !== lastIndex || state.now < leadership.grantedUntil) return;
   if (mustLeave && state.commitIndex < lastIndex) return;
 
   transfer.asked = true;
@@ -82,18 +85,29 @@ export function startTransfer(
 }
 
 /** Whether `id` can take over as leader. It must be another voter, and must remain a voter after the membership change in progress. */
-export function maySucceed(state: RaftState, id: NodeId): boolean {
+function maySucceed(state: RaftState, id: NodeId): boolean {
   const configuration = configurationOf(state);
   const { voters } = lastConfiguration(configuration);
   return id !== state.options.id && isVoter(configuration, id) && has(voters, id);
 }
 
-/** Returns the possible successor with the longest log. In a tie, returns the successor that has responded most recently. */
-function successorOf(state: RaftState, { progress }: Leadership): NodeId | undefined {
-  const [best] = [...progress.values()]
-    .filter(({ id }) => maySucceed(state, id))
+/**
+ * Chooses a successor among the members that pass `test`. It has responded within an election timeout, and is fit to lead. The longest log
+ * wins, and then the latest response. Only a leader that is no longer a voter takes any voter if there is no such member.
+ */
+export function successorOf(
+  state: Readonly<RaftState>,
+  { progress, startedAt }: Leadership,
+  test: (peer: Progress) => boolean = () => true,
+): Progress | undefined {
+  const voters = [...progress.values()]
+    .filter((peer) => maySucceed(state, peer.id) && test(peer))
     .toSorted((a, b) => b.matchIndex - a.matchIndex || b.heardAt - a.heardAt);
-  return best?.id;
+  // A majority has just voted for a new leader, although it has not responded to a heartbeat yet.
+  const isPresent = ({ heardAt }: Progress): boolean =>
+    state.now - Math.max(startedAt, heardAt) < state.options.electionTimeoutMs;
+  const best = voters.find((peer) => isPresent(peer) && !peer.health.isUnfit);
+  return best ?? (isRetired(state) ? voters[0] : undefined);
 }
 
 /**

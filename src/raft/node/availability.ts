@@ -5,7 +5,7 @@
 
 import { configurationOf } from "../core/state.ts";
 import type { RaftState } from "../core/state.ts";
-import { maySucceed } from "../core/transfer.ts";
+import { successorOf } from "../core/transfer.ts";
 import { rejection } from "../errors.ts";
 import type { LeaderHint, RaftError } from "../errors.ts";
 import type { NodeContext } from "./context.ts";
@@ -13,7 +13,6 @@ import type { Founder } from "./members/founding.ts";
 import { refusalError } from "./proposals.ts";
 import type { Snapshots } from "./snapshots/snapshots.ts";
 import type { Repairs } from "./verification/repair.ts";
-import { verdictFor } from "./verification/verdict.ts";
 import type { Verifier } from "./verification/verifier.ts";
 
 /** The parts of a node that can keep it from serving. */
@@ -31,8 +30,6 @@ export class Availability {
   stopReason: RaftError | undefined;
   readonly #context: NodeContext;
   readonly #parts: Parts;
-  /** When this member last tried to hand over the leadership because it is suspended. */
-  #resignedAt = -Infinity;
 
   constructor(context: NodeContext, parts: Parts) {
     this.#context = context;
@@ -47,6 +44,12 @@ export class Availability {
   /** Explains why this member is suspended, if it is. */
   get suspension(): string | undefined {
     return this.#parts.repairs.current?.waitingFor ?? this.#parts.verifier.quarantine;
+  }
+
+  /** Whether no leader should hand over to this member: its state is lost, is being repaired, or has differed in the last check. */
+  get isUnfit(): boolean {
+    const { snapshots, verifier } = this.#parts;
+    return verifier.differs || (this.suspension ?? snapshots.waitingFor) !== undefined;
   }
 
   /** The error for calls while this member may not serve. Clients then try another member. */
@@ -76,16 +79,14 @@ export class Availability {
     return this.#parts.verifier.quarantine === undefined ? this.error : this.#stoppedError;
   }
 
-  /** Lets a suspended leader hand over to the best voter whose state is not known to be wrong. */
-  onTurn(now: number): void {
-    const { state, verifier } = this.#parts;
-    if (state.leadership === undefined || this.suspension === undefined) return;
-    if (now < this.#resignedAt + this.#context.raft.electionTimeoutMs) return;
-    this.#resignedAt = now;
-    const [best] = [...state.leadership.progress.values()]
-      .filter(({ id }) => maySucceed(state, id) && !verdictFor(id, verifier.last)?.strikes)
-      .toSorted((a, b) => b.heardAt - a.heardAt);
-    this.#context.report({ type: "transfer", target: best?.id });
+  /** Lets a leader that may not serve hand over. It first waits for the answers of a majority, which show who can take over. */
+  onTurn(): void {
+    const { state } = this.#parts;
+    const { leadership } = state;
+    if (leadership === undefined || this.waitingFor === undefined) return;
+    if (leadership.transfer !== undefined || state.commitIndex < leadership.firstIndex) return;
+    const target = successorOf(state, leadership)?.id;
+    if (target !== undefined) this.#context.report({ type: "transfer", target });
   }
 
   get #stoppedError(): RaftError | undefined {

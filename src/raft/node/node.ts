@@ -27,6 +27,7 @@ import {
   CONSISTENCIES,
   readRules,
   Waiters,
+  withUnknownOutcome,
 } from "./call.ts";
 import type { NodeCallOptions, NodeChangeOptions, NodeReadOptions } from "./call.ts";
 import type { OpenedMember } from "./open-data.ts";
@@ -385,7 +386,8 @@ export class RaftNode<
   /**
    * Transfers the leadership to the voter `target` (thesis 3.10), or to the most up-to-date one. Resolves when another member
    * leads. Rejects with `RAFT_NOT_LEADER`, `RAFT_INVALID_OPTION`, `RAFT_STOPPED`, `RAFT_ABORTED`, or with `RAFT_TRANSFER_FAILED`
-   * if no voter takes over within two election timeouts. This member may then still lead.
+   * if no voter takes over within two election timeouts. If the outcome is `"unknown"`, the transfer has begun and can still succeed. A
+   * member whose state is wrong or missing is never chosen, and is refused as `target`.
    */
   transferLeadership(target?: string, options: NodeCallOptions = {}): Promise<void> {
     return orReject(() => {
@@ -397,24 +399,20 @@ export class RaftNode<
   /**
    * Lets all members compute a checksum of their state at one log index, and resolves with the comparison. Writes go on meanwhile, and make the
    * check take longer. The state machine needs the method `records`. Call it on the leader. Rejects with `RAFT_NOT_LEADER`, `RAFT_ABORTED` or
-   * `RAFT_STOPPED`.
+   * `RAFT_STOPPED`. After `RAFT_ABORTED`, the check goes on.
    */
   verify(options: NodeCallOptions = {}): Promise<Verification> {
     return orReject(async () => {
       checkOptions(options, callRules);
       await this.#waiters.admit(options.signal, this.#driver.availability.notLeaderError);
-      return await abortable(
-        () => this.#driver.verifier.checks.verify(),
-        options.signal,
-        "rejected",
-      );
+      return await abortable(() => this.#driver.verifier.checks.verify(), options.signal);
     });
   }
 
   /**
    * Replaces this member's state with another member's state. The log, the term and the vote are kept, and `fileStorage` keeps a backup of
    * the former state. The member answers no clients meanwhile. Look at the result of `verify` first: the majority can be the side that is
-   * wrong.
+   * wrong. Resolves when the new state is on the disk, for which the log must have caught up with it.
    *
    * Rejects with `RAFT_INVALID_OPTION`, `RAFT_NO_SPACE`, `RAFT_STORAGE_FAILED`, or `RAFT_TIMEOUT` if no member sends its state. The state is then
    * unchanged. Rejects with `RAFT_OVERLOADED` during a repair with another `from`. After `RAFT_ABORTED`, the repair goes on.
@@ -422,14 +420,20 @@ export class RaftNode<
   repair(options: RepairOptions = {}): Promise<Repaired> {
     return orReject(() => {
       checkOptions(options, { ...callRules, from: listOf("names", memberName) });
-      return abortable(() => this.#driver.repair(options.from), options.signal, "unknown");
+      const repair = async (): Promise<Repaired> => {
+        const repaired = await this.#driver.repair(options.from);
+        const isSaved = () => this.#driver.isRepairSaved || undefined;
+        await this.#waiters.until(options.signal, isSaved).catch(withUnknownOutcome);
+        return repaired;
+      };
+      return abortable(repair, options.signal);
     });
   }
 
   /**
    * Stops this member. A leader first hands over the leadership, which takes at most an election timeout. Then the node rejects all waiting
-   * calls, waits for running writes and for a running `apply`, and closes the transport and the storage. Resolves when everything is
-   * closed. Calls after the first return the same promise.
+   * calls, gives up snapshots and restores, waits for running writes and for a running `apply`, and closes the transport and the storage.
+   * Resolves when everything is closed. Calls after the first return the same promise.
    */
   stop(): Promise<void> {
     const end = (): Promise<void> =>

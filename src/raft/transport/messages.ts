@@ -181,7 +181,7 @@ function writeMessage(writer: ByteWriter, message: PeerMessage): void {
     case "HeartbeatResponse":
       writer.integer(message.term);
       writer.integer(message.round);
-      writer.byte(Number(message.busy));
+      writer.byte(Number(message.busy) + 2 * Number(message.unfit));
       return writer.integer(message.lastApplied);
     case "ReadIndex":
       writer.integer(message.term);
@@ -242,9 +242,11 @@ function readMessage(reader: ByteReader): PeerMessage {
     }
     case WIRE_TYPE.HeartbeatResponse: {
       const round = reader.integer();
-      const busy = readFlag(reader);
+      const flags = reader.byte();
+      check(flags < 4, "two flags must be a number from 0 to 3");
+      const [busy, unfit] = [flags % 2 === 1, flags >= 2];
       const lastApplied = reader.integer();
-      return { type: "HeartbeatResponse", from, to, term, round, busy, lastApplied };
+      return { type: "HeartbeatResponse", from, to, term, round, busy, unfit, lastApplied };
     }
     case WIRE_TYPE.ReadIndex: {
       const request = reader.integer();

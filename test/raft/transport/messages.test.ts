@@ -129,6 +129,7 @@ const message: fc.Arbitrary<PeerMessage> = fc.oneof(
     ...header,
     round: integer,
     busy: fc.boolean(),
+    unfit: fc.boolean(),
     lastApplied: integer,
   }),
   fc.record({ type: of("InstallSnapshot"), ...header, snapshot }),
@@ -317,7 +318,14 @@ describe("invalid messages", () => {
     ["a term of 2^53 (rule 67)", { type: "TimeoutNow", ...base, term: 2 ** 53 }],
     [
       "a round of 2^60",
-      { type: "HeartbeatResponse", ...base, round: 2 ** 60, busy: false, lastApplied: 0 },
+      {
+        type: "HeartbeatResponse",
+        ...base,
+        round: 2 ** 60,
+        busy: false,
+        unfit: false,
+        lastApplied: 0,
+      },
     ],
     [
       "term 0 in a heartbeat",

@@ -141,6 +141,11 @@ const DRILLS: Readonly<Record<DrillName, Drill>> = {
       return lab.time(db.transferLeadership().then(() => db.put(lab.name(), 1)));
     },
   },
+  "transfer-with-quarantine": {
+    subject: "the duration of a transfer of the leadership next to a member in quarantine",
+    maxMs: WORK_MS,
+    measure: transferWithQuarantine,
+  },
   "frozen-watched-member": {
     subject: "the delay of a change for a watch whose member has frozen",
     maxMs: 2000,
@@ -154,10 +159,10 @@ const DRILLS: Readonly<Record<DrillName, Drill>> = {
       return lab.time(changed);
     },
   },
-  // No document promises this time. It has two checks of half a second each.
+  // No document promises this time. It has two checks and a copy of the former state, of half a second each.
   repair: {
     subject: "the duration of a backup, a repair and two checks",
-    maxMs: 2000,
+    maxMs: 2500,
     measure: repair,
   },
   "full-disk": {
@@ -417,6 +422,26 @@ async function repair(lab: Lab): Promise<number> {
   await Promise.all([member.status(), member.status(follower.name), member.diagnostics()]);
   await member.close();
   return lab.now - startedAt;
+}
+
+/** A member in quarantine would pass the leadership on at once, which takes a second election. */
+async function transferWithQuarantine(lab: Lab): Promise<number> {
+  const { db } = await lab.client();
+  const [suspect] = lab.followers;
+  const isQuarantined = (): boolean => suspect.node?.status().waitingFor !== undefined;
+  const termNow = (): number => lab.leader.node?.state.currentTerm ?? 0;
+  suspect.misreads = true;
+  await db.verify();
+  await lab.until(isQuarantined);
+  await lab.sleep(2 * HEARTBEAT_MS);
+  const [term, { node }] = [termNow(), lab.leader];
+  const timeMs = await lab.time(node?.transferLeadership() ?? Promise.resolve());
+  await lab.sleep(2 * HEARTBEAT_MS);
+  if (termNow() > term + 1) throw new Error(`the transfer has taken ${termNow() - term} elections`);
+  suspect.misreads = false;
+  await db.verify();
+  await lab.until(() => !isQuarantined());
+  return timeMs;
 }
 
 /** While one disk is full, the cluster refuses new data, but deletes and reads, also for a new client. */

@@ -4,18 +4,18 @@
  */
 
 import { nameOf } from "../../core/founding.ts";
-import { isVoter, lastConfiguration, membersOf } from "../../core/membership.ts";
+import { isVoter, membersOf } from "../../core/membership.ts";
 import type { Progress } from "../../core/progress.ts";
 import { hasQuorum } from "../../core/quorum.ts";
 import { configurationOf } from "../../core/state.ts";
 import type { Leadership } from "../../core/state.ts";
-import { maySucceed } from "../../core/transfer.ts";
+import { successorOf } from "../../core/transfer.ts";
 import type { NodeId } from "../../core/types.ts";
 import { isRaftError, RaftError, rejection } from "../../errors.ts";
 import type { Voters } from "../../interfaces/state-machine.ts";
 import { QUARANTINE_STRIKES } from "../../interfaces/verification.ts";
 import { format } from "../../util/check-options.ts";
-import { Call } from "../call.ts";
+import { Call, withUnknownOutcome } from "../call.ts";
 import type { Driver } from "../driver.ts";
 import type { Settings } from "../options.ts";
 import { NO_QUERY } from "../reads.ts";
@@ -57,10 +57,25 @@ export class Handover {
     if (target === this.#settings.name) return;
 
     const { clock, raft } = this.#settings;
+    // A member that has just been repaired says so in its next response.
+    const refuseAt = clock.now() + 2 * raft.heartbeatIntervalMs;
+    await this.#waiters.until(signal, () => {
+      const { notLeaderError } = this.#driver.availability;
+      if (notLeaderError !== undefined) throw notLeaderError;
+      const named = voter && state.leadership?.progress.get(voter.id);
+      if (named === undefined ? this.hasSuccessor : !named.health.isUnfit) return true;
+      if (state.now < refuseAt) return undefined;
+      const text =
+        target === undefined
+          ? "no other voter responds and has an intact state"
+          : `${format(target)} cannot lead, because its state is wrong or missing`;
+      throw rejection("RAFT_TRANSFER_FAILED", text);
+    });
+
     const giveUpAt = clock.now() + 2 * raft.electionTimeoutMs;
     const { turns } = this.#driver;
     this.#driver.report({ type: "transfer", target: voter?.id });
-    await this.#waiters.until(signal, () => {
+    const transfer = this.#waiters.until(signal, () => {
       // The transfer starts in the next turn.
       if (this.#driver.turns === turns) return undefined;
       const { role, leader, leadership, now } = state;
@@ -72,10 +87,13 @@ export class Handover {
       const who = target === undefined ? "no other voter has" : `${format(target)} has not`;
       throw new RaftError("RAFT_TRANSFER_FAILED", `${who} taken over`);
     });
+    // Even after the leader has given up, its request to campaign can still arrive.
+    await transfer.catch(withUnknownOutcome);
   }
 
   /** Implements `LedCluster.voters`. */
-  voters({ progress, transfer }: Leadership): Voters {
+  voters(leadership: Leadership): Voters {
+    const { progress, transfer } = leadership;
     const { state } = this.#driver.raft;
     const { now, options } = state;
     const configuration = configurationOf(state);
@@ -98,10 +116,8 @@ export class Handover {
       areAllHere: labels.size === all.length,
       isQuorum: (test) => hasQuorum(configuration, (id) => passes(id, test)),
       handOver: (test) => {
-        const [best] = [...progress.values()]
-          .filter(({ id }) => passes(id, test) && maySucceed(state, id))
-          .filter((peer) => now >= (this.#askedAt.get(peer) ?? -Infinity) + pauseMs)
-          .toSorted((a, b) => b.matchIndex - a.matchIndex || b.heardAt - a.heardAt);
+        const isDue = (peer: Progress) => now >= (this.#askedAt.get(peer) ?? -Infinity) + pauseMs;
+        const best = successorOf(state, leadership, (peer) => passes(peer.id, test) && isDue(peer));
         if (best === undefined || transfer !== undefined) return undefined;
         this.#askedAt.set(best, now);
         this.#driver.report({ type: "transfer", target: best.id });
@@ -113,16 +129,8 @@ export class Handover {
   /** Whether this member leads and another voter could take over now. */
   get hasSuccessor(): boolean {
     const { state } = this.#driver.raft;
-    const { leadership, now } = state;
-    if (leadership === undefined || this.#driver.availability.stopReason !== undefined)
-      return false;
-    const { id: self, electionTimeoutMs } = this.#settings.raft;
-    const others = lastConfiguration(configurationOf(state)).voters.filter(({ id }) => id !== self);
-    // A majority has just voted for a new leader, although it has not responded to a heartbeat yet.
-    const heardAt = others.map(({ id }) => leadership.progress.get(id)?.heardAt ?? -Infinity);
-    return (
-      others.length > 0 && now - Math.max(leadership.startedAt, ...heardAt) < electionTimeoutMs
-    );
+    if (this.#driver.availability.stopReason !== undefined) return false;
+    return state.leadership !== undefined && successorOf(state, state.leadership) !== undefined;
   }
 
   /**

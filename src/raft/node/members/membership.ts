@@ -52,6 +52,7 @@ import {
 import type { Driver } from "../driver.ts";
 import type { Settings } from "../options.ts";
 import { refusalError } from "../proposals.ts";
+import { withUnknownOutcome } from "../call.ts";
 import type { Waiters } from "../call.ts";
 import { Scope } from "../../util/scope.ts";
 
@@ -392,9 +393,9 @@ export class Membership {
         throw new RaftError("RAFT_LEADERSHIP_LOST", text, { outcome: "unknown" });
       });
     } catch (error) {
-      if (!isRaftError(error) || error === refusal || error.code === "RAFT_REPLACED") throw error;
+      if (error === refusal || isRaftError(error, "RAFT_REPLACED")) throw error;
       // The caller has given up or the node has stopped, but the core has the request.
-      throw new RaftError(error.code, error.message, { outcome: "unknown", cause: error.cause });
+      return withUnknownOutcome(error);
     }
   }
 

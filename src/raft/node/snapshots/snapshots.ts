@@ -75,6 +75,8 @@ export class Snapshots {
   #requestedId: string | undefined;
   /** The last snapshot that was received completely. */
   #receivedId: string | undefined;
+  /** Ids of the snapshots that existed when the last repair ended. */
+  #beforeRepair: readonly string[] = [];
 
   constructor(context: NodeContext, { id }: SnapshotMeta) {
     this.#context = context;
@@ -128,6 +130,12 @@ export class Snapshots {
     this.#requestedId = undefined;
     // Otherwise, a restart would bring back the former state from its snapshot.
     this.#taker.isForced = true;
+    this.#beforeRepair = [...this.#kept];
+  }
+
+  /** Whether a snapshot from after the last repair is current on disk. For a durable state, such a snapshot follows a flush. */
+  get isRepairSaved(): boolean {
+    return !this.#beforeRepair.includes(this.#current[0] as string);
   }
 
   onChunk(message: SnapshotChunk, state: Readonly<RaftState>): void {
@@ -262,7 +270,6 @@ export class Snapshots {
       if (!isWanted || transfer.isPostponed !== this.#context.space.refusesSnapshots(peer))
         this.#end(transfer);
     }
-    this.#lostState.onTurn(state);
     if (this.waitingFor === undefined) this.#receiver.settle(state.commitIndex);
     for (const id of this.#kept) {
       if ([state.snapshot.id, this.#restoring, this.#requestedId, ...this.#current].includes(id))
@@ -403,8 +410,6 @@ class LostState {
   #asked = 0;
   /** When each other member has last asked for a state, because it has lost its own. */
   readonly #lostAt = new Map<NodeId, number>();
-  /** Whether this member has tried to hand over since the last request. */
-  #hasResigned = false;
 
   constructor(context: NodeContext) {
     this.#context = context;
@@ -459,14 +464,6 @@ class LostState {
     if (isNew) this.#request(from, state);
   }
 
-  /** Hands over the leadership once a majority has answered, which shows who can take over. Call it at the end of each turn. */
-  onTurn({ commitIndex, leadership }: Readonly<RaftState>): void {
-    if (this.waitingFor === undefined || this.#hasResigned) return;
-    if (commitIndex < (leadership?.firstIndex ?? Infinity)) return;
-    this.#hasResigned = true;
-    this.#context.report({ type: "transfer", target: undefined });
-  }
-
   stop(): void {
     this.#end(undefined);
   }
@@ -501,7 +498,6 @@ class LostState {
       this.#request(to, state);
     }
     this.#hasReceivedChunk = false;
-    this.#hasResigned = false;
     this.#timer = clock.setTimer(patienceMs, () => this.#ask(state));
   }
 

@@ -85,7 +85,14 @@ export class Voice {
   }
 
   heartbeatResponse(round = 0): HeartbeatResponse {
-    return { type: "HeartbeatResponse", ...this.#header, round, busy: false, lastApplied: 0 };
+    return {
+      type: "HeartbeatResponse",
+      ...this.#header,
+      round,
+      busy: false,
+      unfit: false,
+      lastApplied: 0,
+    };
   }
 
   install(snapshot: SnapshotMeta): InstallSnapshot {

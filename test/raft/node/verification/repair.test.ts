@@ -6,6 +6,7 @@ import type { Storage } from "../../../../src/raft/interfaces/storage.ts";
 import { memoryTables } from "../../../../src/raft/tables/memory.ts";
 import { numberCodec } from "../../tables/support.ts";
 import { Ledgers, resultsOf } from "../support/ledger.ts";
+import { watch, Wire } from "../support/outcome.ts";
 
 const ALL_EQUAL = { n1: "equal", n2: "equal", n3: "equal" };
 
@@ -68,6 +69,26 @@ describe.each([{ inMemory: false }, { inMemory: true }])("with %o", (options) =>
     ledgers.disk("n2").crash();
     await cluster.boot("n2");
     await cluster.agreement();
+    expect(await valueAt(ledgers, "n2")).toBe(2);
+  });
+
+  test("a repair with a state that is ahead of the log resolves only when it survives a crash", async () => {
+    const wire = new Wire();
+    const ledgers = await forked(["n2"], { ...options, policy: wire.policy });
+    const { cluster } = ledgers;
+    wire.fate = ({ type }, _, to) => (type === "AppendEntries" && to === "n2" ? [] : [0]);
+    await cluster.clock.settle((await cluster.leader()).propose(Buffer.from("k1")));
+    await cluster.clock.advance(100);
+
+    const repair = watch(cluster.node("n2").repair());
+    await cluster.clock.advance(300);
+    expect([repair.state, ledgers.quarantined]).toEqual(["pending", []]);
+    wire.fate = () => [0];
+    await cluster.clock.until(() => repair.state === "done");
+    cluster.crash("n2");
+    ledgers.disk("n2").crash();
+    await cluster.boot("n2");
+
     expect(await valueAt(ledgers, "n2")).toBe(2);
   });
 

@@ -48,6 +48,7 @@ function hear(from: string, term = TERM): void {
     term,
     round: 1,
     busy: false,
+    unfit: false,
     lastApplied: 0,
   };
   checks.onDelivered(message);

@@ -298,6 +298,7 @@ describe("checks of messages", () => {
       to: "n2",
       round: 1,
       busy: false,
+      unfit: false,
       lastApplied: 0,
     } as const;
     checks.onSend({ ...heartbeat, term: 5 });
@@ -378,6 +379,7 @@ describe("checks of messages", () => {
       term: 1,
       round: 1,
       busy: false,
+      unfit: false,
       lastApplied: 0,
     } as const;
     const ask: PreVote = {
