@@ -48,7 +48,7 @@ export class MachineChecks {
       for (const [at, { index }] of commands.entries()) {
         const expected = await this.#replays.resultAt(index);
         if (isDeepStrictEqual(copies[at], expected)) continue;
-        return `returned ${valueText(copies[at])} for command ${index}, but a new machine that applied the same commands returned ${valueText(expected)}`;
+        return `returned ${valueText(copies[at])} for command ${index}, but a new machine that applied the same commands returned ${valueText(expected)}${await this.#causeAt(index)}`;
       }
       const { index } = commands.at(-1) ?? { index: 0 };
       const { digest } = this.#options;
@@ -87,7 +87,7 @@ export class MachineChecks {
       // An asynchronous query may read a newer state, so its answer cannot be compared.
       if (isRead && expected instanceof Promise) return void (await expected);
       if (isDeepStrictEqual(value, kept(expected))) return undefined;
-      return `received ${valueText(value)} at index ${index} for its ${call}, but a new machine that applied the same commands returned ${valueText(expected)}`;
+      return `received ${valueText(value)} at index ${index} for its ${call}, but a new machine that applied the same commands returned ${valueText(expected)}${isRead ? "" : await this.#causeAt(index)}`;
     });
   }
 
@@ -119,6 +119,13 @@ export class MachineChecks {
     const isFinished = await settles(this.#queue);
     if (!isFinished) this.#reportStuck();
     return isFinished;
+  }
+
+  /** Explains a wrong result, if the cause is known. */
+  async #causeAt(index: LogIndex): Promise<string> {
+    return (await this.#replays.isChangedLater(index))
+      ? ". A later command has changed the result, because it is a reference into the state: return a copy"
+      : "";
   }
 
   async #problemOf(

@@ -27,6 +27,8 @@ export class Replays {
   /** Least recently used first. */
   readonly #replays: Replay[] = [];
   readonly #results = new Map<LogIndex, unknown>();
+  /** The same results, without a copy. */
+  readonly #originals = new Map<LogIndex, unknown>();
   #followed: LogIndex = 0;
 
   constructor(golden: GoldenLog, create: () => StateMachine) {
@@ -54,6 +56,15 @@ export class Replays {
     return this.#results.get(index);
   }
 
+  /** Returns whether later commands change the result of the command at `index`. */
+  async isChangedLater(index: LogIndex): Promise<boolean> {
+    const hasChanged = (): boolean =>
+      !isDeepStrictEqual(kept(this.#originals.get(index)), this.#results.get(index));
+    while (!hasChanged() && this.#followed < this.#golden.lastIndex)
+      await this.at(this.#followed + 1);
+    return hasChanged();
+  }
+
   #nearest(index: LogIndex): Replay {
     const best = this.#replays
       .filter((replay) => replay.index <= index)
@@ -75,8 +86,10 @@ export class Replays {
     const payload = new Uint8Array(entry.payload);
     const [given] = await machine.apply([{ index, term, time, payload }]);
     const result = kept(given);
-    if (!this.#results.has(index)) this.#results.set(index, result);
-    else if (!isDeepStrictEqual(this.#results.get(index), result)) {
+    if (!this.#results.has(index)) {
+      this.#results.set(index, result);
+      this.#originals.set(index, given);
+    } else if (!isDeepStrictEqual(this.#results.get(index), result)) {
       const texts = [this.#results.get(index), result].map(valueText).join(" and ");
       throw new Error(
         `two new machines returned different results for the same commands at index ${index}: ${texts}`,

@@ -5,17 +5,19 @@ import { memoryTables } from "../../../src/raft/tables/memory.ts";
 import type { Application } from "../cluster/application.ts";
 import { limitsOf } from "../schedule/limits.ts";
 import { ChecksumChecks } from "./checks.ts";
-import { checksumMachine } from "./machine.ts";
+import { checksumMachine, jsonChecksumMachine, usesJson } from "./machine.ts";
 import { DirectWorkload } from "./workload.ts";
 import type { DirectCall } from "./workload.ts";
 
 export const raftApplication: Application<DirectCall> = {
   member: ({ clock, store, schedule }) => ({
-    stateMachine: checksumMachine(
-      store === undefined ? memoryTables() : durableTables(store, clock, limitsOf(schedule)),
-    ),
+    stateMachine: usesJson(schedule)
+      ? jsonChecksumMachine()
+      : checksumMachine(
+          store === undefined ? memoryTables() : durableTables(store, clock, limitsOf(schedule)),
+        ),
   }),
   isRecoverable: true,
   workload: (world) => new DirectWorkload(world),
-  checks: (ghost) => new ChecksumChecks(ghost),
+  checks: (ghost, schedule) => new ChecksumChecks(ghost, usesJson(schedule)),
 };

@@ -9,7 +9,7 @@ import { memoryTables } from "../../../src/raft/tables/memory.ts";
 import type { ApplicationChecks, AppliedBatch } from "../safety/application-checks.ts";
 import { checkCommitted } from "../safety/applied.ts";
 import type { Ghost, NodeView } from "../safety/ghost.ts";
-import { applyTo, checksumIn, checksumMachine, numberIn } from "./machine.ts";
+import { applyTo, checksumIn, checksumMachine, jsonChecksumMachine, numberIn } from "./machine.ts";
 import type { Records } from "./machine.ts";
 import type { DirectCall } from "./workload.ts";
 
@@ -25,6 +25,7 @@ const EMPTY: State = { records: new Map(), index: 0 };
 export class ChecksumChecks implements ApplicationChecks<DirectCall> {
   readonly duplicates = 0;
   readonly #ghost: Ghost;
+  readonly #usesJson: boolean;
   /** The states by log index. */
   readonly #states: State[] = [EMPTY];
   /** The log index of each committed command, by the id of its call. */
@@ -35,7 +36,8 @@ export class ChecksumChecks implements ApplicationChecks<DirectCall> {
   /** The value of `#seen` at the start of each open call. */
   readonly #open = new Map<DirectCall, LogIndex>();
 
-  constructor(ghost: Ghost) {
+  constructor(ghost: Ghost, usesJson: boolean) {
+    this.#usesJson = usesJson;
     this.#ghost = ghost;
   }
 
@@ -75,7 +77,7 @@ export class ChecksumChecks implements ApplicationChecks<DirectCall> {
     chunks: readonly Uint8Array[],
   ): Promise<void> {
     const expected = this.#stateAt(index)?.records;
-    const machine = checksumMachine(memoryTables());
+    const machine = this.#usesJson ? jsonChecksumMachine() : checksumMachine(memoryTables());
     await machine.restore(inTurn(chunks));
     if (expected !== undefined && areSame(expected, await machine.contents())) return;
     const text = `${view.id} has a snapshot at ${index} that differs from the committed state`;

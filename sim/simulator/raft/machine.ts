@@ -3,8 +3,13 @@
  * It also keeps the last large commands, so that some snapshots have several chunks.
  */
 
+import { jsonCommand, jsonState } from "../../../src/raft/interfaces/json-state.ts";
 import type { StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
 import type { Tables, ValueCodec } from "../../../src/raft/interfaces/tables.ts";
+import type { Wait } from "../../../src/raft/interfaces/waiting.ts";
+import type { Schedule } from "../schedule/schedule.ts";
+import { Rng } from "../util/random.ts";
+import { wrapped } from "../cluster/wrapped-machine.ts";
 import { digestOf } from "../util/rolling-hash.ts";
 
 /** Minimum size of a command that the state keeps. */
@@ -43,6 +48,50 @@ export function checksumMachine(tables: Tables): ChecksumMachine {
       return records;
     },
   };
+}
+
+/** Whether the members of a run use `jsonChecksumMachine`. */
+export function usesJson({ seed, stateOnDisk }: Schedule): boolean {
+  return stateOnDisk === undefined && new Rng(seed, "json state").chance(125_000);
+}
+
+/** Like `checksumMachine`, but built on `jsonState`. Like many first programs, it returns parts of its state without copying them. */
+export function jsonChecksumMachine(): ChecksumMachine {
+  const machine = jsonState({
+    initial: { head: { checksum: 0 }, records: {} as Record<string, string> },
+    apply({ head, records }, command: string) {
+      const table = {
+        get: (key: string) => (records[key] === undefined ? undefined : bytesFrom(records[key])),
+        set: (key: string, value: Uint8Array) => (records[key] = textFrom(value)),
+      };
+      head.checksum = applyTo(table, bytesFrom(command));
+      return head;
+    },
+  });
+  // The machine is synchronous.
+  const state = () => machine.query() as Exclude<Awaited<ReturnType<typeof machine.query>>, Wait>;
+  return {
+    ...wrapped(machine as unknown as ChecksumMachine),
+    checkCommand: () => undefined,
+    apply(commands) {
+      const encoded = commands.map((each) => ({
+        ...each,
+        payload: jsonCommand(textFrom(each.payload)),
+      }));
+      return (machine.apply(encoded) as { checksum: number }[]).map(({ checksum }) => checksum);
+    },
+    query: () => state().head.checksum,
+    contents: async () =>
+      new Map(Object.entries(state().records).map(([key, text]) => [key, bytesFrom(text)])),
+  };
+}
+
+function textFrom(bytes: Uint8Array): string {
+  return Buffer.from(bytes).toString("hex");
+}
+
+function bytesFrom(text: string): Uint8Array {
+  return Buffer.from(text, "hex");
 }
 
 /** Applies a command and returns the new checksum. */

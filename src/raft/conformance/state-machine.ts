@@ -83,6 +83,19 @@ export function durableStateConformance<Result, Query, Answer>(
 }
 
 const TESTS: Tests<History> = {
+  async "later commands change neither results nor answers"(history) {
+    const machine = history.create();
+    let checks: (() => void)[] = [];
+    for (const command of history.commands) {
+      const [result] = await machine.apply([command]);
+      for (const check of checks) check();
+      checks = [
+        unchanging(result, `the result of command ${command.index}`),
+        unchanging(await history.answersOf(machine), `an answer after command ${command.index}`),
+      ];
+    }
+  },
+
   async "the same commands give the same results and state, whatever the size of the batches"(
     history,
   ) {
@@ -310,13 +323,23 @@ async function applyEach(
   commands: readonly AppliedCommand[],
 ): Promise<readonly unknown[]> {
   const results: unknown[] = [];
+  const checks: (() => void)[] = [];
   for (const command of commands) {
     const given = await machine.apply([command]);
     const text = `expected one result for command ${command.index}, got ${given.length}`;
     assert.equal(given.length, 1, text);
     results.push(...given);
+    checks.push(unchanging(given[0], `the result of command ${command.index}`));
   }
+  for (const check of checks) check();
   return results;
+}
+
+/** Returns a function that asserts that `value` is still the same as now. */
+function unchanging(value: unknown, what: string): () => void {
+  const copy = structuredClone(value);
+  const text = `a later command has changed ${what}, because it is a reference into the state: return a copy`;
+  return () => assert.deepStrictEqual(structuredClone(value), copy, text);
 }
 
 async function collect(chunks: AsyncIterable<Uint8Array>): Promise<Uint8Array> {

@@ -3,7 +3,7 @@
 import { messageOf, rejection } from "../errors.ts";
 import type { AppliedCommand, StateMachine } from "./state-machine.ts";
 import type { StateRecord } from "./verification.ts";
-import type { Wait } from "./waiting.ts";
+import { Wait } from "./waiting.ts";
 
 declare const COMMAND: unique symbol;
 
@@ -27,10 +27,10 @@ export interface JsonStateOptions<State extends object, Command, Result, Query, 
   readonly check?: ((command: unknown) => boolean) | undefined;
   /**
    * Changes the state and returns the result of the command. The same rules as for `StateMachine.apply` hold: no clock, no
-   * randomness, no exceptions. `entry` has the log index and the cluster time.
+   * randomness, no exceptions. `entry` has the log index and the cluster time. The caller gets a copy of the result, made with `structuredClone`.
    */
   readonly apply: (state: State, command: Command, entry: AppliedCommand) => Result;
-  /** Answers a query without changing the state. By default the answer is a copy of the whole state. */
+  /** Answers a query without changing the state. The caller gets a copy of the answer, which is the whole state by default. */
   readonly query?: ((state: State, query: Query) => Answer | Wait) | undefined;
 }
 
@@ -73,12 +73,12 @@ export function jsonState<State extends object, Command, Result, Query = void, A
         const command = commandFrom(entry.payload);
         return command === undefined
           ? undefined
-          : options.apply(state, command.value as Command, entry);
+          : detached(options.apply(state, command.value as Command, entry));
       }),
     query: (query) =>
-      options.query === undefined
-        ? (structuredClone(state) as unknown as Answer)
-        : options.query(state, query),
+      detached(
+        options.query === undefined ? (state as unknown as Answer) : options.query(state, query),
+      ),
     records: () => recordsOf(JSON.parse(JSON.stringify(state)) as object),
     async *snapshot() {
       yield Buffer.from(JSON.stringify(state));
@@ -103,6 +103,18 @@ export function jsonCommand<Command>(command: Command): JsonCommand<Command> {
   }
   if (text !== undefined) return Buffer.from(text) as Uint8Array as JsonCommand<Command>;
   throw rejection("RAFT_INVALID_COMMAND", `a command must be JSON, not ${typeof command}`);
+}
+
+/** Copies a result or an answer, because it can be a part of the state, which later commands change. */
+function detached<Value>(value: Value): Value {
+  // A copy of these would lose their class.
+  if (typeof value !== "object" || value instanceof Wait || value instanceof Error) return value;
+  try {
+    return structuredClone(value);
+  } catch {
+    // It has a function, for example. An exception would stop every member.
+    return value;
+  }
 }
 
 /** Yields one record per field of the state. If a field holds an object, yields one record per property instead, such as `seats.A1`. */

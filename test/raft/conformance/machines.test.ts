@@ -392,3 +392,27 @@ function pairsIn(text: string): [string, number][] {
     .filter((line) => line !== "")
     .map((line) => JSON.parse(line) as [string, number]);
 }
+
+test.each(["result", "answer"])(
+  "the suite names the cause if each %s is a part of the state",
+  async (kind) => {
+    const cases = stateMachineConformance({
+      create() {
+        const [tally, desk] = [new Tally(), { last: 0 }];
+        const give = (what: string) => (what === kind ? desk : { ...desk });
+        return {
+          apply: (commands) => commands.map(() => ((desk.last += 1), give("result"))),
+          query: () => give("answer"),
+          snapshot: () => tally.snapshot(),
+          restore: (chunks) => tally.restore(chunks),
+        };
+      },
+      commands: () => Array.from({ length: 20 }, () => Buffer.from("a")),
+      queries: () => [undefined],
+    });
+
+    await expect(cases[0]?.run()).rejects.toThrow(
+      new RegExp(`${kind} .* a reference into the state`),
+    );
+  },
+);

@@ -2,9 +2,19 @@
 
 import { describe, expect, test } from "vitest";
 import { jsonCommand, jsonState } from "../../../src/raft/interfaces/json-state.ts";
-import type { AppliedCommand, StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
+import type {
+  AppliedCommand,
+  LeaderTask,
+  StateMachine,
+} from "../../../src/raft/interfaces/state-machine.ts";
 import { RaftClient, withClients } from "../../../src/raft/client/index.ts";
-import { MemoryDisk, MemoryNetwork, memoryStorage, RaftNode } from "../../../src/raft/index.ts";
+import {
+  MemoryDisk,
+  MemoryNetwork,
+  memoryStorage,
+  Notifier,
+  RaftNode,
+} from "../../../src/raft/index.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import { stateMachineConformance } from "../../../src/store/testing/index.ts";
 
@@ -69,7 +79,7 @@ test("a command without a JSON form is rejected when it is created", () => {
     expect(() => jsonCommand(command)).toThrow(expect.objectContaining(error));
 });
 
-async function startCounter(check?: (command: unknown) => boolean) {
+async function startCounter(check?: (command: unknown) => boolean, whileLeading?: LeaderTask) {
   const clock = new ManualClock();
   const network = new MemoryNetwork({ clock });
   const machine = jsonState({
@@ -83,6 +93,7 @@ async function startCounter(check?: (command: unknown) => boolean) {
     storage: memoryStorage(),
     transport: network.transport("n1:1"),
     clock,
+    whileLeading,
     ...withClients(machine, { clock }),
   });
   const node = await clock.settle(starting);
@@ -161,4 +172,37 @@ test("after apply has thrown, a corrected version continues with all data, as th
 
   expect((await clock.settle(right.propose(jsonCommand({ items: [2] })))).result).toBe(3);
   await clock.settle(right.stop());
+});
+
+test("later commands change neither a result nor an answer that is a part of the state", () => {
+  const machine = jsonState({
+    initial: { desk: { last: 0 } },
+    apply({ desk }) {
+      desk.last += 1;
+      return desk;
+    },
+    query: ({ desk }) => ({ desk }),
+  });
+  const answer = machine.query();
+
+  const results = machine.apply([1, 2].map((index) => entry(index, jsonCommand({}))));
+
+  expect([answer, results]).toEqual([{ desk: { last: 0 } }, [{ last: 1 }, { last: 2 }]]);
+});
+
+test("an error, a wait and a value that cannot be copied are returned as they are", () => {
+  for (const value of [new Notifier().wait("a"), new RangeError("sold out"), { run: () => 1 }]) {
+    const machine = jsonState({ initial: {}, apply: () => 0, query: () => value });
+    expect(machine.query()).toBe(value);
+  }
+});
+
+test("with withClients, apply gets the commands of whileLeading", async () => {
+  const due = [jsonCommand({ add: 7 })];
+  const { clock, node, close } = await startCounter(undefined, () => due.pop());
+
+  await clock.advance(200);
+
+  expect((await clock.settle(node.read())).answer).toEqual({ total: 7 });
+  await close();
 });

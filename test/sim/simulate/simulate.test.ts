@@ -242,6 +242,18 @@ describe("simulate finds bugs of a machine", () => {
     expect(property).toBe("S13");
   });
 
+  test("the report names the cause if a result is a part of the state", async () => {
+    class Desk extends Tally {
+      readonly #desk = { total: 0 };
+      protected override add(name: string): number {
+        super.add(name);
+        return Object.assign(this.#desk, { total: this.total }) as never;
+      }
+    }
+    const { message } = await violationOf({ ...SHORT, machine: () => new Desk(), workload });
+    expect(message).toContain("because it is a reference into the state: return a copy");
+  });
+
   test("an error in apply is found", async () => {
     class Broken extends Tally {
       protected override add(name: string): number {
