@@ -97,6 +97,7 @@ export const DRILL_NAMES = [
   "transfer-with-reader",
   "transfer-with-quarantine",
   "frozen-watched-member",
+  "rolling-restart",
   "repair",
   "full-disk",
   "time-limit",
