@@ -3,6 +3,7 @@
 import type { StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
 import { whenDiskIsFull } from "../../../src/raft/interfaces/state-machine.ts";
 import type { StateRecord } from "../../../src/raft/interfaces/verification.ts";
+import { MISREAD_TABLE } from "../safety/messages.ts";
 
 /** Returns a state machine that passes everything on to `machine`. A wrapper replaces some of its properties. */
 export function wrapped<Result, Query, Answer>(
@@ -27,9 +28,6 @@ export function wrapped<Result, Query, Answer>(
     restore: (chunks) => machine.restore(chunks),
   };
 }
-
-/** The table of the record that `misreading` adds. It sorts after all others. */
-export const MISREAD_TABLE = "zz-misread";
 
 /** Adds a record to each check of the state while `isWrong` returns true. The member goes into quarantine, although its state is right. */
 export function misreading<Result, Query, Answer>(

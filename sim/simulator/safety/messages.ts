@@ -12,12 +12,14 @@ import type { EntryId, NodeId, Term } from "../../../src/raft/core/types.ts";
 import type { FoundingMessage, PeerMessage } from "../../../src/raft/interfaces/transport.ts";
 import type { Verification } from "../../../src/raft/interfaces/verification.ts";
 import { describeVerification } from "../../../src/raft/node/verification/verdict.ts";
-import { MISREAD_TABLE } from "../cluster/wrapped-machine.ts";
 import { deepEqual } from "../util/deep-equal.ts";
 import { idText, sameEntry } from "./ghost.ts";
 import type { Ghost, NodeView } from "./ghost.ts";
 import { Refusals } from "./refusals.ts";
 import { Repetition } from "./repetition.ts";
+
+/** The table of the record that `misreading` adds. It sorts after all others. */
+export const MISREAD_TABLE = "zz-misread";
 
 export class MessageChecks {
   /** Nodes at rest: they may send each other only heartbeats. */

@@ -197,7 +197,7 @@ test("an error, a wait and a value that cannot be copied are returned as they ar
   }
 });
 
-test("with withClients, apply gets the commands of whileLeading", async () => {
+test("a machine in withClients gets the commands of whileLeading", async () => {
   const due = [jsonCommand({ add: 7 })];
   const { clock, node, close } = await startCounter(undefined, () => due.pop());
 
