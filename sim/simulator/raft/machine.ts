@@ -57,8 +57,9 @@ export function usesJson({ seed, stateOnDisk }: Schedule): boolean {
 
 /** Like `checksumMachine`, but built on `jsonState`. Like many first programs, it returns parts of its state without copying them. */
 export function jsonChecksumMachine(): ChecksumMachine {
+  const empty: Record<string, string> = {};
   const machine = jsonState({
-    initial: { head: { checksum: 0 }, records: {} as Record<string, string> },
+    initial: { head: { checksum: 0 }, records: empty },
     apply({ head, records }, command: string) {
       const table = {
         get: (key: string) => (records[key] === undefined ? undefined : bytesFrom(records[key])),
