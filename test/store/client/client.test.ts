@@ -49,10 +49,15 @@ describe("calls", () => {
     });
     expect(await run(client.increment("n", 5))).toMatchObject({ status: "ok", value: 5 });
     expect(await run(client.increment("n"))).toMatchObject({ status: "ok", value: 6 });
-    expect(await run(client.increment("a"))).toMatchObject({
-      status: "wrong-type",
-      value: undefined,
-    });
+    for (const [key, by] of [
+      ["a", 1],
+      ["n", Number.MAX_SAFE_INTEGER],
+    ] as const)
+      expect(await run(client.increment(key, by).catch((error: unknown) => error))).toMatchObject({
+        code: "RAFT_INVALID_COMMAND",
+        outcome: "rejected",
+        message: expect.stringContaining(`cannot increment "${key}"`),
+      });
     const swap = client.compareAndSet("a", { type: "index", index: 2 }, "no");
     expect(await run(swap)).toMatchObject({ status: "mismatch", previous: { index: 3 } });
     const bytes = Uint8Array.of(0, 255, 7);
@@ -457,11 +462,11 @@ describe("busy nodes", () => {
     const value = new Uint8Array(1024 * 1024);
     const calls = Array.from({ length: 40 }, (_, n) => client.put(`k${n}`, value));
     await clock.settle();
-    expect(cluster.held).toHaveLength(16);
+    expect(cluster.frames).toHaveLength(16);
 
     cluster.release(3);
     await clock.settle();
-    expect(cluster.held).toHaveLength(16);
+    expect(cluster.frames).toHaveLength(19);
     for (let left = 37; left > 0; left -= 1) {
       cluster.release(1);
       await clock.settle();
@@ -828,6 +833,7 @@ describe("sessions", () => {
     expect(await second).toMatchObject({
       code: "RAFT_TIMEOUT",
       outcome: "rejected",
+      message: expect.stringContaining("ms (overloaded: the session has too many writes"),
       cause: { code: "RAFT_OVERLOADED" },
     });
     await first;
