@@ -11,7 +11,6 @@ import type {
 } from "../../src/raft/interfaces/results.ts";
 import {
   anyFunction,
-  hasMethods,
   integer,
   isObject,
   listOf,
@@ -21,7 +20,7 @@ import {
   validateOptions,
 } from "../../src/raft/util/check-options.ts";
 import type { Rules } from "../../src/raft/util/check-options.ts";
-import { stateMachineMethods } from "../../src/raft/interfaces/state-machine.ts";
+import { stateMachineRule } from "../../src/raft/interfaces/state-machine.ts";
 import type { AppliedCommand, StateMachine } from "../../src/raft/interfaces/state-machine.ts";
 import { machineRule } from "../../src/store/protocol/machines.ts";
 import { PROFILES } from "../simulator/schedule/schedule.ts";
@@ -254,7 +253,7 @@ export function usesStore(options: object): boolean {
 }
 
 function checkMachine(machine: StateMachine): void {
-  throwIfInvalid(hasMethods(...stateMachineMethods)("the result of machine()", machine));
+  throwIfInvalid(stateMachineRule("the result of machine()", machine));
   // The checks look for the commands of the workload in the log.
   if (machine.encodeCommand !== undefined)
     throwIfInvalid(["machine() must return the state machine itself, without withClients"]);

@@ -15,6 +15,8 @@ export type { Answered, Applied, CompletionHandler } from "./interfaces/results.
 export type {
   AppliedCommand,
   DurableState,
+  Note,
+  NoteChange,
   FullDiskAdvice,
   LeaderTask,
   LedCluster,

@@ -7,7 +7,13 @@ import type { JournalOptions } from "./journal.ts";
 /** The state that was flushed last. Outlives the journal. */
 export interface StateDisk {
   saved:
-    { readonly storeId: string; readonly index: number; readonly commands: string[] } | undefined;
+    | {
+        readonly storeId: string;
+        readonly index: number;
+        readonly commands: string[];
+        readonly notes?: ReadonlyMap<string, Uint8Array>;
+      }
+    | undefined;
 }
 
 export interface DurableOptions extends JournalOptions {
@@ -34,13 +40,19 @@ export class DurableJournal extends Journal {
         this.commands.push(...(disk.saved?.commands ?? []));
         return disk.saved?.index ?? 0;
       },
-      flush: async (index) => {
+      readNotes: () => disk.saved?.notes ?? [],
+      flush: async (index, changes) => {
         this.#needsFlush = false;
         const commands = [...this.commands];
         const last = Number(commands.at(-1)?.split(":")[0] ?? 0);
         if (last > index) throw new Error(`the state at ${last} is flushed as that at ${index}`);
         await options.onFlush?.("begins", index);
-        disk.saved = { storeId, index, commands };
+        const notes = new Map(disk.saved?.notes);
+        for (const [key, bytes] of changes) {
+          if (bytes === undefined) notes.delete(key);
+          else notes.set(key, bytes);
+        }
+        disk.saved = { storeId, index, commands, notes };
         await options.onFlush?.("is written", index);
       },
       close: async () => {

@@ -23,10 +23,10 @@ export function observed<Result, Query, Answer>(
     ...wrapped(machine),
     durable: durable && {
       ...loadWhenOpen(durable, () => undefined),
-      flush(index) {
+      flush(index, notes) {
         onFlush?.(index);
         onFlush = undefined;
-        return durable.flush(index);
+        return durable.flush(index, notes);
       },
     },
     apply(commands, maxBytes) {

@@ -92,7 +92,7 @@ class Member {
   /** Like a node, it goes on with the next commands while the state is being written. */
   async #flush(index: LogIndex): Promise<void> {
     await this.#flushing;
-    this.#flushing = this.#machine.durable?.flush(index);
+    this.#flushing = this.#machine.durable?.flush(index, []);
     this.#unflushed = [];
   }
 

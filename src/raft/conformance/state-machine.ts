@@ -8,15 +8,17 @@
  */
 
 import assert from "node:assert/strict";
-import { Wait } from "../interfaces/waiting.ts";
 import { isDeepStrictEqual } from "node:util";
 import type { AppliedCommand, StateMachine } from "../interfaces/state-machine.ts";
-import { casesOf } from "./cases.ts";
+import { encodeSessionCommand } from "../protocol/sessions.ts";
+import { withSessions } from "../server/sessions.ts";
+import { casesOf, EVERY_BYTE } from "./cases.ts";
 import type { ConformanceCase, Tests } from "./cases.ts";
+import { Tested } from "./tested-machine.ts";
 
 /** The state machine under test, with commands and queries for it. */
 export interface StateMachineFixture<Result, Query, Answer> {
-  /** Returns a new, empty machine. */
+  /** Returns a new, empty machine. The test case opens and closes a `durable` one, which needs a place of its own. */
   create(): StateMachine<Result, Query, Answer>;
   /**
    * Returns the payloads of a sequence of commands. The same seed must give the same payloads. Return at least 20, and include every kind
@@ -55,8 +57,11 @@ export function stateMachineConformance<Result, Query, Answer>(
   fixture: StateMachineFixture<Result, Query, Answer>,
   seeds: number = 10,
 ): readonly ConformanceCase[] {
-  return casesOf("state machine", TESTS, async (test) => {
-    for (let seed = 0; seed < seeds; seed++) await test(new History(fixture, seed));
+  return casesOf("state machine", namingRules(TESTS), async (test) => {
+    for (let seed = 0; seed < seeds; seed++) {
+      const history = new History(fixture, seed);
+      await test(history).finally(() => history.close());
+    }
   });
 }
 
@@ -68,7 +73,7 @@ export function durableStateConformance<Result, Query, Answer>(
   fixture: DurableStateFixture<Result, Query, Answer>,
   seeds: number = 3,
 ): readonly ConformanceCase[] {
-  return casesOf("durable state", DURABLE_TESTS, async (test) => {
+  return casesOf("durable state", namingRules(DURABLE_TESTS), async (test) => {
     for (let seed = 0; seed < seeds; seed++) {
       const place = await fixture.createPlace();
       const subject = new Subject(new History(fixture, seed), place);
@@ -76,15 +81,29 @@ export function durableStateConformance<Result, Query, Answer>(
         await test(subject);
       } finally {
         await subject.close();
+        await subject.history.close();
         await place.dispose();
       }
     }
   });
 }
 
+/** Lets each failure begin with the rule that its test checks. */
+function namingRules<Subject>(tests: Tests<Subject>): Tests<Subject> {
+  const named = Object.entries(tests).map(([rule, test]) => {
+    const fail = (error: unknown): never => {
+      const failure = error instanceof Error ? error : new Error(String(error));
+      failure.message = `the state machine breaks the rule "${rule}": ${failure.message}`;
+      throw failure;
+    };
+    return [rule, (subject: Subject) => test(subject).catch(fail)] as const;
+  });
+  return Object.fromEntries(named);
+}
+
 const TESTS: Tests<History> = {
   async "later commands change neither results nor answers"(history) {
-    const machine = history.create();
+    const machine = await history.create();
     let checks: (() => void)[] = [];
     for (const command of history.commands) {
       const [result] = await machine.apply([command]);
@@ -96,14 +115,22 @@ const TESTS: Tests<History> = {
     }
   },
 
+  async "apply reads no clock and no random numbers"(history) {
+    const [first, second] = [await history.create(), await history.create()];
+    const results = await applyEach(first, history.commands);
+    // SQL's `current_timestamp` has whole seconds.
+    wait(history.seed === 0 ? 1000 : 1);
+    history.assertSameResults(await applyEach(second, history.commands), results, "later results");
+    await history.assertSameState(second, first, "state of a machine that has run later");
+  },
+
   async "the same commands give the same results and state, whatever the size of the batches"(
     history,
   ) {
-    const expected = history.create();
+    const expected = await history.create();
     const results = await applyEach(expected, history.commands);
-    waitOneMillisecond();
     for (const size of [1, 2, 3, 7, history.commands.length]) {
-      const machine = history.create();
+      const machine = await history.create();
       const batched: unknown[] = [];
       for (let start = 0; start < history.commands.length; start += size) {
         const batch = history.commands.slice(start, start + size);
@@ -118,20 +145,20 @@ const TESTS: Tests<History> = {
   },
 
   async "queries see the commands of their own machine, but not those of another one"(history) {
-    const empty = await history.answersOf(history.create());
-    const machine = history.create();
+    const empty = await history.answersOf(await history.create());
+    const machine = await history.create();
     let isSeen = false;
     for (const command of history.commands) {
       await machine.apply([command]);
       isSeen ||= !isDeepStrictEqual(await history.answersOf(machine), empty);
     }
     assert.ok(isSeen, "all answers are the same as those of an empty machine");
-    const after = await history.answersOf(history.create());
+    const after = await history.answersOf(await history.create());
     assert.deepStrictEqual(after, empty, "a new machine must be empty");
   },
 
   async "apply neither changes payloads nor keeps references to them"(history) {
-    const machine = history.create();
+    const machine = await history.create();
     for (const command of history.commands) {
       const payload = Uint8Array.from(command.payload);
       await machine.apply([{ ...command, payload }]);
@@ -146,7 +173,7 @@ const TESTS: Tests<History> = {
     const { half } = history;
     const machine = await history.machineAt(half);
     const rest = history.commands.slice(half);
-    const steps = machine.snapshot()[Symbol.asyncIterator]();
+    const steps = (await machine.snapshot())[Symbol.asyncIterator]();
     const chunks: Uint8Array[] = [];
     for (;;) {
       // As on a node: a command can be applied while the next chunk is being read.
@@ -157,7 +184,7 @@ const TESTS: Tests<History> = {
     await applyEach(machine, rest);
 
     const bytes = Buffer.concat(chunks);
-    const restored = history.create();
+    const restored = await history.create();
     await restored.restore(streamOf(bytes, bytes.length));
     const original = await history.machineAt(half);
     await history.assertSameState(restored, original, "snapshot of the first half");
@@ -170,10 +197,10 @@ const TESTS: Tests<History> = {
   ) {
     const { half } = history;
     const machine = await history.machineAt(half);
-    const former = machine.snapshot()[Symbol.asyncIterator]();
+    const former = (await machine.snapshot())[Symbol.asyncIterator]();
     const first = await former.next();
     await applyEach(machine, history.commands.slice(half));
-    const later = await collect(machine.snapshot());
+    const later = await collect(await machine.snapshot());
     const chunks = first.done === true ? [] : [Uint8Array.from(first.value)];
     for (let step = await former.next(); step.done !== true; step = await former.next())
       chunks.push(Uint8Array.from(step.value));
@@ -182,7 +209,7 @@ const TESTS: Tests<History> = {
       [Buffer.concat(chunks), half],
       [later, history.commands.length],
     ] as const) {
-      const restored = history.create();
+      const restored = await history.create();
       await restored.restore(streamOf(bytes, bytes.length));
       const original = await history.machineAt(count);
       await history.assertSameState(restored, original, `one of two snapshots, at ${count}`);
@@ -192,7 +219,7 @@ const TESTS: Tests<History> = {
   async "restore replaces the whole state, whatever the size of the chunks"(history) {
     const { half } = history;
     const source = await history.machineAt(half);
-    const bytes = await collect(source.snapshot());
+    const bytes = await collect(await source.snapshot());
     for (const size of [1, 7, 4096]) {
       const target = await history.machineAt();
       await target.restore(streamOf(bytes, size));
@@ -203,9 +230,9 @@ const TESTS: Tests<History> = {
   async "a snapshot that is abandoned when another one is restored has no effect"(history) {
     const { half } = history;
     const source = await history.machineAt(half);
-    const bytes = await collect(source.snapshot());
+    const bytes = await collect(await source.snapshot());
     const machine = await history.machineAt();
-    const abandoned = machine.snapshot()[Symbol.asyncIterator]();
+    const abandoned = (await machine.snapshot())[Symbol.asyncIterator]();
     await abandoned.next();
     await machine.restore(streamOf(bytes, bytes.length));
     // The abandoned snapshot is allowed to fail now.
@@ -218,8 +245,8 @@ const TESTS: Tests<History> = {
     for (const share of [0.25, 0.5, 0.75]) {
       const at = Math.floor(history.commands.length * share);
       const original = await history.machineAt(at);
-      const restored = history.create();
-      await restored.restore(original.snapshot());
+      const restored = await history.create();
+      await restored.restore(await original.snapshot());
       const rest = history.commands.slice(at);
       const expected = await applyEach(original, rest);
       const results = await applyEach(restored, rest);
@@ -230,13 +257,13 @@ const TESTS: Tests<History> = {
 
   async "the snapshot of an empty machine can be restored"(history) {
     const target = await history.machineAt();
-    await target.restore(history.create().snapshot());
-    await history.assertSameState(target, history.create(), "the empty state");
+    await target.restore(await (await history.create()).snapshot());
+    await history.assertSameState(target, await history.create(), "the empty state");
   },
 
   async "a query does not change the state"(history) {
-    const machine = history.create();
-    const expected = history.create();
+    const machine = await history.create();
+    const expected = await history.create();
     for (const command of history.commands) {
       await history.answersOf(machine);
       const results = await machine.apply([command]);
@@ -251,12 +278,13 @@ class History {
   readonly commands: readonly AppliedCommand[];
   /** Half the number of commands. */
   readonly half: number;
-  readonly #seed: number;
+  readonly seed: number;
   readonly #fixture: StateMachineFixture<unknown, unknown, unknown>;
+  readonly #created: Tested[] = [];
 
   constructor(fixture: StateMachineFixture<unknown, unknown, unknown>, seed: number) {
     this.#fixture = fixture;
-    this.#seed = seed;
+    this.seed = seed;
     this.commands = fixture.commands(seed).map((payload, position) => ({
       // There is a gap after every third command, because no-op entries take indexes too.
       index: position + 1 + Math.floor(position / 3),
@@ -268,58 +296,63 @@ class History {
     assert.ok(this.commands.length >= 20, "a history must have at least 20 commands");
   }
 
-  create(): StateMachine {
-    return this.#fixture.create();
+  async create(wrap: Wrap = (machine) => machine): Promise<Tested> {
+    const machine = new Tested(wrap(this.#fixture.create()));
+    await machine.open(STORE_ID);
+    this.#created.push(machine);
+    return machine;
+  }
+
+  async close(): Promise<void> {
+    for (const machine of this.#created.splice(0)) await machine.close();
   }
 
   /** Returns a new machine that has applied the first `count` commands, one per batch. By default it has applied all. */
-  async machineAt(count: number = this.commands.length): Promise<StateMachine> {
-    const machine = this.create();
+  async machineAt(count: number = this.commands.length): Promise<Tested> {
+    const machine = await this.create();
     await applyEach(machine, this.commands.slice(0, count));
     return machine;
   }
 
-  async answersOf(machine: StateMachine): Promise<readonly unknown[]> {
+  async answersOf(machine: Tested): Promise<readonly unknown[]> {
     const answers: unknown[] = [];
-    for (const query of this.#fixture.queries(this.#seed)) {
-      const answer = await machine.query(query);
-      if (answer instanceof Wait) answer.cancel();
-      answers.push(answer instanceof Wait ? "the query waits" : answer);
-    }
+    for (const query of this.#fixture.queries(this.seed)) answers.push(await machine.query(query));
     return answers;
   }
 
   /** Compares copies, so that a Buffer equals a `Uint8Array` with the same bytes. */
   assertSameResults(actual: readonly unknown[], expected: readonly unknown[], note: string): void {
-    const text = `seed ${this.#seed}: ${note}`;
+    const text = `seed ${this.seed}: ${note}`;
     assert.deepStrictEqual(structuredClone(actual), structuredClone(expected), text);
   }
 
-  /** Asserts that two machines have the same state: compares their answers, and the answers of machines restored from their snapshots. */
-  async assertSameState(actual: StateMachine, expected: StateMachine, note: string): Promise<void> {
-    const text = `seed ${this.#seed}: ${note}`;
+  /** Asserts that two machines have the same state: compares their answers and records, and the answers of machines restored from their snapshots. */
+  async assertSameState(actual: Tested, expected: Tested, note: string): Promise<void> {
+    const text = `seed ${this.seed}: ${note}`;
     assert.deepStrictEqual(await this.answersOf(actual), await this.answersOf(expected), text);
-    const [again, mirror] = [this.create(), this.create()];
+    const [again, mirror] = [await this.create(), await this.create()];
     for (const [source, target] of [
       [actual, again],
       [expected, mirror],
     ] as const) {
-      const bytes = await collect(source.snapshot());
+      const bytes = await collect(await source.snapshot());
       await target.restore(streamOf(bytes, bytes.length));
     }
     assert.deepStrictEqual(await this.answersOf(again), await this.answersOf(mirror), text);
+    assert.deepStrictEqual(await actual.records(), await expected.records(), `${text}: records`);
+    for (const copy of this.#created.splice(-2)) await copy.close();
   }
 }
 
 /** Waits, so that a machine that reads the clock of the system gets another time. */
-function waitOneMillisecond(): void {
+function wait(durationMs: number): void {
   // A loop that watches the clock would never end under the fake timers of a test runner.
-  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1);
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, durationMs);
 }
 
 /** Applies the commands one by one and returns their results. */
 async function applyEach(
-  machine: StateMachine,
+  machine: Tested,
   commands: readonly AppliedCommand[],
 ): Promise<readonly unknown[]> {
   const results: unknown[] = [];
@@ -391,7 +424,9 @@ const DURABLE_TESTS: Tests<Subject> = {
     const flush = subject.flushAt(machine, history.half);
     await applyEach(machine, history.commands.slice(history.half));
     await flush;
-    await subject.assertStateAt(machine, history.commands.length, "state after the flush");
+    // A snapshot could need another flush.
+    const answers = await history.answersOf(await history.machineAt());
+    assert.deepStrictEqual(await history.answersOf(machine), answers, "answers after the flush");
     const { machine: reopened, index } = await subject.open();
     assert.equal(index, subject.indexAt(history.half));
     await subject.assertStateAt(reopened, history.half, "state after a restart");
@@ -402,33 +437,113 @@ const DURABLE_TESTS: Tests<Subject> = {
     const { machine } = await subject.open();
     await applyEach(machine, history.commands.slice(0, 5));
     await subject.flushAt(machine, 5);
-    await machine.restore((await history.machineAt(history.half)).snapshot());
+    await machine.restore(await (await history.machineAt(history.half)).snapshot());
     await subject.assertStateAt(machine, history.half, "state after a restore");
 
     const { machine: former, index } = await subject.open();
     assert.equal(index, subject.indexAt(5), "a restore without a flush must not change the index");
     await subject.assertStateAt(former, 5, "state after a restore without a flush");
-    await former.restore((await history.machineAt(history.half)).snapshot());
+    await former.restore(await (await history.machineAt(history.half)).snapshot());
     await subject.flushAt(former, history.half);
     const reopened = await subject.open();
     assert.equal(reopened.index, subject.indexAt(history.half));
     await subject.assertStateAt(reopened.machine, history.half, "state after a restart");
   },
 
+  async "flush adds, replaces and deletes notes, which are not a part of the records"(subject) {
+    const [one, two] = [Uint8Array.of(1), new Uint8Array(EVERY_BYTE)];
+    const { machine } = await subject.open();
+    await applyEach(machine, subject.history.commands.slice(0, 1));
+    await machine.flush(1, [
+      ["a/1", one],
+      ["b", one],
+      ["c", one],
+    ]);
+    await machine.flush(1, [
+      ["b", two],
+      ["c", undefined],
+      ["d", undefined],
+    ]);
+    const reopened = (await subject.open()).machine;
+    assert.deepStrictEqual(await reopened.notes(), { "a/1": one, b: two });
+    await subject.assertStateAt(reopened, 1, "state with notes");
+  },
+
+  async "a command of a client takes effect once, also if it is repeated after a restart or a restore"(
+    subject,
+  ) {
+    const { history } = subject;
+    const first = inSession(history.commands);
+    const lastIndex = first.at(-1)?.index ?? 0;
+    const repeated = first.slice(1).map((each) => ({
+      ...each,
+      index: lastIndex + each.index,
+      term: 100,
+      time: 1000 + each.time,
+    }));
+    const expected = await history.create(withClientSessions);
+    await applyEach(expected, first);
+    const snapshot = await collect(await expected.snapshot());
+    const results = await applyEach(expected, repeated);
+    for (const way of ["restart", "restore"]) {
+      const { machine } = await subject.open(`${STORE_ID}-${way}`, withClientSessions);
+      if (way === "restart") await applyEach(machine, first);
+      else await machine.restore(streamOf(snapshot, 4096));
+      await machine.flush(lastIndex);
+      const reopened = (await subject.open(`${STORE_ID}-${way}`, withClientSessions)).machine;
+      history.assertSameResults(
+        await applyEach(reopened, repeated),
+        results,
+        `results after a ${way}`,
+      );
+      assert.deepStrictEqual(
+        await history.answersOf(reopened),
+        await history.answersOf(expected),
+        `state after a ${way}`,
+      );
+    }
+  },
+
   async "the state of another storage counts as missing"(subject) {
     const { machine } = await subject.open();
     await applyEach(machine, subject.history.commands);
-    await subject.flushAt(machine, subject.history.commands.length);
+    await machine.flush(subject.indexAt(subject.history.commands.length), [
+      ["a", Uint8Array.of(1)],
+    ]);
     const other = await subject.open(STORE_ID.toUpperCase());
     assert.equal(other.index, 0);
+    assert.deepStrictEqual(await other.machine.notes(), {}, "notes of another storage");
     await subject.assertStateAt(other.machine, 0, "state of another storage");
   },
 };
 
+type Wrap = (machine: StateMachine) => StateMachine;
+
+const withClientSessions: Wrap = (machine) => withSessions(machine, { keep: () => undefined });
+
+/** Returns a command that opens a session, and the given commands as those of its client. */
+function inSession(commands: readonly AppliedCommand[]): readonly AppliedCommand[] {
+  const session = { sessionKey: 1n, sessionId: 1, lowestOutstanding: 1 };
+  const open = {
+    index: 1,
+    term: 1,
+    time: 0,
+    payload: encodeSessionCommand({ type: "open", sessionKey: 1n }),
+  };
+  return [
+    open,
+    ...commands.map(({ payload, ...entry }, at) => ({
+      ...entry,
+      index: entry.index + 1,
+      payload: encodeSessionCommand({ type: "command", ...session, sequence: at + 1, payload }),
+    })),
+  ];
+}
+
 class Subject {
   readonly history: History;
   readonly #place: StatePlace<unknown, unknown, unknown>;
-  #machine: StateMachine | undefined;
+  #machine: Tested | undefined;
 
   constructor(history: History, place: StatePlace<unknown, unknown, unknown>) {
     this.history = history;
@@ -438,11 +553,13 @@ class Subject {
   /** Closes the current machine and opens another one. */
   async open(
     storeId: string = STORE_ID,
-  ): Promise<{ readonly machine: StateMachine; readonly index: number }> {
+    wrap: Wrap = (machine) => machine,
+  ): Promise<{ readonly machine: Tested; readonly index: number }> {
     await this.close();
-    const machine = this.#place.create();
-    assert.ok(machine.durable, "the machine must have the property `durable`");
-    const index = await machine.durable.open(storeId);
+    const created = this.#place.create();
+    assert.ok(created.durable, "the machine must have the property `durable`");
+    const machine = new Tested(wrap(created));
+    const index = await machine.open(storeId);
     this.#machine = machine;
     return { machine, index };
   }
@@ -450,7 +567,7 @@ class Subject {
   async close(): Promise<void> {
     const machine = this.#machine;
     this.#machine = undefined;
-    await machine?.durable?.close();
+    await machine?.close();
   }
 
   /** Log index of the state after the first `count` commands. */
@@ -458,11 +575,11 @@ class Subject {
     return this.history.commands[count - 1]?.index ?? 0;
   }
 
-  async flushAt(machine: StateMachine, count: number): Promise<void> {
-    await machine.durable?.flush(this.indexAt(count));
+  async flushAt(machine: Tested, count: number): Promise<void> {
+    await machine.flush(this.indexAt(count));
   }
 
-  async assertStateAt(machine: StateMachine, count: number, note: string): Promise<void> {
+  async assertStateAt(machine: Tested, count: number, note: string): Promise<void> {
     await this.history.assertSameState(machine, await this.history.machineAt(count), note);
   }
 }

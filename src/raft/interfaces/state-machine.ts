@@ -1,6 +1,8 @@
 /** The state machine that you write, its commands, and the task that proposes commands on the leader. */
 
 import type { LogIndex } from "../core/types.ts";
+import { hasMethods, isObject } from "../util/check-options.ts";
+import type { Rule } from "../util/check-options.ts";
 import type { Logger } from "./logger.ts";
 import type { StateRecord } from "./verification.ts";
 import type { Wait } from "./waiting.ts";
@@ -178,6 +180,9 @@ export function whenDiskIsFull(
  *
  * A state that is damaged or belongs to another storage must be deleted, and counts as missing. The node then restores it from the
  * log or from another member. A state of a newer version must be refused and kept.
+ *
+ * The state also stores **notes** for the node: the sessions of clients, and whether the member is in quarantine. They are keys with bytes
+ * that only `flush` changes. They differ between members, so leave them out of `records`. A snapshot may contain them or not.
  */
 export interface DurableState {
   /**
@@ -188,11 +193,18 @@ export interface DurableState {
    */
   open(storeId: string): Promise<LogIndex>;
   /**
-   * Writes `index` and the state at the moment of the call to disk atomically: after a crash, `open` finds both or neither. Resolves when
-   * they are on disk. Later commands are applied in the meantime, and must not become part of this flush. The node never runs two flushes
+   * Writes `index`, the changes of the notes, and the state at the moment of the call to disk atomically: after a crash, `open` finds all
+   * or none of them. Each key is in `notes` at most once, and only if it may have changed. Resolves when all is on disk. Later commands are applied in the meantime, and must not become part of this flush. The node never runs two flushes
    * at once. After `restore`, the node always calls `flush` before it applies another command. A `restore` can begin during a flush.
    */
-  flush(index: LogIndex): Promise<void>;
+  flush(index: LogIndex, notes: readonly NoteChange[]): Promise<void>;
+  /** Returns all notes in the state, in any order. The node calls it after `open` and after `restore`, and does not change the bytes. */
+  readNotes(): Iterable<Note> | Promise<Iterable<Note>>;
+  /**
+   * Set it if `snapshot` and `records` see only what was flushed or restored, like a second connection to SQLite. The node then calls
+   * `flush` just before them, and applies nothing in between. It leaves out the flush only for a state that `restore` has just replaced.
+   */
+  readonly readsFlushedState?: boolean | undefined;
   /**
    * Returns the approximate size in bytes of the changes that are only in memory. The node flushes the state when this size is large. The
    * default is `commandBytes`, the size of the commands since the last flush. Only needed if small commands can change a lot of data, or if
@@ -212,18 +224,6 @@ export interface DurableState {
    */
   discard?: (() => Promise<void>) | undefined;
   /**
-   * Returns the bytes that were last passed to `saveNote`. Returns `undefined` if `restore` has replaced the state since then.
-   *
-   * @internal
-   */
-  readNote?(): Uint8Array | undefined;
-  /**
-   * Keeps a few bytes next to the state. They are not replicated.
-   *
-   * @internal
-   */
-  saveNote?(note: Uint8Array): Promise<void>;
-  /**
    * Makes the next snapshot leave out damaged records, instead of failing.
    *
    * @internal
@@ -237,6 +237,12 @@ export interface DurableState {
   /** Waits for running operations and releases all resources. Changes that were not flushed may be lost. */
   close(): Promise<void>;
 }
+
+/** A record that a `DurableState` stores for the node. The key has at most 64 ASCII characters. */
+export type Note = readonly [key: string, bytes: Uint8Array];
+
+/** Adds or replaces a note, or deletes it if there are no bytes. The note need not exist. */
+export type NoteChange = readonly [key: string, bytes: Uint8Array | undefined];
 
 /**
  * The amount of work that `DurableState.reclaim` should do. `"usual"`: it must not slow down the member. `"urgent"`: space is low. `"thorough"`:
@@ -266,13 +272,16 @@ export interface Backup extends CapturedState {
 /** The default name of a state machine. */
 export const UNNAMED = "unnamed";
 
-/** The methods of a `StateMachine`. */
-export const stateMachineMethods: readonly (keyof StateMachine)[] = [
-  "apply",
-  "query",
-  "snapshot",
-  "restore",
-];
+/** Checks the methods of a `StateMachine`, and those of its `DurableState`. */
+export const stateMachineRule: Rule = (name, value) => {
+  const problems = hasMethods("apply", "query", "snapshot", "restore")(name, value);
+  const durable = isObject(value) ? value["durable"] : undefined;
+  if (durable === undefined) return problems;
+  const rule =
+    "flush must store the notes of the node together with the state, and readNotes must return them";
+  const lacking = hasMethods("open", "flush", "readNotes", "close")(`${name}.durable`, durable);
+  return [...problems, ...lacking.map((problem) => `${problem}: ${rule}`)];
+};
 
 /** The cluster, as its leader sees it. */
 export interface LedCluster {

@@ -10,7 +10,7 @@ import { isRaftError, RaftError, rejection } from "../errors.ts";
 import { isPromise } from "../util/promises.ts";
 import type { EntryRange, Storage } from "../interfaces/storage.ts";
 import { applyError, storageError } from "./failures.ts";
-import type { StateMachine } from "../interfaces/state-machine.ts";
+import type { NoteChange, StateMachine } from "../interfaces/state-machine.ts";
 
 /** Memory limit of an apply task, as a multiple of `maxBytes`. The task ends early at the limit: small commands can have large results. */
 const GROWTH = 16;
@@ -43,8 +43,14 @@ export interface ApplierOptions<Result> {
    * Resolves with `undefined` if the node stops.
    */
   readonly receiveState: (minIndex: LogIndex) => Promise<ReceivedState | undefined>;
-  /** Returns a promise if the applier must wait before it applies more commands or flushes a restored state. */
+  /** Returns a promise if the applier must wait before it applies more commands */
   readonly pause?: () => Promise<unknown> | undefined;
+  /** Returns a promise for the running flush of a snapshot, if there is one. */
+  readonly flushing?: () => Promise<unknown> | undefined;
+  /** Returns the node's own notes for a flush. */
+  readonly notes?: () => readonly NoteChange[];
+  /** Gets the work of each `capture` that has to flush. It rejects if the flush fails. */
+  readonly onCapture?: (work: Promise<unknown>) => void;
   /** Returns whether the disk has room for the state of a received snapshot, next to the present state. */
   readonly hasRoomToRestore?: () => boolean;
   /** Returns the log index at which a task must stop, if a check needs the state at exactly that index. */
@@ -65,6 +71,8 @@ export class Applier<Result> {
   #isReceived = false;
   /** Resolves when the work that was passed to `hold` has ended. Never rejects. */
   #held: Promise<void> | undefined;
+  /** Resolves when all captures have begun. Never rejects. */
+  #capturing: Promise<void> | undefined;
 
   constructor(options: ApplierOptions<Result>) {
     this.#options = options;
@@ -81,7 +89,8 @@ export class Applier<Result> {
 
   /** Runs an apply task. Returns a promise only if the task must wait, for example for the storage or an asynchronous state machine. */
   run(task: ApplyTask): ApplyResult<Result> | Promise<ApplyResult<Result>> {
-    if (this.#held !== undefined) return this.#held.then(() => this.run(task));
+    const held = this.#held ?? this.#capturing;
+    if (held !== undefined) return held.then(() => this.run(task));
     if (task.type === "restore") return this.#reach(task.snapshot);
     if (this.#isStopped) return { type: "applied", index: task.from - 1, entries: [], results: [] };
     const pause = this.#options.pause?.();
@@ -103,6 +112,31 @@ export class Applier<Result> {
   /** Delays all tasks until `work` has ended. Call it only while no task is running. If `work` fails, no further `apply` starts. */
   hold(work: Promise<void>): void {
     this.#held = work.catch(() => this.stop()).then(() => (this.#held = undefined));
+  }
+
+  /** Whether a `capture` waits for its flush. No other flush may begin meanwhile. */
+  get isCapturing(): boolean {
+    return this.#capturing !== undefined;
+  }
+
+  /**
+   * Calls `start`, which must capture the present state before its first `await`. Call it only while no task is running. Flushes first if
+   * the state asks for that, and delays all tasks meanwhile.
+   */
+  capture<Value>(start: () => Promise<Value>): Promise<Value> {
+    if (this.#options.machine.durable?.readsFlushedState !== true) return start();
+    const flushed = Promise.resolve(this.#capturing).then(async () => {
+      if (this.#isStopped) throw rejection("RAFT_STOPPED", "this node has stopped");
+      if (!this.#isReceived) await this.#flush();
+    });
+    // Its callback runs before the one that lets tasks go on.
+    const result = flushed.then(start);
+    const capturing = flushed
+      .catch(() => this.stop())
+      .then(() => void (this.#capturing === capturing && (this.#capturing = undefined)));
+    this.#capturing = capturing;
+    this.#options.onCapture?.(capturing.then(() => flushed));
+    return result;
   }
 
   /** Replaces the state with a state from another member. The received state must not be older than the current state. */
@@ -226,9 +260,10 @@ export class Applier<Result> {
   }
 
   async #flush(): Promise<void> {
-    // The former state may still be being written.
-    await this.#options.pause?.();
-    await this.#options.machine.durable?.flush(this.#index);
+    const { machine, flushing, notes } = this.#options;
+    // Only one flush runs at a time.
+    await flushing?.();
+    await machine.durable?.flush(this.#index, notes?.() ?? []);
     this.#isReceived = false;
   }
 }

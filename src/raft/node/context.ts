@@ -3,6 +3,7 @@
 import type { Message } from "../core/message.ts";
 import type { Input } from "../core/ready.ts";
 import type { NodeId } from "../core/types.ts";
+import type { NoteChange } from "../interfaces/state-machine.ts";
 import type { PeerIdentity } from "../interfaces/transport.ts";
 import type { Settings } from "./options.ts";
 import type { Space } from "./disk-space.ts";
@@ -22,6 +23,10 @@ export interface NodeContext extends Settings {
    * request.
    */
   readonly isSuspended: () => boolean;
+  /** See `Applier.capture`. */
+  readonly capture: <Value>(start: () => Promise<Value>) => Promise<Value>;
+  /** Returns the node's own notes for a flush. */
+  readonly notes: () => readonly NoteChange[];
   /** Makes `stop` wait for this task. If the task fails, the node stops with its error. */
   readonly track: (task: Promise<unknown>) => void;
 }

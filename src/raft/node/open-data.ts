@@ -2,12 +2,16 @@
 
 import type { LogIndex, StoredState } from "../core/types.ts";
 import type { OpenedStorage } from "../interfaces/storage.ts";
+import { loadWhenOpen } from "../tables/load-when-open.ts";
 import type { Settings } from "./options.ts";
+import { VERIFIER_NOTE } from "./verification/verifier.ts";
 
 /** The data that a member has found at its start. */
 export interface OpenedMember extends OpenedStorage {
   /** Log index of the state that a durable state machine has found, or 0. */
   readonly stateIndex: LogIndex;
+  /** The verifier's note in that state, if any. */
+  readonly note: Uint8Array | undefined;
 }
 
 type Data = Pick<Settings, "storage" | "stateMachine">;
@@ -29,10 +33,15 @@ export async function openData({
     stateMachine: stateMachineName,
     newStoreId,
   });
-  if (stateMachine.durable === undefined) return { ...opened, stateIndex: 0 };
+  const { durable } = stateMachine;
+  if (durable === undefined) return { ...opened, stateIndex: 0, note: undefined };
   try {
-    const stateIndex = await stateMachine.durable.open(opened.storeId);
-    return { ...opened, state: withCommit(opened.state, stateIndex), stateIndex };
+    let note: Uint8Array | undefined;
+    const read = async (): Promise<void> => {
+      note = new Map(await durable.readNotes()).get(VERIFIER_NOTE);
+    };
+    const stateIndex = await loadWhenOpen(durable, read).open(opened.storeId);
+    return { ...opened, state: withCommit(opened.state, stateIndex), stateIndex, note };
   } catch (error) {
     await storage.close();
     throw error;

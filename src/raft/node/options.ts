@@ -32,7 +32,7 @@ import type { Clock } from "../interfaces/clock.ts";
 import { silentLogger, throttled } from "../util/logging.ts";
 import type { Logger } from "../interfaces/logger.ts";
 import type { LeaderTask, StateMachine } from "../interfaces/state-machine.ts";
-import { stateMachineMethods, UNNAMED } from "../interfaces/state-machine.ts";
+import { stateMachineRule, UNNAMED } from "../interfaces/state-machine.ts";
 
 /**
  * When to take a snapshot, and how much of the log to keep for slow followers. After a snapshot of more than 1 MiB, the log must also grow
@@ -211,7 +211,7 @@ const rules: Rules = {
   address: hostAndPort,
   clusterId: identifier,
   stateMachine: (name, value) => [
-    ...hasMethods(...stateMachineMethods)(name, value),
+    ...stateMachineRule(name, value),
     ...(isObject(value) && value.name !== undefined ? identifier(`${name}.name`, value.name) : []),
     ...(isObject(value) ? optional(anyFunction)(`${name}.records`, value.records) : []),
     ...(isObject(value) && value.formatVersion !== undefined

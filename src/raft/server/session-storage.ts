@@ -85,7 +85,7 @@ export type SavedItem<Result> =
   | { readonly type: "total"; readonly bytes: number };
 
 /** Returns the table in which `SessionTable` saves its content. */
-export function savedSessionsIn<Result>(tables: Tables): Table<SavedItem<Result>> {
+export function savedSessionsIn<Result>(tables: Pick<Tables, "table">): Table<SavedItem<Result>> {
   return tables.table("sessions", savedItemCodec<Result>());
 }
 

@@ -16,7 +16,7 @@
  */
 
 import type { LogIndex } from "../core/types.ts";
-import { stateMachineMethods, whenDiskIsFull } from "../interfaces/state-machine.ts";
+import { stateMachineRule, whenDiskIsFull } from "../interfaces/state-machine.ts";
 import type {
   AgreedTime,
   AppliedCommand,
@@ -57,6 +57,7 @@ import {
 } from "../util/check-options.ts";
 import type { Rules } from "../util/check-options.ts";
 import { isPromise } from "../util/promises.ts";
+import { SessionNotes } from "./session-notes.ts";
 import { isVoid, makeVoid, MAX_WINDOW, savedSessionsIn, SessionTable } from "./session-storage.ts";
 import type { CachedResult, SavedItem, Session } from "./session-storage.ts";
 import { savedMarksIn, Timeline } from "./timeline.ts";
@@ -89,8 +90,8 @@ export interface SessionOptions<Result> {
    */
   readonly applyEach?: ApplyEach<Result> | undefined;
   /**
-   * The tables in which the state machine keeps its state. The sessions are then kept there, too. Required if these tables are
-   * on disk.
+   * The tables in which the state machine keeps its state, if it uses any. The sessions are then kept there, too, and their results need
+   * no memory. Otherwise they are in memory, and in the notes of a `DurableState`.
    */
   readonly tables?: Tables | undefined;
 }
@@ -114,6 +115,9 @@ export const sessionRules: Rules<"sessionTimeoutMs" | "maxSessions" | "maxResult
   maxSessions: integer(1, 2 ** 20),
   maxResultsPerSession: integer(1, MAX_WINDOW),
 };
+
+const NO_SESSIONS =
+  "the state on disk has no sessions of clients. Either flush has not stored the notes that readNotes must return, or the state was written without withClients or with another value of its option tables";
 
 const CLOSED: SessionClosed = Object.freeze({ type: "closed" });
 const EXPIRED: Refused = Object.freeze({ type: "refused", reason: "session-expired" });
@@ -168,6 +172,8 @@ class SessionMachine<Result, Query, Answer> implements Required<
   /** The tables that store the sessions. If `#isShared` is set, the state machine uses the same tables. */
   #tables: Tables;
   readonly #isShared: boolean;
+  /** Only defined if the sessions are stored in the notes of a durable state. */
+  readonly #notes: SessionNotes | undefined;
   #saved: Table<SavedItem<Result>>;
   #table: SessionTable<Result>;
   readonly #timeline: Timeline;
@@ -179,7 +185,7 @@ class SessionMachine<Result, Query, Answer> implements Required<
     timeline: Timeline,
     bounds: Bounds,
   ) {
-    throwIfInvalid(hasMethods(...stateMachineMethods)("machine", machine));
+    throwIfInvalid(stateMachineRule("machine", machine));
     throwIfInvalid(optional(anyFunction)("stateMachine.records", machine.records));
     checkOptions(options, {
       ...sessionRules,
@@ -188,12 +194,6 @@ class SessionMachine<Result, Query, Answer> implements Required<
       applyEach: anyFunction,
       tables: hasMethods("table", "snapshot", "restore"),
     });
-    if (machine.durable !== undefined && options.tables === undefined)
-      throwIfInvalid(["tables is required, because the state machine keeps its state on disk"]);
-    if (machine.durable !== undefined && options.tables?.durable === undefined)
-      throwIfInvalid(["tables must be on disk, like the state: a restart would lose the sessions"]);
-    if (machine.durable === undefined && options.tables?.durable !== undefined)
-      throwIfInvalid(["the tables are on disk, so the state machine needs their property durable"]);
     this.#machine = machine;
     this.#limits = { ...bounds, ...withDefaults(options, defaults) };
     this.#keep = options.keep ?? ((result) => result);
@@ -202,11 +202,11 @@ class SessionMachine<Result, Query, Answer> implements Required<
     this.stopsEarly = options.applyEach !== undefined;
     this.#isShared = options.tables !== undefined;
     this.#tables = options.tables ?? memoryTables();
-    this.#saved = savedSessionsIn(this.#tables);
+    this.#notes = machine.durable === undefined || this.#isShared ? undefined : new SessionNotes();
+    [this.#saved, this.#marks] = this.#savedIn(this.#tables);
     this.#table = new SessionTable(this.#saved, bounds);
     this.name = machine.name;
     this.#timeline = timeline;
-    this.#marks = savedMarksIn(this.#tables);
     this.formatVersion = machine.formatVersion;
     this.handshakeLabel = machine.handshakeLabel;
     this.stamper =
@@ -225,12 +225,22 @@ class SessionMachine<Result, Query, Answer> implements Required<
   /** Returns the durable state of the inner state machine, with the sessions as a part of it. */
   #withSessions(durable: DurableState): Required<DurableState> {
     return {
-      ...loadWhenOpen(durable, () => this.#load()),
-      flush: (index) => {
+      ...loadWhenOpen(durable, async (index) => {
+        await this.#notes?.load(this.#tables, await durable.readNotes());
+        // Without its sessions, this member would refuse commands that the others apply.
+        if (index > 0 && this.#saved.get("total") === undefined) throwIfInvalid([NO_SESSIONS]);
+        await this.#load();
+      }),
+      flush: (index, notes) => {
         this.#table.save();
-        return durable.flush(index);
+        return durable.flush(index, [...notes, ...(this.#notes?.take() ?? [])]);
       },
     };
+  }
+
+  #savedIn(tables: Tables): [Table<SavedItem<Result>>, SavedMarks] {
+    const watched = this.#notes?.watch(tables) ?? tables;
+    return [savedSessionsIn(watched), savedMarksIn(watched)];
   }
 
   apply(
@@ -335,13 +345,12 @@ class SessionMachine<Result, Query, Answer> implements Required<
     } else {
       const { first, rest } = splitSnapshots(chunks);
       const tables = memoryTables();
-      const saved = savedSessionsIn<Result>(tables);
-      const marks = savedMarksIn(tables);
+      const saved = this.#savedIn(tables);
       await tables.restore(first);
       await this.#machine.restore(rest);
       this.#tables = tables;
-      this.#saved = saved;
-      this.#marks = marks;
+      [this.#saved, this.#marks] = saved;
+      await this.#notes?.replace(tables, (await this.#machine.durable?.readNotes()) ?? []);
     }
     await this.#load();
   }

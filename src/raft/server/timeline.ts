@@ -30,7 +30,7 @@ interface SavedMark extends Mark {
 export type SavedMarks = Table<readonly SavedMark[]>;
 
 /** Returns the table in which `Timeline` saves its marks. */
-export function savedMarksIn(tables: Tables): SavedMarks {
+export function savedMarksIn(tables: Pick<Tables, "table">): SavedMarks {
   return tables.table<readonly SavedMark[]>("session-marks", {
     encode: (marks) => encode(marks.map(({ index, term, hash }) => [index, term, hash])),
     decode: (bytes) =>

@@ -2,7 +2,7 @@
 
 import { clockMethods, systemClock } from "../interfaces/clock.ts";
 import type { Clock } from "../interfaces/clock.ts";
-import { stateMachineMethods } from "../interfaces/state-machine.ts";
+import { stateMachineRule } from "../interfaces/state-machine.ts";
 import type { StateMachine } from "../interfaces/state-machine.ts";
 import type { Connection, ConnectionHandler } from "../interfaces/transport.ts";
 import { encodeImmutable, encodeResult } from "../protocol/encoded-result.ts";
@@ -89,12 +89,7 @@ export interface MachineWithClients<
  *
  * `RaftNode.propose` and `RaftNode.read` work as usual. Their results and answers can be any data.
  *
- * **A state machine that keeps its state on disk** needs the option `tables`, so that sessions are saved together with its state:
- *
- * ```ts
- * const tables = levelTables("data/n1/state");
- * const options = withClients(new Phonebook(tables), { tables });
- * ```
+ * If the state machine keeps its state on disk, the sessions are among the notes of its `DurableState`, so they are flushed with the state.
  *
  * Throws `RAFT_INVALID_OPTION`.
  */
@@ -102,8 +97,15 @@ export function withClients<Result, Query, Answer, Command extends Uint8Array = 
   stateMachine: StateMachine<Result, Query, Answer, Command>,
   options: WithClientsOptions<Query> = {},
 ): MachineWithClients<Result, Query, Answer, Command> {
-  throwIfInvalid(hasMethods(...stateMachineMethods)("stateMachine", stateMachine));
+  throwIfInvalid(stateMachineRule("stateMachine", stateMachine));
   checkOptions(options, rules);
+  if (options.tables !== undefined && options.tables.durable !== stateMachine.durable) {
+    const rule =
+      "the sessions must be flushed together with the state, so they cannot be in another database";
+    throwIfInvalid([
+      `tables.durable is not the state machine's durable: ${rule}. Leave out tables, and flush stores them`,
+    ]);
+  }
   return withHooks(stateMachine, options);
 }
 

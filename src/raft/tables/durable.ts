@@ -5,7 +5,7 @@
  *   meta/0000007                       the log index, the store id of the log, and the current generation
  *   data/0000003/accounts/alice        the key `alice` of the table `accounts`, in generation 3
  *   data/0000003/~accounts/alice       a staged change of this key; an empty record deletes it
- *   data/0000003/~~note                the note of the node, which is not a part of the state
+ *   data/0000003/~~note/verification   a note of the node, which is not a part of the state
  *   data/0000003/~~kept/0000000/2      the first of two parts of `keep`, from a `close` until the next `open`
  * ```
  *
@@ -23,7 +23,7 @@ import { crc32 } from "node:zlib";
 import type { LogIndex } from "../core/types.ts";
 import { isRaftError, RaftError, rejection } from "../errors.ts";
 import type { Clock } from "../interfaces/clock.ts";
-import type { DurableState, ReclaimEffort } from "../interfaces/state-machine.ts";
+import type { DurableState, Note, NoteChange, ReclaimEffort } from "../interfaces/state-machine.ts";
 import type { KeyRange, Table, TableMemory, Tables, ValueCodec } from "../interfaces/tables.ts";
 import type { StateRecord } from "../interfaces/verification.ts";
 import { arrayFrom, decode, encode, naturalFrom } from "../codec/msgpack.ts";
@@ -58,7 +58,7 @@ const CHECKSUM_BYTES = 4;
 
 /** Prefix of the paths of staged changes. It sorts after the names of all tables. */
 const STAGED = "~";
-const NOTE = "~~note";
+const NOTES = { start: "~~note/", end: "~~note0", reverse: false };
 const KEPT = "~~kept";
 const STAGED_BATCH_BYTES = 128 * 1024;
 const KEPT_BATCH_BYTES = 4 * 1024 * 1024;
@@ -200,8 +200,8 @@ class DurableTables implements Tables, DurableState, TableMemory {
     return this.#kept.splice(0);
   }
 
-  flush(index: LogIndex): Promise<void> {
-    const flush = this.#flush(index);
+  flush(index: LogIndex, notes: readonly NoteChange[]): Promise<void> {
+    const flush = this.#flush(index, notes);
     this.#flushing = flush.catch(() => {
       // The stage may still count as complete, so no later change may join it.
       this.#writing = this.#writing.then(() => flush);
@@ -226,17 +226,10 @@ class DurableTables implements Tables, DurableState, TableMemory {
     this.#skipsDamage = true;
   }
 
-  readNote(): Uint8Array | undefined {
-    const record = this.#store.get(dataPath(this.#generation) + NOTE);
-    return record && contentOf(NOTE, record);
-  }
-
-  async saveNote(note: Uint8Array): Promise<void> {
-    // The first batch deletes a damaged database, which may be the last copy of the state.
-    if (this.#number === 0) return;
-    await this.#write(undefined, [[dataPath(this.#generation) + NOTE, seal(NOTE, note)]], {
-      sync: true,
-    });
+  async readNotes(): Promise<readonly Note[]> {
+    const notes: Note[] = [];
+    for await (const page of this.#pages(NOTES, NOTES.start.length)) notes.push(...page);
+    return notes;
   }
 
   async restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {
@@ -261,7 +254,7 @@ class DurableTables implements Tables, DurableState, TableMemory {
   async discard(): Promise<void> {
     await this.#flushing;
     this.#begin(this.#number + 1);
-    await this.#flush(0);
+    await this.#flush(0, []);
     await this.#running.race(this.#clearing);
   }
 
@@ -281,7 +274,6 @@ class DurableTables implements Tables, DurableState, TableMemory {
     this.#hasPassedDamage = false;
     await this.#running.race(this.#clearing);
     await this.#writing;
-    // No note is written from now on.
     this.#number = 0;
     await this.#store.close();
     await this.#openNew();
@@ -378,27 +370,36 @@ class DurableTables implements Tables, DurableState, TableMemory {
     Object.assign(this.#usage, { recentBytes: 0, flushingBytes: 0 });
   }
 
-  async #flush(index: LogIndex): Promise<void> {
+  async #flush(index: LogIndex, notes: readonly NoteChange[]): Promise<void> {
     const generation = this.#generation;
     const isNewGeneration = generation !== this.#meta.generation;
     const isMoving = this.#stage !== "empty";
     if (isMoving) this.#stage = "moving";
-    await this.#writeChanges({ index, generation, isMoving }, { sync: true });
+    await this.#writeChanges({ index, generation, isMoving }, { sync: true }, notes);
     if (isMoving) await this.#emptyStage();
     if (isNewGeneration) this.#clearOthers();
   }
 
   /** Writes the in-memory changes as one batch. If staging has begun, writes them as staged changes instead. */
-  async #writeChanges(meta: Meta, options: { readonly sync: boolean }): Promise<void> {
+  async #writeChanges(
+    meta: Meta,
+    options: { readonly sync: boolean },
+    notes: readonly NoteChange[] = [],
+  ): Promise<void> {
     const changes = encoded(this.#changesOf((table) => table.beginFlush()));
     Object.assign(this.#usage, { recentBytes: 0, flushingBytes: this.#usage.recentBytes });
     const prefix = dataPath(this.#generation);
-    if (this.#stage === "empty") await this.#write(meta, sealed(prefix, changes), options);
+    const noted = sealed(
+      prefix,
+      notes.map(([key, bytes]) => [NOTES.start + key, bytes ?? DELETED]),
+    );
+    if (this.#stage === "empty")
+      await this.#write(meta, joined(sealed(prefix, changes), noted), options);
     else {
       // LevelDB keeps several copies of a batch in memory.
       for (const part of inParts(sealed(prefix + STAGED, changes, DELETION), STAGED_BATCH_BYTES))
         await this.#write(this.#meta, part, { sync: false });
-      await this.#write(meta, [], options);
+      await this.#write(meta, noted, options);
     }
     for (const table of this.#tables.values()) table.endFlush();
     this.#usage.flushingBytes = 0;

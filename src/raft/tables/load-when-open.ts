@@ -20,15 +20,15 @@ export function loadWhenOpen(
       }
       return index;
     },
-    flush: (index) => durable.flush(index),
+    flush: (index, notes) => durable.flush(index, notes),
+    readNotes: () => durable.readNotes(),
+    readsFlushedState: durable.readsFlushedState,
     unflushedBytes: (commandBytes) => durable.unflushedBytes?.(commandBytes) ?? commandBytes,
     reclaim: async (effort) => await durable.reclaim?.(effort),
     checkFiles: async () => await durable.checkFiles?.(),
     // The node counts on the space that it frees, so it must not be faked.
     discard: durable.discard?.bind(durable),
     interrupt: () => durable.interrupt?.(),
-    readNote: () => durable.readNote?.(),
-    saveNote: async (note) => await durable.saveNote?.(note),
     skipDamage: () => durable.skipDamage?.(),
     close: () => durable.close(),
   };

@@ -29,9 +29,9 @@ export function flushingFormat(
       await load(index);
       flushed = format.version;
     }),
-    flush: (index) => {
+    flush: (index, notes) => {
       flushed = format.version;
-      return durable.flush(index);
+      return durable.flush(index, notes);
     },
     unflushedBytes: (bytes) =>
       format.version > flushed ? Infinity : (durable.unflushedBytes?.(bytes) ?? bytes),

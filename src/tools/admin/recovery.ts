@@ -85,7 +85,8 @@ export class Survivor {
   /**
    * Applies the whole log to `machine`, and passes the state to `foundCluster`, with the id and the address of this member. Create
    * `machine` as you would to start the member. If you use `withClients`, pass the `stateMachine` that it returns. `target` must be empty.
-   * Rejects with `RAFT_CHANGE_UNSAFE` if the state is lost.
+   * Rejects with `RAFT_CHANGE_UNSAFE` if the state is lost. A state with `readsFlushedState` is flushed with entries that may not be
+   * committed, so never start the old member again.
    */
   async recoverTo(target: Storage, machine: StateMachine): Promise<void> {
     const { state, storeId } = this.#opened;

@@ -234,9 +234,14 @@ describe("the arguments of withClients", () => {
     ["maxSession is not an option", new Counter(), { maxSession: 5 }],
     ["maxOutstanding must be a whole number", new Counter(), { maxOutstanding: 0 }],
     ["tables must be an object with the methods", new Counter(), { tables: {} }],
-    ["tables is required, because the state machine keeps its state on disk", durable, {}],
-    ["the state machine needs their property durable", new Counter(), { tables: onDisk() }],
-    ["tables must be on disk, like the state", durable, { tables: memoryTables() }],
+    [
+      "flush must store the notes",
+      Object.assign(new Counter(), { durable: { open() {}, flush() {}, close() {} } }),
+      {},
+    ],
+    ["flushed together with the state", new Counter(), { tables: onDisk() }],
+    ["so they cannot be in another database", durable, { tables: onDisk() }],
+    ["Leave out tables", durable, { tables: memoryTables() }],
   ];
   test.each(refused)(
     "withClients throws an error that contains: %s",
@@ -291,7 +296,7 @@ test("a member with a damaged session closes its state, which counts as missing 
   await opening;
   const payload = encodeSessionCommand({ type: "open", sessionKey: 7n });
   await machine.apply([{ index: 1, term: 1, time: 0, payload }]);
-  await machine.durable?.flush(1);
+  await machine.durable?.flush(1, []);
   await machine.durable?.close();
   const path = "data/0000000/sessions/session/1";
   const damaged = Uint8Array.from(disk.records.get(path) ?? []);

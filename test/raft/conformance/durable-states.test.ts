@@ -112,10 +112,10 @@ describe("a state machine that breaks a rule of durable states", () => {
   test("a machine that flushes the state at the end of the flush fails", async () => {
     const failures = await failuresOf((machine) => {
       const flush = machine.durable.flush.bind(machine.durable);
-      machine.durable.flush = async (index) => {
+      machine.durable.flush = async (index, notes) => {
         await new Promise((resolve) => setImmediate(resolve));
         const last = Number(machine.commands.at(-1)?.split(":")[0] ?? 0);
-        await flush(Math.max(index, last));
+        await flush(Math.max(index, last), notes);
       };
     });
     expect(failures).toContain(

@@ -47,7 +47,7 @@ async function flushBoth({ tables, left, right }: Opened, value: number): Promis
     left.set(`${key}`, value);
     right.set(`${key}`, value);
   }
-  await tables.durable?.flush(value);
+  await tables.durable?.flush(value, []);
 }
 
 function valuesOf({ left, right }: Opened): ReadonlySet<number | undefined> {
@@ -108,7 +108,7 @@ test("a crash at any step of a restore leaves the old state or the restored one,
   };
   const restore = async ({ tables }: Opened, index: number): Promise<void> => {
     await tables.restore(stream());
-    await tables.durable?.flush(index);
+    await tables.durable?.flush(index, []);
   };
 
   const found = new Set<number | undefined>();
@@ -141,7 +141,7 @@ test("the records of replaced generations are deleted after a restore", async ()
   const opened = await openOn(disk);
   await flushBoth(opened, 1);
   await opened.tables.restore(memoryTables().snapshot());
-  await opened.tables.durable?.flush(2);
+  await opened.tables.durable?.flush(2, []);
   const recordsLeft = (): number =>
     [...disk.records.pages({ start: "", end: "~", reverse: false })].flat().length;
   for (let wait = 0; wait < 1000 && recordsLeft() > 1; wait += 1)
@@ -218,7 +218,7 @@ test("a damaged value is never returned, and makes the state count as missing af
   expect(opened.left.get("2")).toBe(1);
   expect(() => opened.left.get("3")).toThrow(expect.objectContaining({ code: "RAFT_CORRUPT" }));
   expect(() => opened.left.get("1")).toThrow(expect.objectContaining({ code: "RAFT_CORRUPT" }));
-  await expect(opened.tables.durable?.flush(2)).rejects.toMatchObject({ code: "RAFT_CORRUPT" });
+  await expect(opened.tables.durable?.flush(2, [])).rejects.toMatchObject({ code: "RAFT_CORRUPT" });
   await opened.tables.durable?.close();
   expect((await openOn(disk)).index).toBe(0);
 });
@@ -296,7 +296,7 @@ test("records reports a record as damaged if changed bits in a filter of LevelDB
   const keys = Array.from({ length: 300 }, (_, at) => String(1000 + at));
   const first = await open(levelTables(folder));
   for (const key of keys) first.left.set(key, 1);
-  await first.tables.durable?.flush(1);
+  await first.tables.durable?.flush(1, []);
   await first.tables.durable?.close();
   await (await open(levelTables(folder))).tables.durable?.close();
   const path = join(folder, tableIn(folder) ?? "");
@@ -415,12 +415,12 @@ test("a record that is added and deleted before the next flush is not written, a
   change();
   expect(tables.durable?.unflushedBytes?.(0)).toBe(0);
   left.set("1", 1);
-  const flushed = tables.durable?.flush(1);
+  const flushed = tables.durable?.flush(1, []);
   left.delete("1");
   change();
   await flushed;
   expect(tables.durable?.unflushedBytes?.(0)).toBe(33);
-  await tables.durable?.flush(2);
+  await tables.durable?.flush(2, []);
   expect((await openOn(disk)).left.get("1")).toBeUndefined();
 });
 
@@ -428,7 +428,7 @@ test("the last change of each record is the only one that counts as unflushed", 
   const { tables, left } = await openOn(new TestDisk());
   for (let n = 0; n < 1000; n += 1) left.set(`${n % 100}`, n);
   expect(tables.durable?.unflushedBytes?.(1_000_000)).toBe(100_000);
-  await tables.durable?.flush(1);
+  await tables.durable?.flush(1, []);
   expect(tables.durable?.unflushedBytes?.(0)).toBe(0);
   left.set("1", 1);
   expect(tables.durable?.unflushedBytes?.(1000)).toBe(1000);
@@ -440,7 +440,7 @@ test("a large record that a small command changes or moves to another table coun
   const [jobs, letters] = ["jobs", "letters"].map((name) => tables.table(name, textCodec));
   await tables.durable?.open("log");
   for (const key of ["1", "2"]) jobs?.set(key, "x".repeat(100_000));
-  await tables.durable?.flush(1);
+  await tables.durable?.flush(1, []);
   const unflushed = (): number | undefined => tables.durable?.unflushedBytes?.(10);
 
   jobs?.set("1", `${jobs.get("1")}y`);
@@ -448,7 +448,7 @@ test("a large record that a small command changes or moves to another table coun
   letters?.set("2", jobs?.get("2") ?? "");
   jobs?.delete("2");
   expect(unflushed()).toBeGreaterThan(200_000);
-  await tables.durable?.flush(2);
+  await tables.durable?.flush(2, []);
   expect(unflushed()).toBe(0);
 });
 
@@ -460,7 +460,7 @@ test("an empty value of a TextEncoder does not count as damaged", async () => {
   });
   await tables.durable?.open("log");
   texts.set("empty", "");
-  await tables.durable?.flush(1);
+  await tables.durable?.flush(1, []);
 
   expect((await texts.range().next()).value).toEqual(["empty", ""]);
 });
@@ -473,7 +473,7 @@ test.each(["ж", "語", "😀"])(
     const keys = ["", "a", "aa", "aaa"].map((start) => start + character.repeat(100));
     const first = await open(levelTables(folder));
     for (const [value, key] of keys.entries()) first.left.set(key, value);
-    await first.tables.durable?.flush(1);
+    await first.tables.durable?.flush(1, []);
     await first.tables.durable?.close();
 
     const found = [];
@@ -550,7 +550,7 @@ const KEPT = [1, 2, 3].map((fill) => Buffer.alloc(2 ** 21, fill));
 
 async function keepOn(disk: TestDisk): Promise<Tables> {
   const { tables } = await openOn(disk);
-  await tables.durable?.flush(1);
+  await tables.durable?.flush(1, []);
   tables.memory?.keep(() => KEPT);
   return tables;
 }

@@ -27,7 +27,7 @@ async function filled(count: number) {
   const keys = Array.from({ length: count }, (_, at) => `é\n' @ 1 : 1 ${1_000_000 + at}`);
   for (const [at, key] of keys.entries()) {
     table.set(key, randomBytes((16 * MIB) / count));
-    if ((at + 1) % (count / 8) === 0) await durable.flush(1);
+    if ((at + 1) % (count / 8) === 0) await durable.flush(1, []);
   }
   const usedMib = async (): Promise<number> => {
     let bytes = 0;
@@ -43,7 +43,7 @@ test.each([64, 16_384])(
   async (count) => {
     const { folder, table, durable, keys, usedMib } = await filled(count);
     for (const key of keys.slice(1)) table.delete(key);
-    await durable.flush(2);
+    await durable.flush(2, []);
     await durable.close();
 
     const again = await open(folder);
@@ -57,7 +57,7 @@ test.each([64, 16_384])(
 test("the space of values that were replaced by short ones returns", async () => {
   const { table, durable, keys, usedMib } = await filled(64);
   for (const key of keys) table.set(key, Uint8Array.of(1));
-  await durable.flush(2);
+  await durable.flush(2, []);
 
   await durable.reclaim?.("usual");
 
@@ -67,7 +67,7 @@ test("the space of values that were replaced by short ones returns", async () =>
 test("the space of a few scattered records returns if the disk is full", async () => {
   const { table, durable, keys, usedMib } = await filled(1024);
   for (const [at, key] of keys.entries()) if (at % 8 === 0) table.delete(key);
-  await durable.flush(2);
+  await durable.flush(2, []);
 
   await durable.reclaim?.("thorough");
 
@@ -80,7 +80,7 @@ test("a long read does not make a compaction double the files, and the space ret
   const reading = table.range();
   await reading.next();
   for (const key of keys.slice(0, 16)) table.delete(key);
-  await durable.flush(2);
+  await durable.flush(2, []);
 
   await durable.reclaim?.("thorough");
   const during = await usedMib();

@@ -102,7 +102,7 @@ async function run(disk: TestDisk, all: readonly Step[], flushed: Model[], onFlu
     } else if (step.type === "spill") await memory?.spill();
     else if (step.type === "flush") {
       await flushing;
-      flushing = durable?.flush(flushed.push(new Map(model)) - 1).then(onFlush);
+      flushing = durable?.flush(flushed.push(new Map(model)) - 1, []).then(onFlush);
     } else {
       await finishReading?.();
       if (step.type === "restore") {
@@ -172,10 +172,10 @@ test("store rule 115: after a flush has failed to move its staged changes, no la
   await all.memory?.spill();
   disk.onStep = (step) => assert(step !== "read", "EIO");
 
-  const flush = all.durable?.flush(1);
+  const flush = all.durable?.flush(1, []);
   tables.left.set("a", 2);
   const outcomes = await Promise.allSettled([flush, all.memory?.spill()]);
-  outcomes.push(...(await Promise.allSettled([all.durable?.flush(2)])));
+  outcomes.push(...(await Promise.allSettled([all.durable?.flush(2, [])])));
   await all.durable?.close();
 
   disk.onStep = () => undefined;
@@ -199,7 +199,7 @@ test("store rule 115: tables are full when their changes exceed one and a half t
   await tables.memory?.spill();
 
   expect([tables.memory?.isFull, tables.durable?.unflushedBytes?.(0)]).toEqual([false, Infinity]);
-  await tables.durable?.flush(1);
+  await tables.durable?.flush(1, []);
   expect(tables.durable?.unflushedBytes?.(0)).toBe(0);
 });
 
@@ -217,7 +217,7 @@ test("store rule 115: a table remembers only a limited number of missing keys th
 
 test.each([
   ["a spill", (all: Tables) => all.memory?.spill(), [0, undefined]],
-  ["the move of staged changes", (all: Tables) => all.durable?.flush(7), [7, 1]],
+  ["the move of staged changes", (all: Tables) => all.durable?.flush(7, []), [7, 1]],
   ["a discard", (all: Tables) => all.durable?.discard?.(), [0, undefined]],
 ])("an interrupt ends %s, and the next start finds a whole state", async (name, work, expected) => {
   const disk = new TestDisk();
@@ -230,7 +230,7 @@ test.each([
   all.durable?.interrupt?.();
 
   await expect(work(all)).rejects.toMatchObject({ code: "RAFT_STOPPED" });
-  if (name === "a spill") await expect(all.durable?.flush(7)).rejects.toThrow("stopped");
+  if (name === "a spill") await expect(all.durable?.flush(7, [])).rejects.toThrow("stopped");
   await all.durable?.close();
   const next = Member.on(disk);
   expect([await next.all.durable?.open("store"), next.tables.left.get("a")]).toEqual(expected);

@@ -81,7 +81,7 @@ async function follow(
   const flush = async (index: number): Promise<void> => {
     await flushing;
     flushed.set(index, copyOf(model));
-    flushing = current.tables.durable?.flush(index).then(() => {
+    flushing = current.tables.durable?.flush(index, []).then(() => {
       flushed = new Map([...flushed].filter(([each]) => each >= index));
     });
   };
@@ -207,7 +207,7 @@ test.each(["é", "€", "\u{1f600}"])(
     const keyOf = (length: number): string => "a".repeat(length % 7) + character.repeat(length);
     await tables.durable?.open("store");
     for (const length of lengths) table.set(keyOf(length), length);
-    await tables.durable?.flush(1);
+    await tables.durable?.flush(1, []);
 
     const found = lengths.map((length) => table.get(keyOf(length)));
 

@@ -235,7 +235,7 @@ describe("a member whose memory is always full", () => {
         const start = (await machine.durable?.open("log")) ?? 0;
         const stop = Math.min(entries.length, start + flushed);
         expect(await machine.apply(entries.slice(start, stop))).toEqual(results.slice(start, stop));
-        await machine.durable?.flush(stop);
+        await machine.durable?.flush(stop, []);
         await machine.apply(entries.slice(stop, stop + lost));
         state = await bytesOf(machine);
         disk.crash(disk.records.unsynced);
@@ -307,7 +307,7 @@ describe("a command that changes very many records", () => {
       await machine.restore(expected.snapshot());
 
       const results = await machine.apply(entries.slice(-1));
-      await machine.durable?.flush(entries.length);
+      await machine.durable?.flush(entries.length, []);
 
       expect(changed.peak).toBeGreaterThan(20);
       expect(changed.peak).toBeLessThan(700);

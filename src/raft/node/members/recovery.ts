@@ -112,6 +112,8 @@ export async function stateAtEnd(
     const { index } = await applier.run({ type: "entries", ...range, entries });
     from = index + 1;
   }
+  // Flushes a state that can only be read then.
+  await applier.capture(async () => undefined);
   const { currentTerm: term } = hardState;
   const stateMachine = machine.name ?? UNNAMED;
   return { stateMachine, index: lastIndex, term, time: lastTime, chunks: bytesOf(machine) };

@@ -3,8 +3,8 @@
 import type { RaftState } from "../../core/state.ts";
 import type { LogIndex } from "../../core/types.ts";
 import { RaftError, rejection } from "../../errors.ts";
-import type { CapturedState, StateMachine } from "../../interfaces/state-machine.ts";
-import type { Settings } from "../options.ts";
+import type { CapturedState } from "../../interfaces/state-machine.ts";
+import type { NodeContext } from "../context.ts";
 import { NO_QUERY } from "../reads.ts";
 import type { Read } from "../reads.ts";
 import { bytesOf, inChunks } from "./chunks.ts";
@@ -18,14 +18,14 @@ interface BackupHost {
 }
 
 export class Backups {
-  readonly #settings: Settings;
+  readonly #context: NodeContext;
   readonly #host: BackupHost;
   #last: BackupChunks | undefined;
   /** Whether a backup was requested and still waits for its linearizable read. */
   #isDue = false;
 
-  constructor(settings: Settings, host: BackupHost) {
-    this.#settings = settings;
+  constructor(context: NodeContext, host: BackupHost) {
+    this.#context = context;
     this.#host = host;
   }
 
@@ -37,8 +37,8 @@ export class Backups {
       this.#isDue = true;
       // A read without a query completes while the state machine is current and idle.
       const completed = (_: number, index: LogIndex): void => {
-        const { stateMachine, stateMachineName } = this.#settings;
-        const chunks = new BackupChunks(stateMachine);
+        const { stateMachineName } = this.#context;
+        const chunks = new BackupChunks(this.#context);
         this.#last = chunks;
         this.#isDue = false;
         const moment = {
@@ -71,9 +71,9 @@ class BackupChunks implements AsyncIterableIterator<Uint8Array> {
   readonly #chunks: AsyncGenerator<Uint8Array>;
   #first: Promise<IteratorResult<Uint8Array>> | undefined;
 
-  constructor(machine: Pick<StateMachine, "snapshot">) {
-    this.#chunks = inChunks(bytesOf(machine));
-    this.#first = this.#chunks.next();
+  constructor({ stateMachine, capture }: NodeContext) {
+    this.#chunks = inChunks(bytesOf(stateMachine));
+    this.#first = capture(() => this.#chunks.next());
     // The error is thrown by `next`. Until then, it must not count as an unhandled rejection.
     this.#first.catch(() => undefined);
   }

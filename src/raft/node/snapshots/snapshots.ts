@@ -110,6 +110,16 @@ export class Snapshots {
     return this.#taker.pause;
   }
 
+  /** See `SnapshotTaker.flushing`. */
+  get flushing(): Promise<unknown> | undefined {
+    return this.#taker.flushing;
+  }
+
+  /** Makes a snapshot due, whatever the policy says. */
+  force(): void {
+    this.#taker.isForced = true;
+  }
+
   /** Receives the state of another member (see `LostState`). A repair names its `sources`, and must call `onRepairEnded`. */
   receiveState(
     minIndex: LogIndex,
@@ -129,7 +139,7 @@ export class Snapshots {
   onRepairEnded(): void {
     this.#requestedId = undefined;
     // Otherwise, a restart would bring back the former state from its snapshot.
-    this.#taker.isForced = true;
+    this.force();
     this.#beforeRepair = [...this.#kept];
   }
 

@@ -70,8 +70,8 @@ export class SnapshotTaker {
   #flushShare: number;
   /** The snapshot that is being taken. */
   #taking: Taking | undefined;
-  /** The flush in progress. */
-  #flushing: Promise<unknown> | undefined;
+  /** The flush in progress. It never rejects. */
+  flushing: Promise<unknown> | undefined;
   #stopped = false;
   /** When the last snapshot has ended, and whether it was abandoned because the disk had no room. */
   #endedAt: number;
@@ -99,14 +99,13 @@ export class SnapshotTaker {
 
   /**
    * A promise for the running flush if further commands must wait for it, otherwise `undefined`. Without this pause, a slow disk could fill
-   * the memory. The flush of a restored state also waits, because only one flush runs at a time.
+   * the memory.
    */
   get pause(): Promise<unknown> | undefined {
     const { durable } = this.#context.stateMachine;
-    if (durable === undefined || this.#flushing === undefined) return undefined;
-    const isReplaced = this.#taking?.isWanted === false;
+    if (durable === undefined || this.flushing === undefined) return undefined;
     const bytes = Math.max(this.#commandBytes, this.#unflushedBytes(durable));
-    return isReplaced || bytes > MAX_UNFLUSHED_BYTES ? this.#flushing : undefined;
+    return bytes > MAX_UNFLUSHED_BYTES ? this.flushing : undefined;
   }
 
   /** Abandons the current snapshot, if there is one. */
@@ -215,8 +214,8 @@ export class SnapshotTaker {
     try {
       if (stateMachine.durable !== undefined) {
         this.#flushShare = this.#randomShare();
-        const flush = stateMachine.durable.flush(index);
-        this.#flushing = flush.catch(() => undefined);
+        const flush = stateMachine.durable.flush(index, this.#context.notes());
+        this.flushing = flush.catch(() => undefined);
         await flush;
         return taking.isWanted ? { type: "snapshotTaken", id, index, time, compactTo } : undefined;
       }
@@ -241,7 +240,7 @@ export class SnapshotTaker {
       this.#size = size;
     } finally {
       this.#taking = undefined;
-      this.#flushing = undefined;
+      this.flushing = undefined;
       this.#endedAt = clock.now();
     }
     return { type: "snapshotTaken", id, index, time, compactTo };

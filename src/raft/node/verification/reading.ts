@@ -4,10 +4,10 @@ import { compareText } from "../../codec/text.ts";
 import type { LogIndex } from "../../core/types.ts";
 import { messageOf } from "../../errors.ts";
 import type { Clock } from "../../interfaces/clock.ts";
-import type { StateMachine } from "../../interfaces/state-machine.ts";
 import type { ChecksumReport, ChecksumRequest } from "../../interfaces/transport.ts";
 import type { StateRecord } from "../../interfaces/verification.ts";
 import { pause } from "../../util/scope.ts";
+import type { NodeContext } from "../context.ts";
 import { ChecksumBuilder } from "./checksum.ts";
 
 /** Time in milliseconds after which the computation lets the event loop handle other events. */
@@ -54,17 +54,25 @@ export class Reading {
   }
 
   /** Captures the state and computes its checksum. The state machine must be idle. Resolves when `result` is set, and never rejects. */
-  async begin(machine: Pick<StateMachine, "records">): Promise<void> {
+  async begin({
+    stateMachine,
+    capture,
+  }: Pick<NodeContext, "stateMachine" | "capture">): Promise<void> {
     this.#hasBegun = true;
     try {
-      const records = machine.records?.();
-      if (records === undefined) return this.giveUp("its state machine has no method records");
-      if (Symbol.asyncIterator in records) await this.#read(records);
-      else for (const record of inOrder(records)) this.#builder.add(record);
-      this.result ??= { checksum: this.#builder.finish(), problem: undefined };
+      await capture(() => this.#compute(stateMachine.records?.()));
     } catch (error) {
       this.giveUp(`it cannot read its state: ${messageOf(error).slice(0, 300)}`);
     }
+  }
+
+  async #compute(
+    records: Iterable<StateRecord> | AsyncIterable<readonly StateRecord[]> | undefined,
+  ): Promise<void> {
+    if (records === undefined) return this.giveUp("its state machine has no method records");
+    if (Symbol.asyncIterator in records) await this.#read(records);
+    else for (const record of inOrder(records)) this.#builder.add(record);
+    this.result ??= { checksum: this.#builder.finish(), problem: undefined };
   }
 
   async #read(pages: AsyncIterable<readonly StateRecord[]>): Promise<void> {

@@ -125,7 +125,7 @@ class Repair {
     logger.warn(this.waitingFor);
     let kept: string | undefined;
     try {
-      kept = await this.#keepAside();
+      kept = await this.#context.capture(() => this.#keepAside());
     } catch (cause) {
       const code = isRaftError(cause) ? cause.code : "RAFT_STORAGE_FAILED";
       return this.#fail(

@@ -152,7 +152,7 @@ test("a member that restarts with its tables has the same queues as one that has
         const start = (await machine.durable?.open("log")) ?? 0;
         const batch = entries.slice(start, start + flushed);
         await machine.apply(batch);
-        await machine.durable?.flush(start + batch.length);
+        await machine.durable?.flush(start + batch.length, []);
         await machine.apply(entries.slice(start + flushed, start + flushed + lost));
         last = await bytesOf(machine);
         disk.crash();

@@ -234,7 +234,7 @@ test("store rule 34: a finished job on disk does not come back if another job ha
   const { store, durable } = await storeOnDisk();
   const worker = await store.worker();
   await store.enqueue("a");
-  await durable.flush(store.index);
+  await durable.flush(store.index, []);
   const done = { claim: 1, type: "done", operations: [] } as const;
   await store.store.applyAll([
     [0, { type: "finish", ...worker, ends: [done] }],

@@ -104,7 +104,7 @@ test("a store on disk reports that much has changed if many keys expire at once"
   await machine.durable?.open("log");
   const store = new TestStore(machine);
   for (let n = 0; n < 1_000; n += 1) await store.apply(put(`k${n}`, 100));
-  await machine.durable?.flush(store.index);
+  await machine.durable?.flush(store.index, []);
   expect(machine.durable?.unflushedBytes?.(0)).toBe(0);
   store.time = 101;
   await store.apply({ type: "tick" });

@@ -48,7 +48,7 @@ async function flushState(folder: string, index: number): Promise<void> {
   const { stateMachine } = storeIn(folder);
   await stateMachine.durable?.open(storeId);
   for (let at = 2; at <= index; at += 1) await stateMachine.apply([put(at)]);
-  await stateMachine.durable?.flush(index);
+  await stateMachine.durable?.flush(index, []);
   await stateMachine.durable?.close();
   const [configured = state.snapshot.configuration] = state.configurations.slice(-1);
   const lastIncluded = { term: 1, index };

@@ -1,0 +1,67 @@
+/** Keeps sessions in the notes of a durable state. They are in tables in memory, and each flush gets the records that have changed. */
+
+import { compareText } from "../codec/text.ts";
+import type { Note, NoteChange } from "../interfaces/state-machine.ts";
+import type { Table, Tables, ValueCodec } from "../interfaces/tables.ts";
+import { encodeSnapshot } from "../tables/records.ts";
+
+/** The names of the tables of sessions begin with this text, and no other note does. */
+const PREFIX = "session";
+
+export class SessionNotes {
+  /** The changes since the last flush, by the path of the record. */
+  readonly #changes = new Map<string, Uint8Array | undefined>();
+  /** The paths that the last flush has stored. */
+  #stored = new Set<string>();
+
+  /** Returns a view of `tables` that records all changes. */
+  watch(tables: Tables): Pick<Tables, "table"> {
+    return {
+      table: <Value>(name: string, codec: ValueCodec<Value>): Table<Value> => {
+        const table = tables.table(name, codec);
+        return {
+          get: (key) => table.get(key),
+          range: (range) => table.range(range),
+          set: (key, value) => {
+            table.set(key, value);
+            this.#changes.set(`${name}/${key}`, codec.encode(value));
+          },
+          delete: (key) => {
+            table.delete(key);
+            const path = `${name}/${key}`;
+            if (this.#stored.has(path)) this.#changes.set(path, undefined);
+            else this.#changes.delete(path);
+          },
+        };
+      },
+    };
+  }
+
+  /** Fills `tables` from the notes of a state that was just opened. */
+  async load(tables: Tables, notes: Iterable<Note>): Promise<void> {
+    const own = this.#find(notes).toSorted(([left], [right]) => compareText(left, right));
+    await tables.restore(encodeSnapshot([own]));
+  }
+
+  /** Lets the next flush replace the sessions in `notes` by those in `tables`. A restored state can have the notes of another member. */
+  async replace(tables: Tables, notes: Iterable<Note>): Promise<void> {
+    this.#changes.clear();
+    for (const [path] of this.#find(notes)) this.#changes.set(path, undefined);
+    for await (const page of tables.records())
+      for (const [path, bytes] of page) this.#changes.set(path, bytes as Uint8Array);
+  }
+
+  /** Returns the changes for a flush. */
+  take(): readonly NoteChange[] {
+    const changes = [...this.#changes];
+    this.#changes.clear();
+    for (const [path, bytes] of changes) this.#stored[bytes === undefined ? "delete" : "add"](path);
+    return changes;
+  }
+
+  #find(notes: Iterable<Note>): Note[] {
+    const own = [...notes].filter(([path]) => path.startsWith(PREFIX));
+    this.#stored = new Set(own.map(([path]) => path));
+    return own;
+  }
+}
