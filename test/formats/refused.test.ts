@@ -3,14 +3,7 @@
  * Its member was killed, and the zeros at the end of its segments were cut off. `export.test.ts` imports its export.
  */
 
-import {
-  cpSync,
-  mkdirSync,
-  readdirSync,
-  readFileSync,
-  statSync,
-  writeFileSync,
-} from "node:fs";
+import { cpSync, mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, expect, test } from "vitest";
 import { verifyFormat } from "../../src/store/embed/data-folder.ts";

@@ -62,7 +62,10 @@ export class Reads<Query, Answer> {
   readonly #machine: Pick<StateMachine<unknown, Query, Answer>, "query">;
   readonly #maxReads: number;
   readonly #hooks: ReadHooks;
-  /** Queued reads by consistency. Local reads, and confirmed ones whose handler was busy, wait for the state machine to be idle. The others wait for the next turn. */
+  /**
+   * Queued reads by consistency. Local reads wait for the state machine to be idle, and so do confirmed reads whose handler was busy. The
+   * others wait for the next turn.
+   */
   readonly #queues: Record<Consistency, Read<Query, Answer>[]> = {
     linearizable: [],
     lease: [],

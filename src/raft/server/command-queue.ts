@@ -11,6 +11,9 @@ import type { Bounds } from "../util/bounds.ts";
 /** A command counts as large from this part of `Bounds.runningBytes` on: 1 KiB by default. */
 const LARGE_PART = 1 / 4096;
 
+/** A turn ends after this part of `Bounds.runningBytes`. With one command per turn, the largest commands would starve the others. */
+const TURN_PART = 1 / 16;
+
 /** Maximum size in bytes of the waiting commands: of one connection, which is more than a client sends, and of all connections. */
 const MAX_WAITING_BYTES = { own: 32 * 2 ** 20, all: 128 * 2 ** 20 };
 
@@ -77,7 +80,7 @@ export class CommandQueue {
 
   /** Must be called when a command that has run has its result or has failed. */
   onEnd(id: number): void {
-    const bytes = this.#running.size === 0 ? undefined : this.#running.get(id);
+    const bytes = this.#running.get(id);
     if (bytes === undefined) return;
     this.#running.delete(id);
     this.#load.runningBytes -= bytes;
@@ -90,10 +93,14 @@ export class CommandQueue {
     // The loop comes back to a queue that it has added again.
     for (const queue of queues) {
       if (this.#load.runningBytes >= this.#maxRunningBytes) return;
-      const [id, command] = queue.#waiting.entries().next().value as [number, Uint8Array];
-      queue.withdraw(id);
+      let room = TURN_PART * this.#maxRunningBytes;
+      for (const [id, command] of queue.#waiting) {
+        if (room <= 0 && this.#isLarge(command)) break;
+        room -= command.length;
+        queue.withdraw(id);
+        queue.#start(command, id);
+      }
       if (queues.delete(queue)) queues.add(queue);
-      queue.#start(command, id);
     }
   }
 

@@ -182,7 +182,10 @@ const TOO_MANY_WAITING = rejection(
   "too many queries are waiting on this member",
 );
 
-const NO_ROOM_FOR_COMMAND = rejection("RAFT_OVERLOADED", "too many large commands are waiting on this member");
+const NO_ROOM_FOR_COMMAND = rejection(
+  "RAFT_OVERLOADED",
+  "too many large commands are waiting on this member",
+);
 
 const UNREAD = "clients have not read earlier responses of this member yet";
 const NO_ROOM_FOR_ANSWER = rejection("RAFT_OVERLOADED", UNREAD);
@@ -415,7 +418,8 @@ export class ClientServer<Query, Result, Answer>
     switch (request.type) {
       case "propose":
         this.#outstanding += 1;
-        if (!this.#commands.add(request.command, request.id)) this.#fail(request.id, NO_ROOM_FOR_COMMAND);
+        if (!this.#commands.add(request.command, request.id))
+          this.#fail(request.id, NO_ROOM_FOR_COMMAND);
         return;
       case "read":
       case "lease-read":

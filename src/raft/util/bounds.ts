@@ -26,7 +26,7 @@ export const BOUNDS = {
    * Maximum number of a client's polls in flight, and likewise of its commands that wait for a lock. Neither counts toward `maxInFlight`.
    */
   othersInFlight: 256,
-  /** Bytes of large commands of clients that a member works on at a time. Only the last command may exceed the limit. */
+  /** Bytes of large commands of clients that a member works on at a time. Only the last turn of a connection may exceed the limit. */
   runningBytes: 4 * 2 ** 20,
   /** Bytes of large requests, or of large answers, after which a member lets the event loop handle other events. */
   pacedBytes: 4 * 2 ** 20,

@@ -590,16 +590,20 @@ test("store rule 118: large answers are spread over turns of the event loop", as
   expect(asked).toBe(10);
 });
 
+function idsIn({ submitted }: World): number[] {
+  return submitted.map(({ requestId }) => requestId);
+}
+
+async function answerAll(world: World): Promise<void> {
+  for (const { handler, requestId } of world.submitted) {
+    handler.completed(requestId, 1, "done");
+    await world.clock.settle();
+  }
+}
+
 describe("large commands", () => {
   const command = new Uint8Array(4 * MIB);
   const large = (id: number): ClientRequest => ({ type: "propose", id, command });
-  const idsIn = ({ submitted }: World): number[] => submitted.map(({ requestId }) => requestId);
-  const answerAll = async (world: World): Promise<void> => {
-    for (const { handler, requestId } of world.submitted) {
-      handler.completed(requestId, 1, "done");
-      await world.clock.settle();
-    }
-  };
 
   test("store rule 118: connections take turns, each in its order, and a small command of another one does not wait", async () => {
     const world = new World();
@@ -610,7 +614,18 @@ describe("large commands", () => {
 
     await answerAll(world);
 
-    expect(idsIn(world)).toEqual([1, 21, 2, 11, 3]);
+    expect(idsIn(world)).toEqual([1, 21, 2, 3, 11]);
+  });
+
+  test("store rule 118: a connection runs many commands in one turn if they are much smaller than those of the others", async () => {
+    const world = new World();
+    world.receive(large(1), large(2), large(3));
+    const medium = [11, 12, 13].map((id) => ({ ...large(id), command: new Uint8Array(2048) }));
+    world.connect().receive(requestFrame(medium));
+
+    await answerAll(world);
+
+    expect(idsIn(world)).toEqual([1, 2, 11, 12, 13, 3]);
   });
 
   test("store rule 118: a waiting command is dropped if it is cancelled or its connection closes", async () => {
