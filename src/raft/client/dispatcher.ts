@@ -398,7 +398,10 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
     operation.fail(code, message, cause ?? operation.lastError ?? earlier);
     this.#lanes[operation.lane].pending -= 1;
     this.#lanes[operation.lane].queue.delete(operation);
-    const id = operation.hasPlace ? this.#connection?.idOfLarge(operation) : operation.waitingId;
+    const owner = operation.pack ?? operation;
+    const calls = callsOf([owner]);
+    const isUnwanted = calls.some(({ hasPlace }) => hasPlace) && !calls.some(isUnsettled);
+    const id = isUnwanted ? this.#connection?.idOfLarge(owner) : operation.waitingId;
     if (id !== undefined) this.#current.abandoned.push(id);
     // Other writes may have waited for this one, if it was the oldest of its session.
     this.#scheduleSending();

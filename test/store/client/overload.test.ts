@@ -5,24 +5,25 @@ import { World } from "../support/world.ts";
 
 const LARGE = new Uint8Array(900 * 1024);
 
-test("store rule 118: a large write never runs if its caller gives up while it waits", async () => {
+test.each([
+  ["a large write", [LARGE]],
+  ["a pack of writes", [LARGE.subarray(0, 9000), LARGE.subarray(0, 9000)]],
+])("store rule 118: %s never runs if its callers give up while it waits", async (_, values) => {
   let diskMs = 0;
   const world = await World.start({ diskMs: () => diskMs });
   const { clock } = world.cluster;
   const { id } = (await world.cluster.leader()).status();
-  const clients = Array.from({ length: 7 }, () => world.client(id));
-  await clock.settle(Promise.all(clients.map((db) => db.put("session", 1))));
-  diskMs = 400;
+  const [first, second] = [world.client(id), world.client(id)];
+  await clock.settle(Promise.all([first, second].map((db) => db.put("session", 1))));
+  diskMs = 60;
+  const running = [1, 2, 3, 4, 5].map((at) => first.put(`running/${at}`, LARGE));
+  await clock.advance(10);
 
-  const puts = clients.map((db, at) =>
-    db.put(`k${at}`, LARGE, { timeoutMs: 300 }).catch((error: unknown) => error),
-  );
-  await clock.settle(Promise.all(puts));
+  const puts = values.map((value, at) => second.put(`late/${at}`, value, { timeoutMs: 20 }));
+  await clock.settle(Promise.allSettled([...running, ...puts]));
   await clock.advance(5000);
 
-  const found = await clock.settle(Promise.all(clients.map((db, at) => db.get(`k${at}`))));
-  // The first five have begun at once.
-  expect(found.filter(({ value }) => value !== undefined)).toHaveLength(5);
+  expect((await clock.settle(first.range({ prefix: "late/" }))).entries.length).toBe(0);
   diskMs = 0;
   await world.stop();
 });
