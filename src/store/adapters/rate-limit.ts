@@ -67,7 +67,7 @@ interface Blocked {
 
 /**
  * Returns a store for one limiter of express-rate-limit. Processes that use the same `name` share their counters, which are stored under
- * `_limits/NAME/KEY`. Throws `RAFT_INVALID_OPTION`.
+ * `_limits/NAME/KEY`. A second key, `_limits/+NAME/KEY`, identifies the window. Throws `RAFT_INVALID_OPTION`.
  *
  * ```ts
  * app.use(rateLimit({ store: rateLimitStore(db, "login"), windowMs: 60_000, limit: 20 }));
@@ -164,7 +164,7 @@ function decrementOf(key: string, window: number): Transaction {
   return { when, then: DECREMENT.map((by) => ({ type: "increment", key, by })) };
 }
 
-/** Returns `_limits/+NAME/KEY`. That is no counter, because no name contains a "+". */
+/** Returns `_limits/+NAME/KEY`. No counter has such a key, because a name cannot contain a "+". */
 function markOf(key: string): string {
   return key.replace("/", "/+");
 }

@@ -6,6 +6,7 @@ import { checkOptions, integer, isObject } from "../../raft/util/check-options.t
 import { partsOf } from "../client/client.ts";
 import type { KvClient } from "../client/client.ts";
 import { DAY_MS, keyFor, nameRule, ttlOf, ttlRule } from "./keys.ts";
+import { Order } from "./order.ts";
 
 /** Options for `sessionStore`. */
 export interface SessionStoreOptions {
@@ -121,6 +122,7 @@ class Loaded {
 class Sessions {
   readonly #db: KvClient;
   readonly #clock: Clock;
+  readonly #order: Order;
   readonly #prefix: string;
   readonly #ttlMs: number;
   readonly #touchAfterMs: number;
@@ -133,13 +135,16 @@ class Sessions {
     checkOptions(options, { name: nameRule, ttlMs: ttlRule, touchAfterMs: integer(0) });
     this.#db = db;
     this.#clock = partsOf(db).calls.settings.clock;
+    this.#order = new Order(partsOf(db).calls.settings);
     this.#prefix = `_sessions/${options.name ?? "default"}/`;
     this.#ttlMs = options.ttlMs ?? DAY_MS;
     this.#touchAfterMs = options.touchAfterMs ?? 60_000;
   }
 
   async get(id: string): Promise<Session | null> {
-    const { value, expiresInMs } = await this.#db.get(this.#prefix + keyFor(id));
+    const key = this.#prefix + keyFor(id);
+    const read = this.#order.run(key, "read", (limit) => this.#db.get(key, limit));
+    const { value, expiresInMs } = await read;
     if (typeof value !== "string" || expiresInMs === undefined) return null;
     return this.#load(id, value, expiresInMs);
   }
@@ -149,13 +154,14 @@ class Sessions {
     const [loaded, ttlMs] = [Loaded.of(session, id), this.#lifetimeOf(session)];
     if (ttlMs <= 0) return await this.destroy(id);
     if (loaded === undefined && this.#created.get(session) !== id) {
-      await this.#db.put(key, value, { ttlMs });
+      await this.#order.run(key, "write", (limit) => this.#db.put(key, value, { ...limit, ttlMs }));
       this.#created.set(session, id);
       return;
     }
     if (loaded?.isChangedBy(value) === false) return await this.touch(id, session);
     const when = [{ key, expected: { type: "absent" } }] as const;
-    await this.#db.transaction({ when, then: [], else: [{ type: "put", key, value, ttlMs }] });
+    const update = { when, then: [], else: [{ type: "put", key, value, ttlMs }] } as const;
+    await this.#order.run(key, "write", (limit) => this.#db.transaction(update, limit));
   }
 
   async compareAndSet(id: string, generation: string, session: Session): Promise<void> {
@@ -185,7 +191,8 @@ class Sessions {
   }
 
   async destroy(id: string): Promise<void> {
-    await this.#db.delete(this.#prefix + keyFor(id));
+    const key = this.#prefix + keyFor(id);
+    await this.#order.run(key, "write", (limit) => this.#db.delete(key, limit));
   }
 
   async all(): Promise<Session[]> {

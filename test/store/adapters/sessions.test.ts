@@ -95,6 +95,7 @@ function promisesOf(db: KvClient, options?: SessionStoreOptions) {
     compareAndSet: promisify<string, string, object, void>((id, generation, data, end) =>
       store.compareAndSet(id, generation, data, end),
     ),
+    destroy: promisify<string, void>((id, end) => store.destroy(id, end)),
     all: promisify<unknown>((end) => store.all(end)),
     length: promisify<unknown>((end) => store.length(end)),
     clear: promisify((end: (error: unknown) => void) => store.clear(end)),
@@ -157,6 +158,17 @@ test("store rule 183: a session from all can be changed, but does not come back 
   for (const each of all) await store.set(each.id, { ...each, n: 2 });
 
   expect(await store.all()).toMatchObject([{ id: "b", n: 2 }]);
+});
+
+test("store rule 183: a get does not overtake a set or a destroy that is not awaited", async () => {
+  await using db = await testCluster();
+  const store = promisesOf(db);
+
+  const [, loaded] = await Promise.all([store.set("a", { cookie: {} }), store.get("a")]);
+  const [, changed] = await Promise.all([store.set("a", { ...loaded, n: 1 }), store.get("a")]);
+  const [, ended] = await Promise.all([store.destroy("a"), store.get("a")]);
+
+  expect([loaded, changed, ended]).toMatchObject([{ cookie: {} }, { n: 1 }, null]);
 });
 
 test("store rule 183: a millisecond that express-session loses of originalMaxAge is no change", async () => {
