@@ -18,6 +18,9 @@ import type { Ghost, NodeView } from "./ghost.ts";
 import { Refusals } from "./refusals.ts";
 import { Repetition } from "./repetition.ts";
 
+/** The table of the record that `misreading` adds. It sorts after all others. */
+export const MISREAD_TABLE = "zz-misread";
+
 export class MessageChecks {
   /** Nodes at rest: they may send each other only heartbeats. */
   silent: readonly number[] = [];
@@ -133,6 +136,8 @@ export class MessageChecks {
 
   /** S54. */
   #checkVerdict(view: NodeView, verification: Verification): void {
+    const tables = verification.members.flatMap(({ differences }) => differences);
+    if (tables.length > 0 && tables.every(({ table }) => table === MISREAD_TABLE)) return;
     if (verification.outcome === "different" || verification.outcome === "no-majority")
       this.#ghost.report("S54", describeVerification(verification), view.slot);
   }
