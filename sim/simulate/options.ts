@@ -16,11 +16,11 @@ import {
   listOf,
   must,
   oneOf,
+  stateMachineRule,
   throwIfInvalid,
   validateOptions,
 } from "../../src/raft/util/check-options.ts";
 import type { Rules } from "../../src/raft/util/check-options.ts";
-import { stateMachineRule } from "../../src/raft/interfaces/state-machine.ts";
 import type { AppliedCommand, StateMachine } from "../../src/raft/interfaces/state-machine.ts";
 import { machineRule } from "../../src/store/protocol/machines.ts";
 import { PROFILES } from "../simulator/schedule/schedule.ts";

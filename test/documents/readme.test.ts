@@ -394,7 +394,7 @@ test("the documented state machine on disk keeps the rules, and continues after 
     const cases = [...stateMachineConformance(fixture, 2), ...durableStateConformance(fixture, 1)];
     for (const { run } of cases) await run();
     console.log("passed", cases.length);`;
-  expect(await outputOf(`${program}${check}`)).toBe("passed 15\n");
+  expect(await outputOf(`${program}${check}`)).toBe("passed 19\n");
 });
 
 test("the documented client gets results and answers of the documented counter @slow", async () => {

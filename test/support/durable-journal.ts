@@ -1,6 +1,7 @@
 /** A `Journal` that keeps its state on a simulated disk. */
 
 import type { AppliedCommand, DurableState } from "../../src/raft/interfaces/state-machine.ts";
+import type { StateRecord } from "../../src/raft/interfaces/verification.ts";
 import { Journal } from "./journal.ts";
 import type { JournalOptions } from "./journal.ts";
 
@@ -19,6 +20,8 @@ export interface StateDisk {
 export interface DurableOptions extends JournalOptions {
   /** Called when the state is about to be written, and when it was written. The flush waits for the promise. */
   readonly onFlush?: (step: "begins" | "is written", index: number) => Promise<void> | void;
+  /** The journal then has records, and refuses to show them or a snapshot while it has commands that are not flushed. */
+  readonly readsFlushedState?: boolean;
 }
 
 export class DurableJournal extends Journal {
@@ -28,11 +31,19 @@ export class DurableJournal extends Journal {
   isOpen = false;
   /** A restored state must be flushed before another command is applied. */
   #needsFlush = false;
+  #isFlushing = false;
+  /** Number of `applied` commands at the last flush or restore. */
+  #flushed = 0;
+  readonly records: (() => readonly StateRecord[]) | undefined;
 
   constructor(disk: StateDisk, options: DurableOptions = {}) {
     super(options);
     let storeId = "";
+    const { readsFlushedState = false } = options;
+    if (readsFlushedState)
+      this.records = () => (this.#assertFlushed(), [["journal/all", this.commands.join()]]);
     this.durable = {
+      readsFlushedState,
       open: async (id) => {
         storeId = id;
         this.isOpen = true;
@@ -42,11 +53,18 @@ export class DurableJournal extends Journal {
       },
       readNotes: () => disk.saved?.notes ?? [],
       flush: async (index, changes) => {
+        if (this.#isFlushing) throw new Error("two flushes run at once");
         this.#needsFlush = false;
-        const commands = [...this.commands];
+        const [commands, count] = [[...this.commands], this.applied.length];
         const last = Number(commands.at(-1)?.split(":")[0] ?? 0);
         if (last > index) throw new Error(`the state at ${last} is flushed as that at ${index}`);
-        await options.onFlush?.("begins", index);
+        this.#isFlushing = true;
+        try {
+          await options.onFlush?.("begins", index);
+        } finally {
+          this.#isFlushing = false;
+        }
+        this.#flushed = Math.max(this.#flushed, count);
         const notes = new Map(disk.saved?.notes);
         for (const [key, bytes] of changes) {
           if (bytes === undefined) notes.delete(key);
@@ -72,5 +90,15 @@ export class DurableJournal extends Journal {
   override async restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {
     await super.restore(chunks);
     this.#needsFlush = true;
+    this.#flushed = this.applied.length;
+  }
+
+  override snapshot(): AsyncGenerator<Uint8Array> {
+    if (this.durable.readsFlushedState === true) this.#assertFlushed();
+    return super.snapshot();
+  }
+
+  #assertFlushed(): void {
+    if (this.applied.length > this.#flushed) throw new Error("some commands are not flushed");
   }
 }

@@ -6,18 +6,19 @@ import type { Application } from "../cluster/application.ts";
 import { limitsOf } from "../schedule/limits.ts";
 import { ChecksumChecks } from "./checks.ts";
 import { checksumMachine, jsonChecksumMachine, usesJson } from "./machine.ts";
+import { notedMachine, usesNotes } from "./noted-machine.ts";
 import { DirectWorkload } from "./workload.ts";
 import type { DirectCall } from "./workload.ts";
 
 export const raftApplication: Application<DirectCall> = {
-  member: ({ clock, store, schedule }) => ({
-    stateMachine: usesJson(schedule)
-      ? jsonChecksumMachine()
-      : checksumMachine(
-          store === undefined ? memoryTables() : durableTables(store, clock, limitsOf(schedule)),
-        ),
-  }),
+  member({ clock, store, schedule }) {
+    if (usesJson(schedule)) return { stateMachine: jsonChecksumMachine() };
+    const machine = checksumMachine(
+      store === undefined ? memoryTables() : durableTables(store, clock, limitsOf(schedule)),
+    );
+    return { stateMachine: usesNotes(schedule) ? notedMachine(machine, clock) : machine };
+  },
   isRecoverable: true,
   workload: (world) => new DirectWorkload(world),
-  checks: (ghost, schedule) => new ChecksumChecks(ghost, usesJson(schedule)),
+  checks: (ghost, schedule) => new ChecksumChecks(ghost, usesJson(schedule), usesNotes(schedule)),
 };

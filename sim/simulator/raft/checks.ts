@@ -11,6 +11,7 @@ import { checkCommitted } from "../safety/applied.ts";
 import type { Ghost, NodeView } from "../safety/ghost.ts";
 import { applyTo, checksumIn, checksumMachine, jsonChecksumMachine, numberIn } from "./machine.ts";
 import type { Records } from "./machine.ts";
+import { withoutSessions } from "./noted-machine.ts";
 import type { DirectCall } from "./workload.ts";
 
 /** The state of the machine after a committed entry. */
@@ -26,6 +27,7 @@ export class ChecksumChecks implements ApplicationChecks<DirectCall> {
   readonly duplicates = 0;
   readonly #ghost: Ghost;
   readonly #usesJson: boolean;
+  readonly #usesNotes: boolean;
   /** The states by log index. */
   readonly #states: State[] = [EMPTY];
   /** The log index of each committed command, by the id of its call. */
@@ -36,7 +38,8 @@ export class ChecksumChecks implements ApplicationChecks<DirectCall> {
   /** The value of `#seen` at the start of each open call. */
   readonly #open = new Map<DirectCall, LogIndex>();
 
-  constructor(ghost: Ghost, usesJson: boolean) {
+  constructor(ghost: Ghost, usesJson: boolean, usesNotes = false) {
+    this.#usesNotes = usesNotes;
     this.#usesJson = usesJson;
     this.#ghost = ghost;
   }
@@ -78,7 +81,7 @@ export class ChecksumChecks implements ApplicationChecks<DirectCall> {
   ): Promise<void> {
     const expected = this.#stateAt(index)?.records;
     const machine = this.#usesJson ? jsonChecksumMachine() : checksumMachine(memoryTables());
-    await machine.restore(inTurn(chunks));
+    await machine.restore(inTurn(this.#usesNotes ? await withoutSessions(inTurn(chunks)) : chunks));
     if (expected !== undefined && areSame(expected, await machine.contents())) return;
     const text = `${view.id} has a snapshot at ${index} that differs from the committed state`;
     this.#ghost.report("S14", text, view.slot);

@@ -3,11 +3,10 @@
 import { compareText } from "../codec/text.ts";
 import type { LogIndex } from "../core/types.ts";
 import { messageOf } from "../errors.ts";
-import { stateMachineRule } from "../interfaces/state-machine.ts";
 import type { AppliedCommand, NoteChange, StateMachine } from "../interfaces/state-machine.ts";
 import type { StateRecord } from "../interfaces/verification.ts";
 import { Wait } from "../interfaces/waiting.ts";
-import { throwIfInvalid } from "../util/check-options.ts";
+import { stateMachineRule, throwIfInvalid } from "../util/check-options.ts";
 
 export class Tested {
   readonly #machine: StateMachine;

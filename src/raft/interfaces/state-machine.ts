@@ -1,8 +1,6 @@
 /** The state machine that you write, its commands, and the task that proposes commands on the leader. */
 
 import type { LogIndex } from "../core/types.ts";
-import { hasMethods, isObject } from "../util/check-options.ts";
-import type { Rule } from "../util/check-options.ts";
 import type { Logger } from "./logger.ts";
 import type { StateRecord } from "./verification.ts";
 import type { Wait } from "./waiting.ts";
@@ -194,8 +192,10 @@ export interface DurableState {
   open(storeId: string): Promise<LogIndex>;
   /**
    * Writes `index`, the changes of the notes, and the state at the moment of the call to disk atomically: after a crash, `open` finds all
-   * or none of them. Each key is in `notes` at most once, and only if it may have changed. Resolves when all is on disk. Later commands are applied in the meantime, and must not become part of this flush. The node never runs two flushes
-   * at once. After `restore`, the node always calls `flush` before it applies another command. A `restore` can begin during a flush.
+   * or none of them. Each key is in `notes` at most once, and only if it may have changed. Resolves when all is on disk.
+   * Later commands are applied in the meantime, and must not become part of this flush. The node never runs two flushes at once, and none
+   * after one has failed. After `restore`, the node always calls `flush` before it applies another command.
+   * A `restore` can begin during a flush.
    */
   flush(index: LogIndex, notes: readonly NoteChange[]): Promise<void>;
   /** Returns all notes in the state, in any order. The node calls it after `open` and after `restore`, and does not change the bytes. */
@@ -231,7 +231,7 @@ export interface DurableState {
   skipDamage?(): void;
   /**
    * Called when the node stops, before it waits for `apply`, `restore`, `flush` and `discard`. Those that would take long may reject now, if
-   * they leave the disk as a crash would. It must not throw.
+   * they leave the disk as a crash would. It must not throw. One last `flush` can follow.
    */
   interrupt?(): void;
   /** Waits for running operations and releases all resources. Changes that were not flushed may be lost. */
@@ -271,17 +271,6 @@ export interface Backup extends CapturedState {
 
 /** The default name of a state machine. */
 export const UNNAMED = "unnamed";
-
-/** Checks the methods of a `StateMachine`, and those of its `DurableState`. */
-export const stateMachineRule: Rule = (name, value) => {
-  const problems = hasMethods("apply", "query", "snapshot", "restore")(name, value);
-  const durable = isObject(value) ? value["durable"] : undefined;
-  if (durable === undefined) return problems;
-  const rule =
-    "flush must store the notes of the node together with the state, and readNotes must return them";
-  const lacking = hasMethods("open", "flush", "readNotes", "close")(`${name}.durable`, durable);
-  return [...problems, ...lacking.map((problem) => `${problem}: ${rule}`)];
-};
 
 /** The cluster, as its leader sees it. */
 export interface LedCluster {

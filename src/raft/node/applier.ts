@@ -43,7 +43,7 @@ export interface ApplierOptions<Result> {
    * Resolves with `undefined` if the node stops.
    */
   readonly receiveState: (minIndex: LogIndex) => Promise<ReceivedState | undefined>;
-  /** Returns a promise if the applier must wait before it applies more commands */
+  /** Returns a promise if the applier must wait before it applies more commands. */
   readonly pause?: () => Promise<unknown> | undefined;
   /** Returns a promise for the running flush of a snapshot, if there is one. */
   readonly flushing?: () => Promise<unknown> | undefined;
@@ -127,7 +127,7 @@ export class Applier<Result> {
     if (this.#options.machine.durable?.readsFlushedState !== true) return start();
     const flushed = Promise.resolve(this.#capturing).then(async () => {
       if (this.#isStopped) throw rejection("RAFT_STOPPED", "this node has stopped");
-      if (!this.#isReceived) await this.#flush();
+      await this.save();
     });
     // Its callback runs before the one that lets tasks go on.
     const result = flushed.then(start);
@@ -143,6 +143,11 @@ export class Applier<Result> {
   async replace(received: ReceivedState, reached: LogIndex = this.#index): Promise<void> {
     await this.#restore(received);
     this.#isReceived ||= received.index > reached;
+    await this.save();
+  }
+
+  /** Flushes the state, unless it is ahead of the log. Call it only while no task or capture is running. */
+  async save(): Promise<void> {
     if (!this.#isReceived) await this.#flush();
   }
 

@@ -2,7 +2,6 @@
 
 import type { LogIndex, StoredState } from "../core/types.ts";
 import type { OpenedStorage } from "../interfaces/storage.ts";
-import { loadWhenOpen } from "../tables/load-when-open.ts";
 import type { Settings } from "./options.ts";
 import { VERIFIER_NOTE } from "./verification/verifier.ts";
 
@@ -35,15 +34,13 @@ export async function openData({
   });
   const { durable } = stateMachine;
   if (durable === undefined) return { ...opened, stateIndex: 0, note: undefined };
+  let stateIndex: LogIndex | undefined;
   try {
-    let note: Uint8Array | undefined;
-    const read = async (): Promise<void> => {
-      note = new Map(await durable.readNotes()).get(VERIFIER_NOTE);
-    };
-    const stateIndex = await loadWhenOpen(durable, read).open(opened.storeId);
+    stateIndex = await durable.open(opened.storeId);
+    const note = new Map(await durable.readNotes()).get(VERIFIER_NOTE);
     return { ...opened, state: withCommit(opened.state, stateIndex), stateIndex, note };
   } catch (error) {
-    await storage.close();
+    await (stateIndex === undefined ? storage.close() : closeData({ storage, stateMachine }));
     throw error;
   }
 }

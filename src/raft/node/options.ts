@@ -20,6 +20,7 @@ import {
   oneOf,
   optional,
   spreadGroupsIn,
+  stateMachineRule,
   throwIfInvalid,
   validateOptions,
   withDefaults,
@@ -32,7 +33,7 @@ import type { Clock } from "../interfaces/clock.ts";
 import { silentLogger, throttled } from "../util/logging.ts";
 import type { Logger } from "../interfaces/logger.ts";
 import type { LeaderTask, StateMachine } from "../interfaces/state-machine.ts";
-import { stateMachineRule, UNNAMED } from "../interfaces/state-machine.ts";
+import { UNNAMED } from "../interfaces/state-machine.ts";
 
 /**
  * When to take a snapshot, and how much of the log to keep for slow followers. After a snapshot of more than 1 MiB, the log must also grow

@@ -1,6 +1,7 @@
 /** Keeps sessions in the notes of a durable state. They are in tables in memory, and each flush gets the records that have changed. */
 
 import { compareText } from "../codec/text.ts";
+import type { LogIndex } from "../core/types.ts";
 import type { Note, NoteChange } from "../interfaces/state-machine.ts";
 import type { Table, Tables, ValueCodec } from "../interfaces/tables.ts";
 import { encodeSnapshot } from "../tables/records.ts";
@@ -11,8 +12,8 @@ const PREFIX = "session";
 export class SessionNotes {
   /** The changes since the last flush, by the path of the record. */
   readonly #changes = new Map<string, Uint8Array | undefined>();
-  /** The paths that the last flush has stored. */
-  #stored = new Set<string>();
+  /** The paths that may be among the notes. That includes those of a running flush, which `readNotes` need not show. */
+  readonly #stored = new Set<string>();
 
   /** Returns a view of `tables` that records all changes. */
   watch(tables: Tables): Pick<Tables, "table"> {
@@ -37,16 +38,18 @@ export class SessionNotes {
     };
   }
 
-  /** Fills `tables` from the notes of a state that was just opened. */
-  async load(tables: Tables, notes: Iterable<Note>): Promise<void> {
+  /** Fills `tables` from the notes of a state that was just opened at `index`. An empty state has no sessions, whatever notes are left. */
+  async load(tables: Tables, notes: Iterable<Note>, index: LogIndex): Promise<void> {
+    if (index === 0) return await this.replace(tables, notes);
     const own = this.#find(notes).toSorted(([left], [right]) => compareText(left, right));
     await tables.restore(encodeSnapshot([own]));
   }
 
   /** Lets the next flush replace the sessions in `notes` by those in `tables`. A restored state can have the notes of another member. */
   async replace(tables: Tables, notes: Iterable<Note>): Promise<void> {
+    this.#find(notes);
     this.#changes.clear();
-    for (const [path] of this.#find(notes)) this.#changes.set(path, undefined);
+    for (const path of this.#stored) this.#changes.set(path, undefined);
     for await (const page of tables.records())
       for (const [path, bytes] of page) this.#changes.set(path, bytes as Uint8Array);
   }
@@ -59,9 +62,10 @@ export class SessionNotes {
     return changes;
   }
 
+  /** Returns the notes of sessions, and remembers their paths. */
   #find(notes: Iterable<Note>): Note[] {
     const own = [...notes].filter(([path]) => path.startsWith(PREFIX));
-    this.#stored = new Set(own.map(([path]) => path));
+    for (const [path] of own) this.#stored.add(path);
     return own;
   }
 }

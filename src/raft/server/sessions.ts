@@ -16,7 +16,7 @@
  */
 
 import type { LogIndex } from "../core/types.ts";
-import { stateMachineRule, whenDiskIsFull } from "../interfaces/state-machine.ts";
+import { whenDiskIsFull } from "../interfaces/state-machine.ts";
 import type {
   AgreedTime,
   AppliedCommand,
@@ -52,6 +52,7 @@ import {
   hasMethods,
   integer,
   optional,
+  stateMachineRule,
   throwIfInvalid,
   withDefaults,
 } from "../util/check-options.ts";
@@ -226,7 +227,7 @@ class SessionMachine<Result, Query, Answer> implements Required<
   #withSessions(durable: DurableState): Required<DurableState> {
     return {
       ...loadWhenOpen(durable, async (index) => {
-        await this.#notes?.load(this.#tables, await durable.readNotes());
+        await this.#notes?.load(this.#tables, await durable.readNotes(), index);
         // Without its sessions, this member would refuse commands that the others apply.
         if (index > 0 && this.#saved.get("total") === undefined) throwIfInvalid([NO_SESSIONS]);
         await this.#load();

@@ -2,7 +2,6 @@
 
 import { clockMethods, systemClock } from "../interfaces/clock.ts";
 import type { Clock } from "../interfaces/clock.ts";
-import { stateMachineRule } from "../interfaces/state-machine.ts";
 import type { StateMachine } from "../interfaces/state-machine.ts";
 import type { Connection, ConnectionHandler } from "../interfaces/transport.ts";
 import { encodeImmutable, encodeResult } from "../protocol/encoded-result.ts";
@@ -15,6 +14,7 @@ import {
   hasMethods,
   integer,
   spreadGroup,
+  stateMachineRule,
   throwIfInvalid,
 } from "../util/check-options.ts";
 import type { Rules } from "../util/check-options.ts";

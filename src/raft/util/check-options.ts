@@ -238,3 +238,14 @@ export const memberName: Rule = must(
   "a string of 1 to 64 characters without /",
   (value) => typeof value === "string" && /^[^/]{1,64}$/.test(value),
 );
+
+/** Checks the methods of a `StateMachine`, and those of its `DurableState`. */
+export const stateMachineRule: Rule = (name, value) => {
+  const problems = hasMethods("apply", "query", "snapshot", "restore")(name, value);
+  const durable = isObject(value) ? value["durable"] : undefined;
+  if (durable === undefined) return problems;
+  const rule =
+    "flush must store the notes of the node together with the state, and readNotes must return them";
+  const lacking = hasMethods("open", "flush", "readNotes", "close")(`${name}.durable`, durable);
+  return [...problems, ...lacking.map((problem) => `${problem}: ${rule}`)];
+};

@@ -22,16 +22,14 @@ import { MemoryDisk, memoryStorage } from "../../../src/raft/storage/memory.ts";
 import { durableTables } from "../../../src/raft/tables/durable.ts";
 import { levelTables } from "../../../src/raft/tables/level.ts";
 import { memoryTables } from "../../../src/raft/tables/memory.ts";
-import {
-  durableStateConformance,
-  stateMachineConformance,
-} from "../../../src/raft/conformance/state-machine.ts";
+import { durableStateConformance } from "../../../src/raft/conformance/state-machine.ts";
 import type { DurableStateFixture } from "../../../src/raft/conformance/state-machine.ts";
 import { MemoryNetwork } from "../../../src/raft/transport/memory.ts";
 import { failure, outcome } from "../../store/support/client.ts";
 import { FakeCluster } from "../../store/support/fake-cluster.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import { numberCodec, TestDisk } from "../tables/support.ts";
+import { quickConformance } from "../../support/conformance.ts";
 
 class Counter implements StateMachine<number, unknown, number> {
   total = 0;
@@ -280,7 +278,7 @@ describe("a state machine on disk with clients", () => {
       };
     },
   };
-  const cases = [...stateMachineConformance(fixture, 2), ...durableStateConformance(fixture, 1)];
+  const cases = [...quickConformance(fixture, 2), ...durableStateConformance(fixture, 1)];
   for (const { name, run } of cases)
     test(`conformance of a state machine on disk with clients: ${name}`, () =>
       expect(run()).resolves.toBeUndefined());

@@ -6,20 +6,19 @@ import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { encodeSessionCommand } from "../../../src/raft/protocol/sessions.ts";
 import { systemClock } from "../../../src/raft/interfaces/clock.ts";
-import type { StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
+import type { NoteChange, StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
 import { encodeCommand } from "../../../src/store/protocol/commands.ts";
 import { kvStore } from "../../../src/store/member/kv-store.ts";
 import { durableTables } from "../../../src/raft/tables/durable.ts";
 import { levelTables } from "../../../src/raft/tables/level.ts";
-import {
-  durableStateConformance,
-  stateMachineConformance,
-} from "../../../src/raft/conformance/state-machine.ts";
+import { durableStateConformance } from "../../../src/raft/conformance/state-machine.ts";
 import type { DurableStateFixture } from "../../../src/raft/conformance/state-machine.ts";
 import { command, range, sample, withoutLifetimes } from "../../store/support/histories.ts";
 import { DurableJournal } from "../../support/durable-journal.ts";
 import type { StateDisk } from "../../support/durable-journal.ts";
+import { failedCases } from "./support.ts";
 import { TestDisk } from "../tables/support.ts";
+import { quickConformance } from "../../support/conformance.ts";
 
 const KEY = 7n;
 
@@ -44,7 +43,7 @@ const kvHistory = {
 describe("the key-value store on disk", () => {
   const cases = [
     // The tests of `KvMachine` try more histories.
-    ...stateMachineConformance(
+    ...quickConformance(
       {
         ...kvHistory,
         create: () =>
@@ -87,18 +86,33 @@ const fixture = (
   },
 });
 
-const failuresOf = async (
-  change: (machine: DurableJournal, disk: StateDisk) => void,
-): Promise<readonly string[]> => {
-  const failures: string[] = [];
-  for (const { name, run } of durableStateConformance(fixture(change)))
-    await run().catch(() => failures.push(name));
-  return failures;
-};
+const failuresOf = (change: Parameters<typeof fixture>[0]): Promise<readonly string[]> =>
+  failedCases(durableStateConformance(fixture(change)));
 
 describe("a state machine that breaks a rule of durable states", () => {
   test("a machine that keeps all rules passes", async () => {
     expect(await failuresOf(() => undefined)).toEqual([]);
+  });
+
+  test("a machine that shows only flushed commands passes both suites", async () => {
+    const flushedOnly = fixture(({ durable }) => (durable.readsFlushedState = true));
+    const create = () => new DurableJournal({ saved: undefined }, { readsFlushedState: true });
+    const cases = [
+      ...quickConformance({ ...flushedOnly, create }, 1),
+      ...durableStateConformance(flushedOnly, 1),
+    ];
+    expect(await failedCases(cases)).toEqual([]);
+  });
+
+  test.each([
+    ["drops all notes", () => false, ["flush adds", "a command of a client"]],
+    ["deletes no notes", ([, bytes]: NoteChange) => bytes !== undefined, ["flush adds"]],
+  ])("a machine that %s fails", async (_, isStored, rules) => {
+    const failures = await failuresOf(({ durable }) => {
+      const flush = durable.flush.bind(durable);
+      durable.flush = (index, notes) => flush(index, notes.filter(isStored));
+    });
+    expect(failures).toEqual(rules.map((rule) => expect.stringContaining(rule)));
   });
 
   test("a machine that ignores the id of the storage fails", async () => {

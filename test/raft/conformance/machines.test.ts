@@ -3,8 +3,10 @@
 import { describe, expect, test } from "vitest";
 import type { AppliedCommand, StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
 import { stateMachineConformance } from "../../../src/store/testing/index.ts";
+import type { ConformanceCase } from "../../../src/store/testing/index.ts";
 import { seededRandom } from "../../support/random.ts";
 import { failedCases } from "./support.ts";
+import { quickConformance } from "../../support/conformance.ts";
 
 interface Result {
   readonly name: string;
@@ -49,10 +51,10 @@ class Tally implements StateMachine<Result, string, number> {
 
 const NAMES = ["a", "b", "c", "d", "e"];
 
-function failuresOf(
-  Machine: new () => StateMachine<unknown, string, number>,
-): Promise<readonly string[]> {
-  const cases = stateMachineConformance({
+type TallyClass = new () => StateMachine<unknown, string, number>;
+
+function casesFor(Machine: TallyClass, suite = quickConformance): readonly ConformanceCase[] {
+  return suite({
     create: () => new Machine(),
     commands: (seed) => {
       const random = seededRandom(seed);
@@ -60,11 +62,53 @@ function failuresOf(
     },
     queries: () => NAMES,
   });
-  return failedCases(cases);
+}
+
+function failuresOf(Machine: TallyClass): Promise<readonly string[]> {
+  return failedCases(casesFor(Machine));
 }
 
 test("the state machine suite accepts a correct machine", async () => {
   expect(await failuresOf(Tally)).toEqual([]);
+});
+
+test("the state machine suite accepts a query that throws", async () => {
+  class Strict extends Tally {
+    override query(name: string): number {
+      if (!this.counts.has(name)) throw new Error("no such table");
+      return super.query(name);
+    }
+  }
+  expect(await failuresOf(Strict)).toEqual([]);
+});
+
+test("the state machine suite detects a machine that stores the time in whole seconds", async () => {
+  let start: number | undefined;
+  class Stamping extends Tally {
+    protected override add(name: string, command: AppliedCommand): Result {
+      // The worst case: a second has just begun.
+      start ??= performance.now();
+      this.counts.set("a", Math.floor((performance.now() - start) / 1000));
+      return super.add(name, command);
+    }
+  }
+  const cases = casesFor(Stamping, stateMachineConformance);
+
+  await expect(cases.find(({ name }) => name.includes("clock"))?.run()).rejects.toThrow(
+    'breaks the rule "apply reads no clock and no random numbers": seed 0',
+  );
+});
+
+test("each failure names its rule, also if the machine has thrown the error", async () => {
+  class Throwing extends Tally {
+    override apply(): never {
+      throw new Error("no such table");
+    }
+  }
+  for (const { name, run } of casesFor(Throwing)) {
+    const rule = name.replace("state machine: ", "");
+    await expect(run()).rejects.toThrow(`breaks the rule "${rule}": apply has thrown`);
+  }
 });
 
 let shared = new Map<string, number>();
@@ -396,7 +440,7 @@ function pairsIn(text: string): [string, number][] {
 test.each(["result", "answer"])(
   "the suite names the cause if each %s is a part of the state",
   async (kind) => {
-    const cases = stateMachineConformance({
+    const cases = quickConformance({
       create() {
         const [tally, desk] = [new Tally(), { last: 0 }];
         const give = (what: string) => (what === kind ? desk : { ...desk });

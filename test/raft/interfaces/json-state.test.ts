@@ -16,7 +16,7 @@ import {
   RaftNode,
 } from "../../../src/raft/index.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
-import { stateMachineConformance } from "../../../src/store/testing/index.ts";
+import { quickConformance } from "../../support/conformance.ts";
 
 type Totals = Record<string, number>;
 
@@ -39,7 +39,7 @@ function entry(index: number, payload: Uint8Array): AppliedCommand {
 }
 
 describe("a jsonState", () => {
-  const cases = stateMachineConformance({
+  const cases = quickConformance({
     create: totals,
     commands: (seed) =>
       Array.from({ length: 30 }, (_, n) => jsonCommand({ name: `key ${(seed + n) % 7}`, by: n })),

@@ -9,8 +9,8 @@ import { encodeCommand } from "../../../src/store/protocol/commands.ts";
 import type { KvResult } from "../../../src/store/protocol/commands.ts";
 import { KvMachine } from "../../../src/store/member/state-machine.ts";
 import { kvStore } from "../../../src/store/member/kv-store.ts";
-import { stateMachineConformance } from "../../../src/raft/conformance/state-machine.ts";
 import { command, range, sample, withoutLifetimes } from "../../store/support/histories.ts";
+import { quickConformance } from "../../support/conformance.ts";
 
 /** The key of all sessions, unless a test uses another one. */
 const KEY = 2n ** 64n - 5n;
@@ -133,7 +133,7 @@ function addition(n: number, seed: number): Uint8Array {
 }
 
 function totalCases(create: () => StateMachine<unknown, undefined, number>) {
-  return stateMachineConformance({
+  return quickConformance({
     create,
     commands: (seed) => Array.from({ length: 40 }, (_, n) => addition(n, seed)),
     queries: () => [undefined],
@@ -159,7 +159,7 @@ describe("KvMachine with sessions", () => {
     maxResultsPerSession: 8,
     sessionTimeoutMs: 100,
   };
-  const cases = stateMachineConformance({
+  const cases = quickConformance({
     create: () => withSessions(withoutLifetimes(new KvMachine()), options),
     commands: (seed) => [
       encodeSessionCommand({ type: "open", sessionKey: KEY }),

@@ -7,13 +7,13 @@ import type { KvCommand, KvResult } from "../../../src/store/protocol/commands.t
 import type { KvRangeAnswer } from "../../../src/store/protocol/results.ts";
 import { MAX_VALUE_LENGTH } from "../../../src/store/protocol/values.ts";
 import { KvMachine } from "../../../src/store/member/state-machine.ts";
-import { stateMachineConformance } from "../../../src/raft/conformance/state-machine.ts";
 import { encodeBlocks } from "../../../src/raft/codec/blocks.ts";
 import { encode } from "../../../src/raft/codec/msgpack.ts";
 import { isPromise } from "../../../src/raft/util/promises.ts";
 import { command, range, sample, withoutLifetimes } from "../support/histories.ts";
 import { NaiveStore } from "../support/naive-store.ts";
 import { TestStore } from "../support/test-store.ts";
+import { quickConformance } from "../../support/conformance.ts";
 
 function entry(index: number, payload: Uint8Array): AppliedCommand {
   return { index, term: 1, time: index, payload };
@@ -63,7 +63,7 @@ function blocks(...values: readonly unknown[]): AsyncGenerator<Uint8Array> {
 
 describe("conformance of KvMachine", () => {
   const malformed = Uint8Array.of(0xc1);
-  const cases = stateMachineConformance({
+  const cases = quickConformance({
     create: () => withoutLifetimes(new KvMachine()),
     commands: (seed) => [...sample(command, seed, 60).map(encodeCommand), malformed],
     queries: (seed) => [

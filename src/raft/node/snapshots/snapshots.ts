@@ -120,6 +120,13 @@ export class Snapshots {
     this.#taker.isForced = true;
   }
 
+  /** Cancels a forced snapshot that has not begun, and returns whether there was one. */
+  takeForced(): boolean {
+    const { isForced } = this.#taker;
+    this.#taker.isForced = false;
+    return isForced;
+  }
+
   /** Receives the state of another member (see `LostState`). A repair names its `sources`, and must call `onRepairEnded`. */
   receiveState(
     minIndex: LogIndex,

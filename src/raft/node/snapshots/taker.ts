@@ -70,7 +70,7 @@ export class SnapshotTaker {
   #flushShare: number;
   /** The snapshot that is being taken. */
   #taking: Taking | undefined;
-  /** The flush in progress. It never rejects. */
+  /** The flush in progress. If it fails, no other flush may follow, because its changes are lost. */
   flushing: Promise<unknown> | undefined;
   #stopped = false;
   /** When the last snapshot has ended, and whether it was abandoned because the disk had no room. */
@@ -214,9 +214,7 @@ export class SnapshotTaker {
     try {
       if (stateMachine.durable !== undefined) {
         this.#flushShare = this.#randomShare();
-        const flush = stateMachine.durable.flush(index, this.#context.notes());
-        this.flushing = flush.catch(() => undefined);
-        await flush;
+        await (this.flushing = stateMachine.durable.flush(index, this.#context.notes()));
         return taking.isWanted ? { type: "snapshotTaken", id, index, time, compactTo } : undefined;
       }
       let chunk = 0;

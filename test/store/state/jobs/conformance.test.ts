@@ -10,10 +10,10 @@ import { DEFAULT_SETTINGS } from "../../../../src/store/protocol/jobs.ts";
 import type { JobEnd } from "../../../../src/store/protocol/jobs.ts";
 import { KvMachine } from "../../../../src/store/member/state-machine.ts";
 import { durableTables } from "../../../../src/raft/tables/durable.ts";
-import { stateMachineConformance } from "../../../../src/raft/conformance/state-machine.ts";
 import { withoutWait } from "../../../support/waits.ts";
 import { TestDisk } from "../../../raft/tables/support.ts";
 import { sample } from "../../support/histories.ts";
+import { quickConformance } from "../../../support/conformance.ts";
 
 /** The first commands create a lease with two workers. */
 const LEASE = 1;
@@ -108,7 +108,7 @@ function payloadsOf(commands: readonly KvCommand[]): readonly Uint8Array[] {
 }
 
 describe("conformance of queues", () => {
-  const cases = stateMachineConformance({
+  const cases = quickConformance({
     create() {
       const machine = new KvMachine();
       return {

@@ -1,0 +1,109 @@
+/**
+ * The trivial state machine as a user's own database would run it: its sessions are in the notes of its durable state, and it asks for a
+ * flush before each snapshot.
+ */
+
+import type { Clock } from "../../../src/raft/interfaces/clock.ts";
+import type { AppliedCommand, StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
+import { encodeSessionCommand } from "../../../src/raft/protocol/sessions.ts";
+import { withSessions } from "../../../src/raft/server/sessions.ts";
+import { loadWhenOpen } from "../../../src/raft/tables/load-when-open.ts";
+import { splitSnapshots } from "../../../src/raft/tables/records.ts";
+import { wrapped } from "../cluster/wrapped-machine.ts";
+import type { Schedule } from "../schedule/schedule.ts";
+import { Rng } from "../util/random.ts";
+
+type Machine = StateMachine<number, undefined, number>;
+
+/** Whether the members of a run use `notedMachine`. */
+export function usesNotes({ seed, stateOnDisk }: Schedule): boolean {
+  return stateOnDisk !== undefined && new Rng(seed, "notes").chance(500_000);
+}
+
+/**
+ * Adds sessions to a durable `checksumMachine`. The calls of this simulation have no clients, so each command runs in a session that the
+ * command before it has opened, and whose id is the checksum. If the sessions and the state are from different moments, the command is
+ * refused and has a wrong result (S13). Other broken promises of the node become uncaught exceptions (S27).
+ */
+export function notedMachine(checksums: Machine, clock: Clock): Machine {
+  const fail = (text: string): void =>
+    clock.soon(() => {
+      throw new Error(text);
+    });
+  const machine = withSessions(readingFlushedState(checksums, fail), {
+    sessionTimeoutMs: Number.MAX_SAFE_INTEGER,
+  });
+  const sessionId = (): number => 1 + (checksums.query(undefined) as number);
+  const applyOne = (entry: AppliedCommand): number => {
+    const run = (command: Parameters<typeof encodeSessionCommand>[0], index = entry.index) => {
+      const results = machine.apply([{ ...entry, index, payload: encodeSessionCommand(command) }]);
+      return (results as readonly { readonly result?: number }[])[0]?.result;
+    };
+    const session = { sessionKey: 1n, sessionId: sessionId() };
+    const open = (): unknown => run({ type: "open", sessionKey: 1n }, sessionId());
+    if (session.sessionId === 1) open();
+    const { payload } = entry;
+    const result = run({ type: "command", ...session, sequence: 1, lowestOutstanding: 1, payload });
+    run({ type: "close", ...session });
+    open();
+    return result ?? -1;
+  };
+  return {
+    ...wrapped(checksums),
+    durable: machine.durable,
+    apply: (commands) => commands.map(applyOne),
+    records: machine.records?.bind(machine),
+    snapshot: () => machine.snapshot(),
+    restore: (chunks) => machine.restore(chunks),
+  };
+}
+
+/** Returns the tables in a snapshot of `notedMachine`, which follow its sessions. A state that was read from a disk has only the tables. */
+export async function withoutSessions(
+  chunks: AsyncIterable<Uint8Array>,
+): Promise<readonly Uint8Array[]> {
+  const { first, rest } = splitSnapshots(chunks);
+  const [sessions, tables]: [Uint8Array[], Uint8Array[]] = [[], []];
+  for await (const chunk of first) sessions.push(Uint8Array.from(chunk));
+  for await (const chunk of rest) tables.push(Uint8Array.from(chunk));
+  return tables.some(({ length }) => length > 0) ? tables : sessions;
+}
+
+/** Sets `readsFlushedState`, and calls `fail` if the node breaks a promise to a durable state. */
+function readingFlushedState(machine: Machine, fail: (text: string) => void): Machine {
+  const { durable } = machine;
+  if (durable === undefined) throw new Error("the state must be on disk");
+  let [applied, flushed, isFlushing] = [0, 0, false];
+  const read = <Value>(value: Value): Value => {
+    if (flushed < applied) fail("the state is read, but not all its commands are flushed");
+    return value;
+  };
+  const checkNotes = async (): Promise<void> => {
+    const open = [...(await durable.readNotes())].filter(([key]) => key.includes("/session/"));
+    if (open.length > 1) fail("the notes have a session that was closed");
+  };
+  return {
+    ...wrapped(machine),
+    apply(commands) {
+      applied += 1;
+      return machine.apply(commands);
+    },
+    snapshot: () => read(machine.snapshot()),
+    records: () => read(machine.records?.() ?? []),
+    async restore(chunks) {
+      await machine.restore(chunks);
+      flushed = applied;
+    },
+    durable: {
+      ...loadWhenOpen(durable, checkNotes),
+      readsFlushedState: true,
+      async flush(index, notes) {
+        if (isFlushing) fail("two flushes run at once");
+        const count = applied;
+        isFlushing = true;
+        await durable.flush(index, notes).finally(() => (isFlushing = false));
+        flushed = Math.max(flushed, count);
+      },
+    },
+  };
+}
