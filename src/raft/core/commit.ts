@@ -4,6 +4,7 @@ import { assert } from "./assert.ts";
 import { sizeOf, tailEntries, termAt } from "./log.ts";
 import type { Progress } from "./progress.ts";
 import { quorumValue } from "./quorum.ts";
+import { timeHolder } from "./slow-holders.ts";
 import { configurationOf } from "./state.ts";
 import type { Leadership, RaftState } from "./state.ts";
 import type { LogIndex, NodeId } from "./types.ts";
@@ -29,6 +30,9 @@ export function commitOwnTerm(state: RaftState): void {
   const { leadership, log, now } = state;
   if (leadership === undefined) return;
   let index = quorumIndex(state);
+  // The leader applies only what it has stored, so its own lease delays no result.
+  for (const [id, holder] of leadership.holders)
+    if (id !== state.options.id) timeHolder(state, leadership, holder, storedBy(state, id), index);
   for (const [id, { until }] of leadership.holders)
     if (now < until) index = Math.min(index, storedBy(state, id));
   if (index <= state.commitIndex || termAt(log, index) !== state.currentTerm) return;

@@ -106,8 +106,11 @@ function grant(state: RaftState, leadership: Leadership, id: NodeId): number {
   if (!mayHold(state, id)) return 0;
   wantLease(state, leadership);
   const last = leadership.holders.get(id);
-  const holder = { until: last?.until ?? -Infinity, askedAt: now, awaited: quorumIndex(state) };
+  const awaited = quorumIndex(state);
+  const pace = last?.pace ?? { quorum: awaited, slowUntil: -Infinity };
+  const holder = { until: last?.until ?? -Infinity, askedAt: now, awaited, pace };
   leadership.holders.set(id, holder);
+  if (now < pace.slowUntil) return 0;
 
   // All writes wait for a holder. So it may be behind the majority by no more than the time between two requests.
   const isRecent = last !== undefined && now - last.askedAt < options.electionTimeoutMs;

@@ -162,13 +162,23 @@ export interface Leadership {
   catchUp: CatchUpRound | undefined;
 }
 
-interface Holder {
+export interface Holder {
   /** Before this time, the leader commits only what the member has stored. */
   readonly until: number;
   /** When the member's last request for a read lease arrived. */
   readonly askedAt: number;
   /** The last entry that a majority had stored at `askedAt`. */
   readonly awaited: LogIndex;
+  /** The data from which `slow-holders.ts` decides whether the member is too slow for a lease. */
+  readonly pace: {
+    /** The last entry that a majority has stored. */
+    quorum: LogIndex;
+    /** The commit that is being timed. */
+    timed?: { readonly index: LogIndex; readonly lateAt: number } | undefined;
+    period?: { readonly startedAt: number; commits: number; late: number } | undefined;
+    /** Before this time, the member gets no lease. */
+    slowUntil: number;
+  };
 }
 
 /**

@@ -118,13 +118,14 @@ export function diagnosticsOf(
   };
 }
 
-/** Tells the operator why this member has given up its leadership, and which followers make no progress. */
+/** Tells the operator why this member has given up its leadership, and which members are stalled or too slow for a read lease. */
 export class HealthLog {
   readonly #logger: Logger;
   #resignation: Resignation | undefined;
   /** The time of the leader's next check. Followers only become stalled at a check. */
   #checkAt = 0;
   #stalled: readonly NodeId[] = [];
+  #slow: readonly NodeId[] = [];
 
   constructor(logger: Logger) {
     this.#logger = logger;
@@ -146,6 +147,15 @@ export class HealthLog {
       );
     }
     this.#stalled = stalled.map(({ id }) => id);
+
+    const slow = [...leadership.holders].flatMap(([id, { pace }]) =>
+      state.now < pace.slowUntil ? id : [],
+    );
+    for (const id of slow.filter((each) => !this.#slow.includes(each)))
+      this.#logger.warn(
+        `${nameOf(id)} delays most writes, so it gets no read lease until it is faster. Check its disk and its network`,
+      );
+    this.#slow = slow;
   }
 }
 
