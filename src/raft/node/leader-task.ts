@@ -47,10 +47,13 @@ export class LeaderTaskCaller {
     if (this.#driver.availability.waitingFor !== undefined) return;
     this.#calledAt = now;
     this.#calledInTerm = term;
+    // A silent member may have gone back to an older build since it introduced itself, also just before the last one was upgraded.
+    const { heartbeatIntervalMs } = this.#settings.raft;
+    const heardSince = Math.max(members.announcedAt, now - 2 * heartbeatIntervalMs);
     const command = this.#call({
       term,
       time: clusterTimeNow(raft.state, leadership),
-      formatVersion: members.lowestFormatVersion(leadership),
+      formatVersion: members.lowestFormatVersion(leadership, heardSince),
       wallTime: clocks.agreedTime(),
       logger: this.#settings.logger,
       voters: this.#handover.voters(leadership),

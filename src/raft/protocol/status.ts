@@ -50,7 +50,7 @@ export interface RemoteStatus {
   readonly space?: SpaceLevel | undefined;
   /** The result of the last state comparison (`verify`) that the node knows of. It does not list the keys that differ. */
   readonly verification?: Verification | undefined;
-  /** A human-readable note from the state machine. The key-value store lists the node's machine versions and the versions in force. */
+  /** A human-readable note from the state machine. The key-value store names its format version and the versions of its machines. */
   readonly note?: string | undefined;
 }
 

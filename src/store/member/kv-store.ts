@@ -35,6 +35,7 @@ import { Deployment } from "./machines/deployment.ts";
 import { QueryRunner } from "./machines/query-runner.ts";
 import { runWithTimeLimit, TimeLimit } from "./machines/time-limit.ts";
 import type { RunCommands } from "./machines/time-limit.ts";
+import { describeFormat } from "./raise-format-version.ts";
 
 /** Options for `kvStore`. `sessionTimeoutMs` and `maxSessions` must be the same on every member. */
 export interface KvStoreOptions extends ServerOptions {
@@ -129,7 +130,10 @@ export function storeOfBuild(
         const queries = new QueryRunner(runner);
         return {
           rights: storeRights,
-          note: () => deployment.describe(),
+          note: () =>
+            [describeFormat(machine.format, formatVersion), deployment.describe()]
+              .filter(Boolean)
+              .join("; ") || undefined,
           errorIn: (result) =>
             (result as KvResult).status === "excessive"
               ? rejection("RAFT_TOO_LARGE", TOUCHES_TOO_MUCH)

@@ -9,9 +9,23 @@ import type { Format } from "../state/format.ts";
 /** Returns the command that raises the format version, if the leader should propose it now. */
 export function formatCommandDue(
   { version }: Pick<Format, "version">,
-  { formatVersion: supported = 0 }: Pick<LedCluster, "formatVersion">,
+  { formatVersion: supported = 0, logger }: Pick<LedCluster, "formatVersion" | "logger">,
 ): KvCommand | undefined {
-  return supported > version ? { type: "format", version: version + 1 } : undefined;
+  if (supported <= version) return undefined;
+  logger?.warn(
+    `raises the format version to ${version + 1}, which all members support: from now on, older versions of quorate refuse the data`,
+  );
+  return { type: "format", version: version + 1 };
+}
+
+/** Describes the format version for an operator. Returns `undefined` if this build knows only one. */
+export function describeFormat(
+  { version }: Pick<Format, "version">,
+  highest: number,
+): string | undefined {
+  if (highest === 1) return undefined;
+  const next = version < highest ? `, and supports ${highest}` : ", which older versions refuse";
+  return `has format version ${version}${next}`;
 }
 
 /**

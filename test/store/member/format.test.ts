@@ -43,6 +43,7 @@ class Builds {
   /** The disks of the states. Without one, a state is in memory. */
   readonly states = new Map<string, TestDisk>();
   readonly client: KvClient;
+  readonly log: string[] = [];
   readonly #logs = new Map<string, MemoryDisk>();
   readonly #random = seededRandom(1);
 
@@ -75,6 +76,7 @@ class Builds {
     const state = states.get(id)?.store();
     const tables: Tables = state === undefined ? memoryTables() : durableTables(state, clock);
     const store = storeOfBuild(build, { clock, tables });
+    const record = (line: string): void => void this.log.push(line);
     const starting = RaftNode.start({
       id,
       members: IDS.map((each) => ({ id: each, address: `${each}:1` })),
@@ -82,6 +84,7 @@ class Builds {
       transport: this.network.transport(`${id}:1`),
       clock,
       random: this.#random,
+      logger: { info: record, warn: record, error: record },
       ...store,
       ...options,
     });
@@ -196,6 +199,33 @@ test("a cluster raises its format version when its last member has the new build
   const count = await cluster.settle(writing);
   expect(count).toBeGreaterThan(100);
   expect((await cluster.settle(cluster.client.get("n"))).value).toBe(count);
+});
+
+test("the format version does not rise while a member is silent, and the log and the status show the raise", async () => {
+  const cluster = new Builds();
+  for (const id of IDS) await cluster.boot(id, id === "n3" ? 1 : 2);
+  await cluster.clock.until(() => cluster.leader !== undefined);
+  await cluster.settle(cluster.leader?.transferLeadership("n1") ?? Promise.resolve());
+  await cluster.clock.advance(200);
+  const upgrade = async (id: string, build: number): Promise<void> => {
+    await cluster.stop(id);
+    await cluster.boot(id, build);
+    await cluster.clock.advance(1000);
+  };
+  const note = async () => (await cluster.settle(cluster.client.waitForLeader())).note;
+
+  await cluster.stop("n2");
+  await upgrade("n3", 2);
+  await cluster.boot("n2", 1);
+  await cluster.clock.advance(1000);
+  expect(cluster.versions).toEqual([1, 1, 1]);
+  expect(await note()).toBe("has format version 1, and supports 2");
+
+  await upgrade("n2", 2);
+  expect(await note()).toBe("has format version 2, which older versions refuse");
+  expect(
+    cluster.log.filter((line) => line.includes("raises the format version to 2")),
+  ).toHaveLength(1);
 });
 
 test("store rule 7: an idle cluster writes nothing, before and after its format version was raised", async () => {
