@@ -648,7 +648,10 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
     if (operation.waitingId !== undefined)
       return this.#fail(operation, "RAFT_TIMEOUT", `the query has waited for ${timeoutMs} ms`);
     const who = isForAnyNode(request) ? "any node" : "a leader";
-    const why = this.#notAdmitted?.message ?? this.#overloadFor(operation);
+    // A node that refuses a call which needs no leader says why, for example that it is in quarantine.
+    const isRefused = isForAnyNode(request) && operation.lastError?.code === "RAFT_NOT_LEADER";
+    const refusal = isRefused ? operation.lastError : this.#notAdmitted;
+    const why = refusal?.message ?? this.#overloadFor(operation);
     const text = `no answer from ${who} within ${timeoutMs} ms${why === undefined ? "" : ` (${why})`}`;
     // If the call was sent, the cause is the node that has not answered, and not the nodes that could not be reached.
     const problems = isQueued ? this.#endpoints.problemsSince(startedAt) : "";

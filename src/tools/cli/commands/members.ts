@@ -14,7 +14,7 @@ import { describeFailure, UsageError } from "../failures.ts";
 import { durationOf, tableWithHeadings } from "../terminal.ts";
 import { ask, askMember, clockErrorOf } from "./status.ts";
 import type { Report } from "./status.ts";
-import { remarksOnCheck } from "./verify.ts";
+import { isQuarantined, remarksOnCheck } from "./verify.ts";
 
 /** Maximum duration of a change unless `--timeout` is given. New members first have to receive the log. */
 const CHANGE_TIMEOUT_MS = 60_000;
@@ -150,7 +150,8 @@ async function list(client: RaftClient, flags: ClientFlags): Promise<Answer> {
   const status = fresh ?? answer.value;
   const askAt: Ask = (member) => askMember(member, status, settings);
   const { leaderHint = null, members: known, waitingFor = null } = status;
-  const json = { leader: leaderHint, members: known, waitingFor };
+  const quarantined = known.flatMap(({ id }) => (isQuarantined(id, status.verification) ? id : []));
+  const json = { leader: leaderHint, members: known, waitingFor, quarantined };
   const exitCode = leaderHint === null ? 1 : 0;
   if (flags.json) return { json, exitCode };
   const rows = sorted(known).map((member) => rowOf(member, status));
@@ -160,14 +161,18 @@ async function list(client: RaftClient, flags: ClientFlags): Promise<Answer> {
 
 const HEADINGS = ["MEMBER", "ADDRESS", "ROLE", "BEHIND", "LAST HEARD"];
 
-function rowOf(member: MemberStatus, { leaderHint }: RemoteStatus): readonly string[] {
+function rowOf(
+  member: MemberStatus,
+  { leaderHint, verification }: RemoteStatus,
+): readonly string[] {
   const { entriesBehind: behind, lastHeardMs } = member;
   const isLeader = member.id === leaderHint?.id;
+  const role = isLeader ? "leader" : member.learner ? "learner" : "voter";
   const heard = lastHeardMs === undefined ? "never" : `${durationOf(lastHeardMs)} ago`;
   return [
     member.id,
     member.address,
-    isLeader ? "leader" : member.learner ? "learner" : "voter",
+    isQuarantined(member.id, verification) ? `${role} in quarantine` : role,
     behind === undefined ? "-" : behind === 1 ? "1 entry" : `${behind} entries`,
     behind === undefined ? "-" : heard,
   ];

@@ -25,7 +25,7 @@ import {
 import type { ClientFlags, ClientSettings } from "../arguments.ts";
 import { describeFailure, Exit, withCause } from "../failures.ts";
 import { durationOf, print, printError, styled, table } from "../terminal.ts";
-import { remarksOnCheck } from "./verify.ts";
+import { isQuarantined, remarksOnCheck } from "./verify.ts";
 import { listTwoPhase } from "../../../store/two-phase/index.ts";
 
 /**
@@ -54,7 +54,8 @@ export function status(command: Command): void {
       `Prints one line for each endpoint, and for each other member: its role, its term, the leader that it knows, its commit index, the last
 entry that it has applied, the range of its log, its last snapshot, how much of its disk is used and free, and its version.
 If a member does not answer at its own address, an endpoint passes the question on. A further line appears if transactions of two-phase
-commit have been waiting for a source for 5 seconds, and one has the result of the last comparison of the states. The exit code is 1 if no endpoint responds.`,
+commit have been waiting for a source for 5 seconds, and one has the result of the last comparison of the states. The exit code is 1 if no endpoint
+responds, or, without --ready, if a member is in quarantine.`,
     )
     .option(
       "--ready [ID]",
@@ -81,6 +82,13 @@ async function show(flags: ClientFlags & { readonly ready?: string | true }): Pr
   const problems = obstacles.filter((obstacle) => obstacle !== undefined);
   for (const problem of problems) printError(problem);
   if (problems.length > 0 || reports.every((reply) => "error" in reply)) throw new Exit(1);
+  if (flags.ready === undefined && reports.some(isInQuarantine)) throw new Exit(1);
+}
+
+/** A member that was just repaired waits for nothing, although the last check still speaks against it. */
+function isInQuarantine(reply: Report): boolean {
+  if ("error" in reply || reply.status.waitingFor === undefined) return false;
+  return isQuarantined(reply.status.id, reply.status.verification);
 }
 
 /** Waits for `RaftNode.ready` of a member. Returns the reason if that takes too long. */

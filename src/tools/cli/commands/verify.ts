@@ -12,6 +12,9 @@ import { durationOf, print, styled, tableWithHeadings } from "../terminal.ts";
 
 const FOR_A_CHECK = " to find the leader, and an hour for a check";
 
+/** See `MemberVerdict.strikes`. */
+const QUARANTINE_STRIKES = 2;
+
 type RepairFlags = ClientFlags & { readonly from?: string; readonly yes?: true };
 
 export function verify(command: Command): void {
@@ -151,6 +154,7 @@ function textOf(verification: Verification): string {
       : ["", tableWithHeadings(["MEMBER", "DIFFERS IN TABLE", "FROM KEY", "TO KEY"], ranges)]),
     "",
     summaryOf(verification, `at index ${index}`),
+    ...remarksOnStrikes(verification),
   ].join("\n");
 }
 
@@ -185,12 +189,30 @@ function adviceOn(verification: Verification): readonly string[] {
   );
 }
 
+/** Whether the member with this name is in quarantine, according to a check. */
+export function isQuarantined(name: string, check: Verification | undefined): boolean {
+  return (
+    check?.members.some(({ id, strikes }) => id === name && strikes >= QUARANTINE_STRIKES) === true
+  );
+}
+
+function remarksOnStrikes({ members }: Verification): readonly string[] {
+  return members
+    .filter(({ strikes }) => strikes > 0)
+    .map(({ id, strikes }) =>
+      strikes >= QUARANTINE_STRIKES
+        ? `${id} is in quarantine: it answers no clients until it is repaired.`
+        : `${id} is about to stop answering clients: it is checked again, and goes into quarantine if it still differs.`,
+    );
+}
+
 /** Returns lines about the last check for `quorate status` and `quorate members`. */
 export function remarksOnCheck(verification: Verification | undefined): readonly string[] {
   if (verification === undefined) return [];
   const when = `${durationOf(Math.max(0, Date.now() - verification.time))} ago`;
   return [
     summaryOf(verification, when),
+    ...remarksOnStrikes(verification),
     ...(verification.outcome === "equal" ? [] : ["To see more: quorate verify"]),
   ];
 }

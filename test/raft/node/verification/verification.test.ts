@@ -122,7 +122,7 @@ describe.each([{ inMemory: false }, { inMemory: true }])("with %o", (options) =>
   });
 });
 
-test("a client that only reaches a member in quarantine is passed on to the leader", async () => {
+test("a client that only reaches a member in quarantine is passed on to the leader, or is told the reason", async () => {
   const cluster = await Cluster.start({
     node: (id) =>
       withClients({
@@ -143,6 +143,11 @@ test("a client that only reaches a member in quarantine is passed on to the lead
   const client = RaftClient.connect({ endpoints: ["n2:1"], link, clock });
 
   expect(await clock.settle(client.read(null))).toMatchObject({ answer: "n1" });
+  const tied = RaftClient.connect({ endpoints: ["n2:1"], link, clock, timeoutMs: 500 });
+  await expect(clock.settle(tied.read(null, { consistency: "local" }))).rejects.toThrow(
+    "n2 answers no clients",
+  );
+  await clock.settle(tied.close());
   await clock.settle(client.close());
 });
 
@@ -154,8 +159,12 @@ test("a quarantine outlasts a restart, from the first moment on and without a le
   await ledgers.verify();
   for (const id of cluster.ids) cluster.crash(id);
   ledgers.disk("n2").crash();
+  expect(cluster.log.splice(0)).not.toContainEqual(expect.stringContaining("the last check"));
   await cluster.boot("n2");
   expect(ledgers.quarantined).toEqual(["n2"]);
+  expect(cluster.log).toContainEqual(
+    expect.stringMatching(/^the last check, 0 min ago, found that the state of n2 differs/),
+  );
 });
 
 test("a member in memory that has its wrong state again after a restart answers no read", async () => {

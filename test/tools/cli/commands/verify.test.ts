@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { Level } from "level";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { LocalCluster } from "../../../../src/tools/cli/local-cluster/cluster.ts";
+import { remarksOnCheck } from "../../../../src/tools/cli/commands/verify.ts";
 import type { Verification } from "../../../../src/raft/interfaces/verification.ts";
 import { KvClient } from "../../../../src/store/client/client.ts";
 import { readBackup } from "../../../../src/raft/storage/backup-file.ts";
@@ -89,10 +90,15 @@ test("a lost key is found, the member stops answering, and repair heals it, all 
     true,
     [],
   ]);
-  await untilQuarantine();
-  expect((await run("members")).stdout).toContain(
-    "The state of n2 differed from that of the majority",
+  expect(remarksOnCheck(JSON.parse(found.stdout) as Verification)).toContainEqual(
+    expect.stringContaining("n2 is about to stop answering"),
   );
+  await untilQuarantine();
+  expect((await run("members")).stdout).toMatch(
+    /n2 .* voter in quarantine[^]*The state of n2 differed from that of the majority/,
+  );
+  expect(await run("status")).toMatchObject({ code: 1 });
+  expect((await run("verify")).stdout).toContain("n2 is in quarantine");
 
   const shown = await run("repair", "n2");
   expect(shown.code).toBe(1);
@@ -105,6 +111,7 @@ test("a lost key is found, the member stops answering, and repair heals it, all 
   const repaired = await run("repair", "n2", "--yes");
   expect([repaired.code, repaired.stderr]).toEqual([0, ""]);
   expect(repaired.stdout).toContain("n1, n2, n3 were equal at index");
+  expect(await run("status")).toMatchObject({ code: 0 });
   await endLoad();
 
   await client.transferLeadership("n2");
