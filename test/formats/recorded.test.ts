@@ -239,13 +239,20 @@ describe("the formats that are too small for a recording", () => {
   test("a backup begins with the term, the time and the state machine, and ends with null", async () => {
     const chunk = Uint8Array.of(1);
     const chunks = ReadableStream.from([chunk]);
-    const state = { index: 41, term: 7, time: 5000, stateMachine: "counter", chunks };
+    const state = {
+      index: 41,
+      term: 7,
+      time: 5000,
+      stateMachine: "counter",
+      clusterUid: "u",
+      chunks,
+    };
     const sender = new BackupSender(async () => state, new ManualClock());
 
     const parts = [await sender.part(0), await sender.part(1), await sender.part(2)];
 
     expect(parts).toEqual(
-      [[7, 5000, "counter"], chunk, null].map((value) => ({ index: 41, value })),
+      [[7, 5000, "counter", "u"], chunk, null].map((value) => ({ index: 41, value })),
     );
   });
 

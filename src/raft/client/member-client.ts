@@ -101,10 +101,11 @@ export class MemberClient implements AsyncDisposable {
     const connection = await connectOnce(this.#address, this.#calls.settings);
     try {
       const { index, value } = await connection.request({ type: "backup", part: 0 });
-      const [term, time, name] = arrayFrom(value);
+      const [term, time, name, uid] = arrayFrom(value);
       const chunks = chunksFrom(connection);
       return {
         stateMachine: stringFrom(name),
+        clusterUid: stringFrom(uid),
         index,
         term: naturalFrom(term),
         time: naturalFrom(time),

@@ -248,6 +248,8 @@ export type ReclaimEffort = "usual" | "urgent" | "thorough";
 export interface CapturedState {
   /** The name of the state machine. Only a state machine of this name can restore the chunks. */
   readonly stateMachine: string;
+  /** Random id of the cluster. A cluster that is founded anew, restored or recovered gets another one. */
+  readonly clusterUid: string;
   readonly index: number;
   /** An upper bound for the term of the entry at `index`. */
   readonly term: number;
@@ -282,7 +284,8 @@ export interface LedCluster {
   readonly time: number;
   /**
    * The lowest `formatVersion` among the state machines of all members. Learners count, and so do members that are being added or have just
-   * been removed. `undefined` until all of these members have introduced themselves to the leader.
+   * been removed. `undefined` unless each of these members has responded to the leader within the last two heartbeat intervals,
+   * and after the last upgrade of a member.
    */
   readonly formatVersion: number | undefined;
   /**

@@ -13,7 +13,7 @@ const MAX_IDLE_MS = 60_000;
 
 interface Part {
   readonly index: LogIndex;
-  /** The content of the part: `[term, time, name of the state machine]` in part 0, bytes in later parts, and `null` at the end. */
+  /** The content of the part: `[term, time, name of the state machine, id of the cluster]` in part 0, bytes in later parts, and `null` at the end. */
   readonly value: unknown;
 }
 
@@ -59,12 +59,12 @@ export class BackupSender {
 
   async #begin(): Promise<Part> {
     this.#release();
-    const { index, term, time, stateMachine, chunks } = await this.#capture();
+    const { index, term, time, stateMachine, clusterUid, chunks } = await this.#capture();
     this.#chunks = chunks[Symbol.asyncIterator]();
     this.#index = index;
     this.#next = 1;
     if (this.#isClosed) this.#release();
-    return { index, value: [term, time, stateMachine] };
+    return { index, value: [term, time, stateMachine, clusterUid] };
   }
 
   #release(): void {

@@ -57,17 +57,15 @@ export async function writeBackup(
  * `RAFT_CORRUPT` if the file is incomplete or damaged, with `RAFT_FORMAT_VERSION`, or with `RAFT_STORAGE_FAILED` if it cannot be read.
  */
 export async function readBackup(path: string): Promise<Backup> {
-  let header: readonly unknown[] | undefined;
-  for await (const bytes of blocksIn(path)) header ??= headerFrom(path, bytes);
-  if (header === undefined) throw damaged(path, "it has no description");
-  const [createdAt, index, term, time] = header.slice(0, 4).map(naturalFrom) as [
-    number,
-    number,
-    number,
-    number,
-  ];
-  const stateMachine = stringFrom(header[4]);
-  return { createdAt, index, term, time, stateMachine, chunks: chunksIn(path) };
+  const description = await describeBackup(path);
+  for await (const _ of blocksIn(path));
+  return { ...description, chunks: chunksIn(path) };
+}
+
+/** Like `readBackup`, but reads only the first block, so the file may be incomplete. */
+export async function describeBackup(path: string): Promise<Omit<Backup, "chunks">> {
+  for await (const bytes of blocksIn(path)) return headerFrom(path, bytes);
+  throw damaged(path, "it has no description");
 }
 
 /** Encodes a backup as a stream of bytes in the backup file format, for a pipe or an upload. */
@@ -76,17 +74,19 @@ export function encodeBackup(backup: Backup): AsyncIterable<Uint8Array> {
 }
 
 async function* bodiesOf(backup: Backup): AsyncGenerator<Uint8Array> {
-  const { createdAt, index, term, time, stateMachine, chunks } = backup;
-  yield encode([FORMAT, VERSION, createdAt, index, term, time, stateMachine]);
+  const { createdAt, index, term, time, stateMachine, clusterUid, chunks } = backup;
+  yield encode([FORMAT, VERSION, createdAt, index, term, time, stateMachine, clusterUid]);
   for await (const chunk of chunks) if (chunk.length > 0) yield chunk;
   yield new Uint8Array();
 }
 
-function headerFrom(path: string, bytes: Uint8Array): readonly unknown[] {
+function headerFrom(path: string, bytes: Uint8Array): Omit<Backup, "chunks"> {
   const [format, version, ...fields] = arrayFrom(decode(bytes));
   if (format !== FORMAT) throw damaged(path, "it is not a backup");
   verifyVersion(`the backup ${path}`, version, VERSION, fields[4]);
-  return fields;
+  const [createdAt = 0, index = 0, term = 0, time = 0] = fields.slice(0, 4).map(naturalFrom);
+  const [stateMachine, clusterUid] = [stringFrom(fields[4]), stringFrom(fields[5])];
+  return { createdAt, index, term, time, stateMachine, clusterUid };
 }
 
 /** Yields the chunks of the state that a backup file contains. */

@@ -69,7 +69,8 @@ export function fileStorage(folder: string, options: FileStorageOptions = {}): S
     async keepAside(backup: Backup): Promise<string> {
       // A crash leaves such a file, which can be as large as the state.
       for (const name of await readdir(folder))
-        if (/^before-repair-.*\.incomplete$/.test(name)) await rm(resolve(folder, name));
+        if (/^before-repair-\d+-\d+\.backup\.\d+\.incomplete$/.test(name))
+          await rm(resolve(folder, name));
       const path = resolve(folder, `before-repair-${backup.index}-${backup.createdAt}.backup`);
       await writeBackup(path, backup);
       return path;

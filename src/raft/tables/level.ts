@@ -1,6 +1,6 @@
 /** Tables in a LevelDB database (npm package `level`). */
 
-import { mkdir, readdir, rename, rm } from "node:fs/promises";
+import { mkdir, readdir, rename, rm, rmdir } from "node:fs/promises";
 import { join } from "node:path";
 import { RaftError } from "../errors.ts";
 import { systemClock } from "../interfaces/clock.ts";
@@ -140,7 +140,7 @@ export class LevelTableStore implements TableStore {
     this.#spare = undefined;
     let bytes = 0;
     try {
-      if (this.#isNew) await rm(join(this.#path, OLD_DATABASE), { recursive: true, force: true });
+      if (this.#isNew) await removeOldDatabase(join(this.#path, OLD_DATABASE));
       this.#isNew = false;
       for (const [key, value] of changes) {
         if (value === undefined) batch._del(key);
@@ -231,6 +231,13 @@ export class LevelTableStore implements TableStore {
   #failure(error: unknown, what: string): Error {
     return levelFailure(error, `cannot ${what} the database in ${this.#path}`);
   }
+}
+
+/** Deletes the files of LevelDB in `folder`, and the folder unless it has other files. */
+async function removeOldDatabase(folder: string): Promise<void> {
+  for (const name of await readdir(folder).catch(() => []))
+    if (DATABASE_FILE.test(name)) await rm(join(folder, name));
+  await rmdir(folder).catch(() => undefined);
 }
 
 function isSame(found: Uint8Array | undefined, value: Uint8Array): boolean {

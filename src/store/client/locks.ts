@@ -106,8 +106,9 @@ export class KvLock {
 /** A lock or a semaphore permit that this client holds. It is valid until it is released or lost. */
 export interface HeldLock extends AsyncDisposable {
   /**
-   * The fencing token: the log index of the grant. Pass it with every read and write, and let the resource reject a token that is lower
-   * than the last one it saw. Read this property again before each access: it throws `RAFT_LOST` if the lock is lost or released.
+   * The fencing token: the log index of the grant, or a higher number after an import. Pass it with every read and write, and let the
+   * resource reject a token that is lower than the last one it saw. Read this property again before each access: it throws
+   * `RAFT_LOST` if the lock is lost or released.
    */
   readonly token: LogIndex;
   /**

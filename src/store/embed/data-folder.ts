@@ -18,7 +18,13 @@ import { join, resolve } from "node:path";
 import { RaftError, storageFailure } from "../../raft/errors.ts";
 import { readOnlyFolder } from "../../raft/storage/log/file-folder.ts";
 import { verifyLogVersion } from "../../raft/storage/log/segments.ts";
-import { createFolder, isGone, PRIVATE_FOLDER, syncFolder } from "../../raft/util/folders.ts";
+import {
+  createFolder,
+  isGone,
+  LOCK_FILE,
+  PRIVATE_FOLDER,
+  syncFolder,
+} from "../../raft/util/folders.ts";
 import type { FileId } from "../../raft/util/folders.ts";
 
 /** Name of the guard file. `moveData` moves it first, because the storage refuses a folder whose guard does not match its log. */
@@ -29,6 +35,9 @@ export const STATE = "state";
 
 /** Name of the subfolder that keeps the old data. */
 export const OLD_DATA = "before-recovery";
+
+/** All that a replacement puts into its subfolders. */
+const OWN_NAMES = new Set([GUARD, `${GUARD}.new`, "log", STATE, LOCK_FILE]);
 
 /** Whether `folder` contains data, even if it is incomplete. */
 export function hasData(folder: string): boolean {
@@ -116,9 +125,18 @@ export async function* replaceData(
   }
 }
 
-/** Completes a replacement that was interrupted while it moved files. Returns whether there was one. Rejects like `verifyFormat`. */
+/**
+ * Completes a replacement that was interrupted while it moved files. Returns whether there was one. Call it before `replaceData`: it
+ * rejects like `verifyFormat`, and with `RAFT_INVALID_OPTION` if a subfolder that a replacement moves or deletes has foreign files.
+ */
 export async function finishReplacement(folder: string): Promise<boolean> {
   await verifyFormat(folder);
+  for (const place of Object.values(placesIn(folder))) {
+    const foreign = (await readdir(place).catch(() => [])).find((name) => !OWN_NAMES.has(name));
+    if (foreign === undefined) continue;
+    const text = `quorate needs the folder ${place} for itself, but has not written ${foreign} in it: move that away`;
+    throw new RaftError("RAFT_INVALID_OPTION", text);
+  }
   if (!isMoving(folder)) return false;
   const isPending = (await readdir(placesIn(folder).complete)).length > 0;
   for await (const _ of moveData(folder));

@@ -68,6 +68,7 @@ const SENDERS: Readonly<Record<CommandType, "anyone" | "holder" | "operator" | "
   leave: "holder",
 
   "revoke-lease": "operator",
+  "raise-tokens": "operator",
 
   format: "member",
   tick: "member",
@@ -88,6 +89,7 @@ const NAMING_OPERATORS: ReadonlySet<string | undefined> = new Set<CommandType>([
 ]);
 
 const OF_LEADER: Privilege = { role: "member", action: "send a command of the leader" };
+const OF_IMPORT: Privilege = { role: "operator", action: "raise the fencing tokens", details: "" };
 const OF_OTHERS: Privilege = { role: "operator", action: "use the lease of another client" };
 
 /** The application name for HTTP callers. If the HTTP server's client is itself an application, callers get that client's name instead. */
@@ -101,6 +103,7 @@ export const storeRights: CommandRights = {
     // A type that this build does not know needs no privilege, because the command is invalid on all members.
     const sender = type === undefined ? "member" : senders.get(type);
     if (sender !== "operator") return sender === "member" ? OF_LEADER : undefined;
+    if (type === "raise-tokens") return OF_IMPORT;
     const command = decodeCommand(payload, FORMAT_VERSION);
     const details = command?.type === "revoke-lease" ? `: lease ${command.lease}` : "";
     return { role: "operator", action: "force the release of a lease and its locks", details };

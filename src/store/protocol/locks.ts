@@ -33,6 +33,12 @@ export const lockCommands = {
   }),
   /** Releases a lock or stops waiting for it. If the `acquire` has not arrived yet, it will be refused. */
   release: command({ fields: requestId, result: resultOf<Bare<"ok">>(), whenDiskIsFull: "accept" }),
+  /** Makes all later fencing tokens higher than `above`. The maximum leaves room for 10^15 grants. */
+  "raise-tokens": command({
+    fields: { above: integer(0, 8e15) },
+    result: resultOf<Bare<"ok">>(),
+    whenDiskIsFull: "accept",
+  }),
 };
 
 export type RequestId = Fields<typeof requestId>;
@@ -89,9 +95,10 @@ export interface LockEntry {
   /** Cluster time in milliseconds since which the request holds the lock or waits for it. */
   readonly since: number;
   /**
-   * The fencing token of a holder: the log index of the grant. `undefined` while the request waits. Every holder has a higher token than
-   * all earlier exclusive holders. An exclusive holder has a higher token than all earlier holders. Holders that share the lock all have
-   * the token of the first of them. So a resource that rejects tokens below the last token it saw accepts all current holders.
+   * The fencing token of a holder: the log index of the grant, or a higher number after an import. `undefined` while the request waits.
+   * Every holder has a higher token than all earlier exclusive holders. An exclusive holder has a higher token than all earlier holders.
+   * Holders that share the lock all have the token of the first of them. So a resource that rejects tokens below the last token it saw
+   * accepts all current holders.
    */
   readonly token: LogIndex | undefined;
   /** Host name of the process that holds the lease. */

@@ -44,6 +44,8 @@ type NewRequest = Omit<LockRequest, "token" | keyof Links>;
 
 const NO_LINKS: Links = { previous: undefined, next: undefined };
 
+const FLOOR = "floor";
+
 type LeasesOfLocks = Pick<Leases, "attachNew" | "detach" | "get" | "useNumber">;
 
 export class Locks {
@@ -54,6 +56,11 @@ export class Locks {
   /** Names of the locks that lost a request in `removeReference` and still have waiting requests. */
   readonly #released: Agenda;
   readonly #tables: UndoableTables;
+  /** The number that all later tokens exceed, in the only record of `#floors`. It is 0 until `raiseTokens` is called. */
+  #floor = 0;
+  readonly #floors: Table<number>;
+  /** Log index of the last grant. All grants of one entry get the same token, so their order does not matter. */
+  #countedAt = 0;
 
   /**
    * `onChange` is called for each request that gets the lock or is removed. Read the state of the request after the current command,
@@ -67,9 +74,21 @@ export class Locks {
     this.#locks = tables.table("locks", plainCodec());
     this.#requests = tables.table("lock-requests", plainCodec());
     this.#released = tables.agenda("released-locks");
+    this.#floors = tables.table("token-floor", plainCodec());
     this.#tables = tables;
     this.#leases = leases;
     this.#onChange = onChange;
+  }
+
+  /** Reads the floor of the tokens, after the tables were opened or restored. */
+  load(): void {
+    this.#floor = this.#floors.get(FLOOR) ?? 0;
+    this.#countedAt = 0;
+  }
+
+  /** Makes all later tokens higher than `above`. */
+  raiseTokens(above: number): void {
+    if (above > this.#floor) this.#floors.set(FLOOR, (this.#floor = above));
   }
 
   /** Requests a lock. */
@@ -220,7 +239,10 @@ export class Locks {
   #grant(lock: Lock, request: NewRequest, { index, time }: Moment): void {
     if (lock.holders === 0) {
       lock.mode = request.mode;
-      lock.token = index;
+      // Tokens count up from the floor until the log index passes it, as after a restore. An offset would grow with each restore.
+      if (this.#floor >= index && index !== this.#countedAt) this.raiseTokens(this.#floor + 1);
+      this.#countedAt = index;
+      lock.token = Math.max(index, this.#floor);
     }
     lock.holders += 1;
     this.#requests.set(keyOf(request), recordOf(request, time, lock.token, NO_LINKS));

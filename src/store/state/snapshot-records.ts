@@ -26,6 +26,8 @@ export interface Overview {
   readonly versions: Versions;
   /** The wall time minus the cluster time, if the clocks agreed. */
   readonly origin: number | undefined;
+  /** The number that all later fencing tokens exceed, whatever the log index is. */
+  readonly tokenFloor: number;
   readonly counts: ReadonlyMap<string, number>;
 }
 
@@ -37,7 +39,7 @@ export async function overviewOf(snapshot: Snapshot): Promise<Overview> {
     for (const [path, value] of records) {
       const [table] = splitPath(path);
       counts.set(table, (counts.get(table) ?? 0) + 1);
-      if (["format", "machine-versions", "wall-time"].includes(table))
+      if (["format", "machine-versions", "wall-time", "token-floor"].includes(table))
         small.set(table, decode(value));
     }
   const version = Number(small.get("format") ?? 1);
@@ -46,5 +48,6 @@ export async function overviewOf(snapshot: Snapshot): Promise<Overview> {
     throw new RaftError("RAFT_FORMAT_VERSION", text);
   }
   const versions = versionsIn((small.get("machine-versions") as string | undefined) ?? "");
-  return { versions, origin: small.get("wall-time") as number | undefined, counts };
+  const tokenFloor = Number(small.get("token-floor") ?? 0);
+  return { versions, origin: small.get("wall-time") as number | undefined, tokenFloor, counts };
 }

@@ -119,6 +119,7 @@ export class StoreState {
     this.format.load();
     this.versions.load();
     this.keys.load();
+    this.locks.load();
     await this.deadlines.load();
     await this.jobs.finished.deadlines.load();
     await this.keys.expiries.ends.load();
@@ -249,6 +250,10 @@ export class StoreState {
       }),
       release: (command, moment) => {
         this.locks.release(command, moment);
+        return OK;
+      },
+      "raise-tokens": ({ above }) => {
+        this.locks.raiseTokens(above);
         return OK;
       },
       ...this.jobs.handlers(execute),

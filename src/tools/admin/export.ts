@@ -59,7 +59,7 @@ export async function* exportBackup(
   path: string,
   { prefix = "", jobs = prefix === "" }: ExportOptions = {},
 ): AsyncGenerator<string, ExportCounts> {
-  const { stateMachine, index, createdAt, time } = await readBackup(path);
+  const { stateMachine, clusterUid, index, createdAt, time } = await readBackup(path);
   if (stateMachine !== STORE_NAME) {
     const text = `only the key-value store can be exported, but the backup belongs to ${JSON.stringify(stateMachine)}`;
     throw rejection("RAFT_WRONG_CLUSTER", text);
@@ -68,6 +68,7 @@ export async function* exportBackup(
   const {
     versions,
     origin = createdAt - time,
+    tokenFloor,
     counts: sizes,
   }: Overview = await overviewOf(snapshot);
   const counts = { keys: 0, jobs: 0, deadLetters: 0, schedules: 0, leasedKeys: 0, sagas: 0 };
@@ -76,7 +77,8 @@ export async function* exportBackup(
     jobs || `${name}/`.startsWith(prefix) || prefix.startsWith(`${name}/`);
   const machines = Object.fromEntries([...versions].filter(isExported));
   const header = { format: EXPORT_FORMAT, index, createdAt: dateOf(createdAt), prefix, machines };
-  yield JSON.stringify({ type: "header", ...header });
+  const lastToken = Math.max(index, tokenFloor);
+  yield JSON.stringify({ type: "header", ...header, clusterUid, lastToken });
   yield* keysIn(source, prefix);
   if (jobs) {
     yield* inOrder(jobsIn(source));

@@ -4,8 +4,17 @@
  */
 
 import { isRaftError, messageOf, RaftError, rejection } from "../../raft/errors.ts";
-import { anything, checkOptions, format, isObject } from "../../raft/util/check-options.ts";
+import { firstIndexAfter } from "../../raft/node/members/recovery.ts";
+import {
+  anything,
+  checkOptions,
+  format,
+  integer,
+  isObject,
+  throwIfInvalid,
+} from "../../raft/util/check-options.ts";
 import { partialFailure } from "../../store/client/calls.ts";
+import { partsOf } from "../../store/client/client.ts";
 import type { KvClient } from "../../store/client/client.ts";
 import { scheduleCommand } from "../../store/client/jobs/schedules.ts";
 import type { ScheduleOptions } from "../../store/client/jobs/schedules.ts";
@@ -17,7 +26,7 @@ import { enqueueOperation } from "../../store/protocol/new-jobs.ts";
 import type { JobOptions } from "../../store/protocol/new-jobs.ts";
 import { keyFrom, toStored } from "../../store/protocol/values.ts";
 import type { KvValue } from "../../store/protocol/values.ts";
-import { badLine, dateOfField, EXPORT_FORMAT, hashOf, linesIn } from "./lines.ts";
+import { badLine, dateOfField, EXPORT_FORMAT, hashOf, linesIn, OWN_KEYS } from "./lines.ts";
 import type { Line } from "./lines.ts";
 
 /** Options for `importFile`. */
@@ -48,24 +57,26 @@ interface Item {
   readonly number: number;
   readonly kind: "keys" | "jobs" | "deadLetters";
   readonly exists: (db: KvClient, tx: TransactionClient) => Promise<boolean>;
-  /** Adds the item to the transaction. Returns false and adds nothing if the item has expired. */
+  /** Adds the item to the transaction. Returns false and adds nothing if the item has expired or is no data. */
   readonly add: (tx: TransactionClient) => boolean;
 }
 
 /**
  * Checks the whole file, and then imports it. Rejects with `RAFT_INVALID_COMMAND` and changes nothing if a line is invalid, if the file is
  * incomplete, or if it has a newer version of a machine than the cluster. Later failures reject like a write, and you can call `importFile`
- * again to resume. The `outcome` is `"unknown"` if a part was imported.
+ * again to resume. The `outcome` is `"unknown"` if a part was imported. The export of another cluster also raises the fencing tokens, which
+ * needs the operator role.
  */
 export async function importFile(
   db: KvClient,
   path: string,
   { overwrite = false, redrive = false, onProgress }: ImportOptions = {},
 ): Promise<ImportCounts> {
-  const { machines, lines } = await checkFile(path);
+  const { header, lines } = await checkFile(path);
   // This comes first, because it has a time limit if the cluster does not answer.
   const schedules = new Set((await db.listSchedules()).map(({ name }) => name));
-  await checkVersions(db, machines);
+  await checkVersions(db, Object(header["machines"]));
+  await raiseTokens(db, header);
   const counts = {
     keys: 0,
     jobs: 0,
@@ -108,8 +119,8 @@ export async function importFile(
   }
 }
 
-/** Returns the versions in the header, and the number of the last line. */
-async function checkFile(path: string): Promise<{ machines: object; lines: number }> {
+/** Returns the fields of the header, and the number of the last line. */
+async function checkFile(path: string): Promise<{ header: Line["fields"]; lines: number }> {
   let [header, last] = [undefined as Line | undefined, undefined as Line | undefined];
   for await (const line of linesIn(path)) {
     header ??= line;
@@ -126,8 +137,7 @@ async function checkFile(path: string): Promise<{ machines: object; lines: numbe
     }
     last = line;
   }
-  if (last?.type === "end")
-    return { machines: Object(header?.fields["machines"]), lines: last.number };
+  if (last?.type === "end") return { header: header?.fields ?? {}, lines: last.number };
   throw rejection(
     "RAFT_INVALID_COMMAND",
     'the file is incomplete: its last line must have the type "end"',
@@ -138,7 +148,8 @@ function checkHeader({ type, fields }: Line): void {
   if (type !== "header") throw new TypeError('the first line must have the type "header"');
   if (fields["format"] !== EXPORT_FORMAT)
     throw new TypeError(`format must be ${EXPORT_FORMAT}, not ${format(fields["format"])}`);
-  const { machines = {} } = fields;
+  const { machines = {}, index = 0, lastToken = index } = fields;
+  throwIfInvalid(integer(0, 7e15)("lastToken, or else index,", lastToken));
   if (!isObject(machines)) throw new TypeError("machines must be an object");
   for (const [name, version] of Object.entries(machines))
     defineMachine(name, { version: version as number });
@@ -156,6 +167,16 @@ async function checkVersions(db: KvClient, machines: object): Promise<void> {
   }
 }
 
+/** Makes the fencing tokens higher than those of the file's cluster, also those from after the export, in the same way as a restore. */
+async function raiseTokens(db: KvClient, header: Line["fields"]): Promise<void> {
+  const { clusterUid, index, lastToken = index } = header;
+  if (lastToken === undefined || clusterUid === (await db.status()).clusterUid) return;
+  const { leases, calls } = partsOf(db);
+  const { clock, random } = calls.settings;
+  const above = firstIndexAfter(Number(lastToken), clock.wallTime(), random);
+  await leases.calls.call({ type: "raise-tokens", above }, undefined);
+}
+
 /** Converts a line to an `Item`, or returns `undefined` if the line is not a key, a job or a dead letter. Throws if the line is invalid. */
 function itemOf({ number, type, fields }: Line): Item | undefined {
   if (type === "key") {
@@ -165,7 +186,7 @@ function itemOf({ number, type, fields }: Line): Item | undefined {
     toStored(value);
     const add = (tx: TransactionClient): boolean => {
       const ttlMs = end === undefined ? undefined : Math.min(end - Date.now(), MAX_KEY_TTL_MS);
-      if (ttlMs !== undefined && ttlMs <= 0) return false;
+      if ((ttlMs !== undefined && ttlMs <= 0) || OWN_KEYS.test(key)) return false;
       tx.put(key, value, { ttlMs });
       return true;
     };

@@ -9,8 +9,11 @@ import type { KvValue } from "../../store/protocol/values.ts";
 
 export const EXPORT_FORMAT = 1;
 
-/** Matches the keys in which `quorate import` and `quorate backup` record their progress. These keys are not exported. */
-export const OWN_KEYS: RegExp = /^_import\/|^_backup$/;
+/**
+ * Matches the keys that are no data, and are neither exported nor imported. `quorate import` and `quorate backup` record their progress in
+ * them, and writing the key of a channel publishes its messages.
+ */
+export const OWN_KEYS: RegExp = /^_import\/|^_backup$|^_channel\//;
 
 /** Maximum size of a line. A value of 1 MiB can grow to 6 MiB when it is encoded as JSON. */
 const MAX_LINE_BYTES = 8 * 2 ** 20;

@@ -25,13 +25,21 @@ import { printError, showProgress, withStop, writeAll } from "./terminal.ts";
 export const STANDARD = "-";
 
 /** A backup that was written. */
-export interface Saved extends Pick<CapturedState, "stateMachine" | "index"> {
+export interface Saved extends Pick<CapturedState, "stateMachine" | "clusterUid" | "index"> {
   readonly createdAt: number;
   readonly bytes: number;
 }
 
-/** Writes the state of a cluster to a file or to the standard output. Replaces an existing file only if `force` is set. */
-export async function saveState(flags: ClientFlags, path: string, force = false): Promise<Saved> {
+/**
+ * Writes the state of a cluster to a file or to the standard output. Replaces an existing file only if `force` is set. Calls `makeRoom` before
+ * it writes.
+ */
+export async function saveState(
+  flags: ClientFlags,
+  path: string,
+  force = false,
+  makeRoom?: (clusterUid: string) => Promise<void>,
+): Promise<Saved> {
   const { endpoints, timeoutMs, credentials } = clientSettings(flags);
   const members = new Map(
     endpoints.map((at) => [
@@ -45,12 +53,13 @@ export async function saveState(flags: ClientFlags, path: string, force = false)
     onAbort(stop, () => (path === STANDARD ? process.exit(1) : void close()));
     try {
       const { chunks, ...captured } = await captureAt(members);
+      await makeRoom?.(captured.clusterUid);
       const backup = { ...captured, chunks: withProgress(chunks), createdAt: Date.now() };
       const bytes = await (path === STANDARD
         ? writeAll(encodeBackup(backup))
         : writeBackup(path, backup, { force }));
-      const { stateMachine, index, createdAt } = backup;
-      return { stateMachine, index, createdAt, bytes };
+      const { stateMachine, clusterUid, index, createdAt } = backup;
+      return { stateMachine, clusterUid, index, createdAt, bytes };
     } catch (error) {
       if (!stop.aborted) throw error;
       printError("The backup was interrupted.");

@@ -180,6 +180,7 @@ const COMMAND_ROWS: Record<CommandType, string> = {
   ...all(STORE, "report-stacks", "expire", "finish-call"),
   ...all(STORE, "reschedule", "cancel-job", "delete-job", "delete-dead-letters"),
   ...all(FORCE, "revoke-lease"),
+  ...all("Raise the fencing tokens", "raise-tokens"),
   ...all(LEADER, "format", "tick", "clock", "attendance", "effects", "raise-versions"),
 };
 

@@ -407,11 +407,38 @@ test("the storage measures all files in its folder and the free space, also for 
   expect(metrics.text()).toContain(`\nquorate_disk_free_bytes{member="a"} ${freeBytes}\n`);
 });
 
+test("a start and a repair leave foreign files whose names end like unfinished ones", async () => {
+  const names = ["log/service.new", "before-repair-notes.incomplete"];
+  await mkdir(join(folder, "log"));
+  for (const name of names) await writeFile(join(folder, name), "");
+  const facts = {
+    stateMachine: "counter",
+    clusterUid: "u",
+    createdAt: 3,
+    index: 3,
+    term: 1,
+    time: 0,
+  };
+
+  const storage = create();
+  await storage.open(identity);
+  await storage.keepAside?.({ ...facts, chunks: Readable.from([]) });
+
+  expect(await readdir(folder, { recursive: true })).toEqual(expect.arrayContaining(names));
+});
+
 test("a copy for a repair takes the place of those that a crash has interrupted, and can be dropped", async () => {
   const storage = fileStorage(folder);
   await writeFile(join(folder, "before-repair-1-1.backup"), "");
   await writeFile(join(folder, "before-repair-2-2.backup.77.incomplete"), "");
-  const facts = { stateMachine: "counter", createdAt: 3, index: 3, term: 1, time: 0 };
+  const facts = {
+    stateMachine: "counter",
+    clusterUid: "u",
+    createdAt: 3,
+    index: 3,
+    term: 1,
+    time: 0,
+  };
 
   const place = await storage.keepAside?.({ ...facts, chunks: Readable.from([]) });
 

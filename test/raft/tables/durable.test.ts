@@ -3,6 +3,7 @@
 import { randomBytes } from "node:crypto";
 import {
   existsSync,
+  mkdirSync,
   mkdtempSync,
   readdirSync,
   readFileSync,
@@ -338,6 +339,19 @@ test("a damaged LevelDB database is kept until another state is written", async 
   await flushBoth(last, 2);
   expect(existsSync(damaged)).toBe(false);
   await last.tables.durable?.close();
+});
+
+test("a new LevelDB database leaves foreign files in the folder for damaged ones", async () => {
+  const folder = mkdtempSync(join(tmpdir(), "quorate-"));
+  folders.push(folder);
+  mkdirSync(join(folder, "damaged"));
+  for (const name of ["notes", "000005.ldb"]) writeFileSync(join(folder, "damaged", name), "");
+
+  const opened = await open(levelTables(folder));
+  await flushBoth(opened, 1);
+  await opened.tables.durable?.close();
+
+  expect(readdirSync(join(folder, "damaged"))).toEqual(["notes"]);
 });
 
 test("a LevelDB database returns the space of a range that is deleted", async () => {

@@ -16,6 +16,7 @@ import { freePorts, Program, temporaryFolder } from "./support.ts";
 
 const FACTS = {
   stateMachine: "counter",
+  clusterUid: "0123",
   createdAt: 1_700_000_000_000,
   index: 2 ** 40,
   term: 7,

@@ -33,12 +33,15 @@ interface NaiveRequest extends RequestId {
 export class NaiveLocks {
   bounds: StoreBounds = STORE_BOUNDS;
   leases: NaiveLease[] = [];
+  tokenFloor = 0;
+  #countedAt = 0;
   /** In order of arrival. */
   requests: NaiveRequest[] = [];
   readonly #permits = new Map<string, number | undefined>();
 
   clone(): NaiveLocks {
     const copy = new NaiveLocks();
+    copy.tokenFloor = this.tokenFloor;
     copy.leases = this.leases.map((lease) => ({ ...lease, used: new Set(lease.used) }));
     copy.requests = this.requests.map((request) => ({ ...request }));
     for (const [name, permits] of this.#permits) copy.#permits.set(name, permits);
@@ -133,6 +136,13 @@ export class NaiveLocks {
     this.#grantLocks(moment);
   }
 
+  #tokenAt(index: number): number {
+    if (index > this.tokenFloor) return index;
+    if (index !== this.#countedAt) this.tokenFloor += 1;
+    this.#countedAt = index;
+    return this.tokenFloor;
+  }
+
   #grantLocks({ index, time }: Moment): void {
     for (const request of this.requests) {
       const others = this.requests.filter((each) => each.name === request.name);
@@ -143,7 +153,7 @@ export class NaiveLocks {
         holders.every((holder) => holder.mode === "read") &&
         holders.length < (this.#permits.get(request.name) ?? Infinity);
       if (!isFirst || (holders.length > 0 && !canShare)) continue;
-      request.token = holders[0]?.token ?? index;
+      request.token = holders[0]?.token ?? this.#tokenAt(index);
       request.since = time;
     }
   }

@@ -69,6 +69,7 @@ export async function differenceFrom(
     schedules: tables.table("schedules", plainCodec<object>()),
   };
   for (const name of DERIVED) tables.table(name, anyCodec);
+  const floors = tables.table("token-floor", plainCodec<number>());
   const pages = tables.table("finished-jobs", pageCodec);
   await tables.restore(streamOf(chunks));
   await copyJobs(pages, found.finished);
@@ -79,6 +80,9 @@ export async function differenceFrom(
   const raised = new Map(model.store.raised.map(({ machine, version }) => [machine, version]));
   if (!deepEqual(Object.fromEntries(versions.all), Object.fromEntries(raised)))
     return "differs from the log in the versions of machines";
+
+  if ((floors.get("floor") ?? 0) !== model.store.locks.tokenFloor)
+    return "differs from the log in the floor of the fencing tokens";
 
   const expected = {
     ...recordsOf(model.store, model.lastIndex),

@@ -227,6 +227,9 @@ export class StoreModel {
         this.locks.end(command.lease, moment);
         this.jobs.endLease(command.lease, moment);
         return OK;
+      case "raise-tokens":
+        this.locks.tokenFloor = Math.max(this.locks.tokenFloor, command.above);
+        return OK;
       case "acquire":
         return {
           status: "requested",

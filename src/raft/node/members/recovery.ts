@@ -93,7 +93,7 @@ export function mostRecentCopy<Each extends Survivor>(copies: readonly Each[]): 
  */
 export async function stateAtEnd(
   storage: Storage,
-  { snapshot, lastIndex, lastTime, hardState }: StoredState,
+  { snapshot, lastIndex, lastTime, hardState, configurations }: StoredState,
   machine: StateMachine,
   stateIndex: LogIndex = 0,
 ): Promise<CapturedState> {
@@ -114,7 +114,9 @@ export async function stateAtEnd(
   }
   const { currentTerm: term } = hardState;
   const stateMachine = machine.name ?? UNNAMED;
-  return { stateMachine, index: lastIndex, term, time: lastTime, chunks: bytesOf(machine) };
+  const { clusterUid } = activeConfiguration(configurations);
+  const chunks = bytesOf(machine);
+  return { stateMachine, clusterUid, index: lastIndex, term, time: lastTime, chunks };
 }
 
 /**
@@ -159,7 +161,7 @@ export async function foundFrom(
 }
 
 /** Returns the number at which the log indexes and the terms of a new cluster begin. `last` is the highest one of the old cluster. */
-function firstIndexAfter(last: number, wallTime: number, random: () => number): number {
+export function firstIndexAfter(last: number, wallTime: number, random: () => number): number {
   const index = MAX_ENTRIES_PER_MS * Math.floor(wallTime);
   if (index > last) return index;
   // The clock is wrong, or was wrong when the old cluster was created. At least two new clusters with this data hardly use the same numbers.

@@ -4,6 +4,7 @@ import type { RaftState } from "../../core/state.ts";
 import type { LogIndex } from "../../core/types.ts";
 import { RaftError, rejection } from "../../errors.ts";
 import type { CapturedState, StateMachine } from "../../interfaces/state-machine.ts";
+import { clusterUidOf } from "../members/members.ts";
 import type { Settings } from "../options.ts";
 import { NO_QUERY } from "../reads.ts";
 import type { Read } from "../reads.ts";
@@ -42,6 +43,7 @@ export class Backups {
         this.#last = chunks;
         this.#isDue = false;
         const moment = {
+          clusterUid: clusterUidOf(this.#host.state),
           index,
           term: this.#host.state.currentTerm,
           time: this.#host.appliedTime(),

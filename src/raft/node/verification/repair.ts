@@ -12,6 +12,7 @@ import type { Repaired, Verification } from "../../interfaces/verification.ts";
 import { format } from "../../util/check-options.ts";
 import type { Applier } from "../applier.ts";
 import type { NodeContext } from "../context.ts";
+import { clusterUidOf } from "../members/members.ts";
 import { bytesOf, inChunks } from "../snapshots/chunks.ts";
 import type { Snapshots, Sources } from "../snapshots/snapshots.ts";
 import { verdictFor } from "./verdict.ts";
@@ -183,6 +184,7 @@ class Repair {
       ...moment,
       createdAt,
       stateMachine: stateMachineName,
+      clusterUid: clusterUidOf(state),
       chunks: chunks(),
     });
   }

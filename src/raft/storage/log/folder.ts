@@ -69,7 +69,7 @@ export async function withFile<Value>(
 /** Suffix of files that are not complete yet. */
 export const UNFINISHED = ".new";
 /** Matches the names of unfinished files. They are removed at startup; other files in the data folder are not touched. */
-export const UNFINISHED_NAME: RegExp = /^(guard|log\/.+)\.new$/;
+export const UNFINISHED_NAME: RegExp = /^(guard|log\/(ballast|segment-[0-9a-f]{14}))\.new$/;
 
 /**
  * Writes `head` to the start of an unfinished file, and then renames the file to `name`. So even after a crash, a file with the final name

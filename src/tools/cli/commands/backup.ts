@@ -3,7 +3,7 @@
 import { existsSync, readdirSync, rmSync, statSync } from "node:fs";
 import { join } from "node:path";
 import type { Command } from "commander";
-import { checkBackup, foundCluster, readBackup } from "../../admin/index.ts";
+import { checkBackup, describeBackup, foundCluster, readBackup } from "../../admin/index.ts";
 import { TcpClientLink } from "../../../raft/client/index.ts";
 import { messageOf, RaftError } from "../../../raft/errors.ts";
 import { connect, STORE_NAME } from "../../../index.ts";
@@ -26,15 +26,14 @@ import { saveState, STANDARD, withInput } from "../backups.ts";
 import { UsageError } from "../failures.ts";
 import { counted, print, printError } from "../terminal.ts";
 
-/** Matches the names of the backups that `--keep` writes. Sorting them by name also sorts them by time. */
-const KEPT = /^quorate-\d{8}T\d{9}Z\.backup$/;
-/** Matches the file of a `backup --keep` that is running or was killed. */
-const INCOMPLETE = /^quorate-\d{8}T\d{9}Z\.backup\.\d+\.incomplete$/;
+/** Matches the names of the files that `--keep` writes. Sorting them by name also sorts them by time. */
+const NAME = /^quorate-\d{8}T\d{9}Z\.backup(\.\d+\.incomplete)?$/;
 /** A backup counts as killed if its incomplete file has not changed for this many milliseconds. */
 const KILLED_AFTER_MS = 600_000;
 
 export function backup(command: Command): void {
-  const keep = "FILE is a folder: add a backup to it, and delete all but the last N";
+  const keep =
+    "FILE is a folder: add a backup to it, and delete all but the last N of this cluster";
   asClient(command)
     .description(
       `Writes the state of a running cluster to a file: every write that was acknowledged before, and none of them in part. The
@@ -101,26 +100,61 @@ async function save(
   const file = keep === undefined ? given : join(given, name);
   if (!force && file !== STANDARD) assertAbsent(file);
   // The list comes first. Otherwise two backups that run at the same time could delete each other.
-  const outdated = keep === undefined ? [] : tidyBackups(given).slice(keep - 1);
-  const saved = await saveState(flags, file, force);
-  for (const each of outdated) if (each !== name) rmSync(join(given, each), { force: true });
+  const found = keep === undefined ? [] : backupsIn(given).filter((path) => path !== file);
   const report = file === STANDARD ? printError : print;
+  const deleted: string[] = [];
+  const remove = (path: string): void => {
+    rmSync(path, { force: true });
+    deleted.push(path);
+    if (!flags.json) report(`Deleted ${path}.`);
+  };
+  const saved = await saveState(flags, file, force, async (clusterUid) => {
+    // The files of killed backups could fill the disk.
+    const killed = found.filter((path) => path.endsWith(".incomplete"));
+    for (const path of await ownOf(killed, clusterUid, describeBackup)) remove(path);
+  });
   const place = file === STANDARD ? "the standard output" : file;
-  if (flags.json) report(JSON.stringify({ file, ...saved }));
-  else report(`Wrote the state at log index ${saved.index} to ${place} (${saved.bytes} bytes).`);
+  if (!flags.json)
+    report(`Wrote the state at log index ${saved.index} to ${place} (${saved.bytes} bytes).`);
+  // A damaged backup must not take the place of an intact one.
+  const described = await ownOf(found, saved.clusterUid, describeBackup);
+  const own = await ownOf(described, saved.clusterUid, readBackup);
+  for (const path of own.slice((keep ?? Infinity) - 1)) remove(path);
+  const foreign = found.filter((path) => !own.includes(path) && existsSync(path)).length;
+  if (flags.json) report(JSON.stringify({ file, ...saved, deleted, foreign }));
+  else if (foreign > 0)
+    report(
+      `Left ${counted(foreign, "foreign file")}: backups of other clusters, or unreadable ones.`,
+    );
   if (saved.stateMachine === STORE_NAME) await noteTime(flags, saved.createdAt);
 }
 
-/** Deletes the files of killed backups, which could fill the disk. Returns the names of the complete backups, newest first. */
-function tidyBackups(folder: string): readonly string[] {
-  const all = readdirSync(folder).toSorted().toReversed();
-  for (const path of all
-    .filter((name) => INCOMPLETE.test(name))
-    .map((name) => join(folder, name))) {
-    const changedAt = statSync(path, { throwIfNoEntry: false })?.mtimeMs ?? 0;
-    if (Date.now() - changedAt > KILLED_AFTER_MS) rmSync(path, { force: true });
-  }
-  return all.filter((name) => KEPT.test(name));
+/** Returns the paths of the files that are named like a finished or a killed backup, newest first. */
+function backupsIn(folder: string): readonly string[] {
+  const isEnded = (name: string): boolean => {
+    const stats = statSync(join(folder, name), { throwIfNoEntry: false });
+    return (
+      stats?.isFile() === true &&
+      (name.endsWith(".backup") || Date.now() - stats.mtimeMs > KILLED_AFTER_MS)
+    );
+  };
+  const names = readdirSync(folder).filter((name) => NAME.test(name) && isEnded(name));
+  return names
+    .map((name) => join(folder, name))
+    .toSorted()
+    .toReversed();
+}
+
+/** Returns the files that `read` accepts as backups of this cluster. */
+async function ownOf(
+  paths: readonly string[],
+  clusterUid: string,
+  read: typeof describeBackup,
+): Promise<readonly string[]> {
+  const own: string[] = [];
+  for (const path of paths)
+    if ((await read(path).catch(() => undefined))?.clusterUid === clusterUid) own.push(path);
+  return own;
 }
 
 /** Records the time of the backup in the store, for the metrics. A failure, such as a full disk, does not affect the backup. */

@@ -189,7 +189,13 @@ async function recovered(everyEntries: number) {
 async function founded(last: EntryId, wallTime: number, seed = 1): Promise<EntryId> {
   const disk = new MemoryDisk();
   const founder = { clusterId: "quorate", name: "n1", address: "n1:1" };
-  const captured = { ...last, stateMachine: "unnamed", time: 0, chunks: new Journal().snapshot() };
+  const captured = {
+    ...last,
+    stateMachine: "unnamed",
+    clusterUid: "u",
+    time: 0,
+    chunks: new Journal().snapshot(),
+  };
   await foundFrom(memoryStorage(disk), founder, captured, {
     wallTime,
     random: seededRandom(seed),
@@ -352,6 +358,7 @@ describe("a new cluster", () => {
     const founder = { clusterId: "quorate", name: "n1", address: "n1:1" };
     const captured = {
       stateMachine: "quorate/kv",
+      clusterUid: "u",
       index: 5,
       term: 1,
       time: 0,

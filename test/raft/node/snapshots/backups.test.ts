@@ -124,13 +124,14 @@ test("a member releases the state if the client requests nothing for a minute", 
   }
   const capture = async () => ({
     stateMachine: "c",
+    clusterUid: "u",
     index: 5,
     term: 2,
     time: 30,
     chunks: chunks(),
   });
   const sender = new BackupSender(capture, clock);
-  expect(await sender.part(0)).toEqual({ index: 5, value: [2, 30, "c"] });
+  expect(await sender.part(0)).toEqual({ index: 5, value: [2, 30, "c", "u"] });
   expect(await sender.part(1)).toEqual({ index: 5, value: new Uint8Array(1) });
   await clock.advance(59_000);
   await sender.part(2);

@@ -2,7 +2,7 @@
 
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
-import { readdirSync, readFileSync, utimesSync, writeFileSync } from "node:fs";
+import { mkdirSync, readdirSync, readFileSync, utimesSync, writeFileSync } from "node:fs";
 import { createConnection, createServer } from "node:net";
 import { join } from "node:path";
 import { pipeline } from "node:stream";
@@ -338,55 +338,147 @@ test("a backup goes through pipes, and can be checked @slow", async () => {
   expect((await restored.db.get("greeting")).value).toBe("hello");
 });
 
-test("--keep deletes only its own oldest backups, and those that were killed", async () => {
-  const { at } = await startStore();
-  const folder = await temporaryFolder();
-  const others = [
-    "notes",
-    "quorate-20200101T000000000Z.backup",
-    "quorate-20210101T000000000Z.backup",
-    "quorate-20220101T000000000Z.backup.7.incomplete",
+async function backupOf({ at }: Store): Promise<Buffer> {
+  const path = join(await temporaryFolder(), "backup");
+  expect(await quorate("backup", path, ...at)).toMatchObject({ code: 0 });
+  return readFileSync(path);
+}
+
+const nameIn = (year: number, suffix = ""): string =>
+  `quorate-${year}0101T000000000Z.backup${suffix}`;
+
+test("--keep counts and deletes only intact and killed backups of the same cluster", async () => {
+  const [store, namesake] = [await startStore(), await startStore()];
+  const [own, other, folder] = [
+    await backupOf(store),
+    await backupOf(namesake),
+    await temporaryFolder(),
   ];
-  for (const name of others) writeFileSync(join(folder, name), "");
-  for (const name of others) utimesSync(join(folder, name), 0, 0);
-  expect(
-    await quorate(
-      "backup",
-      folder,
-      "--keep",
-      "2",
-      "--endpoints",
-      "127.0.0.1:1",
-      "--timeout",
-      "100",
-    ),
-  ).toMatchObject({ stdout: "" });
-  // The file of a killed backup may be the reason why the disk has no room.
-  expect(readdirSync(folder).toSorted()).toEqual(others.slice(0, 3));
+  const [killed, oldest] = [nameIn(2011, ".7.incomplete"), nameIn(2010)];
+  const left = {
+    notes: own,
+    [nameIn(2009)]: other,
+    [nameIn(2012)]: own,
+    [nameIn(2013)]: other,
+    [nameIn(2014)]: own.subarray(0, -1),
+    [nameIn(2015)]: "no backup",
+    [nameIn(2016, ".7.incomplete")]: other.subarray(0, -1),
+  };
+  for (const [name, bytes] of Object.entries({
+    ...left,
+    [oldest]: own,
+    [killed]: own.subarray(0, -1),
+  })) {
+    writeFileSync(join(folder, name), bytes);
+    utimesSync(join(folder, name), 0, 0);
+  }
   for (const name of ["notes", "missing"])
-    expect(await quorate("backup", join(folder, name), "--keep", "2", ...at)).toMatchObject({
+    expect(await quorate("backup", join(folder, name), "--keep", "2", ...store.at)).toMatchObject({
       code: 2,
       stderr: expect.stringContaining("must be a folder"),
     });
-  expect(await quorate("backup", folder, "--keep", "2", ...at)).toMatchObject({ code: 0 });
+
+  const { stdout } = await quorate("backup", folder, "--keep", "2", ...store.at);
+
   expect(readdirSync(folder).toSorted()).toEqual([
-    "notes",
-    others[2],
+    ...Object.keys(left),
     expect.stringMatching(/backup$/),
   ]);
+  // The file of a killed backup may be the reason why the disk has no room, so it goes first.
+  expect(stdout.trim().split("\n")).toEqual([
+    `Deleted ${join(folder, killed)}.`,
+    expect.stringContaining("Wrote the state"),
+    `Deleted ${join(folder, oldest)}.`,
+    expect.stringContaining("Left 5 foreign files"),
+  ]);
+});
+
+test("restore refuses to move or delete foreign files in subfolders that have its names", async () => {
+  const path = join(await temporaryFolder(), "backup");
+  writeFileSync(path, await backupOf(await startStore()));
+  for (const name of ["recovery", "recovery-incomplete", "before-recovery"]) {
+    const data = await temporaryFolder();
+    mkdirSync(join(data, name));
+    writeFileSync(join(data, name, "notes"), "");
+
+    const { stderr } = await quorate(
+      "restore",
+      path,
+      "--id",
+      "n1",
+      "--address",
+      "127.0.0.1:1",
+      "--data",
+      data,
+    );
+
+    expect(stderr).toContain("has not written notes");
+    expect(readdirSync(join(data, name))).toEqual(["notes"]);
+  }
+});
+
+async function tokenIn({ db }: Store): Promise<number> {
+  await using held = await db.lock("door").acquire();
+  return held.token;
+}
+
+async function exportOf(store: Store): Promise<string> {
+  const [backup, path] = [join(store.folder, "backup"), join(store.folder, "lines")];
+  writeFileSync(backup, await backupOf(store));
+  const lines: string[] = [];
+  for await (const line of exportBackup(backup)) lines.push(line);
+  writeFileSync(path, lines.join("\n"));
+  return path;
+}
+
+test("neither an export nor an import carries the messages of channels", async () => {
+  const store = await startStore();
+  const news = store.db.channel("news");
+  await news.publish("exported");
+  const events = await news.subscribe();
+
+  await importFile(
+    store.db,
+    fileWith(store, [{ type: "key", key: "_channel/news/a", value: '"imported"' }]),
+  );
+  await news.publish("new");
+
+  expect((await events.next()).value).toEqual({ type: "message", data: "new" });
+  expect(await linesOf(store)).not.toContainEqual(expect.stringContaining("_channel"));
+});
+
+test("fencing tokens keep rising over imports, but an import into the same cluster does not raise them", async () => {
+  const [first, second] = [await startStore(), await startStore()];
+  const path = await exportOf(first);
+  await importFile(first.db, path);
+  const afterExport = await tokenIn(first);
+  expect(afterExport).toBeLessThan(100);
+
+  await importFile(second.db, path);
+  const tokens = [afterExport, await tokenIn(second), await tokenIn(second)];
+  // The export of a cluster whose clock was far ahead.
+  await importFile(second.db, fileWith(second, [], { index: 5e15 }));
+  tokens.push(5e15, await tokenIn(second));
+  await importFile(first.db, await exportOf(second));
+  tokens.push(await tokenIn(first));
+
+  expect(tokens).toEqual([...new Set(tokens)].toSorted((a, b) => a - b));
+  await expect(importFile(first.db, fileWith(first, [], { lastToken: "7" }))).rejects.toThrow(
+    "line 1 is invalid",
+  );
 });
 
 test("--keep leaves the files of backups that run at the same time", async () => {
   const port = await freePorts();
-  await startStore(undefined, port);
+  const backup = await backupOf(await startStore(undefined, port));
   const folder = await temporaryFolder();
   const running = "quorate-20200101T000000000Z.backup.7.incomplete";
   const faster = "quorate-20210101T000000000Z.backup";
-  writeFileSync(join(folder, running), "");
+  writeFileSync(join(folder, running), backup);
   // Another backup ends when this one has begun.
   const proxy = createServer((socket) =>
     pipeline(socket, createConnection(port, "127.0.0.1"), socket, () => undefined),
-  ).once("connection", () => writeFileSync(join(folder, faster), ""));
+  ).once("connection", () => writeFileSync(join(folder, faster), backup));
   onTestFinished(() => void proxy.close());
   await once(proxy.listen(port + 1, "127.0.0.1"), "listening");
 

@@ -232,7 +232,10 @@ function isForbidden({ role }: Caller, body: RequestBody): boolean {
   const { name = "http", isOperator = false } = senderOf(payload) ?? {};
   if (name !== "http" || isOperator || stampOf(payload) !== undefined) return true;
   const type = decodeCommand(payload, 1)?.type ?? "";
-  return OF_LEADER.includes(type) || (type === "revoke-lease" && role === "application");
+  return (
+    OF_LEADER.includes(type) ||
+    (["revoke-lease", "raise-tokens"].includes(type) && role === "application")
+  );
 }
 
 function textOf(body: RequestBody): string {
