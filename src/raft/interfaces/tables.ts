@@ -66,7 +66,7 @@ export interface TableMemory {
   spill(): Promise<void>;
   /**
    * Carries some memory over an orderly restart, next to the state. `close` stores the parts that `save` returns, unless space is low.
-   * Returns the parts that the last process has stored next to the opened state, all of them or none, and only once.
+   * Returns the parts that an earlier process has stored next to the opened state, all of them or none, and only once.
    */
   keep(save: () => readonly Uint8Array[]): readonly Uint8Array[];
 }

@@ -6,7 +6,7 @@
  *   data/0000003/accounts/alice        the key `alice` of the table `accounts`, in generation 3
  *   data/0000003/~accounts/alice       a staged change of this key; an empty record deletes it
  *   data/0000003/~~note                the note of the node, which is not a part of the state
- *   data/0000003/~~kept/0000000/2      the first of two parts of `keep`, from a `close` until the next `open`
+ *   data/0000003/~~kept/0000000/2      the first of two parts of `keep`, from a `close` until the next batch
  * ```
  *
  * - Each batch replaces `meta/n` by `meta/n+1`. If the database has lost a batch but not the next one, it contains two such
@@ -118,6 +118,8 @@ class DurableTables implements Tables, DurableState, TableMemory {
   /** The parts that `keep` returns, and its argument. */
   #kept: Uint8Array[] = [];
   #save: (() => readonly Uint8Array[]) | undefined;
+  /** The deletions of those parts, for the next batch. The parts fit no later state. */
+  #stale: TableChange[] = [];
   #isSpaceLow = false;
 
   constructor(store: TableStore, clock: Clock, bounds: Bounds) {
@@ -307,7 +309,7 @@ class DurableTables implements Tables, DurableState, TableMemory {
     try {
       if (await this.#readMeta()) {
         await this.#emptyStage();
-        await this.#takeKept();
+        await this.#readKept();
         isUsable = true;
       }
     } catch (error) {
@@ -357,15 +359,12 @@ class DurableTables implements Tables, DurableState, TableMemory {
       await this.#write(undefined, batch, { sync: true });
   }
 
-  /** Reads the parts of `keep` and deletes them, because they do not fit any later state. */
-  async #takeKept(): Promise<void> {
+  async #readKept(): Promise<void> {
     const prefix = dataPath(this.#generation);
     const range = { start: `${prefix + KEPT}/`, end: `${prefix + KEPT}0`, reverse: false };
     const found: TableRecord[] = [];
     for await (const page of this.#store.pages(range)) found.push(...page);
-    if (found.length === 0) return;
-    const deletions = found.map(([key]): TableChange => [key, undefined]);
-    await this.#write(undefined, deletions, { sync: true });
+    this.#stale = found.map(([key]) => [key, undefined]);
     const parts = found.map(([, record], at) => contentOf(keptPath(at, found.length), record));
     if (parts.every((part) => part !== undefined)) this.#kept = parts;
   }
@@ -452,6 +451,7 @@ class DurableTables implements Tables, DurableState, TableMemory {
       const { generation, index, isMoving } = meta;
       const content = encode([VERSION, this.#storeId, number, generation, index, isMoving]);
       const replaced: readonly TableChange[] = [
+        ...this.#stale.splice(0),
         [metaPath(this.#number), undefined],
         [path, seal(path, content)],
       ];

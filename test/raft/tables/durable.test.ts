@@ -577,10 +577,12 @@ async function keptOn(disk: TestDisk): Promise<unknown> {
   return tables.memory?.keep(() => []).map((part) => part[0]);
 }
 
-test("only the next process finds the memory that was kept", async () => {
+test("the memory that was kept is there until the next flush", async () => {
   const disk = new TestDisk();
   await (await keepOn(disk)).durable?.close();
-  expect([await keptOn(disk), await keptOn(disk)]).toEqual([[1, 2, 3], []]);
+  expect(await keptOn(disk)).toEqual([1, 2, 3]);
+  await keepOn(disk);
+  expect(await keptOn(disk)).toEqual([]);
 });
 
 test.for([
