@@ -5,6 +5,7 @@ import type { LogIndex } from "../../core/types.ts";
 import { RaftError, rejection } from "../../errors.ts";
 import type { CapturedState } from "../../interfaces/state-machine.ts";
 import type { NodeContext } from "../context.ts";
+import { clusterUidOf } from "../members/members.ts";
 import { NO_QUERY } from "../reads.ts";
 import type { Read } from "../reads.ts";
 import { bytesOf, inChunks } from "./chunks.ts";
@@ -42,6 +43,7 @@ export class Backups {
         this.#last = chunks;
         this.#isDue = false;
         const moment = {
+          clusterUid: clusterUidOf(this.#host.state),
           index,
           term: this.#host.state.currentTerm,
           time: this.#host.appliedTime(),
