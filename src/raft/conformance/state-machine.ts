@@ -60,7 +60,11 @@ export function stateMachineConformance<Result, Query, Answer>(
   return casesOf("state machine", namingRules(TESTS), async (test) => {
     for (let seed = 0; seed < seeds; seed++) {
       const history = new History(fixture, seed);
-      await test(history).finally(() => history.close());
+      try {
+        await test(history);
+      } finally {
+        await history.close();
+      }
     }
   });
 }

@@ -146,7 +146,7 @@ export class Applier<Result> {
     await this.save();
   }
 
-  /** Flushes the state, unless it is ahead of the log. Call it only while no task or capture is running. */
+  /** Flushes the state, unless it is ahead of the log. Call it only while no task is running. */
   async save(): Promise<void> {
     if (!this.#isReceived) await this.#flush();
   }

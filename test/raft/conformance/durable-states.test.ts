@@ -96,7 +96,8 @@ describe("a state machine that breaks a rule of durable states", () => {
 
   test("a machine that shows only flushed commands passes both suites", async () => {
     const flushedOnly = fixture(({ durable }) => (durable.readsFlushedState = true));
-    const create = () => new DurableJournal({ saved: undefined }, { readsFlushedState: true });
+    const options = { readsFlushedState: true };
+    const create = () => new DurableJournal({ saved: undefined }, options);
     const cases = [
       ...quickConformance({ ...flushedOnly, create }, 1),
       ...durableStateConformance(flushedOnly, 1),

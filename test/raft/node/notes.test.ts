@@ -19,11 +19,6 @@ type OnFlush = (id: string, cluster: Cluster) => Promise<void> | void;
 async function start(size: number, onFlush: OnFlush = (_, cluster) => delay(cluster, 20)) {
   const disks = new Map<string, StateDisk>();
   const journals = new Map<string, DurableJournal>();
-  const keepAside = async ({ chunks }: Backup): Promise<string> => {
-    let bytes = 0;
-    for await (const chunk of chunks) bytes += chunk.length;
-    return `${bytes} bytes`;
-  };
   const cluster: Cluster = Cluster.prepare({
     size,
     storage: (storage) => Object.assign(storage, { keepAside }),
@@ -52,6 +47,12 @@ async function start(size: number, onFlush: OnFlush = (_, cluster) => delay(clus
   };
   await cluster.leader();
   return { cluster, clock, disks, write };
+}
+
+async function keepAside({ chunks }: Backup): Promise<string> {
+  let bytes = 0;
+  for await (const chunk of chunks) bytes += chunk.length;
+  return `${bytes} bytes`;
 }
 
 function delay({ clock }: Cluster, durationMs: number): Promise<void> {
@@ -185,21 +186,21 @@ describe("a state that shows only flushed commands", () => {
   });
 });
 
-describe("a quarantine", () => {
-  async function quarantined() {
-    const started = await start(3);
-    const { cluster, clock, write } = started;
-    await write(2);
-    await cluster.agreement();
-    const { id } = cluster.followersOf(await cluster.leader())[0]?.status() ?? { id: "" };
-    const isQuarantined = (): boolean =>
-      cluster.node(id).status().waitingFor?.includes("answers no clients") === true;
-    cluster.server(id).machine.commands[0] = "0:wrong";
-    void (await cluster.leader()).verify();
-    await clock.until(isQuarantined);
-    return { ...started, id, isQuarantined };
-  }
+async function quarantined() {
+  const started = await start(3);
+  const { cluster, clock, write } = started;
+  await write(2);
+  await cluster.agreement();
+  const { id } = cluster.followersOf(await cluster.leader())[0]?.status() ?? { id: "" };
+  const isQuarantined = (): boolean =>
+    cluster.node(id).status().waitingFor?.includes("answers no clients") === true;
+  cluster.server(id).machine.commands[0] = "0:wrong";
+  void (await cluster.leader()).verify();
+  await clock.until(isQuarantined);
+  return { ...started, id, isQuarantined };
+}
 
+describe("a quarantine", () => {
   test("a quarantine outlasts a crash of all members, although no command has followed", async () => {
     const { cluster, clock, id, isQuarantined } = await quarantined();
     await clock.advance(100);
@@ -220,17 +221,17 @@ describe("a quarantine", () => {
   });
 });
 
-describe("the notes of sessions", () => {
-  async function opened(disk: StateDisk, options?: DurableOptions) {
-    const journal = new DurableJournal(disk, options);
-    const machine = withSessions(journal);
-    await machine.durable?.open("log");
-    const payload = encodeSessionCommand({ type: "open", sessionKey: 1n });
-    const open = async (index: number) => machine.apply([{ index, term: 1, time: 0, payload }]);
-    const flush = async (index: number) => machine.durable?.flush(index, []);
-    return { journal, machine, open, flush };
-  }
+async function opened(disk: StateDisk, options?: DurableOptions) {
+  const journal = new DurableJournal(disk, options);
+  const machine = withSessions(journal);
+  await machine.durable?.open("log");
+  const payload = encodeSessionCommand({ type: "open", sessionKey: 1n });
+  const open = async (index: number) => machine.apply([{ index, term: 1, time: 0, payload }]);
+  const flush = async (index: number) => machine.durable?.flush(index, []);
+  return { journal, machine, open, flush };
+}
 
+describe("the notes of sessions", () => {
   test("a flush gets no idle session", async () => {
     const { journal, open, flush } = await opened({ saved: undefined });
     for (let index = 1; index <= 100; index += 1) await open(index);

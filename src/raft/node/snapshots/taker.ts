@@ -128,8 +128,8 @@ export class SnapshotTaker {
     stateIndex: LogIndex,
     compactTo: (cut: LogIndex) => LogIndex,
   ): Promise<SnapshotTaken | undefined> | undefined {
-    // A durable state can be ahead of these entries after a restart.
-    if (last.index < stateIndex) return undefined;
+    // A durable state can be ahead of these entries after a restart. A new member has no cluster to name in a snapshot yet.
+    if (last.index < Math.max(1, stateIndex)) return undefined;
     if (this.#taking !== undefined || !this.#isDue()) return undefined;
     return this.#take(last, compactTo(this.#cut()));
   }
