@@ -3,7 +3,7 @@
 import { messageOf, rejection } from "../errors.ts";
 import type { AppliedCommand, StateMachine } from "./state-machine.ts";
 import type { StateRecord } from "./verification.ts";
-import { Wait } from "./waiting.ts";
+import type { Wait } from "./waiting.ts";
 
 declare const COMMAND: unique symbol;
 
@@ -27,7 +27,8 @@ export interface JsonStateOptions<State extends object, Command, Result, Query, 
   readonly check?: ((command: unknown) => boolean) | undefined;
   /**
    * Changes the state and returns the result of the command. The same rules as for `StateMachine.apply` hold: no clock, no
-   * randomness, no exceptions. `entry` has the log index and the cluster time. The caller gets a copy of the result, made with `structuredClone`.
+   * randomness, no exceptions. `entry` has the log index and the cluster time. The parts of the state in the result are copied, except in
+   * private fields.
    */
   readonly apply: (state: State, command: Command, entry: AppliedCommand) => Result;
   /** Answers a query without changing the state. The caller gets a copy of the answer, which is the whole state by default. */
@@ -105,14 +106,24 @@ export function jsonCommand<Command>(command: Command): JsonCommand<Command> {
   throw rejection("RAFT_INVALID_COMMAND", `a command must be JSON, not ${typeof command}`);
 }
 
-/** Copies a result or an answer, because it can be a part of the state, which later commands change. */
-function detached<Value>(value: Value): Value {
-  // A copy of these would lose their class.
-  if (typeof value !== "object" || value instanceof Wait || value instanceof Error) return value;
+/**
+ * Copies a result or an answer, because it can contain parts of the state, which later commands change. An instance of a class is no such
+ * part, and cannot be copied in general. So it stays, and its public fields are replaced by copies.
+ */
+function detached<Value>(value: Value, copies?: Map<object, object>): Value {
+  if (typeof value !== "object" || value === null || ArrayBuffer.isView(value)) return value;
+  if (copies?.has(value) === true) return copies.get(value) as Value;
   try {
-    return structuredClone(value);
+    // By name, because a test runner can give this module other classes than those of `structuredClone`.
+    const kind = (Object.getPrototypeOf(value) as object | null)?.constructor?.name ?? "Object";
+    if (kind === "Map" || kind === "Set" || kind === "Date") return structuredClone(value);
+    const copy = Array.isArray(value) ? value.slice() : kind === "Object" ? { ...value } : value;
+    const seen = (copies ?? new Map<object, object>()).set(value, copy);
+    for (const key of Reflect.ownKeys(copy))
+      Reflect.set(copy, key, detached(Reflect.get(copy, key), seen));
+    return copy as Value;
   } catch {
-    // It has a function, for example. An exception would stop every member.
+    // It is nested too deeply, for example. An exception would stop every member.
     return value;
   }
 }

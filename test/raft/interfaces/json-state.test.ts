@@ -190,11 +190,39 @@ test("later commands change neither a result nor an answer that is a part of the
   expect([answer, results]).toEqual([{ desk: { last: 0 } }, [{ last: 1 }, { last: 2 }]]);
 });
 
-test("an error, a wait and a value that cannot be copied are returned as they are", () => {
-  for (const value of [new Notifier().wait("a"), new RangeError("sold out"), { run: () => 1 }]) {
+test("a wait, an error and a buffer are returned as they are", () => {
+  for (const value of [new Notifier().wait("a"), new RangeError("sold out"), Buffer.from("a")]) {
     const machine = jsonState({ initial: {}, apply: () => 0, query: () => value });
     expect(machine.query()).toBe(value);
   }
+});
+
+class Ticket {
+  readonly desk: object;
+  readonly self = this;
+
+  constructor(desk: object) {
+    this.desk = desk;
+  }
+}
+
+test.each<[string, (desk: object) => unknown]>([
+  ["an error", (desk) => Object.assign(new RangeError("sold out", { cause: desk }), { desk })],
+  ["an object with a function", (desk) => ({ desk, run: parseInt })],
+  ["an instance of a class", (desk) => [new Ticket(desk)]],
+  ["a map", (desk) => new Map([["a", desk]])],
+])("%s keeps its class as a result, and later commands do not change it", (_, wrap) => {
+  const machine = jsonState({
+    initial: { desk: { last: 0 } },
+    apply({ desk }) {
+      desk.last += 1;
+      return wrap(desk);
+    },
+  });
+
+  const results = machine.apply([1, 2].map((index) => entry(index, jsonCommand({}))));
+
+  expect(results).toStrictEqual([wrap({ last: 1 }), wrap({ last: 2 })]);
 });
 
 test("a machine in withClients gets the commands of whileLeading", async () => {
