@@ -204,7 +204,7 @@ export class SnapshotTaker {
     { index, time }: Pick<Entry, "index" | "time">,
     compactTo: LogIndex,
   ): Promise<SnapshotTaken | undefined> {
-    const former = this.#taken;
+    const [former, wasForced] = [this.#taken, this.isForced];
     this.#taken = this.#marks.end;
     this.#lackedRoom = false;
     this.isForced = false;
@@ -228,6 +228,7 @@ export class SnapshotTaker {
           taking.isWanted = false;
           this.#lackedRoom = true;
           this.#taken = former;
+          this.isForced ||= wasForced;
         }
         if (!taking.isWanted) break;
         await storage.stageChunk(id, chunk++, bytes);

@@ -35,6 +35,27 @@ function keeping(
   return { storage: (storage: Storage) => Object.assign(storage, { keepAside, dropAside }) };
 }
 
+test("a repair whose snapshot has not fitted on the disk resolves when there is room", async () => {
+  const diskUsage = { usedBytes: 0, freeBytes: 2 ** 40, reserveBytes: 8, roomBytes: 2 ** 40 };
+  const { cluster } = await forked(["n2"], {
+    inMemory: true,
+    storage: (storage: Storage) =>
+      Object.defineProperty(storage, "diskUsage", { value: diskUsage }),
+    change: (machine) => ({
+      ...machine,
+      restore: (chunks) => machine.restore(chunks).then(() => void (diskUsage.freeBytes = 0)),
+    }),
+  });
+  const repair = watch(cluster.node("n2").repair());
+  await cluster.clock.advance(300);
+  expect([repair.state, diskUsage.freeBytes]).toEqual(["pending", 0]);
+
+  diskUsage.freeBytes = 2 ** 40;
+  await cluster.clock.advance(6000);
+
+  expect(repair.state).toBe("done");
+});
+
 describe.each([{ inMemory: false }, { inMemory: true }])("with %o", (options) => {
   test("the member gets the state of the majority under load, and keeps its log and its term", async () => {
     const ledgers = await forked(["n2"], { ...options, diskMs: (random) => 5 * random() });
