@@ -58,7 +58,7 @@ import {
 import type { RaftState } from "./state.ts";
 import { statusOf } from "./status.ts";
 import type { RaftStatus } from "./status.ts";
-import { continueTransfer, onTimeoutNow, onTransfer } from "./transfer.ts";
+import { continueTransfer, onFitness, onTimeoutNow, onTransfer } from "./transfer.ts";
 import type { LogIndex, StoredState } from "./types.ts";
 
 /** One server of a Raft cluster, as a synchronous state machine without I/O. */
@@ -184,8 +184,7 @@ function handle(state: RaftState, input: Input): void {
     case "transfer":
       return onTransfer(state, input);
     case "fitness":
-      state.isUnfit = input.isUnfit;
-      return undefined;
+      return onFitness(state, input);
     case "changeMembers":
       return onChangeMembers(state, input);
     case "cancelChange":

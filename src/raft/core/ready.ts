@@ -54,8 +54,11 @@ export type Input =
    * acts on it.
    */
   | { readonly type: "transfer"; readonly target: NodeId | undefined }
-  /** Says whether this server is unfit to lead, for example because its state is wrong. Leaders then do not hand over to it. */
-  | { readonly type: "fitness"; readonly isUnfit: boolean }
+  /**
+   * Says whether this server is unfit to lead, for example because its state is wrong. Leaders then do not hand over to it. With `peer`, it
+   * tells a leader the same about another member, until that member's next response to a heartbeat.
+   */
+  | { readonly type: "fitness"; readonly isUnfit: boolean; readonly peer?: NodeId }
   /**
    * Add and remove members (thesis, chapter 4). The core answers in the same turn, with one element of `Ready.changes`. The change
    * has ended when `change` of the last committed configuration says so. A repeated request is not carried out again, but a

@@ -26,6 +26,12 @@ export function onTransfer(state: RaftState, input: Input & { type: "transfer" }
   startTransfer(state, leadership, target);
 }
 
+/** Notes whether this server or a follower is fit to be a successor. */
+export function onFitness(state: RaftState, { peer, isUnfit }: Input & { type: "fitness" }): void {
+  const member = peer === undefined ? state : state.leadership?.progress.get(peer)?.health;
+  if (member !== undefined) member.isUnfit = isUnfit;
+}
+
 /**
  * Whether this leader has to hand over, because a committed change has removed it or made it a learner. Until then it
  * leads without counting itself (thesis 4.2.2).

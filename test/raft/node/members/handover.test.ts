@@ -30,6 +30,21 @@ test.each([
   expect(cluster.node(right).status()).toMatchObject({ role: "leader", currentTerm: term + 1 });
 });
 
+test.each([
+  ["n2", "n3"],
+  ["n3", "n2"],
+])("a leader passes over %s as soon as a check has found it to differ", async (wrong, right) => {
+  const ledgers = await Ledgers.start();
+  const { cluster } = ledgers;
+  await cluster.clock.settle((await cluster.leader()).transferLeadership("n1"));
+  await ledgers.fork({ [wrong]: 5 });
+  const leader = cluster.node("n1");
+
+  await cluster.clock.settle(leader.verify().then(() => leader.transferLeadership()));
+
+  expect(leader.status().leader).toBe(right);
+});
+
 test("a member in quarantine is refused as the successor, and accepted right after its repair", async () => {
   const cluster = await withQuarantine("n2");
   const [{ clock }, leader] = [cluster, cluster.node("n1")];
