@@ -203,7 +203,7 @@ export class SnapshotTaker {
     { index, time }: Pick<Entry, "index" | "time">,
     compactTo: LogIndex,
   ): Promise<SnapshotTaken | undefined> {
-    const former = this.#taken;
+    const [former, wasForced] = [this.#taken, this.isForced];
     this.#taken = this.#marks.end;
     this.#lackedRoom = false;
     this.isForced = false;
@@ -225,6 +225,7 @@ export class SnapshotTaker {
           taking.isWanted = false;
           this.#lackedRoom = true;
           this.#taken = former;
+          this.isForced ||= wasForced;
         }
         if (!taking.isWanted) break;
         await storage.stageChunk(id, chunk++, bytes);
