@@ -101,7 +101,7 @@ export class KvElection {
 
   /**
    * Delivers the value of the current leader, and then the value of each new leader. The value is `undefined` while there is no leader.
-   * Ends and fails like `KvClient.watch`.
+   * After a fault, the same leader can appear twice in a row. Ends and fails like `KvClient.watch`.
    */
   watch(options: ElectionCallOptions = {}): AsyncIterableIterator<KvValue | undefined> {
     checkOptions(options, { signal: abortSignal });

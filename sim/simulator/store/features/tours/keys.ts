@@ -139,7 +139,10 @@ export const elections: Tour = async ({ store }, name, signal) => {
     },
     { signal },
   );
-  if (!hasLost) await expectNext("the leader after the election", undefined);
+  if (hasLost) return;
+  // The watch repeats the leader if it has written its key again.
+  for (let { value } = await leaders.next(); value !== undefined; { value } = await leaders.next())
+    expect("the leader after the election", value, { name });
 };
 
 export const channels: Tour = async ({ store, kv }, name, signal) => {
