@@ -1,0 +1,30 @@
+/**
+ * Installs the packed package into `examples/sqlite`, and runs a script of that example: `test`, or the one that the argument names.
+ * The example keeps its `node_modules`, because better-sqlite3 can take minutes to compile.
+ */
+
+import { spawnSync } from "node:child_process";
+import { existsSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+
+const root = join(import.meta.dirname, "..");
+const example = join(root, "examples/sqlite");
+const scratch = mkdtempSync(join(tmpdir(), "quorate-sqlite-"));
+process.on("exit", () => rmSync(scratch, { recursive: true }));
+
+// If Node came with its headers, a compiler need not download them.
+const prefix = join(process.execPath, "../..");
+if (existsSync(join(prefix, "include/node/node.h"))) process.env.npm_config_nodedir ??= prefix;
+
+function npm(cwd, ...args) {
+  const { status } = spawnSync("npm", args, { cwd, stdio: "inherit" });
+  if (status !== 0) process.exit(status ?? 1);
+}
+
+npm(root, "pack", "--silent", "--pack-destination", scratch);
+const tarball = join(scratch, readdirSync(scratch)[0]);
+for (const old of ["dist", "node_modules/quorate"])
+  rmSync(join(example, old), { recursive: true, force: true });
+npm(example, "install", "--no-save", "--no-audit", "--no-fund", tarball);
+npm(example, "run", process.argv[2] ?? "test");
