@@ -3,6 +3,7 @@
 import { randomBytes } from "node:crypto";
 import {
   existsSync,
+  mkdirSync,
   mkdtempSync,
   readdirSync,
   readFileSync,
@@ -340,6 +341,19 @@ test("a damaged LevelDB database is kept until another state is written", async 
   await last.tables.durable?.close();
 });
 
+test("a new LevelDB database leaves foreign files in the folder for damaged ones", async () => {
+  const folder = mkdtempSync(join(tmpdir(), "quorate-"));
+  folders.push(folder);
+  mkdirSync(join(folder, "damaged"));
+  for (const name of ["notes", "000005.ldb"]) writeFileSync(join(folder, "damaged", name), "");
+
+  const opened = await open(levelTables(folder));
+  await flushBoth(opened, 1);
+  await opened.tables.durable?.close();
+
+  expect(readdirSync(join(folder, "damaged"))).toEqual(["notes"]);
+});
+
 test("a LevelDB database returns the space of a range that is deleted", async () => {
   const folder = mkdtempSync(join(tmpdir(), "quorate-"));
   folders.push(folder);
@@ -563,10 +577,12 @@ async function keptOn(disk: TestDisk): Promise<unknown> {
   return tables.memory?.keep(() => []).map((part) => part[0]);
 }
 
-test("only the next process finds the memory that was kept", async () => {
+test("the memory that was kept is there until the next flush", async () => {
   const disk = new TestDisk();
   await (await keepOn(disk)).durable?.close();
-  expect([await keptOn(disk), await keptOn(disk)]).toEqual([[1, 2, 3], []]);
+  expect(await keptOn(disk)).toEqual([1, 2, 3]);
+  await keepOn(disk);
+  expect(await keptOn(disk)).toEqual([]);
 });
 
 test.for([
