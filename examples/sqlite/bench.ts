@@ -39,7 +39,9 @@ async function compare(): Promise<void> {
       many.push(await rateOf(64, () => cluster.run("insert", ARGS)));
     }
     for (const [name, all] of Object.entries(rates))
-      console.log(`${name}: ${median(all)} inserts/s (${Math.min(...all)} to ${Math.max(...all)}), ratio ${(median(all) / median(alone)).toFixed(2)}`);
+      console.log(
+        `${name}: ${median(all)} inserts/s (${Math.min(...all)} to ${Math.max(...all)}), ratio ${(median(all) / median(alone)).toFixed(2)}`,
+      );
     console.log(`medians of ${TURNS} turns; load average ${loadavg()[0].toFixed(1)}`);
   } finally {
     local.close();

@@ -159,13 +159,13 @@ function* recordsOf(db: Database.Database): Generator<StateRecord, void> {
     const rows = db.prepare<[], unknown[]>(`SELECT ${id}, ${columns("")} FROM ${quoted} ORDER BY ${order}`).raw();
     let position = 0;
     for (const [rowid, ...values] of rows.iterate())
-      yield [`${name}/${String(rowid ?? position++).padStart(19, "0")}`, Buffer.concat(values.flatMap(encode))];
+      yield [`${name}/${String(rowid ?? position++).padStart(19, "0")}`, values.map(encode).join()];
   }
 }
 
-function encode(value: unknown): Buffer[] {
-  const bytes = Buffer.isBuffer(value) ? value : Buffer.from(String(value));
-  return [Buffer.from(`${value === null ? "null" : typeof value} ${bytes.length} `), bytes];
+function encode(value: unknown): string {
+  const text = Buffer.isBuffer(value) ? value.toString("base64") : String(value);
+  return `${value === null ? "null" : typeof value} ${text.length} ${text}`;
 }
 
 /** Returns the tables with replicated rows. */

@@ -47,7 +47,10 @@ export function replaceFunctions(db: Database.Database): (stamp: Stamp) => void 
       // The arguments can come from data, so a check of the statement is not enough.
       if (args.length < (name === "strftime" ? 2 : 1) || args.some((each) => READS_CLOCK_OR_ZONE.test(String(each))))
         throw new Refusal(`${name}() must not read the clock or the time zone; pass CURRENT_TIMESTAMP`);
-      return original.prepare(`SELECT ${name}(${args.map(() => "?").join()})`).pluck().get(args);
+      return original
+        .prepare(`SELECT ${name}(${args.map(() => "?").join()})`)
+        .pluck()
+        .get(args);
     });
   }
 

@@ -181,7 +181,9 @@ export class SqliteMachine implements StateMachine<Result, Call, Result> {
     db.pragma("writable_schema = RESET");
     this.#version = Number(db.pragma("user_version", { simple: true }));
     this.#assertKnown(this.#version);
-    const searches = tablesOf(db).filter(({ hasRowid }) => hasRowid).map(({ quoted }) => `SELECT 1 FROM ${quoted} WHERE _rowid_ = ${2n ** 63n - 1n}`);
+    const searches = tablesOf(db)
+      .filter(({ hasRowid }) => hasRowid)
+      .map(({ quoted }) => `SELECT 1 FROM ${quoted} WHERE _rowid_ = ${2n ** 63n - 1n}`);
     this.#findLastRowid = ["SELECT 1 WHERE 0", ...searches].join(" UNION ALL ");
   }
 

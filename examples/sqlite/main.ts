@@ -13,9 +13,11 @@ const port = Number(process.env.PORT ?? 3000);
 const db = connect((await startMember(bank)).endpoints);
 
 createServer(async (request, response) => {
-  const send = (status: number, body: unknown) => response.writeHead(status, { "content-type": "application/json" }).end(`${JSON.stringify(body)}\n`);
+  const send = (status: number, body: unknown) =>
+    response.writeHead(status, { "content-type": "application/json" }).end(`${JSON.stringify(body)}\n`);
   const [, kind, name] = request.url?.split("/") ?? [];
-  if (request.method !== "POST" || (kind !== "run" && kind !== "query")) return send(404, { message: "use POST /run/NAME or POST /query/NAME" });
+  if (request.method !== "POST" || (kind !== "run" && kind !== "query"))
+    return send(404, { message: "use POST /run/NAME or POST /query/NAME" });
   if (!(Number(request.headers["content-length"]) <= MAX_BODY_BYTES)) return send(400, { message: "send a JSON object of at most 1 MiB" });
   try {
     send(200, await db[kind](name, (await json(request)) as Args));

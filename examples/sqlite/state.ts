@@ -3,7 +3,19 @@
  * next to the live database, and replaces it atomically with the next flush.
  */
 
-import { closeSync, existsSync, fsyncSync, mkdirSync, mkdtempSync, openSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import {
+  closeSync,
+  existsSync,
+  fsyncSync,
+  mkdirSync,
+  mkdtempSync,
+  openSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
 import { rm } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import Database from "better-sqlite3";
@@ -13,8 +25,7 @@ import { SqliteFile } from "./file.ts";
 /** Estimate of the memory that a changed row needs until the next flush. Rows often share a page of 4 KiB. */
 const BYTES_PER_ROW = 1024;
 
-export const isDamage = (error: unknown): boolean =>
-  error instanceof Database.SqliteError && /^SQLITE_(CORRUPT|NOTADB)/.test(error.code);
+export const isDamage = (error: unknown): boolean => error instanceof Database.SqliteError && /^SQLITE_(CORRUPT|NOTADB)/.test(error.code);
 
 export class SqliteState implements DurableState {
   readonly readsFlushedState = true;
@@ -54,12 +65,18 @@ export class SqliteState implements DurableState {
   /** Commits before its first `await`, so that no later command becomes a part of this flush. */
   async flush(index: number, notes: readonly NoteChange[]): Promise<void> {
     const { file } = this;
-    file.sql("REPLACE INTO _raft_index VALUES (1, ?)").run(index);
-    for (const [key, bytes] of notes) {
-      if (bytes === undefined) file.sql("DELETE FROM _raft_notes WHERE key = ?").run(key);
-      else file.sql("REPLACE INTO _raft_notes VALUES (?, ?)").run(key, bytes);
+    try {
+      file.sql("REPLACE INTO _raft_index VALUES (1, ?)").run(index);
+      for (const [key, bytes] of notes) {
+        if (bytes === undefined) file.sql("DELETE FROM _raft_notes WHERE key = ?").run(key);
+        else file.sql("REPLACE INTO _raft_notes VALUES (?, ?)").run(key, bytes);
+      }
+      file.commit();
+    } catch (error) {
+      // SQLite may have gone back to the last flush. No call may see that state before the node has stopped.
+      file.close();
+      throw error;
     }
-    file.commit();
     [this.unflushed, this.#flushedRows] = [[], this.#changedRows()];
 
     const [former, name] = [this.#current, subfolderOf(file)];

@@ -41,7 +41,10 @@ test("each instance of the service takes transactions, and the next one sees the
     assert.deepEqual(await post(n, "run/open", { name: `${n}`, balance: 1 }), [200, []]);
     assert.deepEqual(await post(n + 1, "query/total"), [200, [{ total: n }]]);
   }
-  assert.deepEqual(await post(0, "run/transfer", { source: "1", target: "2", amount: 5, memo: null }), [409, { code: "SQLITE_CONSTRAINT_CHECK", message: "CHECK constraint failed: balance >= 0" }]);
+  assert.deepEqual(await post(0, "run/transfer", { source: "1", target: "2", amount: 5, memo: null }), [
+    409,
+    { code: "SQLITE_CONSTRAINT_CHECK", message: "CHECK constraint failed: balance >= 0" },
+  ]);
   assert.equal((await post(0, "run/open", { name: [] }))[0], 400);
   assert.equal((await post(0, "query/SELECT 1"))[1].code, "REFUSED");
 });
@@ -68,7 +71,10 @@ test("an overflow of AUTOINCREMENT stops no member, and status, members, backup 
   await assert.rejects(cluster.db.run("overflow"), { code: "SQLITE_FULL" });
   await transfer(cluster);
   const transfers = await cluster.db.query("transfers", { after: 0 });
-  assert.deepEqual(transfers.map(({ id }) => id), [1, 2]);
+  assert.deepEqual(
+    transfers.map(({ id }) => id),
+    [1, 2],
+  );
   await until(async () => assert.deepEqual(await cluster.verify(), EQUAL));
   for (const command of ["status", "members"]) assert.match(await cluster.quorate(command), /n1[^]*n2[^]*n3/);
 
@@ -135,12 +141,16 @@ test(`the bank keeps its sum, and loses or repeats no transfer, under ${KILLS} k
       if (kills >= KILLS / 2 && ids.includes("n3")) {
         await cluster.kill("n3");
         start("n4");
+        await cluster.probe("n4");
         await cluster.quorate("members", "replace", "n3", `n4=${cluster.addresses.n4}`, "--timeout", `${PATIENT.timeoutMs}`);
         ids = ["n1", "n2", "n4"];
       }
       // In turns: the leader, any member, and all members.
       const victims = [[(await admin.waitForLeader(PATIENT)).id], [ids[randomInt(3)]], ids][round % 3];
-      assert.ok(ids.every((id) => cluster.isRunning(id)), cluster.log);
+      assert.ok(
+        ids.every((id) => cluster.isRunning(id)),
+        cluster.log,
+      );
       await Promise.all(victims.map((id) => cluster.kill(id)));
       kills += victims.length;
       victims.forEach(start);
@@ -153,7 +163,7 @@ test(`the bank keeps its sum, and loses or repeats no transfer, under ${KILLS} k
   await Promise.all([kill().finally(() => (isDone = true)), ...Array.from({ length: 8 }, client)]);
 
   const stored: Row[] = [];
-  for (let page; (page = await db.query("transfers", { after: Number(stored.at(-1)?.id ?? 0) }, PATIENT)).length > 0; ) stored.push(...page);
+  for (let page; (page = await db.query("transfers", { after: Number(stored.at(-1)?.id ?? 0) }, PATIENT)).length > 0;) stored.push(...page);
   assert.equal(stored.length, sent);
   assert.deepEqual(new Map(stored.map(({ memo, id, receipt, at }) => [memo, { id, receipt, at }])), acknowledged);
   assert.equal((await db.query("account", { name: "a" }))[0].balance, balance);
@@ -165,7 +175,9 @@ test(`the bank keeps its sum, and loses or repeats no transfer, under ${KILLS} k
 test(`with ${DATABASE_MIB} MiB, a snapshot and a verify need little memory and delay no write, and a restart applies only the last commands`, async (t) => {
   const cluster = await startBank(t);
   for (let n = 0; n < DATABASE_MIB; n++) await cluster.db.run("fill", { rows: 1024 }, PATIENT);
-  await until(async () => (await Promise.all(cluster.ids.map((id) => cluster.probe(id)))).every(({ applied }) => applied >= DATABASE_MIB + 2));
+  await until(async () =>
+    (await Promise.all(cluster.ids.map((id) => cluster.probe(id)))).every(({ applied }) => applied >= DATABASE_MIB + 2),
+  );
   const file = join(cluster.folder, "backup");
 
   const steps = {

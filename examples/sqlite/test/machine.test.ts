@@ -27,7 +27,16 @@ const fixture = {
       const stamp = { now: STAMP.now + 1000 * n, seed: `${seed} ${n}` };
       if (n === 12 + 5 * seed) return encodeCommand({ ...stamp, migrateTo: 2 });
       const name = n < 3 ? "open" : ({ 9: "unknown", 10: "freeze", 20: "forget", 25: "freeze" }[n] ?? "transfer");
-      const args = { name: `${n % 3}`, balance: 50, source: `${n % 3}`, target: `${(n + seed) % 4}`, amount: (7 * n) % 40, memo: null, upTo: 2, frozen: 1 };
+      const args = {
+        name: `${n % 3}`,
+        balance: 50,
+        source: `${n % 3}`,
+        target: `${(n + seed) % 4}`,
+        amount: (7 * n) % 40,
+        memo: null,
+        upTo: 2,
+        frozen: 1,
+      };
       return encodeCommand({ ...stamp, name, args });
     }),
   queries: () => [{ name: "transfers", args: { after: 0 } }, ...["0", "1", "2"].map((name) => ({ name: "account", args: { name } }))],
@@ -47,7 +56,11 @@ async function open(t: TestContext, versions: readonly Version[], folder = newFo
 
 /** A table `t`, with the transaction `add` and the given one as `it`. */
 const withTable = (columns: string, ...it: string[]): Version[] => [
-  { migration: [`CREATE TABLE t (${columns})`], transactions: { add: ["INSERT INTO t (v) VALUES (:v) RETURNING *"], it }, queries: { all: "SELECT v FROM t" } },
+  {
+    migration: [`CREATE TABLE t (${columns})`],
+    transactions: { add: ["INSERT INTO t (v) VALUES (:v) RETURNING *"], it },
+    queries: { all: "SELECT v FROM t" },
+  },
 ];
 const rows = (...values: unknown[]) => ({ rows: values.map((v) => ({ v })) });
 
@@ -58,7 +71,10 @@ async function collect<Item>(items: AsyncIterable<Item>): Promise<Item[]> {
 }
 
 test("the date and random numbers come from the command, also in defaults, and not from earlier commands", async (t) => {
-  const versions = withTable("v, r DEFAULT (random()), b DEFAULT (randomblob(4)), at DEFAULT CURRENT_TIMESTAMP, d DEFAULT CURRENT_DATE, c DEFAULT CURRENT_TIME", "SELECT random() = random() AS v");
+  const versions = withTable(
+    "v, r DEFAULT (random()), b DEFAULT (randomblob(4)), at DEFAULT CURRENT_TIMESTAMP, d DEFAULT CURRENT_DATE, c DEFAULT CURRENT_TIME",
+    "SELECT random() = random() AS v",
+  );
   const [used, fresh] = [await open(t, versions), await open(t, versions)];
   const other = Object(used.run("add", { v: 1 }, { now: 0, seed: "other" })).rows[0];
 
@@ -72,7 +88,17 @@ test("the date and random numbers come from the command, also in defaults, and n
 });
 
 test("date functions refuse the clock and the time zone, also if the word comes from data", async (t) => {
-  const calls = ["date()", "strftime('%s')", "unixepoch('subsec')", "time(:v)", "julianday(CAST(:v AS BLOB))", "date(:v || char(0) || 'x')", "timediff('2020-01-01', :v)", "datetime(0, 'localtime')", "datetime(0, 'UTC')"];
+  const calls = [
+    "date()",
+    "strftime('%s')",
+    "unixepoch('subsec')",
+    "time(:v)",
+    "julianday(CAST(:v AS BLOB))",
+    "date(:v || char(0) || 'x')",
+    "timediff('2020-01-01', :v)",
+    "datetime(0, 'localtime')",
+    "datetime(0, 'UTC')",
+  ];
   for (const call of calls) assert.equal((await open(t, withTable("v", `SELECT ${call}`))).codeOf("it", { v: "Now" }), "REFUSED", call);
 });
 
@@ -96,7 +122,9 @@ test("the start refuses SQL that undoes earlier commands, fails a flush or depen
     "CREATE VIRTUAL TABLE u USING fts5(v)",
     "DELETE FROM _raft_notes",
     ...["PRAGMA foreign_keys = OFF", "COMMIT", "ATTACH ':memory:' AS a", "VACUUM", "ANALYZE"],
-    ...["last_insert_rowid()", "changes()", "total_changes()", "sqlite_version()", "* FROM pragma_optimize", "* FROM dbstat"].map((what) => `SELECT ${what}`),
+    ...["last_insert_rowid()", "changes()", "total_changes()", "sqlite_version()", "* FROM pragma_optimize", "* FROM dbstat"].map(
+      (what) => `SELECT ${what}`,
+    ),
   ];
   const start = (version: Version) => () => new SqliteMachine("unused", [...withTable("v PRIMARY KEY"), version]);
   for (const sql of migrations) {
@@ -122,7 +150,11 @@ for (const [code, ...statements] of [
   ["REFUSED", "SELECT randomblob(1e9)"],
 ]) {
   test(`${statements[0]} fails with ${code}, and changes neither the data nor an earlier command`, async (t) => {
-    const versions = withTable("id INTEGER PRIMARY KEY AUTOINCREMENT, v UNIQUE, parent REFERENCES t, r DEFAULT (random())", "INSERT INTO t (v) VALUES (7)", ...statements);
+    const versions = withTable(
+      "id INTEGER PRIMARY KEY AUTOINCREMENT, v UNIQUE, parent REFERENCES t, r DEFAULT (random())",
+      "INSERT INTO t (v) VALUES (7)",
+      ...statements,
+    );
     versions.push({ migration: ["ALTER TABLE t ADD COLUMN w"] });
     const [failing, clean] = [await open(t, versions), await open(t, versions)];
     for (const each of [failing, clean]) {
@@ -143,13 +175,26 @@ test("a client can send neither a migration nor a command that apply cannot read
   const { machine } = await open(t, bank);
   const valid = { ...STAMP, name: "open", args: {} };
   machine.checkCommand(encodeCommand(valid));
-  const changes = [{ migrateTo: 3 }, { migrateTo: null }, { now: 1e16 }, { now: "1" }, { seed: {} }, { name: 1 }, { args: null }, { args: { a: true } }, { args: { a: [] } }];
+  const changes = [
+    { migrateTo: 3 },
+    { migrateTo: null },
+    { now: 1e16 },
+    { now: "1" },
+    { seed: {} },
+    { name: 1 },
+    { args: null },
+    { args: { a: true } },
+    { args: { a: [] } },
+  ];
   for (const text of ["", "null", "1", ...changes.map((change) => JSON.stringify({ ...valid, ...change }))])
     assert.throws(() => machine.checkCommand(Buffer.from(text)), text);
 });
 
 test("a migration that fails changes nothing, and an older program refuses and keeps a migrated database", async (t) => {
-  const versions = [...withTable("v", "DELETE FROM t WHERE rowid > 1"), { migration: ["ALTER TABLE t ADD COLUMN w", "CREATE UNIQUE INDEX i ON t (v)"] }];
+  const versions = [
+    ...withTable("v", "DELETE FROM t WHERE rowid > 1"),
+    { migration: ["ALTER TABLE t ADD COLUMN w", "CREATE UNIQUE INDEX i ON t (v)"] },
+  ];
   const { machine, folder, run, migrate } = await open(t, versions);
   t.mock.method(console, "error", () => {});
   run("add", { v: 1 });
@@ -166,7 +211,9 @@ test("a migration that fails changes nothing, and an older program refuses and k
 });
 
 test("records differ if a value differs only in its type, also in a table without rowids", async (t) => {
-  const versions = [{ migration: ["CREATE TABLE t (k PRIMARY KEY, v) WITHOUT ROWID"], transactions: { add: ["INSERT INTO t VALUES (1, :v)"] } }];
+  const versions = [
+    { migration: ["CREATE TABLE t (k PRIMARY KEY, v) WITHOUT ROWID"], transactions: { add: ["INSERT INTO t VALUES (1, :v)"] } },
+  ];
   const seen = new Set();
   for (const v of [1, "1", null, "null"]) {
     const { machine, run } = await open(t, versions);
@@ -201,6 +248,20 @@ for (const reader of ["a snapshot", "another connection"]) {
     assert.equal(statSync(`${path}-wal`).size, 0);
   });
 }
+
+test("commands and queries throw as soon as a commit has failed", async (t) => {
+  const { machine, run, all } = await open(t, withTable("v"));
+  const { file } = machine.durable;
+  run("add", { v: 1 });
+  t.mock.method(file, "commit", () => {
+    file.db.exec("ROLLBACK");
+    throw new Database.SqliteError("database or disk is full", "SQLITE_FULL");
+  });
+  const failed = assert.rejects(machine.durable.flush(1, []), { code: "SQLITE_FULL" });
+  assert.throws(all);
+  assert.throws(() => run("add", { v: 2 }));
+  await failed;
+});
 
 test("a damaged database is deleted, and counts as missing", async (t) => {
   const { machine, folder } = await open(t, bank);

@@ -110,7 +110,13 @@ export class Cluster {
 
   /** Runs the program `quorate`, and returns its output. */
   async quorate(...args: string[]): Promise<string> {
-    const env = { ...process.env, QUORATE_ENDPOINTS: Object.keys(this.addresses).filter((id) => this.isRunning(id)).map((id) => this.addresses[id]).join() };
+    const env = {
+      ...process.env,
+      QUORATE_ENDPOINTS: Object.keys(this.addresses)
+        .filter((id) => this.isRunning(id))
+        .map((id) => this.addresses[id])
+        .join(),
+    };
     return (await promisify(execFile)(join(import.meta.dirname, "../../node_modules/.bin/quorate"), args, { env })).stdout;
   }
 
