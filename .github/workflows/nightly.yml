@@ -32,6 +32,20 @@ jobs:
       - run: npm run test:upgrade
       - run: .ci/nodes
 
+  sqlite:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 40
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 20
+          cache: npm
+      - run: npm ci
+      - run: npm run check:sqlite
+
   sim:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
