@@ -128,8 +128,8 @@ export class SnapshotTaker {
     stateIndex: LogIndex,
     compactTo: (cut: LogIndex) => LogIndex,
   ): Promise<SnapshotTaken | undefined> | undefined {
-    // A durable state can be ahead of these entries after a restart.
-    if (last.index < stateIndex) return undefined;
+    // A durable state can be ahead of these entries after a restart. A new member has no cluster to name in a snapshot yet.
+    if (last.index < Math.max(1, stateIndex)) return undefined;
     if (this.#taking !== undefined || !this.#isDue()) return undefined;
     return this.#take(last, compactTo(this.#cut()));
   }
@@ -203,7 +203,7 @@ export class SnapshotTaker {
     { index, time }: Pick<Entry, "index" | "time">,
     compactTo: LogIndex,
   ): Promise<SnapshotTaken | undefined> {
-    const former = this.#taken;
+    const [former, wasForced] = [this.#taken, this.isForced];
     this.#taken = this.#marks.end;
     this.#lackedRoom = false;
     this.isForced = false;
@@ -225,6 +225,7 @@ export class SnapshotTaker {
           taking.isWanted = false;
           this.#lackedRoom = true;
           this.#taken = former;
+          this.isForced ||= wasForced;
         }
         if (!taking.isWanted) break;
         await storage.stageChunk(id, chunk++, bytes);
