@@ -124,7 +124,7 @@ export class SqliteMachine implements StateMachine<Result, Call, Result> {
     }
   }
 
-  /** An overflow of AUTOINCREMENT undoes the whole transaction, and with it all commands since the last flush. */
+  /** An overflow of AUTOINCREMENT can undo the whole transaction, and with it all commands since the last flush. */
   #applyAgain(): void {
     const { file, unflushed } = this.durable;
     file.db.exec("BEGIN");

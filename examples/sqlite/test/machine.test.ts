@@ -145,6 +145,8 @@ for (const [code, ...statements] of [
   ["SQLITE_ERROR", "SELECT json('{')"],
   ["SQLITE_TOOBIG", "SELECT zeroblob(3000000000)"],
   ["SQLITE_FULL", `INSERT INTO t (id) VALUES (${LAST_ROWID}), (NULL)`],
+  // The ignored row uses up the numbers. An overflow in a statement with only one row undoes the whole transaction.
+  ["SQLITE_FULL", `INSERT OR IGNORE INTO t (id, v) VALUES (${LAST_ROWID}, 1)`, "INSERT INTO t (v) VALUES (8)"],
   ["REFUSED", `INSERT INTO t (id) VALUES (${LAST_ROWID})`, `DELETE FROM t WHERE id = ${LAST_ROWID}`],
   ["REFUSED", "SELECT :missing"],
   ["REFUSED", "SELECT randomblob(1e9)"],
