@@ -27,7 +27,8 @@ export const bank: readonly Version[] = [
         `INSERT INTO transfers (source, target, amount, memo) VALUES (:source, :target, :amount, :memo)
           RETURNING id, receipt, at`,
       ],
-      forget: ["DELETE FROM transfers WHERE id <= :upTo"],
+      // A delete needs disk space for the WAL, too. Without a limit, it could stop all members while space is low.
+      forget: ["DELETE FROM transfers WHERE id IN (SELECT id FROM transfers WHERE id <= :upTo ORDER BY id LIMIT 1000)"],
     },
     queries: {
       account: "SELECT * FROM accounts WHERE name = :name",

@@ -70,6 +70,18 @@ export class SqliteFile {
     return statement;
   }
 
+  /**
+   * Gives each table triggers that refuse the highest rowid, after which SQLite would choose random ones. With a trigger that can abort,
+   * an overflow of AUTOINCREMENT also undoes only its statement, and not the whole transaction. Call it after each change of the schema.
+   */
+  guardRowids(): void {
+    for (const name of this.sql("SELECT name FROM sqlite_temp_schema").pluck().all()) this.db.exec(`DROP TRIGGER temp.${name}`);
+    for (const [n, { name, quoted, hasRowid }] of tablesOf(this.db).entries())
+      for (const event of hasRowid && name !== "sqlite_sequence" ? ["INSERT", "UPDATE"] : [])
+        this.db.exec(`CREATE TEMP TRIGGER _raft_${event}_${n} AFTER ${event} ON main.${quoted} WHEN new._rowid_ = ${2n ** 63n - 1n}
+          BEGIN SELECT RAISE(ABORT, 'a rowid must be below 2^63 - 1'); END`);
+  }
+
   commit(): void {
     this.db.exec("COMMIT");
     const wal = `${this.db.name}-wal`;
@@ -169,7 +181,7 @@ function encode(value: unknown): string {
 }
 
 /** Returns the tables with replicated rows. */
-export function tablesOf(db: Database.Database) {
+function tablesOf(db: Database.Database) {
   const sql = `SELECT name, format('"%w"', name) AS quoted, NOT wr AS hasRowid FROM pragma_table_list
     WHERE schema = 'main' AND type = 'table' AND name <> 'sqlite_schema' AND name NOT GLOB '_raft_*' ORDER BY name`;
   return db.prepare<[], { name: string; quoted: string; hasRowid: bigint }>(sql).all();

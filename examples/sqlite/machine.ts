@@ -3,7 +3,6 @@
 import Database from "better-sqlite3";
 import { RaftError } from "quorate/raft";
 import type { AppliedCommand, FullDiskAdvice, LeaderTask, StateMachine } from "quorate/raft";
-import { tablesOf } from "./file.ts";
 import { newStamp, Refusal } from "./functions.ts";
 import type { Stamp } from "./functions.ts";
 import { isDamage, SqliteState } from "./state.ts";
@@ -36,8 +35,6 @@ export class SqliteMachine implements StateMachine<Result, Call, Result> {
   readonly #catalogs: readonly Catalog[];
   /** The version of the schema. It alone decides which transactions exist, so old and new programs agree. */
   #version = 0;
-  /** A statement that finds a row with the highest possible rowid. */
-  #findLastRowid = "";
   #tried = { migrateTo: 0, time: 0 };
 
   constructor(folder: string, versions: readonly Version[]) {
@@ -77,7 +74,8 @@ export class SqliteMachine implements StateMachine<Result, Call, Result> {
   };
 
   apply(commands: readonly AppliedCommand[]): Result[] {
-    return commands.map(({ payload }) => this.#applyOne(textOf(payload)));
+    this.durable.hasUnflushed = true;
+    return commands.map(({ payload }) => this.#applyOne(JSON.parse(textOf(payload))));
   }
 
   query(call: Call): Result {
@@ -88,10 +86,10 @@ export class SqliteMachine implements StateMachine<Result, Call, Result> {
       this.durable.file.setStamp(newStamp());
       return { rows: this.#execute(sql, call.args) };
     } catch (error) {
-      // This code stops the member. A failing disk can also undo the transaction, with the commands since the last flush.
-      if (isDamage(error) || !this.durable.file.db.inTransaction)
-        throw new RaftError("RAFT_CORRUPT", `cannot read the database: ${error}`, { cause: error });
-      return failureOf(error);
+      // A failing disk can undo the commands since the last flush. Then no flush may follow, and `RAFT_CORRUPT` stops the member.
+      if (!isDamage(error) && this.durable.file.db.inTransaction) return failureOf(error);
+      this.durable.file.close();
+      throw new RaftError("RAFT_CORRUPT", `cannot read the database: ${error}`, { cause: error });
     }
   }
 
@@ -103,44 +101,28 @@ export class SqliteMachine implements StateMachine<Result, Call, Result> {
     return this.#catalogs[this.#version - 1];
   }
 
-  #applyOne(text: string): Result {
+  #applyOne(command: Command): Result {
     const { file } = this.durable;
-    const command: Command = JSON.parse(text);
     file.setStamp(command);
     file.sql("SAVEPOINT command").run();
     try {
       const rows = "migrateTo" in command ? this.#migrate(command.migrateTo) : this.#transact(command);
       file.sql("RELEASE command").run();
-      this.durable.unflushed.push(text);
       return { rows };
     } catch (error) {
       const failure = failureOf(error);
       if ("migrateTo" in command) console.error(`the migration to version ${command.migrateTo} has failed: ${error}`);
-      if (file.db.inTransaction) file.db.exec("ROLLBACK TO command; RELEASE command");
-      else this.#applyAgain();
+      file.db.exec("ROLLBACK TO command; RELEASE command");
       return failure;
     } finally {
       if ("migrateTo" in command) this.#readSchema();
     }
   }
 
-  /** An overflow of AUTOINCREMENT can undo the whole transaction, and with it all commands since the last flush. */
-  #applyAgain(): void {
-    const { file, unflushed } = this.durable;
-    file.db.exec("BEGIN");
-    this.#readSchema();
-    for (const text of unflushed.splice(0)) if ("code" in this.#applyOne(text)) throw new Error("a command has failed the second time");
-  }
-
   #transact({ name, args }: Call): Row[] {
     const statements = this.#catalog.transactions.get(name);
     if (statements === undefined) throw new Refusal(`version ${this.#version} has no transaction ${name}`);
-    let rows: Row[] = [];
-    for (const sql of statements) {
-      rows = this.#execute(sql, args);
-      this.#checkRowids();
-    }
-    return rows;
+    return statements.map((sql) => this.#execute(sql, args)).at(-1) ?? [];
   }
 
   #migrate(version: number): Row[] {
@@ -151,7 +133,6 @@ export class SqliteMachine implements StateMachine<Result, Call, Result> {
     for (const sql of this.#versions[version - 1].migration) {
       db.exec(sql);
       this.#readSchema();
-      this.#checkRowids();
     }
     db.pragma(`user_version = ${version}`);
     return [];
@@ -170,21 +151,13 @@ export class SqliteMachine implements StateMachine<Result, Call, Result> {
     }
   }
 
-  /** After the highest rowid, SQLite would choose random ones. */
-  #checkRowids(): void {
-    if (this.durable.file.sql(this.#findLastRowid).get() !== undefined) throw new Refusal("a rowid must be below 2^63 - 1");
-  }
-
   #readSchema(): void {
     const { db } = this.durable.file;
     // Loads the schema as a restart would.
     db.pragma("writable_schema = RESET");
     this.#version = Number(db.pragma("user_version", { simple: true }));
     this.#assertKnown(this.#version);
-    const searches = tablesOf(db)
-      .filter(({ hasRowid }) => hasRowid)
-      .map(({ quoted }) => `SELECT 1 FROM ${quoted} WHERE _rowid_ = ${2n ** 63n - 1n}`);
-    this.#findLastRowid = ["SELECT 1 WHERE 0", ...searches].join(" UNION ALL ");
+    this.durable.file.guardRowids();
   }
 
   #assertKnown(version: number): void {

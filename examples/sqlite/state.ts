@@ -29,8 +29,8 @@ export const isDamage = (error: unknown): boolean => error instanceof Database.S
 
 export class SqliteState implements DurableState {
   readonly readsFlushedState = true;
-  /** The successful commands since the last flush. */
-  unflushed: string[] = [];
+  /** Whether a command was applied since the last flush. */
+  hasUnflushed = false;
   readonly #folder: string;
   readonly #onFile: () => void;
   #file: SqliteFile | undefined;
@@ -77,7 +77,7 @@ export class SqliteState implements DurableState {
       file.close();
       throw error;
     }
-    [this.unflushed, this.#flushedRows] = [[], this.#changedRows()];
+    [this.hasUnflushed, this.#flushedRows] = [false, this.#changedRows()];
 
     const [former, name] = [this.#current, subfolderOf(file)];
     if (name === former) return;
@@ -96,6 +96,11 @@ export class SqliteState implements DurableState {
 
   unflushedBytes(commandBytes: number): number {
     return commandBytes + (this.#changedRows() - this.#flushedRows) * BYTES_PER_ROW;
+  }
+
+  /** Empties the WAL that has grown during a snapshot. If it has filled the disk, writes are refused, so no flush would do this. */
+  async reclaim(): Promise<void> {
+    if (!this.hasUnflushed) this.file.commit();
   }
 
   async restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {
@@ -126,7 +131,7 @@ export class SqliteState implements DurableState {
 
   #use(file: SqliteFile): void {
     this.#file?.close();
-    [this.#file, this.unflushed, this.#flushedRows] = [file, [], 0];
+    [this.#file, this.hasUnflushed, this.#flushedRows] = [file, false, 0];
     try {
       this.#onFile();
     } catch (error) {

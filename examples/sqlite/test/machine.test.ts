@@ -6,6 +6,7 @@ import { Readable } from "node:stream";
 import { test } from "node:test";
 import type { TestContext } from "node:test";
 import Database from "better-sqlite3";
+import type { DurableState } from "quorate/raft";
 import { durableStateConformance, stateMachineConformance } from "quorate/testing";
 import { bank } from "../bank.ts";
 import { encodeCommand, SqliteMachine } from "../machine.ts";
@@ -144,10 +145,10 @@ for (const [code, ...statements] of [
   ["SQLITE_MISMATCH", "INSERT INTO t (id) VALUES ('x')"],
   ["SQLITE_ERROR", "SELECT json('{')"],
   ["SQLITE_TOOBIG", "SELECT zeroblob(3000000000)"],
-  ["SQLITE_FULL", `INSERT INTO t (id) VALUES (${LAST_ROWID}), (NULL)`],
-  // The ignored row uses up the numbers. An overflow in a statement with only one row undoes the whole transaction.
+  // The ignored row uses up the numbers. Without a trigger, an overflow in a statement with only one row undoes the whole transaction.
   ["SQLITE_FULL", `INSERT OR IGNORE INTO t (id, v) VALUES (${LAST_ROWID}, 1)`, "INSERT INTO t (v) VALUES (8)"],
-  ["REFUSED", `INSERT INTO t (id) VALUES (${LAST_ROWID})`, `DELETE FROM t WHERE id = ${LAST_ROWID}`],
+  ["SQLITE_CONSTRAINT_TRIGGER", `INSERT INTO t (id) VALUES (${LAST_ROWID})`],
+  ["SQLITE_CONSTRAINT_TRIGGER", `UPDATE t SET id = ${LAST_ROWID} WHERE v = 1`],
   ["REFUSED", "SELECT :missing"],
   ["REFUSED", "SELECT randomblob(1e9)"],
 ]) {
@@ -172,6 +173,15 @@ for (const [code, ...statements] of [
     assert.deepEqual(await collect(failing.machine.records()), await collect(clean.machine.records()));
   });
 }
+
+test("no statement gets a random rowid by replacing the highest one, also in a table that a migration has rebuilt", async (t) => {
+  const columns = "id INTEGER PRIMARY KEY, v UNIQUE";
+  const migration = ["ALTER TABLE t RENAME TO old", `CREATE TABLE t (${columns})`, "INSERT INTO t SELECT * FROM old", "DROP TABLE old"];
+  const { codeOf, migrate } = await open(t, [...withTable(columns, "REPLACE INTO t VALUES (:id, 1), (NULL, 1)"), { migration }]);
+  assert.equal(codeOf("it", { id: LAST_ROWID }), "SQLITE_CONSTRAINT_TRIGGER");
+  assert.deepEqual(migrate(2), rows());
+  assert.equal(codeOf("it", { id: LAST_ROWID }), "SQLITE_CONSTRAINT_TRIGGER");
+});
 
 test("a client can send neither a migration nor a command that apply cannot read", async (t) => {
   const { machine } = await open(t, bank);
@@ -263,6 +273,51 @@ test("commands and queries throw as soon as a commit has failed", async (t) => {
   assert.throws(all);
   assert.throws(() => run("add", { v: 2 }));
   await failed;
+});
+
+test("no index is stored after a failed query has undone the commands since the last flush", async (t) => {
+  const versions = withTable("v");
+  const { machine, folder, run, all } = await open(t, versions);
+  const { file } = machine.durable;
+  await machine.durable.flush(1, []);
+  run("add", { v: 1 });
+  t.mock.method(file.sql("SELECT v FROM t"), "all", () => {
+    file.db.exec("ROLLBACK");
+    throw new Database.SqliteError("disk I/O error", "SQLITE_IOERR_READ");
+  });
+  assert.throws(all, { code: "RAFT_CORRUPT" });
+  await assert.rejects(machine.durable.flush(2, []));
+  assert.equal((await open(t, versions, folder)).index, 1);
+});
+
+test("reclaim empties the WAL of a snapshot that has ended, and commits no command", async (t) => {
+  const versions = withTable("v");
+  const { machine, folder, run } = await open(t, versions);
+  const durable: DurableState = machine.durable;
+  const snapshot = machine.snapshot();
+  await snapshot.next();
+  run("add", { v: 1 });
+  await durable.flush(1, []);
+  await snapshot.return(undefined);
+
+  await durable.reclaim?.("urgent");
+  assert.equal(statSync(`${machine.durable.file.db.name}-wal`).size, 0);
+  run("add", { v: 2 });
+  await durable.reclaim?.("urgent");
+  await durable.close();
+  assert.deepEqual((await open(t, versions, folder)).all(), rows(1));
+});
+
+test("forget needs little disk space, however many transfers match", async (t) => {
+  const { machine, run } = await open(t, bank);
+  run("open", { name: "a", balance: 1 });
+  for (let n = 0; n < 8000; n++) run("transfer", { source: "a", target: "a", amount: 1, memo: "x".repeat(900) });
+  await machine.durable.flush(1, []);
+  // Keeps the WAL from being emptied.
+  await machine.snapshot().next();
+  run("forget", { upTo: 4000 });
+  await machine.durable.flush(2, []);
+  assert.ok(statSync(`${machine.durable.file.db.name}-wal`).size < 2 * 2 ** 20);
 });
 
 test("a damaged database is deleted, and counts as missing", async (t) => {

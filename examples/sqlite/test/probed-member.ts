@@ -6,9 +6,13 @@ import { startMember } from "../member.ts";
 
 const fill = `WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < :rows)
   INSERT INTO transfers (source, target, amount, memo, receipt, at) SELECT 'a', 'b', 1, format('%.990c', 'x'), '', '' FROM n`;
-const overflow = "INSERT INTO transfers (id, source, target, amount) VALUES (9223372036854775807, 'a', 'b', 1), (NULL, 'a', 'b', 1)";
+// The first row is ignored, but uses up the numbers.
+const overflow = [
+  "INSERT OR IGNORE INTO transfers (id, source, target, amount) VALUES (9223372036854775807, 'a', 'b', 0)",
+  "INSERT INTO transfers (source, target, amount) VALUES ('a', 'b', 1)",
+];
 const [first, ...later] = bank;
-const versions = [{ ...first, transactions: { ...first.transactions, fill: [fill], overflow: [overflow] } }, ...later];
+const versions = [{ ...first, transactions: { ...first.transactions, fill: [fill], overflow } }, ...later];
 
 let [applied, peak] = [0, 0];
 const { apply } = SqliteMachine.prototype;
