@@ -63,13 +63,13 @@ test("store rule 110: the reader either refuses changed bytes, or returns the sa
 
 const halves = (count: number) => [Array(count - 2 - 500).fill(0), Array(500).fill(0)];
 
-test("store rule 110: the limits are exact", () => {
-  const read = (data: unknown) => () => readValue(encode(data));
+const reading = (data: unknown) => () => readValue(encode(data));
 
-  expect(read(nested(MAX_DEPTH))).not.toThrow();
-  expect(read(nested(MAX_DEPTH + 1))).toThrow("more than 8 nested arrays");
-  expect(read(halves(MAX_VALUES))).not.toThrow();
-  expect(read(halves(MAX_VALUES + 1))).toThrow("more than 100000 values");
+test("store rule 110: the limits are exact", () => {
+  expect(reading(nested(MAX_DEPTH))).not.toThrow();
+  expect(reading(nested(MAX_DEPTH + 1))).toThrow("more than 8 nested arrays");
+  expect(reading(halves(MAX_VALUES))).not.toThrow();
+  expect(reading(halves(MAX_VALUES + 1))).toThrow("more than 100000 values");
 });
 
 test("bytes are harmless for msgpackr up to a number of levels and values, and with one bundle of strings", () => {

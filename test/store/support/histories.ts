@@ -112,7 +112,7 @@ export function withoutLifetimes<Machine extends Pick<StateMachine<unknown, neve
   const query = machine.query.bind(machine);
   machine.query = async (...given) => {
     const { entries, ...rest } = (await query(...given)) as KvRangeAnswer;
-    return { ...rest, entries: entries.map(({ expiresInMs: _, ...entry }) => entry) };
+    return { ...rest, entries: entries.map((entry) => ({ ...entry, expiresInMs: undefined })) };
   };
   return machine;
 }

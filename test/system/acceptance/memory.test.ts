@@ -504,6 +504,9 @@ describe("machines", () => {
   }
 });
 
+const expiring = (n: number) =>
+  ({ type: "put", key: String(n).padEnd(1000, "-"), value: 1, ttlMs: 10_000 }) as const;
+
 /** Gives the only member of a cluster no state, and a log whose last entry lets 60,000 long keys expire. */
 async function writeMassExpiry({ folder, address }: SmallMember): Promise<void> {
   await using node = await RaftNode.start({
@@ -522,10 +525,12 @@ async function writeMassExpiry({ folder, address }: SmallMember): Promise<void> 
   });
   const propose = (command: KvCommand) =>
     node.propose(encodeSessionCommand({ type: "plain", payload: encodeCommand(command) }));
-  const put = (n: number) =>
-    ({ type: "put", key: String(n).padEnd(1000, "-"), value: 1, ttlMs: 10_000 }) as const;
   await node.waitForLeader();
-  await forEach(60, (part) => propose(transaction(times(1000, (n) => put(1000 * part + n)))), 4);
+  await forEach(
+    60,
+    (part) => propose(transaction(times(1000, (n) => expiring(1000 * part + n)))),
+    4,
+  );
   await delay(10_100);
   await propose({ type: "put", key: "last", value: 1 });
 }
