@@ -40,6 +40,7 @@ function generateDrills(seed: number, profile: Profile, { nodes }: GenerateOptio
     raft: rng.chance(200_000) ? { leaderGraceMs: 500 } : {},
     network: { ...calm.network, mode: "stream", maxDelayUs: 1000, tailPpm: 0 },
     disk: { ...calm.disk, syncMaxUs: 1000 },
+    stateOnDisk: {},
     // A member that restarts catches up from the log.
     snapshot: { everyEntries: 40, keepEntries: 200 },
     reportsCrashes: true,

@@ -424,8 +424,7 @@ async function restartInTurn(lab: Lab): Promise<number> {
   }
   const startedAt = lab.now;
   const [event] = await itemsOf(events, 1);
-  if (event?.type !== "message" && simulation.schedule.stateOnDisk !== undefined)
-    throw new Error("it has got a gap");
+  if (event?.type !== "message") throw new Error("it has got a gap");
   return lab.now - startedAt;
 }
 
