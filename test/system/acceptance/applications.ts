@@ -38,7 +38,11 @@ export class Applications {
 
   start(application: number): void {
     const runner = this.#program.endsWith(".py") ? { execPath: "python3", execArgv: [] } : {};
-    const child = fork(this.#program, [JSON.stringify({ application, ...this.#options })], runner);
+    const settings = JSON.stringify({ application, ...this.#options });
+    const child = fork(this.#program, [settings], { ...runner, silent: true });
+    // Vitest prints the console only for a failed test.
+    for (const output of [child.stdout, child.stderr])
+      output?.on("data", (text) => console.log(String(text).trimEnd()));
     this.#running.set(application, child);
     child.on("message", (message) => this.messages.push(message));
     child.once("exit", (code, signal) => {
