@@ -7,8 +7,9 @@ import { allowsLeases } from "../schedule/leases.ts";
 import { withQuotas, withSmallLimits } from "../schedule/limits.ts";
 import { DRILL_NAMES } from "../schedule/schedule.ts";
 import type { Profile, Schedule } from "../schedule/schedule.ts";
-import { FEATURES } from "../store/features/features.ts";
+import { BASIC_FEATURES, FURTHER_FEATURES } from "../store/features/features.ts";
 import { hostile } from "../store/features/hostile/hostile.ts";
+import { withFeatures } from "../store/features/plans.ts";
 import { Rng } from "../util/random.ts";
 
 export function generate(seed: number, options: GenerateOptions = {}): Schedule {
@@ -17,19 +18,24 @@ export function generate(seed: number, options: GenerateOptions = {}): Schedule 
   const isFree = (options.nodes ?? options.operationsPerSecond ?? options.mayDeploy) === undefined;
   const isDrawn = profile === "default" && isFree && new Rng(seed, "generate kind").chance(80_000);
   if (profile === "stopwatch" || isDrawn) return generateDrills(seed, profile, options);
-  const schedule = generateWith(seed, profile, options);
+  const schedule = generateWith(seed, profile, options, withBasicFeatures);
   if (profile === "calm") return schedule;
-  const features = options.mayDeploy === false ? [hostile] : FEATURES;
-  const planned = features.reduce((each, { plan }) => plan?.(each) ?? each, schedule);
+  const features = options.mayDeploy === false ? [hostile] : FURTHER_FEATURES;
+  const planned = withFeatures(schedule, features);
   const varied = withServices(withStaging(withUpgrade(planned)));
   return options.mayDeploy === false ? varied : withSmallLimits(withQuotas(withVersions(varied)));
+}
+
+function withBasicFeatures(schedule: Schedule): Schedule {
+  return withFeatures(schedule, BASIC_FEATURES);
 }
 
 /** Draws a calm cluster with the default options, and drills for it. */
 function generateDrills(seed: number, profile: Profile, { nodes }: GenerateOptions): Schedule {
   const rng = new Rng(seed, "generate drills");
   const size = Math.max(3, nodes ?? rng.pick([3, 3, 5]));
-  const calm = generateWith(seed, "calm", {
+  const calm = generate(seed, {
+    profile: "calm",
     nodes: size,
     durationMs: 2000,
     operationsPerSecond: 5,

@@ -5,7 +5,6 @@
 
 import type { NodeLimits, SnapshotPolicy } from "../../../src/raft/node/options.ts";
 import { MAX_CHUNK_BYTES } from "../../../src/raft/interfaces/storage.ts";
-import { withLedgers, withPrograms, withTwoPhase } from "./basic-programs.ts";
 import { drawFaults } from "./generate-faults.ts";
 import { drawCancelledJoint } from "./generate-members.ts";
 import { Rng } from "../util/random.ts";
@@ -53,10 +52,12 @@ export function generateForRaft(seed: number, options: GenerateOptions): Schedul
   return { ...schedule, profile: "raft", operations, ...pattern };
 }
 
+/** `withPrograms` may replace calls by programs, before the other calls get packs and leases. */
 export function generateWith(
   seed: number,
   profile: FaultProfile,
   options: GenerateOptions,
+  withPrograms = (schedule: Schedule): Schedule => schedule,
 ): Schedule {
   const { durationMs = 20_000 } = options;
   const rng = (concern: string): Rng => new Rng(seed, `generate ${concern}`);
@@ -73,7 +74,8 @@ export function generateWith(
   const raft = drawRaft(rng("raft"), profile, isTiny);
   const clients = withBalancers(rng("balancers"), drawClients(rng("clients"), nodes, profile));
   const calls = drawOperations(rng("operations"), clients.length, durationMs, operationsPerSecond);
-  const operations = varied(rng, profile, calls);
+  const commands = withCommands(rng("commands"), enlarged(rng("large values"), profile, calls));
+  const operations = inBursts(rng("bursts"), commands);
   const state = drawState(rng("state"), profile, nodes);
   // With a state on disk, a member's own snapshots have no chunks.
   const hasLongSnapshots =
@@ -90,7 +92,7 @@ export function generateWith(
     snapshot,
     hasLongSnapshots,
   });
-  return {
+  const schedule = withPrograms({
     seed,
     profile,
     nodes,
@@ -107,22 +109,16 @@ export function generateWith(
     ...drawChecks(rng("checks")),
     clients,
     faults,
+    clocks,
+    operations,
+  });
+  const packed = withPacks(rng("packs"), profile, schedule.operations);
+  return {
+    ...schedule,
     ...(profile !== "calm" && allowsLeases({ clocks, faults })
-      ? withLeases(rng("leases"), clocks, operations)
-      : { clocks, operations }),
+      ? withLeases(rng("leases"), clocks, packed)
+      : { operations: packed }),
   };
-}
-
-/** Turns some plain calls into large writes, random commands, programs and packs. */
-function varied(
-  rng: (concern: string) => Rng,
-  profile: Profile,
-  calls: readonly PlannedOperation[],
-): readonly PlannedOperation[] {
-  const commands = withCommands(rng("commands"), enlarged(rng("large values"), profile, calls));
-  const programs = withPrograms(rng("programs"), inBursts(rng("bursts"), commands));
-  const packs = withPacks(rng("packs"), profile, withLedgers(rng("ledgers"), programs));
-  return withTwoPhase(rng("two-phase"), packs);
 }
 
 function drawChecks(rng: Rng): Pick<Schedule, "verifyEveryMs"> {

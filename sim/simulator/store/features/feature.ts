@@ -10,11 +10,8 @@ import type { Process, Step } from "../clients/process.ts";
 export interface Feature {
   /** The `type` of the planned operations that start the program. */
   readonly type: string;
-  /**
-   * Puts such operations into a generated schedule, with random numbers of its own. Only the features that
-   * `schedule/basic-programs.ts` places have no plan.
-   */
-  readonly plan?: (schedule: Schedule) => Schedule;
+  /** The place of such operations in a generated schedule. A function must use random numbers of its own. */
+  readonly plan: Groups | ((schedule: Schedule) => Schedule);
   /** Uses the feature as an application does. Each step is an operation of its own, and brings its own checks. */
   readonly program: (process: Process) => AsyncGenerator<Step, Step>;
   /** The checks that follow the log, or remember earlier steps. Each cluster has an instance of each class. */
@@ -30,6 +27,14 @@ export interface Feature {
   readonly sharesClient?: boolean;
   /** Whether the renewals of its lease are never delayed. Default false. */
   readonly isPunctual?: boolean;
+}
+
+/** Programs that replace a few random commands. They start in groups of one feature, so that they compete. */
+interface Groups {
+  /** The features take turns, which each seed shuffles. A feature with two turns has twice as many groups. */
+  readonly turns: readonly number[];
+  readonly minSize: number;
+  readonly maxSize: number;
 }
 
 /** A last program after the faults. It runs once, when the programs of all features with this ending have ended, if there were any. */

@@ -10,8 +10,8 @@ import { transfers } from "./transfers.ts";
 import { twoPhase } from "./two-phase/two-phase.ts";
 import { caches, registry, watches } from "./watches.ts";
 
-/** Plans and endings run in this order. Add a new feature at the end, so that seeds without it stay as they are. */
-export const FEATURES: readonly Feature[] = [
+/** The features that every profile of the store has, even `calm`. */
+export const BASIC_FEATURES: readonly Feature[] = [
   jobs,
   locks,
   elections,
@@ -21,8 +21,12 @@ export const FEATURES: readonly Feature[] = [
   registry,
   ledger,
   twoPhase,
-  hostile,
-  tours,
 ];
+
+/** Add a new feature at the end, so that seeds without it stay as they are. */
+export const FURTHER_FEATURES: readonly Feature[] = [hostile, tours];
+
+/** Plans and endings run in this order. */
+export const FEATURES: readonly Feature[] = [...BASIC_FEATURES, ...FURTHER_FEATURES];
 
 export const PROGRAM_TYPES: readonly string[] = FEATURES.map(({ type }) => type);

@@ -29,8 +29,18 @@ const GRANT_MS = 15_000;
 
 export const LAST_TURNS: Ending = { type: "work", call: "end all programs", program: lastTurns };
 
-export const locks: Feature = { type: "lock", program: lock, ending: LAST_TURNS };
-export const elections: Feature = { type: "elect", program: elect, ending: LAST_TURNS };
+export const locks: Feature = {
+  type: "lock",
+  plan: { turns: [2, 7], minSize: 2, maxSize: 4 },
+  program: lock,
+  ending: LAST_TURNS,
+};
+export const elections: Feature = {
+  type: "elect",
+  plan: { turns: [5], minSize: 2, maxSize: 4 },
+  program: elect,
+  ending: LAST_TURNS,
+};
 
 /** A number that is changed under a lock. It rejects a token that is lower than the last one it saw. */
 class Resource {

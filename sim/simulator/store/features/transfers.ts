@@ -11,7 +11,12 @@ import type { Feature } from "./feature.ts";
 
 const ACCOUNTS: readonly string[] = ["account-0", "account-1", "account-2"];
 
-export const transfers: Feature = { type: "transfer", program: transfer, ending: LAST_TURNS };
+export const transfers: Feature = {
+  type: "transfer",
+  plan: { turns: [1], minSize: 2, maxSize: 4 },
+  program: transfer,
+  ending: LAST_TURNS,
+};
 
 /** The error with which the function of a transaction gives up. */
 class Regret extends Error {

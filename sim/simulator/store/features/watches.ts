@@ -24,9 +24,25 @@ const CATCH_UP_MS = 25_000;
 /** Time in milliseconds for which a watch continues after a pause. */
 const SHORT_WATCH_MS = 200;
 
-export const watches: Feature = { type: "watch", program: watch, sharesClient: true, maxTtlMs: 0 };
-export const caches: Feature = { type: "cache", program: cache, ending: LAST_TURNS };
-export const registry: Feature = { type: "register", program: register, ending: LAST_TURNS };
+export const watches: Feature = {
+  type: "watch",
+  plan: { turns: [0], minSize: 1, maxSize: 1 },
+  program: watch,
+  sharesClient: true,
+  maxTtlMs: 0,
+};
+export const caches: Feature = {
+  type: "cache",
+  plan: { turns: [4], minSize: 2, maxSize: 4 },
+  program: cache,
+  ending: LAST_TURNS,
+};
+export const registry: Feature = {
+  type: "register",
+  plan: { turns: [6], minSize: 2, maxSize: 4 },
+  program: register,
+  ending: LAST_TURNS,
+};
 
 /** Rebuilds the store from a watch of all keys. Halfway, another client continues the watch, and later repeats it from earlier indexes. */
 async function* watch(process: Process): AsyncGenerator<Step, Step> {

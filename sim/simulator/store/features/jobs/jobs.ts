@@ -34,6 +34,7 @@ const SETTINGS = {
 
 export const jobs: Feature = {
   type: "work",
+  plan: { turns: [3, 8], minSize: 1, maxSize: 3 },
   program: work,
   checks: [JobChecks, ClaimChecks],
   machines: [tally],

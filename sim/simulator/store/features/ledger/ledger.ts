@@ -3,7 +3,6 @@
 import type { RaftError } from "../../../../../src/raft/errors.ts";
 import { pause } from "../../../../../src/raft/util/scope.ts";
 import { STEADY_LEDGER } from "../../../schedule/deployment.ts";
-import type { Rng } from "../../../util/random.ts";
 import { CELL_PREFIX, CELLS, labelOf, ledgerOf, cellWith } from "./machine.ts";
 import type { Change, Plan, Run } from "./machine.ts";
 import type { Process, Step } from "../../clients/process.ts";
@@ -11,6 +10,8 @@ import { broken, says } from "../../clients/process.ts";
 import type { Feature } from "../feature.ts";
 import { LedgerChecks } from "./ledger-checks.ts";
 import type { LedgerAnswer } from "./ledger-checks.ts";
+import type { Schedule } from "../../../schedule/schedule.ts";
+import { Rng } from "../../../util/random.ts";
 
 const CHANGES: readonly Change[] = ["small", "small", "large", "delete", "delete"];
 
@@ -26,11 +27,30 @@ const STEADY_WRITES = 3;
 /** `application.ts` gives each member its version of the machine. */
 export const ledger: Feature = {
   type: "ledger",
+  plan: withLedgers,
   program: callInRounds,
   checks: [LedgerChecks],
   ending: { type: "ledger", call: "compete with a writer", program: contend },
   maxTtlMs: 0,
 };
+
+/** Replaces a few writes by programs that use a machine, in half of the seeds. They start in groups, so that they compete. */
+function withLedgers(schedule: Schedule): Schedule {
+  const rng = new Rng(schedule.seed, "generate ledgers");
+  if (rng.chance(500_000)) return schedule;
+  const writes = schedule.operations
+    .filter(({ type, bytes }) => (type === "put" || type === "append") && bytes === undefined)
+    .toSorted((left, right) => left.atMs - right.atMs);
+  const groups = Array.from({ length: rng.between(2, 4) }, () => {
+    const first = rng.below(writes.length);
+    return writes.slice(first, first + rng.between(1, 3));
+  });
+  const chosen = new Set(groups.flat());
+  const operations = schedule.operations.map((each) =>
+    chosen.has(each) ? { ...each, type: "ledger" } : each,
+  );
+  return { ...schedule, operations };
+}
 
 /** The step of one call. */
 interface Call extends Step {

@@ -14,16 +14,35 @@ import { broken, says } from "../../clients/process.ts";
 import type { Feature } from "../feature.ts";
 import { TwoPhaseChecks } from "./two-phase-checks.ts";
 import type { News } from "./two-phase-checks.ts";
+import type { PlannedOperation, Schedule } from "../../../schedule/schedule.ts";
+import { Rng } from "../../../util/random.ts";
 
 /** Time in milliseconds in which recovery must finish everything after the faults. */
 const RECOVERED_WITHIN_MS = 20_000;
 
 export const twoPhase: Feature = {
   type: "two-phase",
+  plan: withTwoPhase,
   program: coordinate,
   checks: [TwoPhaseChecks],
   ending: { type: "two-phase", call: "recover all transactions", program: recoverAll },
 };
+
+/** Replaces a few reads by programs of two-phase commit, in a third of the seeds. Coordinators start together with processes that only recover. */
+function withTwoPhase(schedule: Schedule): Schedule {
+  const rng = new Rng(schedule.seed, "generate two-phase");
+  if (!rng.chance(333_333)) return schedule;
+  const reads = schedule.operations.filter(({ type }) => type === "get");
+  const programs = new Map<PlannedOperation, PlannedOperation>();
+  for (let groups = rng.between(1, 3); groups > 0; groups -= 1) {
+    const group = reads.splice(rng.below(reads.length), rng.between(2, 4));
+    const atMs = group[0]?.atMs ?? 0;
+    for (const [key, read] of group.entries())
+      programs.set(read, { ...read, type: "two-phase", key, atMs });
+  }
+  const operations = schedule.operations.map((each) => programs.get(each) ?? each);
+  return { ...schedule, operations };
+}
 
 /** Runs recovery for a while. Most processes also make a few transactions, and can die or be paused before and after each call of a database. */
 async function* coordinate(process: Process): AsyncGenerator<Step, Step> {
