@@ -9,8 +9,12 @@ export interface Job {
    * have it, over TCP.
    */
   readonly operation: "put" | "get" | "lock" | "enqueue";
-  /** If set, a `put` of quorate increments a number in this way. `command` needs members with the machine `counter`. */
-  readonly incrementBy?: "command" | "increment" | "transaction";
+  /** If set, a `put` of quorate increments a number in this way. `command` and `row` need members with the machine `counter`. */
+  readonly incrementBy?: "command" | "row" | "increment" | "transaction";
+  /** The lifetime of the keys that a `put` of quorate writes. */
+  readonly ttlMs?: number;
+  /** If set, a `put` of quorate publishes a message on such a channel, and ends when a subscriber has it. */
+  readonly channel?: "durable" | "volatile";
   /** Whether etcd's lock service takes the locks. By default, etcd's client library does. */
   readonly byLockService?: boolean;
   /** Kind of the reads of an embedded load. Default: linearizable. */

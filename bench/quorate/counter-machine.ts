@@ -1,4 +1,4 @@
-/** The machine of the sections `embedding` and `service-reads`. */
+/** The machine of the sections `embedding`, `commands` and `service-reads`. */
 
 import { importFrom, THIS_BUILD } from "./build.ts";
 
@@ -7,10 +7,19 @@ const build = process.env["BENCH_BUILD"] ?? THIS_BUILD.folder;
 const { defineMachine, table } = await importFrom(build, "quorate");
 
 export const counter = defineMachine("counter", {
-  tables: { counts: table<number>(), texts: table<string>() },
+  tables: {
+    counts: table<number>(),
+    texts: table<string>(),
+    rows: table<{ count: number; text: string }>(),
+  },
   commands: {
     increment({ counts }, key: string) {
       counts.set(key, (counts.get(key) ?? 0) + 1);
+    },
+    /** Changes a row of about 120 bytes. */
+    incrementRow({ rows }, key: string) {
+      const { count = 0, text = "x".repeat(100) } = rows.get(key) ?? {};
+      rows.set(key, { count: count + 1, text });
     },
   },
   queries: { text: ({ texts }, key: string) => texts.get(key) },

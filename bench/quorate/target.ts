@@ -13,7 +13,8 @@ export class QuorateTarget implements Target {
   readonly #clients: KvClient[] = [];
   #jobClients: JobClients | undefined;
   #increment: ((key: string) => Promise<unknown>) | undefined;
-
+  #lifetime: { readonly ttlMs: number } | undefined;
+  #messages: Awaited<ReturnType<typeof messagesOf>> | undefined;
   #query: ((key: string) => Promise<unknown>) | undefined;
 
   /** The keys of plain puts and gets begin with `prefix`. */
@@ -30,12 +31,20 @@ export class QuorateTarget implements Target {
     await Promise.all(this.#clients.map((client) => client.waitForLeader()));
     this.#increment = job.incrementBy && incrementing(this.#client(0), job.incrementBy);
     this.#query = job.inMachine === true ? this.#client(0).use(counter).text : undefined;
+    this.#lifetime = job.ttlMs === undefined ? undefined : { ttlMs: job.ttlMs };
+    await this.#messages?.end();
+    this.#messages = job.channel && (await messagesOf(this.#client(0), job.channel === "durable"));
     if (operation === "enqueue") this.#jobClients ??= await JobClients.start(this.#clients);
   }
 
   put(token: number, key: string, value: string, outcome: Outcome): void {
+    if (this.#messages !== undefined) return this.#messages.publish(token, value, outcome);
     const whole = this.#query === undefined ? this.#prefix + key : `counter/texts/${key}`;
-    settle(this.#increment?.(key) ?? this.#client(token).put(whole, value), token, outcome);
+    settle(
+      this.#increment?.(key) ?? this.#client(token).put(whole, value, this.#lifetime),
+      token,
+      outcome,
+    );
   }
 
   get(token: number, key: string, outcome: Outcome): void {
@@ -68,9 +77,27 @@ function incrementing(
   by: NonNullable<Job["incrementBy"]>,
 ): (key: string) => Promise<unknown> {
   if (by === "command") return client.use(counter).increment;
+  if (by === "row") return client.use(counter).incrementRow;
   if (by === "increment") return (key) => client.increment(`n/${key}`);
   return (key) =>
     client.transaction(async (tx) =>
       tx.put(`n/${key}`, Number((await tx.get(`n/${key}`)) ?? 0) + 1),
     );
+}
+
+/** Subscribes to a channel. A message is done when this subscriber has it. */
+async function messagesOf(client: KvClient, durable: boolean) {
+  const channel = client.channel<[token: number, value: string]>(`bench-${durable}`);
+  const events = await channel.subscribe();
+  let last: Outcome | undefined;
+  void (async () => {
+    for await (const event of events) if (event.type === "message") last?.done(event.data[0]);
+  })();
+  return {
+    end: () => events.return?.(),
+    publish(token: number, value: string, outcome: Outcome): void {
+      last = outcome;
+      channel.publish([token, value]).catch((error: unknown) => outcome.failed(token, error));
+    },
+  };
 }

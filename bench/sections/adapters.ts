@@ -12,7 +12,7 @@ import { variantOf } from "../system.ts";
 const KEYS = 1000;
 const MANY = 64;
 
-const LIBRARIES = ["keyv", "socket.io", "socket.io-adapter"] as const;
+export const ADAPTER_LIBRARIES = ["keyv", "socket.io", "socket.io-adapter"] as const;
 const REDIS_LIBRARIES = [
   "@keyv/redis",
   "@socket.io/redis-adapter",
@@ -32,7 +32,7 @@ const CALLS: Readonly<Record<string, Pick<Job, "adapter" | "operation">>> = {
 };
 
 export async function measureAdapters(run: Run, clusters: Clusters): Promise<void> {
-  const hasLibraries = clusters.hasLibraries("measure the adapters", LIBRARIES);
+  const hasLibraries = clusters.hasLibraries("measure the adapters", ADAPTER_LIBRARIES);
   const hasRedis =
     clusters.compared.hasRedis &&
     clusters.hasLibraries("compare with the adapters for Redis", REDIS_LIBRARIES);

@@ -10,6 +10,7 @@ import { measureEmbedding } from "./embedding.ts";
 import * as failover from "./failover.ts";
 import * as loads from "./loads.ts";
 import { measureLog } from "./log.ts";
+import * as calls from "./service-calls.ts";
 import { measureReadCosts, measureServiceReads, measureYcsb } from "./service-reads.ts";
 import { measureStart } from "./start.ts";
 import { measureFootprint, measureMemory, measureStore, measureVerify } from "./store.ts";
@@ -39,6 +40,10 @@ export const MEASURES: Readonly<Record<Section, Measure>> = {
   "service-reads": alone(measureServiceReads),
   "read-costs": alone(measureReadCosts),
   ycsb: alone(measureYcsb),
+  lifetimes: alone(calls.measureLifetimes),
+  commands: alone(calls.measureCommands),
+  channels: alone(calls.measureChannels),
+  "default-reads": alone(calls.measureDefaultReads),
   adapters: alone(measureAdapters),
   members: alone(loads.measureMembers),
   values: alone(loads.measureValues),
