@@ -1,4 +1,4 @@
-/** Exports of `quorate`: `embed` and `connect`, which return a client of the store, and the definitions of machines, queues and sagas. */
+/** Exports of `quorate`: `embed` and `connect`, which return a client of the store, and the definitions of machines, queues and workflows. */
 
 import type * as changes from "./store/protocol/changes.ts";
 import type * as keys from "./store/protocol/keys.ts";
@@ -33,6 +33,10 @@ export type {
 } from "./store/client/jobs/queue.ts";
 export { saga } from "./store/client/jobs/saga.ts";
 export type { SagaContext, SagaStep } from "./store/client/jobs/saga.ts";
+export { workflow } from "./store/client/jobs/workflow.ts";
+export type { Flow } from "./store/client/jobs/workflow.ts";
+export type { StepContext, StepOptions } from "./store/client/jobs/step.ts";
+export type { KvStepInfo } from "./store/client/jobs/journal.ts";
 export type { ScheduleOptions } from "./store/client/jobs/schedules.ts";
 export type {
   IncrementOptions,
@@ -99,6 +103,7 @@ export type {
   KvJobOperation,
   MessageOptions,
   QueueDefinition,
+  SignalOptions,
 } from "./store/protocol/new-jobs.ts";
 export { valueFromJson } from "./store/protocol/plain-data.ts";
 export { MAX_TRANSACTION_ITEMS } from "./store/protocol/transactions.ts";

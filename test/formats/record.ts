@@ -195,6 +195,7 @@ function queriesAfter(commands: Commands): readonly (readonly [kind: string, que
       { queue: "away", id: "reported" },
       { queue: "sums", id: "done" },
     ],
+    journal: [{ id: 1, after: 0, wait: false }],
     schedules: [{ after: "rarely", name: "yearly", limit }, { after: "rarely", limit }, { limit }],
     subscriptions: [{ after: "news" }, {}],
     version: [{ machine: "versioned", atLeast: 0 }],

@@ -32,6 +32,10 @@ const HARSH = {
   lockWaiters: [1, 2],
   subscriptions: [1],
   schedules: [1, 2],
+  // The sagas of the programs must fit.
+  journalEntries: [40],
+  journalBytes: [4000],
+  unreadSignals: [1, 3],
   // A call needs three to get its turn next to a steady writer.
   conflicts: [3],
   machineCalls: [2, 4],
@@ -57,6 +61,7 @@ const GENTLE = {
   agendaNames: [1],
   overdueKeys: [0, 1],
   scans: [1],
+  journalPageBytes: [1, 100],
   historyBytes: [256, 1024, 4096],
   searchBytes: [1, 100],
   collectedBytes: [1, 300],

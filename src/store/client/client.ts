@@ -35,7 +35,7 @@ import type { ElectionOptions } from "./election.ts";
 import { CronJobs } from "./jobs/cron.ts";
 import type { CronHandler, CronOptions, CronTimes } from "./jobs/cron.ts";
 import { JobIds } from "../protocol/new-jobs.ts";
-import type { Named, QueueDefinition } from "../protocol/new-jobs.ts";
+import type { AnySignals, Named, QueueDefinition } from "../protocol/new-jobs.ts";
 import { KvQueue, KvTopic } from "./jobs/queue.ts";
 import { deleteSchedule, setSchedule } from "./jobs/schedules.ts";
 import type { ScheduleOptions } from "./jobs/schedules.ts";
@@ -512,9 +512,14 @@ export class KvClient implements AsyncDisposable {
    */
   queue(name: string): KvQueue;
   /** Returns a typed queue. The job type comes from the `defineQueue` definition or from the type argument. */
-  queue<Data extends Plain<Data>, Result extends PlainResult<Result> = unknown, Output = Data>(
-    queue: QueueDefinition<Data, Result, Output> | string,
-  ): KvQueue<Data, Result, Output>;
+  queue<
+    Data extends Plain<Data>,
+    Result extends PlainResult<Result> = unknown,
+    Output = Data,
+    Signals = AnySignals,
+  >(
+    queue: QueueDefinition<Data, Result, Output, Signals> | string,
+  ): KvQueue<Data, Result, Output, Signals>;
   queue(queue: Named): KvQueue {
     return new KvQueue(this.#leases, this.#ids, queue);
   }

@@ -209,6 +209,7 @@ const operationRules = new Map<unknown, Rules>([
 /** Finds unknown options, which `encodeCommand` would leave out without an error. */
 function problemsOfOptions(operation: unknown): readonly string[] {
   const type = isObject(operation) ? operation["type"] : undefined;
+  if (type === "send") return ["only a transaction that is a function can send a signal"];
   const rules = operationRules.get(type);
   return rules === undefined ? [] : validateOptions(String(type), operation, rules);
 }

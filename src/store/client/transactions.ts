@@ -15,7 +15,7 @@ import { anything, checkOptions, format } from "../../raft/util/check-options.ts
 import type { Rules } from "../../raft/util/check-options.ts";
 import { decodeCommand, encodeCommand, FORMAT_VERSION } from "../protocol/commands.ts";
 import type { ResultOf } from "../protocol/commands.ts";
-import { isJobOperation, TOO_MANY_COPIES } from "../protocol/job-operations.ts";
+import { isJobOperation, noReceiverText, TOO_MANY_COPIES } from "../protocol/job-operations.ts";
 import type { Condition, Expiry, KvOperation } from "../protocol/keys.ts";
 import { keyIn, outputFor } from "../protocol/machines.ts";
 import { changeBy } from "../protocol/new-value.ts";
@@ -27,8 +27,22 @@ import type { KvValue, StoredValue, Writable } from "../protocol/values.ts";
 import { fullQueueError, isRefusal, refusalError } from "./calls.ts";
 import type { KvRead, StoreCalls } from "./calls.ts";
 import { loopOf } from "./event-loop.ts";
-import { enqueueOperation, jobOperation, messageRules, nameOf } from "../protocol/new-jobs.ts";
-import type { Named, JobIds, JobOptions, MessageOptions, QueueOf } from "../protocol/new-jobs.ts";
+import {
+  enqueueOperation,
+  jobOperation,
+  messageRules,
+  nameOf,
+  sendOperation,
+} from "../protocol/new-jobs.ts";
+import type {
+  Named,
+  JobIds,
+  JobOptions,
+  MessageOptions,
+  QueueOf,
+  SendSignal,
+  SignalOptions,
+} from "../protocol/new-jobs.ts";
 import { storedOperation } from "./keys.ts";
 import type { KvTable, TableInTransaction, TableWrites } from "./table.ts";
 import type { Place, Seen, Turns } from "./turns.ts";
@@ -60,6 +74,8 @@ export interface TransactionWrites {
     data: Data,
     options?: MessageOptions,
   ): string;
+  /** Sends a signal, like `KvQueue.send`. If that would return false, all writes fail with `RAFT_UNKNOWN_JOB`, unless `ifExists` is set. */
+  readonly send: SendSignal;
   /** Returns typed `put` and `delete` methods that write to `table` as part of this transaction. */
   table<Value, Input>(table: KvTable<Value, Input>): TableWrites<Input>;
 }
@@ -115,6 +131,10 @@ export class CollectedWrites implements TransactionWrites {
     const operation = jobOperation(message, this.#ids);
     this.#add(operation);
     return operation.id;
+  }
+
+  send(queue: Named, job: string, name: string, data: unknown, options?: SignalOptions): void {
+    this.#add(sendOperation(queue, job, name, data, options));
   }
 
   table<Value, Input>(table: KvTable<Value, Input>): TableWrites<Input> {
@@ -422,6 +442,7 @@ function failureOf(
   status: OperationResult["status"],
 ): RaftError {
   if (isRefusal(status)) return refusalError(status, write && isChange(write) ? write : {});
+  if (write?.type === "send") return rejection("RAFT_UNKNOWN_JOB", noReceiverText(write));
   if (write?.type === "publish") {
     const text = `the transaction cannot publish to the topic ${format(write.topic)}`;
     return rejection("RAFT_TOO_LARGE", `${text}: ${TOO_MANY_COPIES}`);

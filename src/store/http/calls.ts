@@ -209,9 +209,13 @@ export async function callMachine(
   if (result.status === "ended") return { index, value: valueOf(result.outcome) };
   if (result.status === "again") throw rejection("RAFT_INTERNAL", "the command has not run");
   const text = `${machine}.${name}: ${result.reason}`;
-  throw result.isFull
+  throw result.cause === "full"
     ? rejection("RAFT_OVERLOADED", text)
-    : refusal(422, "RAFT_INVALID_COMMAND", text);
+    : refusal(
+        422,
+        result.cause === "not-found" ? "RAFT_UNKNOWN_JOB" : "RAFT_INVALID_COMMAND",
+        text,
+      );
 }
 
 function valueOf(outcome: CallOutcome): KvValue | undefined {

@@ -121,7 +121,7 @@ const jobInfo = {
   host: maybe(string),
   process: maybe(count),
   isSuperseded: flag,
-} satisfies Record<keyof KvJobInfo, Shape>;
+} satisfies Record<Exclude<keyof KvJobInfo, "steps">, Shape>;
 
 const claimedJob = {
   claim,

@@ -17,6 +17,11 @@ const REPLICATED = {
   schedules: 10_000,
   /** Maximum number of jobs that one command redrives or deletes. */
   jobsPerCommand: 1000,
+  /** Maximum number and size of the entries that a workflow records. */
+  journalEntries: 10_000,
+  journalBytes: 16 * 2 ** 20,
+  /** Maximum number of signals that a job has not received yet. */
+  unreadSignals: 1000,
   /** Maximum number of past offsets between cluster time and wall time. Each election adds one, because cluster time pauses briefly. */
   wallPeriods: 256,
 };
@@ -34,6 +39,8 @@ export const STORE_BOUNDS = {
   agendaNames: 1000,
   /** Maximum number of overdue keys that a read checks. If more keys are overdue, the read always waits. */
   overdueKeys: 1000,
+  /** A page of a journal ends with the entry that reaches this size in bytes. */
+  journalPageBytes: 256 * 1024,
   /** Maximum number of concurrent queries that read many records. */
   scans: 8,
   /** Maximum total length of the old keys and values that are kept for the views of all queries, in bytes or characters. */

@@ -1,6 +1,14 @@
-/** The operations that add jobs. Like an operation on a key, each is a command of its own or a part of a transaction. */
+/** The operations that add jobs or send them signals. Like an operation on a key, each is a command of its own or a part of a transaction. */
 
-import { format, integer, must, oneOf, optional } from "../../raft/util/check-options.ts";
+import { crc32 } from "node:zlib";
+import {
+  format,
+  integer,
+  must,
+  oneOf,
+  optional,
+  trueOrFalse,
+} from "../../raft/util/check-options.ts";
 import { fields } from "../../raft/codec/rules.ts";
 import type { Fields } from "../../raft/codec/rules.ts";
 import { command, resultOf } from "./declarations.ts";
@@ -9,7 +17,7 @@ import { MAX_KEY_TTL_MS } from "./keys.ts";
 import type { Bare, OperationResult } from "./results.ts";
 import { isKey, isWellFormed, MAX_KEY_LENGTH } from "./values.ts";
 
-/** Maximum size of the data of a job in bytes, as JSON text in UTF-8. The recorded steps of a saga have the same limit. */
+/** Maximum size of the data of a job in bytes, as JSON text in UTF-8. A signal has the same limit. */
 export const MAX_DATA_BYTES = 16_384;
 
 /** Maximum delay of a job in milliseconds: 100 years. */
@@ -46,6 +54,12 @@ export const jobIdRule = must<string>(`${TEXT} a lone surrogate`, isKey);
 export const dataRule = must<string>(
   `JSON text of at most ${MAX_DATA_BYTES} bytes`,
   (value) => isWellFormed(value) && Buffer.byteLength(value) <= MAX_DATA_BYTES,
+);
+
+/** The rule for the names of steps and signals. `#` marks a repeated name in a journal. */
+export const stepNameRule = must<string>(
+  'a string of 1 to 64 characters without "#"',
+  (value) => isWellFormed(value) && /^[^#]{1,64}$/.test(value),
 );
 
 /** The settings of a queue that a single job can override. */
@@ -100,13 +114,28 @@ export const jobOperations = {
     result: resultOf<Bare<"ok"> | (Bare<"full"> & { readonly queue: string })>(),
     whenDiskIsFull: "refuse",
   }),
+  /** Appends a signal to the journal of a job, and wakes the job if it is suspended. See `SignalOptions`. */
+  send: command({
+    fields: {
+      queue: queueRule,
+      job: jobIdRule,
+      name: stepNameRule,
+      data: dataRule,
+      id: optional(jobIdRule),
+      ifExists: optional(trueOrFalse),
+    },
+    result: resultOf<Bare<"ok" | "not-found" | "full">>(),
+    whenDiskIsFull: "refuse",
+  }),
 };
 
 export type JobOperation = CommandIn<typeof jobOperations>;
 export type EnqueueOperation = CommandIn<typeof jobOperations, "enqueue">;
+export type SendOperation = CommandIn<typeof jobOperations, "send">;
 
-/** The queue or the topic to which an operation adds jobs. */
+/** The queue or the topic to which an operation adds jobs, or the job that gets a signal. */
 export type JobTarget =
+  | Pick<SendOperation, "type" | "job">
   | Pick<EnqueueOperation, "type" | "queue">
   | Pick<CommandIn<typeof jobOperations, "publish">, "type" | "topic">;
 
@@ -119,6 +148,8 @@ export function fullQueueText(
   result: OperationResult,
   limit: string = String(("maxWaiting" in result ? result.maxWaiting : undefined) ?? "100,000"),
 ): string {
+  if (operation.type === "send")
+    return `the job ${format(operation.job)} has the maximum of 1,000 unread signals`;
   const full = `is full, with ${limit} waiting and delayed jobs: start more workers for it`;
   if (operation.type === "enqueue")
     return `the queue ${format(operation.queue)} ${full}, or empty it`;
@@ -127,9 +158,14 @@ export function fullQueueText(
   return `${subscriber} ${full}, empty it, or unsubscribe it`;
 }
 
+/** Says why a `send` has the status "not-found". The text is replicated as the reason of a failed job. */
+export function noReceiverText({ queue, job }: SendOperation): string {
+  return `the job ${format(job)} of the queue ${format(queue)} does not exist or has ended`;
+}
+
 /** Returns whether this is an operation for jobs, and not one on a key. */
 export function isJobOperation(operation: { readonly type: string }): operation is JobOperation {
-  return operation.type === "enqueue" || operation.type === "publish";
+  return operation.type === "enqueue" || operation.type === "publish" || operation.type === "send";
 }
 
 export function problemOfTime({
@@ -138,4 +174,19 @@ export function problemOfTime({
 }: Partial<Record<"delayMs" | "at", unknown>>): string | undefined {
   if (delayMs === undefined || at === undefined) return undefined;
   return "a job can have either delayMs or at, not both";
+}
+
+/**
+ * Returns the time in milliseconds until the next attempt: between half of the back-off and all of it. `seed` is different for each job,
+ * so that jobs that have failed together do not return together.
+ */
+export function retryDelay(
+  { baseMs, maxMs }: Readonly<Record<"baseMs" | "maxMs", number>>,
+  attempt: number,
+  seed: string,
+): number {
+  let backoff = baseMs;
+  for (let failed = 1; failed < attempt && backoff < maxMs; failed += 1) backoff *= 2;
+  const half = Math.min(backoff, maxMs) / 2;
+  return Math.ceil(half + (half * crc32(seed)) / 2 ** 32);
 }

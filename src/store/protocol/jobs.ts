@@ -21,6 +21,8 @@ import {
   timeRules,
 } from "./job-operations.ts";
 import type { JobLimits, JobPriority } from "./job-operations.ts";
+import { entryRule, MAX_ENTRIES } from "./journals.ts";
+import type { JournalEntry, JournalHead, JournalMark } from "./journals.ts";
 import { leaseRequest } from "./leases.ts";
 import type { Bare } from "./results.ts";
 import type { ScheduleStatus } from "./schedules.ts";
@@ -158,23 +160,46 @@ const endTypes = {
   /** The job becomes a dead letter. Any recorded progress is undone first, unless `isFinal` is set. */
   dead: { claim, reason, isFinal: trueOrFalse },
   /** The progress of the job was undone. The job has ended. */
-  undone: { claim },
+  undone: { claim, cause: optional(reason) },
   /** The job runs again, and the attempt does not count. */
   returned: { claim },
   /** The job runs again after a time in milliseconds, and keeps its key. The attempt does not count. */
   postponed: { claim, delayMs: integer(0, MAX_DELAY_MS) },
+  /**
+   * Like "postponed", for a workflow that waits for a signal or until a cluster time. The job is due at once if its journal has more than
+   * `seen` entries. `reason` is that of a step that has failed.
+   */
+  suspended: { claim, seen: integer(0), until: optional(integer(0)), reason: optional(reason) },
+  /**
+   * Ends only steps, and keeps the claim: appends entries to the journal and executes the operations, or does neither. The status is "lost"
+   * unless the job has recorded `after` entries so far, so a repeated command has no effect.
+   */
+  record: {
+    claim,
+    after: integer(0),
+    entries: arrayOf(entryRule, MAX_ENTRIES),
+    operations: operationList,
+  },
 };
 
 const endList = arrayOf(variants(endTypes), MAX_CONCURRENCY);
 
-/** The rule for `end` in a `finish-call`. The job is done unless the machine's command throws. */
-export const doneRule = variants({ done: endTypes.done });
+/** The rule for `end` in a `finish-call`. The job or the step is done unless the machine's command throws. */
+export const doneRule = variants({ done: endTypes.done, record: endTypes.record });
 
-/** The rule for the end of a job after the machine's command has run: the job is done or has failed. */
-export const endAfterCommandRule = variants({ done: endTypes.done, failed: endTypes.failed });
+/** The rule for `end` after the machine's command has run. If it has thrown, a job has "failed", and a record is "refused". */
+export const endAfterCommandRule = variants({
+  done: endTypes.done,
+  failed: endTypes.failed,
+  record: endTypes.record,
+  refused: { reason },
+});
 
-/** A worker's report of how its attempt at a claimed job ended. */
-export type JobEnd = Variant<typeof endTypes>;
+/** A worker's report of how its attempt at a claimed job, or a step of it, ended. */
+export type JobEnd<Type extends keyof typeof endTypes = keyof typeof endTypes> = Variant<
+  typeof endTypes,
+  Type
+>;
 
 const reportRules = { claim, report: textUpTo(MAX_REPORT_LENGTH) };
 
@@ -204,12 +229,6 @@ export const jobCommands = {
     result: resultOf<Bare<"ok" | "lost" | "refused" | "overloaded">>(),
     whenDiskIsFull: "accept",
   }),
-  /** Saves the progress of a claimed job: a text that the next attempt gets. A new `step` resets the attempt number to 1. */
-  record: command({
-    fields: { ...leaseRequest, claim, progress: dataRule, step: optional(textUpTo(64)) },
-    result: resultOf<Bare<"ok" | "lost">>(),
-    whenDiskIsFull: "use-reserve",
-  }),
   /**
    * Saves what handlers have reported about their progress. Reports are for display only. Reports for claims that have ended are ignored.
    */
@@ -236,7 +255,9 @@ export const jobCommands = {
     result: resultOf<{ readonly status: "finished"; readonly ends: readonly EndResult[] }>(),
     // Work that has begun goes on, so that queues can become empty.
     whenDiskIsFull: ({ ends }) =>
-      adviceForAll(writesOf(ends)) === "accept" ? "accept" : "use-reserve",
+      adviceForAll(writesOf(ends)) === "accept" && ends.every(({ type }) => type !== "record")
+        ? "accept"
+        : "use-reserve",
   }),
   /** Removes a worker. Its jobs run elsewhere, and the attempt does not count. A `work` that arrives later is refused. */
   leave: command({
@@ -350,9 +371,9 @@ export type WorkerId = Fields<typeof leaseRequest>;
 
 /** The result of one end in a `finish`. */
 export type EndResult =
-  /** "lost": the worker did not have this claim any more, or the job was cancelled or deleted. So its result has no effect. */
-  | { readonly status: "ok" | "lost" }
-  /** The job was done, but one of its operations was refused. Only the failed attempt has taken effect. */
+  /** "lost": the worker did not have this claim any more, or the job was cancelled or deleted. So its result has no effect. A record that is "ok" has a `mark`. */
+  | { readonly status: "ok" | "lost"; readonly mark?: JournalMark }
+  /** The job was done, but one of its operations was refused. Only the failed attempt has taken effect. A refused record has no effect. */
   | { readonly status: "refused"; readonly reason: string };
 
 /** The result of a deletion of dead letters. If `after` is lower than `until`, there may be more of them. */
@@ -365,9 +386,9 @@ export interface Deletion {
   readonly until: number;
 }
 
-/** Returns the operations of all jobs that are done. */
+/** Returns the operations of all jobs and steps that are done. */
 export function writesOf(ends: readonly JobEnd[]): readonly TransactionOperation[] {
-  return ends.flatMap((end) => (end.type === "done" ? end.operations : []));
+  return ends.flatMap((end) => ("operations" in end ? end.operations : []));
 }
 
 /** Maximum number of items in the answer. */
@@ -404,6 +425,8 @@ export const jobQueries = {
    * id, has ended.
    */
   job: { queue: queueRule, id: jobIdRule, since: optional(integer(0)) },
+  /** Asks for a page of a journal, after its first `after` entries. With `wait`, an empty answer waits for the next signal. */
+  journal: { id: integer(1), after: integer(0), wait: trueOrFalse },
   /** Asks for a page of schedules, sorted by name. The page starts after the name `after`. With `name`, asks only for that schedule. */
   schedules: { after: optional(queueRule), limit, name: optional(queueRule) },
   /** Asks for a page of subscriptions, sorted by topic. The page starts after the topic `after`. An empty answer marks the end. */
@@ -427,9 +450,10 @@ export interface ClaimedJob {
   readonly attempt: number;
   /** The highest attempt number allowed. It includes the attempts that do not count because they were lost together with other jobs. */
   readonly maxAttempts: number;
-  /** The last text that `record` has saved for the job. */
-  readonly progress: string | undefined;
-  /** Whether the progress must be undone, because the job has failed too often. */
+  /** The settings of the job, which are the defaults for its steps. */
+  readonly retries: readonly [maxAttempts: number, baseMs: number, maxMs: number];
+  readonly journal: JournalMark | undefined;
+  /** Whether the steps must be undone. */
   readonly isUndoing: boolean;
   /** Time in milliseconds after which the worker must end the attempt. */
   readonly timeoutMs: number | undefined;
@@ -445,12 +469,6 @@ export interface WorkerNews {
   readonly aborted?: readonly number[];
   /** Total number of aborted claims since the worker was registered. */
   readonly aborts?: number;
-}
-
-/** The step that a saga executes or undoes, and the failure that caused the undo. */
-export interface SagaPosition {
-  readonly step: string;
-  readonly cause: string | undefined;
 }
 
 /** An attempt that has failed. `time` is a cluster time in the state, and milliseconds since 1970 in answers. */
@@ -471,8 +489,7 @@ export interface DeadLetter {
   readonly reason: string;
   /** Number of attempts. */
   readonly attempt: number;
-  readonly progress: string | undefined;
-  readonly saga: SagaPosition | undefined;
+  readonly journal: JournalHead | undefined;
   /** Whether the progress was being undone. */
   readonly isUndoing: boolean;
   /** The moment in milliseconds since 1970 at which the job became a dead letter. */
@@ -509,7 +526,7 @@ export interface QueueStatus extends QueueSettings, QueueCapacity {
   readonly stoppedGroups: number;
   /** Number of jobs that have finished since the queue was created. */
   readonly finished: number;
-  /** Number of sagas that were undone since the queue was created. */
+  /** Number of workflows that were undone since the queue was created. */
   readonly undone: number;
   /** Number of workers that can run further jobs. */
   readonly freeWorkers: number;
@@ -543,6 +560,7 @@ export interface JobStatus {
   readonly error?: string | undefined;
   readonly failures?: readonly JobFailure[] | undefined;
   readonly isSuperseded?: boolean | undefined;
+  readonly journal?: JournalHead | undefined;
   readonly group: string | undefined;
 }
 
@@ -572,6 +590,8 @@ export type AnswerOfJobs =
   | { readonly type: "queues"; readonly queues: readonly QueueStatus[] }
   | ({ readonly type: "jobs" } & JobList)
   | ({ readonly type: "job" } & FoundJob)
+  /** `origin` is the wall time minus the cluster time. */
+  | { readonly type: "journal"; readonly entries: readonly JournalEntry[]; readonly origin: number }
   | { readonly type: "subscriptions"; readonly subscriptions: readonly Subscription[] }
   | {
       readonly type: "schedules";

@@ -14,7 +14,7 @@ import type { Rule } from "../../raft/util/check-options.ts";
 import type { Expiry } from "./keys.ts";
 import type { RangeOptions, RangePage, ScanOptions } from "./ranges.ts";
 import { keyFrom, orInvalid } from "./values.ts";
-import type { JobOptions, MessageOptions, QueueOf } from "./new-jobs.ts";
+import type { JobOptions, MessageOptions, QueueOf, SendSignal } from "./new-jobs.ts";
 import type { Plain, PlainResult, Writable } from "./plain-types.ts";
 import { parserOf } from "./schemas.ts";
 import type { Parse, StandardSchema } from "./schemas.ts";
@@ -78,6 +78,8 @@ export interface CommandJobs {
     data: Data,
     options?: MessageOptions,
   ) => string;
+  /** Sends a signal to a workflow, like `TransactionWrites.send`. */
+  readonly send: SendSignal;
 }
 
 /** The first argument of a command. It can only be used until the command returns. */
@@ -168,7 +170,7 @@ const nameRule = must(
 
 /** Names that commands and queries must not have. `await` would call `then`, and the other names have a meaning on every object. */
 const RESERVED_CALLS = ["then", "toJSON", ...Object.getOwnPropertyNames(Object.prototype)];
-const RESERVED_TABLES: readonly (keyof CommandJobs)[] = ["enqueue", "publish"];
+const RESERVED_TABLES: readonly (keyof CommandJobs)[] = ["enqueue", "publish", "send"];
 
 /** Declares a table of a machine, whose values have the type `Value`. Its keys are strings. */
 export function table<Value extends Plain<Value>>(): TableDefinition<Value>;

@@ -12,8 +12,14 @@ import {
 } from "../../raft/util/check-options.ts";
 import type { Rules } from "../../raft/util/check-options.ts";
 import { randomHex } from "../../raft/util/random.ts";
-import { limitRules, MAX_DATA_BYTES, queueRule } from "./job-operations.ts";
-import type { EnqueueOperation, JobLimits, JobOperation, JobPriority } from "./job-operations.ts";
+import { limitRules, MAX_DATA_BYTES, queueRule, stepNameRule } from "./job-operations.ts";
+import type {
+  EnqueueOperation,
+  JobLimits,
+  JobOperation,
+  JobPriority,
+  SendOperation,
+} from "./job-operations.ts";
 import { MAX_REPORT_LENGTH } from "./jobs.ts";
 import { dataIn, isValidDate, textOf } from "./plain-data.ts";
 import type { Plain, PlainResult } from "./plain-types.ts";
@@ -27,11 +33,26 @@ declare const RESULT: unique symbol;
 
 declare const OUTPUT: unique symbol;
 
+declare const SIGNALS: unique symbol;
+
+/** The signals of a queue that declares none: any name, with any data. */
+export type AnySignals = Readonly<Record<string, unknown>>;
+
+/** Carries the type of the data for each name of a signal. The property exists only for type checking. */
+export interface WithSignals<Signals> {
+  readonly [SIGNALS]?: Signals;
+}
+
 /**
  * A queue's name, with the types of its job data and results. `Output` is the type that handlers receive after the schema has parsed the
  * data.
  */
-export interface QueueDefinition<Data, Result = unknown, Output = Data> {
+export interface QueueDefinition<
+  Data,
+  Result = unknown,
+  Output = Data,
+  Signals = AnySignals,
+> extends WithSignals<Signals> {
   readonly name: string;
   /** Carries the type of the job data. Like `[RESULT]` and `[OUTPUT]`, this property exists only for type checking. */
   readonly [DATA]: (data: Data) => Data;
@@ -42,7 +63,7 @@ export interface QueueDefinition<Data, Result = unknown, Output = Data> {
 }
 
 /** The definition of a queue whose jobs have the type `Data`, with any input and result types for its handlers. */
-export type QueueOf<Data> = QueueDefinition<Data, unknown, unknown>;
+export type QueueOf<Data> = QueueDefinition<Data, unknown, unknown, unknown>;
 
 /** The definition of a queue that accepts this data, and perhaps other data. */
 export interface QueueFor<Data> {
@@ -55,16 +76,19 @@ export type Named = string | { readonly name: string; readonly parse?: Parse | u
 
 /**
  * Defines a queue. Use the result instead of the queue's name, so that the compiler checks the data of its jobs. With a second type
- * argument, the compiler also checks what handlers return. Throws `RAFT_INVALID_OPTION`.
+ * argument, the compiler also checks what handlers return. A third one lists the signals of its workflows, such as
+ * `{ paid: { cents: number } }`. Throws `RAFT_INVALID_OPTION`.
  *
  * ```ts
  * const mail = defineQueue<{ order: number }>("mail");
  * await db.queue(mail).enqueue({ order: 7 });
  * ```
  */
-export function defineQueue<Data extends Plain<Data>, Result extends PlainResult<Result> = unknown>(
-  name: string,
-): QueueDefinition<Data, Result>;
+export function defineQueue<
+  Data extends Plain<Data>,
+  Result extends PlainResult<Result> = unknown,
+  Signals extends Plain<Signals> = AnySignals,
+>(name: string): QueueDefinition<Data, Result, Data, Signals>;
 /**
  * Defines a queue whose data is checked by a schema. A job with invalid data is rejected with `RAFT_INVALID_COMMAND` and `issues`. The
  * queue stores the input of the schema. The worker checks the data again and passes the schema's output to the handler. If this second
@@ -73,10 +97,11 @@ export function defineQueue<Data extends Plain<Data>, Result extends PlainResult
 export function defineQueue<
   Schema extends StandardSchema,
   Result extends PlainResult<Result> = unknown,
+  Signals extends Plain<Signals> = AnySignals,
 >(
   name: string,
   schema: WithPlainInput<Schema>,
-): QueueDefinition<InputOf<Schema>, Result, OutputOf<Schema>>;
+): QueueDefinition<InputOf<Schema>, Result, OutputOf<Schema>, Signals>;
 export function defineQueue(name: string, schema?: StandardSchema): Named {
   throwIfInvalid(queueRule("the name of a queue", name));
   return Object.freeze({ name, parse: parserOf(schema) });
@@ -157,6 +182,26 @@ interface KvPublish extends MessageOptions {
   readonly data: unknown;
 }
 
+/** Options for a signal. */
+export interface SignalOptions {
+  /** Identifies the signal, with 1 to 1,024 characters. If the job has got a signal with this id before, the call succeeds without effect. */
+  readonly id?: string | undefined;
+  /** Whether to drop the signal if the job does not exist or has ended. By default, all writes fail with `RAFT_UNKNOWN_JOB`. */
+  readonly ifExists?: boolean | undefined;
+}
+
+/** Sends a signal to the job with the id `job`, together with other writes. */
+export type SendSignal = <
+  Signals = AnySignals,
+  Name extends keyof Signals & string = keyof Signals & string,
+>(
+  queue: (WithSignals<Signals> & { readonly name: string }) | string,
+  job: string,
+  name: Name,
+  data: Signals[Name],
+  options?: SignalOptions,
+) => void;
+
 /** An operation on jobs that can be a part of a transaction. */
 export type KvJobOperation = KvEnqueue | KvPublish;
 
@@ -190,8 +235,14 @@ export function enqueueOperation(
 
 /** Converts an operation, and chooses the id of a job that has none. Throws `RAFT_INVALID_COMMAND` or `RAFT_TOO_LARGE`. */
 export function jobOperation(operation: KvEnqueue, ids: Pick<JobIds, "next">): EnqueueOperation;
-export function jobOperation(operation: KvJobOperation, ids: Pick<JobIds, "next">): JobOperation;
-export function jobOperation(operation: KvJobOperation, ids: Pick<JobIds, "next">): JobOperation {
+export function jobOperation(
+  operation: KvJobOperation,
+  ids: Pick<JobIds, "next">,
+): Exclude<JobOperation, SendOperation>;
+export function jobOperation(
+  operation: KvJobOperation,
+  ids: Pick<JobIds, "next">,
+): Exclude<JobOperation, SendOperation> {
   const data = dataFor(
     operation.type === "enqueue" ? operation.queue : operation.topic,
     operation.data,
@@ -202,6 +253,26 @@ export function jobOperation(operation: KvJobOperation, ids: Pick<JobIds, "next"
   const { type, key, group, priority, delayMs } = operation;
   const [queue, at, limits] = [nameOf(operation.queue), timeOf(operation.at), limitsOf(operation)];
   return { type, queue, id, data, key, group, priority, delayMs, at, nonce, limits };
+}
+
+/** Returns the operation that sends a signal. Throws like `enqueueOperation`. */
+export function sendOperation(
+  queue: Named,
+  job: string,
+  name: string,
+  data: unknown,
+  options: SignalOptions = {},
+): SendOperation {
+  throwIfInvalid(stepNameRule("the name of a signal", name));
+  checkOptions(options, { id: anything, ifExists: anything });
+  return {
+    type: "send",
+    queue: nameOf(queue),
+    job,
+    name,
+    data: jsonFrom("data", data),
+    ...options,
+  };
 }
 
 function limitsOf({ maxAttempts, backoff, attemptTimeoutMs }: JobOptions): JobLimits | undefined {
@@ -218,15 +289,12 @@ export function timeOf(at: unknown): number | undefined {
 
 /**
  * Returns the text of plain data, which `dataIn` parses. Throws `RAFT_INVALID_COMMAND` if it contains other values, such as a `Map`, and
- * `RAFT_TOO_LARGE` if it has more than 16,384 bytes. `name` is the name of the value in the error message.
+ * `RAFT_TOO_LARGE` if it has more than `maxBytes`. `name` is the name of the value in the error message.
  */
-export function jsonFrom(name: string, value: unknown): string {
-  const text = orInvalid(() => textOf(name, value, { isSorted: false, maxLength: MAX_DATA_BYTES }));
-  if (text !== undefined && Buffer.byteLength(text) <= MAX_DATA_BYTES) return text;
-  throw rejection(
-    "RAFT_TOO_LARGE",
-    `${name} must have at most ${MAX_DATA_BYTES} bytes as JSON text`,
-  );
+export function jsonFrom(name: string, value: unknown, maxBytes: number = MAX_DATA_BYTES): string {
+  const text = orInvalid(() => textOf(name, value, { isSorted: false, maxLength: maxBytes }));
+  if (text !== undefined && Buffer.byteLength(text) <= maxBytes) return text;
+  throw rejection("RAFT_TOO_LARGE", `${name} must have at most ${maxBytes} bytes as JSON text`);
 }
 
 /** Like `jsonFrom`, for the progress of a job, which has at most 1,000 characters. */

@@ -314,8 +314,8 @@ function observed(calls: StoreCalls, world: World, leases: Set<number>): StoreCa
     async call(command, options, commandRules, timeline) {
       const sent: KvCommand = command;
       if (sent.type === "finish" || sent.type === "finish-call")
-        for (const { claim } of "ends" in sent ? sent.ends : [sent.end])
-          world.onEnded(`${sent.lease}/${sent.request}/${claim}/`);
+        for (const { type, claim } of "ends" in sent ? sent.ends : [sent.end])
+          if (type !== "record") world.onEnded(`${sent.lease}/${sent.request}/${claim}/`);
       const applied = await calls.call(command, options, commandRules, timeline);
       if (sent.type !== "renew-lease") world.writes += 1;
       if (sent.type === "grant-lease") leases.add(applied.index);

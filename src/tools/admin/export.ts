@@ -135,8 +135,8 @@ async function* jobsIn({ snapshot, origin, counts }: Source): AsyncGenerator<Ran
   const places = await placesInLines(snapshot);
   for await (const [key, bytes] of recordsOf(snapshot, "jobs")) {
     const job = decoded<Job>(bytes);
-    if (job.progress !== undefined) counts.sagas += 1;
-    if (job.progress !== undefined || job.hasSuccessor || job.withdrawal !== undefined) continue;
+    if (job.journal !== undefined) counts.sagas += 1;
+    if (job.journal !== undefined || job.hasSuccessor || job.withdrawal !== undefined) continue;
     const { queue, id, state, holdsKey, time, order } = job;
     const isLater = state === "delayed" && !holdsKey;
     const at = isLater ? dateOf(job.at ?? origin + time) : undefined;
@@ -184,10 +184,10 @@ async function* deadLettersIn({ snapshot, counts }: Source): AsyncGenerator<stri
   }
   for await (const [key, bytes] of recordsOf(snapshot, "dead-letters")) {
     const letter = decoded<Letter & JobContent>(bytes);
-    const { id, reason, attempt: attempts, progress } = letter;
-    counts[progress === undefined ? "deadLetters" : "sagas"] += 1;
+    const { id, reason, attempt: attempts, journal } = letter;
+    counts[journal === undefined ? "deadLetters" : "sagas"] += 1;
     const [[queue], isSuperseded] = [splitAtQueue(key), older.has(key)];
-    if (progress === undefined)
+    if (journal === undefined)
       yield jobLine({ type: "dead-letter", queue, id, reason, attempts, isSuperseded }, letter);
   }
 }

@@ -174,7 +174,7 @@ const MEMBER_REQUESTS: Record<MemberRequest["type"], Attempt> = {
 const COMMAND_ROWS: Record<CommandType, string> = {
   ...all(STORE, "get", "put", "pack", "delete", "compare-and-set", "append", "increment"),
   ...all(STORE, "transaction", "call", "grant-lease", "renew-lease", "end-lease"),
-  ...all(STORE, "acquire", "release", "work", "record", "report", "finish", "leave"),
+  ...all(STORE, "acquire", "release", "work", "send", "report", "finish", "leave"),
   ...all(STORE, "enqueue", "job-pack", "publish", "subscribe", "set-schedule", "delete-schedule"),
   ...all(STORE, "configure-queue", "pause-queue", "empty-queue", "remove-queue", "redrive"),
   ...all(STORE, "report-stacks", "expire", "finish-call"),
@@ -185,7 +185,18 @@ const COMMAND_ROWS: Record<CommandType, string> = {
 };
 
 const QUERY_ROWS: Record<MachineQuery["type"], string> = {
-  ...all(STORE, "get", "range", "changes", "call", "leases", "locks", "request", "worker"),
+  ...all(
+    STORE,
+    "get",
+    "range",
+    "changes",
+    "call",
+    "leases",
+    "locks",
+    "request",
+    "worker",
+    "journal",
+  ),
   ...all(STORE, "dead-letters", "queues", "jobs", "job", "schedules", "subscriptions", "version"),
 };
 

@@ -125,6 +125,12 @@ export const EXAMPLES: {
       "00 95 a77075626c697368 a174a169a131a16e",
     ],
   ],
+  send: [
+    [
+      { type: "send", queue: "q", job: "j", name: "n", data: "1", id: "i", ifExists: true },
+      "00 97 a473656e64 a171a16aa16ea131a169c3",
+    ],
+  ],
   "configure-queue": [
     [
       {
@@ -142,12 +148,6 @@ export const EXAMPLES: {
     [{ type: "pause-queue", queue: "q", isPaused: true }, "00 93 ab70617573652d7175657565 a171c3"],
   ],
   work: [[{ type: "work", ...worker, queue: "q", concurrency: 10 }, "00 95 a4776f726b 0502a1710a"]],
-  record: [
-    [
-      { type: "record", ...worker, claim: 7, progress: "[]", step: "s" },
-      "00 96 a67265636f7264 050207a25b5da173",
-    ],
-  ],
   report: [
     [
       { type: "report", ...worker, reports: [{ claim: 7, report: "1" }] },
@@ -161,6 +161,34 @@ export const EXAMPLES: {
     ],
   ],
   finish: [
+    [
+      { ...finish, ends: [{ type: "suspended", claim: 7, seen: 1, until: 2, reason: "r" }] },
+      "00 94 a666696e697368 05029195a973757370656e646564 070102a172",
+    ],
+    [
+      {
+        ...finish,
+        ends: [
+          {
+            type: "record",
+            claim: 7,
+            after: 1,
+            entries: [
+              {
+                kind: "step",
+                name: "s",
+                type: "done",
+                value: "1",
+                delayMs: 2,
+                error: { name: "n", message: "m", code: "1" },
+              },
+            ],
+            operations: [get],
+          },
+        ],
+      },
+      "00 94 a666696e697368 05029195a67265636f7264 0701 9196a473746570a173a4646f6e65a13102 93a16ea16da131 9192a3676574a16b",
+    ],
     [
       { ...finish, ends: [{ type: "done", claim: 7, operations: [get], result: "1" }] },
       "00 94 a666696e697368 05029195a4646f6e65079192a3676574a16b a131d40000",
@@ -177,11 +205,11 @@ export const EXAMPLES: {
       {
         ...finish,
         ends: [
-          { type: "undone", claim: 7 },
+          { type: "undone", claim: 7, cause: "r" },
           { type: "returned", claim: 8 },
         ],
       },
-      "00 94 a666696e697368 05029292a6756e646f6e650792a872657475726e656408",
+      "00 94 a666696e697368 05029293a6756e646f6e6507a17292a872657475726e656408",
     ],
   ],
   attendance: [

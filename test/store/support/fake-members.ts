@@ -28,8 +28,8 @@ import type { ManualClock } from "../../support/manual-clock.ts";
 import { withoutWait } from "../../support/waits.ts";
 import { ProcessClock } from "./process-clock.ts";
 
-/** The type of a command or a query. */
-export type CallName = CommandType | MachineQuery["type"];
+/** The type of a command or a query. "record" is a `finish` that ends steps. */
+export type CallName = "record" | CommandType | MachineQuery["type"];
 
 /** The fate of a call. */
 export type Fate =
@@ -200,7 +200,10 @@ export class TestClient implements StoreCalls {
       index: moment.index,
       result: (await store.execute(command, moment)) as never,
     });
-    return this.#call(command.type, options, () => this.#members.execute(execute));
+    const isRecord = command.type === "finish" && command.ends[0]?.type === "record";
+    return this.#call(isRecord ? "record" : command.type, options, () =>
+      this.#members.execute(execute),
+    );
   };
 
   get: StoreCalls["get"] = (key, convert, options = {}) =>
@@ -242,6 +245,13 @@ export class TestClient implements StoreCalls {
           (found) => found === undefined,
         );
         return answered(news as MachineAnswer);
+      }
+      case "journal": {
+        const entries = await members.poll(
+          () => store.jobs.journals.page(query.id, query.after),
+          ({ length }) => length === 0,
+        );
+        return answered({ type: "journal", entries, origin: 0 });
       }
       default:
         throw new TypeError(`the fake members do not answer the query ${query.type}`);

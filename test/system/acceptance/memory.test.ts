@@ -356,10 +356,17 @@ describe("jobs", () => {
     const worker = { lease: await clients.grant(), request: 1 };
     await claim(clients, worker.lease, worker.request, 1000);
     await clients.sendEach(1000, (n) => ({
-      type: "record",
+      type: "finish",
       ...worker,
-      claim: n + 1,
-      progress: DATA,
+      ends: [
+        {
+          type: "record",
+          claim: n + 1,
+          after: 0,
+          entries: [{ kind: "step", name: "s", type: "done", value: DATA }],
+          operations: [],
+        },
+      ],
     }));
     const ends = times(1000, (n): JobEnd => {
       const operations = [{ type: "append", key: `${n}`, value: "+" } as const];

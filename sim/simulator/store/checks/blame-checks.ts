@@ -7,6 +7,7 @@ import type { LogIndex } from "../../../../src/raft/core/types.ts";
 import type { NaiveJob } from "../model/naive-jobs.ts";
 import { QUEUE } from "../features/jobs/queue.ts";
 import type { StoreModel } from "../model/store-model.ts";
+import { headOf } from "../model/naive-journals.ts";
 
 /** Minimum time in milliseconds for which a process waits for other jobs before it runs a suspect, and for the suspect. */
 const ALONE_MS = 60_000;
@@ -15,7 +16,8 @@ const ALONE_MS = 60_000;
 interface Claim extends Pick<NaiveJob, "isUndoing" | "withdrawal"> {
   readonly job: NaiveJob;
   readonly lease: LogIndex;
-  readonly step: string | undefined;
+  /** Number of entries that the job has recorded. */
+  readonly step: number;
 }
 
 /** The last cluster times at which a job was lost with others, and the step of its saga in which this has happened. */
@@ -31,8 +33,10 @@ export class BlameChecks {
   problemIn(store: StoreModel, time: number): string | undefined {
     const before = this.#claims;
     this.#claims = store.jobs.jobs.flatMap((job) => {
-      const { worker, isUndoing, withdrawal, saga } = job;
-      return worker ? { job, lease: worker.lease, isUndoing, withdrawal, step: saga?.step } : [];
+      const { worker, isUndoing, withdrawal, journal } = job;
+      return worker
+        ? { job, lease: worker.lease, isUndoing, withdrawal, step: headOf(journal).recorded }
+        : [];
     });
     const lost = before.filter(({ lease }) => !store.locks.leases.some(({ id }) => id === lease));
     for (const claim of lost.filter((each) => isWatched(each) && hasCompany(each, lost))) {

@@ -6,6 +6,7 @@
 import type { Entry, LogIndex } from "../../../../src/raft/core/types.ts";
 import type { Caller } from "../../../../src/raft/interfaces/transport.ts";
 import type { StoreModel } from "../model/store-model.ts";
+import { headOf } from "../model/naive-journals.ts";
 
 /**
  * Notes the leases of others before the model applies an entry. The returned function describes what the entry has done to one of them.
@@ -45,6 +46,8 @@ function holdingsOf({ locks, jobs, ends }: StoreModel, id: LogIndex) {
     keys: [...ends].flatMap(([key, end]) => ("lease" in end && end.lease === id ? key : [])),
     claims: workers
       .flatMap((worker) => jobs.jobsOf(worker))
-      .map((job) => JSON.stringify([job.worker?.request, job.claim, job.progress, job.report])),
+      .map((job) =>
+        JSON.stringify([job.worker?.request, job.claim, headOf(job.journal).recorded, job.report]),
+      ),
   };
 }

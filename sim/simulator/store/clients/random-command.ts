@@ -208,7 +208,11 @@ function randomJobCommand(rng: Rng, lease: LogIndex, workers: readonly WorkerId[
       const claim = rng.between(1, 4);
       const type = rng.pick(["record", "record", "report", "report-stacks"] as const);
       if (type !== "record") return { type, ...worker, reports: [{ claim, report: "1" }] };
-      return { type, ...worker, claim, progress: "p", step: rng.pick(["s", "t"]) };
+      return {
+        type: "finish",
+        ...worker,
+        ends: [0, 1, 2].map((after) => randomRecord(rng, lease, claim, after)),
+      };
     }
     case "leave":
       return { type: "leave", ...worker };
@@ -272,6 +276,7 @@ function randomEnd(rng: Rng, lease: LogIndex, claim: number): JobEnd {
     "undone",
     "returned",
     "postponed",
+    "suspended",
   ] as const);
   switch (type) {
     case "done":
@@ -282,10 +287,35 @@ function randomEnd(rng: Rng, lease: LogIndex, claim: number): JobEnd {
       return { claim, type, reason: "r", isFinal: rng.chance(500_000) };
     case "postponed":
       return { claim, type, delayMs: rng.pick([0, 300]) };
+    case "suspended":
+      return {
+        claim,
+        type,
+        seen: rng.below(5),
+        until: rng.pick([undefined, 0]),
+        reason: rng.pick([undefined, "r"]),
+      };
     case "undone":
     case "returned":
       return { claim, type };
   }
+}
+
+function randomRecord(rng: Rng, lease: LogIndex, claim: number, after: number): JobEnd {
+  // The largest records exceed the limits of a journal if these are small.
+  const entries = listOf(rng, rng.pick([2, 2, 2, 60]), () => ({
+    kind: rng.pick(["step", "step", "receive"] as const),
+    name: rng.pick(["s", "t"]),
+    type: rng.pick(["started", "retried", "done"] as const),
+    value: rng.pick([undefined, "1", "1".repeat(300)]),
+  }));
+  return {
+    type: "record",
+    claim,
+    after,
+    entries,
+    operations: listOf(rng, 2, () => randomItem(rng, lease)),
+  };
 }
 
 function randomItem(rng: Rng, lease: LogIndex): TransactionOperation {
@@ -295,6 +325,17 @@ function randomItem(rng: Rng, lease: LogIndex): TransactionOperation {
 function randomJob(rng: Rng): JobOperation {
   const job = { id: randomId(rng), data: String(rng.below(3)), nonce: randomId(rng) };
   if (rng.chance(150_000)) return { type: "publish", topic: TOPIC, ...job };
+  if (rng.chance(200_000)) {
+    const options = { id: rng.pick([undefined, "x", "y"]), ifExists: rng.chance(700_000) };
+    return {
+      type: "send",
+      queue: randomQueue(rng),
+      job: job.id,
+      name: "s",
+      data: job.data,
+      ...options,
+    };
+  }
   const key = rng.chance(300_000) ? undefined : rng.pick(["k", "l"]);
   // At rest, all appointments that can become due have passed, because the wall clock jumps every second.
   const at = rng.pick([EARLIEST_MS + rng.below(1_800_000), IN_CENTURIES]);

@@ -2,18 +2,39 @@
 
 import { compareText } from "../../../../src/raft/codec/text.ts";
 import type { NaiveJob, NaiveJobs, NaiveQueue, NaiveWorker } from "./naive-jobs.ts";
+import { headOf } from "./naive-journals.ts";
 
 type Records = ReadonlyMap<string, object>;
 
 export function jobRecordsOf(
   model: NaiveJobs,
 ): Readonly<
-  Record<"queues" | "jobs" | "successors" | "workers" | "letters" | "topics" | "finished", Records>
+  Record<
+    | "queues"
+    | "jobs"
+    | "successors"
+    | "workers"
+    | "letters"
+    | "topics"
+    | "finished"
+    | "journals"
+    | "signalIds",
+    Records
+  >
 > {
   const alive = model.jobs.filter(({ state }) => state !== "dead");
   const letters = model.jobs.filter(({ state }) => state === "dead");
   const topics = new Set(model.subscriptions.map(({ topic }) => topic));
+  const entries = model.jobs.flatMap(
+    ({ journal }) => journal?.entries.map((entry, at) => ({ id: journal.id, at, entry })) ?? [],
+  );
   return {
+    journals: new Map(entries.map(({ id, at, entry }) => [`${id}/${at}`, entry])),
+    signalIds: new Map(
+      entries.flatMap(({ id, entry }) =>
+        "id" in entry && entry.id ? [[`${id}/${entry.id}`, {}]] : [],
+      ),
+    ),
     queues: new Map(model.queues.map((queue) => [queue.name, queueRecord(model, queue)])),
     jobs: new Map(alive.map((job) => [keyOf(job), jobRecord(job)])),
     successors: new Map(
@@ -29,10 +50,19 @@ export function jobRecordsOf(
     ),
     letters: new Map(
       letters.map(({ number, ...letter }) => {
-        const { id, data, key, priority, reason, attempt, progress, isUndoing } = letter;
+        const { id, data, key, priority, reason, attempt, journal, isUndoing } = letter;
         return [
           `${letter.queue}\0${String(number).padStart(16, "0")}`,
-          { id, data, key, priority, reason, attempt, progress, isUndoing },
+          {
+            id,
+            data,
+            key,
+            priority,
+            reason,
+            attempt,
+            journal: journal && headOf(journal),
+            isUndoing,
+          },
         ];
       }),
     ),
@@ -81,7 +111,7 @@ function queueRecord(model: NaiveJobs, queue: NaiveQueue): object {
 }
 
 function jobRecord({ since, isFirst, successor, worker, ...job }: NaiveJob): object {
-  const { queue, id, data, key, priority, state, at, attempt, progress, isUndoing } = job;
+  const { queue, id, data, key, priority, state, at, attempt, journal, isUndoing } = job;
   return {
     queue,
     id,
@@ -89,11 +119,10 @@ function jobRecord({ since, isFirst, successor, worker, ...job }: NaiveJob): obj
     key,
     priority,
     group: job.group,
-    saga: job.saga,
     state,
     at,
     attempt,
-    progress,
+    journal: journal && headOf(journal),
     isUndoing,
     nonce: job.nonce,
     limits: job.limits,

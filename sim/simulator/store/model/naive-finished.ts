@@ -5,14 +5,14 @@ import type {
   FinishedState,
   JobStatus,
   QueueSettings,
-  SagaPosition,
 } from "../../../../src/store/protocol/jobs.ts";
+import type { NaiveJournal } from "./naive-journals.ts";
 
 type Named = { readonly queue: string; readonly id: string };
 type Shown = Named &
   Pick<JobStatus, "data" | "key" | "group" | "attempt" | "error"> &
   Partial<Pick<JobStatus, "report">> & {
-    readonly saga?: SagaPosition | undefined;
+    readonly journal?: NaiveJournal | undefined;
     readonly failed?:
       { readonly reasons: readonly string[]; readonly stack: string | undefined } | undefined;
   };
@@ -24,7 +24,7 @@ export class NaiveFinished {
 
   add(job: Shown, state: FinishedState, { time }: Moment, end: Result = {}): void {
     const { queue, id, data, key, group, attempt, report, failed } = job;
-    const error = job.saga?.cause ?? job.error;
+    const error = job.journal?.cause ?? job.error;
     const { result, resultProblem } = end;
     const texts = { data, key, group, report, error, result, resultProblem };
     this.jobs = [...this.jobs, { queue, id, state, time, attempt, ...texts, failed }];

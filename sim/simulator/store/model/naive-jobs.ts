@@ -11,7 +11,6 @@ import type {
   JobEnd,
   QueueCapacity,
   QueueSettings,
-  SagaPosition,
   WorkerId,
 } from "../../../../src/store/protocol/jobs.ts";
 import type {
@@ -19,7 +18,10 @@ import type {
   JobLimits,
   JobOperation,
   JobPriority,
+  SendOperation,
 } from "../../../../src/store/protocol/job-operations.ts";
+import { MAX_DELAY_MS } from "../../../../src/store/protocol/job-operations.ts";
+import type { JournalEntry } from "../../../../src/store/protocol/journals.ts";
 import type { OperationResult } from "../../../../src/store/protocol/results.ts";
 import { reasonOfSharedLoss } from "../../../../src/store/state/jobs/suspects.ts";
 import type { Moment } from "../../../../src/store/state/moment.ts";
@@ -28,6 +30,8 @@ import { NaiveFinished } from "./naive-finished.ts";
 import { blockedIn, isHeld, isInLine } from "./naive-lines.ts";
 import type { Place } from "./naive-lines.ts";
 import { dueOf, isSuspect, laneOf, retryDelay } from "./naive-pace.ts";
+import { hasStarted, headOf } from "./naive-journals.ts";
+import type { NaiveJournal } from "./naive-journals.ts";
 
 export interface NaiveQueue {
   readonly name: string;
@@ -86,8 +90,8 @@ export interface NaiveJob {
   isCleared?: boolean;
   worker: NaiveWorker | undefined;
   claim: number;
-  progress: string | undefined;
-  saga: SagaPosition | undefined;
+  journal: NaiveJournal | undefined;
+  isSuspended?: boolean;
   isUndoing: boolean;
   /** The job that was enqueued while this one was running. */
   successor: NaiveOrder | undefined;
@@ -135,6 +139,7 @@ export class NaiveJobs {
   subscriptions: { readonly topic: string; readonly queue: string }[] = [];
   finished: NaiveFinished = new NaiveFinished();
   #order = 0;
+  #journals = 0;
   /** The highest number of a dead letter in a queue that was removed. */
   #removedDeaths = 0;
 
@@ -150,6 +155,7 @@ export class NaiveJobs {
     copy.workers = [...workers.values()];
     copy.subscriptions = [...this.subscriptions];
     copy.finished.jobs = this.finished.jobs;
+    copy.#journals = this.#journals;
     copy.#order = this.#order;
     copy.#removedDeaths = this.#removedDeaths;
     return copy;
@@ -193,7 +199,27 @@ export class NaiveJobs {
     stopGroups(this, letter.queue);
   }
 
-  operate(operation: JobOperation, moment: Moment): OperationResult {
+  append(job: NaiveJob, added: readonly JournalEntry[]): NaiveJournal {
+    const journal = job.journal ?? { id: (this.#journals += 1), entries: [] };
+    return (job.journal = { ...journal, entries: [...journal.entries, ...added] });
+  }
+
+  send(signal: SendOperation, maxUnread: number, moment: Moment): "ok" | "not-found" | "full" {
+    const { name, data: value, id } = signal;
+    const job = this.jobs.find(
+      (each) => each.queue === signal.queue && each.id === signal.job && each.state !== "dead",
+    );
+    if (id !== undefined && job?.journal?.entries.some((each) => "id" in each && each.id === id))
+      return "ok";
+    if (job === undefined || job.isUndoing || job.withdrawal)
+      return signal.ifExists ? "ok" : "not-found";
+    if (headOf(job.journal).unread >= maxUnread) return "full";
+    this.append(job, [{ kind: "signal", name, value, id, time: moment.time }]);
+    if (job.state === "delayed" && job.isSuspended) this.#addDue(job, moment);
+    return "ok";
+  }
+
+  operate(operation: Exclude<JobOperation, SendOperation>, moment: Moment): OperationResult {
     if (operation.type === "enqueue") return this.#enqueue(operation, moment);
     const queues = this.subscriptions.filter(({ topic }) => topic === operation.topic);
     for (const { queue } of queues) {
@@ -209,7 +235,7 @@ export class NaiveJobs {
     const order = { data, key, priority, group, nonce, limits, ...dueOf(operation, moment) };
     const all = this.jobs.filter((job) => job.queue === name && job.id === id);
     const alive = all.find(({ state }) => state !== "dead");
-    const hasBegun = alive?.state === "running" || alive?.progress !== undefined;
+    const hasBegun = alive?.state === "running" || hasStarted(alive);
     const waiting = alive?.successor ?? (hasBegun ? undefined : alive);
     const queue = this.queue(name, moment);
     const refusal = refusalBy(this, name);
@@ -280,7 +306,7 @@ export class NaiveJobs {
       priority === job.priority && group === job.group && wasSuspect === isSuspect(job);
     const hasPlace = state === "blocked" || (state === "ready" && hasSameLane);
     if (isDue && hasPlace && key === job.key) return;
-    if (key !== job.key || (!isDue && job.progress === undefined)) job.isFirst = false;
+    if (key !== job.key || (!isDue && !hasStarted(job))) job.isFirst = false;
     job.state = "delayed";
     this.#unblock(job.queue);
     if (isDue) this.#addDue(job, moment);
@@ -336,12 +362,15 @@ export class NaiveJobs {
       queue[end.type === "done" ? "finished" : "undone"] += 1;
       queue.finishedAt = moment.time;
       queue.failures = 0;
+      if (end.type === "undone" && end.cause !== undefined)
+        Object.assign(job, { journal: undefined, error: end.cause });
       this.finished.add(job, end.type, moment, end.type === "done" ? end : {});
       this.#remove(job, moment);
     } else if (end.type === "failed") this.#fail(job, end.reason, moment);
     else if (end.type === "dead")
       this.#bury(this.#noteFailure(job, end.reason), end.reason, end.isFinal, moment);
     else if (end.type === "postponed") this.#postpone(job, moment.time + end.delayMs + 1);
+    else if (end.type === "suspended") this.#suspend(job, end, moment);
     else this.#return(job, moment);
     return { status: "ok" };
   }
@@ -420,13 +449,12 @@ export class NaiveJobs {
         (job) => job.queue === name && job.id === letter.id && job.state !== "dead",
       );
       if (isUsed || (id !== undefined && letter.id !== id)) continue;
-      if (letter.isSuperseded && letter.progress === undefined) continue;
+      if (letter.isSuperseded && !hasStarted(letter)) continue;
       letter.isUndoing ||= letter.isSuperseded;
       this.deleteLetter(letter);
-      const { progress, saga, isUndoing } = letter;
+      const { journal, isUndoing } = letter;
       Object.assign(this.#add({ ...letter, dueAt: moment.time }, moment), {
-        progress,
-        saga,
+        journal,
         isUndoing,
       });
       count += 1;
@@ -461,7 +489,7 @@ export class NaiveJobs {
       .toSorted((left, right) => (left.id < right.id ? -1 : 1));
     let [count, kept] = [0, 0];
     for (const job of found) {
-      const remains = !withBegun && (job.state === "running" || job.progress !== undefined);
+      const remains = !withBegun && (job.state === "running" || hasStarted(job));
       if (job.successor !== undefined) count += 1;
       if (job.state !== "running" && remains) kept += 1;
       if (job.state !== "running" && !remains) count += 1;
@@ -493,7 +521,7 @@ export class NaiveJobs {
   #endWithdrawn(job: NaiveJob, moment: Moment): boolean {
     const { withdrawal } = job;
     job.withdrawal = undefined;
-    if (withdrawal === "cancelled" && job.progress !== undefined)
+    if (withdrawal === "cancelled" && hasStarted(job))
       this.#bury(job, "the job was cancelled", false, moment);
     else if (withdrawal !== undefined) {
       if (withdrawal === "cancelled") this.finished.add(job, withdrawal, moment);
@@ -542,8 +570,7 @@ export class NaiveJobs {
       sharedLosses: 0,
       worker: undefined,
       claim: 0,
-      progress: undefined,
-      saga: undefined,
+      journal: undefined,
       isUndoing: false,
       successor: undefined,
       reason: "",
@@ -600,13 +627,30 @@ export class NaiveJobs {
     Object.assign(job, { state: "delayed", since: dueAt, dueAt, order: (this.#order += 1) });
   }
 
+  #suspend(
+    job: NaiveJob,
+    { seen, until = Infinity, reason }: JobEnd<"suspended">,
+    moment: Moment,
+  ): void {
+    const queue = this.queue(job.queue, moment);
+    if (reason === undefined) Object.assign(queue, { finishedAt: moment.time, failures: 0 });
+    else {
+      this.#noteFailure(job, (job.error = reason));
+      if ((queue.failures += 1) % 10 === 0) queue.rampSince = moment.time;
+    }
+    job.isSuspended = seen >= headOf(job.journal).length && until > moment.time;
+    if (job.isSuspended) this.#postpone(job, Math.min(until, moment.time + MAX_DELAY_MS + 1));
+    else this.#return(job, moment);
+  }
+
   #noteFailure(job: NaiveJob, reason: string): NaiveJob {
     const reasons = [...(job.failed?.reasons ?? []), reason].slice(-5);
     job.failed = { reasons, stack: job.stack };
     return job;
   }
 
-  #fail(job: NaiveJob, cause: string, moment: Moment, isShared = false): void {
+  /** `isShared` is only given if the process was lost. */
+  #fail(job: NaiveJob, cause: string, moment: Moment, isShared?: boolean): void {
     if (this.#endWithdrawn(job, moment)) return;
     const [queue, own] = [this.queue(job.queue, moment), job.limits ?? {}];
     queue.failures += 1;
@@ -618,18 +662,20 @@ export class NaiveJobs {
     if (isShared) job.isCleared = false;
     if (isShared && maxAttempts > 1 && job.sharedLosses < 8) job.sharedLosses += 1;
     else if (job.attempt - job.sharedLosses >= maxAttempts)
-      return this.#bury(job, job.error, false, moment);
+      return this.#bury(
+        job,
+        job.error,
+        isShared === undefined || headOf(job.journal).step === undefined,
+        moment,
+      );
     const seed = `${moment.index}/${job.attempt}/${job.queue}\0${job.id}`;
     const dueAt = moment.time + retryDelay({ baseMs, maxMs }, job.attempt, seed) + 1;
     Object.assign(job, { state: "delayed", since: dueAt, dueAt, order: (this.#order += 1) });
   }
 
   #bury(job: NaiveJob, reason: string, isFinal: boolean, moment: Moment): void {
-    if (job.progress !== undefined && !job.isUndoing && !isFinal) {
-      job.saga &&= {
-        ...job.saga,
-        cause: `the saga stopped at the step "${job.saga.step}": ${reason}`,
-      };
+    if (hasStarted(job) && !job.isUndoing && !isFinal) {
+      job.journal &&= { ...job.journal, cause: reason };
       Object.assign(job, { isUndoing: true, attempt: 0, sharedLosses: 0, error: reason });
       return this.#addDue(job, moment);
     }
@@ -637,15 +683,11 @@ export class NaiveJobs {
     queue.deaths += 1;
     this.finished.delete(job);
     const previous = this.letters(job.queue).findLast(({ id }) => id === job.id);
-    if (
-      previous?.data === job.data &&
-      previous.progress === undefined &&
-      job.progress === undefined
-    )
+    if (previous?.data === job.data && previous.journal === undefined && job.journal === undefined)
       this.deleteLetter(previous);
     const isSuperseded = job.successor !== undefined;
     this.#remove(job, moment);
-    const text = isFinal ? reason : reasonWithSteps(job, reason);
+    const text = job.journal?.cause === undefined ? reason : `${job.journal.cause}; then ${reason}`;
     const letter = {
       state: "dead",
       since: moment.time,
@@ -679,9 +721,4 @@ export class NaiveJobs {
     change();
     if (!hadPlace && this.#hasPlace(worker)) worker.turn = this.#order += 1;
   }
-}
-
-function reasonWithSteps({ saga }: NaiveJob, reason: string): string {
-  const before = saga === undefined ? "" : `the undo of the step "${saga.step}" failed: `;
-  return (saga?.cause === undefined ? "" : `${saga.cause}; then `) + before + reason;
 }

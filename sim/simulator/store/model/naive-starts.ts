@@ -45,7 +45,13 @@ function start(
   queue.counted = withStart(queue.counted, queue.settings.rateLimit, time);
   worker.claims += 1;
   worker.turn = model.nextOrder();
-  Object.assign(job, { state: "running", since: time, worker, claim: worker.claims });
+  Object.assign(job, {
+    state: "running",
+    isSuspended: false,
+    since: time,
+    worker,
+    claim: worker.claims,
+  });
   job.attempt += 1;
   job.stack = undefined;
 }

@@ -13,6 +13,7 @@ import type {
   JobEnd,
   WorkerId,
 } from "../../../../src/store/protocol/jobs.ts";
+import { JOURNAL_IS_FULL } from "../../../../src/store/protocol/journals.ts";
 import type { Expectation, KvOperation } from "../../../../src/store/protocol/keys.ts";
 import { readOf } from "../../../../src/store/protocol/machine-calls.ts";
 import type { CallResult } from "../../../../src/store/protocol/machine-calls.ts";
@@ -36,9 +37,11 @@ import { isObject } from "../../../../src/raft/util/check-options.ts";
 import { deepEqual } from "../../util/deep-equal.ts";
 import type { Reading } from "./decoded-commands.ts";
 import { NaiveJobs } from "./naive-jobs.ts";
+import type { NaiveJob } from "./naive-jobs.ts";
 import { NaiveLocks } from "./naive-locks.ts";
 import { NaiveSchedules } from "./naive-schedules.ts";
 import { assignJobs } from "./naive-starts.ts";
+import { hasStarted, headOf } from "./naive-journals.ts";
 
 /** The value of a key from `index` on. `undefined` if the key was deleted. */
 interface Version {
@@ -247,6 +250,7 @@ export class StoreModel {
       case "expire":
       case "enqueue":
       case "publish":
+      case "send":
         return this.#operate(command, moment);
       case "set-schedule":
         return this.schedules.set(command, moment, this.bounds.schedules) ? OK : FULL;
@@ -302,19 +306,6 @@ export class StoreModel {
         locks.useNumber(command.lease, command.request);
         jobs.leave(command, moment);
         return OK;
-      case "record": {
-        const job = jobs.claimed(command, command.claim);
-        if (job === undefined || job.withdrawal !== undefined) return LOST;
-        job.progress = command.progress;
-        const { step = job.saga?.step } = command;
-        if (step !== job.saga?.step)
-          Object.assign(job, {
-            attempt: 1,
-            sharedLosses: 0,
-            saga: { cause: job.saga?.cause, step },
-          });
-        return OK;
-      }
       case "report":
       case "report-stacks":
         for (const { claim, report } of command.reports)
@@ -391,7 +382,7 @@ export class StoreModel {
     const end = until ?? jobs.queues.find(({ name }) => name === queue)?.deaths ?? 0;
     const last = this.#endOfPart(queue, after, end);
     const found = jobs.letters(queue).filter(({ number }) => number > after && number <= last);
-    const deleted = found.filter(({ progress }) => withProgress || progress === undefined);
+    const deleted = found.filter((letter) => withProgress || !hasStarted(letter));
     for (const letter of deleted) jobs.deleteLetter(letter);
     const kept = found.length - deleted.length;
     return { status: "deleted", count: deleted.length, kept, after: last, until: end };
@@ -400,13 +391,35 @@ export class StoreModel {
   #end(worker: WorkerId, end: JobEnd, moment: Moment): EndResult {
     const job = this.jobs.claimed(worker, end.claim);
     const isClaimed = job !== undefined && job.withdrawal === undefined;
+    if (end.type === "record")
+      return isClaimed ? this.#record(job, end, moment) : { status: "lost" };
     const operations = end.type === "done" && isClaimed ? end.operations : [];
-    if (this.#givesForeignLease(operations))
-      return this.jobs.end(worker, end, FOREIGN_LEASE, moment);
+    return this.jobs.end(worker, end, this.#operateForJob(operations, moment), moment);
+  }
+
+  #record(job: NaiveJob, end: JobEnd<"record">, moment: Moment): EndResult {
+    if (end.after !== headOf(job.journal).recorded) return { status: "lost" };
+    const added = end.entries.map((entry) => ({ ...entry, time: moment.time }));
+    const { recorded, bytes } = headOf({
+      id: 0,
+      entries: [...(job.journal?.entries ?? []), ...added],
+    });
+    const factor = job.isUndoing ? 2 : 1;
+    const isFull =
+      recorded > factor * this.bounds.journalEntries || bytes > factor * this.bounds.journalBytes;
+    const reason = isFull ? JOURNAL_IS_FULL : this.#operateForJob(end.operations, moment);
+    if (reason !== undefined) return { status: "refused", reason };
+    if (added.length > 0) Object.assign(job, { attempt: 1, sharedLosses: 0 });
+    const { id, entries } = this.jobs.append(job, added);
+    return { status: "ok", mark: [id, entries.length, moment.time] };
+  }
+
+  /** Executes the operations of a job or a step, or returns why they are refused. */
+  #operateForJob(operations: readonly TransactionOperation[], moment: Moment): string | undefined {
+    if (this.#givesForeignLease(operations)) return FOREIGN_LEASE;
     const { failedAt, cause } = this.#operateAll(operations, moment);
     const refused = operations[failedAt];
-    const refusal = refused && cause && refusalOf(refused, cause);
-    return this.jobs.end(worker, end, refusal, moment);
+    return refused && cause && refusalOf(refused, cause);
   }
 
   #transaction(command: TransactionCommand, moment: Moment): TransactionResult {
@@ -430,7 +443,9 @@ export class StoreModel {
       const current = readOf(read.key, this.at(read.key, moment.index)?.value);
       if (!deepEqual(read, current)) return { status: "again" };
     }
-    if (job?.end.type === "done") return this.#end(job, { ...job.end, operations }, moment);
+    if (job?.end.type === "refused") return { status: "refused", reason: job.end.reason };
+    if (job?.end.type === "done" || job?.end.type === "record")
+      return this.#end(job, { ...job.end, operations }, moment);
     if (job?.end.type === "failed") {
       const { status } = this.#end(job, job.end, moment);
       return status === "ok" ? { status: "refused", reason: job.end.reason } : { status: "lost" };
@@ -439,7 +454,7 @@ export class StoreModel {
     const refused = operations[failedAt];
     if (refused === undefined || cause === undefined) return { status: "ended", outcome };
     const reason = refusalOf(refused, cause).replace("tx.", "");
-    return { status: "aborted", isFull: cause.status === "full", reason };
+    return { status: "aborted", cause: cause.status, reason };
   }
 
   /** Executes operations, unless one of them fails. Tries them on a copy first, because this model cannot undo them. */
@@ -466,6 +481,11 @@ export class StoreModel {
   }
 
   #operate(operation: TransactionOperation, moment: Moment): OperationResult {
+    if (operation.type === "send")
+      return {
+        status: this.jobs.send(operation, this.bounds.unreadSignals, moment),
+        previous: undefined,
+      };
     if (operation.type !== "enqueue" && operation.type !== "publish")
       return this.#operateOnKey(operation, moment);
     return this.jobs.operate(operation, moment);

@@ -12,7 +12,10 @@ import { MAX_REASON_LENGTH, MAX_STACK_LENGTH } from "../../protocol/jobs.ts";
 import type { ClaimedJob, EndResult, JobEnd } from "../../protocol/jobs.ts";
 import type { Parse } from "../../protocol/schemas.ts";
 import type { TransactionOperation } from "../../protocol/transactions.ts";
-import type { JobWrites } from "./job-writes.ts";
+import type { CollectedJobWrites, JobWrites } from "./job-writes.ts";
+import type { JournalEntry, NewEntry } from "../../protocol/journals.ts";
+import type { JobIds, WithSignals } from "../../protocol/new-jobs.ts";
+import type { Call } from "../machines.ts";
 
 /** A job, as its handler sees it. */
 export interface KvJob<Data = unknown> {
@@ -57,8 +60,8 @@ export interface KvJob<Data = unknown> {
 }
 
 /** Processes a job. If the function returns, the job is done and the return value is its result. If it throws, the job runs again. */
-export type JobHandler<Data = unknown, Result = unknown> = (
-  job: KvJob<Data>,
+export type JobHandler<Data = unknown, Result = unknown, Signals = unknown> = (
+  job: KvJob<Data> & WithSignals<Signals>,
   tx: JobWrites,
 ) => Result | NoResult | PromiseLike<Result | NoResult>;
 
@@ -90,14 +93,33 @@ export async function outcomeOf(call: () => unknown): Promise<Outcome> {
   }
 }
 
+/** The parts of a worker that its attempts use. */
+export interface AttemptHost {
+  readonly clock: Clock;
+  readonly ids: JobIds;
+  readonly graceMs: number;
+  readonly report: (claim: number, report: string) => void;
+  readonly record: (end: JobEnd<"record">, call: Call | undefined) => Promise<EndResult>;
+  /** Waits for entries of a journal after the first `after` ones. Resolves with none after an error, or when the signal aborts. */
+  readonly read: (
+    id: number,
+    after: number,
+    signal: AbortSignal,
+  ) => Promise<readonly JournalEntry[]>;
+}
+
+type AttemptEnd = Exclude<JobEnd, JobEnd<"record">>;
+
 export class JobAttempt implements KvJob {
   readonly job: ClaimedJob;
-  /** The last progress that the job has recorded. */
-  recorded: string | undefined;
-  /** Gets the progress that the handler reports. */
-  onReport: ((claim: number, report: string) => void) | undefined;
+  readonly host: AttemptHost;
+  /** Whether the code has chosen to fail, so that the log needs no warning. */
+  isExpected = false;
+  /** The failed attempt of a step, which events report in place of the attempt of its job. */
+  failedStep: Pick<KvJobEvent, "attempt" | "reason"> | undefined;
+  /** Resolves when the steps have ended that ignore their time limits. */
+  abandoned: Promise<unknown> | undefined;
   readonly #clock: Clock;
-  readonly #save: (progress: string, step: string | undefined) => Promise<boolean>;
   #attempt: number;
   /** Why the attempt was aborted. */
   #reason: RaftError | undefined;
@@ -105,28 +127,20 @@ export class JobAttempt implements KvJob {
   #ending: AbortController | undefined;
   #data: { readonly parsed: unknown } | undefined;
   /** The outcome that the handler has chosen for the attempt. The choice applies even if the handler throws afterwards. */
-  #end: JobEnd | undefined;
+  #end: AttemptEnd | undefined;
   #hasHandlerEnded = false;
-  /** Whether the handler is waiting for `record` or was stopped by it. Losing the lease at this point does not fail a step. */
-  #isBetweenSteps = false;
+  /** Aborts the running steps. Only set for a workflow. */
+  #abortSteps: ((reason: RaftError) => void) | undefined;
   /** Timer for the attempt's time limit or, after an abort, for the grace period. */
   #timer: Timer | undefined;
   /** When an aborted attempt stops waiting for its handler, in milliseconds of the clock. */
   #waitUntil = Infinity;
-  /** Time in milliseconds for which the attempt waits for its handler after a timeout. */
-  #graceMs = 0;
   #stopWaiting: () => void = () => undefined;
 
-  /** `save` records progress. It returns false if the claim is lost. */
-  constructor(
-    job: ClaimedJob,
-    clock: Clock,
-    save: (progress: string, step: string | undefined) => Promise<boolean>,
-  ) {
+  constructor(job: ClaimedJob, host: AttemptHost) {
     this.job = job;
-    this.recorded = job.progress;
-    this.#clock = clock;
-    this.#save = save;
+    this.host = host;
+    this.#clock = host.clock;
     this.#attempt = job.attempt;
   }
 
@@ -183,43 +197,46 @@ export class JobAttempt implements KvJob {
   }
 
   retryAfter(delayMs: number): NoResult {
-    const rounded = Number.isFinite(delayMs) ? Math.ceil(delayMs) : delayMs;
-    throwIfInvalid(integer(0, MAX_DELAY_MS)("the delay of retryAfter", rounded));
+    const rounded = delayFrom("the delay of retryAfter", delayMs);
     this.#end = { claim: this.job.claim, type: "postponed", delayMs: rounded };
     return NO_VALUE;
   }
 
   progress(value: unknown): void {
     const report = reportFrom(value);
-    if (!this.#hasHandlerEnded) this.onReport?.(this.job.claim, report);
+    if (!this.#hasHandlerEnded) this.host.report(this.job.claim, report);
   }
 
-  /** Marks the job's progress as undone, so that the job ends when the handler returns. */
-  undone(): void {
-    this.#end = { claim: this.job.claim, type: "undone" };
+  /** Chooses one of the ends that only a workflow has. */
+  endAs(end: Omit<JobEnd<"undone">, "claim"> | Omit<JobEnd<"suspended">, "claim">): void {
+    this.#end = { claim: this.job.claim, ...end };
   }
 
-  /**
-   * Saves progress for the next attempts. `step` names a step that begins now, with its own attempts and time limit. If the signal has
-   * aborted, the call still tries to save the progress and then rejects.
-   */
-  async record(progress: string, step: string | undefined): Promise<void> {
-    this.#isBetweenSteps = true;
-    const isSaved = await this.#save(progress, step);
-    if (isSaved && step !== undefined) {
-      this.#attempt = 1;
-      this.#startTimer();
-    }
-    if (this.#reason !== undefined) throw this.#reason;
-    if (!isSaved) throw new RaftError("RAFT_LOST", LOST);
-    this.recorded = progress;
-    this.#isBetweenSteps = false;
+  /** Makes this the attempt of a workflow, whose steps have their own time limits and signals. */
+  runSteps(abort: (reason: RaftError) => void): void {
+    this.#abortSteps = abort;
+    this.limitTime(false);
+  }
+
+  /** Appends to the journal, even after an abort. Aborts the attempt if its claim is lost. */
+  async record(
+    after: number,
+    entries: readonly NewEntry[],
+    tx?: CollectedJobWrites,
+  ): Promise<EndResult> {
+    const [{ claim }, operations] = [this.job, tx?.operations ?? []];
+    const result = await this.host.record(
+      { type: "record", claim, after, entries, operations },
+      tx?.call,
+    );
+    if (result.status === "lost") this.abort(new RaftError("RAFT_LOST", LOST), this.host.graceMs);
+    if (result.status === "ok" && entries.length > 0) this.#attempt = 1;
+    return result;
   }
 
   /** Starts the handler and waits for it. Resolves with `undefined` if it is still running a while after the attempt was aborted. */
-  async run(start: () => Promise<Outcome>, graceMs: number): Promise<Outcome | undefined> {
-    this.#graceMs = graceMs;
-    this.#startTimer();
+  async run(start: () => Promise<Outcome>): Promise<Outcome | undefined> {
+    this.limitTime(true);
     const stopped = new Promise<undefined>((resolve) => {
       this.#stopWaiting = () => resolve(undefined);
     });
@@ -229,13 +246,13 @@ export class JobAttempt implements KvJob {
     return outcome;
   }
 
-  #startTimer(): void {
+  /** Starts the time limit again, or stops it. */
+  limitTime(isLimited: boolean): void {
     const { timeoutMs } = this.job;
     if (timeoutMs === undefined || this.#reason !== undefined || this.#hasHandlerEnded) return;
-    const text = `the attempt took longer than ${timeoutMs} ms, its time limit`;
-    const late = new RaftError("RAFT_TIMEOUT", text);
     this.#timer?.cancel();
-    this.#timer = this.#clock.setTimer(timeoutMs, () => this.abort(late, this.#graceMs));
+    const onLate = (): void => this.abort(timeoutError(timeoutMs), this.host.graceMs);
+    if (isLimited) this.#timer = this.#clock.setTimer(timeoutMs, onLate);
   }
 
   /** Aborts the signal of a running handler, and waits up to `graceMs` for the handler to end. Later calls can only shorten the wait. */
@@ -248,13 +265,15 @@ export class JobAttempt implements KvJob {
     if (this.#reason !== undefined) return;
     this.#reason = reason;
     this.#ending?.abort(reason);
+    this.#abortSteps?.(reason);
   }
 
   /** Returns how the attempt ends. `operations` are the writes of the handler. */
-  endAfter(outcome: Outcome | undefined, operations: readonly TransactionOperation[]): JobEnd {
+  endAfter(outcome: Outcome | undefined, operations: readonly TransactionOperation[]): AttemptEnd {
     const { claim } = this.job;
     const reason = this.#reason;
-    if (reason?.code === "RAFT_LOST" && this.#isBetweenSteps) return { claim, type: "returned" };
+    if (reason?.code === "RAFT_LOST" && this.#abortSteps !== undefined)
+      return { claim, type: "returned" };
     // A handler that has never looked at its signal has done all of its work. The members decide whether its result still counts.
     const isComplete = reason?.code === "RAFT_LOST" && this.#ending === undefined;
     if ((reason !== undefined && !isComplete) || outcome === undefined) {
@@ -268,17 +287,33 @@ export class JobAttempt implements KvJob {
   }
 
   /** Returns the event type and the reason that describe how the attempt ended. `result` is the members' answer to `end`. */
-  newsAfter(end: JobEnd, result: EndResult): Pick<KvJobEvent, "type" | "reason"> {
+  newsAfter(end: AttemptEnd, result: EndResult): Pick<KvJobEvent, "type" | "reason"> {
     if (result.status === "lost" || end.type === "returned") {
       return { type: "lost", reason: this.#reason?.message ?? LOST };
     }
+    if (end.type === "suspended")
+      return { type: end.reason === undefined ? "postponed" : "failed", ...this.failedStep };
     if (result.status === "ok" && !("reason" in end)) return { type: end.type };
     const reason = "reason" in result ? result.reason : "reason" in end ? end.reason : "";
-    const isFinal = end.type === "dead" && end.isFinal;
+    const mayUndo = end.type === "dead" && !end.isFinal;
     const isLast = end.type === "dead" || this.attempt >= this.job.maxAttempts;
-    const isUndoneNext = this.recorded !== undefined && !this.job.isUndoing && !isFinal;
-    return { type: isLast && !isUndoneNext ? "dead" : "failed", reason };
+    const isUndoneNext = mayUndo && this.#abortSteps !== undefined && !this.job.isUndoing;
+    return { type: isLast && !isUndoneNext ? "dead" : "failed", reason, ...this.failedStep };
   }
+}
+
+/** Rounds a duration up to whole milliseconds. Throws `RAFT_INVALID_OPTION`. */
+export function delayFrom(name: string, delayMs: number): number {
+  const rounded = Number.isFinite(delayMs) ? Math.ceil(delayMs) : delayMs;
+  throwIfInvalid(integer(0, MAX_DELAY_MS)(name, rounded));
+  return rounded;
+}
+
+export function timeoutError(timeoutMs: number): RaftError {
+  return new RaftError(
+    "RAFT_TIMEOUT",
+    `the attempt took longer than ${timeoutMs} ms, its time limit`,
+  );
 }
 
 /**
@@ -349,22 +384,22 @@ export interface KvJobEvent {
     | "started"
     /** The handler has returned, and its writes have taken effect. */
     | "done"
-    /** The attempt has failed. The job runs again, or the steps of the saga are undone. */
+    /** The attempt has failed. The job runs again, or the steps of the workflow are undone. */
     | "failed"
     /**
      * The worker stopped or lost the job before the members confirmed its end. The job runs again, unless the members had received the end.
      */
     | "lost"
-    /** The handler has called `retryAfter`. The job runs again. */
+    /** The handler has called `retryAfter`, or the workflow waits. The job runs again. */
     | "postponed"
-    /** All steps of the saga were undone. */
+    /** All steps of the workflow were undone. */
     | "undone"
     /** The job is a dead letter now. */
     | "dead";
   readonly queue: string;
   /** The id of the job. */
   readonly id: string;
-  /** Number of the attempt, starting at 1. */
+  /** Number of the attempt, starting at 1. If a step has failed, it is the attempt of this step. */
   readonly attempt: number;
   /** The value that the handler has returned. */
   readonly value?: unknown;

@@ -31,13 +31,22 @@ import { fullQueueError, partialFailure } from "../calls.ts";
 import type { StoreCalls } from "../calls.ts";
 import type { ClientLeases } from "../leases.ts";
 import type { JobHandler } from "./attempt.ts";
-import { jobOperation, jobRules, messageRules, nameOf, timeOf } from "../../protocol/new-jobs.ts";
+import {
+  jobOperation,
+  jobRules,
+  messageRules,
+  nameOf,
+  sendOperation,
+  timeOf,
+} from "../../protocol/new-jobs.ts";
 import type {
+  AnySignals,
   JobIds,
   JobOptions,
   MessageOptions,
   Named,
   QueueFor,
+  SignalOptions,
 } from "../../protocol/new-jobs.ts";
 import { enqueueMany } from "./enqueue-many.ts";
 import type { KvEnqueued, NewJob } from "./enqueue-many.ts";
@@ -130,7 +139,7 @@ export interface KvQueueStatus {
   readonly dead: number;
   /** Number of jobs that have finished since the queue was created. */
   readonly finished: number;
-  /** Number of sagas that were undone since the queue was created. */
+  /** Number of workflows that were undone since the queue was created. */
   readonly undone: number;
   readonly isPaused: boolean;
 }
@@ -147,7 +156,7 @@ export interface KvDeadLetter<Data = unknown> {
   readonly attempts: number;
   /** When the last attempt failed. */
   readonly diedAt: Date;
-  /** Whether a later job reused this id. If so, `redrive` does not run this dead letter, except to undo the steps of a saga. */
+  /** Whether a later job reused this id. If so, `redrive` does not run this dead letter, except to undo the steps of a workflow. */
   readonly isSuperseded: boolean;
 }
 
@@ -155,7 +164,7 @@ export interface KvDeadLetter<Data = unknown> {
 export interface KvDeletedDeadLetters {
   /** Number of dead letters that were deleted. */
   readonly deleted: number;
-  /** Number of dead letters that remain, because they are sagas with steps that were not undone. */
+  /** Number of dead letters that remain, because they are workflows with steps that were not undone. */
   readonly kept: number;
 }
 
@@ -199,7 +208,7 @@ export const workRules: Rules<keyof WorkOptions> = {
  * A queue that all clients share. You do not need to create it first. All calls reject with the same errors as a write. `Output` is the
  * type of the data that handlers receive.
  */
-export class KvQueue<Data = unknown, Result = unknown, Output = Data> {
+export class KvQueue<Data = unknown, Result = unknown, Output = Data, Signals = AnySignals> {
   readonly name: string;
   readonly #queue: Named;
   readonly #calls: StoreCalls;
@@ -265,6 +274,27 @@ export class KvQueue<Data = unknown, Result = unknown, Output = Data> {
     options: CallOptions = {},
   ): Promise<readonly KvEnqueued[]> {
     return enqueueMany({ calls: this.#calls, ids: this.#ids, queue: this.#queue }, jobs, options);
+  }
+
+  /**
+   * Sends a signal to the workflow with this id. `flow.receive` gets it once, even if it is called later. Returns false if the job does not
+   * exist, has ended, is a dead letter, or is being cancelled or undone. Signals that are unread when the job ends are dropped.
+   *
+   * `name` has 1 to 64 characters without `#`, and `data` is plain data of at most 16 KiB. Rejects like `enqueue`, and with
+   * `RAFT_OVERLOADED` if the job has 1,000 unread signals.
+   */
+  async send<Name extends keyof Signals & string>(
+    job: string,
+    name: Name,
+    data: Signals[Name],
+    options: CallOptions & Pick<SignalOptions, "id"> = {},
+  ): Promise<boolean> {
+    checkOptions(options, { ...callRules, id: anything });
+    const { id, ...rest } = options;
+    const command = sendOperation(this.name, job, name, data, { id });
+    const { result } = await this.#calls.call(command, rest);
+    if (result.status === "full") throw fullQueueError(command, result);
+    return result.status === "ok";
   }
 
   /**
@@ -337,7 +367,10 @@ export class KvQueue<Data = unknown, Result = unknown, Output = Data> {
    * logs a warning to the client's `logger` if no member has ever answered. Rejects like a read if all members refuse the client, and with
    * `RAFT_STOPPED` if the client is already closed.
    */
-  async work(handler: JobHandler<Output, Result>, options: WorkOptions = {}): Promise<void> {
+  async work(
+    handler: JobHandler<Output, Result, Signals>,
+    options: WorkOptions = {},
+  ): Promise<void> {
     throwIfInvalid(anyFunction("the first argument", handler));
     checkOptions(options, workRules);
     this.#leases.closing.throwIfAborted();
@@ -366,7 +399,7 @@ export class KvQueue<Data = unknown, Result = unknown, Output = Data> {
   /**
    * Runs all dead letters again with a fresh attempt count, or only the dead letter with this `id`. Returns how many were redriven. A dead
    * letter is skipped if a later job reused its id, so that older data never runs after newer data. Jobs that become dead letters during
-   * the call stay dead letters, even if this call has just redriven them. A saga that has started a step is undone instead of skipped,
+   * the call stay dead letters, even if this call has just redriven them. A workflow that has started is undone instead of skipped,
    * once no job with its id is waiting, delayed or running.
    *
    * The time limit applies to each batch of 1,000 dead letters or 1 MiB. If a later batch fails, the `outcome` is `"unknown"`.
@@ -389,8 +422,8 @@ export class KvQueue<Data = unknown, Result = unknown, Output = Data> {
   }
 
   /**
-   * Deletes the queue's current dead letters. Sagas are kept by default, because they may have steps that were not undone. With `sagas:
-   * true`, sagas are deleted too, and their steps are never undone. Other jobs with the same ids are not affected.
+   * Deletes the queue's current dead letters. Workflows are kept by default, because they may have steps that were not undone. With `sagas:
+   * true`, workflows are deleted too, and their steps are never undone. Other jobs with the same ids are not affected.
    *
    * The time limit applies to each batch of 1,000 dead letters or 1 MiB. If a later batch fails, the `outcome` is `"unknown"`.
    */
@@ -428,7 +461,7 @@ export class KvQueue<Data = unknown, Result = unknown, Output = Data> {
   }
 
   /**
-   * Cancels the job with this id. Returns false if the job does not exist or is a dead letter. The steps of a saga are undone.
+   * Cancels the job with this id. Returns false if the job does not exist or is a dead letter. The steps of a workflow are undone.
    *
    * If the job is running, its signal aborts, and its result has no effect. The call does not wait for the handler. Jobs with the same key
    * or id wait until the handler ends, for up to the worker's `graceMs`. Until then, the job counts as running.
@@ -438,7 +471,7 @@ export class KvQueue<Data = unknown, Result = unknown, Output = Data> {
     return (await this.#calls.call(command, options)).result.status === "ok";
   }
 
-  /** Like `cancel`, but also deletes the dead letters and the finished job with this id, and does not undo the steps of a saga. */
+  /** Like `cancel`, but also deletes the dead letters and the finished job with this id, and does not undo the steps of a workflow. */
   async delete(id: string, options?: CallOptions): Promise<boolean> {
     const { result } = await this.#calls.call(
       { type: "delete-job", queue: this.name, id },
@@ -448,7 +481,7 @@ export class KvQueue<Data = unknown, Result = unknown, Output = Data> {
   }
 
   /**
-   * Deletes all jobs that are waiting or delayed. Running jobs, dead letters and sagas that have started a step remain. Jobs that are added
+   * Deletes all jobs that are waiting or delayed. Running jobs, dead letters and workflows that have started remain. Jobs that are added
    * during the call can remain, too. Workers go on meanwhile, unless the queue is paused.
    *
    * The time limit applies to each batch of 1,000 jobs or 1 MiB. If a later batch fails, the `outcome` is `"unknown"`.
@@ -459,7 +492,7 @@ export class KvQueue<Data = unknown, Result = unknown, Output = Data> {
 
   /**
    * Deletes the queue with all its jobs, dead letters, finished jobs, settings, subscriptions and schedules. The signals of running jobs
-   * abort, and sagas are not undone. Returns false if there was nothing to delete.
+   * abort, and workflows are not undone. Returns false if there was nothing to delete.
    *
    * Workers do not stop. If the queue has a worker or gets a new job, it exists again with the default settings. The call takes several
    * steps, and the time limit applies to each step. If the call rejects, the queue can be paused and partly deleted: call it again.
@@ -593,7 +626,7 @@ export class KvTopic<Data = unknown> {
 export interface KvEmptied {
   /** Number of waiting and delayed jobs that were deleted. */
   readonly deleted: number;
-  /** Number of waiting and delayed jobs that remain, because they are sagas that have started a step. */
+  /** Number of waiting and delayed jobs that remain, because they are workflows that have started. */
   readonly kept: number;
 }
 

@@ -17,7 +17,7 @@ import { loopOf } from "../event-loop.ts";
 import type { ClientLease, ClientLeases, LeaseUse } from "../leases.ts";
 import type { Call } from "../machines.ts";
 import { ABORTED_MS, JobAttempt, outcomeOf, reasonFrom, reportJob, stackFrom } from "./attempt.ts";
-import type { JobHandler, KvJobEvent } from "./attempt.ts";
+import type { AttemptHost, JobHandler, KvJobEvent } from "./attempt.ts";
 import { CollectedJobWrites } from "./job-writes.ts";
 import { ProgressReports } from "./progress.ts";
 import type { JobIds } from "../../protocol/new-jobs.ts";
@@ -83,7 +83,7 @@ export class Worker {
 
   /** Number of jobs that the worker can have. */
   get places(): number {
-    return this.settings.concurrency - this.#abandoned.size;
+    return Math.max(0, this.settings.concurrency - this.#abandoned.size);
   }
 
   /** Runs the worker until `signal` aborts or the client is closed. Rejects if the members refuse the client. */
@@ -109,10 +109,7 @@ export class Worker {
   }
 
   /** Logs each dead letter, and one other failure per `LOG_EVERY_MS`. */
-  logFailure(
-    { id, attempt }: JobAttempt,
-    { type, reason }: Pick<KvJobEvent, "type" | "reason">,
-  ): void {
+  logFailure({ id, attempt, type, reason }: Omit<KvJobEvent, "queue">): void {
     const { clock, logger } = this.leases.settings;
     const name = `the job ${format(id)} of the queue ${format(this.settings.queue)}`;
     if (type === "dead")
@@ -162,6 +159,7 @@ class Registration {
   readonly #ends: PendingEnd[] = [];
   readonly #reports: ProgressReports;
   readonly #stacks: ProgressReports;
+  readonly #host: AttemptHost;
 
   constructor(worker: Worker, lease: ClientLease) {
     this.#worker = worker;
@@ -177,6 +175,14 @@ class Registration {
     this.#stacks = new ProgressReports(this.#clock, (reports) =>
       this.#call({ type: "report-stacks", ...this.#id, reports }, this.#over.signal),
     );
+    this.#host = {
+      clock: this.#clock,
+      ids: worker.settings.ids,
+      graceMs: worker.settings.graceMs,
+      report: (claim, report) => this.#reports.add(claim, report),
+      record: (end, call) => (call === undefined ? this.#finish(end) : this.#finishWith(end, call)),
+      read: (id, after, signal) => this.#read(id, after, signal),
+    };
     onAbort(this.#over.signal, () => this.#onOver());
     onAbort(this.#lost.signal, () => this.#onLost());
     this.#over.endWith(worker.leases.closing);
@@ -298,11 +304,8 @@ class Registration {
 
   /** Runs a job once. */
   async #run(job: ClaimedJob): Promise<void> {
-    const { queue, handler, parse, ids, graceMs } = this.#worker.settings;
-    const attempt = new JobAttempt(job, this.#clock, (progress, step) =>
-      this.#record(job, progress, step),
-    );
-    attempt.onReport = (claim, report) => this.#reports.add(claim, report);
+    const { queue, handler, parse, ids } = this.#worker.settings;
+    const attempt = new JobAttempt(job, this.#host);
     this.#attempts.set(attempt, undefined);
     reportJob({ type: "started", queue, id: job.id, attempt: job.attempt });
     const tx = new CollectedJobWrites(ids);
@@ -313,9 +316,10 @@ class Registration {
       });
       this.#attempts.set(attempt, handling);
       return handling;
-    }, graceMs);
+    });
     tx.end();
     if (outcome === undefined) await this.#abandon(attempt);
+    else if (attempt.abandoned !== undefined) await this.#worker.abandon(attempt.abandoned);
     const end = attempt.endAfter(outcome, tx.operations);
     const stack = "reason" in end ? stackFrom(outcome) : undefined;
     if (stack !== undefined) this.#stacks.add(job.claim, stack);
@@ -323,7 +327,8 @@ class Registration {
     const hasCall = end.type === "done" && call !== undefined;
     const result = await (hasCall ? this.#finishWith(end, call) : this.#finish(end));
     const news = attempt.newsAfter(end, result);
-    if (news.type === "failed" || news.type === "dead") this.#worker.logFailure(attempt, news);
+    if ((news.type === "failed" && !attempt.isExpected) || news.type === "dead")
+      this.#worker.logFailure({ id: job.id, attempt: attempt.attempt, ...news });
     // In Node 20, a literal that begins with a spread and then gains fields is 25 times slower.
     reportJob({ queue, id: job.id, attempt: job.attempt, ...news, ...outcome });
     this.#attempts.delete(attempt);
@@ -336,14 +341,18 @@ class Registration {
     if (handling !== undefined) await this.#worker.abandon(handling);
   }
 
-  async #record({ claim }: ClaimedJob, progress: string, step?: string): Promise<boolean> {
-    const command = { type: "record", ...this.#id, claim, progress, step } as const;
-    const result = await this.#deliver(command);
-    if (result instanceof Error) throw result;
-    return result?.status === "ok";
+  async #read(id: number, after: number, signal: AbortSignal): ReturnType<AttemptHost["read"]> {
+    const { calls } = this.#lease;
+    try {
+      const query = { type: "journal", id, after, wait: true } as const;
+      return (await calls.wait(query, { signal }, calls.timeline)).answer.entries;
+    } catch {
+      await pause(this.#clock, RETRY_MS, signal);
+      return [];
+    }
   }
 
-  /** Ends a job. Resolves with "lost" if that has no effect or the lease has ended. */
+  /** Ends a job or steps. Resolves with "lost" if that has no effect or the lease has ended. */
   #finish(end: JobEnd): Promise<EndResult> {
     return new Promise((resolve) => {
       if (this.#ends.length === 0) this.#clock.defer(() => void this.#send(this.#ends.splice(0)));
@@ -352,7 +361,7 @@ class Registration {
   }
 
   /** Like `#finish`, but also runs a machine's command. The attempt keeps its job until a member can run the command. */
-  async #finishWith(end: JobEnd & { readonly type: "done" }, call: Call): Promise<EndResult> {
+  async #finishWith(end: JobEnd<"done" | "record">, call: Call): Promise<EndResult> {
     const id = this.#worker.settings.ids.next();
     this.#reports.flush();
     do {
@@ -363,7 +372,7 @@ class Registration {
       // One command that stays unanswered would fill the window of the session, and stop all writes of the client.
       await pause(this.#clock, RETRY_MS, this.#lost.signal);
     } while (!this.#isStopping && !this.#aborted.has(end.claim));
-    await this.#finish({ claim: end.claim, type: "returned" });
+    if (end.type === "done") await this.#finish({ claim: end.claim, type: "returned" });
     return LOST;
   }
 
@@ -380,8 +389,9 @@ class Registration {
   }
 
   /** Marks an attempt as failed because the members did not accept its end. */
-  async #refuse({ claim }: JobEnd, problem: RaftError): Promise<EndResult> {
+  async #refuse({ type, claim }: JobEnd, problem: RaftError): Promise<EndResult> {
     const reason = reasonFrom(problem);
+    if (type === "record") return { status: "refused", reason };
     const { status } = await this.#finish({ claim, type: "failed", reason });
     return status === "ok" ? { status: "refused", reason } : LOST;
   }

@@ -18,6 +18,8 @@ import { JobLookups } from "./lookups.ts";
 import type { JobsState } from "./lookups.ts";
 import { capacityOf, keyOfJob, keyOfWorker, limitsFor } from "../../state/jobs/records.ts";
 import type { JobRecords, Queue } from "../../state/jobs/records.ts";
+import { subjectOfJournal } from "../../state/jobs/journals.ts";
+import type { Journals } from "../../state/jobs/journals.ts";
 
 /** The queues that are subscribed to each topic. */
 type Subscribers = Table<readonly string[]>;
@@ -25,6 +27,7 @@ type Subscribers = Table<readonly string[]>;
 export class JobAnswers {
   readonly #records: JobRecords;
   readonly #deadLetters: DeadLetters;
+  readonly #journals: Journals;
   readonly #dates: JobDates;
   readonly #lookups: JobLookups;
   readonly #subscribers: Subscribers;
@@ -40,6 +43,7 @@ export class JobAnswers {
     this.#dates = dates;
     this.#records = state.records;
     this.#deadLetters = state.deadLetters;
+    this.#journals = state.journals;
     this.#lookups = new JobLookups(state, leases, notifier, dates);
     this.#subscribers = state.topics;
     this.#notifier = notifier;
@@ -60,6 +64,12 @@ export class JobAnswers {
           position,
           letters: letters.map((letter) => this.#dates.ofLetter(letter)),
         }));
+      }
+      case "journal": {
+        const entries = this.#journals.page(query.id, query.after);
+        if (query.wait && entries.length === 0)
+          return this.#notifier.wait(subjectOfJournal(query.id));
+        return { type: "journal", entries, origin: this.#dates.origin };
       }
       case "subscriptions":
         return this.#listSubscriptions(query);
@@ -95,8 +105,8 @@ export class JobAnswers {
       if (queue === undefined || job === undefined) continue;
       length += lengthOfJob(job);
       if (claimed.length > 0 && length > MAX_ANSWER_LENGTH) break;
-      const { id, data, key, attempt, progress, isUndoing } = job;
-      const { maxAttempts, timeoutMs } = limitsFor(queue, job);
+      const { id, data, key, attempt, journal, isUndoing } = job;
+      const { maxAttempts, baseMs, maxMs, timeoutMs } = limitsFor(queue, job);
       claimed.push({
         claim,
         id,
@@ -104,7 +114,8 @@ export class JobAnswers {
         key,
         attempt,
         maxAttempts: maxAttempts + (job.sharedLosses ?? 0),
-        progress,
+        retries: [maxAttempts, baseMs, maxMs],
+        journal: journal && [journal.id, journal.length, job.time],
         isUndoing,
         timeoutMs,
         identity: `${keyOfJob(queue.name, id)}\0${job.nonce ?? ""}`,

@@ -6,6 +6,7 @@ import type { Links, Relink } from "../linked-records.ts";
 import { ReadyJobs } from "./ready.ts";
 import { isSuspect, keyOfJob } from "./records.ts";
 import type { DueTime, Job, JobContent, JobRecords, Queue, Successor } from "./records.ts";
+import { hasStarted } from "../../protocol/journals.ts";
 
 /** Numbers are padded with zeros to this many digits, which is enough for every safe integer. */
 const ORDER_DIGITS = 16;
@@ -91,12 +92,12 @@ export class Backlog {
 
   /**
    * Changes the content and the due time of a job that is not running. The job keeps its place if it remains due and in the same list. A
-   * postponed job gives up its key, unless the job is a saga that has begun.
+   * postponed job gives up its key, unless the job is a workflow that has started.
    */
   change(queue: Queue, jobKey: string, { dueAt, at, ...content }: Change, time: number): void {
     const job = this.#records.jobs.linked(jobKey);
     const isDue = at === undefined && dueAt <= time;
-    const keepsKey = content.key === job.key && (isDue || job.progress !== undefined);
+    const keepsKey = content.key === job.key && (isDue || hasStarted(job));
     const isInSameLane =
       content.priority === job.priority &&
       content.group === job.group &&

@@ -10,6 +10,7 @@ import type { Capacities } from "./capacity.ts";
 import { contentOf, keyOfJob } from "./records.ts";
 import type { Job, Queue } from "./records.ts";
 import { lengthOfFailures } from "./failures.ts";
+import type { Journals } from "./journals.ts";
 
 /** Maximum total length of the texts in an answer, in characters. The answer can exceed it only if it has a single job. */
 export const MAX_ANSWER_LENGTH: number = 256 * 1024;
@@ -73,19 +74,19 @@ export class DeadLetters {
   }
 
   /**
-   * Adds a dead letter. It replaces the previous dead letter with the same id if both have the same data and no progress. Otherwise, a
+   * Adds a dead letter. It replaces the previous dead letter with the same id if both have the same data and no journal. Otherwise, a
    * program that adds the same job again and again would stop the queue.
    */
   add(queue: Queue, jobKey: string, job: Job, reason: string, time: number): void {
-    const { id, attempt, progress, saga, isUndoing, failures } = job;
+    const { id, attempt, journal, isUndoing, failures } = job;
     const previousKey = letterKey(queue.name, this.#ids.get(jobKey)?.positions.at(-1) ?? 0);
     const previous = this.#letters.get(previousKey);
-    if (previous?.data === job.data && (previous.progress ?? progress) === undefined)
+    if (previous?.data === job.data && (previous.journal ?? journal) === undefined)
       this.delete(queue, previousKey, previous);
     this.#capacities.countDead(queue, job.group, 1);
     queue.dead += 1;
     queue.deaths += 1;
-    const letter = { id, ...contentOf(job), reason, attempt, progress, saga, isUndoing, time };
+    const letter = { id, ...contentOf(job), reason, attempt, journal, isUndoing, time };
     this.#letters.set(letterKey(queue.name, queue.deaths), {
       ...letter,
       report: job.report,
@@ -151,13 +152,15 @@ export class DeadLetters {
   }
 
   /** Deletes all dead letters with this id. `open` returns the record of their queue. The caller must not hold a draft. */
-  *deleteAll(open: () => Queue, id: string): Steps {
+  *deleteAll(open: () => Queue, id: string, journals: Journals): Steps {
     const { name } = open();
     const jobKey = keyOfJob(name, id);
     const positions = this.#ids.get(jobKey)?.positions;
     if (positions === undefined) return;
     for (const key of positions.map((position) => letterKey(name, position))) {
-      this.#capacities.countDead(open(), this.#letters.get(key)?.group, -1);
+      const letter = this.#letters.get(key);
+      journals.discard(letter?.journal);
+      this.#capacities.countDead(open(), letter?.group, -1);
       this.#letters.delete(key);
       yield this.#tables.makeRoom();
     }
@@ -184,15 +187,21 @@ export class DeadLetters {
   }
 }
 
-/** Returns the total length of the texts of a job. */
+/** Returns the total length of the texts of a job, with its journal. An unread signal counts like an empty entry. */
 export function lengthOfJob({
   id,
   data,
   key = "",
   group = "",
-  progress = "",
-}: Pick<DeadLetter, "id" | "data" | "key" | "group" | "progress">): number {
-  return id.length + data.length + key.length + group.length + progress.length;
+  journal,
+}: Pick<DeadLetter, "id" | "data" | "key" | "group" | "journal">): number {
+  return (
+    id.length +
+    data.length +
+    key.length +
+    group.length +
+    (journal === undefined ? 0 : journal.bytes + journal.unread * 32)
+  );
 }
 
 export function letterKey(queue: string, number: number): string {

@@ -10,7 +10,6 @@ import type {
   QueueCapacity,
   QueueSettings,
   QueueStatus,
-  SagaPosition,
   SettingsChanges,
   WorkerId,
 } from "../../protocol/jobs.ts";
@@ -19,6 +18,7 @@ import { lengthOfAll, plainCodec } from "../record-codecs.ts";
 import type { Drafts, UndoableTables } from "../undoable-tables.ts";
 import { newPace } from "./retries-and-rates.ts";
 import type { Pace } from "./retries-and-rates.ts";
+import type { JournalHead } from "../../protocol/journals.ts";
 
 type Mutable<Value> = { -readonly [Name in keyof Value]: Value[Name] };
 
@@ -131,8 +131,9 @@ export interface Job extends JobContent, Links {
   isCleared?: boolean | undefined;
   /** Key of the worker that runs the job. */
   worker: string | undefined;
-  progress: string | undefined;
-  saga: SagaPosition | undefined;
+  journal: JournalHead | undefined;
+  /** Whether the last attempt has ended as "suspended". A signal shortens no other delay. */
+  isSuspended: boolean;
   isUndoing: boolean;
   /** Whether there is a further job with this id, which waits until this one has ended. */
   hasSuccessor: boolean;
@@ -141,7 +142,7 @@ export interface Job extends JobContent, Links {
   /** The log index and the cluster time at which the job was added or redriven. A successor gets them when the job before it ends. */
   index: number;
   addedAt: number;
-  /** The last progress that a handler has reported, as JSON text. Unlike `progress`, it is for display only. */
+  /** The last progress that a handler has reported, as JSON text. It is for display only. */
   report: string | undefined;
   /** The reason of the last failure. */
   error: string | undefined;
@@ -205,7 +206,7 @@ export function contentOf(source: Omit<EnqueueOperation, "type" | "queue" | "id"
 /** Returns a job that is not in any list yet. */
 export function newJob(
   source: Omit<EnqueueOperation, "type">,
-  progress?: string,
+  journal?: JournalHead,
   isUndoing: boolean = false,
 ): Job {
   const { queue, id, at } = source;
@@ -220,8 +221,8 @@ export function newJob(
     holdsKey: false,
     attempt: 0,
     worker: undefined,
-    progress,
-    saga: undefined,
+    journal,
+    isSuspended: false,
     isUndoing,
     hasSuccessor: false,
     withdrawal: undefined,
@@ -284,23 +285,9 @@ export class JobRecords {
 }
 
 function sizeOfJob(job: Job): number {
-  const { queue, id, data, key, group, nonce, progress, report, error, stack, previous, next } =
-    job;
-  const texts = [
-    queue,
-    id,
-    data,
-    key,
-    group,
-    nonce,
-    progress,
-    report,
-    error,
-    stack,
-    previous,
-    next,
-  ];
-  return 100 + lengthOfAll(texts) + roughSizeOf(job.saga) + roughSizeOf(job.failures);
+  const { queue, id, data, key, group, nonce, report, error, stack, previous, next } = job;
+  const texts = [queue, id, data, key, group, nonce, report, error, stack, previous, next];
+  return 100 + lengthOfAll(texts) + roughSizeOf(job.journal) + roughSizeOf(job.failures);
 }
 
 function sizeOfWorker({ queue, heldBy, jobs, aborted }: Worker): number {

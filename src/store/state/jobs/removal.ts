@@ -9,6 +9,7 @@ import type { UndoableTables } from "../undoable-tables.ts";
 import { lengthOfJob, PART_LENGTH } from "./dead-letters.ts";
 import { keyOfJob } from "./records.ts";
 import type { JobRecords, Queue } from "./records.ts";
+import { hasStarted } from "../../protocol/journals.ts";
 
 /** Deletes the successor of a job, and the job itself if `isWhole` is set. */
 type Delete = (jobKey: string, isWhole: boolean) => void;
@@ -46,7 +47,7 @@ export class QueueRemoval {
     jobs.save();
     for await (const [jobKey, job] of jobs.range({ start, end: `${keyOfJob(name, until)}\0` })) {
       const isRunning = job.state === "running";
-      const isWhole = withBegun || (!isRunning && job.progress === undefined);
+      const isWhole = withBegun || (!isRunning && !hasStarted(job));
       if (!isWhole && !isRunning) kept += 1;
       remove(jobKey, isWhole);
       await this.#tables.makeRoom();

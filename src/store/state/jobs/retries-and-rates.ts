@@ -1,7 +1,6 @@
-/** Decides when a queue may start its next job, and how long a job waits after a failed attempt. All times are cluster time. */
+/** Decides when a queue may start its next job. All times are cluster time. */
 
-import { crc32 } from "node:zlib";
-import type { QueueSettings, QueueStatus } from "../../protocol/jobs.ts";
+import type { QueueStatus } from "../../protocol/jobs.ts";
 
 /** Maximum number of running jobs when a queue begins to ramp up. The limit doubles every second. */
 const FIRST_LIMIT = 8;
@@ -95,21 +94,6 @@ export function onFailure(queue: Pace, time: number): void {
   if (queue.failures < MAX_FAILURES) return;
   queue.failures = 0;
   queue.rampSince = time;
-}
-
-/**
- * Returns the time in milliseconds until the next attempt: between half of the back-off and all of it. `seed` is different for each job,
- * so that jobs that have failed together do not return together.
- */
-export function retryDelay(
-  { baseMs, maxMs }: Pick<QueueSettings, "baseMs" | "maxMs">,
-  attempt: number,
-  seed: string,
-): number {
-  let backoff = baseMs;
-  for (let failed = 1; failed < attempt && backoff < maxMs; failed += 1) backoff *= 2;
-  const half = Math.min(backoff, maxMs) / 2;
-  return Math.ceil(half + (half * crc32(seed)) / 2 ** 32);
 }
 
 /** Returns the earliest time at which the rate limit allows one start and still has room for `left` more starts. */

@@ -1,7 +1,7 @@
 /** Tests of sagas. Their steps write to a list, so each test shows what has run and in which order. */
 
 import { afterEach, expect, test } from "vitest";
-import type { JobAttempt, JobHandler } from "../../../../src/store/client/jobs/attempt.ts";
+import type { JobHandler } from "../../../../src/store/client/jobs/attempt.ts";
 import { saga } from "../../../../src/store/client/jobs/saga.ts";
 import type { SagaContext, SagaStep } from "../../../../src/store/client/jobs/saga.ts";
 import { pause } from "../../../../src/raft/util/scope.ts";
@@ -313,8 +313,7 @@ test("store rule 69 and store rule 70: a step can fail for good, and the saga sa
 
 test.each([
   ["is not plain data", { at: new Map() }],
-  ["is too large", "x".repeat(20_000)],
-  ["leaves no room for the next steps", "x".repeat(16_320)],
+  ["is too large", "x".repeat(300_000)],
 ])("store rule 64: a step has succeeded even if its result %s", async (_, result) => {
   const { clock } = await start();
   world.work(saga([step("flight", { run: () => result }), step("car"), step("hotel")]));
@@ -378,21 +377,3 @@ test("invalid steps are refused", () => {
   ];
   expect(() => saga(twice)).toThrow('the list of names contains "a" twice');
 });
-
-test.each(["{oops", "null", "[null]", '[{"name":"a","hasEnded":true,"problem":{"toString":1}}]'])(
-  "store rule 106: a job whose progress %s is not that of a saga becomes a dead letter",
-  async (progress) => {
-    const { clock, events } = await start();
-    const handler = saga([step("a"), step("b")]);
-    world.work(async (job, tx) => {
-      await (job as JobAttempt).record(progress, undefined);
-      return handler(job, tx);
-    });
-
-    await world.enqueue("odd");
-    await clock.advance(100);
-
-    expect(steps).toEqual([]);
-    expect(events.at(-1)).toMatch(/^dead odd 1 the progress of the job is not a list of steps/);
-  },
-);

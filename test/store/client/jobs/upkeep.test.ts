@@ -5,7 +5,7 @@ import { silentLogger } from "../../../../src/raft/util/logging.ts";
 import { FORMAT_VERSION } from "../../../../src/store/protocol/commands.ts";
 import { MAX_WAITING } from "../../../../src/store/protocol/job-operations.ts";
 import { failure, outcome, setUp } from "../../support/client.ts";
-import { QueueStore } from "../../support/queue-store.ts";
+import { QueueStore, recordOf } from "../../support/queue-store.ts";
 import { abortOf } from "../../support/workers.ts";
 import { World } from "../../support/world.ts";
 
@@ -111,7 +111,7 @@ test("store rule 84: empty keeps running jobs and sagas that have started a step
   const store = new QueueStore();
   const worker = await store.worker({ concurrency: 1 });
   for (const id of ["saga", "running", "waiting"]) await store.enqueue(id);
-  await store.store.apply({ type: "record", ...worker, claim: 1, progress: "1" });
+  await store.finish(worker, recordOf(1));
   await store.fail(worker, 1);
   await store.enqueue("running");
   await store.enqueue("delayed", { delayMs: 5_000 });

@@ -8,7 +8,7 @@ import type { ChangesAnswer } from "../../../../src/store/protocol/changes.ts";
 import type { WorkerId } from "../../../../src/store/protocol/jobs.ts";
 import { durableTables } from "../../../../src/raft/tables/durable.ts";
 import { TestDisk } from "../../../raft/tables/support.ts";
-import { QueueStore } from "../../support/queue-store.ts";
+import { QueueStore, recordOf } from "../../support/queue-store.ts";
 
 const LOST = expect.stringMatching(/^the process \d+@host that ran the job has died/) as string;
 
@@ -299,7 +299,7 @@ test("the deletion of all dead letters keeps other jobs with their ids and, by d
   const store = new QueueStore();
   const worker = await store.worker();
   for (const id of ["a", "b", "b"]) await store.enqueue(id);
-  await store.store.apply({ type: "record", ...worker, claim: 1, progress: "[1]" });
+  await store.finish(worker, recordOf(1));
   for (const claim of [1, 2])
     await store.finish(worker, { claim, type: "dead", reason: "r", isFinal: true });
   expect(await store.dead()).toMatchObject([{ id: "a" }, { id: "b" }]);
@@ -321,14 +321,11 @@ test("a job with progress is undone before it becomes a dead letter, and continu
   await store.configure({ maxAttempts: 1 });
   const worker = await store.worker();
   await store.enqueue("a");
-  const record = { type: "record", ...worker, claim: 1, progress: "[1]" } as const;
-  expect((await store.store.apply(record)).status).toBe("ok");
-  await store.fail(worker, 1);
-  expect((await store.store.apply(record)).status).toBe("lost");
-  const undoing = { id: "a", progress: "[1]", isUndoing: true, attempt: 1 };
+  await store.finish(worker, recordOf(1), { claim: 1, type: "dead", reason: "r", isFinal: false });
+  const undoing = { id: "a", isUndoing: true, attempt: 1 };
   expect(await store.claimed(worker)).toMatchObject([undoing]);
   await store.fail(worker, 2, "the undo failed");
-  expect(await store.dead()).toMatchObject([{ ...undoing, reason: "the undo failed" }]);
+  expect(await store.dead()).toMatchObject([{ ...undoing, reason: "r; then the undo failed" }]);
   await store.store.apply({ type: "redrive", queue: "q", id: undefined });
   expect(await store.claimed(worker)).toMatchObject([undoing]);
   expect(await store.finish(worker, { claim: 3, type: "undone" })).toEqual(["ok"]);
@@ -339,9 +336,9 @@ test("an end that is final makes a job with progress a dead letter at once", asy
   const store = new QueueStore();
   const worker = await store.worker();
   await store.enqueue("a");
-  await store.store.apply({ type: "record", ...worker, claim: 1, progress: "[1]" });
+  await store.finish(worker, recordOf(1));
   await store.finish(worker, { claim: 1, type: "dead", reason: "unknown step", isFinal: true });
-  expect(await store.dead()).toMatchObject([{ progress: "[1]", isUndoing: false }]);
+  expect(await store.dead()).toMatchObject([{ journal: { length: 1 }, isUndoing: false }]);
 });
 
 test("jobs that are returned run elsewhere at once, and the attempt does not count", async () => {

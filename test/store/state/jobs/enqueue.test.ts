@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 import { STORE_BOUNDS } from "../../../../src/store/protocol/bounds.ts";
 import { MAX_WAITING } from "../../../../src/store/protocol/job-operations.ts";
 import type { TransactionOperation } from "../../../../src/store/protocol/transactions.ts";
-import { QueueStore } from "../../support/queue-store.ts";
+import { QueueStore, recordOf } from "../../support/queue-store.ts";
 
 const enqueue = { type: "enqueue", queue: "q", id: "a", data: "1" } as const;
 const refused = { type: "increment", key: "text", by: 1 } as const;
@@ -77,7 +77,7 @@ test("store rule 53: redrive only undoes a saga that a later job has superseded"
   const store = new QueueStore();
   const worker = await store.worker();
   await store.enqueue("a", { data: "1" });
-  await store.store.apply({ type: "record", ...worker, claim: 1, progress: "p" });
+  await store.finish(worker, recordOf(1));
   await store.finish(worker, { claim: 1, type: "dead", reason: "unknown step", isFinal: true });
   await store.enqueue("a", { data: "2" });
   await store.done(worker, 2);

@@ -9,7 +9,7 @@ import { PRIORITIES } from "../../../../src/store/protocol/job-operations.ts";
 import { DEFAULT_SETTINGS } from "../../../../src/store/protocol/jobs.ts";
 import type { JobOperation } from "../../../../src/store/protocol/job-operations.ts";
 import type { JobEnd, JobStatus, WorkerId } from "../../../../src/store/protocol/jobs.ts";
-import { QueueStore } from "../../support/queue-store.ts";
+import { QueueStore, recordOf } from "../../support/queue-store.ts";
 
 const QUEUES = ["q", "q", "q", "r"];
 /** An operation that is always refused, because this key has a text. */
@@ -40,8 +40,9 @@ const enqueue = fc.record({
   ),
 });
 const publish = fc.record({ type: of("publish"), topic: of("t"), id, data });
+const send = fc.record({ type: of("send"), queue, job: id, name: of("s"), data, id: option(id) });
 const operations = fc.array(
-  fc.oneof({ weight: 4, arbitrary: enqueue }, publish, fc.constant(REFUSED)),
+  fc.oneof({ weight: 4, arbitrary: enqueue }, publish, send, fc.constant(REFUSED)),
   {
     maxLength: 4,
   },
@@ -53,10 +54,20 @@ const end = fc.oneof(
   { weight: 2, arbitrary: fc.record({ type: of("dead"), reason, isFinal: fc.boolean() }) },
   { weight: 2, arbitrary: fc.record({ type: fc.constantFrom("undone", "returned") }) },
   { weight: 2, arbitrary: fc.record({ type: of("postponed"), delayMs: fc.constantFrom(0, 700) }) },
+  {
+    weight: 3,
+    arbitrary: fc.record({
+      type: of("suspended"),
+      seen: fc.nat(2),
+      until: option(fc.nat(50_000)),
+      reason: option(reason),
+    }),
+  },
 );
 const action = fc.oneof(
   { weight: 12, arbitrary: enqueue },
   { weight: 1, arbitrary: publish },
+  { weight: 3, arbitrary: send },
   {
     weight: 3,
     arbitrary: fc.record({
@@ -266,7 +277,7 @@ class Run {
         const worker = this.#workerAt(step.at);
         const claims = this.model.jobs.worker(worker)?.claims ?? 1;
         const claim = Math.max(1, claims - step.back);
-        return { type: "record", ...worker, claim, progress: "p", step: `s${step.back % 2}` };
+        return { type: "finish", ...worker, ends: [recordOf(claim)] };
       }
       case "grant-lease":
         return { ...step, host: "host", process: 1 };
@@ -386,8 +397,8 @@ function letterOf({
   return { id: name, data: text, reason: why, attempt, isUndoing, isSuperseded };
 }
 
-function claimedOf({ claim, id: name, key, attempt, progress, isUndoing, ...job }: NaiveJob) {
-  return { claim, id: name, data: job.data, key, attempt, progress, isUndoing };
+function claimedOf({ claim, id: name, key, attempt, isUndoing, ...job }: NaiveJob) {
+  return { claim, id: name, data: job.data, key, attempt, isUndoing };
 }
 
 function statusOf({ id: name, state, since, key, priority, attempt }: NaiveJob) {

@@ -29,13 +29,13 @@ async function bytesOf(prepare: (tables: UndoableTables) => () => void): Promise
 test("the size of a job and of a worker includes all of their long texts and lists", async () => {
   const texts = { queue: LONG, id: LONG, data: LONG, key: LONG, group: LONG, nonce: LONG };
   const job: Job = {
-    ...newJob(texts, LONG),
+    ...newJob(texts),
     report: LONG,
     error: LONG,
     stack: LONG,
     previous: LONG,
     next: LONG,
-    saga: { cause: LONG } as Job["saga"],
+    journal: { cause: LONG } as Job["journal"],
     failures: [{ time: 1, reason: LONG, stack: LONG }],
   };
   const claims = Array.from({ length: 100 }, (_, at) => at);

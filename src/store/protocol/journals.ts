@@ -1,0 +1,94 @@
+/**
+ * The journal of a workflow: the entries that its workers have recorded, and the signals that it was sent, in the order of the log. Members
+ * only append to it. Workers decide what it means, from the cluster time of each entry.
+ */
+
+import { fields } from "../../raft/codec/rules.ts";
+import type { Accepted } from "../../raft/codec/rules.ts";
+import { integer, must, oneOf, optional } from "../../raft/util/check-options.ts";
+import { MAX_DELAY_MS } from "./job-operations.ts";
+import { isWellFormed, textUpTo } from "./values.ts";
+
+/** Maximum size of the result of a step in bytes, as JSON text. */
+export const MAX_RESULT_BYTES: number = 256 * 1024;
+
+/** Maximum number of entries in one record. */
+export const MAX_ENTRIES = 1_000;
+
+/** Maximum length of each text of a recorded error. */
+export const MAX_ERROR_TEXT = 1_000;
+
+/** The reason with which the members refuse a record that exceeds the limits of the journal. */
+export const JOURNAL_IS_FULL =
+  "the journal of a workflow must have at most 10,000 entries and 16 MiB: continue long work in a new job";
+
+const errorText = textUpTo(MAX_ERROR_TEXT);
+
+export const entryRule = fields({
+  kind: oneOf("step", "undo", "sleep", "receive"),
+  /** The name, followed by `#2`, `#3` and so on if it is repeated. */
+  name: textUpTo(80),
+  /** After "retried" and "postponed", a step runs again. Only "retried" counts as an attempt. "failed" is the last attempt. */
+  type: oneOf("started", "retried", "postponed", "done", "failed"),
+  /** JSON text: the result of a step, or the signal that a `receive` has taken. */
+  value: optional(
+    must<string>(
+      `a text of at most ${MAX_RESULT_BYTES} bytes`,
+      (value) => isWellFormed(value) && Buffer.byteLength(value) <= MAX_RESULT_BYTES,
+    ),
+  ),
+  /** Time in milliseconds from this entry until the wait ends, or the step runs again. */
+  delayMs: optional(integer(0, MAX_DELAY_MS)),
+  /** Why an attempt has failed, or why a step that is done has no result. `code` is JSON text. */
+  error: optional(fields({ name: errorText, message: errorText, code: optional(errorText) })),
+});
+
+/** An entry that a worker records. */
+export type NewEntry = Accepted<typeof entryRule>;
+
+/** The entry of a signal. */
+export interface SignalEntry {
+  readonly kind: "signal";
+  readonly name: string;
+  readonly value: string;
+  readonly id: string | undefined;
+}
+
+/** An entry with the cluster time at which it was appended. */
+export type JournalEntry = (NewEntry | SignalEntry) & { readonly time: number };
+
+/** The summary of a journal, which is a part of its job or dead letter. */
+export interface JournalHead {
+  /** A number that no other journal has. */
+  readonly id: number;
+  /** Number of all entries. */
+  readonly length: number;
+  /** Number and size of the entries that are not signals. */
+  readonly recorded: number;
+  readonly bytes: number;
+  /** Number of signals that no `receive` has taken. */
+  readonly unread: number;
+  /** The last step whose start was recorded, until its end is recorded. */
+  readonly step: string | undefined;
+  /** Why the steps are undone. */
+  readonly cause: string | undefined;
+}
+
+/** Says that all entries of a journal from before a cluster time are among its first `length` entries. */
+export type JournalMark = readonly [id: number, length: number, time: number];
+
+/** Returns whether a job or a dead letter is a workflow that has started. A signal alone does not start it. */
+export function hasStarted({ journal }: { readonly journal: JournalHead | undefined }): boolean {
+  return journal !== undefined && journal.recorded > 0;
+}
+
+/** Returns the size of an entry for limits. */
+export function bytesOfEntry({
+  name,
+  value = "",
+  error,
+  id = "",
+}: Pick<NewEntry, "name" | "value" | "error"> & { readonly id?: string | undefined }): number {
+  const ofError = error === undefined ? 0 : Buffer.byteLength(Object.values(error).join(""));
+  return 32 + name.length + id.length + Buffer.byteLength(value) + ofError;
+}

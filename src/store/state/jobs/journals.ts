@@ -1,0 +1,125 @@
+/** The journals of all workflows. A journal has its own number, so its entries stay in place when its job becomes a dead letter. */
+
+import type { Table } from "../../../raft/interfaces/tables.ts";
+import type { Steps } from "../../../raft/util/promises.ts";
+import type { SendOperation } from "../../protocol/job-operations.ts";
+import { bytesOfEntry } from "../../protocol/journals.ts";
+import type { JournalEntry, JournalHead, NewEntry } from "../../protocol/journals.ts";
+import type { Agenda } from "../agenda.ts";
+import { keyOnlyCodec, plainCodec } from "../record-codecs.ts";
+import type { UndoableTables } from "../undoable-tables.ts";
+import type { Job } from "./records.ts";
+
+const LAST_ID = "last";
+
+export class Journals {
+  readonly #tables: UndoableTables;
+  readonly #entries: Table<JournalEntry>;
+  /** The ids of the signals in each journal. */
+  readonly #signalIds: Table<true>;
+  readonly #ids: Table<number>;
+  /** The journals that the current command must delete, each with its length. */
+  readonly #discarded: Agenda;
+
+  constructor(tables: UndoableTables) {
+    this.#tables = tables;
+    this.#entries = tables.table("journals", plainCodec<JournalEntry>(bytesOfEntry));
+    this.#signalIds = tables.table("signal-ids", keyOnlyCodec);
+    this.#ids = tables.table("journal-ids", plainCodec());
+    this.#discarded = tables.agenda("discarded-journals");
+  }
+
+  /** Returns a page of entries, after the first `after` ones. */
+  page(id: number, after: number): readonly JournalEntry[] {
+    const page: JournalEntry[] = [];
+    for (let bytes = 0; bytes < this.#tables.bounds.journalPageBytes;) {
+      const entry = this.#entries.get(`${id}/${after + page.length}`);
+      if (entry === undefined) break;
+      page.push(entry);
+      bytes += bytesOfEntry(entry);
+    }
+    return page;
+  }
+
+  /** Returns whether the entries fit. A job that is undone has twice the room, so that it can finish. */
+  hasRoom({ journal, isUndoing }: Readonly<Job>, entries: readonly NewEntry[]): boolean {
+    const { journalEntries, journalBytes } = this.#tables.bounds;
+    const count = (journal?.recorded ?? 0) + entries.length;
+    const bytes = entries.reduce((sum, entry) => sum + bytesOfEntry(entry), journal?.bytes ?? 0);
+    return Math.max(count / journalEntries, bytes / journalBytes) <= (isUndoing ? 2 : 1);
+  }
+
+  /** Appends the entries of a worker. They show progress, so the count of attempts begins again. */
+  record(job: Job, entries: readonly NewEntry[], time: number): JournalHead {
+    const head = this.#open(job);
+    for (const entry of entries) {
+      const { kind, name, type, value, delayMs, error } = entry;
+      this.#append(head, { kind, name, type, value, delayMs, error, time });
+      head.recorded += 1;
+      head.bytes += bytesOfEntry(entry);
+      if (kind === "receive" && value !== undefined && head.unread > 0) head.unread -= 1;
+      if (kind === "step" && type === "started") head.step = name;
+      if (kind === "step" && name === head.step && (type === "done" || type === "failed"))
+        head.step = undefined;
+      job.attempt = 1;
+      job.sharedLosses &&= 0;
+    }
+    return head;
+  }
+
+  /** Returns whether the job has got a signal with this id before. */
+  isRepeated({ journal }: Readonly<Job>, id: string | undefined): boolean {
+    if (journal === undefined || id === undefined) return false;
+    return this.#signalIds.get(`${journal.id}/${id}`) !== undefined;
+  }
+
+  addSignal(job: Job, { name, data, id }: SendOperation, time: number): JournalHead {
+    const head = this.#open(job);
+    this.#append(head, { kind: "signal", name, value: data, id, time });
+    head.unread += 1;
+    if (id !== undefined) this.#signalIds.set(`${head.id}/${id}`, true);
+    return head;
+  }
+
+  /** Marks the journal of a job or a dead letter for `deleteDiscarded`. */
+  discard(head: JournalHead | undefined): void {
+    if (head !== undefined) this.#discarded.add(`${head.id}/${head.length}`);
+  }
+
+  /** Deletes the discarded journals in parts. The caller must not hold a draft. */
+  deleteDiscarded(): Steps {
+    return this.#discarded.takeAll((name) => this.#delete(name));
+  }
+
+  *#delete(name: string): Steps {
+    const [id = 0, length = 0] = name.split("/").map(Number);
+    for (let position = 0; position < length; position += 1) {
+      const entry = this.#entries.get(`${id}/${position}`);
+      if (entry?.kind === "signal" && entry.id !== undefined)
+        this.#signalIds.delete(`${id}/${entry.id}`);
+      this.#entries.delete(`${id}/${position}`);
+      yield this.#tables.makeRoom();
+    }
+  }
+
+  /** Returns a head that the caller can change. It is a copy, because the saved record of the job shares the original. */
+  #open(job: Job): { -readonly [Name in keyof JournalHead]: JournalHead[Name] } {
+    if (job.journal !== undefined) return (job.journal = { ...job.journal });
+    const id = (this.#ids.get(LAST_ID) ?? 0) + 1;
+    this.#ids.set(LAST_ID, id);
+    const [step, cause] = [undefined, undefined];
+    return (job.journal = { id, length: 0, recorded: 0, bytes: 0, unread: 0, step, cause });
+  }
+
+  #append(head: { readonly id: number; length: number }, entry: JournalEntry): void {
+    const key = `${head.id}/${head.length}`;
+    this.#entries.noteMissing?.(key);
+    this.#entries.set(key, entry);
+    head.length += 1;
+  }
+}
+
+/** Returns the subject with which a member is notified of the signals for a journal. */
+export function subjectOfJournal(id: number): string {
+  return `journal/${id}`;
+}

@@ -1,0 +1,463 @@
+/** Tests of workflows and signals, with the real client and members of a test cluster. */
+
+import { afterEach, beforeEach, expect, expectTypeOf, test, vi } from "vitest";
+import { defineMachine, defineQueue, table, workflow } from "../../../../src/index.ts";
+import type { Flow, KvQueue, StepContext } from "../../../../src/index.ts";
+import { testCluster } from "../../../../src/store/testing/index.ts";
+import type { TestCluster } from "../../../../src/store/testing/index.ts";
+
+const DAY_MS = 86_400_000;
+
+const orders = defineQueue<{ item: string }, number, { paid: { cents: number }; note: string }>(
+  "orders",
+);
+const shop = defineMachine("shop", {
+  tables: { counts: table<number>() },
+  commands: {
+    add({ counts }, isRefused: boolean) {
+      if (isRefused) throw new Error("sold out");
+      counts.set("n", (counts.get("n") ?? 0) + 1);
+    },
+    pay({ counts, send }, id: string) {
+      counts.set(id, 1);
+      send(orders, id, "paid", { cents: 3 });
+    },
+  },
+});
+
+let db: TestCluster;
+let queue: KvQueue;
+/** What the steps have done. */
+let log: unknown[];
+let warnings: unknown[];
+let stop: () => Promise<void>;
+
+beforeEach(async () => {
+  [log, warnings, stop] = [[], [], async () => undefined];
+  vi.spyOn(console, "warn").mockImplementation((text) => warnings.push(text));
+  db = await testCluster({ machines: [shop], handlerWaitMs: 0 });
+  queue = db.queue("q");
+  await queue.configure({ maxAttempts: 2, backoff: { baseMs: 100, maxMs: 100 } });
+  await queue.enqueue(null, { id: "a", key: "k" });
+});
+
+afterEach(async () => {
+  await db.close();
+  vi.restoreAllMocks();
+});
+
+/** Kills the previous worker, and starts one with this code. */
+async function deploy(main: (flow: Flow) => unknown): Promise<void> {
+  await stop();
+  const instance = db.connect();
+  stop = () => instance.crash();
+  void instance.queue("q").work(
+    workflow((_, flow) => main(flow)),
+    { concurrency: 1 },
+  );
+  await db.advance(0);
+}
+
+async function send(name: string, data: unknown = null): Promise<void> {
+  expect(await queue.send("a", name, data)).toBe(true);
+  await db.advance(0);
+}
+
+function gate(): { readonly opened: Promise<void>; open(): Promise<void> } {
+  let resolve: () => void;
+  const opened = new Promise<void>((given) => (resolve = given));
+  return { opened, open: () => (resolve(), db.advance(0)) };
+}
+
+const note = (text: string) => () => (log.push(text), text);
+const undoable = (flow: Flow, name: string) =>
+  flow.step(name, note(name), { undo: note(`undo ${name}`) });
+const forever = (): Promise<never> => new Promise(() => undefined);
+const valueOf = async (key: string): Promise<unknown> => (await db.get(key)).value;
+const expectJob = async (fields: object): Promise<void> =>
+  expect(await queue.get("a")).toMatchObject(fields);
+
+function decline(): never {
+  throw Object.assign(new RangeError("declined"), { code: 402, other: 1 });
+}
+
+test("store rule 210: recorded steps do not run again, and get lists them with the waits", async () => {
+  await deploy(async (flow) => [
+    await flow.step("x", note("first")),
+    await flow.step("x", note("second")),
+    await flow.receive("x", { timeoutMs: DAY_MS }),
+  ]);
+  const { steps = [] } = (await queue.get("a")) ?? {};
+  expect(steps).toMatchObject([
+    { kind: "step", name: "x", state: "done", result: "first" },
+    { kind: "step", name: "x#2", state: "done", result: "second" },
+    { kind: "receive", name: "x", state: "waiting" },
+  ]);
+  expect(Number(steps[2]?.dueAt)).toBeCloseTo(db.now() + DAY_MS, -1);
+  await db.killLeader();
+  await send("x", new Date(5));
+  expect(await queue.result("a")).toEqual(["first", "second", new Date(5)]);
+  expect(log).toEqual(["first", "second"]);
+});
+
+test("store rule 211: a deployment can add and remove steps, but none that has an undo", async () => {
+  await deploy(async (flow) => [
+    await flow.step("old", note("old")),
+    await undoable(flow, "pay"),
+    await flow.receive("go"),
+  ]);
+  await deploy((flow) => flow.step("new", note("new")));
+  await send("go");
+  await expectJob({ state: "dead", error: expect.stringContaining('the step "pay", which') });
+  await deploy(async (flow) => [await undoable(flow, "pay"), await flow.receive("go")]);
+  await queue.redrive();
+  expect(await queue.result("a")).toEqual(["pay", null]);
+  expect(log).toEqual(["old", "pay", "new"]);
+});
+
+test("store rule 212: a race keeps its winner, even if it needs more promises, and a step is added before it", async () => {
+  const slow = gate();
+  const main = async (flow: Flow): Promise<void> => {
+    const loser = flow.step("slow", () => slow.opened);
+    let winner = flow.step("fast", () => "fast");
+    for (let hops = 0; hops < 50; hops += 1) winner = winner.then(String);
+    log.push(await Promise.race([loser, winner]));
+    for (;;) await flow.receive("go");
+  };
+  await deploy(main);
+  await slow.open();
+  await send("go");
+  await deploy((flow) => flow.step("added", () => 1).then(() => main(flow)));
+  await send("go");
+  expect(log).toEqual(["fast", "fast", "fast"]);
+});
+
+test("store rule 213: the first attempt gets the same copies of results and errors as later ones", async () => {
+  await deploy(async (flow) => {
+    log.push(await flow.step("copy", () => ({ absent: undefined })));
+    await flow
+      .step("error", decline, { maxAttempts: 1 })
+      .catch((error: Error) => log.push([String(error), Object.entries(error)]));
+    await flow.receive("go");
+  });
+  await send("go");
+  const seen = [{}, ["RangeError: declined", [["code", 402]]]];
+  expect(log).toStrictEqual([...seen, ...seen]);
+  await expectJob({ state: "done" });
+});
+
+test("store rule 214: a sleep of 30 days runs neither catch nor finally early, and takes no place", async () => {
+  await queue.enqueue(null, { id: "b" });
+  await deploy(async (flow) => {
+    try {
+      await flow.sleep("trial", 30 * DAY_MS);
+    } catch {
+      log.push("catch");
+    } finally {
+      log.push(flow.id);
+    }
+  });
+  await db.advance(30 * DAY_MS - 1_000);
+  await queue.reschedule("a", { delayMs: 0 });
+  await send("other");
+  expect([log, await queue.status()]).toMatchObject([[], { delayed: 2, running: 0 }]);
+  await db.advance(1_000);
+  expect(new Set(log)).toEqual(new Set(["a", "b"]));
+});
+
+test("store rule 214: a sleep, a retry and a signal end next to a running step, which runs once", async () => {
+  const long = gate();
+  await deploy(async (flow) => {
+    const step = flow.step("long", (s) => (log.push("long"), s.tx.increment("n"), long.opened));
+    log.push(await Promise.race([step, flow.sleep("short", 1_000).then(() => "sleep")]));
+    log.push(await flow.step("flaky", ({ attempt }) => (attempt === 1 ? decline() : attempt)));
+    log.push(await flow.receive("go"));
+  });
+  await db.advance(990);
+  expect(log).toEqual(["long"]);
+  await db.advance(9_000);
+  await send("go", "signal");
+  expect(log).toEqual(["long", "sleep", 2, "signal"]);
+  await expectJob({ state: "running" });
+  await long.open();
+  await expectJob({ state: "done" });
+  expect(await valueOf("n")).toBe(1);
+});
+
+test("store rule 215: a step has its own attempts, back-off and time limit", async () => {
+  const hang = ({ attempt, signal, tx }: StepContext): Promise<void> => {
+    log.push(attempt);
+    tx.increment("n");
+    return new Promise((resolve) => signal.addEventListener("abort", () => resolve()));
+  };
+  const options = { maxAttempts: 3, backoff: { baseMs: 60_000 }, attemptTimeoutMs: 500 };
+  await deploy((flow) =>
+    flow.step("hang", hang, options).catch(({ code }: { code: string }) => code),
+  );
+  await db.advance(29_000);
+  const error = expect.stringContaining("longer than 500 ms");
+  await expectJob({ state: "delayed", error, steps: [{ state: "waiting", failures: 1, error }] });
+  await db.advance(200_000);
+  await expectJob({ result: "RAFT_TIMEOUT" });
+  expect([log, await valueOf("n")]).toEqual([[1, 2, 3], undefined]);
+});
+
+test("store rule 215: a step that ignores its time limit keeps its place until it ends", async () => {
+  const stuck = gate();
+  await deploy((flow) =>
+    flow.step("stuck", () => (log.push("run"), stuck.opened), { attemptTimeoutMs: 500 }),
+  );
+  await db.advance(60_000);
+  await expectJob({ state: "waiting" });
+  await stuck.open();
+  await expectJob({ state: "done" });
+  expect(log).toEqual(["run", "run"]);
+});
+
+test("store rule 215: the time limit of the job ends a function that waits for other code", async () => {
+  await queue.configure({ attemptTimeoutMs: 500 });
+  await deploy((flow) => undoable(flow, "pay").then(forever));
+  await db.advance(5_000);
+  await expectJob({ state: "dead", error: expect.stringContaining("longer than 500 ms") });
+  expect(log).toEqual(["pay"]);
+});
+
+test("store rule 216: flow.fail waits for running steps, undoes all in reverse order, and logs nothing", async () => {
+  const slow = gate();
+  await deploy(async (flow) => {
+    void flow.step("slow", () => slow.opened.then(() => 7), {
+      undo: (_, result) => log.push(result),
+    });
+    await undoable(flow, "pay");
+    try {
+      flow.fail("not paid");
+    } catch {
+      await undoable(flow, "later");
+    }
+  });
+  expect(log).toEqual(["pay"]);
+  await slow.open();
+  await expectJob({ state: "undone", error: "not paid" });
+  expect([log, warnings]).toEqual([["pay", "undo pay", 7], []]);
+});
+
+test("store rule 216: flow.fail before the first step ends the job as undone", async () => {
+  await deploy((flow) => flow.fail("invalid"));
+  await expectJob({ state: "undone", error: "invalid" });
+});
+
+test("store rule 216: cancel undoes a workflow that waits, which then accepts no signal", async () => {
+  await deploy(async (flow) => [await undoable(flow, "pay"), await flow.receive("go")]);
+  await expectJob({ state: "delayed", dueAt: undefined });
+  await queue.pause();
+  await queue.cancel("a");
+  expect(await queue.send("a", "go", 1)).toBe(false);
+  await queue.resume();
+  await expect(queue.result("a")).rejects.toThrow("was undone: the job was cancelled");
+  expect(log).toEqual(["pay", "undo pay"]);
+});
+
+test("store rule 216: the writes of an undo take effect only if those of its step did", async () => {
+  const undo = ({ tx }: StepContext, result: unknown): void => (
+    log.push(result),
+    tx.increment("n", -1)
+  );
+  await deploy(async (flow) => {
+    await flow.step("good", ({ tx }) => (tx.increment("n"), "result"), { undo });
+    await flow.step("bad", ({ tx }) => (tx.increment("n"), decline()), { undo });
+  });
+  await db.advance(1_000);
+  await expectJob({
+    state: "undone",
+    error: 'the workflow stopped at the step "bad": declined',
+    stack: expect.stringContaining("at decline"),
+  });
+  expect([log, await valueOf("n")]).toEqual([[undefined, "result"], 0]);
+});
+
+test.each([
+  ["an exception", decline],
+  ["a crash", forever],
+])("store rule 217: %s outside of a step undoes nothing, and redrive continues", async (_, bug) => {
+  await queue.configure({ maxAttempts: 1 });
+  await send("early", 5);
+  await deploy((flow) => undoable(flow, "pay").then(bug));
+  await deploy((flow) => undoable(flow, "pay").then(() => flow.receive("early")));
+  await expectJob({ state: "dead", steps: [{ name: "pay", state: "done" }] });
+  await queue.redrive();
+  expect([await queue.result("a"), log]).toEqual([5, ["pay"]]);
+});
+
+test("store rule 218: signals arrive once and in order, and a repeated id is dropped", async () => {
+  for (const data of [1, 2]) expect(await queue.send("a", "s", data, { id: "hook" })).toBe(true);
+  await deploy((flow) => Promise.all([flow.receive("s"), flow.receive("s"), flow.receive("s")]));
+  await queue.send("a", "s", 3, { id: "hook" });
+  await db.transaction((tx) => [4, 5, 6].forEach((data) => tx.send("q", "a", "s", data)));
+  expect(await queue.result("a")).toEqual([1, 4, 5]);
+  expect(await queue.send("a", "s", 7)).toBe(false);
+  await queue.enqueue(null, { id: "a" });
+  for (const id of ["hook", "x", "y"]) await queue.send("a", "s", id, { id });
+  expect(await queue.result("a")).toEqual(["hook", "x", "y"]);
+});
+
+test.each([
+  [990, ["sent", "none", "signal"]],
+  [1_010, ["none", "sent", "sleep"]],
+])(
+  "store rule 219: the log decides about a signal after %i ms with a limit of 1 s, although no worker runs",
+  async (afterMs, expected) => {
+    await deploy(async (flow) => {
+      const race = Promise.race([flow.sleep("t", 1_000).then(() => "sleep"), flow.receive("t")]);
+      const next = async (timeoutMs: number) => (await flow.receive("s", { timeoutMs })) ?? "none";
+      return [await next(1_000), await next(0), await race];
+    });
+    await queue.pause();
+    await db.advance(afterMs);
+    await send("s", "sent");
+    await send("t", "signal");
+    await db.advance(5_000);
+    await queue.resume();
+    expect(await queue.result("a")).toEqual(expected);
+  },
+);
+
+test("store rule 220: a transaction or a command sends a typed signal, or fails as a whole", async () => {
+  const typed = db.queue(orders);
+  void typed.work(
+    workflow(async (order, flow) => {
+      expectTypeOf(order).toEqualTypeOf<{ item: string }>();
+      expectTypeOf(await flow.receive("note", { timeoutMs: 0 })).toEqualTypeOf<
+        string | undefined
+      >();
+      // @ts-expect-error -- The queue has no such signal.
+      void flow.receive("payed");
+      return (await flow.receive("paid")).cents;
+    }),
+  );
+  await typed.enqueue({ item: "tea" }, { id: "o" });
+  await db.use(shop).pay("o");
+  expect(await typed.result("o")).toBe(3);
+  const refusal = { code: "RAFT_UNKNOWN_JOB", outcome: "rejected" };
+  const write = (ifExists: boolean) =>
+    db.transaction((tx) => {
+      tx.increment("n");
+      // @ts-expect-error -- This is the data of another signal.
+      tx.send(orders, "o", "paid", "text", { ifExists });
+    });
+  await expect(db.use(shop).pay("gone")).rejects.toMatchObject(refusal);
+  await expect(write(false)).rejects.toMatchObject(refusal);
+  await write(true);
+  expect([await valueOf("shop/counts/gone"), await valueOf("n")]).toEqual([undefined, 1]);
+  // @ts-expect-error -- The data has the wrong type.
+  await typed.send("o", "note", 1);
+});
+
+test("store rule 221: a command or a write that is refused fails only the attempt of its step", async () => {
+  await db.put("text", "t");
+  const book = ({ tx, attempt }: StepContext): number => {
+    tx.use(shop).add(attempt === 1);
+    tx.increment(attempt === 2 ? "text" : "n");
+    return attempt;
+  };
+  await deploy((flow) =>
+    Promise.all([flow.step("book", book, { maxAttempts: 3 }), flow.step("other", note("other"))]),
+  );
+  await expectJob({ error: "shop.add has failed: sold out" });
+  await db.advance(1_000);
+  await expectJob({ result: [3, "other"] });
+  expect([await valueOf("shop/counts/n"), await valueOf("n"), log]).toEqual([1, 1, ["other"]]);
+});
+
+test("store rule 221: a workflow survives more crashes than it has attempts, if it records in between", async () => {
+  for (let last = 0; last <= 4; last += 1) {
+    await deploy(async (flow) => {
+      for (let at = 0; at < 4; at += 1)
+        await flow
+          .step("s", ({ tx }) => (tx.increment("n"), at === last ? forever() : at))
+          .catch(note("caught"));
+    });
+    await db.advance(200);
+  }
+  await expectJob({ state: "done" });
+  expect([await valueOf("n"), log]).toEqual([4, []]);
+});
+
+test("store rule 223: a workflow that waits keeps its key and its data, and empty leaves it alone", async () => {
+  await deploy((flow) => flow.receive("go"));
+  await queue.enqueue(null, { id: "b", key: "k" });
+  expect((await queue.enqueue("new", { id: "a" })).status).toBe("added");
+  await db.advance(0);
+  expect(await queue.empty()).toEqual({ deleted: 2, kept: 1 });
+  await expectJob({ state: "delayed", data: null });
+});
+
+test("store rule 225: results of 256 KiB are read in pages, and a step with another result does not run again", async () => {
+  const largest = "x".repeat(256 * 1024 - 2);
+  await deploy(async (flow) => {
+    const results = [largest, largest, `${largest}x`, new Map()].map((value: unknown) =>
+      flow
+        .step("s", () => (log.push(1), value))
+        .then(
+          (copy) => copy === value,
+          (error: Error & { code: string }) => `${error.code} ${error.message.slice(0, 14)}`,
+        ),
+    );
+    await flow.receive("go");
+    return Promise.all(results);
+  });
+  expect((await queue.get("a"))?.steps).toHaveLength(5);
+  await send("go");
+  await expectJob({
+    result: [true, true, 'RAFT_NO_RESULT the step "s#3"', 'RAFT_NO_RESULT the step "s#4"'],
+  });
+  expect(log).toHaveLength(4);
+});
+
+test("store rule 225: a workflow with more than 10,000 entries is a dead letter that says so", async () => {
+  await deploy((flow) =>
+    Promise.all(Array.from({ length: 10_001 }, () => flow.sleep("s", DAY_MS))),
+  );
+  await expect(queue.result("a")).rejects.toThrow(
+    "is a dead letter: the journal of a workflow must",
+  );
+});
+
+test("store rule 225: invalid, large and too many signals are rejected", async () => {
+  for (const name of ["", "a#2", "x".repeat(65), "\ud800"])
+    await expect(send(name)).rejects.toMatchObject({ code: "RAFT_INVALID_OPTION" });
+  await expect(send("s", "x".repeat(16_383))).rejects.toMatchObject({ code: "RAFT_TOO_LARGE" });
+  await db.transaction((tx) => {
+    for (let at = 0; at < 1_000; at += 1) tx.send("q", "a", "s", at);
+  });
+  await expect(send("s")).rejects.toMatchObject({ code: "RAFT_OVERLOADED" });
+  await deploy((flow) => flow.receive("s").then(() => flow.receive("end")));
+  await send("end", "x".repeat(16_382));
+  await expectJob({ state: "done" });
+});
+
+test("store rule 225: flow refuses invalid arguments, calls inside a step, and calls after the end", async () => {
+  let kept: Flow | undefined;
+  const attempt = (call: () => unknown): void => {
+    try {
+      call();
+    } catch (error) {
+      log.push((error as { code: string }).code);
+    }
+  };
+  await deploy(async (flow) => {
+    kept = flow;
+    attempt(() => flow.sleep("a#b", 1));
+    attempt(() => flow.sleep("s", Number.NaN));
+    attempt(() => flow.step("s", decline, { maxAttempts: 0 }));
+    await flow.step("outer", async () => {
+      attempt(() => flow.fail("inside"));
+      await db.get("k");
+      attempt(() => flow.receive("inside"));
+    });
+  });
+  await queue.result("a");
+  attempt(() => kept?.sleep("late", 1));
+  expect(log).toEqual(
+    ["OPTION", "COMMAND"].flatMap((kind) => Array(3).fill(`RAFT_INVALID_${kind}`)),
+  );
+});

@@ -1,0 +1,96 @@
+/** Tests of the journals of workflows in the replicated state. */
+
+import { expect, test } from "vitest";
+import type { KvCommand } from "../../../../src/store/protocol/commands.ts";
+import type { JobEnd } from "../../../../src/store/protocol/jobs.ts";
+import { JOURNAL_IS_FULL } from "../../../../src/store/protocol/journals.ts";
+import { overviewOf } from "../../../../src/store/state/snapshot-records.ts";
+import { QueueStore, recordOf } from "../../support/queue-store.ts";
+
+const SIGNAL = { type: "send", queue: "q", job: "a", name: "s", data: "1", id: "i" } as const;
+
+async function start() {
+  const store = new QueueStore();
+  const worker = await store.worker();
+  await store.enqueue("a");
+  return { store, worker };
+}
+
+test("store rule 221: a record writes only once, and only while its claim holds", async () => {
+  const { store, worker } = await start();
+  const write = (claim: number, after: number): JobEnd => ({
+    ...recordOf(claim),
+    after,
+    operations: [{ type: "increment", key: "n", by: 1 }],
+  });
+  const ends = [write(1, 0), write(1, 0), { type: "returned", claim: 1 } as const, write(1, 1)];
+  expect(await store.finish(worker, ...ends)).toEqual(["ok", "lost", "ok", "lost"]);
+  await store.store.apply({ type: "cancel-job", queue: "q", id: "a" });
+  expect(await store.finish(worker, write(2, 1))).toEqual(["lost"]);
+  expect(await store.store.apply({ type: "get", key: "n" })).toMatchObject({
+    previous: { value: 1 },
+  });
+});
+
+test.each([
+  [1, ["a"]],
+  [2, []],
+])(
+  "store rule 222: a job that has seen %i of 2 entries when it suspends leaves %j running",
+  async (seen, running) => {
+    const { store, worker } = await start();
+    await store.finish(worker, recordOf(1));
+    await store.store.apply(SIGNAL);
+    await store.finish(worker, { type: "suspended", claim: 1, seen });
+    expect(await store.running(worker)).toEqual(running);
+  },
+);
+
+test("store rule 222: a signal wakes a suspended job, but does not shorten its next back-off", async () => {
+  const { store, worker } = await start();
+  await store.finish(worker, recordOf(1), { type: "suspended", claim: 1, seen: 1 });
+  await store.store.apply(SIGNAL);
+  expect(await store.claimed(worker)).toMatchObject([{ claim: 2, attempt: 1 }]);
+  await store.fail(worker, 2);
+  await store.store.apply({ ...SIGNAL, id: "other" });
+  expect(await store.running(worker)).toEqual([]);
+});
+
+const DEAD = { type: "dead", claim: 1, reason: "r", isFinal: true } as const;
+const WAITS = { type: "suspended", claim: 1, seen: 2 } as const;
+
+test.each<[string, JobEnd, KvCommand?]>([
+  ["is done", { type: "done", claim: 1, operations: [] }],
+  ["is undone", { type: "undone", claim: 1 }],
+  ["is deleted", WAITS, { type: "delete-job", queue: "q", id: "a" }],
+  ["is removed with its queue", WAITS, { type: "empty-queue", queue: "q", withBegun: true }],
+  ["is deleted as a dead letter", DEAD, { type: "delete-job", queue: "q", id: "a" }],
+  [
+    "is deleted with all dead letters",
+    DEAD,
+    { type: "delete-dead-letters", queue: "q", withProgress: true, after: 0 },
+  ],
+])("store rule 224: nothing is left of the journal of a job that %s", async (_, end, command) => {
+  const { store, worker } = await start();
+  const count = async (): Promise<unknown> => {
+    const { counts } = await overviewOf(() => store.store.machine.snapshot());
+    return ["journals", "signal-ids"].map((table) => counts.get(table) ?? 0);
+  };
+  await store.finish(worker, recordOf(1));
+  await store.store.apply(SIGNAL);
+  expect(await count()).toEqual([2, 1]);
+  await store.finish(worker, end);
+  if (command !== undefined) await store.store.apply(command);
+  expect(await count()).toEqual([0, 0]);
+});
+
+test("store rule 225: a journal takes 16 MiB, and more while it is undone", async () => {
+  const { store, worker } = await start();
+  const entries = [{ kind: "step", name: "s", type: "done", value: "1".repeat(2 ** 18) } as const];
+  const record = (claim: number, after: number) =>
+    store.finish(worker, { ...recordOf(claim), after, entries });
+  for (let after = 0; after < 63; after += 1) await record(1, after);
+  expect(await record(1, 63)).toEqual([JOURNAL_IS_FULL]);
+  await store.finish(worker, { ...DEAD, isFinal: false });
+  expect(await record(2, 63)).toEqual(["ok"]);
+});
