@@ -68,7 +68,7 @@ export type {
 } from "./store/client/table.ts";
 export type { JobWrites } from "./store/client/jobs/job-writes.ts";
 export type { TransactionClient, TransactionWrites } from "./store/client/transactions.ts";
-export type { ChannelEvent, KvChannel } from "./store/client/channels.ts";
+export type { ChannelEvent, ChannelOptions, KvChannel } from "./store/client/channels.ts";
 export type { KvEvent, WatchOptions } from "./store/client/watch.ts";
 export { connect, embed } from "./store/embed/embed.ts";
 export type { Connected, ConnectOptions, Embedded, EmbeddedMember } from "./store/embed/embed.ts";

@@ -54,15 +54,16 @@ type Full<Query> = { readonly [Name in Exclude<keyof Query, "type">]-?: NonNulla
 
 /** For each type of query, an example with all fields, and any others. */
 type QueryExamples = {
-  readonly [Each in Exclude<MachineQuery, { readonly type: "call" }> as Each["type"]]: readonly [
-    Full<Each>,
-    ...Omit<Each, "type">[],
-  ];
+  readonly [
+    Each in Exclude<MachineQuery, { readonly type: "call" | "broadcasts" }> as Each["type"]
+  ]: readonly [Full<Each>, ...Omit<Each, "type">[]];
 };
 
-const CALLS: readonly Full<Extract<MachineQuery, { readonly type: "call" }>>[] = [
-  { machine: "seats", name: "owner", arguments: ["A1"] },
-  { machine: "seats", name: "price", arguments: [] },
+/** The queries that only a running member answers. */
+const CALLS: readonly Required<MachineQuery>[] = [
+  { type: "call", machine: "seats", name: "owner", arguments: ["A1"] },
+  { type: "call", machine: "seats", name: "price", arguments: [] },
+  { type: "broadcasts", channel: "news", after: { stream: "past", offset: 1 } },
 ];
 
 /** The files that a start creates again. */
@@ -116,8 +117,8 @@ async function runMember(
   await propose({ type: "tick" });
   const calls = [];
   for (const call of CALLS) {
-    const bytes = hexOf(encode({ type: "call", ...call }));
-    calls.push({ kind: "call", bytes, answer: await askMember(address, link, bytes) });
+    const bytes = hexOf(encode(call));
+    calls.push({ kind: call.type, bytes, answer: await askMember(address, link, bytes) });
   }
 
   const operator = MemberClient.connect(address, {

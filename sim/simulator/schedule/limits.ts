@@ -58,6 +58,8 @@ const GENTLE = {
   overdueKeys: [0, 1],
   scans: [1],
   historyBytes: [256, 1024, 4096],
+  broadcasts: [3, 20],
+  broadcastsLength: [12, 60],
   searchBytes: [1, 100],
   collectedBytes: [1, 300],
   effectsBytes: [1, 2000],

@@ -315,6 +315,7 @@ const ADVICE: Partial<Record<RaftErrorCode, Advice>> = {
   RAFT_NO_SPACE: "give up",
   RAFT_QUERY_FAILED: "give up",
   RAFT_FORBIDDEN: "give up",
+  RAFT_LOST: "give up",
   RAFT_OVERLOADED: "wait",
   RAFT_REPLACED: "wait",
   RAFT_ABORTED: "wait",

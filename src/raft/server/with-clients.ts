@@ -126,7 +126,7 @@ interface Hooks<Result, Query> extends Pick<SessionOptions<Result>, "isProvision
 
 type OwnServer<Query> = Pick<
   ClientServerOptions<Query>,
-  "parseQuery" | "rewriter" | "rights" | "errorIn" | "note"
+  "parseQuery" | "rewriters" | "rights" | "errorIn" | "note"
 >;
 
 /** Like `withClients`, but also accepts `Hooks`, and expects options that were already checked. */

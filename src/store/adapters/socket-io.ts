@@ -6,7 +6,12 @@
 import type { EventEmitter } from "node:events";
 import { arrayFrom, decode, encode } from "../../raft/codec/msgpack.ts";
 import { messageOf } from "../../raft/errors.ts";
-import { checkOptions, hasMethods, throwIfInvalid } from "../../raft/util/check-options.ts";
+import {
+  checkOptions,
+  hasMethods,
+  throwIfInvalid,
+  trueOrFalse,
+} from "../../raft/util/check-options.ts";
 import { warningEvery } from "../../raft/util/logging.ts";
 import { pause } from "../../raft/util/scope.ts";
 import type { KvChannel } from "../client/channels.ts";
@@ -37,6 +42,11 @@ const WARN_EVERY_MS = 10_000;
 export interface SocketIoAdapterOptions {
   /** A name that separates this service's servers from those of other services. The channel is `socket.io/NAME`. Default `"default"`. */
   readonly name?: string | undefined;
+  /**
+   * With `false`, packets are not written to disk. They arrive sooner, but each change of the leader can lose some, and emits `"gap"`.
+   * All servers need the same value. Default `true`.
+   */
+  readonly durable?: boolean | undefined;
 }
 
 /** The parts of `ClusterAdapterWithHeartbeat` that this file uses. */
@@ -99,9 +109,13 @@ export function socketIoAdapter<Adapter>(
 ): (namespace: unknown) => Adapter {
   const methods = hasMethods("onMessage", "onResponse", "scheduleHeartbeat");
   throwIfInvalid(methods("ClusterAdapterWithHeartbeat", (base as typeof base | null)?.prototype));
-  checkOptions(options, { name: nameRule });
+  checkOptions(options, { name: nameRule, durable: trueOrFalse });
   const parts = partsOf(db);
-  const hub = new Hub(db.channel(`socket.io/${options.name ?? "default"}`), parts);
+  const { name = "default", durable = true } = options;
+  const gapReason = durable
+    ? "raise watchHistoryBytes"
+    : "a new leader, or this server is too slow";
+  const hub = new Hub(db.channel(`socket.io/${name}`, { durable }), parts, gapReason);
   const Base = base as unknown as new (namespace: unknown, options: object) => ClusterAdapter;
   class QuorateAdapter extends Base {
     #isClosed = false;
@@ -150,6 +164,7 @@ export function socketIoAdapter<Adapter>(
 class Hub {
   readonly #channel: KvChannel<Part>;
   readonly #calls: ClientParts["calls"];
+  readonly #gapReason: string;
   readonly #warn: (text: string, subject?: string) => void;
   /** The adapters by namespace, each with the function that sends its first heartbeat. */
   readonly #adapters = new Map<string, Map<ClusterAdapter, () => void>>();
@@ -162,9 +177,10 @@ class Hub {
   #hasLoss = false;
   #lastSent: Promise<void> = Promise.resolve();
 
-  constructor(channel: KvChannel<Part>, { calls, leases }: ClientParts) {
+  constructor(channel: KvChannel<Part>, { calls, leases }: ClientParts, gapReason: string) {
     this.#channel = channel;
     this.#calls = calls;
+    this.#gapReason = gapReason;
     this.#warn = warningEvery(WARN_EVERY_MS, leases.settings);
   }
 
@@ -220,17 +236,24 @@ class Hub {
         const events = await this.#channel.subscribe({ signal });
         if (signal.aborted) return;
         this.#isSubscribed = true;
-        for (const adapters of this.#adapters.values()) adapters.forEach((greet) => greet());
+        this.#greetAll();
         if (!isFirst || this.#all().some(({ sids }) => sids.size > 0))
           this.#onGap("this server had no subscription");
         for await (const event of events)
-          if (event.type === "gap") this.#onGap("raise watchHistoryBytes");
-          else this.#receive(event.data);
+          if (event.type === "gap") {
+            // The heartbeats of a new server may be among the lost packets.
+            this.#greetAll();
+            this.#onGap(this.#gapReason);
+          } else this.#receive(event.data);
       } catch (error) {
         if (signal.aborted || closing.aborted) return;
         this.#warn(`socket.io gets no packets of other servers: ${messageOf(error)}`, "follow");
       }
     }
+  }
+
+  #greetAll(): void {
+    for (const adapters of this.#adapters.values()) adapters.forEach((greet) => greet());
   }
 
   #receive(part: Part): void {

@@ -1,16 +1,23 @@
 /**
- * Channels, which send a message to all processes. They need no command of their own: a publisher writes its messages to the key
- * `_channel/NAME/PUBLISHER`, one line each, and subscribers watch these keys.
+ * Channels, which send a message to all processes. The publisher of a durable channel writes its messages to the key
+ * `_channel/NAME/PUBLISHER`, one line each, and subscribers watch these keys. Other channels send the same lines through `broadcasts.ts`.
  */
 
 import type { Calls } from "../../raft/client/calls.ts";
 import { rejection } from "../../raft/errors.ts";
-import { abortSignal, checkOptions, must, throwIfInvalid } from "../../raft/util/check-options.ts";
+import {
+  abortSignal,
+  checkOptions,
+  throwIfInvalid,
+  trueOrFalse,
+} from "../../raft/util/check-options.ts";
 import { randomHex } from "../../raft/util/random.ts";
-import type { KvChange } from "../protocol/changes.ts";
+import { channelName } from "../protocol/broadcasts.ts";
 import { textOf, valueFromJson } from "../protocol/plain-data.ts";
-import { isKey, MAX_VALUE_LENGTH, orInvalid } from "../protocol/values.ts";
+import { MAX_VALUE_LENGTH, orInvalid } from "../protocol/values.ts";
 import type { KvValue } from "../protocol/values.ts";
+import { Broadcaster } from "./broadcasts.ts";
+import type { StoreCalls } from "./calls.ts";
 import { Events } from "./events.ts";
 import { ChangeReader } from "./watch.ts";
 import type { Position } from "./watch.ts";
@@ -25,9 +32,16 @@ const ENTRY_LENGTH = 64;
 /** Lifetime of the key of a publisher in milliseconds. Subscribers only watch this key and never read it. */
 const TTL_MS = 10_000;
 
-const nameRule = must("a text of 1 to 256 characters", (name) => isKey(name) && name.length <= 256);
+/** Options for `channel`. */
+export interface ChannelOptions {
+  /**
+   * With `false`, messages pass through the leader's memory instead of the log. That is faster, but each change of the leader gives
+   * all subscribers a `gap`. The two kinds of a name are separate channels. Default `true`.
+   */
+  readonly durable?: boolean | undefined;
+}
 
-/** A message, or the notice that this subscriber has missed an unknown number of messages. */
+/** A message, or the notice that this subscriber may have missed an unknown number of messages. */
 export type ChannelEvent<Data = KvValue> =
   { readonly type: "message"; readonly data: Data } | { readonly type: "gap" };
 
@@ -41,12 +55,16 @@ export interface KvChannel<Data = KvValue> {
    * `outcome` `"unknown"`.
    *
    * Rejects like a write, with `RAFT_TOO_LARGE`, and with `RAFT_OVERLOADED` if a total of 8 MiB of messages is waiting in this client.
+   *
+   * If the channel is not durable, the call resolves when a majority has confirmed the leader that has the message. If the leader changes
+   * first, the call rejects with `RAFT_LOST` and the outcome `"unknown"`.
    */
   publish(data: Data): Promise<void>;
   /**
    * Subscribes to the channel, and resolves once the subscription is active. Waits while the cluster is unavailable. All subscribers get
    * the messages in the same order, including messages from their own client. A subscriber that falls behind by more than
-   * `watchHistoryBytes` gets a `gap` event and then continues with newer messages.
+   * `watchHistoryBytes` gets a `gap` event and then continues with newer messages. If the channel is not durable, the limit is 8 MiB or
+   * 16,384 batches of messages, for all such channels together.
    *
    * The iteration ends when `signal` aborts or the client is closed. Rejects like a read.
    */
@@ -58,6 +76,17 @@ export interface KvChannel<Data = KvValue> {
 interface Keys {
   put(key: string, value: string, options: { readonly ttlMs: number }): Promise<unknown>;
 }
+
+/** The way of a channel's messages. */
+interface Route {
+  /** Identifies the channel and its kind. */
+  readonly key: string;
+  write(lines: string): Promise<unknown>;
+  subscribe(signal: AbortSignal | undefined): Promise<Follow>;
+}
+
+/** Yields the lines of each write since the subscription. Any other value stands for a gap. */
+type Follow = (ending: AbortSignal) => AsyncIterable<unknown>;
 
 /** Messages that share one write. */
 interface Pack {
@@ -71,61 +100,85 @@ interface Pack {
 export class Channels {
   readonly #calls: Calls;
   readonly #keys: Keys;
+  readonly #broadcaster: Broadcaster;
   #id: string | undefined;
   /** The waiting batches of each key that has a write in flight. They wait because concurrent writes could be reordered. */
   readonly #waiting = new Map<string, Pack[]>();
   #waitingLength = 0;
 
-  constructor(calls: Calls, keys: Keys) {
+  constructor(calls: Calls, store: StoreCalls, keys: Keys) {
     this.#calls = calls;
     this.#keys = keys;
+    this.#broadcaster = new Broadcaster(store, calls.settings);
   }
 
   /** Returns the channel with this name. Throws `RAFT_INVALID_OPTION`. */
-  open<Data>(name: string): KvChannel<Data> {
-    throwIfInvalid(nameRule("the name of a channel", name));
-    const prefix = `_channel/${name.replaceAll(/[%/]/g, encodeURIComponent)}/`;
-    const key = prefix + (this.#id ??= randomHex(this.#calls.settings.random));
+  open<Data>(name: string, kind: ChannelOptions): KvChannel<Data> {
+    throwIfInvalid(channelName("the name of a channel", name));
+    checkOptions(kind, { durable: trueOrFalse });
+    const route = kind.durable === false ? this.#throughMemory(name) : this.#throughLog(name);
     return {
-      publish: async (data) => this.#publish(key, lineOf(data)),
+      publish: async (data) => this.#publish(route, lineOf(data)),
       subscribe: async (options = {}) => {
         checkOptions(options, { signal: abortSignal });
         const { signal } = options;
-        const reader = new ChangeReader(this.#calls, { isPrefix: true, text: prefix }, "", false);
-        const { position } = await reader.state({ signal });
-        return new Events(this.#calls.closing, signal, (ending) =>
-          eventsAfter<Data>(position, reader, ending),
-        );
+        const follow = await route.subscribe(signal);
+        return new Events(this.#calls.closing, signal, (ending) => eventsOf<Data>(follow, ending));
       },
     };
   }
 
-  #publish(key: string, line: string): Promise<void> {
+  #throughLog(name: string): Route {
+    const prefix = `_channel/${name.replaceAll(/[%/]/g, encodeURIComponent)}/`;
+    const key = prefix + (this.#id ??= randomHex(this.#calls.settings.random));
+    return {
+      key,
+      write: (lines) => this.#keys.put(key, lines, { ttlMs: TTL_MS }),
+      subscribe: async (signal) => {
+        const reader = new ChangeReader(this.#calls, { isPrefix: true, text: prefix }, "", false);
+        const { position } = await reader.state({ signal });
+        return (ending) => writesAfter(position, reader, ending);
+      },
+    };
+  }
+
+  #throughMemory(name: string): Route {
+    return {
+      key: `memory/${name}`,
+      write: (lines) => this.#broadcaster.send(name, lines),
+      subscribe: async (signal) => {
+        const start = await this.#broadcaster.end(name, { signal });
+        return (ending) => this.#broadcaster.follow(name, start, ending);
+      },
+    };
+  }
+
+  #publish(route: Route, line: string): Promise<void> {
     const length = line.length + ENTRY_LENGTH;
     if (this.#waitingLength + length > MAX_WAITING_LENGTH)
       throw rejection("RAFT_OVERLOADED", "messages of 8 MiB are waiting: await the earlier ones");
-    const packs = this.#waiting.get(key) ?? [];
+    const packs = this.#waiting.get(route.key) ?? [];
     let pack = packs.at(-1);
     if (pack === undefined || pack.length + length > MAX_VALUE_LENGTH)
       packs.push((pack = newPack()));
     pack.lines.push(line);
     pack.length += length;
     this.#waitingLength += length;
-    if (!this.#waiting.has(key)) void this.#writeAll(key, packs);
+    if (!this.#waiting.has(route.key)) void this.#writeAll(route, packs);
     return pack.written;
   }
 
-  async #writeAll(key: string, packs: Pack[]): Promise<void> {
-    this.#waiting.set(key, packs);
+  async #writeAll(route: Route, packs: Pack[]): Promise<void> {
+    this.#waiting.set(route.key, packs);
     // The running code may publish more.
     await Promise.resolve();
     for (let pack = packs.shift(); pack !== undefined; pack = packs.shift()) {
-      const write = this.#keys.put(key, pack.lines.join("\n"), { ttlMs: TTL_MS });
+      const write = route.write(pack.lines.join("\n"));
       await write.catch(() => undefined);
       this.#waitingLength -= pack.length;
       pack.settle(write.then(() => undefined));
     }
-    this.#waiting.delete(key);
+    this.#waiting.delete(route.key);
   }
 }
 
@@ -144,30 +197,38 @@ function lineOf(data: unknown): string {
   throw rejection("RAFT_TOO_LARGE", text);
 }
 
-async function* eventsAfter<Data>(
+async function* writesAfter(
   start: Position,
   reader: ChangeReader,
   signal: AbortSignal,
-): AsyncGenerator<ChannelEvent<Data>, undefined> {
+): AsyncGenerator {
   for (let position = start; ;) {
     const step = await reader.next(position, true, { signal });
     position = step.position;
-    if (step.event.type === "state") yield GAP;
-    for (const change of step.event.changes)
-      for (const event of eventsIn<Data>(change)) {
-        signal.throwIfAborted();
-        yield event;
-      }
+    if (step.event.type === "state") yield undefined;
+    for (const { type, value } of step.event.changes) if (type === "put") yield value;
   }
 }
 
-function eventsIn<Data>({ type, value }: KvChange<KvValue>): readonly ChannelEvent<Data>[] {
-  if (type !== "put") return [];
+async function* eventsOf<Data>(
+  follow: Follow,
+  signal: AbortSignal,
+): AsyncGenerator<ChannelEvent<Data>, undefined> {
+  for await (const lines of follow(signal))
+    for (const event of eventsIn<Data>(lines)) {
+      signal.throwIfAborted();
+      yield event;
+    }
+}
+
+function eventsIn<Data>(lines: unknown): readonly ChannelEvent<Data>[] {
+  if (typeof lines !== "string") return [GAP];
   try {
-    const lines = (value as string).split("\n");
-    return lines.map((line) => ({ type: "message", data: valueFromJson(line) as Data }));
+    return lines
+      .split("\n")
+      .map((line) => ({ type: "message", data: valueFromJson(line) as Data }));
   } catch {
-    // Another program has written this key.
+    // Another program has written these lines.
     return [GAP];
   }
 }

@@ -29,7 +29,7 @@ import type { CacheOptions, KvCache } from "./cache.ts";
 import { plainPuts, storeCalls } from "./calls.ts";
 import type { KvRead, StoreCalls } from "./calls.ts";
 import { Channels } from "./channels.ts";
-import type { KvChannel } from "./channels.ts";
+import type { ChannelOptions, KvChannel } from "./channels.ts";
 import { KvElection } from "./election.ts";
 import type { ElectionOptions } from "./election.ts";
 import { CronJobs } from "./jobs/cron.ts";
@@ -170,7 +170,7 @@ export class KvClient implements AsyncDisposable {
     this.#turns = new Turns(calls.settings.clock);
     this.#locks = new LockRequests(leases);
     this.#cronJobs = new CronJobs(leases, this.#ids);
-    this.#channels = new Channels(calls, this);
+    this.#channels = new Channels(calls, this.#store, this);
     allParts.set(this, { calls, ids: this.#ids, leases });
   }
 
@@ -528,8 +528,11 @@ export class KvClient implements AsyncDisposable {
   }
 
   /** Returns a channel, which sends messages to all processes. Its name has 1 to 256 characters. Throws `RAFT_INVALID_OPTION`. */
-  channel<Data extends Plain<Data> = KvValue>(name: string): KvChannel<Data> {
-    return this.#channels.open(name);
+  channel<Data extends Plain<Data> = KvValue>(
+    name: string,
+    options: ChannelOptions = {},
+  ): KvChannel<Data> {
+    return this.#channels.open(name, options);
   }
 
   /**

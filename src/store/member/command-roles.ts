@@ -35,6 +35,7 @@ const SENDERS: Readonly<Record<CommandType, "anyone" | "holder" | "operator" | "
   increment: "anyone",
   expire: "anyone",
   call: "anyone",
+  broadcast: "anyone",
   enqueue: "anyone",
   "job-pack": "anyone",
   publish: "anyone",

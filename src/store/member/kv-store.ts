@@ -5,7 +5,6 @@ import { rejection } from "../../raft/errors.ts";
 import { systemClock } from "../../raft/interfaces/clock.ts";
 import type { LeaderTask } from "../../raft/interfaces/state-machine.ts";
 import type { Tables } from "../../raft/interfaces/tables.ts";
-import type { RemoteStatus } from "../../raft/protocol/status.ts";
 import { serverRules, withHooks } from "../../raft/server/with-clients.ts";
 import type { MachineWithClients, ServerOptions } from "../../raft/server/with-clients.ts";
 import { memoryTables } from "../../raft/tables/memory.ts";
@@ -29,6 +28,7 @@ import type { Machine } from "../protocol/machines.ts";
 import { unpackQuery } from "../protocol/queries.ts";
 import type { KvAnswer } from "../protocol/results.ts";
 import { TOUCHES_TOO_MUCH } from "../protocol/transactions.ts";
+import { Broadcasts, notLeading } from "./broadcasts.ts";
 import { storeRights } from "./command-roles.ts";
 import { CommandRunner } from "./machines/command-runner.ts";
 import { Deployment } from "./machines/deployment.ts";
@@ -128,6 +128,7 @@ export function storeOfBuild(
       serverOf(host) {
         const runner = { host, machines: byName, clock, timeLimit, deployment, bounds };
         const queries = new QueryRunner(runner);
+        const broadcasts = new Broadcasts(host, clock, bounds);
         return {
           rights: storeRights,
           note: () =>
@@ -138,10 +139,16 @@ export function storeOfBuild(
             (result as KvResult).status === "excessive"
               ? rejection("RAFT_TOO_LARGE", TOUCHES_TOO_MUCH)
               : undefined,
-          rewriter: new CommandRunner(runner),
+          rewriters: [broadcasts, new CommandRunner(runner)],
           parseQuery(value, reader) {
             const query = unpackQuery(value);
-            if (query.type === "worker" && !host.isLeader) throw notLeading(host.status());
+            const needsLeader = query.type === "worker" || query.type === "broadcasts";
+            if (needsLeader && !host.isLeader) throw notLeading(host);
+            if (query.type === "broadcasts")
+              return {
+                type: "aside" as const,
+                answer: () => broadcasts.answer(query.channel, query.after),
+              };
             return query.type === "call" ? queries.queryFor(query, reader) : query;
           },
         };
@@ -158,8 +165,4 @@ export function storeOfBuild(
       return command && encodeCommand(command);
     },
   });
-}
-
-function notLeading({ leaderHint: leader }: Pick<RemoteStatus, "leaderHint">): Error {
-  return rejection("RAFT_NOT_LEADER", "only the leader sends jobs to workers", { leader });
 }

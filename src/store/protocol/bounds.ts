@@ -42,10 +42,13 @@ export const STORE_BOUNDS = {
   historyBytes: 8 * 2 ** 20,
   /** Size in bytes of one block of recent changes. Blocks are small, because a search reads whole blocks. */
   historyBlockBytes: 64 * 1024,
-  /** A search of the recent changes stops at the next log index after this many bytes, because searching blocks the member. */
+  /** A search of the recent changes stops at the next log index after this many bytes, because searching blocks the member. An answer with broadcasts ends there, too. */
   searchBytes: 2 ** 20,
   /** Maximum size in bytes of the changes collected for all waiting polls. Further polls search the recent changes themselves. */
   collectedBytes: 3 * MAX_ANSWER_BYTES,
+  /** Maximum number of broadcasts that the leader remembers, and the maximum total length of their messages in characters. */
+  broadcasts: 16_384,
+  broadcastsLength: 8 * 2 ** 20,
   /** Maximum number of conflicts per machine call. After that, the client must resend the call, so the client's timeout can end it. */
   conflicts: 20,
   /** Maximum number of machine calls that are waiting to run or in flight. */

@@ -7,6 +7,8 @@ import type { LogIndex } from "../../raft/core/types.ts";
 import { rejection } from "../../raft/errors.ts";
 import { pack, unpack, variants } from "../../raft/codec/rules.ts";
 import type { Variant } from "../../raft/codec/rules.ts";
+import { broadcastQueries } from "./broadcasts.ts";
+import type { BroadcastsAnswer } from "./broadcasts.ts";
 import { changeQueries } from "./changes.ts";
 import type { ChangesAnswer } from "./changes.ts";
 import { jobQueries } from "./jobs.ts";
@@ -29,6 +31,7 @@ export const queries = {
   ...jobQueries,
   ...changeQueries,
   ...machineQueries,
+  ...broadcastQueries,
 };
 const queryRule = variants(queries);
 
@@ -43,6 +46,7 @@ export type MachineAnswer =
   | AnswerOfJobs
   | ChangesAnswer
   | CallAnswer
+  | BroadcastsAnswer
   | VersionAnswer;
 
 /** The answer to a query of this type. */

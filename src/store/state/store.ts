@@ -220,6 +220,7 @@ export class StoreState {
       expire: operate,
       "compare-and-set": operate,
       transaction: (command, moment) => runSteps(executeTransaction(command, moment, this)),
+      broadcast: () => INVALID,
       call: () => AGAIN,
       "finish-call": () => AGAIN,
       effects: (command, moment) =>

@@ -177,7 +177,7 @@ const COMMAND_ROWS: Record<CommandType, string> = {
   ...all(STORE, "acquire", "release", "work", "record", "report", "finish", "leave"),
   ...all(STORE, "enqueue", "job-pack", "publish", "subscribe", "set-schedule", "delete-schedule"),
   ...all(STORE, "configure-queue", "pause-queue", "empty-queue", "remove-queue", "redrive"),
-  ...all(STORE, "report-stacks", "expire", "finish-call"),
+  ...all(STORE, "report-stacks", "expire", "finish-call", "broadcast"),
   ...all(STORE, "reschedule", "cancel-job", "delete-job", "delete-dead-letters"),
   ...all(FORCE, "revoke-lease"),
   ...all("Raise the fencing tokens", "raise-tokens"),
@@ -187,6 +187,7 @@ const COMMAND_ROWS: Record<CommandType, string> = {
 const QUERY_ROWS: Record<MachineQuery["type"], string> = {
   ...all(STORE, "get", "range", "changes", "call", "leases", "locks", "request", "worker"),
   ...all(STORE, "dead-letters", "queues", "jobs", "job", "schedules", "subscriptions", "version"),
+  broadcasts: STORE,
 };
 
 function all<Type extends string>(row: string, ...types: Type[]): Record<Type, string> {

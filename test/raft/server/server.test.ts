@@ -58,6 +58,7 @@ class World {
   constructor(options: Partial<ClientServerOptions<unknown>> = {}) {
     this.host = {
       logger: silentLogger,
+      state: { currentTerm: 1 },
       isLeader: true,
       submitEncoded: (command, handler, requestId) =>
         void this.submitted.push({ command, handler, requestId }),

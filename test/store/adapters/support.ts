@@ -130,18 +130,22 @@ export interface Chat {
 }
 
 /** Starts a server of socket.io for each client, and resolves when they know each other in both namespaces. */
-export async function chats(clients: readonly KvClient[], parser?: unknown): Promise<Chat[]> {
-  const all = await Promise.all(clients.map((db) => chatOn(db, parser)));
+export async function chats(
+  clients: readonly KvClient[],
+  parser?: unknown,
+  durable = true,
+): Promise<Chat[]> {
+  const all = await Promise.all(clients.map((db) => chatOn(db, parser, durable)));
   const [namespaces, [first]] = [all.flatMap(({ io }) => [io.of("/"), io.of("/other")]), clients];
   for (const { adapter } of namespaces)
     while ((await adapter.serverCount()) < all.length) await first?.put("pause", 1);
   return all;
 }
 
-async function chatOn(db: KvClient, parser: unknown): Promise<Chat> {
+async function chatOn(db: KvClient, parser: unknown, durable: boolean): Promise<Chat> {
   const server = createServer();
   const io = new Server(server, { maxHttpBufferSize: 2 ** 24, parser });
-  io.adapter(socketIoAdapter(db, ClusterAdapterWithHeartbeat));
+  io.adapter(socketIoAdapter(db, ClusterAdapterWithHeartbeat, { durable }));
   onTestFinished(() => io.close());
   for (const name of ["/", "/other"])
     io.of(name).on("connection", (socket) => socket.join(socket.handshake.auth["rooms"] as []));

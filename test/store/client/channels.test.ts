@@ -1,21 +1,14 @@
 /** Tests channels, which send messages to all clients. */
 
 import { expect, onTestFinished, test } from "vitest";
-import type { ChannelEvent, KvValue } from "../../../src/index.ts";
+import type { KvValue } from "../../../src/index.ts";
 import { testCluster } from "../../../src/store/testing/index.ts";
+import { take } from "../support/channels.ts";
 import { World } from "../support/world.ts";
 
 const MAX_LENGTH = 256 * 1024;
 
-/** Returns the data of the next messages, and "gap" for each gap. */
-async function take(events: AsyncIterator<ChannelEvent>, count: number): Promise<KvValue[]> {
-  const found: KvValue[] = [];
-  while (found.length < count) {
-    const event = (await events.next()).value as ChannelEvent;
-    found.push(event.type === "gap" ? "gap" : event.data);
-  }
-  return found;
-}
+const KINDS = [{ durable: true }, { durable: false }];
 
 test("store rule 180: all subscribers get the messages of all publishers in one order, also while the leader is killed", async () => {
   await using db = await testCluster();
@@ -40,79 +33,93 @@ test("store rule 180: all subscribers get the messages of all publishers in one 
     ]);
 });
 
-test("store rule 180: a message is copied by the call, and arrives as the same plain data", async () => {
-  await using db = await testCluster();
-  const channel = db.channel("odd");
-  const events = await channel.subscribe();
-  const deep = JSON.parse("[".repeat(100) + "]".repeat(100)) as KvValue;
-  const messages = ["", "a\nb", null, deep, { z: new Date(5), a: Uint8Array.of(10), $bytes: 1 }];
-  const changing = { n: 1 };
+test.each(KINDS)(
+  "store rule 180: a message is copied by the call, and arrives as the same plain data (%o)",
+  async (kind) => {
+    await using db = await testCluster();
+    const channel = db.channel("odd", kind);
+    const events = await channel.subscribe();
+    const deep = JSON.parse("[".repeat(100) + "]".repeat(100)) as KvValue;
+    const messages = ["", "a\nb", null, deep, { z: new Date(5), a: Uint8Array.of(10), $bytes: 1 }];
+    const changing = { n: 1 };
 
-  const sent = [...messages, changing].map((each) => channel.publish(each));
-  changing.n = 2;
-  await Promise.all(sent);
+    const sent = [...messages, changing].map((each) => channel.publish(each));
+    changing.n = 2;
+    await Promise.all(sent);
 
-  expect(await take(events, 6)).toEqual([...messages, { n: 1 }]);
-  for (const wrong of [undefined, new Map()])
-    await expect(channel.publish(wrong as never)).rejects.toMatchObject({
-      code: "RAFT_INVALID_COMMAND",
+    expect(await take(events, 6)).toEqual([...messages, { n: 1 }]);
+    for (const wrong of [undefined, new Map()])
+      await expect(channel.publish(wrong as never)).rejects.toMatchObject({
+        code: "RAFT_INVALID_COMMAND",
+      });
+  },
+);
+
+test.each(KINDS)(
+  "store rule 180: a channel gets no messages of one with a similar name, and leaves no key behind (%o)",
+  async (kind) => {
+    await using db = await testCluster();
+    const names = ["a", "a/b", "a%2Fb", "/".repeat(256)];
+    const all = await Promise.all(names.map((name) => db.channel(name, kind).subscribe()));
+
+    for (const name of names.toReversed()) await db.channel(name, kind).publish(name);
+    await db.advance(11_000);
+    for (const name of names) await db.channel(name, kind).publish("end");
+
+    expect(await Promise.all(all.map((events) => take(events, 2)))).toEqual(
+      names.map((name) => [name, "end"]),
+    );
+    await db.advance(11_000);
+    expect((await db.range()).entries).toEqual([]);
+    for (const name of ["", "x".repeat(257), "\ud800"])
+      expect(() => db.channel(name, kind)).toThrow("the name of a channel");
+  },
+);
+
+test.each(KINDS)(
+  "store rule 180: a subscription ends with its signal, also within one write, and with its client (%o)",
+  async (kind) => {
+    await using db = await testCluster();
+    const [stop, other] = [new AbortController(), db.connect()];
+    const events = await db.channel("c", kind).subscribe({ signal: stop.signal });
+    const ofOther = await other.channel("c", kind).subscribe();
+    await Promise.all([1, 2].map((n) => db.channel("c", kind).publish(n)));
+
+    await take(events, 1);
+    stop.abort();
+    await take(ofOther, 2);
+    await other.close();
+
+    expect([(await events.next()).done, (await ofOther.next()).done]).toEqual([true, true]);
+    await expect(other.channel("c", kind).publish(3)).rejects.toMatchObject({
+      code: "RAFT_STOPPED",
     });
-});
+  },
+);
 
-test("store rule 180: a channel gets no messages of one with a similar name, and leaves no key behind", async () => {
-  await using db = await testCluster();
-  const names = ["a", "a/b", "a%2Fb", "/".repeat(256)];
-  const all = await Promise.all(names.map((name) => db.channel(name).subscribe()));
+test.each(KINDS)(
+  "store rule 181: the largest messages arrive, and a larger one or a flood is rejected without an effect (%o) @slow",
+  async (kind) => {
+    await using db = await testCluster();
+    const channel = db.channel("large", kind);
+    const events = await channel.subscribe();
+    const largest = "€".repeat(MAX_LENGTH - 2);
+    const taken = take(events, 32);
 
-  for (const name of names.toReversed()) await db.channel(name).publish(name);
-  await db.advance(11_000);
-  for (const name of names) await db.channel(name).publish("end");
+    await expect(channel.publish(`${largest}x`)).rejects.toMatchObject({ code: "RAFT_TOO_LARGE" });
+    const flood = await Promise.allSettled(
+      Array.from({ length: 33 }, () => channel.publish(largest)),
+    );
+    await channel.publish("end");
 
-  expect(await Promise.all(all.map((events) => take(events, 2)))).toEqual(
-    names.map((name) => [name, "end"]),
-  );
-  await db.advance(11_000);
-  expect((await db.range()).entries).toEqual([]);
-  for (const name of ["", "x".repeat(257), "\ud800"])
-    expect(() => db.channel(name)).toThrow("the name of a channel");
-});
-
-test("store rule 180: a subscription ends with its signal, also within one write, and with its client", async () => {
-  await using db = await testCluster();
-  const [stop, other] = [new AbortController(), db.connect()];
-  const events = await db.channel("c").subscribe({ signal: stop.signal });
-  const ofOther = await other.channel("c").subscribe();
-  await Promise.all([1, 2].map((n) => db.channel("c").publish(n)));
-
-  await take(events, 1);
-  stop.abort();
-  await take(ofOther, 2);
-  await other.close();
-
-  expect([(await events.next()).done, (await ofOther.next()).done]).toEqual([true, true]);
-  await expect(other.channel("c").publish(3)).rejects.toMatchObject({ code: "RAFT_STOPPED" });
-});
-
-test("store rule 181: the largest messages arrive, and a larger one or a flood is rejected without an effect @slow", async () => {
-  await using db = await testCluster();
-  const channel = db.channel("large");
-  const events = await channel.subscribe();
-  const largest = "€".repeat(MAX_LENGTH - 2);
-  const taken = take(events, 32);
-
-  await expect(channel.publish(`${largest}x`)).rejects.toMatchObject({ code: "RAFT_TOO_LARGE" });
-  const flood = await Promise.allSettled(
-    Array.from({ length: 33 }, () => channel.publish(largest)),
-  );
-  await channel.publish("end");
-
-  const overloaded = { reason: { code: "RAFT_OVERLOADED", outcome: "rejected" } };
-  expect(flood.slice(30)).toMatchObject([{ status: "fulfilled" }, overloaded, overloaded]);
-  expect((await taken).map((each) => each === largest || each)).toEqual([
-    ...Array<boolean>(31).fill(true),
-    "end",
-  ]);
-});
+    const overloaded = { reason: { code: "RAFT_OVERLOADED", outcome: "rejected" } };
+    expect(flood.slice(30)).toMatchObject([{ status: "fulfilled" }, overloaded, overloaded]);
+    expect((await taken).map((each) => each === largest || each)).toEqual([
+      ...Array<boolean>(31).fill(true),
+      "end",
+    ]);
+  },
+);
 
 test("store rule 181: a subscriber that falls behind gets a gap, and then the newer messages", async () => {
   const world = await World.start({}, () => ({ watchHistoryBytes: 2 ** 20 }));

@@ -253,6 +253,12 @@ export const EXAMPLES: {
       "04 98 ab66696e6973682d63616c6c 0102 95a4646f6e650390d40000d40000 a16d a16e 90 a169",
     ],
   ],
+  broadcast: [
+    [
+      { type: "broadcast", channel: "c", lines: "1", after: { stream: "s", offset: 2 } },
+      "00 94 a962726f616463617374 a163 a131 92a17302",
+    ],
+  ],
   call: [
     [
       { type: "call", machine: "m", name: "n", arguments: [1, undefined], id: "i" },

@@ -183,6 +183,7 @@ export class FakeCluster implements ClientLink {
     const isLeader = (): boolean => this.leader === node;
     return {
       logger: silentLogger,
+      state: { currentTerm: 1 },
       get isLeader() {
         return isLeader();
       },

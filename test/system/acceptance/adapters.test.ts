@@ -4,6 +4,7 @@
 import { fork } from "node:child_process";
 import { once } from "node:events";
 import { join } from "node:path";
+import { setImmediate } from "node:timers/promises";
 import { Keyv } from "keyv";
 import { expect, onTestFinished, test } from "vitest";
 import { connect } from "../../../src/index.ts";
@@ -105,4 +106,27 @@ test("store rule 186: 10,000 broadcasts arrive once and in order, and Keyv keeps
 
   for (const events of await Promise.all(received))
     expect(events.map(([, n]) => n)).toEqual([...Array(10_000).keys()]);
+});
+
+test("store rule 187: without the log, each server of socket.io emits gap at a failover, and packets stay in order", async () => {
+  const { first, second, remote, kill } = await setUp();
+  const all = await chats([first, second, remote], undefined, false);
+  const [{ io }] = all as [Chat];
+  const received = (await Promise.all(all.map((chat) => chat.join()))).map(untilEnd);
+  const gaps = all.map((chat) => once(chat.io.of("/").adapter, "gap"));
+
+  for (let n = 0; n < 90; n += 1) {
+    io.emit("count", n);
+    if (n === 30) await kill();
+    if (n === 59) await Promise.all(gaps);
+    await setImmediate();
+  }
+  io.emit("end");
+
+  for (const events of await Promise.all(received)) {
+    const counts = events.map(([, n]) => Number(n));
+    expect(counts).toEqual([...new Set(counts)].toSorted((a, b) => a - b));
+    expect(counts.filter((n) => n >= 60)).toHaveLength(30);
+  }
+  expect(await io.fetchSockets()).toHaveLength(3);
 });

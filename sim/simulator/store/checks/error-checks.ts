@@ -51,7 +51,10 @@ const ALLOWED: Readonly<Partial<Record<RaftErrorCode, (failure: Failure) => bool
   RAFT_SESSION_EXPIRED: (failure) =>
     (failure.error.outcome === "unknown" || hasLease(failure)) &&
     (isReplaced(failure) || losesSessions(failure.schedule)),
-  RAFT_LOST: (failure) => hasLease(failure) || isReplaced(failure),
+  RAFT_LOST: (failure) =>
+    hasLease(failure) ||
+    isReplaced(failure) ||
+    (failure.method === "channel.publish" && !isCertain(failure)),
   // Half of the members lack the command `amend`.
   RAFT_INVALID_COMMAND: (failure) =>
     isCertain(failure) &&

@@ -1,5 +1,6 @@
 /** The list of all features that the simulation of the store uses. */
 
+import { channels } from "./channels.ts";
 import type { Feature } from "./feature.ts";
 import { hostile } from "./hostile/hostile.ts";
 import { jobs } from "./jobs/jobs.ts";
@@ -24,7 +25,7 @@ export const BASIC_FEATURES: readonly Feature[] = [
 ];
 
 /** Add a new feature at the end, so that seeds without it stay as they are. */
-export const FURTHER_FEATURES: readonly Feature[] = [hostile, tours];
+export const FURTHER_FEATURES: readonly Feature[] = [hostile, tours, channels];
 
 /** Plans and endings run in this order. */
 export const FEATURES: readonly Feature[] = [...BASIC_FEATURES, ...FURTHER_FEATURES];

@@ -207,6 +207,8 @@ export class StoreModel {
         return this.#addJobs(command, moment);
       case "transaction":
         return this.#transaction(command, moment);
+      case "broadcast":
+        return INVALID;
       case "call":
       case "finish-call":
         return { status: "again" };

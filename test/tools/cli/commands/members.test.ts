@@ -106,6 +106,7 @@ async function answering(
   };
   const host: ClientHost<KvQuery> = {
     logger: silentLogger,
+    state: { currentTerm: 1 },
     isLeader: full.role === "leader",
     submitEncoded: () => undefined,
     submitRead: () => undefined,

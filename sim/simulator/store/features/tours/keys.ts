@@ -1,4 +1,4 @@
-/** Tours of values, ranges, leases and channels. */
+/** Tours of values, ranges, leases and elections. */
 
 import type { ScanOptions } from "../../../../../src/store/protocol/ranges.ts";
 import type { Process } from "../../clients/process.ts";
@@ -143,17 +143,4 @@ export const elections: Tour = async ({ store }, name, signal) => {
   // The watch repeats the leader if it has written its key again.
   for (let { value } = await leaders.next(); value !== undefined; { value } = await leaders.next())
     expect("the leader after the election", value, { name });
-};
-
-export const channels: Tour = async ({ store, kv }, name, signal) => {
-  const events = await store.channel<number>(name).subscribe({ signal });
-  const channel = kv.channel<number>(name);
-  await Promise.all([1, 2, 3].map((data) => channel.publish(data)));
-  await Promise.all([channel.publish(4), Promise.resolve().then(() => channel.publish(5))]);
-  let last = 0;
-  for await (const event of events) {
-    if (event.type === "gap") return;
-    expect("the next message of a channel", event.data, (last += 1));
-    if (last === 5) return;
-  }
 };

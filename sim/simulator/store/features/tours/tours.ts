@@ -7,7 +7,7 @@ import { isRaftError } from "../../../../../src/raft/errors.ts";
 import { Scope } from "../../../../../src/raft/util/scope.ts";
 import { impatience } from "./impatience.ts";
 import { cronJobs, manyQueues, runningJobs, sagas, settings, waitingJobs } from "./jobs.ts";
-import { channels, elections, leases, ranges, values } from "./keys.ts";
+import { elections, leases, ranges, values } from "./keys.ts";
 import { machines, shop } from "./machine.ts";
 import { Mismatch } from "./tour.ts";
 import { broken, LAST_RENEWAL_MS, says } from "../../clients/process.ts";
@@ -23,7 +23,6 @@ const TOURS = Object.entries({
   ranges,
   leases,
   elections,
-  channels,
   machines,
   settings,
   waitingJobs,

@@ -1,0 +1,204 @@
+/**
+ * Processes that talk on a channel of either kind. S65: subscribers get the messages once and in one order. S66: they get a gap where a
+ * message is missing. L18: after the faults, each acknowledged message arrives, or a gap follows its call.
+ */
+
+import { isRaftError } from "../../../../src/raft/errors.ts";
+import { pause, Scope } from "../../../../src/raft/util/scope.ts";
+import type { KvChannel } from "../../../../src/store/client/channels.ts";
+import type { PlannedOperation, Schedule } from "../../schedule/schedule.ts";
+import { Rng } from "../../util/random.ts";
+import { broken, says } from "../clients/process.ts";
+import type { Process, Step } from "../clients/process.ts";
+import type { Feature } from "./feature.ts";
+
+/** The channels of the processes. The first two share a name, and the last two share the leader's memory. */
+const CHANNELS = [
+  { name: "news", durable: true },
+  { name: "news", durable: false },
+  { name: "chat", durable: false },
+] as const;
+const VARIANTS = [1, 1, 1, 1, 0, 0, 2];
+
+/** Time in milliseconds in which a message must arrive after the faults. The poll of a watch ends by itself only later. */
+const PATIENCE_MS = 8000;
+
+/** A message, whose data is its index in `Talk.messages`. Its moments come from `Talk.now`. */
+interface Message {
+  readonly variant: number;
+  readonly publisher: number;
+  readonly calledAt: number;
+  acknowledgedAt: number;
+  isRejected: boolean;
+}
+
+/** The messages that a subscriber has got without a gap, and the moment of the gap or the subscription before them. */
+interface Run {
+  readonly since: number;
+  readonly ids: number[];
+}
+
+/** All that the processes of a run have sent and received. */
+class Talk {
+  readonly messages: Message[] = [];
+  readonly subscribers: Run[][] = [];
+  #moment = 0;
+
+  now(): number {
+    return (this.#moment += 1);
+  }
+}
+
+export const channels: Feature = {
+  type: "channel",
+  plan: withTalks,
+  program: talk,
+  ending: { type: "channel", call: "end all talks", program: async () => says("all have ended") },
+  maxTtlMs: 10_000,
+};
+
+/** Replaces the first reads by processes that talk until the end, in a quarter of the seeds. The key chooses the channel. */
+function withTalks(schedule: Schedule): Schedule {
+  if (!new Rng(schedule.seed, "generate channels").chance(250_000)) return schedule;
+  const reads = schedule.operations.filter(({ type }) => type === "get");
+  const operations = schedule.operations.map((operation): PlannedOperation => {
+    const key = VARIANTS[reads.indexOf(operation)];
+    return key === undefined ? operation : { ...operation, type: "channel", key };
+  });
+  return { ...schedule, operations };
+}
+
+async function* talk(process: Process): AsyncGenerator<Step, Step> {
+  const { store, kv, clock, rng, ending, variant, shared } = process;
+  const { name, durable } = CHANNELS[variant] ?? CHANNELS[0];
+  const all = shared(Talk);
+  const scope = new Scope(clock);
+  const askedAt = all.now();
+  // The two clients can be connected to different leaders.
+  const channel = store.channel<number>(name, { durable });
+  const events = await kv.channel<number>(name, { durable }).subscribe({ signal: scope.signal });
+  let run: Run = { since: all.now(), ids: [] };
+  const runs = [run];
+  all.subscribers.push(runs);
+  const listen = async (): Promise<void> => {
+    for await (const event of events) {
+      if (event.type === "gap") runs.push((run = { since: all.now(), ids: [] }));
+      else run.ids.push(event.data);
+      if (!ending.aborted && rng.chance(20_000)) await pause(clock, rng.below(1000));
+    }
+  };
+  listen().catch((error) => process.note(broken("L18", `loses its channel: ${String(error)}`)));
+  yield says(`has subscribed to ${name}, which is ${durable ? "durable" : "not durable"}`);
+
+  while (!ending.aborted) {
+    const first = publish(process, channel);
+    if (rng.chance(300_000)) await pause(clock, rng.below(3)).then(() => publish(process, channel));
+    await first;
+    await pause(clock, rng.below(durable ? 1000 : 300));
+  }
+
+  // A gap excuses any loss, so go on until a message arrives.
+  let hasHeard = false;
+  for (let tries = 0; tries < 20 && !hasHeard; tries += 1) {
+    await pause(clock, rng.below(300));
+    const id = await publish(process, channel);
+    const [now, deadline] = [all.now(), clock.now() + PATIENCE_MS];
+    const missing = () => missingIn(all, variant, run, (each) => each.acknowledgedAt < now);
+    while (missing() !== -1 && clock.now() < deadline) await pause(clock, 50);
+    if (missing() !== -1) yield broken("L18", `gets neither message ${missing()} nor a gap`);
+    hasHeard = run.ids.includes(id);
+  }
+  scope.end();
+  return says(
+    `has got ${idsIn(runs).length} messages and ${runs.length - 1} gaps`,
+    ({ report }) => {
+      report("S65", disorderIn(all, variant, idsIn(runs), askedAt));
+      for (const each of runs) report("S66", holeIn(all, variant, each));
+      report("L18", hasHeard ? undefined : "gets none of its last messages");
+    },
+  );
+}
+
+/** Publishes a new message, and returns its id whatever the outcome is. */
+async function publish(
+  { shared, variant, number }: Process,
+  channel: KvChannel<number>,
+): Promise<number> {
+  const all = shared(Talk);
+  const call = { variant, publisher: number, calledAt: all.now() };
+  const message = { ...call, acknowledgedAt: Infinity, isRejected: false };
+  const id = all.messages.push(message) - 1;
+  try {
+    await channel.publish(id);
+    message.acknowledgedAt = all.now();
+  } catch (error) {
+    if (!isRaftError(error)) throw error;
+    message.isRejected = error.outcome === "rejected";
+  }
+  return id;
+}
+
+function disorderIn(
+  all: Talk,
+  variant: number,
+  ids: number[],
+  askedAt: number,
+): string | undefined {
+  for (const [at, id] of ids.entries()) {
+    const message = all.messages[id];
+    if (message?.variant !== variant) return `gets message ${id} of another channel`;
+    if (message.isRejected) return `gets message ${id}, which was rejected`;
+    if (message.acknowledgedAt < askedAt) return `gets message ${id} from before its subscription`;
+    if (ids.indexOf(id) < at) return `gets message ${id} twice`;
+    const later = ids.slice(0, at).find((each) => precedes(message, all.messages[each] as Message));
+    if (later !== undefined) return `gets message ${id} after the later message ${later}`;
+  }
+  for (const others of all.subscribers.map(idsIn)) {
+    const common = others.filter((id) => ids.includes(id));
+    const swapped = ids.filter((id) => common.includes(id)).find((id, at) => id !== common[at]);
+    if (swapped !== undefined) return `gets message ${swapped} in another order than others`;
+  }
+  return undefined;
+}
+
+function holeIn(all: Talk, variant: number, run: Run): string | undefined {
+  const others = all.subscribers.map(idsIn);
+  for (const [at, id] of run.ids.entries()) {
+    const missing = missingIn(all, variant, run, (each) =>
+      precedes(each, all.messages[id] as Message),
+    );
+    if (missing !== -1) return `gets message ${id} without message ${missing} or a gap`;
+    for (const ids of others) {
+      const before = ids.indexOf(run.ids[at - 1] ?? -1);
+      if (before !== -1 && ids.indexOf(id) > before + 1)
+        return `gets message ${id} without a gap, but others get message ${ids[before + 1]} first`;
+    }
+  }
+  return undefined;
+}
+
+/** Returns the id of a message that was published during a run and is due, but has not arrived. Returns -1 if there is none. */
+function missingIn(
+  { messages }: Talk,
+  variant: number,
+  { since, ids }: Run,
+  isDue: (message: Message) => boolean,
+): number {
+  const arrived = new Set(ids);
+  return messages.findIndex(
+    (each, id) =>
+      each.variant === variant && each.calledAt > since && isDue(each) && !arrived.has(id),
+  );
+}
+
+/** Returns whether both messages were acknowledged, and must arrive in this order. */
+function precedes(first: Message, second: Message): boolean {
+  if (first.acknowledgedAt === Infinity || second.acknowledgedAt === Infinity) return false;
+  return (
+    (first.publisher === second.publisher ? first.calledAt : first.acknowledgedAt) < second.calledAt
+  );
+}
+
+function idsIn(runs: readonly Run[]): number[] {
+  return runs.flatMap(({ ids }) => ids);
+}
