@@ -16,6 +16,8 @@ import type { StoreBounds } from "../protocol/bounds.ts";
 import type { BroadcastsAnswer, Cursor } from "../protocol/broadcasts.ts";
 import { decodeCommand, FORMAT_VERSION, typeIn } from "../protocol/commands.ts";
 import type { KvCommand } from "../protocol/commands.ts";
+import type { MachineQuery } from "../protocol/queries.ts";
+import type { StoreQuery } from "./state-machine.ts";
 
 const GAP: BroadcastsAnswer = { type: "broadcasts", found: [] };
 const INVALID = rejection("RAFT_INVALID_COMMAND", "the messages cannot be decoded");
@@ -61,8 +63,11 @@ export class Broadcasts implements Rewriter {
     this.#host.submitBarrier({ completed, failed }, id);
   }
 
-  /** Answers the query `broadcasts`. */
-  answer(channel: string, after: Cursor | undefined): BroadcastsAnswer | Wait {
+  queryFor({ channel, after }: MachineQuery & { readonly type: "broadcasts" }): StoreQuery {
+    return { type: "aside", answer: () => this.#answer(channel, after) };
+  }
+
+  #answer(channel: string, after: Cursor | undefined): BroadcastsAnswer | Wait {
     const stream = this.#current();
     if (stream === undefined) return GAP;
     if (after === undefined) return { type: "broadcasts", found: [], next: stream.end };

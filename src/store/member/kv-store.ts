@@ -2,6 +2,7 @@
 
 import { arrayOf } from "../../raft/codec/rules.ts";
 import { rejection } from "../../raft/errors.ts";
+import type { RaftError } from "../../raft/errors.ts";
 import { systemClock } from "../../raft/interfaces/clock.ts";
 import type { LeaderTask } from "../../raft/interfaces/state-machine.ts";
 import type { Tables } from "../../raft/interfaces/tables.ts";
@@ -135,20 +136,13 @@ export function storeOfBuild(
             [describeFormat(machine.format, formatVersion), deployment.describe()]
               .filter(Boolean)
               .join("; ") || undefined,
-          errorIn: (result) =>
-            (result as KvResult).status === "excessive"
-              ? rejection("RAFT_TOO_LARGE", TOUCHES_TOO_MUCH)
-              : undefined,
+          errorIn,
           rewriters: [broadcasts, new CommandRunner(runner)],
           parseQuery(value, reader) {
             const query = unpackQuery(value);
             const needsLeader = query.type === "worker" || query.type === "broadcasts";
             if (needsLeader && !host.isLeader) throw notLeading(host);
-            if (query.type === "broadcasts")
-              return {
-                type: "aside" as const,
-                answer: () => broadcasts.answer(query.channel, query.after),
-              };
+            if (query.type === "broadcasts") return broadcasts.queryFor(query);
             return query.type === "call" ? queries.queryFor(query, reader) : query;
           },
         };
@@ -165,4 +159,9 @@ export function storeOfBuild(
       return command && encodeCommand(command);
     },
   });
+}
+
+function errorIn(result: unknown): RaftError | undefined {
+  const isExcessive = (result as KvResult).status === "excessive";
+  return isExcessive ? rejection("RAFT_TOO_LARGE", TOUCHES_TOO_MUCH) : undefined;
 }

@@ -9,7 +9,7 @@ import type { KvChannel } from "../../../../src/store/client/channels.ts";
 import type { PlannedOperation, Schedule } from "../../schedule/schedule.ts";
 import { Rng } from "../../util/random.ts";
 import { broken, says } from "../clients/process.ts";
-import type { Process, Step } from "../clients/process.ts";
+import type { Process, Step, StepCheck } from "../clients/process.ts";
 import type { Feature } from "./feature.ts";
 
 /** The channels of the processes. The first two share a name, and the last two share the leader's memory. */
@@ -69,25 +69,14 @@ function withTalks(schedule: Schedule): Schedule {
 }
 
 async function* talk(process: Process): AsyncGenerator<Step, Step> {
-  const { store, kv, clock, rng, ending, variant, shared } = process;
+  const { store, clock, rng, ending, variant, shared } = process;
   const { name, durable } = CHANNELS[variant] ?? CHANNELS[0];
   const all = shared(Talk);
-  const scope = new Scope(clock);
-  const askedAt = all.now();
-  // The two clients can be connected to different leaders.
   const channel = store.channel<number>(name, { durable });
-  const events = await kv.channel<number>(name, { durable }).subscribe({ signal: scope.signal });
-  let run: Run = { since: all.now(), ids: [] };
-  const runs = [run];
-  all.subscribers.push(runs);
-  const listen = async (): Promise<void> => {
-    for await (const event of events) {
-      if (event.type === "gap") runs.push((run = { since: all.now(), ids: [] }));
-      else run.ids.push(event.data);
-      if (!ending.aborted && rng.chance(20_000)) await pause(clock, rng.below(1000));
-    }
-  };
-  listen().catch((error) => process.note(broken("L18", `loses its channel: ${String(error)}`)));
+  // A new subscription finds a new leader, while other clients still use the former one.
+  const restlessness = rng.pick([0, 300_000]);
+  let subscription = await subscribe(process);
+  const subscriptions = [subscription];
   yield says(`has subscribed to ${name}, which is ${durable ? "durable" : "not durable"}`);
 
   while (!ending.aborted) {
@@ -95,6 +84,9 @@ async function* talk(process: Process): AsyncGenerator<Step, Step> {
     if (rng.chance(300_000)) await pause(clock, rng.below(3)).then(() => publish(process, channel));
     await first;
     await pause(clock, rng.below(durable ? 1000 : 300));
+    if (!rng.chance(restlessness)) continue;
+    subscriptions.at(-2)?.end();
+    subscriptions.push((subscription = await subscribe(process)));
   }
 
   // A gap excuses any loss, so go on until a message arrives.
@@ -103,20 +95,40 @@ async function* talk(process: Process): AsyncGenerator<Step, Step> {
     await pause(clock, rng.below(300));
     const id = await publish(process, channel);
     const [now, deadline] = [all.now(), clock.now() + PATIENCE_MS];
-    const missing = () => missingIn(all, variant, run, (each) => each.acknowledgedAt < now);
+    const missing = () =>
+      missingIn(all, variant, subscription.run(), (each) => each.acknowledgedAt < now);
     while (missing() !== -1 && clock.now() < deadline) await pause(clock, 50);
     if (missing() !== -1) yield broken("L18", `gets neither message ${missing()} nor a gap`);
-    hasHeard = run.ids.includes(id);
+    hasHeard = subscription.run().ids.includes(id);
   }
-  scope.end();
-  return says(
-    `has got ${idsIn(runs).length} messages and ${runs.length - 1} gaps`,
-    ({ report }) => {
-      report("S65", disorderIn(all, variant, idsIn(runs), askedAt));
-      for (const each of runs) report("S66", holeIn(all, variant, each));
-      report("L18", hasHeard ? undefined : "gets none of its last messages");
-    },
-  );
+  for (const { end } of subscriptions) end();
+  if (!hasHeard) return broken("L18", "gets none of its last messages");
+  return says("gets its last message", ...subscriptions.map(({ check }) => check));
+}
+
+/** Subscribes with the other client of the process, which can be connected to another leader. Sometimes reads slowly. */
+async function subscribe({ kv, clock, rng, ending, variant, shared, note }: Process) {
+  const { name, durable } = CHANNELS[variant] ?? CHANNELS[0];
+  const [all, scope] = [shared(Talk), new Scope(clock)];
+  const askedAt = all.now();
+  const events = await kv.channel<number>(name, { durable }).subscribe({ signal: scope.signal });
+  let run: Run = { since: all.now(), ids: [] };
+  const runs = [run];
+  all.subscribers.push(runs);
+  const listen = async (): Promise<void> => {
+    for await (const event of events) {
+      if (event.type === "gap") runs.push((run = { since: all.now(), ids: [] }));
+      else run.ids.push(event.data);
+      if (!ending.aborted && rng.chance(durable ? 100_000 : 20_000))
+        await pause(clock, rng.below(1000));
+    }
+  };
+  listen().catch((error) => note(broken("L18", `loses its channel: ${String(error)}`)));
+  const check: StepCheck = ({ report }) => {
+    report("S65", disorderIn(all, variant, idsIn(runs), askedAt));
+    for (const each of runs) report("S66", holeIn(all, variant, each));
+  };
+  return { run: () => run, end: () => scope.end(), check };
 }
 
 /** Publishes a new message, and returns its id whatever the outcome is. */

@@ -232,11 +232,10 @@ export class StoreModel {
       case "raise-tokens":
         this.locks.tokenFloor = Math.max(this.locks.tokenFloor, command.above);
         return OK;
-      case "acquire":
-        return {
-          status: "requested",
-          state: this.locks.acquire(command, moment, this.#isFull(command.lease)),
-        };
+      case "acquire": {
+        const state = this.locks.acquire(command, moment, this.#isFull(command.lease));
+        return { status: "requested", state };
+      }
       case "release":
         this.locks.release(command, moment);
         return OK;
