@@ -46,6 +46,18 @@ test("store rule 187: a new leader gives a waiting subscriber a gap, and accepts
   expect(await clock.settle(take(events, 1))).toEqual(["a"]);
 });
 
+test("store rule 187: a subscription does not begin in the term of a leader that is cut off", async () => {
+  const { cluster, clock, leader, publish, subscribe } = await setUp();
+  for (const { id } of cluster.followersOf(leader)) cluster.network.cut(leader.id, id);
+
+  const events = await subscribe();
+  await cluster.leader(leader);
+  await clock.advance(5000);
+  await clock.settle(publish("a"));
+
+  expect(await clock.settle(take(events, 1))).toEqual(["a"]);
+});
+
 test("store rule 188: a leader without a majority delivers a message, but its outcome is unknown and it is not repeated", async () => {
   const { cluster, clock, leader, publish, events } = await setUp();
   for (const { id } of cluster.followersOf(leader)) cluster.network.cut(leader.id, id);
