@@ -3,7 +3,7 @@
  * of commands, queries and answers.
  */
 
-import type { LogIndex } from "../core/types.ts";
+import type { LogIndex, Witness } from "../core/types.ts";
 import { messageOf, rejection } from "../errors.ts";
 import type { Bounds } from "../util/bounds.ts";
 import { BOUNDS } from "../util/bounds.ts";
@@ -70,6 +70,11 @@ export class Calls {
     return this.#cluster.hasAnswered;
   }
 
+  /** Whether a new call would wait behind no other one. */
+  get isIdle(): boolean {
+    return this.#dispatcher.isIdle;
+  }
+
   /** Aborts when the client is closed. */
   get closing(): AbortSignal {
     return this.#closing.signal;
@@ -91,15 +96,18 @@ export class Calls {
     return this.#dispatcher.run(new WriteRequest(command, conditions), accept, options);
   }
 
-  /** Sends a query, which must be plain data. */
+  /** Sends a query, which must be plain data. A `witness` is for a linearizable read, and must be newer than the call. */
   read<Value>(
     query: unknown,
     accept: Accept<Value>,
     options: ReadOptions = NO_OPTIONS,
+    witness?: Witness,
   ): Promise<Value> {
     if (options !== NO_OPTIONS) checkOptions(options, readRules);
     const type = READ_TYPES[options.consistency ?? this.settings.consistency];
-    return this.#dispatcher.run(new ReadRequest(type, queryBytes(query), false), accept, options);
+    const request = new ReadRequest(type, queryBytes(query), false);
+    request.witness = witness;
+    return this.#dispatcher.run(request, accept, options);
   }
 
   /**

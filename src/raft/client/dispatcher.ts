@@ -153,6 +153,10 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
     });
   }
 
+  get isIdle(): boolean {
+    return this.#lanes.calls.pending === 0 && this.#pause === undefined;
+  }
+
   /** Rejects all unsettled calls and closes the session, the connection and the link. Can be called more than once. */
   async close(): Promise<void> {
     if (!this.#closed) {
@@ -506,7 +510,7 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
       case "lease-read":
       case "local-read":
         if (!this.#allowsRead(operation, request)) return undefined;
-        // A local poll, or a lease read with a wrong clock, can be out of date. It must not look like a rollback.
+        // A local poll, a lease read with a wrong clock, or an old witness can give an old answer. It must not look like a rollback.
         if (this.#current.check.isOpen && !request.mayBeStale)
           return { type: "read", query: request.query };
         return request;

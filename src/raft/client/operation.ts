@@ -20,7 +20,7 @@
 
 import { onAbort } from "../util/scope.ts";
 import { RaftError } from "../errors.ts";
-import type { LogIndex } from "../core/types.ts";
+import type { LogIndex, Witness } from "../core/types.ts";
 import type { RaftErrorCode } from "../errors.ts";
 import type { ClientSession } from "./session.ts";
 import type { ReadType } from "../protocol/requests.ts";
@@ -99,6 +99,7 @@ export class ReadRequest {
   readonly isPoll: boolean;
   /** The only timeline in which the query makes sense, if any. */
   readonly timeline: string | undefined;
+  witness: Witness | undefined = undefined;
 
   constructor(type: ReadType, query: Uint8Array, isPoll: boolean, timeline?: string) {
     this.type = type;

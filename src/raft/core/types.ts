@@ -171,3 +171,9 @@ export interface StoredState {
   /** The last configuration at or below the snapshot, and every later one in the log, in ascending order of index. */
   readonly configurations: readonly LoggedConfiguration[];
 }
+
+/** A follower, and the term that it had at some moment after a read began (see `read-index.ts`). */
+export interface Witness {
+  readonly id: NodeId;
+  readonly term: Term;
+}

@@ -39,7 +39,7 @@ export interface Read<Query, Answer> {
 export interface LeaseHolder {
   /** Returns whether the holder wants a read lease at `now`. */
   isReading(now: number): boolean;
-  /** Called in each turn, before `write` starts. At that point, no other member knows that this member has the entries in `write`. */
+  /** Called in each turn, before its messages leave and `write` starts. At that point, no other member knows that this member has the entries in `write`. */
   onTurn(state: Readonly<RaftState>, write: Write | undefined): void;
   /** Called when the state up to `index` must no longer be used, because it is wrong or the member has stopped. */
   onInvalid(index: LogIndex): void;
@@ -96,15 +96,20 @@ export class Reads<Query, Answer> {
     this.#hooks = hooks;
   }
 
-  /** Queues a read. Returns the reason if it was refused. */
-  add(given: Read<Query, Answer>, consistency: Consistency): RaftError | undefined {
+  /** Queues a read. Returns the reason if it was refused. `index` is its read index, if that is confirmed already. */
+  add(
+    given: Read<Query, Answer>,
+    consistency: Consistency,
+    index?: LogIndex,
+  ): RaftError | undefined {
     if (this.#size >= this.#maxReads)
       return rejection("RAFT_OVERLOADED", `${this.#size} reads are waiting already`);
     this.#size += 1;
     const { query, handler, requestId } = given;
     const read: Read<Query, Answer> =
       consistency === "local" ? { query, handler, requestId, isLocal: true } : given;
-    this.#queues[consistency].push(read);
+    if (index === undefined) this.#queues[consistency].push(read);
+    else this.#confirmed.push({ index, reads: [read] });
     return undefined;
   }
 

@@ -9,7 +9,7 @@
  * ```
  *
  * The ids of a connection increase. The response to a request repeats its id. The body of a proposal is the command. The other
- * bodies are MessagePack.
+ * bodies are MessagePack. A witness comes before its query: `| term (64 bits) | length of the id (16 bits) | id |`.
  */
 
 import { decode, encode } from "../codec/msgpack.ts";
@@ -27,15 +27,23 @@ import {
 import { anyText, arrayOf, natural, pack, unpackChecked, variants } from "../codec/rules.ts";
 import type { Accepted } from "../codec/rules.ts";
 import { anything, optional, trueOrFalse } from "../util/check-options.ts";
+import type { Witness } from "../core/types.ts";
 
 /** The kinds of queries. A lease read relies on the leader's lease instead of a confirmation by a majority. */
 export type ReadType = "read" | "lease-read" | "local-read";
+
+interface ReadOf<Query> {
+  readonly type: ReadType;
+  readonly query: Query;
+  /** Only for the type "read". A false witness can make the answer stale, and harms no other client. */
+  readonly witness?: Witness | undefined;
+}
 
 type RequestOf<Command, Query> =
   /** Append this command to the log. */
   | { readonly type: "propose"; readonly command: Command }
   /** Answer this query. A local read is answered from what the node has applied, which can be arbitrarily old. */
-  | { readonly type: ReadType; readonly query: Query }
+  | ReadOf<Query>
   /** Return the status of the node. */
   | { readonly type: "status" }
   /** Answer as soon as the node has applied everything that was committed just now. This shows that it still takes part in the cluster. */
@@ -56,7 +64,7 @@ export type RequestBody = RequestOf<SessionCommand, Uint8Array>;
 export type ClientRequest = { readonly id: number } & (
   | Exclude<RequestOf<Uint8Array, unknown>, { readonly type: ReadType }>
   /** A read. `bytes` is the size of its encoded query. */
-  | { readonly type: ReadType; readonly query: unknown; readonly bytes?: number }
+  | (ReadOf<unknown> & { readonly bytes?: number })
   /** A request that this version does not know, sent by a newer client. */
   | { readonly type: "unknown"; readonly kind: number }
 );
@@ -71,6 +79,7 @@ export const KINDS = {
   members: 5,
   ping: 6,
   cancel: 7,
+  "witnessed-read": 9,
   backup: 16,
   diagnose: 17,
 } as const;
@@ -82,6 +91,7 @@ export const MAX_QUERY_BYTES: number = 16 * 1024;
 
 const FRAME_HEAD_BYTES = 5;
 const REQUEST_HEAD_BYTES = 13;
+const WITNESS_HEAD_BYTES = 10;
 /** Size of the body of a backup request, which is the number of a part. */
 const PART_BYTES = 8;
 
@@ -181,9 +191,16 @@ function frameOf(
   writer.uint32(requests.length);
   let id = firstId;
   for (const { body } of requests) {
-    writer.byte(KINDS[body.type]);
+    const witness = body.type === "read" ? body.witness : undefined;
+    writer.byte(KINDS[witness === undefined ? body.type : "witnessed-read"]);
     writer.integer(id);
     writer.uint32(bodyBytes(body));
+    if (witness !== undefined) {
+      const length = Buffer.byteLength(witness.id);
+      writer.integer(witness.term);
+      writer.uint16(length);
+      writer.text(witness.id, length);
+    }
     if (body.type === "propose") writeSessionCommand(writer, body.command);
     else if (body.type === "backup") writer.integer(body.part);
     else if ("query" in body) writer.bytesOf(body.query);
@@ -197,6 +214,8 @@ export function bodyBytes(body: RequestBody): number {
     case "propose":
       return sessionCommandBytes(body.command);
     case "read":
+      if (body.witness === undefined) return body.query.length;
+      return WITNESS_HEAD_BYTES + Buffer.byteLength(body.witness.id) + body.query.length;
     case "lease-read":
     case "local-read":
     case "members":
@@ -217,6 +236,11 @@ function requestFrom(kind: number, id: number, body: Uint8Array): ClientRequest 
   if (kind === KINDS.read) return { type: "read", id, query: queryIn(body), bytes };
   if (kind === KINDS["local-read"]) return { type: "local-read", id, query: queryIn(body), bytes };
   if (kind === KINDS["lease-read"]) return { type: "lease-read", id, query: queryIn(body), bytes };
+  if (kind === KINDS["witnessed-read"]) {
+    const reader = new ByteReader(body);
+    const witness = { term: reader.integer(), id: reader.text(reader.uint16()) };
+    return { type: "read", id, query: queryIn(reader.bytes()), bytes, witness };
+  }
   if (kind === KINDS.members) return membersOrUnknown(id, queryIn(body));
   if (kind === KINDS.cancel) return { type: "cancel", id, query: queryIn(body) };
   if (kind === KINDS.ping && body.length === 0) return { type: "ping", id };

@@ -1,6 +1,6 @@
 /** Connects a client to the member in the same process, and caches the values read from that member (see `protocol/board.ts`). */
 
-import type { LogIndex } from "../../raft/core/types.ts";
+import type { LogIndex, Witness } from "../../raft/core/types.ts";
 import { DeadlineTimer } from "../../raft/interfaces/clock.ts";
 import type { Clock } from "../../raft/interfaces/clock.ts";
 import { onAbort } from "../../raft/util/scope.ts";
@@ -51,6 +51,7 @@ export class OwnMember {
   /** The requests for which a call waits, oldest first. */
   readonly #asked = new Map<number, Asked>();
   #unsent: OwnRequest[] = [];
+  #memberId: string | undefined;
   #lastId = 0;
   #unanswered = 0;
   /** Whether the member has not started yet, or still has unanswered requests that have timed out. */
@@ -77,6 +78,17 @@ export class OwnMember {
     this.#patienceMs = patienceMs;
     this.#timer = new DeadlineTimer(clock, () => this.#onTimer());
     port.on("message", (message) => this.#onAnswers(message));
+  }
+
+  /** Whether no call waits for the member. */
+  get isIdle(): boolean {
+    return this.#asked.size === 0;
+  }
+
+  /** Returns the member's confirmation of its leader, for reads that have begun before this call. */
+  witness(): Witness | undefined {
+    const [id, { term }] = [this.#memberId, this.board];
+    return id === undefined || term === undefined ? undefined : { id, term };
   }
 
   /** Returns whether the member holds a read lease, and signals to the member that a lease is wanted. */
@@ -160,7 +172,8 @@ export class OwnMember {
     this.#giveUp();
   }
 
-  #onAnswers({ clusterUid, answers }: OwnAnswers): void {
+  #onAnswers({ id: memberId, clusterUid, answers }: OwnAnswers): void {
+    this.#memberId = memberId;
     this.clusterUid = clusterUid;
     this.#unanswered -= answers.length;
     this.#isLate &&= this.#unanswered > 0;

@@ -2,8 +2,9 @@
  * The reads of a client that has a member in its process. Each read takes the fastest path that its consistency allows:
  *
  * 1. With a read lease, a cached value that is still current needs no message. A query of a machine then runs in the caller's thread.
- * 2. Otherwise the local member reads the key, after one round trip to the leader if necessary.
- * 3. If that fails or is slow, the read is sent like that of any other client. Only this last path reports errors.
+ * 2. A single linearizable read goes straight to the leader, with the local member as its witness (`core/read-index.ts`).
+ * 3. Otherwise the local member reads the key, after one round trip to the leader if necessary.
+ * 4. If that fails or is slow, the read is sent like that of any other client.
  */
 
 import { types } from "node:util";
@@ -37,6 +38,9 @@ const MAX_LOADS = 9;
 const MAX_READS = 64;
 const MAX_ARGUMENTS_LENGTH = 4096;
 
+/** Maximum length of a value that comes faster from the leader than from the local member. */
+const MAX_DIRECT_LENGTH = 4096;
+
 /** The error that is thrown to stop a query that cannot continue in this thread. */
 const INTERRUPTED = new Error("this query is interrupted, and runs again");
 
@@ -55,6 +59,8 @@ export class OwnReads implements Shortcuts {
   /** The queries that have returned a promise without being `async`. */
   readonly #asynchronous = new WeakSet<object>();
   #member: OwnMember | undefined;
+  /** Whether the last read was alone, and has found no long value. Reads that come together share one message of the local member. */
+  #wasLight = false;
   /** The last value of `VERSIONS_KEY`, as text and parsed. */
   #inForce = { text: "", versions: versionsIn("") };
 
@@ -94,6 +100,11 @@ export class OwnReads implements Shortcuts {
         return this.#loop.pass(readFrom(kept, committed, now - kept.askedAt), now);
     }
     if (!isKey(key)) return this.#store.get(key, fromStored, options);
+    const isAlone = !isLease && member.isIdle && this.#calls.isIdle;
+    const witness = isAlone && this.#wasLight ? member.witness() : undefined;
+    this.#wasLight = isAlone;
+    if (witness !== undefined)
+      return this.#store.get(key, (value) => fromStored(this.#weigh(value)), options, witness);
     return this.#ask(member, key, isLease, options, this.#deadlineOf(options, now));
   }
 
@@ -147,9 +158,15 @@ export class OwnReads implements Shortcuts {
       found = await member.ask(key, isLease ? "lease" : "linearizable", deadline, options.signal);
       if (isLease && found !== undefined) member.keep(key, found);
     }
+    if (found?.value !== undefined) this.#weigh(found.value);
     if (found !== undefined && this.#memberFor(options) === member)
       return await this.#loop.admit(readFrom(found, 0, 0));
     return await this.#store.get(key, fromStored, this.#rest(options, deadline));
+  }
+
+  #weigh(value: StoredValue): StoredValue {
+    this.#wasLight &&= lengthOf(value) <= MAX_DIRECT_LENGTH;
+    return value;
   }
 
   /** Loads and caches a key's current value. Resolves with `undefined` if the member cannot provide it without asking the leader. */

@@ -1,5 +1,6 @@
 /** Serves the client in the same process as an embedded member. Answers the client's key reads, and keeps the shared `Board` up to date. */
 
+import { termAsWitness } from "../../raft/core/read-index.ts";
 import type { Entry } from "../../raft/core/types.ts";
 import type { Clock } from "../../raft/interfaces/clock.ts";
 import type { CompletionHandler } from "../../raft/interfaces/results.ts";
@@ -23,8 +24,10 @@ export function serveOwnClient(
 ): void {
   keepBoard(member, board);
   const answers: OwnAnswers["answers"][number][] = [];
-  const send = (): void =>
-    port.postMessage({ clusterUid: clusterUidOf(member.state), answers: answers.splice(0) }, []);
+  const send = (): void => {
+    const [{ id }, clusterUid] = [member.state.options, clusterUidOf(member.state)];
+    port.postMessage({ id, clusterUid, answers: answers.splice(0) }, []);
+  };
   const answer = (...given: OwnAnswers["answers"][number]): void => {
     if (answers.push(given) === 1) clock.soon(send);
   };
@@ -51,6 +54,7 @@ function keepBoard(member: OwnHost, board: Board): void {
   member.setLeaseHolder({
     isReading: (now) => board.isWanted(now),
     onTurn({ commitIndex, lastApplied, log, now, readLease }, write) {
+      board.postTerm(termAsWitness(member.state));
       const snapshotIndex = write?.snapshot?.lastIncluded.index ?? 0;
       // A snapshot of the leader stands for entries that this member never sees.
       if (snapshotIndex > lastApplied) board.markAll(snapshotIndex);
@@ -60,7 +64,10 @@ function keepBoard(member: OwnHost, board: Board): void {
       else board.markAll(entries.at(-1)?.index ?? 0);
       board.post(Math.min(commitIndex, log.durableIndex), readLease.until);
     },
-    onInvalid: (index) => board.markAll(index + 1),
+    onInvalid(index) {
+      board.postTerm(undefined);
+      board.markAll(index + 1);
+    },
   });
 }
 

@@ -9,7 +9,7 @@
  * of its latest entry.
  */
 
-import type { Entry, LogIndex } from "../../raft/core/types.ts";
+import type { Entry, LogIndex, NodeId, Term } from "../../raft/core/types.ts";
 import type { StoredValue } from "./values.ts";
 
 /** One end of a channel between two threads, like a `MessagePort`. Messages arrive asynchronously and in order. */
@@ -41,6 +41,7 @@ export type OwnValue = readonly [
  * message has no answers.
  */
 export interface OwnAnswers {
+  readonly id: NodeId;
   readonly clusterUid: string;
   readonly answers: readonly (readonly [id: number, found?: OwnValue])[];
 }
@@ -57,12 +58,13 @@ const FLOOR = 3;
 const TIME = 4;
 /** Position of the log index of the last entry with a wall-time stamp. Such an entry can change when any key expires. */
 const STAMP = 5;
-const FIRST_MARK = 6;
+const TERM = 6;
+const FIRST_MARK = 7;
 
 /** Size in bytes of the shared memory of real members. Keys with the same hash share a mark, which only costs an extra read. */
 export const BOARD_BYTES: number = BigInt64Array.BYTES_PER_ELEMENT * (FIRST_MARK + 2 ** 17);
 
-/** One thread's view of the shared memory. Each word has one writer, and never decreases. */
+/** One thread's view of the shared memory. Each word has one writer, and only the term can decrease. */
 export class Board {
   readonly #words: BigInt64Array;
   readonly #shiftMs: number;
@@ -109,7 +111,16 @@ export class Board {
     return this.#load(TIME) < safeUntil && this.#load(STAMP) <= index;
   }
 
+  /** The result of `termAsWitness` for the member. */
+  get term(): Term | undefined {
+    return this.#load(TERM) || undefined;
+  }
+
   // For the member.
+
+  postTerm(term: Term | undefined): void {
+    Atomics.store(this.#words, TERM, BigInt(term ?? 0));
+  }
 
   isWanted(now: number): boolean {
     return now + this.#shiftMs < this.#load(WANTED_UNTIL);

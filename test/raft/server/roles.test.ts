@@ -220,6 +220,10 @@ const REQUESTS: Record<keyof typeof KINDS, readonly Attempt[]> = {
     [LEADER, numbered(attributed(encodeAsApplication({ type: "end-lease", lease: 5 }), "http"))],
   ],
   read: reads("read"),
+  "witnessed-read": reads("read").map(([row, read]) => [
+    row,
+    { ...read, witness: { id: "n2", term: 1 } },
+  ]),
   "lease-read": reads("lease-read"),
   "local-read": reads("local-read"),
   cancel: [[STORE, { type: "cancel", id: 1, query: [] }]],

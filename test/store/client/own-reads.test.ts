@@ -104,15 +104,51 @@ async function setUp(
 }
 
 describe("store rule 150: a read with the default consistency goes to the own member", () => {
-  test("a get on a follower takes one round trip, and keeps no value", async () => {
+  test("gets that come together take one round trip of the member, and keep no value", async () => {
     const { db, observe, warmUp, cluster, id } = await setUp({});
-    await warmUp(() => db.get("k"));
+    const both = () => Promise.race([db.get("k"), db.get("k")]);
+    await warmUp(both);
 
+    expect(await observe(both)).toMatchObject({ result: { value: "old" }, ms: 2 * DELAY_MS });
+    expect(cluster.node(id).state.readLease.until).toBe(-Infinity);
+  });
+
+  test("a single get needs no message between members, also after the leader has changed", async () => {
+    const { db, writer, clock, cluster, leader, observe, warmUp } = await setUp({});
+    await warmUp(() => db.get("k"));
     expect(await observe(() => db.get("k"))).toMatchObject({
       result: { value: "old" },
-      ms: 2 * DELAY_MS,
+      ms: 0,
+      asks: false,
     });
-    expect(cluster.node(id).state.readLease.until).toBe(-Infinity);
+
+    await clock.settle(leader.transferLeadership(cluster.followersOf(leader)[1]?.id));
+    await clock.settle(writer.put("k", "new", { ttlMs: 60_000 }));
+    await warmUp(() => db.get("k"));
+    expect(await observe(() => db.get("k"))).toMatchObject({
+      result: { value: "new" },
+      ms: 0,
+      asks: false,
+    });
+  });
+
+  test("a get asks the member after a long value, and while a write is in flight", async () => {
+    const { db, clock, observe, warmUp } = await setUp({});
+    await clock.settle(db.put("long", "x".repeat(5000)));
+    await warmUp(() => db.get("long"));
+    expect(await observe(() => db.get("long"))).toMatchObject({ asks: true });
+
+    await warmUp(() => db.get("k"));
+    expect(await observe(() => Promise.all([db.put("j", 1), db.get("k")]))).toMatchObject({
+      asks: true,
+    });
+  });
+
+  test("a member that has stopped is no witness", async () => {
+    const { board, clock, cluster, id, leader } = await setUp({});
+    expect(board.term).toBe(leader.state.currentTerm);
+    await clock.settle(cluster.node(id).stop());
+    expect(board.term).toBeUndefined();
   });
 
   test("the client asks other members if its own one is cut off or does not answer", async () => {

@@ -19,6 +19,7 @@ const KINDS = {
   members: 5,
   ping: 6,
   cancel: 7,
+  "witnessed-read": 9,
   backup: 16,
   diagnose: 17,
 } as const;
@@ -46,6 +47,7 @@ export function rawFrame(
 }
 
 function kindOf(request: ClientRequest): number {
+  if ("witness" in request) return KINDS["witnessed-read"];
   return request.type === "unknown" ? request.kind : KINDS[request.type];
 }
 
@@ -63,6 +65,12 @@ function bodyOf(request: ClientRequest): Uint8Array {
     const part = Buffer.alloc(8);
     part.writeBigUInt64BE(BigInt(request.part));
     return part;
+  }
+  if (request.type === "read" && request.witness !== undefined) {
+    const [head, id] = [Buffer.alloc(10), Buffer.from(request.witness.id)];
+    head.writeBigUInt64BE(BigInt(request.witness.term));
+    head.writeUInt16BE(id.length, 8);
+    return Buffer.concat([head, id, encode(request.query)]);
   }
   return "query" in request ? encode(request.query) : new Uint8Array();
 }

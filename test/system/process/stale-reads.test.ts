@@ -1,6 +1,6 @@
 /**
- * Pauses and kills three services while all of them write, and read with leases. After each acknowledged write, a service notes its number in
- * a file. No read that begins later may show a lower one.
+ * Pauses and kills three services, and moves their leader, while all of them write and read. After each acknowledged write, a service notes its
+ * number in a file. No read that begins later may show a lower one.
  */
 // @module-tag slow
 
@@ -39,13 +39,14 @@ const SERVICE = `
   const [own, options] = JSON.parse(process.argv[2]);
   const logger = { info() {}, warn() {}, error() {} };
   const machines = new URL("./counts.js", import.meta.url);
-  const db = await embed({ ...options, machines, logger, consistency: "lease" });
+  const db = await embed({ ...options, machines, logger });
   const file = openSync("acknowledged", constants.O_RDWR | constants.O_CREAT);
   const noted = (n) => {
     const word = new Uint32Array(1);
     readSync(file, word, 0, 4, 4 * n);
     return word[0];
   };
+  process.on("message", () => db.transferLeadership().catch(() => {}));
   process.on("disconnect", () => process.exit());
 
   async function write() {
@@ -83,23 +84,23 @@ interface Seen {
   readonly stale: unknown[];
 }
 
-test(
-  `store rule 151: no read is stale while services are paused and killed (SEED=${seed})`,
+test.for(["lease", "linearizable"])(
+  `store rules 150 and 151: no %s read is stale while services are paused and killed (SEED=${seed})`,
   { timeout: longMs + 120_000 },
-  async () => {
+  async (consistency) => {
     const cwd = await application({ "counts.js": MACHINE, "main.js": SERVICE });
     const { optionsOf } = await threeMembers();
     const random = seededRandom(seed);
     const total: Seen = { reads: 0, fromMemory: 0, stale: [] };
     const launch = (n: number): ChildProcess =>
-      fork(join(cwd, "main.js"), [JSON.stringify([n, optionsOf(n + 1)])], { cwd, execArgv: [] }).on(
-        "message",
-        ({ reads, fromMemory, stale }: Seen) => {
-          total.reads += reads;
-          total.fromMemory += fromMemory;
-          total.stale.push(...stale);
-        },
-      );
+      fork(join(cwd, "main.js"), [JSON.stringify([n, { ...optionsOf(n + 1), consistency }])], {
+        cwd,
+        execArgv: [],
+      }).on("message", ({ reads, fromMemory, stale }: Seen) => {
+        total.reads += reads;
+        total.fromMemory += fromMemory;
+        total.stale.push(...stale);
+      });
     const services = [0, 1, 2].map(launch);
     onTestFinished(async () => void (await Promise.all(services.map(kill))));
     const untilAllRead = () => Promise.all(services.map(untilItReads));
@@ -110,6 +111,7 @@ test(
       const n = Math.floor(3 * random());
       const victim = services[n] as ChildProcess;
       faults += 1;
+      if (faults % 3 === 0) services[(n + 1) % 3]?.send("move the leader");
       victim.kill("SIGSTOP");
       // Leases and promises end within this time.
       await pause(systemClock, 600 * random());
@@ -120,7 +122,7 @@ test(
 
     if (longMs > 0) process.stdout.write(`${JSON.stringify({ faults, ...total })}\n`);
     expect(total.stale).toEqual([]);
-    expect(total.fromMemory).toBeGreaterThan(0);
+    if (consistency === "lease") expect(total.fromMemory).toBeGreaterThan(0);
   },
 );
 

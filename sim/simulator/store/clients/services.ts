@@ -31,7 +31,7 @@ const MAX_KEYS = 12;
 const QUIET_KEYS = ["a", "b", "c", "d"].map((name) => `_quiet/${name}`);
 
 /** Some boards are so small that keys share their marks. */
-const BOARD_WORDS = [10, 512, 512];
+const BOARD_WORDS = [11, 512, 512];
 
 const PORT_DELAY_US = 20;
 const FIRST_CLIENT = 1000;

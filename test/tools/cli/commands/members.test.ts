@@ -109,6 +109,7 @@ async function answering(
     isLeader: full.role === "leader",
     submitEncoded: () => undefined,
     submitRead: () => undefined,
+    submitWitnessed: () => undefined,
     submitBarrier: () => undefined,
     status: () => full,
     changeMembers: never,
