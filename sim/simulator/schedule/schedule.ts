@@ -87,6 +87,7 @@ export const DRILL_NAMES = [
   "refusing-leader",
   "stopped-leader",
   "lonely-leader",
+  "deposed-leader",
   "hanging-disk",
   "hanging-majority",
   "lost-appends",

@@ -120,6 +120,7 @@ export class Services {
     if (rng.chance(20_000)) this.#writeBriefKey(service, rng.between(100, 600));
     else if (rng.chance(isDeploying ? 600_000 : 150_000)) this.#look(service, rng);
     else if (rng.chance(200_000)) this.#useQuietKeys(service, rng);
+    else if (rng.chance(50_000)) this.#getInTurn(service, this.#keys.slice(-3));
     else if (this.#keys.length > 0) this.#get(service, rng.pick(this.#keys));
   }
 
@@ -141,6 +142,16 @@ export class Services {
   #get(service: Service, key: string): void {
     this.#track(service, `get ${key}`, async () => {
       const { index, modifiedIndex } = await service.kv.get(key);
+      return { key, index, modifiedIndex };
+    });
+  }
+
+  /** Linearizable reads that follow each other go straight to the leader. */
+  #getInTurn(service: Service, [key, ...later]: readonly string[]): void {
+    if (key === undefined) return;
+    this.#track(service, `get ${key}`, async () => {
+      const { index, modifiedIndex } = await service.kv.get(key, { consistency: "linearizable" });
+      service.clock.setTimer(0, () => this.#getInTurn(service, later));
       return { key, index, modifiedIndex };
     });
   }

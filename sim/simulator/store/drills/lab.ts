@@ -104,14 +104,22 @@ export class Lab {
     return MemberClient.connect(addressOf(slot), { clock, link });
   }
 
+  /** Returns a client that reads through a member, as after `embed`. */
+  async service(member: SimProcess): Promise<LabClient> {
+    const { incarnation, node } = member;
+    const client = await this.client(member);
+    await client.db.status();
+    if (incarnation === undefined || node === undefined) return client;
+    const service = { actor: client.actor, reads: new OwnReads(client.db) };
+    attach(this.simulation.scheduler, service, { ...incarnation, node }, 512);
+    return client;
+  }
+
   /** Starts a service that reads through a member all the time. Resolves when the member has a read lease. */
   async startReader(member: SimProcess): Promise<void> {
     const { incarnation, node } = member;
-    const { db, actor } = await this.client(member);
-    await db.status();
+    const { db, actor } = await this.service(member);
     if (incarnation === undefined || node === undefined) return;
-    const service = { actor, reads: new OwnReads(db) };
-    attach(this.simulation.scheduler, service, { ...incarnation, node }, 512);
     const read = async (): Promise<void> => {
       for (; actor.isAlive; await this.sleep(20)) await db.get("_lab", { consistency: "lease" });
     };

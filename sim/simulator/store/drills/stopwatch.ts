@@ -76,6 +76,26 @@ const DRILLS: Readonly<Record<DrillName, Drill>> = {
     maxMs: 2 * ELECTION_TIMEOUT_MS,
     measure: (lab) => stepsDown(lab, () => lab.isolate(lab.leader)),
   },
+  "deposed-leader": {
+    subject: "the read of a service that is still connected to a deposed leader",
+    // A client asks for the successor after a tenth of `attemptTimeoutMs`.
+    maxMs: 100 + WORK_MS,
+    async measure(lab) {
+      const [{ db }, writer, key] = [
+        await lab.service(lab.followers[0]),
+        await lab.client(),
+        lab.name(),
+      ];
+      for (let reads = 0; reads < 3; reads += 1) await db.get(key);
+      lab.isolate(lab.leader);
+      await writer.db.put(key, "new");
+      const read = db.get(key).then(({ value }) => {
+        if (value !== "new")
+          lab.simulation.safety.report("S58", "a deposed leader has answered a read", undefined);
+      });
+      return lab.time(read);
+    },
+  },
   "hanging-disk": {
     subject: "the time until a leader with a hanging disk steps down",
     maxMs: 2 * ELECTION_TIMEOUT_MS,
