@@ -44,14 +44,16 @@ export class OverdueReads {
     const time = Math.min(startTime, agreedTime() ?? -Infinity);
     if (time < this.#expiries.ends.next) return answer();
     const later = (): Wait => this.#wait(() => this.answer(keys, agreedTime, answer, time));
-    if ("key" in keys) return this.#expiries.isOverdue(keys.key, time) ? later() : answer();
+    const isOverdue = (key: string): boolean => this.#expiries.isOverdue(key, time);
+    if ("key" in keys) return isOverdue(keys.key) ? later() : answer();
     const { start = "", end } = keys;
     const isRead = (key: string): boolean => key >= start && (end === undefined || key < end);
     return this.#scans.run(async () => {
-      if (await this.#expiries.hasOverdue(isRead, time)) return later();
+      const listed = (await this.#expiries.listedUntil(time))?.filter(isRead);
+      if (listed === undefined) return later();
       // A command may be half applied now.
       const wait = new Wait(() => undefined);
-      wait.wake(answer);
+      wait.wake(() => (listed.some(isOverdue) ? later() : answer()));
       return wait;
     });
   }

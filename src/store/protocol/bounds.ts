@@ -32,7 +32,7 @@ export const STORE_BOUNDS = {
   expiredPerTurn: 500,
   /** Maximum number of queue or lock names that an `Agenda` keeps in memory. */
   agendaNames: 1000,
-  /** Maximum number of overdue keys that a read checks. If more keys are overdue, the read always waits. */
+  /** Maximum number of possibly overdue keys that a read of a range checks. If there are more, the read always waits. */
   overdueKeys: 1000,
   /** Maximum number of concurrent queries that read many records. */
   scans: 8,

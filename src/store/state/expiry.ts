@@ -56,7 +56,7 @@ export class Expiry {
     const { deadlines, jobs, keys } = this.#state;
     this.#expired = 0;
     for await (const { kind, id } of deadlines.takeDue(moment.time)) {
-      if (kind === "key") keys.expire(id, moment);
+      if (kind === "key") keys.onDeadline(id, moment);
       else if (kind === "lease") await this.#endLease(Number(id), moment);
       else jobs.onDeadline({ kind, id }, moment);
       await this.pace();
@@ -66,7 +66,7 @@ export class Expiry {
       await this.pace();
     }
     for await (const { id } of keys.expiries.ends.takeDue(wallTime)) {
-      keys.expire(id, moment);
+      keys.onDeadline(id, moment);
       await this.pace();
     }
     this.#listener.onExpired();

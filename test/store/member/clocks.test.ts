@@ -226,6 +226,22 @@ test("store rule 89: only a read of an overdue key waits, and a local read never
   });
 });
 
+test("store rule 89: no read waits at the former end of an extended lifetime", async () => {
+  const { clock, db, errors, others, connect } = await start(3);
+  const [follower = ""] = others;
+  const reader = connect(follower);
+  await clock.settle(db.put("code", "1", { ttlMs: 10_000 }));
+  await clock.settle(db.expire("code", 20_000));
+  await clock.settle(reader.get("code"));
+  errors.set(follower, 900);
+  await clock.advance(9_500);
+  const before = clock.now();
+
+  expect((await clock.settle(reader.get("code"))).expiresInMs).toBeGreaterThan(9_000);
+  expect((await clock.settle(reader.range())).entries).toHaveLength(1);
+  expect(clock.now() - before).toBeLessThan(100);
+});
+
 test("store rule 90: increment with ttlMs counts within a window that begins with the key", async () => {
   const { clock, db } = await start(1);
   const count = async () => (await clock.settle(db.increment("n", 1, { ttlMs: 1_000 }))).value;

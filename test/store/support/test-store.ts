@@ -1,6 +1,6 @@
 /** A state machine with the commands of a log that the test writes. */
 
-import { encodeCommand } from "../../../src/store/protocol/commands.ts";
+import { encodeCommand, stamped } from "../../../src/store/protocol/commands.ts";
 import type { KvCommand, KvResult } from "../../../src/store/protocol/commands.ts";
 import type { VersionedValue } from "../../../src/store/protocol/results.ts";
 import { KvMachine } from "../../../src/store/member/state-machine.ts";
@@ -23,6 +23,8 @@ export class TestStore {
   index = 0;
   /** Cluster time of the next command in milliseconds. */
   time = 0;
+  /** The stamp of the next commands. See `wall-time.ts`. */
+  stamp: { readonly origin: number | undefined } | undefined;
   readonly machine: KvMachine;
 
   /** `machine` must be empty. */
@@ -43,7 +45,9 @@ export class TestStore {
   ): Promise<readonly KvResult[]> {
     const entries = commands.map(([time, command]) => {
       this.index += 1;
-      return { index: this.index, term: 1, time, payload: encodeCommand(command) };
+      const bytes = encodeCommand(command);
+      const payload = this.stamp === undefined ? bytes : stamped(bytes, this.stamp.origin);
+      return { index: this.index, term: 1, time, payload };
     });
     return await this.machine.apply(entries);
   }

@@ -1,10 +1,13 @@
 /** Tests of keys that expire. */
 
+import fc from "fast-check";
 import { expect, test } from "vitest";
+import type { KvCommand } from "../../../../src/store/protocol/commands.ts";
 import type { KvOperation } from "../../../../src/store/protocol/keys.ts";
 import { systemClock } from "../../../../src/raft/interfaces/clock.ts";
 import { KvMachine } from "../../../../src/store/member/state-machine.ts";
 import { durableTables } from "../../../../src/raft/tables/durable.ts";
+import { memoryTables } from "../../../../src/raft/tables/memory.ts";
 import { TestDisk } from "../../../raft/tables/support.ts";
 import { TestStore, turnsUntil } from "../../support/test-store.ts";
 
@@ -80,6 +83,75 @@ test("a transaction that is aborted does not change the expiry of a key", async 
   store.time = 101;
   await store.apply({ type: "tick" });
   expect([store.get("permanent")?.value, store.get("expiring")]).toEqual([1, undefined]);
+});
+
+const transaction = (...then: KvOperation[]): KvCommand => ({
+  type: "transaction",
+  when: [],
+  then,
+  else: [],
+});
+
+test.each<[string, KvCommand, string[]]>([
+  ["put", put("k", 100), ["key-expiries", "keys"]],
+  ["expire", { type: "expire", key: "k", ttlMs: 100 }, ["key-expiries"]],
+  ["a transaction", transaction(put("k", 100)), ["key-expiries", "keys"]],
+])("store rule 161: %s extends a lifetime with one record", async (_, command, expected) => {
+  const written: string[] = [];
+  const tables = memoryTables();
+  const open = tables.table.bind(tables);
+  tables.table = (name, codec) => {
+    const table = open(name, codec);
+    const set = table.set.bind(table);
+    table.set = (key, value) => {
+      written.push(name);
+      set(key, value);
+    };
+    return table;
+  };
+  const store = new TestStore(new KvMachine(tables));
+  store.stamp = { origin: 5_000 };
+  await store.apply(put("k", 100));
+  written.length = 0;
+
+  store.time = 50;
+  await store.apply(command);
+
+  expect(written).toEqual(expected);
+});
+
+test("store rules 1, 88 and 161: only the last lifetime of a key counts, with any clocks, undone writes and snapshots", async () => {
+  const step = fc.record({
+    action: fc.constantFrom("put", "put", "expire", "keep forever", "undo", "restore", "wait"),
+    afterMs: fc.nat(3),
+    ttlMs: fc.integer({ min: 1, max: 9 }),
+    origin: fc.constantFrom(100, 100, 100, 96, 104, undefined),
+  });
+  const property = fc.asyncProperty(fc.array(step, { minLength: 30 }), async (steps) => {
+    const store = new TestStore();
+    let last: { time: number; wallTime: number } | undefined;
+    for (const { action, afterMs, ttlMs, origin } of steps) {
+      const time = (store.time += afterMs);
+      const wallTime = time + (origin ?? NaN);
+      store.stamp = { origin };
+      if (last !== undefined && (time > last.time || wallTime > last.wallTime)) last = undefined;
+      if (action === "put" || (action === "expire" && last !== undefined))
+        last = { time: time + ttlMs, wallTime: wallTime + ttlMs };
+      if (action === "keep forever") last = { time: Infinity, wallTime: Infinity };
+
+      if (action === "restore") await store.machine.restore(store.machine.snapshot());
+      const commands: Record<string, KvCommand> = {
+        put: put("k", ttlMs),
+        expire: { type: "expire", key: "k", ttlMs },
+        "keep forever": put("k"),
+        undo: transaction(put("k", ttlMs), { type: "append", key: "k", value: "no number" }),
+      };
+      await store.apply(commands[action] ?? { type: "tick" });
+
+      expect(store.get("k") !== undefined).toBe(last !== undefined);
+    }
+  });
+  await fc.assert(property);
 });
 
 test("a batch of commands that covers minutes expires each key at the first command after its deadline", async () => {
