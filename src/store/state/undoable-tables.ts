@@ -108,14 +108,16 @@ export class UndoableTables implements Tables {
     return this.#tables.restore(chunks);
   }
 
-  /** Runs steps that change the tables. If they return false, undoes their changes. The caller must not hold a draft. */
-  *attempt(change: Steps<boolean>): Steps {
+  /** Runs steps that change the tables. Undoes their changes unless `isSuccess` accepts their result. The caller must not hold a draft. */
+  *attempt<Result>(change: Steps<Result>, isSuccess: (result: Result) => boolean): Steps<Result> {
     this.save();
     this.#log.begin();
-    const isDone = yield* change;
+    const result = yield* change;
+    const isDone = isSuccess(result);
     if (!isDone) for (const drafts of this.#drafts) drafts.discard();
     yield this.#log.end(isDone, () => this.makeRoom());
     if (!isDone) for (const reload of this.#afterUndo) reload();
+    return result;
   }
 }
 

@@ -263,11 +263,14 @@ export const EXAMPLES: {
     [
       {
         type: "effects",
-        reads: [{ key: "k", value: 1 }],
+        reads: [
+          { key: "k", value: 1 },
+          { key: "l", index: 7 },
+        ],
         operations: [],
         outcome: { type: "returned", value: 2 },
       },
-      "00 96 a765666665637473 9193a16b01d400009092a872657475726e656402d40000d40000",
+      "00 96 a765666665637473 92 94a16b01d40000d40000 94a16cd40000d4000007 90 92a872657475726e656402d40000d40000",
     ],
     [
       {

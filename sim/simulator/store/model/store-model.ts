@@ -427,8 +427,12 @@ export class StoreModel {
         : by.version === this.versionAt(by.machine, moment.index);
     if (!isInForce) return { status: "again" };
     for (const read of reads) {
-      const current = readOf(read.key, this.at(read.key, moment.index)?.value);
-      if (!deepEqual(read, current)) return { status: "again" };
+      const found = this.at(read.key, moment.index);
+      const isCurrent =
+        read.index === undefined
+          ? deepEqual(read, readOf(read.key, found?.value))
+          : read.index === found?.index;
+      if (!isCurrent) return { status: "again" };
     }
     if (job?.end.type === "done") return this.#end(job, { ...job.end, operations }, moment);
     if (job?.end.type === "failed") {

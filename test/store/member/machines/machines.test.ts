@@ -3,8 +3,10 @@
 import { afterEach, describe, expect, test } from "vitest";
 import { defineMachine, defineQueue, table } from "../../../../src/index.ts";
 import type { Machine, QueryTable } from "../../../../src/index.ts";
+import { partsOf } from "../../../../src/store/client/client.ts";
 import type { KvClient } from "../../../../src/store/client/client.ts";
 import type { KvStoreOptions } from "../../../../src/store/member/index.ts";
+import { encodeCommand } from "../../../../src/store/protocol/commands.ts";
 import type { CommandJobs } from "../../../../src/store/protocol/machines.ts";
 import { World } from "../../support/world.ts";
 
@@ -29,6 +31,7 @@ const shop = defineMachine("shop", {
       holds.set(seat, { user });
     },
     note({ holds }, seat: string, text: string) {
+      runs += 1;
       const hold = holds.get(seat) ?? { user: "" };
       holds.set(seat, { ...hold, notes: [...(hold.notes ?? []), text] });
     },
@@ -156,6 +159,33 @@ describe("commands", () => {
 
     const { value } = await done(client.get("shop/holds/A1"));
     expect(value).toEqual({ user: "bob", notes: [long, "new"] });
+  });
+
+  test("concurrent commands on a long value run once each, also after two writes in one entry (embedding rule 8)", async () => {
+    const client = await start();
+    const [key, user] = ["shop/holds/A1", "x".repeat(100)];
+    const then = [1, { user }].map((value) => ({ type: "put", key, value }) as const);
+    await done(client.transaction({ when: [], then, else: [] }));
+    const notes = Array.from({ length: 20 }, (_, at) => `${at}`);
+
+    await done(Promise.all(notes.map((text) => client.use(shop).note("A1", text))));
+
+    expect((await done(client.get(key))).value).toEqual({ user, notes });
+    expect(runs).toBe(20);
+  });
+
+  test("the leader checks the writes that a worker sends with a command (store rule 112)", async () => {
+    const { calls } = partsOf(await start());
+    const operations = [{ type: "put", key: "k", value: { json: "{oops" } }] as const;
+    const job = { lease: 1, request: 1, end: { type: "done", claim: 1, operations } } as const;
+    const target = { machine: "shop", name: "add", arguments: ["n"], id: "i" };
+
+    const error = await failure(
+      calls.propose(encodeCommand({ type: "finish-call", ...job, ...target }), () => undefined, {}),
+    );
+
+    expect(String(error)).toContain("a value must be JSON");
+    expect(runs).toBe(1);
   });
 
   test("a command that throws has no effect, and its error reaches the caller (embedding rule 3)", async () => {

@@ -74,7 +74,7 @@ class Declined extends Error {
 /** The value of a cell. Each label is written only once. */
 export type Cell = { filler: string; label: string };
 
-/** Conditions contain only a hash of a large value. Large values differ only at their end. */
+/** Conditions contain only the log index or a hash of a large value. Large values differ only at their end. */
 const LARGE_FILLER = ".".repeat(1500);
 
 type Tables = { cells: TableDefinition<Cell>; receipts: TableDefinition<Run> };
