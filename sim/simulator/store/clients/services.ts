@@ -123,13 +123,15 @@ export class Services {
     else if (this.#keys.length > 0) this.#get(service, rng.pick(this.#keys));
   }
 
-  /** The keys of the workload rarely expire, because they are written again before. */
-  #writeBriefKey({ kv }: Service, ttlMs: number): void {
+  /** The keys of the workload rarely expire, because they are written again before. Half of these keys later get a longer or shorter life. */
+  #writeBriefKey({ kv, clock }: Service, ttlMs: number): void {
     const key = `_brief/${(this.#lastId += 1)}`;
     kv.put(key, 0, { ttlMs }).then(
       () => this.onWritten(key, ttlMs),
       () => undefined,
     );
+    if (ttlMs % 2 === 0)
+      clock.setTimer(ttlMs / 2, () => void kv.expire(key, 200).catch(() => undefined));
   }
 
   /** These keys are rarely written. So a member that was away can get their last changes with a snapshot. */
