@@ -120,6 +120,17 @@ test.each<[string, KvCommand, string[]]>([
   expect(written).toEqual(expected);
 });
 
+test("store rule 161: nothing becomes due for a key whose lifetime is extended steadily", async () => {
+  const store = new TestStore();
+  for (; store.time < 300; store.time += 20) {
+    await store.apply(put("k", 100));
+    await store.apply({ type: "tick" });
+
+    const cluster = { time: store.time + 20, formatVersion: undefined };
+    expect(store.machine.commandDue(cluster)).toBeUndefined();
+  }
+});
+
 test("store rules 1, 88 and 161: only the last lifetime of a key counts, with any clocks, undone writes and snapshots", async () => {
   const step = fc.record({
     action: fc.constantFrom("put", "put", "expire", "keep forever", "undo", "restore", "wait"),
