@@ -207,6 +207,8 @@ export class StoreModel {
         return this.#addJobs(command, moment);
       case "transaction":
         return this.#transaction(command, moment);
+      case "broadcast":
+        return INVALID;
       case "call":
       case "finish-call":
         return { status: "again" };
@@ -230,11 +232,10 @@ export class StoreModel {
       case "raise-tokens":
         this.locks.tokenFloor = Math.max(this.locks.tokenFloor, command.above);
         return OK;
-      case "acquire":
-        return {
-          status: "requested",
-          state: this.locks.acquire(command, moment, this.#isFull(command.lease)),
-        };
+      case "acquire": {
+        const state = this.locks.acquire(command, moment, this.#isFull(command.lease));
+        return { status: "requested", state };
+      }
       case "release":
         this.locks.release(command, moment);
         return OK;
