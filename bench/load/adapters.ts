@@ -14,8 +14,8 @@ export interface Adapters {
   readonly sessions: Required<Pick<SessionStore, "get" | "set" | "touch">>;
   readonly limits: Pick<LimitStore, "init" | "increment">;
   readonly keyv: Keyv;
-  /** Two servers, each with an adapter of its own. */
-  readonly servers: readonly [Server, Server];
+  /** Returns two servers, each with an adapter of its own. */
+  readonly servers: (durable: boolean) => Promise<readonly [Server, Server]>;
 }
 
 /** Returns a function that gives the target of a job. Only a job with an adapter loads the libraries, which would add to the memory of a service. */
@@ -31,14 +31,15 @@ export function withAdapters(
   };
 }
 
-type Calls = Pick<Target, "put"> & Partial<Pick<Target, "get">>;
+type Calls = Pick<Target, "put"> & Partial<Pick<Target, "get" | "prepare">>;
 
 async function targetsOf(all: Adapters): Promise<Record<Required<Job>["adapter"], Calls>> {
   const { limits, keyv } = all;
   await limits.init?.({ windowMs: HOUR_MS } as never);
   return {
     session: sessionCalls(all),
-    "socket.io": packetCalls(all),
+    "socket.io": packetCalls(all, true),
+    "volatile socket.io": packetCalls(all, false),
     limit: {
       put: (token, key, _, outcome) =>
         settle(Promise.resolve(limits.increment(key)), token, outcome),
@@ -67,13 +68,17 @@ function sessionCalls({ sessions }: Adapters): Calls {
   };
 }
 
-function packetCalls({ servers: [sender, receiver] }: Adapters): Calls {
+function packetCalls({ servers }: Adapters, durable: boolean): Calls {
   let last: Outcome | undefined;
-  receiver.on("packet", (token: number) => last?.done(token));
+  let pair: readonly [sender: Server, receiver: Server] | undefined;
   return {
+    async prepare() {
+      pair ??= await servers(durable);
+      pair[1].removeAllListeners("packet").on("packet", (token: number) => last?.done(token));
+    },
     put(token, _, value, outcome) {
       last = outcome;
-      sender.serverSideEmit("packet", token, value);
+      pair?.[0].serverSideEmit("packet", token, value);
     },
   };
 }

@@ -26,7 +26,7 @@ export interface Job {
   /** Whether the keys are those of the machine `counter`, and a query reads them. Other systems ignore it. */
   readonly inMachine?: boolean;
   /** If set, services use this adapter. A `put` of `limit` counts a request, and one of `socket.io` ends when another server has the packet. */
-  readonly adapter?: "session" | "limit" | "socket.io" | "keyv";
+  readonly adapter?: "session" | "limit" | "socket.io" | "volatile socket.io" | "keyv";
   /** If set, this share of the operations of a closed loop are gets, and the keys have a zipfian distribution. */
   readonly readShare?: number;
   /** Number of writers of a closed loop. */

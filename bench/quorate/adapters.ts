@@ -15,14 +15,17 @@ export async function adaptersOf(db: KvClient, build: string): Promise<Adapters>
     build,
     "quorate/adapters",
   );
-  const newServer = () => new Server({ adapter: socketIoAdapter(db, ClusterAdapterWithHeartbeat) });
-  const servers = [newServer(), newServer()] as const;
-  for (const { sockets } of servers)
-    while ((await sockets.adapter.serverCount()) < 2) await sleep(5);
   return {
     sessions: sessionStore(db),
     limits: rateLimitStore(db, "bench", { timeoutMs: 10_000 }),
     keyv: new Keyv({ store: keyvStore(db), throwOnErrors: true }),
-    servers,
+    async servers(durable) {
+      const newServer = () =>
+        new Server({ adapter: socketIoAdapter(db, ClusterAdapterWithHeartbeat, { durable }) });
+      const servers = [newServer(), newServer()] as const;
+      for (const { sockets } of servers)
+        while ((await sockets.adapter.serverCount()) < 2) await sleep(5);
+      return servers;
+    },
   };
 }

@@ -87,7 +87,7 @@ function incrementing(
 
 /** Subscribes to a channel. A message is done when this subscriber has it. */
 async function messagesOf(client: KvClient, durable: boolean) {
-  const channel = client.channel<[token: number, value: string]>(`bench-${durable}`);
+  const channel = client.channel<[token: number, value: string]>("bench", { durable });
   const events = await channel.subscribe();
   let last: Outcome | undefined;
   void (async () => {

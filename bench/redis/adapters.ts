@@ -21,10 +21,11 @@ export async function adaptersOf(url: string): Promise<Adapters> {
     await subscriber.ping();
     return server;
   };
+  const pair = [await newServer(), await newServer()] as const;
   return {
     sessions: new SessionStore({ client }),
     limits: new LimitStore({ sendCommand: (...command) => client.sendCommand(command) }),
     keyv: new Keyv({ store: new KeyvRedis(url), throwOnErrors: true }),
-    servers: [await newServer(), await newServer()],
+    servers: async () => pair,
   };
 }

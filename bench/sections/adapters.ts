@@ -27,6 +27,7 @@ const CALLS: Readonly<Record<string, Pick<Job, "adapter" | "operation">>> = {
   "session write": { adapter: "session", operation: "put" },
   "rate limit check": { adapter: "limit", operation: "put" },
   "socket.io packet": { adapter: "socket.io", operation: "put" },
+  "volatile socket.io packet": { adapter: "volatile socket.io", operation: "put" },
   "Keyv get": { adapter: "keyv", operation: "get" },
   "Keyv set": { adapter: "keyv", operation: "put" },
 };
