@@ -63,6 +63,8 @@ const GENTLE = {
   scans: [1],
   journalPageBytes: [1, 100],
   historyBytes: [256, 1024, 4096],
+  broadcasts: [3, 20],
+  broadcastsLength: [12, 60],
   searchBytes: [1, 100],
   collectedBytes: [1, 300],
   effectsBytes: [1, 2000],

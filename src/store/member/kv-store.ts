@@ -2,10 +2,10 @@
 
 import { arrayOf } from "../../raft/codec/rules.ts";
 import { rejection } from "../../raft/errors.ts";
+import type { RaftError } from "../../raft/errors.ts";
 import { systemClock } from "../../raft/interfaces/clock.ts";
 import type { LeaderTask } from "../../raft/interfaces/state-machine.ts";
 import type { Tables } from "../../raft/interfaces/tables.ts";
-import type { RemoteStatus } from "../../raft/protocol/status.ts";
 import { serverRules, withHooks } from "../../raft/server/with-clients.ts";
 import type { MachineWithClients, ServerOptions } from "../../raft/server/with-clients.ts";
 import { memoryTables } from "../../raft/tables/memory.ts";
@@ -29,6 +29,7 @@ import type { Machine } from "../protocol/machines.ts";
 import { unpackQuery } from "../protocol/queries.ts";
 import type { KvAnswer } from "../protocol/results.ts";
 import { TOUCHES_TOO_MUCH } from "../protocol/transactions.ts";
+import { Broadcasts, notLeading } from "./broadcasts.ts";
 import { storeRights } from "./command-roles.ts";
 import { CommandRunner } from "./machines/command-runner.ts";
 import { Deployment } from "./machines/deployment.ts";
@@ -128,20 +129,20 @@ export function storeOfBuild(
       serverOf(host) {
         const runner = { host, machines: byName, clock, timeLimit, deployment, bounds };
         const queries = new QueryRunner(runner);
+        const broadcasts = new Broadcasts(host, clock, bounds);
         return {
           rights: storeRights,
           note: () =>
             [describeFormat(machine.format, formatVersion), deployment.describe()]
               .filter(Boolean)
               .join("; ") || undefined,
-          errorIn: (result) =>
-            (result as KvResult).status === "excessive"
-              ? rejection("RAFT_TOO_LARGE", TOUCHES_TOO_MUCH)
-              : undefined,
-          rewriter: new CommandRunner(runner),
+          errorIn,
+          rewriters: [broadcasts, new CommandRunner(runner)],
           parseQuery(value, reader) {
             const query = unpackQuery(value);
-            if (query.type === "worker" && !host.isLeader) throw notLeading(host.status());
+            const needsLeader = query.type === "worker" || query.type === "broadcasts";
+            if (needsLeader && !host.isLeader) throw notLeading(host);
+            if (query.type === "broadcasts") return broadcasts.queryFor(query);
             return query.type === "call" ? queries.queryFor(query, reader) : query;
           },
         };
@@ -160,6 +161,7 @@ export function storeOfBuild(
   });
 }
 
-function notLeading({ leaderHint: leader }: Pick<RemoteStatus, "leaderHint">): Error {
-  return rejection("RAFT_NOT_LEADER", "only the leader sends jobs to workers", { leader });
+function errorIn(result: unknown): RaftError | undefined {
+  const isExcessive = (result as KvResult).status === "excessive";
+  return isExcessive ? rejection("RAFT_TOO_LARGE", TOUCHES_TOO_MUCH) : undefined;
 }

@@ -177,7 +177,7 @@ const COMMAND_ROWS: Record<CommandType, string> = {
   ...all(STORE, "acquire", "release", "work", "send", "report", "finish", "leave"),
   ...all(STORE, "enqueue", "job-pack", "publish", "subscribe", "set-schedule", "delete-schedule"),
   ...all(STORE, "configure-queue", "pause-queue", "empty-queue", "remove-queue", "redrive"),
-  ...all(STORE, "report-stacks", "expire", "finish-call"),
+  ...all(STORE, "report-stacks", "expire", "finish-call", "broadcast"),
   ...all(STORE, "reschedule", "cancel-job", "delete-job", "delete-dead-letters"),
   ...all(FORCE, "revoke-lease"),
   ...all("Raise the fencing tokens", "raise-tokens"),
@@ -198,6 +198,7 @@ const QUERY_ROWS: Record<MachineQuery["type"], string> = {
     "journal",
   ),
   ...all(STORE, "dead-letters", "queues", "jobs", "job", "schedules", "subscriptions", "version"),
+  broadcasts: STORE,
 };
 
 function all<Type extends string>(row: string, ...types: Type[]): Record<Type, string> {
@@ -231,6 +232,10 @@ const REQUESTS: Record<keyof typeof KINDS, readonly Attempt[]> = {
     [LEADER, numbered(attributed(encodeAsApplication({ type: "end-lease", lease: 5 }), "http"))],
   ],
   read: reads("read"),
+  "witnessed-read": reads("read").map(([row, read]) => [
+    row,
+    { ...read, witness: { id: "n2", term: 1 } },
+  ]),
   "lease-read": reads("lease-read"),
   "local-read": reads("local-read"),
   cancel: [[STORE, { type: "cancel", id: 1, query: [] }]],

@@ -58,6 +58,7 @@ class World {
   constructor(options: Partial<ClientServerOptions<unknown>> = {}) {
     this.host = {
       logger: silentLogger,
+      state: { currentTerm: 1 },
       isLeader: true,
       submitEncoded: (command, handler, requestId) =>
         void this.submitted.push({ command, handler, requestId }),
@@ -65,6 +66,7 @@ class World {
         this.reads.push(query);
         this.readHandlers.push(handler);
       },
+      submitWitnessed: () => expect.unreachable(),
       submitBarrier: (handler, id) => handler.completed(id, 7, undefined),
       status: () => this.status,
       changeMembers: (change, { signal }) => this.change(change, signal),

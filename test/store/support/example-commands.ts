@@ -281,6 +281,12 @@ export const EXAMPLES: {
       "04 98 ab66696e6973682d63616c6c 0102 95a4646f6e650390d40000d40000 a16d a16e 90 a169",
     ],
   ],
+  broadcast: [
+    [
+      { type: "broadcast", channel: "c", lines: "1", after: { stream: "s", offset: 2 } },
+      "00 94 a962726f616463617374 a163 a131 92a17302",
+    ],
+  ],
   call: [
     [
       { type: "call", machine: "m", name: "n", arguments: [1, undefined], id: "i" },
@@ -291,11 +297,14 @@ export const EXAMPLES: {
     [
       {
         type: "effects",
-        reads: [{ key: "k", value: 1 }],
+        reads: [
+          { key: "k", value: 1 },
+          { key: "l", index: 7 },
+        ],
         operations: [],
         outcome: { type: "returned", value: 2 },
       },
-      "00 96 a765666665637473 9193a16b01d400009092a872657475726e656402d40000d40000",
+      "00 96 a765666665637473 92 94a16b01d40000d40000 94a16cd40000d4000007 90 92a872657475726e656402d40000d40000",
     ],
     [
       {

@@ -31,7 +31,7 @@ const MAX_KEYS = 12;
 const QUIET_KEYS = ["a", "b", "c", "d"].map((name) => `_quiet/${name}`);
 
 /** Some boards are so small that keys share their marks. */
-const BOARD_WORDS = [10, 512, 512];
+const BOARD_WORDS = [11, 512, 512];
 
 const PORT_DELAY_US = 20;
 const FIRST_CLIENT = 1000;
@@ -120,16 +120,19 @@ export class Services {
     if (rng.chance(20_000)) this.#writeBriefKey(service, rng.between(100, 600));
     else if (rng.chance(isDeploying ? 600_000 : 150_000)) this.#look(service, rng);
     else if (rng.chance(200_000)) this.#useQuietKeys(service, rng);
+    else if (rng.chance(50_000)) this.#getInTurn(service, this.#keys.slice(-3));
     else if (this.#keys.length > 0) this.#get(service, rng.pick(this.#keys));
   }
 
-  /** The keys of the workload rarely expire, because they are written again before. */
-  #writeBriefKey({ kv }: Service, ttlMs: number): void {
+  /** The keys of the workload rarely expire, because they are written again before. Half of these keys later get a longer or shorter life. */
+  #writeBriefKey({ kv, clock }: Service, ttlMs: number): void {
     const key = `_brief/${(this.#lastId += 1)}`;
     kv.put(key, 0, { ttlMs }).then(
       () => this.onWritten(key, ttlMs),
       () => undefined,
     );
+    if (ttlMs % 2 === 0)
+      clock.setTimer(ttlMs / 2, () => void kv.expire(key, 200).catch(() => undefined));
   }
 
   /** These keys are rarely written. So a member that was away can get their last changes with a snapshot. */
@@ -141,6 +144,16 @@ export class Services {
   #get(service: Service, key: string): void {
     this.#track(service, `get ${key}`, async () => {
       const { index, modifiedIndex } = await service.kv.get(key);
+      return { key, index, modifiedIndex };
+    });
+  }
+
+  /** Linearizable reads that follow each other go straight to the leader. */
+  #getInTurn(service: Service, [key, ...later]: readonly string[]): void {
+    if (key === undefined) return;
+    this.#track(service, `get ${key}`, async () => {
+      const { index, modifiedIndex } = await service.kv.get(key, { consistency: "linearizable" });
+      service.clock.setTimer(0, () => this.#getInTurn(service, later));
       return { key, index, modifiedIndex };
     });
   }

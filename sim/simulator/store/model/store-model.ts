@@ -210,6 +210,8 @@ export class StoreModel {
         return this.#addJobs(command, moment);
       case "transaction":
         return this.#transaction(command, moment);
+      case "broadcast":
+        return INVALID;
       case "call":
       case "finish-call":
         return { status: "again" };
@@ -233,11 +235,10 @@ export class StoreModel {
       case "raise-tokens":
         this.locks.tokenFloor = Math.max(this.locks.tokenFloor, command.above);
         return OK;
-      case "acquire":
-        return {
-          status: "requested",
-          state: this.locks.acquire(command, moment, this.#isFull(command.lease)),
-        };
+      case "acquire": {
+        const state = this.locks.acquire(command, moment, this.#isFull(command.lease));
+        return { status: "requested", state };
+      }
       case "release":
         this.locks.release(command, moment);
         return OK;
@@ -440,8 +441,12 @@ export class StoreModel {
         : by.version === this.versionAt(by.machine, moment.index);
     if (!isInForce) return { status: "again" };
     for (const read of reads) {
-      const current = readOf(read.key, this.at(read.key, moment.index)?.value);
-      if (!deepEqual(read, current)) return { status: "again" };
+      const found = this.at(read.key, moment.index);
+      const isCurrent =
+        read.index === undefined
+          ? deepEqual(read, readOf(read.key, found?.value))
+          : read.index === found?.index;
+      if (!isCurrent) return { status: "again" };
     }
     if (job?.end.type === "refused") return { status: "refused", reason: job.end.reason };
     if (job?.end.type === "done" || job?.end.type === "record")

@@ -106,9 +106,11 @@ async function answering(
   };
   const host: ClientHost<KvQuery> = {
     logger: silentLogger,
+    state: { currentTerm: 1 },
     isLeader: full.role === "leader",
     submitEncoded: () => undefined,
     submitRead: () => undefined,
+    submitWitnessed: () => undefined,
     submitBarrier: () => undefined,
     status: () => full,
     changeMembers: never,
