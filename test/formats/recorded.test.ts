@@ -301,7 +301,13 @@ describe("the recordings are complete (if not, run npm run formats:record)", () 
 
     // "format" gets its record when the version first rises. The others only have records while a command is being applied.
     const empty = names.filter((name) => !paths.some((path) => path.startsWith(`${name}/`)));
-    expect(empty).toEqual(["undo", "format", "released-locks", "touched-queues"]);
+    expect(empty).toEqual([
+      "undo",
+      "format",
+      "released-locks",
+      "touched-queues",
+      "discarded-journals",
+    ]);
   });
 
   test("each kind of change of the log is recorded, and so are a snapshot file and a table file of LevelDB", () => {

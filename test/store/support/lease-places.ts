@@ -61,6 +61,7 @@ function placesInFields(rules: Rules): readonly Place[] {
 function fieldsFor(rules: Rules, lease: number): object {
   const entries = Object.entries(rules).map(([name, rule]) => {
     if (name !== "value" && accepts(rule, undefined)) return [name, undefined];
+    if (name === "after") return [name, 0];
     return [name, name === "lease" ? lease : simplest(rule, lease)];
   });
   return Object.fromEntries(entries) as object;

@@ -25,16 +25,8 @@ export function jobRecordsOf(
   const alive = model.jobs.filter(({ state }) => state !== "dead");
   const letters = model.jobs.filter(({ state }) => state === "dead");
   const topics = new Set(model.subscriptions.map(({ topic }) => topic));
-  const entries = model.jobs.flatMap(
-    ({ journal }) => journal?.entries.map((entry, at) => ({ id: journal.id, at, entry })) ?? [],
-  );
   return {
-    journals: new Map(entries.map(({ id, at, entry }) => [`${id}/${at}`, entry])),
-    signalIds: new Map(
-      entries.flatMap(({ id, entry }) =>
-        "id" in entry && entry.id ? [[`${id}/${entry.id}`, {}]] : [],
-      ),
-    ),
+    ...journalRecords(model),
     queues: new Map(model.queues.map((queue) => [queue.name, queueRecord(model, queue)])),
     jobs: new Map(alive.map((job) => [keyOf(job), jobRecord(job)])),
     successors: new Map(
@@ -76,6 +68,20 @@ export function jobRecordsOf(
         const subscribed = model.subscriptions.filter(({ topic }) => topic === name);
         return [name, { queues: subscribed.map(({ queue }) => queue) }];
       }),
+    ),
+  };
+}
+
+function journalRecords(model: NaiveJobs): Record<"journals" | "signalIds", Records> {
+  const entries = model.jobs.flatMap(
+    ({ journal }) => journal?.entries.map((entry, at) => ({ id: journal.id, at, entry })) ?? [],
+  );
+  return {
+    journals: new Map(entries.map(({ id, at, entry }) => [`${id}/${at}`, entry])),
+    signalIds: new Map(
+      entries.flatMap(({ id, entry }) =>
+        "id" in entry && entry.id ? [[`${id}/${entry.id}`, {}]] : [],
+      ),
     ),
   };
 }

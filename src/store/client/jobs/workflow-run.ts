@@ -44,7 +44,7 @@ export class WorkflowRun {
   readonly #noun: string;
   /** The id of the journal, the cluster time up to which it was read, and the time of the local clock at that moment. */
   #known = { id: 0, time: 0, at: 0 };
-  /** How often each name was used. */
+  /** Number of calls with each name. */
   readonly #counts = new Map<string, number>();
   /** The options of all steps that the function has asked for, by name. */
   readonly #steps = new Map<string, StepOptions>();
@@ -59,7 +59,7 @@ export class WorkflowRun {
   readonly #errors = new Map<unknown, string>();
   /** The last attempt of a step or an undo that has failed. */
   #failure: { readonly entry: NewEntry; readonly step: StepAttempt } | undefined;
-  /** How the function has ended. `reason` is that of `flow.fail`. */
+  /** The outcome of the function. `reason` is that of `flow.fail`. */
   #outcome: Outcome | { readonly reason: string } | undefined;
   /** Whether the function is reacting to its start or to a result. */
   #isItsTurn = false;
@@ -118,7 +118,10 @@ export class WorkflowRun {
     const missing = this.journal.undoable.find((name) => !names.has(name) && !this.#isUndone(name));
     if (missing === undefined) return true;
     const problem = `the job has started the step ${format(missing)}, which the ${this.#noun} does not have`;
-    this.#job.deadLetter(`${problem}: add the step again, then redrive the job`, true);
+    // No step starts while the job is undone, so the function cannot get past a step that was added.
+    const [added] = this.isUndoing ? this.#open.values() : [];
+    const other = added === undefined ? "" : `, or remove ${format(added.name)} before it`;
+    this.#job.deadLetter(`${problem}: add the step again${other}, then redrive the job`, true);
     return false;
   }
 

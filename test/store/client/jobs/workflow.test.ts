@@ -115,6 +115,18 @@ test("store rule 211: a deployment can add and remove steps, but none that has a
   expect(log).toEqual(["old", "pay", "new"]);
 });
 
+test("store rule 211: a cancelled workflow starts no added step, and names it if that hides an undo", async () => {
+  const main = (flow: Flow) => undoable(flow, "pay").then(() => flow.receive("go"));
+  await deploy(main);
+  await deploy((flow) => flow.step("added", note("added")).then(() => main(flow)));
+  await queue.cancel("a");
+  await expect(queue.result("a")).rejects.toThrow('or remove "added" before it');
+  await deploy(main);
+  await queue.redrive();
+  await expect(queue.result("a")).rejects.toThrow("was undone");
+  expect(log).toEqual(["pay", "undo pay"]);
+});
+
 test("store rule 212: a race keeps its winner, even if it needs more promises, and a step is added before it", async () => {
   const slow = gate();
   const main = async (flow: Flow): Promise<void> => {
@@ -380,6 +392,15 @@ test("store rule 221: a workflow survives more crashes than it has attempts, if 
   }
   await expectJob({ state: "done" });
   expect([await valueOf("n"), log]).toEqual([4, []]);
+});
+
+test("store rule 221: the records of one turn share a log entry", async () => {
+  await deploy(async (flow) => {
+    const before = await flow.step("before", async () => (await db.put("k", 1)).index);
+    await Promise.all(Array.from({ length: 100 }, (_, at) => undoable(flow, `${at}`)));
+    return flow.step("after", async () => (await db.put("k", 1)).index - before);
+  });
+  expect(await queue.result("a")).toBe(4);
 });
 
 test("store rule 223: a workflow that waits keeps its key and its data, and empty leaves it alone", async () => {
