@@ -47,7 +47,7 @@ export const entryRule = fields({
 export type NewEntry = Accepted<typeof entryRule>;
 
 /** The entry of a signal. */
-export interface SignalEntry {
+interface SignalEntry {
   readonly kind: "signal";
   readonly name: string;
   readonly value: string;

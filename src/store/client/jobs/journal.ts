@@ -73,13 +73,13 @@ export class Journal {
     return found;
   }
 
-  /** Lists all steps and waits. `origin` is the wall time minus the cluster time. */
-  describe(origin: number): readonly KvStepInfo[] {
+  /** Lists all steps and waits. `dateOf` converts a cluster time. */
+  describe(dateOf: (time: number) => Date): readonly KvStepInfo[] {
     return [...this.#histories.values()].map(({ last, failures, error }) => {
       const { kind, name, type } = last;
       const isStarted = kind === "step" && type === "started";
       const state = isEnd(type) ? type : isStarted ? "started" : "waiting";
-      const dueAt = last.delayMs === undefined ? undefined : new Date(origin + dueTimeOf(last));
+      const dueAt = last.delayMs === undefined ? undefined : dateOf(dueTimeOf(last));
       return { kind, name, state, result: valueOf(last), error: error?.message, failures, dueAt };
     });
   }

@@ -18,9 +18,9 @@ const shop = defineMachine("shop", {
       if (isRefused) throw new Error("sold out");
       counts.set("n", (counts.get("n") ?? 0) + 1);
     },
-    pay({ counts, send }, id: string) {
-      counts.set(id, 1);
-      send(orders, id, "paid", { cents: 3 });
+    pay(context, id: string) {
+      context.counts.set(id, 1);
+      context.send(orders, id, "paid", { cents: 3 });
     },
   },
 });
@@ -115,13 +115,14 @@ test("store rule 211: a deployment can add and remove steps, but none that has a
   expect(log).toEqual(["old", "pay", "new"]);
 });
 
+const payAndWait = (flow: Flow) => undoable(flow, "pay").then(() => flow.receive("go"));
+
 test("store rule 211: a cancelled workflow starts no added step, and names it if that hides an undo", async () => {
-  const main = (flow: Flow) => undoable(flow, "pay").then(() => flow.receive("go"));
-  await deploy(main);
-  await deploy((flow) => flow.step("added", note("added")).then(() => main(flow)));
+  await deploy(payAndWait);
+  await deploy((flow) => flow.step("added", note("added")).then(() => payAndWait(flow)));
   await queue.cancel("a");
   await expect(queue.result("a")).rejects.toThrow('or remove "added" before it');
-  await deploy(main);
+  await deploy(payAndWait);
   await queue.redrive();
   await expect(queue.result("a")).rejects.toThrow("was undone");
   expect(log).toEqual(["pay", "undo pay"]);
@@ -255,7 +256,7 @@ test("store rule 216: flow.fail waits for running steps, undoes all in reverse o
 
 test("store rule 216: flow.fail before the first step ends the job as undone", async () => {
   await deploy((flow) => flow.fail("invalid"));
-  await expectJob({ state: "undone", error: "invalid" });
+  await expect(queue.result("a")).rejects.toThrow("was undone: invalid");
 });
 
 test("store rule 216: cancel undoes a workflow that waits, which then accepts no signal", async () => {
@@ -364,13 +365,14 @@ test("store rule 220: a transaction or a command sends a typed signal, or fails 
   await typed.send("o", "note", 1);
 });
 
+const book = ({ tx, attempt }: StepContext): number => {
+  tx.use(shop).add(attempt === 1);
+  tx.increment(attempt === 2 ? "text" : "n");
+  return attempt;
+};
+
 test("store rule 221: a command or a write that is refused fails only the attempt of its step", async () => {
   await db.put("text", "t");
-  const book = ({ tx, attempt }: StepContext): number => {
-    tx.use(shop).add(attempt === 1);
-    tx.increment(attempt === 2 ? "text" : "n");
-    return attempt;
-  };
   await deploy((flow) =>
     Promise.all([flow.step("book", book, { maxAttempts: 3 }), flow.step("other", note("other"))]),
   );

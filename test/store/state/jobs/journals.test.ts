@@ -16,13 +16,14 @@ async function start() {
   return { store, worker };
 }
 
+const write = (claim: number, after: number): JobEnd => ({
+  ...recordOf(claim),
+  after,
+  operations: [{ type: "increment", key: "n", by: 1 }],
+});
+
 test("store rule 221: a record writes only once, and only while its claim holds", async () => {
   const { store, worker } = await start();
-  const write = (claim: number, after: number): JobEnd => ({
-    ...recordOf(claim),
-    after,
-    operations: [{ type: "increment", key: "n", by: 1 }],
-  });
   const ends = [write(1, 0), write(1, 0), { type: "returned", claim: 1 } as const, write(1, 1)];
   expect(await store.finish(worker, ...ends)).toEqual(["ok", "lost", "ok", "lost"]);
   await store.store.apply({ type: "cancel-job", queue: "q", id: "a" });
