@@ -52,7 +52,7 @@ test.each<
   ["a second put of a key", (client) => client.put("a", 2), [3, 3, 4, 4]],
   ["another kind of write", (client) => client.delete("c"), [3, 3, 4, 5]],
   ["a put with previous", (client) => client.put("x", 1, { previous: true }), [3, 3, 4, 5]],
-  ["a put with ttlMs", (client) => client.put("x", 1, { ttlMs: 9000 }), [3, 3, 4, 5]],
+  ["a put with keepTtl", (client) => client.put("x", 1, { keepTtl: true }), [3, 3, 4, 5]],
   ["a large put", (client) => client.put("x", "v".repeat(70_000)), [3, 3, 4, 5]],
   ["a job", (client) => client.queue("q").enqueue(1), [3, 3, 4, 5]],
 ])(
@@ -208,4 +208,11 @@ test("a pack with an invalid part has no effect", async () => {
 
   expect(new Set(results.map(({ status }) => status))).toEqual(new Set(["invalid-command"]));
   expect(machine.query({ type: "get", key: "k" })).toEqual({ type: "get", found: undefined });
+});
+
+test("store rule 91: puts with different lifetimes share a log entry", async () => {
+  const setup = await connected();
+  const calls = [undefined, 1, 9000].map((ttlMs) => setup.client.put(`${ttlMs}`, 1, { ttlMs }));
+
+  expect(await indexesOf(setup, calls)).toEqual([3, 3, 3]);
 });

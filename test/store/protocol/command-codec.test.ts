@@ -37,6 +37,26 @@ test.each(examples)("the encoding of a command never changes: %j", (example, byt
   expect(decodeCommand(from(bytes), FORMAT_VERSION)).toEqual(example);
 });
 
+test.each([
+  "0000000000000000",
+  "000fffffffffffff",
+  "ffffffffffffffff",
+  "0000000000000001 09 0000000000000001",
+])("a plain put with the lifetime %s is invalid", (lifetime) => {
+  expect(decodeCommand(from(`09 ${lifetime} 02 0001 6b 00000001 76`), 1)).toBeUndefined();
+});
+
+test("each put of a pack keeps its own lifetime", () => {
+  const pack = {
+    type: "pack",
+    puts: [
+      { ...put, ttlMs: 7 },
+      { ...put, key: "j" },
+    ],
+  } as const;
+  expect(decodeCommand(encodeCommand(pack), 1)).toEqual(pack);
+});
+
 /** Commands do not distinguish -0 from 0, and neither does JSON. */
 function plain(value: unknown): unknown {
   return JSON.parse(

@@ -50,7 +50,7 @@ export const EXAMPLES: {
     [{ ...put, key: "ü", value: Uint8Array.of(7) }, "03 0002 c3bc 00000001 07"],
     [
       { ...put, value: -1.5, ttlMs: 300 },
-      "00 97 a3707574 a16bcbbff8000000000000d40000cd012cd40000d40000",
+      "09 000000000000012c 06 0001 6b 00000008 bff8000000000000",
     ],
     [{ ...put, previous: true, lease: { id: 7 } }, "00 97 a3707574 a16ba176c3d400009107d40000"],
     [{ ...put, keepTtl: true }, "00 97 a3707574 a16ba176d40000d40000d40000c3"],
