@@ -11,7 +11,7 @@ import { types } from "node:util";
 import { readRules } from "../../raft/client/calls.ts";
 import type { Calls } from "../../raft/client/calls.ts";
 import type { ReadOptions } from "../../raft/client/options.ts";
-import type { LogIndex } from "../../raft/core/types.ts";
+import type { LogIndex, Witness } from "../../raft/core/types.ts";
 import type { Clock } from "../../raft/interfaces/clock.ts";
 import { validateOptions } from "../../raft/util/check-options.ts";
 import { isPromise } from "../../raft/util/promises.ts";
@@ -41,6 +41,9 @@ const MAX_ARGUMENTS_LENGTH = 4096;
 /** Maximum length of a value that comes faster from the leader than from the local member. */
 const MAX_DIRECT_LENGTH = 4096;
 
+/** Time in milliseconds for which reads stay with the local member after the leader has not answered one. */
+const DIRECT_PAUSE_MS = 10_000;
+
 /** The error that is thrown to stop a query that cannot continue in this thread. */
 const INTERRUPTED = new Error("this query is interrupted, and runs again");
 
@@ -55,12 +58,15 @@ export class OwnReads implements Shortcuts {
   readonly #calls: Calls;
   readonly #store: StoreCalls;
   readonly #clock: Clock;
+  /** Time after which a read tries the next way: first the leader, then the local member, then any member. */
+  readonly #patienceMs: number;
   readonly #loop: ReturnType<typeof loopOf>;
   /** The queries that have returned a promise without being `async`. */
   readonly #asynchronous = new WeakSet<object>();
   #member: OwnMember | undefined;
   /** Whether the last read was alone, and has found no long value. Reads that come together share one message of the local member. */
   #wasLight = false;
+  #directPausedUntil = -Infinity;
   /** The last value of `VERSIONS_KEY`, as text and parsed. */
   #inForce = { text: "", versions: versionsIn("") };
 
@@ -70,14 +76,14 @@ export class OwnReads implements Shortcuts {
     this.#calls = calls;
     this.#store = leases.calls;
     this.#clock = calls.settings.clock;
+    this.#patienceMs = calls.settings.attemptTimeoutMs / 4;
     this.#loop = loopOf(this.#clock);
     client.readThrough(this);
   }
 
   /** Connects to a newly started member. Returns a function that must be called when that member has ended; see `OwnMember.close`. */
   attach(board: Board, port: Port<readonly OwnRequest[], OwnAnswers>): () => void {
-    const patienceMs = this.#calls.settings.attemptTimeoutMs / 4;
-    const member = new OwnMember(this.#clock, board, port, patienceMs, this.#store.bounds);
+    const member = new OwnMember(this.#clock, board, port, this.#patienceMs, this.#store.bounds);
     this.#member = member;
     return () => {
       if (this.#member === member) this.#member = undefined;
@@ -101,11 +107,12 @@ export class OwnReads implements Shortcuts {
     }
     if (!isKey(key)) return this.#store.get(key, fromStored, options);
     const isAlone = !isLease && member.isIdle && this.#calls.isIdle;
-    const witness = isAlone && this.#wasLight ? member.witness() : undefined;
+    const deadline = this.#deadlineOf(options, now);
+    const mayTry = now >= this.#directPausedUntil && now + 3 * this.#patienceMs < deadline;
+    const witness = isAlone && this.#wasLight && mayTry ? member.witness() : undefined;
     this.#wasLight = isAlone;
-    if (witness !== undefined)
-      return this.#store.get(key, (value) => fromStored(this.#weigh(value)), options, witness);
-    return this.#ask(member, key, isLease, options, this.#deadlineOf(options, now));
+    if (witness !== undefined) return this.#askLeader(member, key, witness, options, deadline);
+    return this.#ask(member, key, isLease, options, deadline);
   }
 
   queryAtOnce(
@@ -144,6 +151,24 @@ export class OwnReads implements Shortcuts {
       return undefined;
     const uid = member?.clusterUid ?? "";
     return uid === "" || cluster.uid === "" || cluster.uid === uid ? member : undefined;
+  }
+
+  /** A leader that has no room for this client, or whose state machine is busy, still confirms the reads of the local member. */
+  #askLeader(
+    member: OwnMember,
+    key: string,
+    witness: Witness,
+    options: ReadOptions,
+    deadline: number,
+  ): Promise<KvRead> {
+    const brief = { ...options, timeoutMs: Math.ceil(this.#patienceMs) };
+    return this.#store
+      .get(key, (value) => fromStored(this.#weigh(value)), brief, witness)
+      .catch((error: unknown) => {
+        if (options.signal?.aborted === true) throw error;
+        this.#directPausedUntil = this.#clock.now() + DIRECT_PAUSE_MS;
+        return this.#ask(member, key, false, options, deadline);
+      });
   }
 
   async #ask(

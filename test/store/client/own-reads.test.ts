@@ -144,6 +144,16 @@ describe("store rule 150: a read with the default consistency goes to the own me
     });
   });
 
+  test("single gets return to the member if the client cannot reach the leader", async () => {
+    const { db, world, observe, warmUp } = await setUp({});
+    await warmUp(() => db.get("k"));
+
+    world.kill(db);
+
+    for (const ms of [250 + 2 * DELAY_MS, 2 * DELAY_MS, 2 * DELAY_MS])
+      expect(await observe(() => db.get("k"))).toMatchObject({ result: { value: "old" }, ms });
+  });
+
   test("a member that has stopped is no witness", async () => {
     const { board, clock, cluster, id, leader } = await setUp({});
     expect(board.term).toBe(leader.state.currentTerm);
