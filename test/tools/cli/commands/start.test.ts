@@ -6,6 +6,7 @@ import { readdir, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { expect, onTestFinished, test } from "vitest";
+import { lockFolder } from "../../../../src/raft/util/folders.ts";
 import {
   clusterArguments,
   endpointsFrom,
@@ -221,3 +222,14 @@ async function localValue(port: number): Promise<string> {
   const endpoint = ["--endpoints", `127.0.0.1:${port}`];
   return (await quorate("kv", "get", "k", "--local", ...endpoint)).stdout;
 }
+
+test("a member does not take the folder of a service whose thread has unlocked the log", async () => {
+  const folder = await temporaryFolder();
+  const unlock = lockFolder(folder);
+  onTestFinished(() => unlock?.());
+  const peers = `n1=127.0.0.1:${await freePorts()}`;
+
+  const member = new Program("node", "--id", "n1", "--data", folder, "--peers", peers);
+
+  expect((await member.ended).stderr).toMatch(/^RAFT_LOCKED: .* in use by a service/);
+});
