@@ -148,11 +148,12 @@ export class Services {
     });
   }
 
-  /** Linearizable reads that follow each other go straight to the leader. */
+  /** Linearizable reads that follow each other go straight to the leader, if they have time for the other ways, too. */
   #getInTurn(service: Service, [key, ...later]: readonly string[]): void {
     if (key === undefined) return;
     this.#track(service, `get ${key}`, async () => {
-      const { index, modifiedIndex } = await service.kv.get(key, { consistency: "linearizable" });
+      const options = { consistency: "linearizable", timeoutMs: 1000 } as const;
+      const { index, modifiedIndex } = await service.kv.get(key, options);
       service.clock.setTimer(0, () => this.#getInTurn(service, later));
       return { key, index, modifiedIndex };
     });
