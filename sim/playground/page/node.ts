@@ -18,6 +18,10 @@ export class EventEmitter {
     this.#listeners.set(name, this.#listeners.get(name)?.filter((each) => each !== listener) ?? []);
   }
 
+  listenerCount(name: string): number {
+    return this.#listeners.get(name)?.length ?? 0;
+  }
+
   emit(name: string, value: unknown): void {
     for (const listener of this.#listeners.get(name) ?? []) listener(value);
   }

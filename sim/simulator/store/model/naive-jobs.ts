@@ -206,9 +206,9 @@ export class NaiveJobs {
 
   send(signal: SendOperation, maxUnread: number, moment: Moment): "ok" | "not-found" | "full" {
     const { name, data: value, id } = signal;
-    const job = this.jobs.find(
-      (each) => each.queue === signal.queue && each.id === signal.job && each.state !== "dead",
-    );
+    const all = this.jobs.filter((each) => each.queue === signal.queue && each.id === signal.job);
+    const job =
+      all.find(({ state }) => state !== "dead") ?? all.findLast((each) => !each.isSuperseded);
     if (id !== undefined && job?.journal?.entries.some((each) => "id" in each && each.id === id))
       return "ok";
     if (job === undefined || job.isUndoing || job.withdrawal)

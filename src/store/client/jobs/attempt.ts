@@ -4,6 +4,7 @@ import { createHash } from "node:crypto";
 import { channel } from "node:diagnostics_channel";
 import { isError, messageOf, RaftError } from "../../../raft/errors.ts";
 import type { Clock, Timer } from "../../../raft/interfaces/clock.ts";
+import type { Logger } from "../../../raft/interfaces/logger.ts";
 import { format, integer, isObject, throwIfInvalid } from "../../../raft/util/check-options.ts";
 import { jsonFrom, reportFrom } from "../../protocol/new-jobs.ts";
 import { valueFromJson } from "../../protocol/plain-data.ts";
@@ -96,6 +97,7 @@ export async function outcomeOf(call: () => unknown): Promise<Outcome> {
 /** The parts of a worker that its attempts use. */
 export interface AttemptHost {
   readonly clock: Clock;
+  readonly logger: Logger | undefined;
   readonly ids: JobIds;
   readonly graceMs: number;
   readonly report: (claim: number, report: string) => void;

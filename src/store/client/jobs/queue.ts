@@ -278,7 +278,8 @@ export class KvQueue<Data = unknown, Result = unknown, Output = Data, Signals = 
 
   /**
    * Sends a signal to the workflow with this id. `flow.receive` gets it once, even if it is called later. Returns false if the job does not
-   * exist, has ended, is a dead letter, or is being cancelled or undone. Signals that are unread when the job ends are dropped.
+   * exist, has ended, or is being cancelled or undone. A dead letter that `redrive` would continue keeps the signal. Signals that are unread
+   * when the job ends are dropped.
    *
    * `name` has 1 to 64 characters without `#`, and `data` is plain data of at most 16 KiB. Rejects like `enqueue`, and with
    * `RAFT_OVERLOADED` if the job has 1,000 unread signals.

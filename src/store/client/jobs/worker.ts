@@ -177,6 +177,7 @@ class Registration {
     );
     this.#host = {
       clock: this.#clock,
+      logger: worker.leases.settings.logger,
       ids: worker.settings.ids,
       graceMs: worker.settings.graceMs,
       report: (claim, report) => this.#reports.add(claim, report),

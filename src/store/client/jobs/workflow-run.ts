@@ -26,6 +26,7 @@ import { dueTimeOf, isEnd, Journal, keyOf, valueOf } from "./journal.ts";
 import type { History, Label } from "./journal.ts";
 import { errorFrom, StepAttempt } from "./step.ts";
 import type { StepOptions, Task } from "./step.ts";
+import { survivable } from "./survivable.ts";
 
 type Request =
   | ({ readonly kind: "step" } & Pick<Task, "run" | "options">)
@@ -97,11 +98,11 @@ export class WorkflowRun {
         if (end.type === "failed") this.#errors.set(error, name);
         // The function may await the promise later. Until then, the rejection must not end the process.
         promise.catch(() => undefined);
-        reject(error);
+        reject(survivable(error));
       };
       this.#place({ name, settle, ...request });
     });
-    this.#wake();
+    this.#onProgress();
     return promise;
   }
 
@@ -110,7 +111,7 @@ export class WorkflowRun {
     const reason = reasonFrom(given);
     this.#outcome ??= { reason };
     this.#wake();
-    throw new RaftError("RAFT_JOB_FAILED", reason);
+    throw survivable(new RaftError("RAFT_JOB_FAILED", reason));
   }
 
   /** Makes the job a dead letter and returns false, if it has started a step with an `undo` that is not among these names. */
@@ -138,7 +139,7 @@ export class WorkflowRun {
       this.#isItsTurn = true;
       void outcomeOf(main).then((outcome) => {
         this.#outcome ??= outcome;
-        this.#wake();
+        this.#onProgress();
       });
       return await this.#loop();
     } finally {
@@ -187,6 +188,13 @@ export class WorkflowRun {
     throw rejection("RAFT_INVALID_COMMAND", `${text}: call it in the function of the workflow`);
   }
 
+  /** Handles a call or the end of the function. After the attempt, only other code can have resumed it, and the job may now wait forever. */
+  #onProgress(): void {
+    if (!this.#isOver || this.#job.isAborted) return this.#wake();
+    const text = `the workflow ${format(this.#job.id)} was suspended while it awaited a promise of other code`;
+    this.#job.host.logger?.warn(`${text}: move that code into a step`);
+  }
+
   #place(call: Call): void {
     const history = this.journal.of(call);
     if (history === undefined || !isEnd(history.last.type))
@@ -198,7 +206,8 @@ export class WorkflowRun {
 
   /** Settles the next promise, and returns whether there was one. */
   #release(): boolean {
-    const next = this.#isActive ? this.#ended.shift() : undefined;
+    // A running step may await the result of another one, even after the function has ended.
+    const next = this.#isActive || this.#running.size > 0 ? this.#ended.shift() : undefined;
     next?.call.settle(next.history.last);
     return (this.#isItsTurn = next !== undefined);
   }

@@ -67,7 +67,9 @@ const stepRules = { undo: anyFunction, maxAttempts, backoff, attemptTimeoutMs };
  *
  * Each attempt runs the function from its start, and recorded steps return their results. So code outside of steps must have no effects,
  * must not use the clock or randomness, and must await only the promises of `flow`. A workflow that only waits takes no place of a worker.
- * When the function has ended, the job waits for the steps that are running, and starts no others.
+ * When the function has ended, the job waits for the steps that are running, and starts no others. So await a result before the step that
+ * needs it, and not inside. If a branch gets an error of `flow` before it is awaited, the process goes on, but listeners for
+ * `unhandledRejection` are called.
  *
  * The steps are undone after `flow.fail`, after `cancel`, and if the function does not catch the last error of a step. Any other exception
  * fails only the attempt, and `redrive` continues the dead letter. A job that records more than 10,000 entries or 16 MiB becomes a dead letter.

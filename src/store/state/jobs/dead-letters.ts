@@ -103,6 +103,15 @@ export class DeadLetters {
     return position === undefined ? undefined : this.#letters.get(letterKey(queue, position));
   }
 
+  /** Returns a copy of the dead letter with this id that is not superseded, and a function that saves changes of it. */
+  open(queue: string, id: string): { readonly letter: Letter; save(): void } | undefined {
+    const jobKey = keyOfJob(queue, id);
+    const key = letterKey(queue, this.#ids.get(jobKey)?.positions.at(-1) ?? 0);
+    const found = this.isSuperseded(jobKey, key) ? undefined : this.#letters.get(key);
+    const letter = found && { ...found };
+    return letter && { letter, save: () => this.#letters.set(key, letter) };
+  }
+
   /** Returns a batch of dead letters with positions above `after` and up to `until`. With `id`, returns only dead letters with this id. */
   async between(queue: string, after: number, until: number, id?: string): Promise<Part> {
     const found: Found[] = [];

@@ -12,6 +12,9 @@ import type { Job } from "./records.ts";
 
 const LAST_ID = "last";
 
+/** A job or a dead letter. */
+type Owner = Pick<Job, "journal">;
+
 export class Journals {
   readonly #tables: UndoableTables;
   readonly #entries: Table<JournalEntry>;
@@ -68,12 +71,12 @@ export class Journals {
   }
 
   /** Returns whether the job has got a signal with this id before. */
-  isRepeated({ journal }: Readonly<Job>, id: string | undefined): boolean {
+  isRepeated({ journal }: Owner, id: string | undefined): boolean {
     if (journal === undefined || id === undefined) return false;
     return this.#signalIds.get(`${journal.id}/${id}`) !== undefined;
   }
 
-  addSignal(job: Job, { name, data, id }: SendOperation, time: number): JournalHead {
+  addSignal(job: Owner, { name, data, id }: SendOperation, time: number): JournalHead {
     const head = this.#open(job);
     this.#append(head, { kind: "signal", name, value: data, id, time });
     head.unread += 1;
@@ -103,7 +106,7 @@ export class Journals {
   }
 
   /** Returns a head that the caller can change. It is a copy, because the saved record of the job shares the original. */
-  #open(job: Job): { -readonly [Name in keyof JournalHead]: JournalHead[Name] } {
+  #open(job: Owner): { -readonly [Name in keyof JournalHead]: JournalHead[Name] } {
     if (job.journal !== undefined) return (job.journal = { ...job.journal });
     const id = (this.#ids.get(LAST_ID) ?? 0) + 1;
     this.#ids.set(LAST_ID, id);

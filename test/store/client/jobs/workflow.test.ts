@@ -1,6 +1,7 @@
 /** Tests of workflows and signals, with the real client and members of a test cluster. */
 
-import { afterEach, beforeEach, expect, expectTypeOf, test, vi } from "vitest";
+import { spawnSync } from "node:child_process";
+import { afterEach, beforeEach, describe, expect, expectTypeOf, test, vi } from "vitest";
 import { defineMachine, defineQueue, table, workflow } from "../../../../src/index.ts";
 import type { Flow, KvQueue, StepContext } from "../../../../src/index.ts";
 import { testCluster } from "../../../../src/store/testing/index.ts";
@@ -197,6 +198,18 @@ test("store rule 214: a sleep, a retry and a signal end next to a running step, 
   expect(await valueOf("n")).toBe(1);
 });
 
+test("store rule 214: the worker warns if the function awaits other code next to a wait", async () => {
+  const other = gate();
+  await deploy(async (flow) => {
+    await Promise.race([flow.receive("yes"), flow.receive("no")]);
+    await other.opened;
+    await flow.step("late", note("late"));
+  });
+  await send("yes");
+  await other.open();
+  expect([log, warnings]).toEqual([[], [expect.stringContaining("a promise of other code")]]);
+});
+
 test("store rule 215: a step has its own attempts, back-off and time limit", async () => {
   const hang = ({ attempt, signal, tx }: StepContext): Promise<void> => {
     log.push(attempt);
@@ -254,6 +267,19 @@ test("store rule 216: flow.fail waits for running steps, undoes all in reverse o
   expect([log, warnings]).toEqual([["pay", "undo pay", 7], []]);
 });
 
+test("store rule 216: a running step that awaits another one does not block the undo", async () => {
+  const slow = gate();
+  await deploy((flow) => {
+    const first = flow.step("first", () => slow.opened);
+    return Promise.all([
+      flow.step("second", () => first),
+      flow.step("bad", decline, { maxAttempts: 1 }),
+    ]);
+  });
+  await slow.open();
+  await expectJob({ state: "undone" });
+});
+
 test("store rule 216: flow.fail before the first step ends the job as undone", async () => {
   await deploy((flow) => flow.fail("invalid"));
   await expect(queue.result("a")).rejects.toThrow("was undone: invalid");
@@ -299,6 +325,28 @@ test.each([
   await expectJob({ state: "dead", steps: [{ name: "pay", state: "done" }] });
   await queue.redrive();
   expect([await queue.result("a"), log]).toEqual([5, ["pay"]]);
+});
+
+test("store rule 217: the errors of flow in a branch that is not awaited do not end the process, but others do @slow", () => {
+  const program = `
+    import { workflow } from "quorate";
+    import { testCluster } from "quorate/testing";
+    const queue = (await testCluster()).queue("q");
+    queue.work(workflow(async (_, flow) => {
+      flow.step("bad", (s) => s.fail("declined")).then(String);
+      flow.receive("stop").then(flow.fail);
+      await flow.receive("never");
+    }));
+    await queue.enqueue(null, { id: "a" });
+    await queue.send("a", "stop", "stopped");
+    await queue.result("a").catch((error) => console.log(error.message));
+    Promise.reject(new Error("unrelated"));`;
+  const options = { input: program, encoding: "utf8", timeout: 60_000 } as const;
+  expect(spawnSync(process.execPath, ["--input-type=module"], options)).toMatchObject({
+    status: 1,
+    stdout: expect.stringContaining("was undone: stopped"),
+    stderr: expect.stringContaining("Error: unrelated"),
+  });
 });
 
 test("store rule 218: signals arrive once and in order, and a repeated id is dropped", async () => {
@@ -363,6 +411,32 @@ test("store rule 220: a transaction or a command sends a typed signal, or fails 
   expect([await valueOf("shop/counts/gone"), await valueOf("n")]).toEqual([undefined, 1]);
   // @ts-expect-error -- The data has the wrong type.
   await typed.send("o", "note", 1);
+});
+
+const awaitPayment = (flow: Flow) => flow.receive("paid", { timeoutMs: 60_000 });
+
+test("store rule 220: a dead letter keeps a signal for redrive, so a bug does not make it miss its time limit", async () => {
+  await deploy(awaitPayment);
+  await deploy(decline);
+  await send("other");
+  await db.advance(1_000);
+  const refused = db.transaction((tx) => ["a", "b"].forEach((id) => tx.send("q", id, "paid", 1)));
+  await expect(refused).rejects.toThrow('the job "b"');
+  await send("paid", 2);
+  await db.advance(DAY_MS);
+  await expectJob({ state: "dead" });
+  await deploy(awaitPayment);
+  await queue.redrive();
+  expect(await queue.result("a")).toBe(2);
+});
+
+test("store rule 220: a dead letter accepts no signal after its id was reused", async () => {
+  await deploy(decline);
+  await db.advance(1_000);
+  await deploy(() => 1);
+  await queue.enqueue(null, { id: "a" });
+  await queue.result("a");
+  expect(await queue.send("a", "paid", 1)).toBe(false);
 });
 
 const book = ({ tx, attempt }: StepContext): number => {
@@ -483,4 +557,99 @@ test("store rule 225: flow refuses invalid arguments, calls inside a step, and c
   expect(log).toEqual(
     ["OPTION", "COMMAND"].flatMap((kind) => Array(3).fill(`RAFT_INVALID_${kind}`)),
   );
+});
+
+describe("bugs that users of other systems have reported", () => {
+  test("inngest/inngest#1433: a signal right after enqueue arrives, even if enqueue is repeated", async () => {
+    await send("go", 1);
+    await queue.enqueue("newer", { id: "a" });
+    await deploy((flow) => flow.receive("go", { timeoutMs: 60_000 }));
+    await expectJob({ result: 1 });
+  });
+
+  test("inngest/inngest#4897: a slow step runs once while another branch goes on", async () => {
+    const slow = gate();
+    await deploy((flow) =>
+      Promise.all([
+        flow.step("a", note("a")).then(() => flow.step("b", note("b"))),
+        flow.step("c", () => (log.push("c"), slow.opened.then(() => "c"))),
+      ]),
+    );
+    expect(log).toEqual(["a", "c", "b"]);
+    await slow.open();
+    expect([await queue.result("a"), log.length]).toEqual([["b", "c"], 3]);
+  });
+
+  test("inngest/inngest-js#1617: a wait that has lost a race does not delay the end", async () => {
+    await deploy((flow) =>
+      Promise.race(["error", "ready"].map((name) => flow.receive(name, { timeoutMs: DAY_MS }))),
+    );
+    await send("ready", 1);
+    await expectJob({ state: "done", result: 1 });
+  });
+
+  test("dbos-inc/dbos-transact-ts#451: a crash does not restart a time limit", async () => {
+    const main = (flow: Flow) =>
+      Promise.race([flow.step("busy", forever), flow.receive("go", { timeoutMs: 5_000 })]).then(
+        note("late"),
+      );
+    await deploy(main);
+    await db.advance(3_000);
+    await deploy(main);
+    await db.advance(2_100);
+    expect(log).toEqual(["late"]);
+  });
+
+  test("dbos-inc/dbos-transact-py#716: a workflow goes on if its worker and the leader die together", async () => {
+    await deploy((flow) => undoable(flow, "pay").then(() => flow.step("ship", forever)));
+    await Promise.all([stop(), db.killLeader()]);
+    await deploy((flow) => undoable(flow, "pay").then(() => flow.step("ship", note("ship"))));
+    await db.advance(60_000);
+    expect([await queue.result("a"), log]).toEqual(["ship", ["pay", "ship"]]);
+  });
+
+  test("temporalio/sdk-typescript#1115: catch gets the error of a step that has failed before it is awaited", async () => {
+    await deploy(async (flow) => {
+      const early = flow.step("early", decline, { maxAttempts: 1 });
+      await flow.receive("go");
+      return early.catch(String);
+    });
+    await send("go");
+    await expectJob({ result: "RangeError: declined" });
+  });
+
+  test("aws/aws-durable-execution-sdk-js#194: a caught error of Promise.any stays caught in a replay", async () => {
+    await deploy(async (flow) => {
+      await Promise.any([flow.step("bad", decline, { maxAttempts: 1 })]).catch(note("caught"));
+      return flow.receive("go");
+    });
+    await send("go", 1);
+    expect([await queue.result("a"), log]).toEqual([1, ["caught", "caught"]]);
+  });
+
+  test("openworkflowdev/openworkflow#134: a sleep inside a step fails with an explanation", async () => {
+    await deploy((flow) => flow.step("outer", () => flow.sleep("inner", 5_000)));
+    await db.advance(1_000);
+    await expect(queue.result("a")).rejects.toThrow("`flow` cannot be used inside a step");
+  });
+
+  test("Azure/azure-functions-durable-extension#141: each receive of a loop waits for a new signal", async () => {
+    await deploy(async (flow) => {
+      const files = [];
+      while (files.length < 3) files.push(await flow.receive("file"));
+      return files;
+    });
+    for (const file of [null, 0, ""]) await send("file", file);
+    await expectJob({ result: [null, 0, ""] });
+  });
+
+  test("Azure/azure-functions-durable-extension#3255: waits that have timed out take no later signal", async () => {
+    await deploy(async (flow) => {
+      for (let misses = 0; ; misses += 1)
+        if (await flow.receive("go", { timeoutMs: 1_000 })) return misses;
+    });
+    await db.advance(3_500);
+    await send("go", true);
+    await expectJob({ result: 3 });
+  });
 });
