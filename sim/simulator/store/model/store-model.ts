@@ -222,11 +222,9 @@ export class StoreModel {
       case "grant-lease":
         this.locks.grant(command, moment, this.#sender);
         return OK;
-      case "renew-lease": {
-        const isAlive = this.#hasLease(command.lease);
+      case "renew-lease":
         this.locks.renew(command.lease, command.lowestRequest, moment);
-        return isAlive ? OK : LOST;
-      }
+        return this.#hasLease(command.lease) ? OK : LOST;
       case "end-lease":
       case "revoke-lease":
         this.locks.end(command.lease, moment);
