@@ -58,8 +58,8 @@ test("150 workflows write once and see the same results, while workers and leade
       await delay((number % 5) * 50);
       expect(await queue.send(id, "paid", part, { id: part, ...patiently })).toBe(true);
     }
-    const result = queue.result(id, patiently);
-    await (isDeclined ? expect(result).rejects.toThrow("was undone: declined") : result);
+    const end = await queue.result(id, patiently).then(() => "booked", String);
+    expect(end).toContain(isDeclined ? "was undone: declined" : "booked");
   };
   /** Hits a worker in the middle of a step. The other workers can only finish its orders after its lease has ended. */
   const disturb = async (round: number, orders: Promise<unknown>): Promise<void> => {

@@ -277,7 +277,7 @@ test("store rule 216: a running step that awaits another one does not block the 
     ]);
   });
   await slow.open();
-  await expectJob({ state: "undone" });
+  expect((await queue.get("a"))?.state).toBe("undone");
 });
 
 test("store rule 216: flow.fail before the first step ends the job as undone", async () => {
@@ -423,7 +423,7 @@ test("store rule 220: a dead letter keeps a signal for redrive, so a bug does no
   const refused = db.transaction((tx) => ["a", "b"].forEach((id) => tx.send("q", id, "paid", 1)));
   await expect(refused).rejects.toThrow('the job "b"');
   await send("paid", 2);
-  await db.advance(DAY_MS);
+  await db.advance(61_000);
   await expectJob({ state: "dead" });
   await deploy(awaitPayment);
   await queue.redrive();
@@ -564,7 +564,7 @@ describe("bugs that users of other systems have reported", () => {
     await send("go", 1);
     await queue.enqueue("newer", { id: "a" });
     await deploy((flow) => flow.receive("go", { timeoutMs: 60_000 }));
-    await expectJob({ result: 1 });
+    expect(await queue.get("a")).toMatchObject({ result: 1 });
   });
 
   test("inngest/inngest#4897: a slow step runs once while another branch goes on", async () => {
@@ -585,18 +585,19 @@ describe("bugs that users of other systems have reported", () => {
       Promise.race(["error", "ready"].map((name) => flow.receive(name, { timeoutMs: DAY_MS }))),
     );
     await send("ready", 1);
-    await expectJob({ state: "done", result: 1 });
+    expect(await queue.get("a")).toMatchObject({ state: "done", result: 1 });
   });
 
   test("dbos-inc/dbos-transact-ts#451: a crash does not restart a time limit", async () => {
-    const main = (flow: Flow) =>
-      Promise.race([flow.step("busy", forever), flow.receive("go", { timeoutMs: 5_000 })]).then(
-        note("late"),
+    for (const ms of [3_000, 2_100]) {
+      await deploy((flow) =>
+        Promise.all([
+          flow.step("busy", forever),
+          flow.receive("go", { timeoutMs: 5_000 }).then(note("late")),
+        ]),
       );
-    await deploy(main);
-    await db.advance(3_000);
-    await deploy(main);
-    await db.advance(2_100);
+      await db.advance(ms);
+    }
     expect(log).toEqual(["late"]);
   });
 
@@ -615,12 +616,13 @@ describe("bugs that users of other systems have reported", () => {
       return early.catch(String);
     });
     await send("go");
-    await expectJob({ result: "RangeError: declined" });
+    expect(await queue.get("a")).toMatchObject({ result: "RangeError: declined" });
   });
 
   test("aws/aws-durable-execution-sdk-js#194: a caught error of Promise.any stays caught in a replay", async () => {
     await deploy(async (flow) => {
-      await Promise.any([flow.step("bad", decline, { maxAttempts: 1 })]).catch(note("caught"));
+      const steps = ["x", "y"].map((name) => flow.step(name, decline, { maxAttempts: 1 }));
+      await Promise.any(steps).catch(note("caught"));
       return flow.receive("go");
     });
     await send("go", 1);
@@ -640,7 +642,7 @@ describe("bugs that users of other systems have reported", () => {
       return files;
     });
     for (const file of [null, 0, ""]) await send("file", file);
-    await expectJob({ result: [null, 0, ""] });
+    expect(await queue.get("a")).toMatchObject({ result: [null, 0, ""] });
   });
 
   test("Azure/azure-functions-durable-extension#3255: waits that have timed out take no later signal", async () => {
@@ -650,6 +652,6 @@ describe("bugs that users of other systems have reported", () => {
     });
     await db.advance(3_500);
     await send("go", true);
-    await expectJob({ result: 3 });
+    expect(await queue.get("a")).toMatchObject({ result: 3 });
   });
 });
