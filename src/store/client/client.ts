@@ -90,7 +90,7 @@ import type { KvEntry } from "../protocol/results.ts";
 /** Options of a client of the store. */
 export interface KvClientOptions extends Omit<ClientOptions, "stateMachine"> {
   /**
-   * TTL in milliseconds of this client's lease, from 2,000 to 86,400,000 (24 hours). Default 15,000. The locks, elections and registrations
+   * TTL in milliseconds of this client's lease, from 2,000 up to 24 days. Default 15,000. The locks, elections and registrations
    * of the client belong to this lease. If the process dies, the lease ends after this time. The client also loses the lease if the cluster
    * is unavailable for about as long.
    */

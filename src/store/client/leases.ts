@@ -50,7 +50,7 @@ export interface LeaseSettings {
 /** Options for `grantLease`. */
 export interface GrantLeaseOptions extends CallOptions {
   /**
-   * Time in milliseconds after which the lease ends if the process dies, from 2,000 up to 24 hours. The client renews the lease
+   * Time in milliseconds after which the lease ends if the process dies, from 2,000 up to 24 days. The client renews the lease
    * whenever a third of this time has passed. Default 15,000.
    */
   readonly ttlMs?: number | undefined;

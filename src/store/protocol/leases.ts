@@ -8,8 +8,10 @@ import type { CommandIn } from "./declarations.ts";
 import type { Bare } from "./results.ts";
 import { textUpTo } from "./values.ts";
 
-/** The TTL of a lease in milliseconds: from 2 seconds to 24 hours. */
-export const leaseTtlRule = integer(2_000, 24 * 60 * 60 * 1_000);
+/** Maximum TTL of a lease in milliseconds: 24 days, which one timer of Node can wait. */
+export const MAX_LEASE_TTL_MS: number = 24 * 86_400_000;
+
+export const leaseTtlRule = integer(2_000, MAX_LEASE_TTL_MS);
 
 /** Identifies a worker, or a request for a lock. */
 export const leaseRequest = {

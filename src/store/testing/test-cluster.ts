@@ -12,7 +12,7 @@ import { ClientLeases } from "../client/leases.ts";
 import type { GrantLeaseOptions, KvLease } from "../client/leases.ts";
 import { STORE_NAME } from "../protocol/commands.ts";
 import type { KvCommand } from "../protocol/commands.ts";
-import { leaseTtlRule } from "../protocol/leases.ts";
+import { leaseTtlRule, MAX_LEASE_TTL_MS } from "../protocol/leases.ts";
 import type { MachineAnswer, MachineQuery } from "../protocol/queries.ts";
 import type { Machine } from "../protocol/machines.ts";
 import { runWithTimeLimit } from "../member/machines/time-limit.ts";
@@ -80,10 +80,7 @@ export interface TestInstance extends KvClient {
 }
 
 const HOUR_MS = 3_600_000;
-const DAY_MS: number = 24 * HOUR_MS;
-
-/** The TTL of all leases in a test cluster. This is the maximum allowed TTL. */
-const LEASE_TTL_MS: number = DAY_MS;
+const MAX_ADVANCE_MS: number = 3653 * 24 * HOUR_MS;
 
 const rules: Rules<keyof TestClusterOptions> = {
   // The store checks these two.
@@ -164,7 +161,7 @@ class World {
       const { cluster, wall } = await members.idleMs();
       // A timer of a client that repeats without an effect, such as that of a registration, fires less and less often.
       const timer = Math.max(
-        Math.min(2 ** quietSteps, LEASE_TTL_MS / 4),
+        Math.min(2 ** quietSteps, 6 * HOUR_MS),
         Math.min(...[...this.clients].map(({ clock }) => clock.idleMs)),
       );
       // After a write, the leader must first compute when a new schedule is due.
@@ -225,13 +222,13 @@ class Instance extends KvClient implements TestInstance {
       clock,
       random: world.random,
       // No member hangs: the connections of one that crashes break at once.
-      attemptTimeoutMs: DAY_MS,
+      attemptTimeoutMs: MAX_ADVANCE_MS,
       retryBaseMs: 1,
       retryMaxMs: 1,
     };
     const calls = new Calls(options, {}, STORE_NAME);
     const leases = new Set<number>();
-    const settings = { ...calls.settings, leaseTtlMs: LEASE_TTL_MS, logger: console };
+    const settings = { ...calls.settings, leaseTtlMs: MAX_LEASE_TTL_MS, logger: console };
     super(calls, new ClientLeases(observed(storeCalls(calls), world, leases), settings));
     this.clock = clock;
     this.#world = world;
@@ -243,7 +240,7 @@ class Instance extends KvClient implements TestInstance {
   override async grantLease(options: GrantLeaseOptions = {}): Promise<KvLease> {
     const isValid =
       options.ttlMs === undefined || leaseTtlRule("ttlMs", options.ttlMs).length === 0;
-    return super.grantLease(isValid ? { ...options, ttlMs: LEASE_TTL_MS } : options);
+    return super.grantLease(isValid ? { ...options, ttlMs: MAX_LEASE_TTL_MS } : options);
   }
 
   async crash(): Promise<void> {
@@ -281,7 +278,7 @@ class Controls extends Instance implements TestCluster {
   }
 
   async advance(ms: number): Promise<void> {
-    throwIfInvalid(integer(0, 3653 * DAY_MS)("the time to advance", ms));
+    throwIfInvalid(integer(0, MAX_ADVANCE_MS)("the time to advance", ms));
     await this.#world.control(() => this.#world.advance(ms));
   }
 

@@ -21,6 +21,7 @@ export const MEMBERS: readonly { readonly id: string; readonly address: string }
 const TIMING = {
   heartbeatIntervalMs: 1,
   electionTimeoutMs: 10,
+  verifyEveryMs: 0,
   // After a jump of its clock, the leader would step down.
   tuning: { checkQuorum: false },
 };

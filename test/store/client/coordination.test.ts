@@ -140,6 +140,6 @@ test("a key that belongs to a lease is deleted when the lease is released", asyn
 test("a client refuses an invalid TTL of its lease", () => {
   const options = { endpoints: ["n1:1"], leaseTtlMs: 1_000 };
   expect(() => KvClient.connect(options)).toThrow(
-    "leaseTtlMs must be a whole number from 2000 to 86400000, not 1000",
+    "leaseTtlMs must be a whole number from 2000 to 2073600000, not 1000",
   );
 });

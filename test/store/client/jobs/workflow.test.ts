@@ -176,6 +176,8 @@ test("store rule 214: a sleep of 30 days runs neither catch nor finally early, a
   expect([log, await queue.status()]).toMatchObject([[], { delayed: 2, running: 0 }]);
   await db.advance(1_000);
   expect(new Set(log)).toEqual(new Set(["a", "b"]));
+  // Each renewal of a lease would take real time.
+  expect((await db.status()).commitIndex).toBeLessThan(60);
 });
 
 test("store rule 214: a sleep, a retry and a signal end next to a running step, which runs once", async () => {
