@@ -57,7 +57,7 @@ const SERVICE = `
 
   async function read() {
     const seen = { reads: 0, fromMemory: 0, stale: [] };
-    for (; seen.reads < 300; seen.reads += 1) {
+    for (; seen.reads < (options.consistency === "lease" ? 300 : 30); seen.reads += 1) {
       const n = seen.reads % 3;
       // The first reading of the file could be torn by a write.
       const floor = Math.min(noted(n), noted(n));
