@@ -1,11 +1,13 @@
 /** Implements the HTTP calls that cannot simply use a `KvClient` method, because they wait or because that method keeps state. */
 
+import type { ReadOptions } from "../../raft/client/options.ts";
 import { isRaftError, rejection } from "../../raft/errors.ts";
 import type { RaftErrorCode } from "../../raft/errors.ts";
 import { refusalError } from "../client/calls.ts";
 import type { StoreCalls } from "../client/calls.ts";
 import type { ClientParts, KvClient } from "../client/client.ts";
 import { uuidOf } from "../client/jobs/attempt.ts";
+import { infoOf } from "../client/jobs/lookups.ts";
 import {
   stored,
   storedOperation,
@@ -167,6 +169,15 @@ export async function claimedJobs({ store, startPoll }: Context, worker: WorkerI
     if (poll.hasEnded) return { jobs: [], after };
     throw error;
   }
+}
+
+/** Reads a job. A workflow waits for its turn, because its journal can have 16 MiB. */
+export async function readJob(context: Context, queue: string, id: string, options: ReadOptions) {
+  const { job } = (await context.store.ask({ type: "job", queue, id }, options)).answer;
+  if (job?.journal === undefined) return job && infoOf(job);
+  const poll = context.startPoll();
+  const read = () => context.client.queue(queue).get(id, { ...options, signal: poll.signal });
+  return poll.race(context.inTurn(read));
 }
 
 /** Maps the errors that describe the job itself to the status in the answer. A retry would not help with these errors. */

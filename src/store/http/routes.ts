@@ -3,6 +3,7 @@
 import { anyText, natural } from "../../raft/codec/rules.ts";
 import { refusalError } from "../client/calls.ts";
 import { reasonFrom } from "../client/jobs/attempt.ts";
+import type { KvStepInfo } from "../client/jobs/journal.ts";
 import type { KvJobInfo } from "../client/jobs/lookups.ts";
 import { transactionCommand } from "../client/keys.ts";
 import type { Transaction } from "../client/keys.ts";
@@ -20,7 +21,7 @@ import { MAX_TRANSACTION_ITEMS } from "../protocol/transactions.ts";
 import type { KvValue } from "../protocol/values.ts";
 import { integer } from "../../raft/util/check-options.ts";
 import { acquire, callMachine, claimedJobs, clusterOf, ended } from "./calls.ts";
-import { nextEvent, resultOfJob, transact, write } from "./calls.ts";
+import { nextEvent, readJob, resultOfJob, transact, write } from "./calls.ts";
 import type { Context } from "./calls.ts";
 import { choice, data, date, flag, invalid, lease, list, maybe, object } from "./shapes.ts";
 import { position, text, variants, whole } from "./shapes.ts";
@@ -100,6 +101,16 @@ const result = object(
 const status = choice("ok", "mismatch", "wrong-type", "too-large");
 const written = { index, status, previous: versioned };
 
+const stepInfo = {
+  kind: choice("step", "undo", "sleep", "receive"),
+  name: string,
+  state: choice("started", "waiting", "done", "failed"),
+  result: maybe(data),
+  error: maybe(string),
+  failures: count,
+  dueAt: maybe(date),
+} satisfies Record<keyof KvStepInfo, Shape>;
+
 const jobInfo = {
   id,
   state: choice(...JOB_STATES),
@@ -121,7 +132,8 @@ const jobInfo = {
   host: maybe(string),
   process: maybe(count),
   isSuperseded: flag,
-} satisfies Record<Exclude<keyof KvJobInfo, "steps">, Shape>;
+  steps: maybe(list(object(stepInfo, "Step"))),
+} satisfies Record<keyof KvJobInfo, Shape>;
 
 const claimedJob = {
   claim,
@@ -302,6 +314,14 @@ export const ROUTES: Readonly<Record<string, Route>> = {
     run: ({ queue: name, data: job, ...options }, { client }) =>
       client.queue(name).enqueue(job, options),
   }),
+  "jobs/send": route("unsafe", "Sends a signal to a workflow, once for each signalId.", {
+    request: { queue, id, name: text(commands.send.fields.name), data, signalId: maybe(id) },
+    answer: { status: choice("ok", "not-found") },
+    async run({ id: job, name, signalId, ...given }, { client }) {
+      const isSent = await client.queue(given.queue).send(job, name, given.data, { id: signalId });
+      return { status: isSent ? "ok" : "not-found" } as const;
+    },
+  }),
   "topics/publish": route("unsafe", "Adds a job to each queue that is subscribed to a topic.", {
     request: writes.publish,
     answer: { id, index },
@@ -324,8 +344,8 @@ export const ROUTES: Readonly<Record<string, Route>> = {
   "jobs/get": route("read", "Returns a job in any state.", {
     request: { queue, id, consistency },
     answer: { job: maybe(object(jobInfo, "Job")) },
-    run: async ({ queue: name, id: job, ...options }, { client }) => ({
-      job: (await client.queue(name).get(job, options)) as ObjectOf<typeof jobInfo> | undefined,
+    run: async ({ queue: name, id: job, ...options }, context) => ({
+      job: (await readJob(context, name, job, options)) as ObjectOf<typeof jobInfo> | undefined,
     }),
   }),
   "jobs/result": route("read", "Waits for the end of a job for a while, and returns its result.", {

@@ -71,7 +71,7 @@ export async function* exportBackup(
     tokenFloor,
     counts: sizes,
   }: Overview = await overviewOf(snapshot);
-  const counts = { keys: 0, jobs: 0, deadLetters: 0, schedules: 0, leasedKeys: 0, sagas: 0 };
+  const counts = { keys: 0, jobs: 0, deadLetters: 0, schedules: 0, leasedKeys: 0, workflows: 0 };
   const source = { snapshot, origin, counts };
   const isExported = ([name]: [string, number]): boolean =>
     jobs || `${name}/`.startsWith(prefix) || prefix.startsWith(`${name}/`);
@@ -135,7 +135,7 @@ async function* jobsIn({ snapshot, origin, counts }: Source): AsyncGenerator<Ran
   const places = await placesInLines(snapshot);
   for await (const [key, bytes] of recordsOf(snapshot, "jobs")) {
     const job = decoded<Job>(bytes);
-    if (job.journal !== undefined) counts.sagas += 1;
+    if (job.journal !== undefined) counts.workflows += 1;
     if (job.journal !== undefined || job.hasSuccessor || job.withdrawal !== undefined) continue;
     const { queue, id, state, holdsKey, time, order } = job;
     const isLater = state === "delayed" && !holdsKey;
@@ -185,7 +185,7 @@ async function* deadLettersIn({ snapshot, counts }: Source): AsyncGenerator<stri
   for await (const [key, bytes] of recordsOf(snapshot, "dead-letters")) {
     const letter = decoded<Letter & JobContent>(bytes);
     const { id, reason, attempt: attempts, journal } = letter;
-    counts[journal === undefined ? "deadLetters" : "sagas"] += 1;
+    counts[journal === undefined ? "deadLetters" : "workflows"] += 1;
     const [[queue], isSuperseded] = [splitAtQueue(key), older.has(key)];
     if (journal === undefined)
       yield jobLine({ type: "dead-letter", queue, id, reason, attempts, isSuperseded }, letter);

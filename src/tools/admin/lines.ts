@@ -18,9 +18,12 @@ export const OWN_KEYS: RegExp = /^_import\/|^_backup$|^_channel\//;
 /** Maximum size of a line. A value of 1 MiB can grow to 6 MiB when it is encoded as JSON. */
 const MAX_LINE_BYTES = 8 * 2 ** 20;
 
-/** The number of exported items of each kind. Also counts what an export omits: leased keys, locks, and sagas that have started a step. */
+/** The number of exported items of each kind. Also counts what an export omits: leased keys, locks, and workflows that have started. */
 export type ExportCounts = Readonly<
-  Record<"keys" | "jobs" | "deadLetters" | "schedules" | "leasedKeys" | "locks" | "sagas", number>
+  Record<
+    "keys" | "jobs" | "deadLetters" | "schedules" | "leasedKeys" | "locks" | "workflows",
+    number
+  >
 >;
 
 export interface Line {

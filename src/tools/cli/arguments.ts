@@ -4,6 +4,8 @@ import { existsSync, readFileSync } from "node:fs";
 import { createSecureContext } from "node:tls";
 import { Option } from "commander";
 import type { Command } from "commander";
+import { valueFromJson } from "../../index.ts";
+import type { KvValue } from "../../index.ts";
 import { codeOf, messageOf, RaftError } from "../../raft/errors.ts";
 import type { Credentials, TlsOptions } from "../../raft/index.ts";
 import { addressFrom } from "../../raft/util/address.ts";
@@ -213,5 +215,16 @@ function pemFrom(option: "tls-cert" | "tls-key" | "tls-ca", path: string): Buffe
     return pem;
   } catch (error) {
     throw new UsageError(`--${option} cannot be used: ${messageOf(error)}`);
+  }
+}
+
+/** Parses a value. `what` names it in the error. */
+export function dataFrom(what: string, text: string): KvValue {
+  try {
+    return valueFromJson(text);
+  } catch (error) {
+    throw new UsageError(
+      `${what} must be JSON, got ${JSON.stringify(text)}: ${(error as Error).message}`,
+    );
   }
 }

@@ -41,6 +41,7 @@ export type Change =
   | "delete-dead"
   | "add-job"
   | "retry-job"
+  | "send-signal"
   | "cancel-job"
   | "delete-job"
   | "run-schedule"
@@ -110,6 +111,20 @@ export interface Job {
   readonly priority: string;
   readonly process: string | undefined;
   readonly times: Readonly<Record<"Added" | "Due" | "Started" | "Ended", number | undefined>>;
+  /** The latest steps of a workflow, and earlier ones that still wait. `moreSteps` counts the others. */
+  readonly steps: readonly Step[];
+  readonly moreSteps: number;
+}
+
+/** A step or a wait of a workflow. The fields mean the same as in `KvStepInfo`, but a long result is cut. */
+export interface Step {
+  readonly kind: string;
+  readonly name: string;
+  readonly state: string;
+  readonly result: string | undefined;
+  readonly error: string | undefined;
+  readonly failures: number;
+  readonly dueAt: number | undefined;
 }
 
 /** A schedule as the page shows it. The fields mean the same as in `KvListedSchedule`. */

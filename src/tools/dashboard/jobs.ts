@@ -8,7 +8,7 @@ import { JobLookups } from "../../store/client/jobs/lookups.ts";
 import { listedQueue } from "../../store/client/lists.ts";
 import type { QueryForJobs } from "../../store/protocol/jobs.ts";
 import { holderOf } from "../../store/util/holders.ts";
-import type { Answers, JobLine, Page } from "./api.ts";
+import type { Answers, Job, JobLine, Page } from "./api.ts";
 import { budget, CALL, cellOf, fillPage, jsonOf, shortened, Unchanged } from "./reading.ts";
 import type { Fields } from "./reading.ts";
 
@@ -17,6 +17,9 @@ const ALL_LISTS = [undefined, "dead", "done", "cancelled", "undone"] as const;
 
 /** Time in milliseconds for which a search continues after it has found a job whose id equals the search text. */
 const AFTER_EXACT_MS = 300;
+
+/** The page shows this many of the latest steps, and of the waiting ones. */
+const SHOWN_STEPS = 100;
 
 const MOVED_ON = "the state of the job has changed in the meantime";
 
@@ -82,7 +85,7 @@ export async function readJob(client: KvClient, { text }: Fields): Promise<Answe
   const failures = job.failures.map((failure) => ({ ...failure, at: failure.at.getTime() }));
   const process = host === undefined ? undefined : holderOf(host, job.process);
   const facts = { state, key, group, priority, process, times: { Added, Due, Started, Ended } };
-  return { job: { ...facts, ...values, attempts, error, stack, failures } };
+  return { job: { ...facts, ...values, ...stepsOf(job), attempts, error, stack, failures } };
 }
 
 export async function retryDeadLetters(client: KvClient, { text }: Fields): Promise<string> {
@@ -94,7 +97,8 @@ export async function retryDeadLetters(client: KvClient, { text }: Fields): Prom
 
 export async function deleteDeadLetters(client: KvClient, { text }: Fields): Promise<string> {
   const { deleted, kept } = await client.queue(text("queue")).deleteDeadLetters(CALL);
-  const rest = kept === 0 ? "" : ` Kept ${deadLetters(kept)} of sagas whose steps were not undone.`;
+  const rest =
+    kept === 0 ? "" : ` Kept ${deadLetters(kept)} of workflows whose steps were not undone.`;
   return `Deleted ${deadLetters(deleted)}.${rest}`;
 }
 
@@ -114,6 +118,12 @@ export async function retryJob(client: KvClient, { text }: Fields): Promise<stri
   }
   if ((await queue.redrive({ ...CALL, id })) > 0) return "The job will run again.";
   throw new Unchanged("the job is no longer a dead letter, or a newer job had its id");
+}
+
+export async function sendSignal(client: KvClient, { text }: Fields): Promise<string> {
+  const [queue, data] = [client.queue(text("queue")), valueFromJson(text("data"))];
+  if (await queue.send(text("id"), text("name"), data, CALL)) return "The signal is sent.";
+  throw new Unchanged("the job has ended, or is being undone");
 }
 
 export async function cancelJob(client: KvClient, { text }: Fields): Promise<string> {
@@ -177,6 +187,16 @@ function lineOf(job: KvJobInfo): JobLine {
   const at = Number(job.endedAt ?? job.startedAt ?? job.dueAt);
   const error = job.error === undefined || state === "done" ? undefined : shortened(job.error);
   return { id, state, at, attempts, data: cellOf(job.data as KvValue).text, error, isSuperseded };
+}
+
+function stepsOf({ steps: all = [] }: KvJobInfo): Pick<Job, "steps" | "moreSteps"> {
+  const waits = all.slice(0, -SHOWN_STEPS).filter(({ state }) => state === "waiting");
+  const steps = [...waits.slice(0, SHOWN_STEPS), ...all.slice(-SHOWN_STEPS)].map((step) => ({
+    ...step,
+    result: step.result === undefined ? undefined : cellOf(step.result as KvValue).text,
+    dueAt: step.dueAt?.getTime(),
+  }));
+  return { steps, moreSteps: all.length - steps.length };
 }
 
 function deadLetters(count: number): string {

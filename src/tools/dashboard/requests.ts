@@ -50,6 +50,7 @@ const CHANGES: Readonly<Record<Change, Route<string>>> = {
   "delete-dead": ["queues", jobs.deleteDeadLetters],
   "add-job": ["queues", jobs.addJob],
   "retry-job": ["queues", jobs.retryJob],
+  "send-signal": ["queues", jobs.sendSignal],
   "cancel-job": ["queues", jobs.cancelJob],
   "delete-job": ["queues", jobs.deleteJob],
   "run-schedule": ["schedules", jobs.runSchedule],

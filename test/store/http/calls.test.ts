@@ -1,6 +1,7 @@
 /** Tests each call over HTTP against a `KvClient` of the same cluster. */
 
 import { expect, onTestFinished, test, vi } from "vitest";
+import { workflow } from "../../../src/index.ts";
 import { RaftClient } from "../../../src/raft/client/client.ts";
 import { encodeCommand, STORE_NAME } from "../../../src/store/protocol/commands.ts";
 import { Members, PATIENCE, seats, start } from "./support.ts";
@@ -287,6 +288,31 @@ test("a job has the options of its request, and its dates are texts", async () =
     dueAt: "2100-01-01T00:00:00.000Z",
   });
   expect(await front.call("jobs/get", { queue: "q", id: "none" })).toEqual({});
+});
+
+test("a workflow shows its steps, and gets a repeated signal once", async () => {
+  const { front, client } = await start();
+  const [queue, job] = [client.queue("q"), { queue: "q", id: "j" }];
+  const signal = { ...job, name: "paid", data: { $bytes: "AQ==" }, signalId: "event-1" };
+  void queue.work(
+    workflow(async (_, flow) => [await flow.receive("paid"), await flow.receive("paid")]),
+  );
+  await queue.enqueue(null, { id: "j" });
+
+  expect(await front.call("jobs/send", signal)).toEqual({ status: "ok" });
+  expect(await front.call("jobs/send", signal)).toEqual({ status: "ok" });
+
+  await expect
+    .poll(() => front.call("jobs/get", job), PATIENCE)
+    .toHaveProperty("job.steps", [
+      { kind: "receive", name: "paid", state: "done", failures: 0, result: signal.data },
+      { kind: "receive", name: "paid#2", state: "waiting", failures: 0 },
+    ]);
+  expect((await front.post("jobs/send", { ...signal, name: "paid#2" })).status).toBe(400);
+  expect((await front.post("jobs/send", { ...signal, data: "x".repeat(16_384) })).status).toBe(413);
+  await front.call("jobs/send", { ...job, name: "paid", data: null });
+  expect(await queue.result("j")).toEqual([Uint8Array.of(1), null]);
+  expect(await front.call("jobs/send", signal)).toEqual({ status: "not-found" });
 });
 
 test("a machine runs commands and queries, a query writes nothing, and an error has the status 422", async () => {

@@ -6,6 +6,7 @@ import type { IncomingMessage, Server, ServerResponse } from "node:http";
 import { Server as NetServer } from "node:net";
 import type { AddressInfo, Socket } from "node:net";
 import { expect, onTestFinished, test, vi } from "vitest";
+import { workflow } from "../../../src/index.ts";
 import { POLL_MS } from "../../../src/store/http/handler.ts";
 import { httpHandler, serveHttp } from "../../../src/store/http/index.ts";
 import { testCluster } from "../../../src/store/testing/index.ts";
@@ -98,6 +99,13 @@ test("a renewal needs less than a second next to 1,000 polls and 100 slow connec
   expect(process.cpuUsage(usage).user / 1000).toBeLessThan(1000);
   expect((await front.post("locks/acquire", { name: "l", lease, request: 1 })).status).toBe(429);
   expect(await client.listLocks()).toEqual([]);
+  // Only a job with a journal waits for its turn.
+  await front.call("jobs/get", { queue: "q", id: "j" });
+  void client.queue("flows").work(workflow((_, flow) => flow.receive("paid")));
+  const { id } = await client.queue("flows").enqueue(1);
+  await expect
+    .poll(() => front.post("jobs/get", { queue: "flows", id }), PATIENCE)
+    .toMatchObject({ status: 429 });
   const answers = Promise.all(polls.map(statusOn));
   await client.queue("q").cancel("j");
   expect(new Set(await answers)).toEqual(new Set([200]));

@@ -142,6 +142,7 @@ test("real requests and answers of all calls match the document", async () => {
   await call("workers/finish", { ...worker, ends });
   await call("workers/finish", { ...worker, ends });
   await call("workers/leave", worker);
+  for (const id of ["done", "late"]) await call("jobs/send", { queue, id, name: "paid", data: 1 });
   for (const id of ["done", "dead", "late", "missing"]) await call("jobs/get", { queue, id });
   for (const id of ["done", "dead", "missing"]) await call("jobs/result", { queue, id });
   await call("queues/status", { queue });

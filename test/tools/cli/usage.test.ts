@@ -186,7 +186,11 @@ describe("invalid arguments", () => {
     ["a token that is not a number", ["locks", "release", "a", "b"], 'whole number, got "b"'],
     ["an unknown action of jobs", ["jobs", "mail"], 'unknown action "mail": the actions of jobs'],
     ["a deletion without an id", ["jobs", "delete", "q"], "takes QUEUE ID, got 1 argument"],
-    ["--sagas for another action", ["jobs", "dead", "q", "--sagas"], "unknown option '--sagas'"],
+    [
+      "--workflows for another action",
+      ["jobs", "dead", "q", "--workflows"],
+      "unknown option '--workflows'",
+    ],
     ["a list of two queues", ["jobs", "list", "a", "b"], "takes [QUEUE], got 2 arguments"],
     ["a log without a folder", ["log"], "log takes DIR, got 0"],
     [

@@ -123,6 +123,31 @@ async function fits(page: Page, name: string): Promise<void> {
   }
 }
 
+test("a workflow shows its steps, and gets a signal from the page", async () => {
+  const { workflow } = (await built("src/index.js")) as typeof Quorate;
+  const queue = db.queue("bookings");
+  void queue.work(
+    workflow(async (_, flow) => {
+      await flow.step("reserve", () => ({ seat: "A1", note: LONG }));
+      await flow.step("W".repeat(64), (step) => step.fail(HTML)).catch(() => undefined);
+      await flow.receive("paid", { timeoutMs: 0 });
+      return flow.receive("paid", { timeoutMs: 900_000 });
+    }),
+  );
+  await queue.enqueue(null, { id: "b" });
+  const page = await visit("#queues?queue=bookings&job=b");
+
+  await shows(page, /receive paid#2 waiting until/);
+  await shows(page, `1 failed attempt: ${HTML}`);
+  expect(await page.getByRole("button", { name: "Run now" }).count()).toBe(0);
+  await press(page, "New signal");
+  await page.getByLabel("Data as JSON").fill('{"cents": 1200}');
+  await fits(page, "workflow");
+  await press(page, "Send");
+
+  expect(await queue.result("b")).toEqual({ cents: 1200 });
+});
+
 test("the queues show their numbers, and why their jobs do not run", async () => {
   const page = await visit("");
 

@@ -8,7 +8,7 @@ import { text } from "node:stream/consumers";
 import express from "express";
 import { fastify } from "fastify";
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
-import { connect } from "../../../src/index.ts";
+import { connect, workflow } from "../../../src/index.ts";
 import type { KvClient } from "../../../src/index.ts";
 import { TcpClientLink } from "../../../src/raft/client/index.ts";
 import { RaftError, rejection } from "../../../src/raft/errors.ts";
@@ -409,4 +409,33 @@ test("saving a key keeps its lifetime, and never overwrites a write that the use
   expect(await change("delete-key", seen)).toMatch(/^409/);
 
   expect(await db.get("edited")).toMatchObject({ value: 2, expiresInMs: expect.any(Number) });
+});
+
+test("a long workflow shows its latest steps and an early wait, and gets a signal", async () => {
+  const { ask, change } = await mounted();
+  const [queue, fields] = [db.queue("flows"), { queue: "flows", id: "a" }];
+  const names = numbered("s", 103);
+  void queue.work(
+    workflow(async (_, flow) => {
+      const paid = flow.receive("paid");
+      await Promise.all(names.map((name) => flow.step(name, () => "x".repeat(200))));
+      return paid;
+    }),
+  );
+  await queue.enqueue(null, { id: "a" });
+  await expect.poll(() => queue.status(), { timeout: 30_000 }).toMatchObject({ delayed: 1 });
+  const signal = { ...fields, name: "paid", data: '{"cents":3}' };
+
+  expect((await ask("job", fields)).job).toMatchObject({
+    steps: [
+      { kind: "receive", name: "paid", state: "waiting" },
+      ...names.slice(3).map((name) => ({ name, result: `${"x".repeat(160)}…` })),
+    ],
+    moreSteps: 3,
+  });
+  for (const wrong of [{ name: "" }, { data: "{" }])
+    expect(await change("send-signal", { ...signal, ...wrong })).toMatch(/^400 /);
+  expect(await change("send-signal", signal)).toBe("200 The signal is sent.");
+  expect(await queue.result("a")).toEqual({ cents: 3 });
+  expect(await change("send-signal", signal)).toMatch(/^409 .*the job has ended/);
 });

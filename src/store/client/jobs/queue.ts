@@ -422,16 +422,16 @@ export class KvQueue<Data = unknown, Result = unknown, Output = Data, Signals = 
   }
 
   /**
-   * Deletes the queue's current dead letters. Workflows are kept by default, because they may have steps that were not undone. With `sagas:
+   * Deletes the queue's current dead letters. Workflows are kept by default, because they may have steps that were not undone. With `workflows:
    * true`, workflows are deleted too, and their steps are never undone. Other jobs with the same ids are not affected.
    *
    * The time limit applies to each batch of 1,000 dead letters or 1 MiB. If a later batch fails, the `outcome` is `"unknown"`.
    */
   async deleteDeadLetters(
-    options: CallOptions & { readonly sagas?: boolean | undefined } = {},
+    options: CallOptions & { readonly workflows?: boolean | undefined } = {},
   ): Promise<KvDeletedDeadLetters> {
-    checkOptions(options, { ...callRules, sagas: trueOrFalse });
-    const { sagas: withProgress = false, ...rest } = options;
+    checkOptions(options, { ...callRules, workflows: trueOrFalse });
+    const { workflows: withProgress = false, ...rest } = options;
     const deletion = { type: "delete-dead-letters", queue: this.name, withProgress } as const;
     let [deleted, kept, after] = [0, 0, 0];
     try {
@@ -504,7 +504,7 @@ export class KvQueue<Data = unknown, Result = unknown, Output = Data, Signals = 
     try {
       const hadSources = await endSources(this.#calls, queue, options);
       await emptyQueue(this.#calls, queue, true, options);
-      await this.deleteDeadLetters({ ...options, sagas: true });
+      await this.deleteDeadLetters({ ...options, workflows: true });
       const { result } = await this.#calls.call({ type: "remove-queue", queue }, options);
       return hadSources || result.status === "ok";
     } catch (cause) {

@@ -13,7 +13,7 @@ export function exportData(command: Command): void {
   connecting(command)
     .description(
       `Writes all keys with their lifetimes, the waiting jobs, the dead letters and the schedules to the standard output, as JSON Lines.
-They show the store at one log index. Locks, keys of leases and sagas that have started are left out. The whole state passes through
+They show the store at one log index. Locks, keys of leases and workflows that have started are left out. The whole state passes through
 a file in TMPDIR, also with --prefix.`,
     )
     .addOption(timeoutOption(", for each part of the state"))
@@ -88,7 +88,8 @@ async function writeLines(path: string, options: ExportOptions): Promise<void> {
   }
   await writeAll(chunks());
   showProgress("");
-  const { keys, jobs, deadLetters, schedules, leasedKeys, locks, sagas } = counts as ExportCounts;
+  const { keys, jobs, deadLetters, schedules, leasedKeys, locks, workflows } =
+    counts as ExportCounts;
   printError(`Exported ${counted(keys, "key")}, ${counted(jobs, "job")}, ${counted(deadLetters, "dead letter")} and ${counted(schedules, "schedule")}.
-Left out ${counted(leasedKeys, "key")} of leases, ${counted(locks, "lock")} and ${counted(sagas, "started saga")}.`);
+Left out ${counted(leasedKeys, "key")} of leases, ${counted(locks, "lock")} and ${counted(workflows, "started workflow")}.`);
 }

@@ -14,7 +14,7 @@ export function addUpkeep(
 ): void {
   parent
     .command("empty <QUEUE>")
-    .description("delete all waiting and delayed jobs, except sagas that have started a step")
+    .description("delete all waiting and delayed jobs, except workflows that have started")
     .action((queue) => run(queue, (client) => empty(client, queue)));
   parent
     .command("remove <QUEUE>")
@@ -36,8 +36,8 @@ export function addUpkeep(
 
 async function empty(client: KvClient, queue: string): Promise<Output> {
   const { deleted, kept } = await client.queue(queue).empty();
-  const sagas = kept === 0 ? "" : ` Sagas that remain, because they have started a step: ${kept}.`;
-  const text = `Deleted ${counted(deleted, "job")} of the queue ${JSON.stringify(queue)}.${sagas}`;
+  const workflows = kept === 0 ? "" : ` Workflows that remain, because they have started: ${kept}.`;
+  const text = `Deleted ${counted(deleted, "job")} of the queue ${JSON.stringify(queue)}.${workflows}`;
   return { text, json: { deleted, kept }, isEmpty: deleted + kept === 0 };
 }
 

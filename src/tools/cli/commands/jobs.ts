@@ -4,10 +4,11 @@ import type { Command } from "commander";
 import { isRaftError } from "../../../raft/errors.ts";
 import { systemClock } from "../../../raft/index.ts";
 import { connect, valueToJson } from "../../../index.ts";
-import type { JobState, KvClient, KvJobInfo, KvListedQueue, KvValue } from "../../../index.ts";
+import type { JobState, KvClient, KvJobInfo, KvListedQueue } from "../../../index.ts";
+import type { KvStepInfo, KvValue } from "../../../index.ts";
 import { holderOf } from "../../../store/util/holders.ts";
 import { visible } from "../../../raft/util/logging.ts";
-import { asClient } from "../arguments.ts";
+import { asClient, dataFrom } from "../arguments.ts";
 import { call } from "../call.ts";
 import type { Answer } from "../call.ts";
 import { addUpkeep } from "./jobs-upkeep.ts";
@@ -45,8 +46,20 @@ The exit code is 1 if the queue does not exist, or has no job or dead letter wit
     .action((queue = "") => run(queue, (client) => list(client, queue)));
   parent
     .command("show <QUEUE> <ID>")
-    .description("show a job with its data, progress, result and last error")
+    .description(
+      "show a job with its data, progress, result and last error, and the steps of a workflow",
+    )
     .action((queue, id) => run(queue, (client) => show(client, queue, id)));
+  parent
+    .command("send <QUEUE> <ID> <SIGNAL> [JSON]")
+    .description("send a signal to a workflow; its data is null by default")
+    .option("--signal-id <ID>", "do nothing if the workflow has had a signal with this id")
+    .action((queue, id, name, json = "null", { signalId }) => {
+      const data = dataFrom("the data of a signal", json);
+      return run(queue, async (client) =>
+        outputOfSend(id, await client.queue(queue).send(id, name, data, { id: signalId })),
+      );
+    });
   parent
     .command("dead <QUEUE>")
     .description("list the dead letters of a queue: jobs that have failed for the last time")
@@ -61,9 +74,13 @@ The exit code is 1 if the queue does not exist, or has no job or dead letter wit
     .action((queue, id) => run(queue, (client) => remove(client, queue, id)));
   parent
     .command("delete-dead <QUEUE>")
-    .description("delete all dead letters, except those of sagas with steps that were not undone")
-    .option("--sagas", "delete these, too")
-    .action((queue, { sagas = false }) => run(queue, (client) => removeDead(client, queue, sagas)));
+    .description(
+      "delete all dead letters, except those of workflows with steps that were not undone",
+    )
+    .option("--workflows", "delete these, too")
+    .action((queue, { workflows = false }) =>
+      run(queue, (client) => removeDead(client, queue, workflows)),
+    );
   parent
     .command("pause <QUEUE>")
     .description('start no more jobs until "quorate jobs resume QUEUE"')
@@ -126,13 +143,14 @@ async function allJobs(client: KvClient, queue: string, state?: JobState): Promi
   return all;
 }
 
-/** Converts a job to JSON, with `null` for missing fields. Its data, progress and result are encoded like the value of a key. */
-function jsonOf(job: KvJobInfo): object {
+/** Converts a job or a step to JSON, with `null` for missing fields. Its data, progress and result are encoded like the value of a key. */
+function jsonOf(job: KvJobInfo | KvStepInfo): object {
   const json: Record<string, unknown> = Object.fromEntries(
     Object.entries(job).map(([name, value]) => [name, value ?? null]),
   );
   for (const name of ["data", "progress", "result"])
-    json[name] = JSON.parse(valueToJson(json[name] as KvValue));
+    if (name in json) json[name] = JSON.parse(valueToJson(json[name] as KvValue));
+  if ("steps" in job) json["steps"] = job.steps.map(jsonOf);
   return json;
 }
 
@@ -153,7 +171,13 @@ async function show(client: KvClient, queue: string, id: string): Promise<Output
 }
 
 /** The fields that can span several lines. Their extra lines are indented, so that they cannot be mistaken for other fields. */
-const MULTILINE = new Set(["Stack", "Failures"]);
+const MULTILINE = new Set(["Stack", "Failures", "Steps"]);
+
+function outputOfSend(id: string, sent: boolean): Output {
+  const job = `the job ${JSON.stringify(id)}`;
+  const problem = sent ? undefined : `${job} does not exist, has ended, or is being undone`;
+  return { text: `Sent the signal to ${job}.`, problem, json: { sent }, isEmpty: !sent };
+}
 
 function outputOfJobs(queue: string, all: readonly KvJobInfo[]): Output {
   const rows = all.map((job) => {
@@ -172,7 +196,8 @@ const JOB_HEADINGS = ["JOB", "STATE", "ATTEMPTS", "PROCESS", "KEY"];
 function momentOf({ state, startedAt, dueAt = startedAt }: KvJobInfo): string {
   const dueInMs = Number(dueAt) - systemClock.wallTime();
   if (state !== "delayed") return `${state} for ${durationOf(Math.max(0, -dueInMs))}`;
-  if (dueInMs > HOUR_MS) return `due at ${dueAt?.toISOString()}`;
+  if (dueAt === undefined) return "waits for a signal";
+  if (dueInMs > HOUR_MS) return `due at ${dueAt.toISOString()}`;
   return `due in ${durationOf(Math.max(0, dueInMs))}`;
 }
 
@@ -221,11 +246,11 @@ async function remove(client: KvClient, queue: string, id: string): Promise<Outp
   return { text: `Deleted ${job}.`, problem, json: { deleted: !isMissing }, isEmpty: isMissing };
 }
 
-async function removeDead(client: KvClient, queue: string, sagas: boolean): Promise<Output> {
-  const { deleted, kept } = await client.queue(queue).deleteDeadLetters({ sagas });
+async function removeDead(client: KvClient, queue: string, workflows: boolean): Promise<Output> {
+  const { deleted, kept } = await client.queue(queue).deleteDeadLetters({ workflows });
   const text = `Deleted ${counted(deleted, "dead letter")} of the queue ${JSON.stringify(queue)}.`;
-  const reason = `Not deleted: ${counted(kept, "dead letter")} of sagas, because some of their steps were not undone.`;
-  const advice = "Undo them with redrive, or add --sagas to delete them anyway.";
+  const reason = `Not deleted: ${counted(kept, "dead letter")} of workflows, because some of their steps were not undone.`;
+  const advice = "Undo them with redrive, or add --workflows to delete them anyway.";
   const isEmpty = deleted + kept === 0;
   return {
     text: kept === 0 ? text : `${text}\n${reason} ${advice}`,
@@ -326,8 +351,20 @@ function fieldsOfJob(job: KvJobInfo): readonly (readonly [name: string, text: st
     Due: job.dueAt?.toJSON(),
     Started: job.startedAt?.toJSON(),
     Ended: job.endedAt?.toJSON(),
+    Steps: job.steps?.map((step) => visible(textOfStep(step))).join("\n"),
   };
   return Object.entries(fields).flatMap(([name, text]) => (text ? [[name, text] as const] : []));
+}
+
+function textOfStep({ kind, name, state, result, error, failures, dueAt }: KvStepInfo): string {
+  const isLate = kind === "receive" && state === "done" && result === undefined;
+  const parts = [
+    `${kind} ${JSON.stringify(name)}: ${isLate ? "timed out" : state}`,
+    dueAt && `until ${dueAt.toJSON()}`,
+    textOfData(result),
+    failures > 0 ? `(${counted(failures, "failed attempt")}: ${error})` : error && `(${error})`,
+  ];
+  return parts.filter(Boolean).join(" ");
 }
 
 function textOfData(value: unknown): string | undefined {

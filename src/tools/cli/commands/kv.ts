@@ -1,7 +1,7 @@
 /** `quorate kv`: a single call to the key-value store, or a watch. */
 
 import type { Command } from "commander";
-import { connect, MAX_KEY_TTL_MS, valueFromJson, valueToJson } from "../../../index.ts";
+import { connect, MAX_KEY_TTL_MS, valueToJson } from "../../../index.ts";
 import type {
   Expectation,
   KvClient,
@@ -12,7 +12,7 @@ import type {
   VersionedValue,
 } from "../../../index.ts";
 import { visible } from "../../../raft/util/logging.ts";
-import { asClient, integerOption } from "../arguments.ts";
+import { asClient, dataFrom, integerOption } from "../arguments.ts";
 import { call } from "../call.ts";
 import type { Answer } from "../call.ts";
 import { UsageError } from "../failures.ts";
@@ -248,7 +248,7 @@ function expectationFrom(options: WriteFlags): Expectation {
 }
 
 function valueFrom(text: string, options: WriteFlags): KvValue {
-  if (options.jsonValue === true) return dataFrom(text);
+  if (options.jsonValue === true) return dataFrom("with --json-value, the value", text);
   if (options.number !== true) return text;
   const value = Number(text);
   if (text.trim() === "" || !Number.isFinite(value))
@@ -261,16 +261,6 @@ function valueFrom(text: string, options: WriteFlags): KvValue {
       `with --number, integers must not exceed 2^53 - 1: ${text} would be rounded to ${value}`,
     );
   return value;
-}
-
-function dataFrom(text: string): KvValue {
-  try {
-    return valueFromJson(text);
-  } catch (error) {
-    throw new UsageError(
-      `with --json-value, the value must be JSON, got ${JSON.stringify(text)}: ${(error as Error).message}`,
-    );
-  }
 }
 
 function consistencyOf(isLocal: boolean): { readonly consistency: "linearizable" | "local" } {

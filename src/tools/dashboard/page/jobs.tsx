@@ -2,7 +2,7 @@
 
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
-import type { Job, JobLine, Queue } from "../api.ts";
+import type { Job, JobLine, Queue, Step } from "../api.ts";
 import { settings } from "./connection.ts";
 import { count } from "./dom.ts";
 import { COUNTED, hindrancesOf, interval } from "./lists.tsx";
@@ -11,9 +11,12 @@ import { Problem, route, Search, Time, useAnswer, usePages, visible } from "./pa
 import { editable, Editor, Value } from "./value.tsx";
 
 const STATES = [...COUNTED, "done", "cancelled", "undone"] as const;
+const LIVE = new Set(["waiting", "delayed", "running"]);
 
 /** The fields that a new job copies from an existing job. */
 type Template = Partial<Pick<Job, "data" | "key" | "group" | "priority">>;
+
+type JobProps = Readonly<{ queue: string; id: string; job: Job }>;
 
 export function QueueView({ name }: { name: string }) {
   const { state, search, job } = route().fields;
@@ -80,7 +83,7 @@ function States({ queue, selected }: { queue: Queue | undefined; selected: strin
   return (
     <nav class="tabs" aria-label="State of the jobs">
       {[undefined, ...STATES].map((state) => {
-        // Only sagas are undone.
+        // Only workflows are undone.
         if (state === "undone" && !queue?.undone) return null;
         const counted = COUNTED.find((each) => each === state);
         const number = counted && queue?.[counted];
@@ -157,12 +160,13 @@ function JobPanel(props: { queue: string; id: string; onCopy: (job: Template) =>
             <span>
               <span class={`badge ${job.state}`}>{job.state}</span>
             </span>
-            <JobActions key={job.state} queue={queue} id={id} state={job.state} />
+            <JobActions key={job.state} queue={queue} id={id} job={job} />
             {settings.allowsChanges && (
               <button onClick={() => props.onCopy(job)}>Copy as new</button>
             )}
           </div>
           <JobFacts job={job} />
+          {job.steps.length > 0 && <Workflow queue={queue} id={id} job={job} />}
           <JobValues job={job} />
         </>
       )}
@@ -170,18 +174,20 @@ function JobPanel(props: { queue: string; id: string; onCopy: (job: Template) =>
   );
 }
 
-function JobActions(fields: { queue: string; id: string; state: string }) {
-  const { id, state } = fields;
-  const cancel = "A running attempt is aborted, and the steps of a saga are undone.";
-  const deletion = "This deletes all jobs with this id. The steps of a saga are not undone.";
+function JobActions({ queue, id, job: { state, steps } }: JobProps) {
+  const fields = { queue, id, state };
+  // A workflow that runs early only continues to wait.
+  const canRun = state === "delayed" && steps.every((step) => step.state !== "waiting");
+  const cancel = "A running attempt is aborted, and the steps of a workflow are undone.";
+  const deletion = "This deletes all jobs with this id. The steps of a workflow are not undone.";
   return (
     <>
-      {(state === "dead" || state === "delayed") && (
+      {(state === "dead" || canRun) && (
         <Action name="retry-job" fields={fields} class="main">
           {state === "dead" ? "Retry" : "Run now"}
         </Action>
       )}
-      {["waiting", "delayed", "running"].includes(state) ? (
+      {LIVE.has(state) ? (
         <Action
           name="cancel-job"
           fields={fields}
@@ -253,6 +259,65 @@ function JobValues({ job }: { job: Job }) {
         ))}
       </ol>
     </>
+  );
+}
+
+/** The steps of a workflow, and a form for a signal. */
+function Workflow({ queue, id, job: { state, steps, moreSteps } }: JobProps) {
+  const awaited = steps.find((step) => step.kind === "receive" && step.state === "waiting");
+  // The form is filled when it opens, so that a later answer cannot change the name.
+  const [signal, setSignal] = useState<{ name: string; data: string }>();
+  const open = () => setSignal({ name: awaited?.name.split("#")[0] ?? "", data: "null" });
+  const close = () => setSignal(undefined);
+  return (
+    <>
+      <h3>Steps{moreSteps > 0 && `, without ${plural(moreSteps, "earlier step")}`}</h3>
+      <ol class="steps">
+        {steps.map((step) => (
+          <StepLine {...step} />
+        ))}
+      </ol>
+      {signal && (
+        <>
+          <label>
+            Name of the signal
+            <input
+              value={signal.name}
+              onInput={({ currentTarget }) => setSignal({ ...signal, name: currentTarget.value })}
+            />
+          </label>
+          <Editor
+            label="Data as JSON"
+            rows={4}
+            text={signal.data}
+            onText={(data) => setSignal({ ...signal, data })}
+          />
+        </>
+      )}
+      <div class="bar more">
+        {signal ? (
+          <Action name="send-signal" fields={{ queue, id, ...signal }} class="main" onDone={close}>
+            Send
+          </Action>
+        ) : (
+          settings.allowsChanges && LIVE.has(state) && <button onClick={open}>New signal</button>
+        )}
+      </div>
+    </>
+  );
+}
+
+function StepLine({ kind, name, state, result, error, failures, dueAt }: Step) {
+  const isLate = kind === "receive" && state === "done" && result === undefined;
+  const attempts = failures > 0 ? `${plural(failures, "failed attempt")}: ` : "";
+  return (
+    <li>
+      <span class="dim">{kind}</span> <b>{visible(name)}</b>{" "}
+      <span class={`badge ${isLate ? "warning" : state}`}>{isLate ? "timed out" : state}</span>
+      {dueAt !== undefined && [" until ", <Time at={dueAt} isExact />]}
+      {result !== undefined && <code>{visible(result)}</code>}
+      {error !== undefined && <p class="error">{attempts + visible(error)}</p>}
+    </li>
   );
 }
 

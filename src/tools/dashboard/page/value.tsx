@@ -55,12 +55,17 @@ export function editable(json: string): string {
   return JSON.stringify(JSON.parse(json), undefined, 2);
 }
 
-export function Editor(props: { label: string; text: string; onText: (text: string) => void }) {
+export function Editor(props: {
+  label: string;
+  rows?: number;
+  text: string;
+  onText: (text: string) => void;
+}) {
   return (
     <label>
       {props.label}
       <textarea
-        rows={14}
+        rows={props.rows ?? 14}
         spellcheck={false}
         value={props.text}
         onInput={({ currentTarget }) => props.onText(currentTarget.value)}

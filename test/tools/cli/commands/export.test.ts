@@ -113,7 +113,7 @@ test("keys, lifetimes, jobs and schedules go through a pipe into another cluster
 
   const exported = await piped("", "export", ...from.at);
   expect(exported.stderr).toBe(
-    "Exported 7 keys, 4 jobs, 0 dead letters and 2 schedules.\nLeft out 1 key of leases, 1 lock and 0 started sagas.\n",
+    "Exported 7 keys, 4 jobs, 0 dead letters and 2 schedules.\nLeft out 1 key of leases, 1 lock and 0 started workflows.\n",
   );
   const imported = await piped(exported.stdout, "import", "-", ...to.at);
   expect(String(imported.stdout) + imported.stderr).toBe(

@@ -9,6 +9,7 @@ import { Calls } from "../../../../src/raft/client/calls.ts";
 import { storeCalls } from "../../../../src/store/client/calls.ts";
 import { KvClient } from "../../../../src/store/client/client.ts";
 import { saga } from "../../../../src/store/client/jobs/saga.ts";
+import { workflow } from "../../../../src/store/client/jobs/workflow.ts";
 import { STORE_NAME } from "../../../../src/store/protocol/commands.ts";
 import type { LockMode } from "../../../../src/store/protocol/locks.ts";
 import {
@@ -374,6 +375,35 @@ describe("quorate jobs", () => {
     expect(await jobs("show", "sums", "b")).toMatchObject({ code: 1, stdout: "" });
   });
 
+  test("a workflow is shown with its steps and waits, and can be sent a signal", async () => {
+    const queue = client.queue("orders");
+    void queue.work(
+      workflow(async (_, flow) => {
+        await flow.step("reserve", () => Uint8Array.of(1));
+        await flow.step("mail", (step) => step.fail("no\naddress")).catch(() => undefined);
+        await flow.receive("coupon", { timeoutMs: 0 });
+        return [await flow.receive("paid"), await flow.receive("paid")];
+      }),
+    );
+    await queue.enqueue(null, { id: "a" });
+    const listed = async () => (await jobs("list", "orders")).stdout;
+    await expect.poll(listed, { timeout: PATIENCE_MS }).toContain("waits for a signal");
+    const send = (...args: readonly string[]) => jobs("send", "orders", "a", "paid", ...args);
+
+    expect((await jobs("show", "orders", "a")).stdout).toContain(String.raw`
+Steps:    step "reserve": done {"$bytes":"AQ=="}
+          step "mail": failed (1 failed attempt: no\naddress)
+          receive "coupon": timed out
+          receive "paid": waiting
+`);
+    expect(await jsonOfJobs("show", "orders", "a")).toHaveProperty("steps.0.result.$bytes", "AQ==");
+    expect(await send("{")).toMatchObject({ code: 2, stdout: "" });
+    for (const args of [["1", "--signal-id", "e"], ["2", "--signal-id", "e"], []])
+      expect((await send(...args)).stdout).toBe('Sent the signal to the job "a".\n');
+    expect(await queue.result("a")).toEqual([1, null]);
+    expect(await send("--json")).toMatchObject({ code: 1, stdout: '{"sent":false}\n' });
+  });
+
   test("a command for a queue that does not exist names those that exist, and creates none", async () => {
     await client.queue("known").configure({});
     const before = await jsonOfJobs("list");
@@ -416,7 +446,7 @@ describe("quorate jobs", () => {
     expect((await jobs("list")).stdout).toMatch(/^mail +no workers +3 /m);
   });
 
-  test("all dead letters are deleted at once, and those of sagas that were not undone only with --sagas", async () => {
+  test("all dead letters are deleted at once, and those of workflows that were not undone only with --workflows", async () => {
     const queue = client.queue("tours");
     await queue.configure({ maxAttempts: 1 });
     const stopping = new AbortController();
@@ -435,11 +465,16 @@ describe("quorate jobs", () => {
     expect(code).toBe(0);
     expect(stdout.split("\n")).toEqual([
       'Deleted 2 dead letters of the queue "tours".',
-      expect.stringMatching(/^Not deleted: 1 dead letter of sagas, .* add --sagas /) as string,
+      expect.stringMatching(
+        /^Not deleted: 1 dead letter of workflows, .* add --workflows /,
+      ) as string,
       "",
     ]);
     expect(await jsonOfJobs("dead", "tours")).toMatchObject([{ id: "c" }]);
-    expect(await jsonOfJobs("delete-dead", "tours", "--sagas")).toEqual({ deleted: 1, kept: 0 });
+    expect(await jsonOfJobs("delete-dead", "tours", "--workflows")).toEqual({
+      deleted: 1,
+      kept: 0,
+    });
     expect(await jobs("delete-dead", "tuors")).toMatchObject({ code: 1, stdout: "" });
   });
 });
