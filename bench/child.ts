@@ -1,7 +1,7 @@
 /** Child processes of the benchmark. They exchange lines of JSON with it, and end when their standard input is closed. */
 
 import { spawn } from "node:child_process";
-import type { ChildProcess } from "node:child_process";
+import type { ChildProcess, SpawnOptions } from "node:child_process";
 import { EventEmitter, once } from "node:events";
 import { createInterface } from "node:readline";
 import { programPath } from "./files.ts";
@@ -29,8 +29,12 @@ process.on("exit", () => {
 });
 
 /** Starts another program, such as a server, as a child process. */
-export function spawnServer(command: string, args: readonly string[]): ChildProcess {
-  return watched(spawn(command, args, { stdio: "ignore" }));
+export function spawnServer(
+  command: string,
+  args: readonly string[],
+  options: SpawnOptions = {},
+): ChildProcess {
+  return watched(spawn(command, args, { ...options, stdio: "ignore" }));
 }
 
 function watched(child: ChildProcess): ChildProcess {
@@ -176,9 +180,12 @@ export class Child extends EventEmitter<ChildEvents> {
   }
 }
 
-export async function killServer(server: ChildProcess): Promise<void> {
+export async function killServer(
+  server: ChildProcess,
+  signal: NodeJS.Signals = "SIGKILL",
+): Promise<void> {
   if (!alive.has(server)) return;
   const exit = once(server, "exit");
-  server.kill("SIGKILL");
+  server.kill(signal);
   await exit;
 }

@@ -15,7 +15,16 @@ import type * as SocketIoAdapter from "socket.io-adapter";
 import { codeOf } from "../src/raft/errors.ts";
 import { PACKAGE_FOLDER } from "./files.ts";
 
+/** The calls that the benchmark makes. DBOS is no development dependency, so its own types are missing. */
+interface Dbos {
+  setConfig(config: object): void;
+  launch(): Promise<void>;
+  registerWorkflow<Main>(main: Main, config: { name: string }): Main;
+  runStep(step: () => Promise<unknown>, config: { name: string }): Promise<unknown>;
+}
+
 interface Libraries {
+  readonly "@dbos-inc/dbos-sdk": { readonly DBOS: Dbos };
   readonly "@keyv/redis": typeof KeyvRedis;
   readonly "@socket.io/redis-adapter": typeof SocketIoRedis;
   readonly bullmq: typeof Bullmq;
@@ -39,12 +48,13 @@ export function library<Name extends Library>(name: Name): Libraries[Name] {
 
 /** Returns the command that installs the missing libraries, in the versions that the benchmark is tested with. `undefined` if none is missing. */
 export function installCommand(names: readonly Library[]): string | undefined {
-  const { devDependencies: versions } = require("./package.json") as {
+  const { devDependencies } = require("./package.json") as {
     readonly devDependencies?: Partial<Record<Library, string>>;
   };
+  const versions = { "@dbos-inc/dbos-sdk": "5.3.0", ...devDependencies };
   const missing = names
     .filter((name) => pathOf(name) === undefined)
-    .map((name) => `${name}@${versions?.[name] ?? "latest"}`);
+    .map((name) => `${name}@${versions[name] ?? "latest"}`);
   return missing.length === 0 ? undefined : `npm install --save-dev ${missing.join(" ")}`;
 }
 

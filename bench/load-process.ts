@@ -1,9 +1,10 @@
 /**
- * A process that sends load over TCP: `load-process.js bare|redis ENDPOINT`, `load-process.js http quorate|etcd PORT` or
+ * A process that sends load over TCP: `load-process.js bare|dbos|redis ENDPOINT`, `load-process.js http quorate|etcd PORT` or
  * `load-process.js quorate` with an `Access`.
  */
 
 import { BareTarget } from "./bare/target.ts";
+import { dbosTarget } from "./dbos/target.ts";
 import { HttpTarget } from "./http/target.ts";
 import { clientsFor, givenAccess } from "./quorate/access.ts";
 import { QuorateTarget } from "./quorate/target.ts";
@@ -22,6 +23,7 @@ tellParent({ type: "ready" });
 async function targetOf(): Promise<Target> {
   const [first = ""] = args;
   if (kind === "bare") return new BareTarget(first);
+  if (kind === "dbos") return dbosTarget(first);
   if (kind === "http") return new HttpTarget(first, Number(args[1]));
   if (kind === "redis") return new RedisTarget(first);
   const access = givenAccess();

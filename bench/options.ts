@@ -25,6 +25,7 @@ export const SECTIONS = [
   "elections",
   "transfer",
   "single-jobs",
+  "workflows",
   "embedded",
   "embedding",
   "service-reads",

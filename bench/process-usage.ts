@@ -1,6 +1,6 @@
 /** Reads the resources of processes and of the machine from `/proc`. Other systems than Linux have no figures. */
 
-import { readFileSync } from "node:fs";
+import { existsSync, readFileSync } from "node:fs";
 
 export interface ProcessUsage {
   readonly cpuMicros: number;
@@ -61,11 +61,21 @@ export function mebibytes(bytes: number | undefined): number | undefined {
   return bytes === undefined ? undefined : bytes / 2 ** 20;
 }
 
+/** The time of a server includes that of its children, because PostgreSQL starts one for each connection. */
 function cpuMicrosOf(pid: number): number {
   const stat = readFileSync(`/proc/${pid}/stat`, "utf8");
   // The name, in brackets, can contain spaces.
   const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
-  return (Number(fields[11]) + Number(fields[12])) * MICROS_PER_TICK;
+  const micros = (at: number): number =>
+    (Number(fields[at]) + Number(fields[at + 1])) * MICROS_PER_TICK;
+  const [own, ofEndedChildren] = [micros(11), micros(13)];
+  const list = `/proc/${pid}/task/${pid}/children`;
+  if (pid === process.pid || !existsSync(list)) return own;
+  const children: readonly string[] = readFileSync(list, "utf8").match(/\d+/g) ?? [];
+  return children.reduce(
+    (sum, child) => sum + (usageOf(Number(child))?.cpuMicros ?? 0),
+    own + ofEndedChildren,
+  );
 }
 
 function numberIn(text: string, pattern: RegExp): number {

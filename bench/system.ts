@@ -20,6 +20,7 @@ export type SystemName =
   | "no leases"
   | "increment"
   | "transaction"
+  | "delayed jobs"
   | "secret"
   | "certificates"
   | "bare line"
@@ -28,7 +29,8 @@ export type SystemName =
   | "etcd v3lock"
   | "Redis"
   | "ioredis"
-  | "BullMQ";
+  | "BullMQ"
+  | "DBOS";
 
 export interface System {
   readonly name: SystemName;

@@ -169,7 +169,7 @@ export class EtcdSystem implements SingleServer, Replicated {
 
   async #end(): Promise<void> {
     await this.#load?.stop();
-    await Promise.all(this.#members.map(killServer));
+    await Promise.all(this.#members.map((server) => killServer(server)));
   }
 
   #clientUrl(n: number): string {

@@ -13,6 +13,9 @@ const JOB_BYTES = 100;
 /** Number of jobs that the workers of a system run at a time. */
 export const MAX_RUNNING = 256;
 
+/** The names of the steps of a workflow. Each returns a number. */
+export const STEPS: readonly string[] = ["reserve", "charge", "pack", "ship", "mail"];
+
 const texts = new Values({ valueBytes: JOB_BYTES });
 
 /** Returns data that has `JOB_BYTES` as JSON. */

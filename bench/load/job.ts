@@ -9,6 +9,8 @@ export interface Job {
    * have it, over TCP.
    */
   readonly operation: "put" | "get" | "lock" | "enqueue";
+  /** If set, `enqueue` runs a workflow with such steps, and has no latency. DBOS has only plain steps. */
+  readonly steps?: "plain" | "undoable";
   /** If set, a `put` of quorate increments a number in this way. `command` and `row` need members with the machine `counter`. */
   readonly incrementBy?: "command" | "row" | "increment" | "transaction";
   /** The lifetime of the keys that a `put` of quorate writes. */

@@ -6,12 +6,16 @@ import { settle } from "../load/target.ts";
 import type { Outcome, Target } from "../load/target.ts";
 import { counter } from "./counter-machine.ts";
 import { JobClients } from "./job-clients.ts";
+import { startWorkflows } from "./workflow-clients.ts";
+import type { AddWorkflow } from "./workflow-clients.ts";
 
 export class QuorateTarget implements Target {
   readonly #connect: () => KvClient;
   readonly #prefix: string;
   readonly #clients: KvClient[] = [];
   #jobClients: JobClients | undefined;
+  readonly #workflows: Record<string, AddWorkflow> = {};
+  #addWorkflow: AddWorkflow | undefined;
   #increment: ((key: string) => Promise<unknown>) | undefined;
   #lifetime: { readonly ttlMs: number } | undefined;
   #messages: Awaited<ReturnType<typeof messagesOf>> | undefined;
@@ -34,7 +38,10 @@ export class QuorateTarget implements Target {
     this.#lifetime = job.ttlMs === undefined ? undefined : { ttlMs: job.ttlMs };
     await this.#messages?.end();
     this.#messages = job.channel && (await messagesOf(this.#client(0), job.channel === "durable"));
-    if (operation === "enqueue") this.#jobClients ??= await JobClients.start(this.#clients);
+    this.#addWorkflow =
+      job.steps && (this.#workflows[job.steps] ??= await startWorkflows(this.#client(0), job));
+    if (operation === "enqueue" && job.steps === undefined)
+      this.#jobClients ??= await JobClients.start(this.#clients);
   }
 
   put(token: number, key: string, value: string, outcome: Outcome): void {
@@ -61,6 +68,7 @@ export class QuorateTarget implements Target {
   }
 
   enqueue(token: number, outcome: Outcome): void {
+    if (this.#addWorkflow !== undefined) return this.#addWorkflow(token, outcome);
     this.#jobClients?.add(token, outcome);
   }
 

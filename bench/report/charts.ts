@@ -25,6 +25,8 @@ const COLOURS: Readonly<Record<SystemName, string>> = {
   "no reads": "#0f8a7e",
   "no leases": "#0f8a7e",
   BullMQ: "#d1365e",
+  DBOS: "#d1365e",
+  "delayed jobs": "#7a8494",
 };
 
 /** An axis for percentiles: the position is the number of nines. */

@@ -21,6 +21,9 @@ export function notesOf(results: Results): Note[] {
     ...(figures.some(({ system }) => system === "Redis" || system === "BullMQ")
       ? [{ text: "Redis is one server that syncs every write. It has no replica." }]
       : []),
+    ...(figures.some(({ system }) => system === "DBOS")
+      ? [{ text: "DBOS has one PostgreSQL that syncs every commit. It has no replica." }]
+      : []),
     ...placeNotes(results),
     { text: `${names.join(", ")}. \`${command}\` took ${(tookMs / 1000).toFixed(0)} s.` },
     quietnessNote(quietness),

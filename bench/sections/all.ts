@@ -16,6 +16,7 @@ import { measureStart } from "./start.ts";
 import { measureFootprint, measureMemory, measureStore, measureVerify } from "./store.ts";
 import { measureTransfer } from "./transfer.ts";
 import { measureWatch } from "./watch.ts";
+import { measureWorkflows } from "./workflows.ts";
 
 type Measure = (run: Run, clusters: Clusters) => Promise<void>;
 
@@ -35,6 +36,7 @@ export const MEASURES: Readonly<Record<Section, Measure>> = {
   elections: alone(measureElections),
   transfer: alone(measureTransfer),
   "single-jobs": alone(loads.measureSingleJobs),
+  workflows: alone(measureWorkflows),
   embedded: alone(loads.measureEmbedded),
   embedding: alone(measureEmbedding),
   "service-reads": alone(measureServiceReads),

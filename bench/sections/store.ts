@@ -8,8 +8,8 @@ import { mebibytes, usageOf } from "../process-usage.ts";
 import { THIS_BUILD } from "../quorate/build.ts";
 import { QuorateSystem } from "../quorate/cluster.ts";
 import { EmbeddedSystem } from "../quorate/embedded-cluster.ts";
-import type { Label } from "../results.ts";
-import type { Run } from "../run.ts";
+import type { Label, Load } from "../results.ts";
+import type { Named, Run } from "../run.ts";
 import { sum } from "../statistics.ts";
 import type { SingleServer, System } from "../system.ts";
 import { QUORATE_WORKERS } from "./loads.ts";
@@ -128,18 +128,26 @@ export async function measureMemory(run: Run, clusters: Clusters): Promise<void>
     run.progress.step(`${count} jobs`);
     for (const system of systems) {
       await run.measure(system, { ...job, ...COUNTED, operations: count - before });
-      const probes = await Promise.all(
-        system.members.map((member) => member.run({ probe: "collect" })),
-      );
-      const load = { count, unit: "finished jobs" };
-      const heapBytes = sum(probes.map((probe) => probe.heapBytes ?? 0));
-      run.record(system, { what: "heap in MiB", load }, mebibytes(heapBytes));
-      const bytes = system.pids.flatMap((pid) => usageOf(pid)?.anonymousBytes ?? []);
-      if (bytes.length > 0)
-        run.record(system, { what: "memory in MiB", load }, mebibytes(sum(bytes)));
+      await recordMemory(run, system, { count, unit: "finished jobs" });
     }
     before = count;
   }
+}
+
+/** Records the memory of all members, without garbage, as figures of `source`. */
+export async function recordMemory(
+  run: Run,
+  system: QuorateSystem,
+  load: Load,
+  source: Named = system,
+): Promise<void> {
+  const probes = await Promise.all(
+    system.members.map((member) => member.run({ probe: "collect" })),
+  );
+  const heapBytes = sum(probes.map((probe) => probe.heapBytes ?? 0));
+  run.record(source, { what: "heap in MiB", load }, mebibytes(heapBytes));
+  const bytes = system.pids.flatMap((pid) => usageOf(pid)?.anonymousBytes ?? []);
+  if (bytes.length > 0) run.record(source, { what: "memory in MiB", load }, mebibytes(sum(bytes)));
 }
 
 async function fillAndRestart(run: Run, system: SingleServer, keys: number): Promise<void> {

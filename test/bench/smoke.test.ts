@@ -71,6 +71,7 @@ test("HTTP, locks, jobs, watches, busy clusters, embedded members and the core a
     "elections",
     "transfer",
     "single-jobs",
+    "workflows",
     "embedded",
     "embedding",
     "service-reads",

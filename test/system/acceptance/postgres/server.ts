@@ -1,21 +1,21 @@
 /** Runs real PostgreSQL servers in temporary folders. They listen only on a Unix socket in their folder. */
 
-import { execFile, execFileSync, spawn, spawnSync } from "node:child_process";
+import { execFile, spawn } from "node:child_process";
 import type { ChildProcess } from "node:child_process";
 import { once } from "node:events";
-import { chownSync, existsSync, mkdtempSync, readdirSync, readFileSync } from "node:fs";
+import { chownSync, mkdtempSync, readFileSync } from "node:fs";
 import { rm } from "node:fs/promises";
-import { delimiter, join } from "node:path";
+import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { setTimeout as delay } from "node:timers/promises";
 import { promisify } from "node:util";
 import { Pool } from "pg";
 import type { PoolConfig } from "pg";
 import { onTestFinished } from "vitest";
+import { findPostgres, unprivilegedUser } from "../../../../bench/dbos/postgres.ts";
 
 type Settings = Readonly<Record<string, string | number>>;
 
-const DEBIAN = "/usr/lib/postgresql";
 const LAUNCH_ATTEMPTS = 100;
 
 /** The tests kill processes and not the machine, so nothing is lost without `fsync`. */
@@ -149,26 +149,11 @@ export class PostgresServer {
   }
 }
 
-/** Returns the folder of PostgreSQL's programs. Throws if they are missing, so that the test fails instead of being skipped. */
+/** Throws if PostgreSQL is missing, so that the test fails instead of being skipped. */
 function findPrograms(): string {
-  const versions = existsSync(DEBIAN) ? readdirSync(DEBIAN) : [];
-  const folder = [
-    ...(process.env["PATH"] ?? "").split(delimiter),
-    ...versions.toSorted((a, b) => Number(b) - Number(a)).map((each) => join(DEBIAN, each, "bin")),
-    String(spawnSync("pg_config", ["--bindir"]).stdout).trim(),
-  ].find((each) => ["initdb", "postgres"].every((name) => existsSync(join(each, name))));
+  const folder = findPostgres();
   if (folder !== undefined) return folder;
   throw new Error(
-    `this test needs initdb and postgres, which are not on the PATH, in ${DEBIAN} or known to pg_config: run "apt-get install postgresql"`,
+    'this test needs initdb and postgres on the PATH: run "apt-get install postgresql"',
   );
-}
-
-/** PostgreSQL refuses to run as root. */
-function unprivilegedUser(): { readonly uid?: number; readonly gid?: number } {
-  if (process.getuid?.() !== 0) return {};
-  return { uid: idOf("-u"), gid: idOf("-g") };
-}
-
-function idOf(flag: string): number {
-  return Number(execFileSync("id", [flag, "nobody"]).toString());
 }
