@@ -171,11 +171,10 @@ describe("the programs in the guides of the store and its jobs", () => {
   });
 
   test("the first program runs, and all other documented calls of the store work in one program @slow", async () => {
-    const [errors, mail, topic, trips, schedule] = [
+    const [errors, mail, topic, schedule] = [
       '"quorate:job"',
       "/mailed",
       "db.topic(",
-      "saga(",
       "db.schedule(",
     ].map(storeProgram);
     const stopAfterChange = `
@@ -187,24 +186,14 @@ describe("the programs in the guides of the store and its jobs", () => {
         if (values.includes("color/sky")) ending.abort();
       };`;
     const setUp = `
-      let stopping = new AbortController();
-      let shutdown = stopping.signal;
+      const stopping = new AbortController();
+      const shutdown = stopping.signal;
       const mail = db.queue("mail");
       await mail.enqueue({ order: 7 });
       const send = async (order, { idempotencyKey }) => {
         console.log(order, idempotencyKey);
         stopping.abort();
       };`;
-    const setUpTrips = `
-      stopping = new AbortController();
-      shutdown = stopping.signal;
-      const bookFlight = (trip, id) => console.log(trip, id);
-      const bookHotel = (trip, id) => {
-        console.log(trip, id);
-        stopping.abort();
-      };
-      const { value: mailed } = await db.get("order/7/mailed");
-      await db.queue("trips").enqueue("Rome", { id: "t" });`;
     const setUpLocks = `
       const storage = { write: async (rows, { token }) => console.log(rows, token > index) };
       const running = 3;`;
@@ -219,9 +208,7 @@ describe("the programs in the guides of the store and its jobs", () => {
       errors,
       mail,
       topic,
-      setUpTrips,
-      trips,
-      "console.log(mailed);",
+      `console.log((await db.get("order/7/mailed")).value);`,
       schedule,
       `console.log("scheduled");`,
       setUpLocks,
@@ -239,8 +226,6 @@ describe("the programs in the guides of the store and its jobs", () => {
       "put color/sky blue",
       "ordered",
       expect.stringMatching(/^7 [0-9a-f-]{36}$/),
-      expect.stringMatching(/^Rome [0-9a-f-]{36}$/),
-      expect.stringMatching(/^Rome [0-9a-f-]{36}$/),
       "1",
       "scheduled",
       "paid true",
@@ -248,6 +233,32 @@ describe("the programs in the guides of the store and its jobs", () => {
       "",
     ]);
   });
+});
+
+test("the documented workflow ships and books each paid order once, and cancels an unpaid one", async () => {
+  const setUp = `
+    import { testCluster } from "quorate/testing";
+    const db = await testCluster();
+    const requests = new Map();
+    const payments = {
+      request: (order, cents, key) => void requests.set(key, order),
+      cancelOrRefund: (key) => console.log("cancelled", requests.get(key)),
+    };
+    const ship = (order) => "parcel of " + order;`;
+  const use = `
+    const queue = db.queue(orders);
+    for (const id of ["cash", "late"]) await queue.enqueue({ cents: 5 }, { id });
+    for (const id of ["e1", "e1"]) await onWebhook({ id, order: "order-7", cents: 1200 });
+    await payInCash("cash", 5);
+    await db.advance(3_601_000);
+    await payInCash("late", 5).catch(({ code }) => console.log(code));
+    console.log(await queue.result("order-7"), (await db.get("revenue")).value, (await queue.get("late")).state);
+    await db.close();`;
+  const program = [setUp, ...programsIn(textOf("docs/guides/workflows.md")), use].join("\n");
+
+  expect(await simulationOf(program, 1)).toBe(
+    "cancelled late\nRAFT_UNKNOWN_JOB\nparcel of order-7 1205 undone\n",
+  );
 });
 
 /** A process that runs jobs, and what it has printed. */
