@@ -1,10 +1,13 @@
 /** Finds the programs of PostgreSQL, and a user that can run them. */
 
-import { execFileSync, spawnSync } from "node:child_process";
+import { spawnSync } from "node:child_process";
 import { existsSync, readdirSync, realpathSync } from "node:fs";
 import { delimiter, dirname, join } from "node:path";
 
 const DEBIAN = "/usr/lib/postgresql";
+
+/** The id of the user and the group without any rights on Linux. */
+const UNPRIVILEGED = 65_534;
 
 /** Returns the folder of the programs, if they are installed. */
 export function findPostgres(): string | undefined {
@@ -20,10 +23,5 @@ export function findPostgres(): string | undefined {
 
 /** PostgreSQL refuses to run as root. */
 export function unprivilegedUser(): { readonly uid?: number; readonly gid?: number } {
-  if (process.getuid?.() !== 0) return {};
-  return { uid: idOf("-u"), gid: idOf("-g") };
-}
-
-function idOf(flag: string): number {
-  return Number(execFileSync("id", [flag, "nobody"]).toString());
+  return process.getuid?.() === 0 ? { uid: UNPRIVILEGED, gid: UNPRIVILEGED } : {};
 }
