@@ -15,10 +15,10 @@ import { recordMemory } from "./store.ts";
 
 const AT_A_TIME = 1000;
 const JOB = { operation: "enqueue", concurrency: AT_A_TIME, connections: 1 } as const;
-const WARM_UP = 4000;
+const WARM_UP = 3000;
 
 /** Workflows that start together also end together. So a round counts whole waves, one for each such part of `--seconds`. */
-const WAVE_MS = 300;
+const WAVE_MS = 600;
 
 const DAY_MS = 86_400_000;
 
