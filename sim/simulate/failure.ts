@@ -26,6 +26,7 @@ export class SimulationError extends Error {
    *
    * - `"workload"`, `"invariant"`, `"digest"` or `"atEnd"`: this function threw an error, which is the `cause`.
    * - `"endless"`: a call of the workload, a handler or a command does not end.
+   * - `"workflow"`: outside of its steps, a workflow has an effect, uses the clock or randomness, or differs between attempts.
    * - `"determinism"`: two runs with the same seed differed. The message shows the first difference.
    * - `"effect"`: no call of `db`, `propose` or `read` was answered in any run, and no handler has returned.
    * - `"S0"`, `"S27"`: a member stopped, or an error was not caught.
@@ -72,6 +73,8 @@ const HINTS: Readonly<Partial<Record<string, string>>> = {
   atEnd:
     '`cause` is the error that was thrown; remember that a command with the outcome "unknown" may or may not have been applied',
   endless: "look for an endless loop in the workload, a handler or a command",
+  workflow:
+    "each attempt runs the function from its start, so move effects, the clock, randomness and reads of changing data into `flow.step`, and wait with `flow.sleep`",
   determinism:
     "a run must depend only on its seed; look for variables that outlive a run, such as a counter in a module (keep them in `model`), and for clocks, randomness or I/O",
   effect: "the workload must call `db`, or `propose` or `read` if there is a `machine`",

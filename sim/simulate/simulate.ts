@@ -31,7 +31,7 @@ import { shortest } from "./shorten.ts";
 import type { Found, Plan } from "./shorten.ts";
 
 /** Violations that the code of a service can cause. The others need the story of the members. */
-const OF_SERVICES = new Set(["workload", "invariant", "atEnd", "L2", "L13", "S27"]);
+const OF_SERVICES = new Set(["workload", "workflow", "invariant", "atEnd", "L2", "L13", "S27"]);
 
 /**
  * Tests your own state machine in a simulated cluster. It runs the real nodes of this library with your workload in

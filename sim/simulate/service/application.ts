@@ -31,6 +31,7 @@ import type { Remark } from "../difference.ts";
 import { Fates } from "./fates.ts";
 import type { StoreEnd, JobsOptions, StoreSeen, TablesSeen } from "./options.ts";
 import { JobsWorkload } from "./workload.ts";
+import { watchWorkflows } from "./workflows.ts";
 import { Journal } from "./journal.ts";
 import { valueText } from "../operation.ts";
 import { seeded, seedGlobals } from "./seeded-globals.ts";
@@ -48,7 +49,7 @@ const globals = { users: 0, restores: [] as readonly (() => void)[] };
 
 /** Replaces the globals that a `JobsApplication` needs until `run` has ended. */
 export async function withReplacedGlobals<Value>(run: () => Promise<Value>): Promise<Value> {
-  if (globals.users++ === 0) globals.restores = [watchAwaits(), seedGlobals()];
+  if (globals.users++ === 0) globals.restores = [watchAwaits(), seedGlobals(), watchWorkflows()];
   try {
     return await run();
   } finally {
@@ -151,7 +152,7 @@ export class JobsApplication implements Application {
         const text = `workload threw an error: ${messageOf(error)}`;
         this.#ghost?.report("workload", text, undefined);
       },
-      onEndless: (text) => this.#ghost?.report("endless", text, undefined),
+      report: (property, text) => this.#ghost?.report(property, text, undefined),
     });
   }
 
@@ -212,9 +213,9 @@ export class JobsApplication implements Application {
     if (this.#ghost === undefined || this.#machines === undefined) return [];
     const { golden } = this.#ghost;
     const soon = (golden.at(golden.lastIndex)?.entry.time ?? 0) + LONG_DELAY_MS;
-    return this.#machines.model.store.jobs.jobs.filter(
-      ({ state, dueAt, at }) =>
-        state !== "dead" && !(state === "delayed" && (at !== undefined || dueAt > soon)),
+    // A blocked job waits for another one with its key, which counts in its place.
+    return this.#machines.model.store.jobs.jobs.filter(({ state, dueAt, at }) =>
+      state === "delayed" ? at === undefined && dueAt <= soon : state !== "dead" && state !== "blocked",
     );
   }
 
@@ -230,6 +231,9 @@ export class JobsApplication implements Application {
     const { store, lastIndex } = model;
     const end: StoreEnd<unknown> = {
       ...this.#seen(store, lastIndex),
+      waiting: store.jobs.jobs
+        .filter(({ state }) => state !== "dead")
+        .map(({ queue, id, data }) => ({ queue, id, data: dataIn(data) })),
       deadLetters: store.jobs.jobs
         .filter(({ state }) => state === "dead")
         .map(({ queue, id, data, reason, attempt, isSuperseded }) => {

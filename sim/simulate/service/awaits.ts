@@ -7,6 +7,7 @@
  */
 
 import { AsyncLocalStorage } from "node:async_hooks";
+import type { WorkflowRun } from "../../../src/store/client/jobs/workflow-run.ts";
 import type { Task } from "./journal.ts";
 
 /** Holds up a function at an `await`. It continues when `resume` is called, which may never happen. */
@@ -17,6 +18,10 @@ export interface Running {
   readonly task: Task;
   /** Called at each `await`, and `after` each call of `db`. Returns `undefined` if the function can continue. */
   readonly onAwait: (after?: string) => Interruption | undefined;
+  /** Called with a text such as "reads the clock" if the code does what a workflow may only do in a step. */
+  readonly onImpure?: (what: string) => void;
+  /** Called if a handler turns out to be a workflow. Returns the function to run in place of `main`. */
+  readonly onWorkflow?: (run: WorkflowRun, main: () => unknown) => () => unknown;
 }
 
 const contexts = new AsyncLocalStorage<Running | undefined>();

@@ -27,11 +27,13 @@ export interface SimulateStoreOptions<Model = undefined> extends Omit<
    */
   readonly deploy?: readonly Machine[] | undefined;
   /**
-   * The handlers of your queues, by the name of the queue. A handler can be a `saga`. Use the same code as in production, but replace
+   * The handlers of your queues, by the name of the queue. A handler can be a `workflow`. Use the same code as in production, but replace
    * external services by fakes, for example in `model`: promises must settle without timers and I/O, because simulated time has neither.
    *
    * The process of a handler can die or be paused at any `await` of a promise, and when the handler has returned. Then its
    * jobs run again in another process. With the profile `"calm"`, this does not happen.
+   *
+   * The sleeps and time limits of a workflow are shortened if they exceed a second: an hour takes 1.8 seconds, and a year 2.7.
    */
   readonly jobs?: Readonly<Record<string, SimulatedHandler<Model>>> | undefined;
   /**
@@ -87,6 +89,8 @@ export type TablesSeen<Definition extends Machine> = {
 
 /** The argument of `atEnd`. */
 export interface StoreEnd<Model = undefined> extends StoreSeen<Model> {
+  /** The jobs that still wait: for a signal, for a time long after the run, or for such a job with the same key. */
+  readonly waiting: readonly { readonly queue: string; readonly id: string; readonly data: unknown }[];
   /** The dead letters of all queues: jobs that have failed and will not be retried. */
   readonly deadLetters: readonly (Omit<KvDeadLetter, "diedAt" | "stack"> & {
     readonly queue: string;

@@ -84,6 +84,7 @@ export class RecordedCalls {
       return result;
     }
     count();
+    running.onImpure?.(`calls ${text}`);
     return result.then(async (value: unknown) => {
       succeed(value);
       if (value instanceof LockHandle) this.#hold(running, value, path);

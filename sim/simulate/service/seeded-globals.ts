@@ -6,6 +6,7 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import crypto from "node:crypto";
 import { syncBuiltinESMExports } from "node:module";
 import type { Rng } from "../../simulator/util/random.ts";
+import { runningNow } from "./awaits.ts";
 
 /** Computes the result of a function from its arguments and its real result. */
 type Fake = (rng: Rng, real: never, given: never) => unknown;
@@ -43,9 +44,13 @@ function replaceGlobals(source: Source): () => void {
   const { Date: original } = globalThis;
   // The scheduler replaces `Date.now`.
   globalThis.Date = new Proxy(original, {
+    get(target, name): unknown {
+      if (name === "now") runningNow()?.onImpure?.("reads the clock");
+      return Reflect.get(target, name);
+    },
     construct: (target, given, subclass): object =>
-      Reflect.construct(target, given.length === 0 ? [target.now()] : given, subclass) as object,
-    apply: (target) => new target(target.now()).toString(),
+      Reflect.construct(target, given.length === 0 ? [Date.now()] : given, subclass) as object,
+    apply: (target) => new target(Date.now()).toString(),
   });
   const restores = [
     replace(source, Math, "random", (rng) => rng.fraction()),
@@ -73,6 +78,7 @@ function replace(source: Source, owner: object, name: string, fake: Fake): () =>
   const value = (...given: unknown[]): unknown => {
     const rng = source();
     if (rng === undefined) return real.apply(owner, given);
+    runningNow()?.onImpure?.(`calls ${owner === Math ? "Math" : "crypto"}.${name}()`);
     const callback = given.at(-1);
     const rest = typeof callback === "function" ? given.slice(0, -1) : given;
     const result = fake(rng, real.apply(owner, rest) as never, rest as never);

@@ -13,7 +13,7 @@ import { FINISH_MS, withoutFrames } from "../../simulator/store/clients/process.
 import { MAX_LEASE_DRIFT_PPM } from "../../simulator/schedule/leases.ts";
 import type { ClientPlan } from "../../simulator/schedule/schedule.ts";
 import { Rng } from "../../simulator/util/random.ts";
-import { placeInCode, within } from "./awaits.ts";
+import { placeInCode, runningNow, within } from "./awaits.ts";
 import type { Interruption, Running } from "./awaits.ts";
 import { isCausedByFaults } from "../client.ts";
 import type { Fate, Fates, TaskId } from "./fates.ts";
@@ -22,6 +22,8 @@ import type { Journal, Task } from "./journal.ts";
 import { PlannedCalls, sleep } from "../planned-calls.ts";
 import { endWithError, RecordedCalls, shortText } from "./recorded-calls.ts";
 import { seeded } from "./seeded-globals.ts";
+import { Workflows } from "./workflows.ts";
+import type { WatchedAttempt } from "./workflows.ts";
 
 export interface JobsWorkloadParts {
   readonly world: WorkloadWorld<ClientOperation>;
@@ -35,8 +37,7 @@ export interface JobsWorkloadParts {
   readonly hasJobs: () => boolean;
   /** The workload threw an error. */
   readonly onThrow: (error: unknown) => void;
-  /** A call exceeded `MAX_AWAITS`. */
-  readonly onEndless: (text: string) => void;
+  readonly report: (property: "endless" | "workflow", text: string) => void;
 }
 
 interface MortalProcess extends ClientProcess {
@@ -64,6 +65,8 @@ interface Start {
   readonly task: Task;
   /** The label of its random numbers. */
   readonly label: string;
+  /** The idempotency key of its job. */
+  readonly key?: string;
 }
 
 const WORKER: ClientPlan = { attemptTimeoutMs: 300, retryBaseMs: 20 };
@@ -76,6 +79,10 @@ const RISKY_ATTEMPTS = 3;
 /** From this time after the faults on, only a few more processes die or are paused, so that all calls and jobs can end in time. */
 const LATE_AFTER_US = 2_000_000;
 const MAX_LATE_FATES = 3;
+
+/** Workflows take longer. For this further time, their long waits end. In its first half, a process can be hit after each gap. */
+const WORKFLOWS_US = 36_000_000;
+const WORKFLOW_GAP_US = 1_500_000;
 
 /** Maximum number of awaits per call. A call that exceeds it is considered an endless loop. */
 const MAX_AWAITS = 20_000;
@@ -93,10 +100,12 @@ export class JobsWorkload implements Workload<ClientOperation> {
   /** Aborts when all jobs have ended. */
   readonly #stopping = new AbortController();
   readonly #recorded: RecordedCalls;
+  readonly #workflows: Workflows;
   /** The last call of the handler for each queue and id. */
   readonly #jobs = new Map<string, Map<string, TaskId>>();
   #lateFromUs = Infinity;
   #lateFates = 0;
+  #lastFateUs = 0;
   /** Until then, a request of a dead process can still arrive and add a job. */
   #quietFromUs = 0;
   /** Number of calls of the workload so far. */
@@ -112,6 +121,13 @@ export class JobsWorkload implements Workload<ClientOperation> {
     this.#parts = parts;
     this.history = parts.journal.history;
     this.#recorded = new RecordedCalls(parts.journal);
+    this.#workflows = new Workflows({
+      ...parts,
+      scheduler,
+      recorded: this.#recorded,
+      hasTime: () => scheduler.nowUs < this.#lateFromUs + WORKFLOWS_US,
+      onMistake: (text) => parts.report("workflow", text),
+    });
     this.#calls = new PlannedCalls<Caller>({
       schedule,
       scheduler,
@@ -237,11 +253,11 @@ export class JobsWorkload implements Workload<ClientOperation> {
     );
     count();
     try {
-      const value = await this.#perform(
-        { process, id, task, label: `attempt ${id.run} of ${queue}/${job.id}` },
+      const { value, isWaiting } = await this.#perform(
+        { process, id, task, label: `attempt ${id.run} of ${queue}/${job.id}`, key: job.idempotencyKey },
         (context) => handler(job, this.#recorded.watch(tx, "tx"), context),
       );
-      end("ok", "the handler returns");
+      end("ok", isWaiting ? "the workflow leaves its worker" : "the handler returns");
       return value;
     } catch (error) {
       endWithError(end, "the handler throws", error);
@@ -280,23 +296,24 @@ export class JobsWorkload implements Workload<ClientOperation> {
 
   /** Calls the user's function, and lets its process die or pause if that is its fate. */
   async #perform(
-    { process, id, task, label }: Start,
+    { process, id, task, label, key = label }: Start,
     call: (context: SimulatedProcess<unknown>) => unknown,
-  ): Promise<unknown> {
-    const { world, model, fates, journal, onEndless } = this.#parts;
+  ): Promise<{ readonly value: unknown; readonly isWaiting: boolean }> {
+    const { world, model, fates, journal, report } = this.#parts;
     const { seed } = world.schedule;
     const fateAt = fates.of(id, () => journal.holdsLock(task));
     let [points, awaits] = [0, 0];
     let isOver = false;
+    let flow: WatchedAttempt | undefined;
     const reach = (place: () => string, isLast = false): Interruption | undefined => {
       if (!process.actor.isAlive) return NEVER;
       if (!isOver) points += 1;
       if (points > MAX_AWAITS) {
-        onEndless(`${task.name} has awaited ${MAX_AWAITS} promises and continues`);
+        report("endless", `${task.name} has awaited ${MAX_AWAITS} promises and continues`);
         return NEVER;
       }
       const fate = isOver ? undefined : fateAt(points, isLast);
-      if (fate !== undefined && this.#mayHit(process, id)) this.#hit(process, task, fate, place());
+      if (fate !== undefined && this.#mayHit(process, id, flow !== undefined)) this.#hit(process, task, fate, place());
       return holdOf(process);
     };
     const atAwait = (): string => {
@@ -309,31 +326,38 @@ export class JobsWorkload implements Workload<ClientOperation> {
         if (after === undefined) awaits += 1;
         return reach(after === undefined ? atAwait : () => `right after ${after}`);
       },
+      onWorkflow: (run, main) => (flow = this.#workflows.watch(key, running, run, main)).main,
     };
     const context: SimulatedProcess<unknown> = {
       db: process.store,
       model,
       random: new Rng(seed, label),
-      sleep: (ms) => within(undefined, () => sleep(process.clock, ms)),
+      sleep: (ms) => {
+runningNow()?.onImpure?.("sets a timer");
+return within(undefined, () => sleep(process.clock, ms));},
     };
     try {
       const globals = new Rng(seed, `globals of ${label}`);
       const value = await seeded(globals, () => within(running, () => call(context)));
       const place = "after the handler's last line, before the job is recorded as done";
-      const last = id.queue === undefined ? undefined : reach(() => place, true);
+      const isWaiting = flow?.end() === false;
+      const last = id.queue === undefined || isWaiting ? undefined : reach(() => place, true);
       if (last !== undefined) await new Promise<void>((resolve) => last(resolve));
-      return value;
+      return { value, isWaiting };
     } finally {
       isOver = true;
       fates.onEnd(id, points);
     }
   }
 
-  #mayHit(process: MortalProcess, { queue }: TaskId): boolean {
+  #mayHit(process: MortalProcess, { queue }: TaskId, isWorkflow: boolean): boolean {
     const { world, mostAttempts } = this.#parts;
     if (process.pause !== undefined) return false;
     if (queue === undefined ? process.isSpared : mostAttempts() >= RISKY_ATTEMPTS) return false;
-    return world.scheduler.nowUs < this.#lateFromUs || this.#lateFates++ < MAX_LATE_FATES;
+    const { nowUs } = world.scheduler;
+    if (isWorkflow && nowUs >= this.#lateFromUs)
+      return nowUs < this.#lateFromUs + WORKFLOWS_US / 2 && nowUs > this.#lastFateUs + WORKFLOW_GAP_US;
+    return nowUs < this.#lateFromUs || this.#lateFates++ < MAX_LATE_FATES;
   }
 
   #hit(process: MortalProcess, task: Task, fate: Fate, place: string): void {
@@ -341,6 +365,7 @@ export class JobsWorkload implements Workload<ClientOperation> {
     const { scheduler } = world;
     const { pauseMs } = fate;
     fates.happened.push(fate);
+    this.#lastFateUs = scheduler.nowUs;
     if (pauseMs === undefined) {
       journal.onDeath(task, `the process dies ${place}`);
       process.actor.isAlive = false;

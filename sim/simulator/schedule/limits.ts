@@ -32,10 +32,9 @@ const HARSH = {
   lockWaiters: [1, 2],
   subscriptions: [1],
   schedules: [1, 2],
-  // The sagas of the programs must fit.
-  journalEntries: [40],
-  journalBytes: [4000],
-  unreadSignals: [1, 3],
+  journalEntries: [8, 20],
+  journalBytes: [300, 900],
+  unreadSignals: [1, 2],
   // A call needs three to get its turn next to a steady writer.
   conflicts: [3],
   machineCalls: [2, 4],

@@ -32,7 +32,7 @@ export const kvApplication: Application<KvOperation> = {
       clock,
       isDeployed(schedule, scheduler.nowUs),
     );
-    const others = FEATURES.flatMap((feature) => feature.machines ?? []);
+    const others = new Set(FEATURES.flatMap((feature) => feature.machines ?? []));
     const options = { clock, tables, machines: [...machines, ...others], runCommands };
     const member = storeOfBuild(
       FORMAT_VERSION + Number(isUpgraded),

@@ -1,11 +1,12 @@
 /**
- * S56: the loss of a process that runs several jobs makes none of them a dead letter, and undoes no saga. A job that was lost with others twice
+ * S56: the loss of a process that runs several jobs makes none of them a dead letter, and undoes no workflow. A job that was lost with others twice
  * has its process to itself for a minute, unless it postpones itself. The checks look at the claims after each entry, and count the losses themselves.
  */
 
 import type { LogIndex } from "../../../../src/raft/core/types.ts";
 import type { NaiveJob } from "../model/naive-jobs.ts";
 import { QUEUE } from "../features/jobs/queue.ts";
+import { TRIPS } from "../features/workflows/trips.ts";
 import type { StoreModel } from "../model/store-model.ts";
 import { headOf } from "../model/naive-journals.ts";
 
@@ -20,7 +21,7 @@ interface Claim extends Pick<NaiveJob, "isUndoing" | "withdrawal"> {
   readonly step: number;
 }
 
-/** The last cluster times at which a job was lost with others, and the step of its saga in which this has happened. */
+/** The last cluster times at which a job was lost with others, and the step of its workflow in which this has happened. */
 interface Losses extends Pick<Claim, "step" | "isUndoing"> {
   readonly times: readonly number[];
 }
@@ -43,7 +44,7 @@ export class BlameChecks {
       const { job, step, isUndoing } = claim;
       const times = [...this.#timesOf(claim), time];
       this.#losses.set(job, { step, isUndoing, times });
-      const isDead = store.jobs.letters(QUEUE).some(({ id }) => id === job.id);
+      const isDead = store.jobs.letters(job.queue).some(({ id }) => id === job.id);
       if (times.length <= 2 && (isDead || job.isUndoing !== isUndoing))
         return `the job ${job.id} is given up because its process was lost, which ran other jobs, too`;
     }
@@ -65,9 +66,9 @@ export class BlameChecks {
   }
 }
 
-/** Returns whether a job is one of the worker program that has several attempts. Those whose ids are used again have a high priority. */
+/** Returns whether a job is one of a program and has several attempts. Those whose ids are used again have a high priority. */
 function isWatched({ job: { queue, priority }, withdrawal }: Claim): boolean {
-  return queue === QUEUE && priority === "normal" && withdrawal === undefined;
+  return [QUEUE, TRIPS].includes(queue) && priority === "normal" && withdrawal === undefined;
 }
 
 function hasCompany(claim: Claim, all: readonly Claim[]): boolean {

@@ -10,6 +10,7 @@ import { tours } from "./tours/tours.ts";
 import { transfers } from "./transfers.ts";
 import { twoPhase } from "./two-phase/two-phase.ts";
 import { caches, registry, watches } from "./watches.ts";
+import { workflows } from "./workflows/workflows.ts";
 
 /** The features that every profile of the store has, even `calm`. */
 export const BASIC_FEATURES: readonly Feature[] = [
@@ -25,7 +26,7 @@ export const BASIC_FEATURES: readonly Feature[] = [
 ];
 
 /** Add a new feature at the end, so that seeds without it stay as they are. */
-export const FURTHER_FEATURES: readonly Feature[] = [hostile, tours, channels];
+export const FURTHER_FEATURES: readonly Feature[] = [hostile, tours, channels, workflows];
 
 /** Plans and endings run in this order. */
 export const FEATURES: readonly Feature[] = [...BASIC_FEATURES, ...FURTHER_FEATURES];

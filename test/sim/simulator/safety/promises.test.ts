@@ -22,7 +22,7 @@ function calm(...operations: readonly Partial<PlannedOperation>[]): Schedule {
   };
 }
 
-const TOURS = Array.from({ length: 12 }, (_, key) => ({ type: "tour", key }) as const);
+const TOURS = Array.from({ length: 11 }, (_, key) => ({ type: "tour", key }) as const);
 
 test("all tours reach their end in a calm cluster with small parts and caches @slow", async () => {
   const limits = { itemsPerPart: 2, jobsPerCommand: 1, historyBytes: 1024, drafts: 0 };
@@ -30,7 +30,7 @@ test("all tours reach their end in a calm cluster with small parts and caches @s
   const { violation, history } = await runSchedule({ ...calm(...TOURS), durationMs: 9000, limits });
 
   expect(violation).toBeUndefined();
-  expect(history.filter(({ answer }) => answer?.startsWith("has made the tour"))).toHaveLength(12);
+  expect(history.filter(({ answer }) => answer?.startsWith("has made the tour"))).toHaveLength(11);
 });
 
 test("a tour notices a wrong result (S64)", async () => {

@@ -8,7 +8,6 @@ import { assignJobs } from "../../../../sim/simulator/store/model/naive-starts.t
 import { QueueLimits } from "../../../../sim/simulator/store/checks/queue-limits.ts";
 import { problemOf } from "../../../../sim/simulator/store/checks/schedule-checks.ts";
 import {
-  Bookings,
   counterOf,
   orderOf,
   QUEUE,
@@ -26,7 +25,6 @@ let properties: string[] = [];
 let ghost: Ghost;
 let machines: MachineChecks;
 let checks: JobChecks;
-let bookings: Bookings;
 
 beforeEach(() => {
   properties = [];
@@ -36,7 +34,6 @@ beforeEach(() => {
   );
   machines = new MachineChecks(ghost);
   checks = new JobChecks(ghost, machines);
-  bookings = new Bookings();
   push(encodeSessionCommand({ type: "open", sessionKey: 7n }));
 });
 
@@ -57,8 +54,8 @@ function commit(command: KvCommand): number {
   );
 }
 
-function enqueue(id: string, isSaga: boolean = false): void {
-  const data = JSON.stringify({ isSaga, isPoison: false, key: "x" });
+function enqueue(id: string): void {
+  const data = JSON.stringify({ isPoison: false, key: "x" });
   commit({ type: "enqueue", queue: QUEUE, id, data });
 }
 
@@ -84,7 +81,7 @@ function effectsOf(id: string): readonly TransactionOperation[] {
 const begin = (id: string, attempt: number): void => checks.checkClaim(0, id, attempt);
 
 function rest(): void {
-  checks.onJobsEnded(bookings);
+  checks.onJobsEnded();
   checks.checkRest();
 }
 
@@ -205,18 +202,6 @@ test("an occurrence that is due and adds no job violates S37", () => {
   expect(problemAt(51, 40)).toBeUndefined();
   expect(problemAt(45, 60)).toBeUndefined();
   expect(problemAt(45, 40, 40)).toBeUndefined();
-});
-
-test("a saga of which only some steps are there violates S36", () => {
-  enqueue("a", true);
-  const finish = startWorker();
-  finish(1, ...effectsOf("a"));
-  bookings.book("a/flight");
-  rest();
-  expect(properties).toEqual(["S36"]);
-  bookings.book("a/hotel");
-  rest();
-  expect(properties).toEqual(["S36"]);
 });
 
 test("jobs with the same key that were done in another order violate S35", () => {

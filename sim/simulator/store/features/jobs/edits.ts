@@ -27,7 +27,7 @@ export async function edit(process: Process, signal: AbortSignal): Promise<void>
   const { clock, rng } = process;
   const queue = queueOf(process);
   for (const isSave of [true, true, false]) {
-    const data = { isSaga: false, isPoison: false, key: undefined, version: rng.below(2 ** 30) };
+    const data = { isPoison: false, key: undefined, version: rng.below(2 ** 30) };
     const id = isSave ? SAVE : `edit-delete-${data.version}`;
     const job = { id, key: "document", priority: "high", signal, timeoutMs: 2000 } as const;
     await queue.enqueue(data, job).catch(() => undefined);

@@ -1,6 +1,6 @@
 /**
  * Checks of what the workers of the program in `jobs.ts` do. S35: a handler begins, and runs without an aborted signal, only with the valid claim on its job, and jobs
- * with the same key are done in order. S36: each job is done once, and all steps of a saga are there or all are undone. L13: after the faults
+ * with the same key are done in order. S36: each job is done once. L13: after the faults
  * have ended, every job is done or a dead letter, and no schedule is late.
  */
 
@@ -14,7 +14,7 @@ import type { NaiveJob } from "../../model/naive-jobs.ts";
 import { checkReminders, isReminder } from "./reminders.ts";
 import { markOf } from "./tally.ts";
 import type { StepCheck } from "../../clients/process.ts";
-import { Bookings, counterOf, endsWithCommand, orderOf, QUEUE } from "./queue.ts";
+import { counterOf, endsWithCommand, orderOf, QUEUE } from "./queue.ts";
 import type { JobData } from "./queue.ts";
 
 interface AddedJob extends JobData {
@@ -31,7 +31,7 @@ export function hasClaim(id: string, attempt: number): StepCheck {
 export class JobChecks {
   readonly #ghost: Ghost;
   readonly #machines: MachineChecks;
-  #bookings: Bookings | undefined;
+  #haveJobsEnded = false;
   #late: string | undefined;
 
   constructor(ghost: Ghost, machines: MachineChecks) {
@@ -49,9 +49,8 @@ export class JobChecks {
     this.#report("S35", text);
   }
 
-  /** `bookings`: the effects of all sagas. */
-  onJobsEnded(bookings: Bookings): void {
-    this.#bookings = bookings;
+  onJobsEnded(): void {
+    this.#haveJobsEnded = true;
   }
 
   /** `late`: the name of a schedule whose next occurrence has passed although a leader had time to notice it. */
@@ -62,12 +61,11 @@ export class JobChecks {
   checkRest(): void {
     if (this.#late !== undefined)
       this.#report("L13", `at rest, the next occurrence of ${this.#late} has passed`);
-    const bookings = this.#bookings;
-    if (bookings === undefined) return;
+    if (!this.#haveJobsEnded) return;
     checkReminders(this.#ghost, this.#machines);
     checkEdits(this.#ghost, this.#machines);
     const jobs = this.#added();
-    for (const job of jobs) this.#checkEnd(job, bookings);
+    for (const job of jobs) this.#checkEnd(job);
     for (const key of new Set(jobs.flatMap((job) => job.key ?? []))) {
       const done = this.#valueOf(orderOf(key)) ?? "";
       const added = jobs.filter((job) => job.key === key && this.#isDone(job.id));
@@ -80,24 +78,17 @@ export class JobChecks {
     }
   }
 
-  #checkEnd(job: AddedJob, bookings: Bookings): void {
-    const { id, isSaga } = job;
+  #checkEnd({ id }: AddedJob): void {
     const found = this.#find(id);
     if (found !== undefined && found.state !== "dead")
       return this.#report("L13", `at rest, the job ${id} has not ended: it is ${found.state}`);
     const count = Number(this.#valueOf(counterOf(id)) ?? 0);
-    const isUndone = isSaga && count === 0 && found === undefined;
-    const ends = count + (found === undefined ? 0 : 1) + (isUndone ? 1 : 0);
+    const ends = count + (found === undefined ? 0 : 1);
     if (ends !== 1)
       return this.#report("S36", `the job ${id} was done ${count} times, but has ${ends} ends`);
     const marks = Number(this.#valueOf(markOf(id)) ?? 0);
-    if (endsWithCommand(id, job) && marks !== count)
-      return this.#report("S36", `the job ${id} was done ${count} times, but its command ${marks}`);
-    // A dead letter has undone only some of the steps.
-    const booked = bookings.countOf(id);
-    if (!isSaga || found !== undefined || booked === (isUndone ? 0 : Bookings.steps.length)) return;
-    const text = `the saga ${id} is ${isUndone ? "undone" : "done"}, but ${booked} of its steps are there`;
-    this.#report("S36", text);
+    if (endsWithCommand(id) && marks !== count)
+this.#report("S36", `the job ${id} was done ${count} times, but its command ${marks}`);
   }
 
   /** Returns all jobs that the program has added to the present cluster. */

@@ -3,9 +3,7 @@
  * effects of each job show whether it was done exactly once.
  */
 
-import type { JobHandler, KvJob } from "../../../../../src/store/client/jobs/attempt.ts";
-import { saga } from "../../../../../src/store/client/jobs/saga.ts";
-import type { SagaStep } from "../../../../../src/store/client/jobs/saga.ts";
+import type { JobHandler } from "../../../../../src/store/client/jobs/attempt.ts";
 import type { Rng } from "../../../util/random.ts";
 import { edit, editHandler, isEdit } from "./edits.ts";
 import { isReminder, redriveReminders, remind, reminderHandler } from "./reminders.ts";
@@ -17,7 +15,7 @@ import type { Process, Step } from "../../clients/process.ts";
 import type { Feature } from "../feature.ts";
 import { ClaimChecks } from "./claim-checks.ts";
 import { hasClaim, JobChecks } from "./job-checks.ts";
-import { Bookings, counterOf, endsWithCommand, orderOf, QUEUE, queueOf } from "./queue.ts";
+import { counterOf, endsWithCommand, orderOf, QUEUE, queueOf } from "./queue.ts";
 import type { JobData } from "./queue.ts";
 
 /** Time limit of each call in milliseconds. */
@@ -48,7 +46,7 @@ async function* work(process: Process): AsyncGenerator<Step, Step> {
   await queue.configure(SETTINGS, { timeoutMs: CALL_MS });
   const added = await Promise.allSettled(
     Array.from({ length: 6 }, () => {
-      const data = { isSaga: rng.chance(300_000), isPoison: rng.chance(150_000), key: keyFor(rng) };
+      const data = { isPoison: rng.chance(150_000), key: keyFor(rng) };
       return queue.enqueue(data, {
         key: data.key,
         group: rng.pick([undefined, "g", "h"]),
@@ -91,9 +89,8 @@ async function* work(process: Process): AsyncGenerator<Step, Step> {
 /** Runs a worker until no job is left, or the time is over. */
 async function finishJobs(process: Process): Promise<Step> {
   const { clock, timeoutMs } = process;
-  const bookings = process.shared(Bookings);
   const deadline = clock.now() + timeoutMs - 2 * CALL_MS;
-  const end = says("has no jobs left", ({ checksOf }) => checksOf(JobChecks).onJobsEnded(bookings));
+  const end = says("has no jobs left", ({ checksOf }) => checksOf(JobChecks).onJobsEnded());
   await redriveReminders(process);
   if ((await countJobs(process)) === 0) return end;
   const stopping = new AbortController();
@@ -134,7 +131,7 @@ function freezing(
   handler: JobHandler<JobData>,
 ): JobHandler<JobData> {
   return async (job, tx) => {
-    if (!job.data.isPoison || job.data.isSaga || freezes.count === 3) return handler(job, tx);
+    if (!job.data.isPoison || freezes.count === 3) return handler(job, tx);
     freezes.count += 1;
     clock.setTimer(20, () => ending.aborted || freeze(1.5 * LEASE_TTL_MS));
     return handler(job, tx);
@@ -145,28 +142,7 @@ function keyFor(rng: Rng): string | undefined {
   return rng.chance(500_000) ? undefined : rng.pick(["x", "y"]);
 }
 
-function handlerOf({ clock, rng, shared, note, liveLeases }: Process): JobHandler<JobData> {
-  const bookings = shared(Bookings);
-  const pass = (job: Pick<KvJob, "signal">): Promise<void> =>
-    pause(clock, rng.below(300), job.signal);
-  const steps = Bookings.steps.map((name): SagaStep<JobData> => {
-    return {
-      name,
-      async run({ isPoison }, { id, signal, retryAfter, fail }) {
-        await pass({ signal });
-        if (rng.chance(100_000)) return retryAfter(rng.below(200));
-        bookings.book(id);
-        if (!isPoison || name !== Bookings.steps.at(-1)) return;
-        if (rng.chance(300_000)) return fail("the step fails for good");
-        throw new Error("the step fails");
-      },
-      async undo(_, { id, signal }) {
-        await pass({ signal });
-        bookings.cancel(id);
-      },
-    };
-  });
-  const runSteps = saga(steps);
+function handlerOf({ clock, rng, note, liveLeases }: Process): JobHandler<JobData> {
   return async (job, tx) => {
     const { id, attempt, data } = job;
     if (isReminder(id)) return reminderHandler(rng)(job, tx);
@@ -179,10 +155,9 @@ function handlerOf({ clock, rng, shared, note, liveLeases }: Process): JobHandle
     noteClaim("runs");
     tx.increment(counterOf(id));
     if (data.key !== undefined) tx.append(orderOf(data.key), `${id};`);
-    if (data.isSaga) return runSteps(job, tx);
-    if (endsWithCommand(id, data)) tx.use(tally).mark(id, rng.chance(150_000));
+    if (endsWithCommand(id)) tx.use(tally).mark(id, rng.chance(150_000));
     else tx.increment(TOTAL_KEY);
-    await pass(job);
+    await pause(clock, rng.below(300), job.signal);
     if (await isNotAborted(clock, job.signal)) noteClaim("still runs");
     if (rng.chance(100_000)) return job.retryAfter(rng.below(200));
     if (data.isPoison || rng.chance(100_000)) throw new Error("the job fails");

@@ -42,7 +42,7 @@ export async function remind(process: Process, signal: AbortSignal): Promise<voi
   const id = rng.pick(IDS);
   const options = { signal, timeoutMs: 2000 };
   for (let turns = 5; turns > 0 && !signal.aborted; turns -= 1) {
-    const data = { isSaga: false, isPoison: false, key: undefined, version: rng.below(2 ** 30) };
+    const data = { isPoison: false, key: undefined, version: rng.below(2 ** 30) };
     const delayMs = rng.pick([0, 0, 300, 1500]);
     const job = { id, maxAttempts: 1, priority: "high", delayMs, ...options } as const;
     const call = rng.chance(250_000) ? queue.redrive({ id, ...options }) : queue.enqueue(data, job);

@@ -3,8 +3,6 @@
 import { onAbort, pause } from "../../../../../src/raft/util/scope.ts";
 import type { JobHandler } from "../../../../../src/store/client/jobs/attempt.ts";
 import type { KvQueue } from "../../../../../src/store/client/jobs/queue.ts";
-import { saga } from "../../../../../src/store/client/jobs/saga.ts";
-import type { SagaStep } from "../../../../../src/store/client/jobs/saga.ts";
 import type { JobState } from "../../../../../src/store/protocol/jobs.ts";
 import { defineQueue } from "../../../../../src/store/protocol/new-jobs.ts";
 import { withoutFrames } from "../../clients/process.ts";
@@ -170,40 +168,6 @@ export const manyQueues: Tour = async ({ store }, name, signal) => {
     for (const each of names)
       expect("the result of a job", await store.queue(each).result(id, { signal }), each);
   }
-};
-
-/** One saga is done, and another one is undone. */
-export const sagas: Tour = async ({ store }, name, signal) => {
-  const queue = store.queue<boolean>(name);
-  /** The steps that have used each idempotency key. */
-  const users = new Map<string, Set<string>>();
-  const seen = new Set<string>();
-  const use = (key: string, id: string): unknown => users.set(key, new Set(users.get(key)).add(id));
-  const stepOf = (step: string, fails: boolean): SagaStep<boolean> => {
-    return {
-      name: step,
-      run(isDoomed, { id, idempotencyKey, results, fail }) {
-        use(idempotencyKey, id);
-        seen.add(`${step} after ${JSON.stringify(results)}`);
-        return fails && isDoomed ? fail("the step fails") : step.length;
-      },
-      undo: (_, { id, idempotencyKey }) => use(idempotencyKey, id),
-    };
-  };
-  await queue.configure({ maxAttempts: 50, backoff: { baseMs: 10, maxMs: 50 } });
-  const handler = withoutFrames(saga([stepOf("one", false), stepOf("other", true)]));
-  queue.work(handler, { signal, graceMs: 0 }).catch(() => undefined);
-  await queue.enqueueMany([
-    { id: "a", data: false },
-    { id: "b", data: true },
-  ]);
-  await queue.result("a", { signal });
-  await failureOf("an undone saga", queue.result("b", { signal }), "RAFT_JOB_FAILED");
-  const { finished, undone } = await queue.status();
-  expect("the numbers of finished and undone sagas", [finished, undone], [1, 1]);
-  expect("the results for the steps", [...seen], ["one after {}", 'other after {"one":3}']);
-  const ids = [...users.values()].map((each) => [...each].join()).toSorted();
-  expect("the steps of each idempotency key", ids, ["a/one", "a/other", "b/one", "b/other"]);
 };
 
 /** Two clients run the same cron job. */

@@ -6,7 +6,7 @@
 import { isRaftError } from "../../../../../src/raft/errors.ts";
 import { Scope } from "../../../../../src/raft/util/scope.ts";
 import { impatience } from "./impatience.ts";
-import { cronJobs, manyQueues, runningJobs, sagas, settings, waitingJobs } from "./jobs.ts";
+import { cronJobs, manyQueues, runningJobs, settings, waitingJobs } from "./jobs.ts";
 import { elections, leases, ranges, values } from "./keys.ts";
 import { machines, shop } from "./machine.ts";
 import { Mismatch } from "./tour.ts";
@@ -27,7 +27,6 @@ const TOURS = Object.entries({
   settings,
   waitingJobs,
   runningJobs,
-  sagas,
   cronJobs,
   impatience,
   manyQueues,

@@ -1,0 +1,143 @@
+/**
+ * The workflow of `workflows.ts`, and its checks. S67: the writes of a step take effect once, with its result. S68: all attempts see the
+ * same. S69: signals arrive once and in order. S70: steps are undone as promised.
+ */
+
+import { messageOf } from "../../../../../src/raft/errors.ts";
+import { pause } from "../../../../../src/raft/util/scope.ts";
+import type { StepContext } from "../../../../../src/store/client/jobs/step.ts";
+import type { Flow } from "../../../../../src/store/client/jobs/workflow.ts";
+import { broken } from "../../clients/process.ts";
+import type { Process, Scene } from "../../clients/process.ts";
+import { markOf, tally } from "../jobs/tally.ts";
+
+export const TRIPS = "trips";
+
+/** Each trip gets the numbers from 1 to this one as signals. */
+export const SIGNALS = 3;
+
+export const PLOTS = ["done", "done", "cancel", "fail", "bad step", "bad undo", "bug"] as const;
+
+/** The steps with an `undo`, in the order of their starts. */
+const BOOKINGS = ["flight", "hotel", "car"];
+
+const BUG = "the function has a bug";
+
+/** All that the processes have done and seen for one job. */
+export class Trip {
+  readonly id: string;
+  readonly plot: (typeof PLOTS)[number];
+  /** Whether the bug and the bad undo are corrected. */
+  isRepaired = false;
+  /** Number of signals that were accepted. */
+  sent = 0;
+  /** The first value that any attempt has seen, by its subject. */
+  readonly seen: Map<string, unknown> = new Map();
+  readonly started: Set<string> = new Set();
+  readonly undone: Set<string> = new Set();
+
+  constructor(id: string, plot: Trip["plot"]) {
+    this.id = id;
+    this.plot = plot;
+  }
+}
+
+/** The function of the workflow. Each step returns a new random number, and appends it to the key with the id of the job. */
+export async function travel({ clock, rng, note }: Process, trip: Trip, flow: Flow): Promise<void> {
+  const { id, plot, seen, started, undone } = trip;
+  const firstOf = <Value>(subject: string, value: Value): Value =>
+    (seen.has(subject) ? seen : seen.set(subject, value)).get(subject) as Value;
+  const see = (subject: string, value: unknown): void => {
+    const [now, first] = [String(value), String(firstOf(subject, value))];
+    if (now !== first) note(broken("S68", `sees ${now} as ${subject} of ${id}, after ${first}`));
+  };
+  const act = async (name: string, step: StepContext, text: string): Promise<void> => {
+    see(`the key of ${name}`, step.idempotencyKey);
+    see(`the user of ${step.idempotencyKey}`, step.id);
+    step.tx.append(id, `${text};`);
+    await pause(clock, rng.below(200), step.signal);
+    if (rng.chance(70_000)) step.retryAfter(rng.below(200));
+    else if (step.attempt === 1 && rng.chance(100_000)) throw new Error("the attempt fails");
+  };
+  const book = async (name: string): Promise<string> => {
+    const run = async (step: StepContext): Promise<number> => {
+      const result = rng.below(1_000_000);
+      started.add(name);
+      if (name === "hotel") step.tx.use(tally).mark(id, step.attempt === 1 && rng.chance(150_000));
+      await act(name, step, `${name}=${result}`);
+      if (name === "car" && plot === "bad step") throw new Error(`error ${result}`);
+      return result;
+    };
+    const undo = async (step: StepContext, result: number | undefined): Promise<void> => {
+      const last = BOOKINGS.findLast((each) => started.has(each) && !undone.has(each)) ?? name;
+      if (BOOKINGS.indexOf(last) > BOOKINGS.indexOf(name))
+        note(broken("S70", `undoes ${name} of ${id} before ${last}`));
+      await act(name, step, `undo ${name}=${result}`);
+      if (name === "hotel" && plot === "bad undo" && !trip.isRepaired) step.fail("the undo fails");
+      else undone.add(name);
+    };
+    try {
+      see(name, await flow.step(name, run, { undo, maxAttempts: 2 }));
+      return name;
+    } catch (error) {
+      see(name, messageOf(error));
+      throw error;
+    }
+  };
+  let [calls, received] = [0, 0];
+  const receive = async (timeoutMs?: number): Promise<void> => {
+    const subject = `signal ${(calls += 1)}`;
+    const sentBefore = firstOf(`the count before ${subject}`, trip.sent);
+    const signal = await flow.receive("go", { timeoutMs });
+    see(subject, signal);
+    if (signal === undefined ? sentBefore > received : signal !== (received += 1))
+      note(broken("S69", `gets ${JSON.stringify(signal)} as ${subject} of ${id}`));
+  };
+
+  const both = [book("flight"), book("hotel")];
+  const sleep = flow.sleep("patience", 100).then(() => "the sleep");
+  see("the winner", await Promise.race([...both, sleep]));
+  await Promise.all(both);
+  await receive(200);
+  // This step ends only if a signal reaches the running attempt.
+  const count = received;
+  const hold = flow.step("hold", async ({ signal }) => {
+    while (!seen.has("signal 2") && !signal.aborted) await pause(clock, 100, signal);
+  });
+  await Promise.all([hold, receive()]);
+  await book("car");
+  await Promise.all(Array.from({ length: SIGNALS - count - 1 }, () => receive()));
+  if (plot === "fail" || plot === "bad undo") flow.fail("the trip is off");
+  if (plot === "bug" && !trip.isRepaired) throw new TypeError(BUG);
+}
+
+/** Compares the writes of a trip that no longer runs with what its attempts have seen. */
+export function checkTrip({ model: { store, lastIndex }, report }: Scene, trip: Trip): void {
+  const { id, plot, seen, started, undone } = trip;
+  const end = store.jobs.finished.jobs.find((job) => job.queue === TRIPS && job.id === id);
+  // The job was never added, belongs to an earlier cluster, or was deleted.
+  if (end === undefined) return;
+  const text = (store.at(id, lastIndex)?.value ?? "") as string;
+  const writesOf = (start: string) => text.split(";").filter((each) => each.startsWith(start));
+  const expect = (property: string, holds: boolean, problem: string): void =>
+    report(property, holds ? undefined : `finds ${id} ${end.state} with "${text}", but ${problem}`);
+
+  for (const name of BOOKINGS) {
+    const [writes, result] = [writesOf(name), seen.get(name)];
+    const expected = typeof result === "number" ? `${name}=${result}` : "";
+    const holds = result === undefined ? writes.length <= 1 : writes.join() === expected;
+    expect("S67", holds, `the result of ${name} is ${String(result)}`);
+  }
+  const marks = Number(store.at(markOf(id), lastIndex)?.value ?? 0);
+  expect("S67", marks === writesOf("hotel").length, `its command has run ${marks} times`);
+
+  if (end.state === "done") {
+    const mayBeDone = plot === "done" || plot === "cancel" || plot === "bug";
+    return expect("S70", mayBeDone && undone.size === 0, "it has failed");
+  }
+  const undos = BOOKINGS.flatMap(writesOf).map((write) => `undo ${write}`);
+  const left = [...started].filter((name) => !undone.has(name));
+  expect("S70", writesOf("undo").join() === undos.toReversed().join(), "the undos do not match");
+  expect("S70", left.length === 0, `no undo has run for ${left.join()}`);
+  expect("S70", end.error?.includes(BUG) !== true, "a bug must undo nothing");
+}
