@@ -215,7 +215,9 @@ export class JobsApplication implements Application {
     const soon = (golden.at(golden.lastIndex)?.entry.time ?? 0) + LONG_DELAY_MS;
     // A blocked job waits for another one with its key, which counts in its place.
     return this.#machines.model.store.jobs.jobs.filter(({ state, dueAt, at }) =>
-      state === "delayed" ? at === undefined && dueAt <= soon : state !== "dead" && state !== "blocked",
+      state === "delayed"
+        ? at === undefined && dueAt <= soon
+        : state !== "dead" && state !== "blocked",
     );
   }
 

@@ -90,7 +90,11 @@ export type TablesSeen<Definition extends Machine> = {
 /** The argument of `atEnd`. */
 export interface StoreEnd<Model = undefined> extends StoreSeen<Model> {
   /** The jobs that still wait: for a signal, for a time long after the run, or for such a job with the same key. */
-  readonly waiting: readonly { readonly queue: string; readonly id: string; readonly data: unknown }[];
+  readonly waiting: readonly {
+    readonly queue: string;
+    readonly id: string;
+    readonly data: unknown;
+  }[];
   /** The dead letters of all queues: jobs that have failed and will not be retried. */
   readonly deadLetters: readonly (Omit<KvDeadLetter, "diedAt" | "stack"> & {
     readonly queue: string;

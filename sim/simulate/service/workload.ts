@@ -254,7 +254,13 @@ export class JobsWorkload implements Workload<ClientOperation> {
     count();
     try {
       const { value, isWaiting } = await this.#perform(
-        { process, id, task, label: `attempt ${id.run} of ${queue}/${job.id}`, key: job.idempotencyKey },
+        {
+          process,
+          id,
+          task,
+          label: `attempt ${id.run} of ${queue}/${job.id}`,
+          key: job.idempotencyKey,
+        },
         (context) => handler(job, this.#recorded.watch(tx, "tx"), context),
       );
       end("ok", isWaiting ? "the workflow leaves its worker" : "the handler returns");
@@ -313,7 +319,8 @@ export class JobsWorkload implements Workload<ClientOperation> {
         return NEVER;
       }
       const fate = isOver ? undefined : fateAt(points, isLast);
-      if (fate !== undefined && this.#mayHit(process, id, flow !== undefined)) this.#hit(process, task, fate, place());
+      if (fate !== undefined && this.#mayHit(process, id, flow !== undefined))
+        this.#hit(process, task, fate, place());
       return holdOf(process);
     };
     const atAwait = (): string => {
@@ -333,8 +340,9 @@ export class JobsWorkload implements Workload<ClientOperation> {
       model,
       random: new Rng(seed, label),
       sleep: (ms) => {
-runningNow()?.onImpure?.("sets a timer");
-return within(undefined, () => sleep(process.clock, ms));},
+        runningNow()?.onImpure?.("sets a timer");
+        return within(undefined, () => sleep(process.clock, ms));
+      },
     };
     try {
       const globals = new Rng(seed, `globals of ${label}`);
@@ -356,7 +364,9 @@ return within(undefined, () => sleep(process.clock, ms));},
     if (queue === undefined ? process.isSpared : mostAttempts() >= RISKY_ATTEMPTS) return false;
     const { nowUs } = world.scheduler;
     if (isWorkflow && nowUs >= this.#lateFromUs)
-      return nowUs < this.#lateFromUs + WORKFLOWS_US / 2 && nowUs > this.#lastFateUs + WORKFLOW_GAP_US;
+      return (
+        nowUs < this.#lateFromUs + WORKFLOWS_US / 2 && nowUs > this.#lastFateUs + WORKFLOW_GAP_US
+      );
     return nowUs < this.#lateFromUs || this.#lateFates++ < MAX_LATE_FATES;
   }
 

@@ -119,7 +119,9 @@ export async function isNotAborted(clock: Clock, signal: AbortSignal): Promise<b
 }
 
 /** Removes the frames from the errors of a handler. A job keeps them, and they differ between machines and versions of Node. */
-export function withoutFrames<Data, Signals>(handler: JobHandler<Data, unknown, Signals>): typeof handler {
+export function withoutFrames<Data, Signals>(
+  handler: JobHandler<Data, unknown, Signals>,
+): typeof handler {
   return async (job, tx) => {
     try {
       return await handler(job, tx);

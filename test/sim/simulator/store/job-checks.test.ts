@@ -7,11 +7,7 @@ import { NaiveJobs } from "../../../../sim/simulator/store/model/naive-jobs.ts";
 import { assignJobs } from "../../../../sim/simulator/store/model/naive-starts.ts";
 import { QueueLimits } from "../../../../sim/simulator/store/checks/queue-limits.ts";
 import { problemOf } from "../../../../sim/simulator/store/checks/schedule-checks.ts";
-import {
-  counterOf,
-  orderOf,
-  QUEUE,
-} from "../../../../sim/simulator/store/features/jobs/queue.ts";
+import { counterOf, orderOf, QUEUE } from "../../../../sim/simulator/store/features/jobs/queue.ts";
 import { Ghost } from "../../../../sim/simulator/safety/ghost.ts";
 import { encodeSessionCommand } from "../../../../src/raft/protocol/sessions.ts";
 import { encodeCommand } from "../../../../src/store/protocol/commands.ts";

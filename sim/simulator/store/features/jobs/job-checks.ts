@@ -88,7 +88,7 @@ export class JobChecks {
       return this.#report("S36", `the job ${id} was done ${count} times, but has ${ends} ends`);
     const marks = Number(this.#valueOf(markOf(id)) ?? 0);
     if (endsWithCommand(id) && marks !== count)
-this.#report("S36", `the job ${id} was done ${count} times, but its command ${marks}`);
+      this.#report("S36", `the job ${id} was done ${count} times, but its command ${marks}`);
   }
 
   /** Returns all jobs that the program has added to the present cluster. */

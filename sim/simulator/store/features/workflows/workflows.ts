@@ -34,8 +34,8 @@ function withTrips(schedule: Schedule): Schedule {
   if (!rng.chance(333_333)) return schedule;
   const puts = schedule.operations.filter(({ type }) => type === "put");
   const chosen = new Set(rng.shuffled(puts).slice(0, PROCESSES));
-  const operations = schedule.operations.map(
-    (each): PlannedOperation => (chosen.has(each) ? { ...each, type: "workflow" } : each),
+  const operations = schedule.operations.map((each): PlannedOperation =>
+    chosen.has(each) ? { ...each, type: "workflow" } : each,
   );
   return { ...schedule, operations };
 }
