@@ -49,8 +49,12 @@ function replaceGlobals(source: Source): () => void {
       return Reflect.get(target, name);
     },
     construct: (target, given, subclass): object =>
-      Reflect.construct(target, given.length === 0 ? [Date.now()] : given, subclass) as object,
-    apply: (target) => new target(Date.now()).toString(),
+      Reflect.construct(
+        target,
+        given.length === 0 ? [globalThis.Date.now()] : given,
+        subclass,
+      ) as object,
+    apply: (target) => new target(globalThis.Date.now()).toString(),
   });
   const restores = [
     replace(source, Math, "random", (rng) => rng.fraction()),
