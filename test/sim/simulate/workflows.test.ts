@@ -72,7 +72,7 @@ test("a step that must not run twice is found, even after several long sleeps", 
     { atEnd: ({ model }) => expect(new Set(model).size).toBe(model.length) },
   );
   await expect(running).rejects.toThrow(
-    /^atEnd[^]*right after the step 'charge', before its end is recorded/,
+    /^atEnd[^]*flow.sleep\('trial'\) ends[^]*the step 'charge' returns/,
   );
 });
 
