@@ -24,7 +24,7 @@ export interface StepContext {
    * so that they recognize a repeated call. Add a suffix in `undo` if a service could take that call for a repeat of the step.
    */
   readonly idempotencyKey: string;
-  /** Aborts if the attempt ends while the step is still running. See `KvJob.signal` for the reasons. */
+  /** Aborts if the attempt ends while the step is still running. See `KvJob.signal` for the reasons. A full journal gives `RAFT_ABORTED`. */
   readonly signal: AbortSignal;
   /** Number of this attempt, starting at 1. An attempt that was interrupted, for example by a crash, is repeated with the same number. */
   readonly attempt: number;
@@ -149,7 +149,7 @@ export class StepAttempt implements StepContext {
         this.abort(error);
       });
       // After an abort of the job, the worker limits the wait, and no timer may keep the process alive.
-      this.signal.addEventListener("abort", () => late ?? timer.cancel());
+      this.signal.addEventListener("abort", () => this.#job.isAborted && (late ?? timer.cancel()));
       void running.then((outcome) => {
         timer.cancel();
         resolve(late ?? outcome);

@@ -278,7 +278,7 @@ export class WorkflowRun {
 
   #onSetback(step: StepAttempt, entry: NewEntry): void {
     // The abort may have caused the error, which then says nothing about the step.
-    if (this.#job.isAborted) return;
+    if (this.#job.isAborted || this.#job.hasChosenEnd) return;
     if (entry.error !== undefined) this.#failure = { entry, step };
     this.#unsent.push({ entry });
   }
@@ -324,8 +324,11 @@ export class WorkflowRun {
     this.#hasNews = false;
     const result = await job.record(journal.recorded, entries, writer?.tx);
     if (result.status === "refused") {
-      if (writer === undefined || result.reason === JOURNAL_IS_FULL)
+      if (writer === undefined || result.reason === JOURNAL_IS_FULL) {
+        const reason = new RaftError("RAFT_ABORTED", result.reason);
+        for (const step of this.#running.values()) step.abort(reason);
         return job.deadLetter(result.reason, true);
+      }
       const error = new RaftError("RAFT_COMMAND_FAILED", result.reason);
       return this.#onSetback(writer, writer.failWith(error));
     }

@@ -1,5 +1,6 @@
 /** Tests of workflows and signals, with the real client and members of a test cluster. */
 
+import { once } from "node:events";
 import { afterEach, beforeEach, expect, expectTypeOf, test, vi } from "vitest";
 import { defineMachine, defineQueue, table, workflow } from "../../../../src/index.ts";
 import type { Flow, KvQueue, StepContext } from "../../../../src/index.ts";
@@ -438,9 +439,14 @@ test("store rule 225: results of 256 KiB are read in pages, and a step with anot
   expect(log).toHaveLength(4);
 });
 
-test("store rule 225: a workflow with more than 10,000 entries is a dead letter that says so", async () => {
+test("store rule 225: a workflow with more than 10,000 entries aborts its steps, and is a dead letter that says so", async () => {
   await deploy((flow) =>
-    Promise.all(Array.from({ length: 10_001 }, () => flow.sleep("s", DAY_MS))),
+    Promise.all([
+      flow.step("endless", ({ signal }) =>
+        once(signal, "abort").then(() => signal.throwIfAborted()),
+      ),
+      ...Array.from({ length: 10_001 }, () => flow.sleep("s", DAY_MS)),
+    ]),
   );
   await expect(queue.result("a")).rejects.toThrow(
     "is a dead letter: the journal of a workflow must",
