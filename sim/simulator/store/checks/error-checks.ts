@@ -46,6 +46,7 @@ const ALLOWED: Readonly<Partial<Record<RaftErrorCode, (failure: Failure) => bool
       failure.method.includes("enqueue") ||
       (failure.method === "transaction" && /^the queue .* is full/.test(failure.error.message)) ||
       (failure.method === "schedule" && shrinks(failure.schedule, "schedules")) ||
+      (failure.method === "queue.send" && shrinks(failure.schedule, "unreadSignals")) ||
       (hasLease(failure) && shrinks(failure.schedule, "leaseReferences", "lockWaiters"))),
   RAFT_NO_SPACE: ({ method, schedule }) => !READS.test(method) && measuresDisks(schedule),
   RAFT_SESSION_EXPIRED: (failure) =>
