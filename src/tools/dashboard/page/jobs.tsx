@@ -263,7 +263,7 @@ function JobValues({ job }: { job: Job }) {
 }
 
 /** The steps of a workflow, and a form for a signal. */
-function Workflow({ queue, id, job: { state, steps, moreSteps } }: JobProps) {
+function Workflow({ queue, id, job: { steps, moreSteps } }: JobProps) {
   const awaited = steps.find((step) => step.kind === "receive" && step.state === "waiting");
   // The form is filled when it opens, so that a later answer cannot change the name.
   const [signal, setSignal] = useState<{ name: string; data: string }>();
@@ -300,7 +300,7 @@ function Workflow({ queue, id, job: { state, steps, moreSteps } }: JobProps) {
             Send
           </Action>
         ) : (
-          settings.allowsChanges && LIVE.has(state) && <button onClick={open}>New signal</button>
+          settings.allowsChanges && <button onClick={open}>New signal</button>
         )}
       </div>
     </>
