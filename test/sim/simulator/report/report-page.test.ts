@@ -46,7 +46,7 @@ describe("the report page", () => {
     await rm(folder, { recursive: true });
   });
 
-  test("the page shows the violation, the nodes and the main events without network access", async ({
+  test("the page shows the violation, the nodes and the main events without network access @slow", async ({
     skip,
   }) => {
     skip(CHROMIUM === undefined, WHY_NOT);

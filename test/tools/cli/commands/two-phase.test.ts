@@ -117,7 +117,7 @@ test("the metrics have the number of unfinished transactions, and the oldest dec
   expect(await lines()).toEqual(["quorate_two_phase_unfinished{} 0"]);
 });
 
-test("the page shows the transactions that wait for a source, until they are finished", async ({
+test("the page shows the transactions that wait for a source, until they are finished @slow", async ({
   skip,
 }) => {
   skip(CHROMIUM === undefined, WHY_NOT);
