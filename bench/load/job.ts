@@ -15,7 +15,7 @@ export interface Job {
   readonly incrementBy?: "command" | "row" | "increment" | "transaction";
   /** The lifetime of the keys that a `put` of quorate writes. */
   readonly ttlMs?: number;
-  /** If set, a `put` of quorate publishes a message on such a channel, and ends when a subscriber has it. */
+  /** If set, a `put` of quorate publishes a message on such a channel. Its latency ends when a subscriber has it. */
   readonly channel?: "durable" | "volatile";
   /** Whether etcd's lock service takes the locks. By default, etcd's client library does. */
   readonly byLockService?: boolean;

@@ -4,7 +4,7 @@ import { randomBytes } from "node:crypto";
 import type { Job } from "./job.ts";
 
 export interface Outcome {
-  /** The handler of a job has started. */
+  /** The handler of a job has started, or a message has arrived. */
   started?(token: number): void;
   done(token: number): void;
   failed(token: number, error: unknown): void;

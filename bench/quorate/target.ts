@@ -93,19 +93,26 @@ function incrementing(
     );
 }
 
-/** Subscribes to a channel. A message is done when this subscriber has it. */
+/** Subscribes to a channel. A message is done when this subscriber has it, and its call has resolved. */
 async function messagesOf(client: KvClient, durable: boolean) {
   const channel = client.channel<[token: number, value: string]>("bench", { durable });
   const events = await channel.subscribe();
-  let last: Outcome | undefined;
+  const onArrival = new Map<number, () => void>();
   void (async () => {
-    for await (const event of events) if (event.type === "message") last?.done(event.data[0]);
+    for await (const event of events)
+      if (event.type === "message") onArrival.get(event.data[0])?.();
   })();
   return {
     end: () => events.return?.(),
     publish(token: number, value: string, outcome: Outcome): void {
-      last = outcome;
-      channel.publish([token, value]).catch((error: unknown) => outcome.failed(token, error));
+      const arrived = new Promise((resolve) =>
+        onArrival.set(token, () => resolve(outcome.started?.(token))),
+      );
+      settle(
+        channel.publish([token, value]).then(() => arrived),
+        token,
+        outcome,
+      );
     },
   };
 }

@@ -1,6 +1,7 @@
 /** Sections `lifetimes`, `commands`, `channels` and `default-reads`: single kinds of calls of a service that calls `embed`. */
 
 import type { Clusters } from "../clusters.ts";
+import { Histogram } from "../load/histogram.ts";
 import { UNLIMITED_MS } from "../load/job.ts";
 import type { Job } from "../load/job.ts";
 import { EmbeddedSystem } from "../quorate/embedded-cluster.ts";
@@ -33,11 +34,13 @@ export async function measureCommands(run: Run, clusters: Clusters): Promise<voi
 }
 
 export async function measureChannels(run: Run, clusters: Clusters): Promise<void> {
-  await compare(run, await services(clusters, 3), {
-    "message without the log": { channel: "volatile" },
-    "single message without the log": { channel: "volatile", concurrency: 1 },
-    "durable message": { channel: "durable" },
+  const systems = await services(clusters, 3);
+  // Messages share their requests, so only single ones warm up the members.
+  await compare(run, systems, {
     "single durable message": { channel: "durable", concurrency: 1 },
+    "durable message": { channel: "durable" },
+    "single message without the log": { channel: "volatile", concurrency: 1 },
+    "message without the log": { channel: "volatile" },
   });
 }
 
@@ -76,7 +79,13 @@ async function compare(
     }
     run.progress.step(name);
     await run.inTurns(systems, run.plan.rounds, async (system) => {
-      const { perSecond, serversMicros } = await run.measure(system, job);
+      const { perSecond, serversMicros, latency } = await run.measure(system, job);
+      if (isSingle && job.channel !== undefined)
+        run.record(
+          system,
+          { what: `${name}: µs until it arrives` },
+          Histogram.of(latency).percentile(50),
+        );
       if (isSingle) return run.record(system, { what: `${name}: µs` }, 1e6 / perSecond);
       const load = { count: job.concurrency, unit: "at a time" };
       run.record(system, { what: `${name}: per second`, load }, perSecond);

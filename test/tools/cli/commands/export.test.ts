@@ -10,7 +10,7 @@ import { buffer, text } from "node:stream/consumers";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { expect, onTestFinished, test } from "vitest";
-import { connect } from "../../../../src/index.ts";
+import { connect, workflow } from "../../../../src/index.ts";
 import type { KvClient } from "../../../../src/index.ts";
 import { partsOf } from "../../../../src/store/client/client.ts";
 import { scheduleCommand } from "../../../../src/store/client/jobs/schedules.ts";
@@ -110,10 +110,14 @@ test("keys, lifetimes, jobs and schedules go through a pipe into another cluster
   await mail.enqueue(null, { id: "later", at, priority: "high", group: "shop" });
   await db.schedule("yearly", { cron: "0 0 1 1 *", timeZone: "Asia/Tokyo", queue: "mail" });
   await db.schedule("daily", { everyMs: 86_400_000, queue: "mail", data: [1] });
+  const orders = db.queue("orders");
+  await orders.enqueue(null, { id: "waits" });
+  void orders.work(workflow((_, flow) => flow.receive("paid")));
+  await expect.poll(() => orders.get("waits")).toMatchObject({ state: "delayed" });
 
   const exported = await piped("", "export", ...from.at);
   expect(exported.stderr).toBe(
-    "Exported 7 keys, 4 jobs, 0 dead letters and 2 schedules.\nLeft out 1 key of leases, 1 lock and 0 started workflows.\n",
+    "Exported 7 keys, 4 jobs, 0 dead letters and 2 schedules.\nLeft out 1 key of leases, 1 lock and 1 started workflow.\n",
   );
   const imported = await piped(exported.stdout, "import", "-", ...to.at);
   expect(String(imported.stdout) + imported.stderr).toBe(
