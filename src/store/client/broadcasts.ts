@@ -2,6 +2,7 @@
 
 import type { Calls } from "../../raft/client/calls.ts";
 import type { ReadOptions } from "../../raft/client/options.ts";
+import type { Witness } from "../../raft/core/types.ts";
 import { isRaftError, rejection } from "../../raft/errors.ts";
 import type { BroadcastsAnswer, Cursor } from "../protocol/broadcasts.ts";
 import type { StoreCalls } from "./calls.ts";
@@ -9,10 +10,12 @@ import type { StoreCalls } from "./calls.ts";
 export class Broadcaster {
   readonly #store: StoreCalls;
   readonly #settings: Calls["settings"];
+  readonly #witness: () => Witness | undefined;
   /** The cursor after the last broadcast. It saves the next one a query. */
   #last: Cursor | undefined;
 
-  constructor(store: StoreCalls, settings: Calls["settings"]) {
+  constructor(store: StoreCalls, settings: Calls["settings"], witness: () => Witness | undefined) {
+    this.#witness = witness;
     this.#store = store;
     this.#settings = settings;
   }
@@ -26,7 +29,13 @@ export class Broadcaster {
       const after = this.#last ?? (await this.#ask(channel, undefined, rest())).next;
       if (after === undefined) continue;
       try {
-        const command = { type: "broadcast", channel, lines, after } as const;
+        const command = {
+          type: "broadcast",
+          channel,
+          lines,
+          after,
+          witness: this.#witness(),
+        } as const;
         const { result } = await this.#store.call(command, rest());
         if (result.status === "sent") this.#last = result.next;
         return;

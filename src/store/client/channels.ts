@@ -16,8 +16,7 @@ import { channelName } from "../protocol/broadcasts.ts";
 import { textOf, valueFromJson } from "../protocol/plain-data.ts";
 import { MAX_VALUE_LENGTH, orInvalid } from "../protocol/values.ts";
 import type { KvValue } from "../protocol/values.ts";
-import { Broadcaster } from "./broadcasts.ts";
-import type { StoreCalls } from "./calls.ts";
+import type { Broadcaster } from "./broadcasts.ts";
 import { Events } from "./events.ts";
 import { ChangeReader } from "./watch.ts";
 import type { Position } from "./watch.ts";
@@ -106,10 +105,10 @@ export class Channels {
   readonly #waiting = new Map<string, Pack[]>();
   #waitingLength = 0;
 
-  constructor(calls: Calls, store: StoreCalls, keys: Keys) {
+  constructor(calls: Calls, broadcaster: Broadcaster, keys: Keys) {
     this.#calls = calls;
     this.#keys = keys;
-    this.#broadcaster = new Broadcaster(store, calls.settings);
+    this.#broadcaster = broadcaster;
   }
 
   /** Returns the channel with this name. Throws `RAFT_INVALID_OPTION`. */

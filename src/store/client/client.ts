@@ -28,6 +28,7 @@ import { loadCache } from "./cache.ts";
 import type { CacheOptions, KvCache } from "./cache.ts";
 import { plainPuts, storeCalls } from "./calls.ts";
 import type { KvRead, StoreCalls } from "./calls.ts";
+import { Broadcaster } from "./broadcasts.ts";
 import { Channels } from "./channels.ts";
 import type { ChannelOptions, KvChannel } from "./channels.ts";
 import { KvElection } from "./election.ts";
@@ -170,7 +171,12 @@ export class KvClient implements AsyncDisposable {
     this.#turns = new Turns(calls.settings.clock);
     this.#locks = new LockRequests(leases);
     this.#cronJobs = new CronJobs(leases, this.#ids);
-    this.#channels = new Channels(calls, this.#store, this);
+    const witness = () => this.#own?.witness();
+    this.#channels = new Channels(
+      calls,
+      new Broadcaster(this.#store, calls.settings, witness),
+      this,
+    );
     allParts.set(this, { calls, ids: this.#ids, leases });
   }
 

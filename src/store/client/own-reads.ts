@@ -91,6 +91,10 @@ export class OwnReads implements Shortcuts {
     };
   }
 
+  witness(): Witness | undefined {
+    return this.#member?.witness();
+  }
+
   get(key: string, options: ReadOptions = NO_OPTIONS): Promise<KvRead> {
     const isValid = options === NO_OPTIONS || validateOptions("", options, readRules).length === 0;
     const member = isValid ? this.#memberFor(options) : undefined;

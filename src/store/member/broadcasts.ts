@@ -1,7 +1,7 @@
 /**
  * Channels that are not durable. The leader keeps their latest messages in memory, in one stream that ends with its term.
  *
- * Subscribers get a message at once, but its publisher waits until a majority has confirmed the leader (thesis 6.4). Otherwise a deposed
+ * Subscribers get a message at once, but its publisher waits until a majority has confirmed the leader as for a read. Otherwise a deposed
  * leader could acknowledge a message after a subscriber has had its gap and moved on. A broadcast names its stream, so no other leader
  * accepts a retry.
  */
@@ -60,7 +60,7 @@ export class Broadcasts implements Rewriter {
       const result = { status: "sent", next: stream.end };
       handler.completed(id, index, { type: "applied", index, result });
     };
-    this.#host.submitBarrier({ completed, failed }, id);
+    this.#host.submitBarrier({ completed, failed }, id, command.witness);
   }
 
   queryFor({ channel, after }: MachineQuery & { readonly type: "broadcasts" }): StoreQuery {

@@ -1,6 +1,6 @@
 /** The requests of channels that are not durable. `member/broadcasts.ts` explains them. */
 
-import { fields, natural } from "../../raft/codec/rules.ts";
+import { anyText, fields, natural } from "../../raft/codec/rules.ts";
 import type { Accepted } from "../../raft/codec/rules.ts";
 import { must, optional } from "../../raft/util/check-options.ts";
 import { command, resultOf } from "./declarations.ts";
@@ -20,10 +20,15 @@ export type Cursor = Accepted<typeof cursor>;
 export const broadcastCommands = {
   /**
    * Sends messages, one in each line. `after` is any cursor that the client has got before. The leader keeps this command out of the
-   * log, where it would be invalid. It fails with `RAFT_LOST` if the cursor is too old.
+   * log, where it would be invalid. It fails with `RAFT_LOST` if the cursor is too old. A `witness` must be newer than the calls.
    */
   broadcast: command({
-    fields: { channel: channelName, lines: textUpTo(MAX_VALUE_LENGTH), after: cursor },
+    fields: {
+      channel: channelName,
+      lines: textUpTo(MAX_VALUE_LENGTH),
+      after: cursor,
+      witness: optional(fields({ id: anyText, term: natural })),
+    },
     result: resultOf<
       { readonly status: "sent"; readonly next: Cursor } | Bare<"invalid-command">
     >(),

@@ -154,6 +154,21 @@ describe("store rule 150: a read with the default consistency goes to the own me
       expect(await observe(() => db.get("k"))).toMatchObject({ result: { value: "old" }, ms });
   });
 
+  test("the member is a witness for a message without the log, but not at a deposed leader", async () => {
+    const { db, clock, cluster, leader, board, observe, warmUp } = await setUp({});
+    const publish = () => db.channel("c", { durable: false }).publish(1);
+    await warmUp(publish);
+    expect(await observe(publish)).toMatchObject({ ms: 0 });
+
+    cluster.cutOff(leader.id);
+    while (board.term === leader.state.currentTerm) await clock.advance(10);
+
+    await expect(clock.settle(publish())).rejects.toMatchObject({
+      code: "RAFT_LOST",
+      outcome: "unknown",
+    });
+  });
+
   test("a member that has stopped is no witness", async () => {
     const { board, clock, cluster, id, leader } = await setUp({});
     expect(board.term).toBe(leader.state.currentTerm);

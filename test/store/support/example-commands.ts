@@ -283,8 +283,14 @@ export const EXAMPLES: {
   ],
   broadcast: [
     [
-      { type: "broadcast", channel: "c", lines: "1", after: { stream: "s", offset: 2 } },
-      "00 94 a962726f616463617374 a163 a131 92a17302",
+      {
+        type: "broadcast",
+        channel: "c",
+        lines: "1",
+        after: { stream: "s", offset: 2 },
+        witness: { id: "b", term: 3 },
+      },
+      "00 95 a962726f616463617374 a163 a131 92a17302 92a16203",
     ],
   ],
   call: [

@@ -87,13 +87,21 @@ const DRILLS: Readonly<Record<DrillName, Drill>> = {
         lab.name(),
       ];
       for (let reads = 0; reads < 3; reads += 1) await db.get(key);
+      const channel = db.channel(key, { durable: false });
+      await channel.publish("old");
       lab.isolate(lab.leader);
       await writer.db.put(key, "new");
+      const events = await writer.db.channel(key, { durable: false }).subscribe();
       const read = db.get(key).then(({ value }) => {
         if (value !== "new")
           lab.simulation.safety.report("S58", "a deposed leader has answered a read", undefined);
       });
-      return lab.time(read);
+      // The round does not end if the deposed leader acknowledges this message.
+      const message = channel.publish("new").then(
+        () => events.next(),
+        () => undefined,
+      );
+      return lab.time(read).finally(() => message);
     },
   },
   "hanging-disk": {
