@@ -40,8 +40,8 @@ export class Applications {
     const runner = this.#program.endsWith(".py") ? { execPath: "python3", execArgv: [] } : {};
     const settings = JSON.stringify({ application, ...this.#options });
     const child = fork(this.#program, [settings], { ...runner, silent: true });
-    // Vitest prints the console only for a failed test.
     for (const output of [child.stdout, child.stderr])
+      // oxlint-disable-next-line no-console -- Vitest prints the console only for a failed test.
       output?.on("data", (text) => console.log(String(text).trimEnd()));
     this.#running.set(application, child);
     child.on("message", (message) => this.messages.push(message));

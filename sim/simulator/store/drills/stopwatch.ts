@@ -101,7 +101,7 @@ const DRILLS: Readonly<Record<DrillName, Drill>> = {
         () => events.next(),
         () => undefined,
       );
-      return lab.time(read).finally(() => message);
+      return (await Promise.all([lab.time(read), message]))[0];
     },
   },
   "hanging-disk": {
