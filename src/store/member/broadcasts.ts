@@ -2,8 +2,8 @@
  * Channels that are not durable. The leader keeps their latest messages in memory, in one stream that ends with its term.
  *
  * Subscribers get a message at once, but its publisher waits until a majority has confirmed the leader as for a read. Otherwise a deposed
- * leader could acknowledge a message after a subscriber has had its gap and moved on. A broadcast names its stream, so no other leader
- * accepts a retry.
+ * leader could acknowledge a call that began after a subscriber had its gap and moved on. A broadcast names its stream, so no other
+ * leader accepts a retry.
  */
 
 import type { Term } from "../../raft/core/types.ts";

@@ -8,7 +8,7 @@ import type { CommandIn } from "./declarations.ts";
 import type { Bare } from "./results.ts";
 import { textUpTo } from "./values.ts";
 
-/** Maximum TTL of a lease in milliseconds: 24 days, which one timer of Node can wait. */
+/** Maximum TTL of a lease in milliseconds: 24 days. Long leases save a test cluster most renewals. */
 export const MAX_LEASE_TTL_MS: number = 24 * 86_400_000;
 
 export const leaseTtlRule = integer(2_000, MAX_LEASE_TTL_MS);

@@ -13,6 +13,17 @@ export function survivable(error: Error): Error {
   return error;
 }
 
+/** Returns a function that marks all errors of `call`. */
+export function surviving<Given extends unknown[], Result>(call: (...given: Given) => Result) {
+  return (...given: Given): Result => {
+    try {
+      return call(...given);
+    } catch (error) {
+      throw survivable(error as Error);
+    }
+  };
+}
+
 function onUnhandled(reason: unknown): void {
   if (errors.has(reason as object) || process.listenerCount("unhandledRejection") > 1) return;
   // Node treats any other rejection as if this listener had never existed.

@@ -111,7 +111,7 @@ export class WorkflowRun {
     const reason = reasonFrom(given);
     this.#outcome ??= { reason };
     this.#wake();
-    throw survivable(new RaftError("RAFT_JOB_FAILED", reason));
+    throw new RaftError("RAFT_JOB_FAILED", reason);
   }
 
   /** Makes the job a dead letter and returns false, if it has started a step with an `undo` that is not among these names. */

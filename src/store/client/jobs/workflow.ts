@@ -12,6 +12,7 @@ import type { PlainResult } from "../../protocol/plain-types.ts";
 import { delayFrom } from "./attempt.ts";
 import type { JobHandler } from "./attempt.ts";
 import type { StepContext, StepOptions } from "./step.ts";
+import { surviving } from "./survivable.ts";
 import { WorkflowRun } from "./workflow-run.ts";
 
 /**
@@ -83,20 +84,23 @@ export function workflow<Data = unknown, Result = unknown, Signals = AnySignals>
     const run = new WorkflowRun(job, "workflow");
     const flow = {
       id: job.id,
-      step(name: string, step: (context: StepContext) => unknown, options?: StepOptions) {
-        throwIfInvalid(anyFunction("the second argument of step", step));
-        if (options !== undefined) checkOptions(options, stepRules);
-        return run.ask(name, { kind: "step", run: step, options: options ?? {} });
-      },
-      sleep: (name: string, durationMs: number) =>
+      step: surviving(
+        (name: string, step: (context: StepContext) => unknown, options?: StepOptions) => {
+          throwIfInvalid(anyFunction("the second argument of step", step));
+          if (options !== undefined) checkOptions(options, stepRules);
+          return run.ask(name, { kind: "step", run: step, options: options ?? {} });
+        },
+      ),
+      sleep: surviving((name: string, durationMs: number) =>
         run.ask(name, { kind: "sleep", delayMs: delayFrom("the duration of sleep", durationMs) }),
-      receive(name: string, options: { readonly timeoutMs?: number } = {}) {
+      ),
+      receive: surviving((name: string, options: { readonly timeoutMs?: number } = {}) => {
         checkOptions(options, { timeoutMs: anything });
         const { timeoutMs } = options;
         const delayMs = timeoutMs === undefined ? undefined : delayFrom("timeoutMs", timeoutMs);
         return run.ask(name, { kind: "receive", delayMs });
-      },
-      fail: (reason: string) => run.fail(reason),
+      }),
+      fail: surviving((reason: string) => run.fail(reason)),
     };
     return run.execute(() => main(job.data, flow as Flow<Signals>)) as Promise<Result>;
   };

@@ -250,7 +250,7 @@ async function removeDead(client: KvClient, queue: string, workflows: boolean): 
   const { deleted, kept } = await client.queue(queue).deleteDeadLetters({ workflows });
   const text = `Deleted ${counted(deleted, "dead letter")} of the queue ${JSON.stringify(queue)}.`;
   const reason = `Not deleted: ${counted(kept, "dead letter")} of workflows, because some of their steps were not undone.`;
-  const advice = "Continue them with redrive, or add --workflows to delete them anyway.";
+  const advice = "Run them again with redrive, or add --workflows to delete them anyway.";
   const isEmpty = deleted + kept === 0;
   return {
     text: kept === 0 ? text : `${text}\n${reason} ${advice}`,

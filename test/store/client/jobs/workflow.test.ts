@@ -338,6 +338,7 @@ test("store rule 217: the errors of flow in a branch that is not awaited do not 
     queue.work(workflow(async (_, flow) => {
       flow.step("bad", (s) => s.fail("declined")).then(String);
       flow.receive("stop").then(flow.fail);
+      (async () => flow.sleep("order #7", 1))();
       await flow.receive("never");
     }));
     await queue.enqueue(null, { id: "a" });
@@ -350,6 +351,14 @@ test("store rule 217: the errors of flow in a branch that is not awaited do not 
     stdout: expect.stringContaining("was undone: stopped"),
     stderr: expect.stringContaining("Error: unrelated"),
   });
+});
+
+test("store rule 223: a schedule starts a workflow, which can sleep", async () => {
+  await queue.delete("a");
+  await deploy((flow) => flow.sleep("nap", 1_000).then(() => flow.step("report", note("report"))));
+  await db.schedule("daily", { everyMs: DAY_MS, queue: "q" });
+  await db.advance(DAY_MS + 1_000);
+  expect(log).toContain("report");
 });
 
 test("store rule 218: signals arrive once and in order, and a repeated id is dropped", async () => {
