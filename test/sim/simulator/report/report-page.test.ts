@@ -18,7 +18,7 @@ import type { Outcome } from "../../../../sim/simulator/cluster/outcome.ts";
 import type { TraceEvent } from "../../../../sim/simulator/engine/trace.ts";
 import { CHROMIUM, CHROMIUM_OPTIONS, WHY_NOT } from "../../../support/chromium.ts";
 
-describe("the report page", () => {
+describe("the report page @slow", () => {
   let folder: string;
   let browser: Browser;
   let page: Page;
@@ -46,7 +46,7 @@ describe("the report page", () => {
     await rm(folder, { recursive: true });
   });
 
-  test("the page shows the violation, the nodes and the main events without network access @slow", async ({
+  test("the page shows the violation, the nodes and the main events without network access", async ({
     skip,
   }) => {
     skip(CHROMIUM === undefined, WHY_NOT);
