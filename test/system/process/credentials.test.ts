@@ -150,6 +150,8 @@ test(
     const finish = load(shop, "count");
 
     await cluster.reload((id) => files(renewed(id), both), shop);
+    // Only connections from the time of both authorities must end, and that of the shop may be older.
+    await client({ endpoints: cluster.endpoints, tls: certificate("client") }).status();
     await shop.setCredentials({ tls: certificate("client-renewed") });
     await cluster.reload((id) => files(renewed(id), ca), shop);
 
