@@ -24,6 +24,7 @@ import { Security } from "../../raft/transport/authentication.ts";
 import { checkOptions, isObject, throwIfInvalid } from "../../raft/util/check-options.ts";
 import { lineLogger } from "../../raft/util/logging.ts";
 import { pause, Scope } from "../../raft/util/scope.ts";
+import { handlerOf } from "../util/exchange.ts";
 import { sharedWork } from "../util/shared-work.ts";
 import { ALIVE, respond } from "./respond.ts";
 import type { Answer } from "./respond.ts";
@@ -48,7 +49,11 @@ export interface Embedded extends KvClient {
   /** The member of the data folder, with its status and its events. */
   readonly member: EmbeddedMember;
   /** A request handler for `node:http` that answers `GET /healthz`, `/readyz` and `/metrics`, and 404 for other paths. */
-  readonly handler: (request: IncomingMessage, response: ServerResponse) => void;
+  readonly handler: {
+    (request: IncomingMessage, response: ServerResponse): void;
+    /** The same handler for a `Request`. Only rejects, with `RAFT_INVALID_OPTION`, if it gets something else. */
+    readonly fetch: (request: Request) => Promise<Response>;
+  };
   /**
    * Resolves when the member has caught up with a leader. By default it waits without a limit. Rejects with `RAFT_TIMEOUT`, `RAFT_ABORTED`,
    * `RAFT_STOPPED` or the error that stopped the member. A timeout error says what the member is waiting for.
@@ -217,8 +222,7 @@ function withMember(
   return Object.assign(client, {
     member,
     setCredentials,
-    handler: (request: IncomingMessage, response: ServerResponse) =>
-      void respond(paths, request, response),
+    handler: handlerOf((exchange) => respond(paths, exchange)),
     ready: (options: CallOptions = {}) => untilReady(supervisor, ask, options),
     // The client needs the member to release its locks.
     close: () => closeClient().then(() => supervisor.close()),

@@ -12,6 +12,7 @@ import type { RaftNode } from "../../raft/node/node.ts";
 import { Metrics } from "../metrics/index.ts";
 import { parseAddress } from "../../raft/util/address.ts";
 import { BACKLOG, cannotListen, connectionLimits, WaitingRoom } from "../../raft/util/ports.ts";
+import { fromNode } from "../util/exchange.ts";
 import { sharedWork } from "../util/shared-work.ts";
 import { limitToOneRequest } from "../util/web.ts";
 import { ALIVE, respond } from "./respond.ts";
@@ -59,7 +60,7 @@ export class HealthServer {
       asking.add(request.socket);
       // An idle connection would take the place of another one.
       response.setHeader("connection", "close");
-      void respond(paths, request, response);
+      void respond(paths, fromNode(request, response));
     });
     this.#server.on("connection", (socket: Socket) => {
       room.enter(socket);

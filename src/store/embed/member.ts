@@ -44,7 +44,7 @@ export interface MemberSettings {
 /** A running member of the store. */
 export type Member = Pick<RaftNode, "on" | "status">;
 
-/** The resources and callbacks that a process provides to its member. */
+/** The resources and callbacks that a process provides to its member. @internal */
 export interface MemberHost {
   readonly transport: Transport;
   /** The address on which the transport listens, if it differs from the member's address. */
@@ -61,7 +61,7 @@ export function storeIn(folder: string, options: KvStoreOptions = {}): KvStore {
   return kvStore({ ...options, tables: levelTables(join(folder, STATE)) });
 }
 
-/** Runs a member until it is stopped. Rejects with the error that stopped it. */
+/** Runs a member until it is stopped. Rejects with the error that stopped it. @internal */
 export async function runMember(settings: MemberSettings, host: MemberHost): Promise<void> {
   const { transport, stopping, logger, health } = host;
   const { data, member: options, commandTimeoutMs, watchHistoryBytes } = settings;

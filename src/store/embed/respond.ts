@@ -1,7 +1,8 @@
 /** Answers requests for health checks and metrics, in the server of a member or in that of the service. */
 
-import type { IncomingMessage, ServerResponse } from "node:http";
 import { systemClock } from "../../raft/interfaces/clock.ts";
+import { Scope } from "../../raft/util/scope.ts";
+import type { Exchange } from "../util/exchange.ts";
 
 /** Maximum time for a client to read a large response. The user's server may have no limit, and each slow reader holds memory. */
 const READ_WITHIN_MS = 10_000;
@@ -21,13 +22,9 @@ export type Paths = Readonly<Record<string, () => Answer | Promise<Answer>>>;
 export const ALIVE: Answer = { code: 200, text: "ok\n" };
 
 /** Answers a GET request for one of the `paths`, whose functions must not reject. */
-export async function respond(
-  paths: Paths,
-  { method, url = "", socket }: IncomingMessage,
-  response: ServerResponse,
-): Promise<void> {
+export async function respond(paths: Paths, exchange: Exchange): Promise<void> {
+  const { method, url } = exchange;
   const path = Object.hasOwn(paths, url) ? paths[url] : undefined;
-  if (path !== undefined && method !== "GET") response.setHeader("allow", "GET");
   const {
     code,
     text,
@@ -37,10 +34,9 @@ export async function respond(
     : method === "GET"
       ? await path()
       : { code: 405, text: "only GET is allowed\n" };
-  // The service may have answered in the meantime, for example after a time limit of its own.
-  if (response.headersSent || response.destroyed) return;
-  response.writeHead(code, { "content-type": type }).end(text);
-  if (text.length <= SMALL_BYTES) return;
-  const timer = systemClock.setTimer(READ_WITHIN_MS, () => socket.destroy());
-  response.once("close", () => timer.cancel());
+  const headers = { "content-type": type, ...(code === 405 && { allow: "GET" }) };
+  if (text.length <= SMALL_BYTES) return exchange.send(code, headers, text);
+  const reading = new Scope(systemClock).endAfter(READ_WITHIN_MS);
+  exchange.send(code, headers, text, reading);
+  void reading.ended().then(() => reading.dispose());
 }

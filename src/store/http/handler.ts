@@ -1,6 +1,6 @@
 /** Answers HTTP requests using a store client. Authenticates callers, limits their resources, and keeps no state between requests. */
 
-import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from "node:http";
+import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import { isRaftError, rejection } from "../../raft/errors.ts";
 import type { RaftError } from "../../raft/errors.ts";
@@ -13,6 +13,8 @@ import { encodeAsApplication } from "../member/command-roles.ts";
 import { checkOptions, format, listOf, must, NO_PROBLEMS } from "../../raft/util/check-options.ts";
 import type { Rules } from "../../raft/util/check-options.ts";
 import { Scope } from "../../raft/util/scope.ts";
+import { handlerOf } from "../util/exchange.ts";
+import type { Exchange } from "../util/exchange.ts";
 import { hasOwnHost, matcherOf, readBody } from "../util/web.ts";
 import { confirm, isOwnCluster } from "./calls.ts";
 import type { Context } from "./calls.ts";
@@ -36,6 +38,11 @@ export interface HttpOptions {
 /** A request handler for `node:http`. */
 export interface HttpHandler {
   (request: IncomingMessage, response: ServerResponse): void;
+  /**
+   * The same handler for a `Request`. Only rejects, with `RAFT_INVALID_OPTION`, if it gets something else. The signal of the request ends a
+   * poll, but not a write. A `Request` has no address, so the `holder` of a lease is empty by default.
+   */
+  readonly fetch: (request: Request) => Promise<Response>;
   /**
    * Answers waiting polls immediately and new requests with 503. Resolves when all requests are answered. Does not close the client or end
    * any lease.
@@ -103,6 +110,7 @@ interface Held {
   poll: Scope | undefined;
 }
 
+/** @internal */
 export class Front {
   /** Called for each request whose caller is allowed to use the store. */
   onAdmitted: (socket: Socket) => void = () => undefined;
@@ -133,8 +141,7 @@ export class Front {
     this.#closed = new Scope(this.#clock);
   }
 
-  readonly handle = (request: IncomingMessage, response: ServerResponse): void =>
-    void this.#serve(request, response);
+  readonly handle = handlerOf((exchange) => this.#serve(exchange));
 
   setToken(token: string): void {
     this.#isToken = matcherOf(token);
@@ -147,17 +154,17 @@ export class Front {
   }
 
   /** Handles one request and sends the response. Never rejects. */
-  async #serve(request: IncomingMessage, response: ServerResponse): Promise<void> {
+  async #serve(exchange: Exchange): Promise<void> {
     const held: Held = { bytes: 0, poll: undefined };
-    const stranger = this.#refusalOf(request);
-    if (stranger === undefined) this.onAdmitted(request.socket);
-    const isProbe = request.url === "/readyz" && request.method === "GET";
+    const stranger = this.#refusalOf(exchange);
+    if (stranger === undefined && exchange.socket) this.onAdmitted(exchange.socket);
+    const isProbe = exchange.url === "/readyz" && exchange.method === "GET";
     let [status, body] = [200, ""];
     this.#requests += 1;
     try {
       if (stranger !== undefined && !(isProbe && stranger.status === 401)) throw stranger;
       this.#closing.signal.throwIfAborted();
-      body = isProbe ? await this.#readiness() : await this.#call(request, response, held);
+      body = isProbe ? await this.#readiness() : await this.#call(exchange, held);
     } catch (error) {
       const failure = failureOf(error);
       [status, body] = [failure.status, JSON.stringify(FAILURE.write(failure.body))];
@@ -166,20 +173,20 @@ export class Front {
     if (held.poll !== undefined) this.#polls -= 1;
     held.poll?.dispose();
     const isLast = stranger !== undefined || status === 408 || this.#closing.signal.aborted;
-    this.#send(response, status, `${body}\n`, isLast);
+    this.#send(exchange, status, `${body}\n`, isLast);
     this.#requests -= 1;
     if (this.#requests === 0 && this.#closing.signal.aborted) this.#closed.end();
   }
 
-  #refusalOf(request: IncomingMessage): Failure | undefined {
-    if (request.headers.origin !== undefined)
+  #refusalOf(exchange: Exchange): Failure | undefined {
+    if (exchange.headers.origin !== undefined)
       return refusal(403, "RAFT_FORBIDDEN", "requests with an Origin header are refused");
     if (this.#isToken !== undefined) {
-      const [, token = ""] = /^Bearer +(\S+)$/i.exec(request.headers.authorization ?? "") ?? [];
+      const [, token = ""] = /^Bearer +(\S+)$/i.exec(exchange.headers.authorization ?? "") ?? [];
       if (this.#isToken(token)) return undefined;
       return refusal(401, "RAFT_FORBIDDEN", "send the token as Authorization: Bearer TOKEN");
     }
-    if (hasOwnHost(request, this.#hosts)) return undefined;
+    if (hasOwnHost(exchange, this.#hosts)) return undefined;
     const advice =
       "or start the server with a token, or allow the name (--allowed-hosts, allowedHosts)";
     return refusal(403, "RAFT_FORBIDDEN", `Host must be localhost or an IP address, ${advice}`);
@@ -194,15 +201,17 @@ export class Front {
     return '{"status":"ready"}';
   }
 
-  async #call(request: IncomingMessage, response: ServerResponse, held: Held): Promise<string> {
-    const route = routeOf(request);
-    const body = await readBody(request, this.#clock, (length) => {
+  async #call(exchange: Exchange, held: Held): Promise<string> {
+    const route = routeOf(exchange);
+    const body = await readBody(exchange, this.#clock, (length) => {
       this.#bytes += length - held.bytes;
       held.bytes = length;
       return length > SMALL_BYTES && this.#bytes > MAX_BYTES ? full() : undefined;
     }).catch((error: RaftError) => {
       throw error.code === "RAFT_TIMEOUT" ? refusal(408, error.code, error.message) : error;
     });
+    if (body === undefined)
+      throw refusal(503, "RAFT_UNSUPPORTED", "another handler of the server has read the body");
     const clusters: string[] = [];
     const fields = route.request.read("", jsonIn(body), clusters);
     const { calls, ids } = this.#parts;
@@ -211,8 +220,8 @@ export class Front {
       calls,
       store: this.#store,
       ids,
-      address: request.socket.remoteAddress,
-      startPoll: () => (held.poll = this.#startPoll(response)),
+      address: exchange.socket?.remoteAddress,
+      startPoll: () => (held.poll = this.#startPoll(exchange)),
       inTurn: this.#inTurn,
     };
     const [cluster] = clusters;
@@ -228,16 +237,14 @@ export class Front {
     return answer;
   }
 
-  #startPoll(response: ServerResponse): Scope {
+  #startPoll(exchange: Exchange): Scope {
     if (this.#polls === MAX_POLLS)
       throw rejection("RAFT_OVERLOADED", `${MAX_POLLS} polls wait in this server: ask another one`);
     this.#polls += 1;
     const poll = new Scope(this.#clock, this.#closing.signal).endAfter(POLL_MS, () =>
       rejection("RAFT_TIMEOUT", `the cluster has not answered within ${POLL_MS} ms`),
     );
-    const end = (): void => poll.end(rejection("RAFT_ABORTED", "the connection was closed"));
-    if (response.destroyed) end();
-    else response.once("close", () => response.writableEnded || end());
+    exchange.onAbort(() => poll.end(rejection("RAFT_ABORTED", "the connection was closed")));
     return poll;
   }
 
@@ -249,24 +256,21 @@ export class Front {
     return turn;
   };
 
-  #send(response: ServerResponse, status: number, body: string, isLast: boolean): void {
-    // A service may have answered in the meantime, for example after a time limit of its own.
-    if (response.headersSent || response.destroyed) return;
+  #send(exchange: Exchange, status: number, body: string, isLast: boolean): void {
     const length = Buffer.byteLength(body);
-    const headers: OutgoingHttpHeaders = {
+    const headers: Record<string, string> = {
       "content-type": "application/json",
-      "content-length": length,
+      "content-length": String(length),
     };
     if (isLast) headers["connection"] = "close";
     if (status === 401) headers["www-authenticate"] = "Bearer";
-    if (status === 405) headers["allow"] = response.req.url === "/readyz" ? "GET" : "POST";
-    response.writeHead(status, headers).end(body);
-    if (length <= SMALL_BYTES) return;
+    if (status === 405) headers["allow"] = exchange.url === "/readyz" ? "GET" : "POST";
+    if (length <= SMALL_BYTES) return exchange.send(status, headers, body);
     this.#bytes += length;
-    const sending = new Scope(this.#clock).endAfter(READ_WITHIN_MS, () => response.destroy());
-    response.once("close", () => sending.end());
-    void sending.ended().then(() => {
-      sending.dispose();
+    const reading = new Scope(this.#clock).endAfter(READ_WITHIN_MS);
+    exchange.send(status, headers, body, reading);
+    void reading.ended().then(() => {
+      reading.dispose();
       this.#bytes -= length;
     });
   }
@@ -275,7 +279,7 @@ export class Front {
 /**
  * Returns the route for a request. Throws unless the request is a JSON POST to a known path. An HTML form cannot send this content type.
  */
-function routeOf({ url = "", method, headers, readableEnded }: IncomingMessage): Route {
+function routeOf({ url, method, headers }: Exchange): Route {
   const route = PATHS.get(url);
   const code = "RAFT_INVALID_COMMAND";
   if (url === "/readyz") throw refusal(405, code, "use GET");
@@ -286,8 +290,6 @@ function routeOf({ url = "", method, headers, readableEnded }: IncomingMessage):
   if (method !== "POST") throw refusal(405, code, "use POST with a JSON object");
   if (!/^application\/json *(;|$)/i.test(headers["content-type"] ?? ""))
     throw refusal(415, code, "send the header Content-Type: application/json");
-  if (readableEnded)
-    throw refusal(503, "RAFT_UNSUPPORTED", "another handler of the server has read the body");
   return route;
 }
 

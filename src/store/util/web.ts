@@ -1,12 +1,12 @@
 /** Helpers for HTTP servers: they read bodies within limits, and block requests from the pages of other web sites. */
 
 import { createHash, timingSafeEqual } from "node:crypto";
-import type { IncomingMessage } from "node:http";
 import { isIP } from "node:net";
 import type { Socket } from "node:net";
 import { rejection } from "../../raft/errors.ts";
 import type { RaftError } from "../../raft/errors.ts";
 import type { Clock } from "../../raft/interfaces/clock.ts";
+import type { Exchange } from "./exchange.ts";
 
 /** Maximum size of a body in bytes. A value of the store has at most 1 MiB, and JSON escapes can make it six times longer. */
 export const MAX_BODY_BYTES: number = 8 * 2 ** 20;
@@ -18,16 +18,20 @@ export const REQUEST_WITHIN_MS = 10_000;
 const CHUNKS_PER_JOIN = 256;
 
 /**
- * Resolves with the body of a request. Rejects with `RAFT_TOO_LARGE`, `RAFT_TIMEOUT`, `RAFT_CONNECTION_LOST`, or the error that `refusalAt`
- * returns for the number of bytes so far. The rest of the body is then discarded, so that the caller can finish and read the answer.
+ * Resolves with the body of a request, or `undefined` if the service has read it. Rejects with `RAFT_TOO_LARGE`, `RAFT_TIMEOUT`,
+ * `RAFT_CONNECTION_LOST`, or the error that `refusalAt` returns for the number of bytes so far. The rest of the body is then discarded, so
+ * that the caller can finish and read the answer.
  */
 export function readBody(
-  request: IncomingMessage,
+  exchange: Pick<Exchange, "headers" | "openBody">,
   clock: Clock,
   refusalAt: (length: number) => RaftError | undefined = () => undefined,
-): Promise<Buffer> {
-  if (Number(request.headers["content-length"]) > MAX_BODY_BYTES) return Promise.reject(tooLarge());
+): Promise<Buffer | undefined> {
+  if (Number(exchange.headers["content-length"]) > MAX_BODY_BYTES)
+    return Promise.reject(tooLarge());
   return new Promise((resolve, reject) => {
+    const body = exchange.openBody();
+    if (body === undefined) return resolve(undefined);
     const chunks: Buffer[] = [];
     let joined = 0;
     let length = 0;
@@ -41,16 +45,16 @@ export function readBody(
     };
     const fail = (error: RaftError): void => {
       timer.cancel();
-      request.off("data", add);
+      body.off("data", add);
       chunks.length = 0;
       reject(error);
     };
     const timer = clock.setTimer(REQUEST_WITHIN_MS, () =>
       fail(rejection("RAFT_TIMEOUT", `the body has not arrived within ${REQUEST_WITHIN_MS} ms`)),
     );
-    request.on("data", add);
-    request.on("error", () => fail(rejection("RAFT_CONNECTION_LOST", "the body is incomplete")));
-    request.on("end", () => {
+    body.on("data", add);
+    body.on("error", () => fail(rejection("RAFT_CONNECTION_LOST", "the body is incomplete")));
+    body.on("end", () => {
       timer.cancel();
       resolve(Buffer.concat(chunks.splice(0)));
     });
@@ -88,7 +92,10 @@ export function limitToOneRequest(socket: Socket, admitted?: WeakSet<Socket>): v
  * Returns whether the `Host` header is `localhost`, an IP address or one of `names` (in lower case). This stops DNS rebinding: a web site
  * can point its own name to this machine, but the browser then sends that name. The port is ignored, because a tunnel can change it.
  */
-export function hasOwnHost({ headers }: IncomingMessage, names: readonly string[] = []): boolean {
+export function hasOwnHost(
+  { headers }: Pick<Exchange, "headers">,
+  names: readonly string[] = [],
+): boolean {
   const [, ipv6, other = ""] = /^(?:\[(.*)\]|([^:]*))(?::\d+)?$/.exec(headers.host ?? "") ?? [];
   const name = other.toLowerCase();
   return name === "localhost" || names.includes(name) || isIP(ipv6 ?? name) !== 0;

@@ -4,7 +4,7 @@
  */
 
 import { readdirSync, readFileSync } from "node:fs";
-import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from "node:http";
+import type { IncomingMessage, ServerResponse } from "node:http";
 import { extname } from "node:path";
 import type { KvClient } from "../../index.ts";
 import { RaftError } from "../../raft/errors.ts";
@@ -13,6 +13,8 @@ import type { Timer } from "../../raft/index.ts";
 import { checkOptions, must, trueOrFalse } from "../../raft/util/check-options.ts";
 import type { Rules } from "../../raft/util/check-options.ts";
 import { partsOf } from "../../store/client/client.ts";
+import { handlerOf } from "../../store/util/exchange.ts";
+import type { Exchange } from "../../store/util/exchange.ts";
 import { readBody } from "../../store/util/web.ts";
 import { VIEWS } from "./api.ts";
 import type { PageSettings } from "./api.ts";
@@ -32,11 +34,11 @@ export interface DashboardOptions {
 }
 
 /** A request handler for `node:http` and Express. With Fastify, pass `request.raw`, `reply.raw` and `request.body`. */
-export type DashboardHandler = (
-  request: IncomingMessage,
-  response: ServerResponse,
-  body?: unknown,
-) => void;
+export interface DashboardHandler {
+  (request: IncomingMessage, response: ServerResponse, body?: unknown): void;
+  /** The same handler for a `Request`. Only rejects, with `RAFT_INVALID_OPTION`, if it gets something else. */
+  readonly fetch: (request: Request) => Promise<Response>;
+}
 
 const rules: Rules<keyof DashboardOptions> = {
   allowChanges: trueOrFalse,
@@ -99,44 +101,45 @@ const MAX_REQUESTS = 32;
 const FOREIGN =
   "Requests of other web sites are refused. If a proxy changes the header Host, set the option origin of dashboardHandler.";
 
+/** @internal */
 export function pageHandler(context: Context, origin?: string): DashboardHandler {
   const files = pageFiles(context);
   let requests = 0;
 
   async function answer(
-    request: IncomingMessage,
+    exchange: Exchange,
     query: URLSearchParams,
     body: unknown,
   ): Promise<Answer> {
-    if (isForeign(request, origin)) return refusal(403, FOREIGN);
+    if (isForeign(exchange, origin)) return refusal(403, FOREIGN);
     if (requests === MAX_REQUESTS) return refusal(429, "The dashboard is busy. Try again.");
     requests += 1;
     try {
-      if (request.method === "GET") return await answerQuestion(context, query);
-      if (request.method !== "POST") return refusal(405, "Use GET or POST.");
-      return await answerChange(context, query.get("do") ?? "", () => bodyOf(request, body));
+      if (exchange.method === "GET") return await answerQuestion(context, query);
+      if (exchange.method !== "POST") return refusal(405, "Use GET or POST.");
+      return await answerChange(context, query.get("do") ?? "", () => bodyOf(exchange, body));
     } finally {
       requests -= 1;
     }
   }
 
-  return (request, response, body) => {
-    const query = new URLSearchParams(/\?.*/.exec(request.url ?? "")?.[0]);
+  return handlerOf(async (exchange, body) => {
+    const query = new URLSearchParams(/\?.*/.exec(exchange.url)?.[0]);
     // The files contain no data, so a link on another site may open the page.
-    const isFile = (request.method === "GET" || request.method === "HEAD") && !query.has("ask");
+    const isFile = (exchange.method === "GET" || exchange.method === "HEAD") && !query.has("ask");
     const file = isFile ? files.get(query.get("file") ?? "index.html") : undefined;
-    if (file !== undefined) return send(response, 200, file.type, file.text);
-    answer(request, query, body)
-      .then(({ status, json }) => send(response, status, "application/json", JSON.stringify(json)))
-      .catch(() => response.destroy());
-  };
+    if (file !== undefined) return send(exchange, 200, file.type, file.text);
+    await answer(exchange, query, body)
+      .then(({ status, json }) => send(exchange, status, "application/json", JSON.stringify(json)))
+      .catch(() => send(exchange, 500, "text/plain", "The dashboard has failed.\n"));
+  });
 }
 
 /**
  * Returns whether a page of another origin has sent the request. Pages cannot forge these headers. Browsers send `Sec-Fetch-Site` only with
  * HTTPS or to this machine. They send `Origin` with each POST, and with each GET whose answer another origin could read.
  */
-function isForeign({ headers }: IncomingMessage, own: string | undefined): boolean {
+function isForeign({ headers }: Exchange, own: string | undefined): boolean {
   const { "sec-fetch-site": site, origin, host } = headers;
   if (site !== undefined) return site !== "same-origin" && site !== "none";
   return ![undefined, own, `http://${host}`, `https://${host}`].includes(origin);
@@ -144,14 +147,13 @@ function isForeign({ headers }: IncomingMessage, own: string | undefined): boole
 
 /**
  * Returns the JSON of a request. The page sends it as `text/plain`, which Fastify accepts, and which the usual parsers of Express leave alone.
- * `given` is the third argument of the handler, which is a function in Express.
+ * `parsed` is the body that the service has read.
  */
-async function bodyOf(request: IncomingMessage, given: unknown): Promise<unknown> {
-  const { body: parsed } = request as { readonly body?: unknown };
-  const taken = typeof given === "function" ? parsed : (given ?? parsed);
-  const body = request.readableEnded ? taken : await readBody(request, systemClock);
+async function bodyOf(exchange: Exchange, parsed: unknown): Promise<unknown> {
+  const body = (await readBody(exchange, systemClock)) ?? parsed;
   if (body === undefined) {
-    const text = "the service has read the body: pass it to the handler as the third argument";
+    const text =
+      "the service has read the body: pass it to the handler as the third argument, or give fetch an unread Request";
     throw new RaftError("RAFT_UNSUPPORTED", text);
   }
   return typeof body === "string" || Buffer.isBuffer(body) ? JSON.parse(body.toString()) : body;
@@ -199,7 +201,7 @@ const POLICY = [
   "trusted-types 'none'",
 ].join("; ");
 
-const HEADERS: OutgoingHttpHeaders = {
+const HEADERS = {
   "Content-Security-Policy": POLICY,
   "Cache-Control": "no-store",
   "Cross-Origin-Opener-Policy": "same-origin",
@@ -208,9 +210,7 @@ const HEADERS: OutgoingHttpHeaders = {
   "X-Content-Type-Options": "nosniff",
 };
 
-export function send(response: ServerResponse, status: number, type: string, text: string): void {
-  // A service may have answered in the meantime, for example after a time limit of its own.
-  if (response.headersSent) return;
-  response.writeHead(status, { ...HEADERS, "Content-Type": `${type}; charset=utf-8` });
-  response.end(text);
+/** @internal */
+export function send(exchange: Exchange, status: number, type: string, text: string): void {
+  exchange.send(status, { ...HEADERS, "Content-Type": `${type}; charset=utf-8` }, text);
 }

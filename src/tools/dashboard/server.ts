@@ -13,6 +13,7 @@ import { systemClock } from "../../raft/index.ts";
 import { connect } from "../../index.ts";
 import type { Credentials, KvClient } from "../../index.ts";
 import { BACKLOG, connectionLimits, WaitingRoom } from "../../raft/util/ports.ts";
+import { fromNode } from "../../store/util/exchange.ts";
 import { hasOwnHost, limitToOneRequest, matcherOf } from "../../store/util/web.ts";
 import { VIEWS } from "./api.ts";
 import { Collector } from "./collector.ts";
@@ -69,8 +70,10 @@ export class Dashboard {
     this.#collector = collector;
     this.#server = createServer((request, response) => {
       const refusal = this.#refusalOf(request);
-      if (refusal !== undefined)
-        return send(response.setHeader("Connection", "close"), 403, "text/plain", `${refusal}\n`);
+      if (refusal !== undefined) {
+        response.setHeader("Connection", "close");
+        return send(fromNode(request, response), 403, "text/plain", `${refusal}\n`);
+      }
       admitted.add(request.socket);
       strangers.release(request.socket);
       handle(request, response);

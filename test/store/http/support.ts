@@ -135,7 +135,7 @@ export class Members {
     await once(http.listen(0, "127.0.0.1"), "listening");
     onTestFinished(() => http.close().closeAllConnections());
     const url = `http://127.0.0.1:${(http.address() as AddressInfo).port}`;
-    return { http, front: new Front({ url, close: () => handler.close() }, timers) };
+    return { http, handler, front: new Front({ url, close: () => handler.close() }, timers) };
   }
 }
 

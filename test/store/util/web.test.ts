@@ -1,7 +1,6 @@
 /** Tests the reading of bodies. */
 
-import { EventEmitter } from "node:events";
-import type { IncomingMessage } from "node:http";
+import { PassThrough } from "node:stream";
 import { setImmediate } from "node:timers/promises";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
@@ -12,8 +11,8 @@ import { readBody } from "../../../src/store/util/web.ts";
 test("a body that arrives byte by byte does not keep an object for each byte (http rule 11)", async () => {
   setFlagsFromString("--expose-gc");
   const collectGarbage = runInNewContext("gc") as () => void;
-  const request = Object.assign(new EventEmitter(), { headers: {} });
-  const body = readBody(request as IncomingMessage, systemClock);
+  const request = new PassThrough();
+  const body = readBody({ headers: {}, openBody: () => request }, systemClock);
   const bytes = Array.from({ length: 10_000 }, (_, at) => at % 251);
 
   const chunks = bytes.map((byte) => {

@@ -9,6 +9,7 @@ import { text } from "node:stream/consumers";
 import { expect, onTestFinished, test } from "vitest";
 import { HealthServer } from "../../../src/store/embed/health-server.ts";
 import { respond } from "../../../src/store/embed/respond.ts";
+import { fromNode } from "../../../src/store/util/exchange.ts";
 import { RaftNode } from "../../../src/raft/node/node.ts";
 import { memoryStorage } from "../../../src/raft/storage/memory.ts";
 import { MemoryNetwork } from "../../../src/raft/transport/memory.ts";
@@ -165,7 +166,7 @@ test("the handler for a server of the user disconnects a slow reader of a large 
   onTestFinished(() => void socket.destroy());
   socket.write("GET /metrics HTTP/1.1\r\nhost: a\r\n\r\n");
   const [request, response] = (await once(server, "request")) as [IncomingMessage, ServerResponse];
-  await respond(paths, request, response);
+  await respond(paths, fromNode(request, response));
 
   clock.advanceSync(10_000);
 

@@ -184,6 +184,9 @@ test.each([
   expect((await send(`${url}/?ask=queues`, undefined, headers)).status).toBe(status);
   expect((await send(`${url}/?do=pause`, '{"queue":"guarded"}', headers)).status).toBe(status);
   expect((await db.queue("guarded").status()).isPaused).toBe(status === 200);
+  const { fetch } = dashboardHandler(db, { allowChanges: true, origin: "http://admin.internal" });
+  const post = { method: "POST", body: '{"queue":"guarded"}', headers };
+  expect((await fetch(new Request(`${url}/any/path?do=pause`, post))).status).toBe(status);
   // A link from another site opens the page.
   expect((await send(url, undefined, headers)).status).toBe(200);
 });
