@@ -179,13 +179,17 @@ export function cannotLoad(name: string, cause: unknown): RaftError {
   // The package is there, and a later attempt can succeed.
   if (/too many open files/i.test(messageOf(cause)))
     return storageFailure(cause, `cannot load the package ${name}`);
-  const advice = "permission" in process ? PERMISSION_ADVICE : BUNDLE_ADVICE;
+  const remedy = /native Koffi module/.test(messageOf(cause)) ? BINARY_ADVICE : BUNDLE_ADVICE;
+  const advice = "permission" in process ? PERMISSION_ADVICE : remedy;
   const text = `cannot load the package ${name}, which a member needs for its data folder. ${advice}`;
   return new RaftError("RAFT_UNSUPPORTED", text, { cause });
 }
 
 const PERMISSION_ADVICE =
   "Start the process without --permission: a data folder needs native addons and fsync, and Node's permission model has no option that allows fsync";
+
+const BINARY_ADVICE =
+  "Its binary for this platform is missing. Install and build on this platform, with optional dependencies, and deploy all of node_modules/@koromix";
 
 const BUNDLE_ADVICE =
   "If this program is a bundle, leave quorate out of it, for example with --external:quorate of esbuild, and install quorate next to it. Otherwise install quorate again on this machine, with its optional dependencies";

@@ -100,12 +100,15 @@ async function startCluster(
   return addresses;
 }
 
+let tarball = "";
+
 beforeAll(async () => {
   await cp(new URL("application", import.meta.url), app, { recursive: true });
   await writeFile(join(app, "package.json"), '{ "type": "module" }');
   const packed = await run(["npm", "pack", "--silent", "--pack-destination", app], root);
+  tarball = join(app, packed);
   await Promise.all([
-    run(["npm", "install", "--no-audit", `./${packed}`, ...TOOLS]),
+    run(["npm", "install", "--no-audit", tarball, ...TOOLS]),
     (async () => {
       for (const version of hasMicromamba ? NODES : []) {
         const where = ["--prefix", join(folder, `node${version}`), "--channel", "conda-forge"];
@@ -279,10 +282,12 @@ describe.each([
   });
 
   test("members run if quorate is external", async () => {
-    const file = await bundle("member.mjs", await mkdtemp(join(app, "bundle-")), true);
+    const out = await temporaryFolder();
+    const file = await bundle("member.mjs", out, true);
+    await run(["npm", "install", "--no-audit", "--prefix", out, tarball]);
     // Next to `node_modules`, a bundle that contains quorate can find the native packages, too.
     expect((await readFile(file, "utf8")).includes("RAFT_CORRUPT")).toBe(false);
-    expect(await runScenario([process.execPath, file])).toBe("jobs: 1, 2");
+    expect(await runScenario([process.execPath, file], out)).toBe("jobs: 1, 2");
   });
 
   test("a bundled member says that quorate must be external", async () => {

@@ -101,6 +101,15 @@ test("a member without koffi says that a bundle must leave quorate external", as
   expect(lines).toEqual([mustBeExternal("koffi"), mustBeExternal("koffi")]);
 });
 
+test("a member whose koffi lacks its binary says which files to deploy", async () => {
+  const library = await libraryWith("level");
+  await cp(join(root, "node_modules/koffi"), join(library, "node_modules/koffi"), { recursive: true });
+
+  const [line] = await openIn(library);
+
+  expect(line).toMatch(/^RAFT_UNSUPPORTED .*node_modules\/@koromix$/);
+});
+
 test("tables without level say that a bundle must leave quorate external", async () => {
   expect(await openIn(await libraryWith("koffi"))).toEqual([mustBeExternal("level")]);
 });

@@ -28,9 +28,14 @@ function loadKoffi(): typeof koffiModule {
     // In this form, tools that collect the files of a deployment find the package.
     const require = createRequire(import.meta.url);
     // This never runs. It names the binaries for @vercel/nft, which misses them in koffi's loader, and cannot evaluate `process.arch`.
+    // Next.js follows the first form. Nitro runs the tracer without `mixedModules`, and so follows only the second one.
     void (() => [
       require.resolve(`@koromix/koffi-${platform()}-${arch()}/${platform()}_${arch()}/koffi.node`),
       require.resolve(`@koromix/koffi-${platform()}-${arch()}/musl_${arch()}/koffi.node`),
+      import.meta.resolve(
+        `@koromix/koffi-${platform()}-${arch()}/${platform()}_${arch()}/koffi.node`,
+      ),
+      import.meta.resolve(`@koromix/koffi-${platform()}-${arch()}/musl_${arch()}/koffi.node`),
     ]);
     return require("koffi") as typeof koffiModule;
   } catch (cause) {
