@@ -7,6 +7,7 @@
 
 import assert from "node:assert/strict";
 import { execFile, spawn } from "node:child_process";
+import { randomUUID } from "node:crypto";
 import {
   cpSync,
   existsSync,
@@ -46,6 +47,25 @@ interface Framework extends Recipe {
   readonly deployed: readonly string[];
   /** Whether the build runs the module that calls `embed`. */
   readonly foundsCluster: boolean;
+  /** Adds routes for `HANDLERS`, as the guide says. */
+  readonly addHandlers?: (service: Service) => void;
+}
+
+/** All three handlers as one. The dashboard reads its files at run time, so a tracer must find them. */
+const HANDLERS = `
+import { dashboardHandler } from "quorate/admin";
+import { httpHandler } from "quorate/http";
+const [page, http] = [dashboardHandler(db, { allowChanges: true }), httpHandler(db)];
+const pick = (url: string) => (url.includes("/admin") ? page : url.includes("/v1/") ? http : db.handler);
+const handler: Pick<typeof page, "fetch"> = { fetch: (request) => pick(request.url).fetch(request) };
+`;
+
+const GUIDE = readFileSync(join(ROOT, "docs/guides/frameworks.md"), "utf8");
+
+/** Returns the code of a route, from the table in the guide. */
+function routeOf(framework: string): string {
+  const row = GUIDE.split("\n").find((line) => line.startsWith(`| ${framework} |`));
+  return `${HANDLERS}${row?.split("`")[1]};\n`;
 }
 
 const EXPRESS: Framework = {
@@ -68,10 +88,21 @@ const NEXT: Framework = {
   build: "npm run build",
   deployed: [".next/standalone"],
   foundsCluster: true,
+  addHandlers: (service) =>
+    service.write(
+      "app/[...all]/route.ts",
+      `import { db } from "../../lib/db";${routeOf("Next.js")}`,
+    ),
 };
 
 const FRAMEWORKS: Readonly<Record<string, Framework>> = {
   Express: EXPRESS,
+  Hono: {
+    ...EXPRESS,
+    example: "hono",
+    addHandlers: (service) =>
+      service.edit("main.ts", "const server", `const path = "*";${routeOf("Hono")}const server`),
+  },
   NestJS: {
     ...EXPRESS,
     example: "nestjs",
@@ -85,6 +116,21 @@ const FRAMEWORKS: Readonly<Record<string, Framework>> = {
     dev: "npm run dev -- --webpack",
     build: "npm run build -- --webpack",
   },
+  Nuxt: {
+    ...NEXT,
+    example: "nuxt",
+    dev: "npm run dev -- --host 127.0.0.1",
+    shop: "server/machines/shop.ts",
+    workers: "server/plugins/db.ts",
+    deployed: [".output"],
+    foundsCluster: false,
+    addHandlers: (service) => {
+      // Nuxt renders pages for all paths that have no route of their own.
+      const code = `import { db } from "~~/server/plugins/db";${routeOf("Nuxt")}`;
+      for (const path of ["readyz", "metrics", "admin", "v1/[...]"])
+        service.write(`server/routes/${path}.ts`, code);
+    },
+  },
   SvelteKit: {
     ...NEXT,
     example: "sveltekit",
@@ -92,6 +138,11 @@ const FRAMEWORKS: Readonly<Record<string, Framework>> = {
     shop: "src/lib/server/shop.ts",
     workers: "src/lib/server/db.ts",
     deployed: ["build", "node_modules", "package.json", "src/lib/server/shop.ts"],
+    addHandlers: (service) =>
+      service.write(
+        "src/routes/[...all]/+server.ts",
+        `import { db } from "../../lib/server/db";${routeOf("SvelteKit")}`,
+      ),
   },
 };
 
@@ -136,6 +187,7 @@ class Service extends Project {
       ...Object.fromEntries(own),
       PATH,
       NO_COLOR: "1",
+      NUXT_TELEMETRY_DISABLED: "1",
       NEXT_TELEMETRY_DISABLED: "1",
     };
     cpSync(join(scratch, "package/examples", example), service.folder, { recursive: true });
@@ -170,6 +222,10 @@ async function reserve(port: number, seat: string, user: string): Promise<string
     signal: AbortSignal.timeout(60_000),
   };
   return (await fetch(`http://127.0.0.1:${port}/seats/${seat}/${user}`, options)).text();
+}
+
+async function statusesOf(responses: readonly Promise<Response>[]): Promise<number[]> {
+  return (await Promise.all(responses)).map(({ status }) => status).toSorted((a, b) => a - b);
 }
 
 /** Waits until the service listens, and its watcher has noticed the last change. */
@@ -226,11 +282,33 @@ async function expectFreshCode(
   await running.interrupt();
 }
 
-/** Builds the service, and runs three copies of the result. Kills the leader, and stops the others. */
+/** Uses the three handlers through the framework. */
+async function expectHandlers(origin: string): Promise<void> {
+  const ask = async (path: string, body?: RequestInit["body"], more = {}): Promise<string> => {
+    const headers = { "content-type": "application/json", "x-forwarded-proto": "http", ...more };
+    const post = body === undefined ? {} : ({ method: "POST", body, duplex: "half" } as const);
+    const response = await fetch(origin + path, { headers, ...post });
+    return `${response.status} ${await response.text()}`;
+  };
+  const value = "ü".repeat(500_000);
+  const change = ["/admin?do=save-key", '{"key":"page","json":"1"}'] as const;
+
+  expect(await ask("/readyz")).toBe("200 ready\n");
+  expect(await ask("/metrics")).toMatch(/^200 # HELP/);
+  expect(await ask("/admin?file=style.css")).toContain(":root");
+  expect(await ask(...change, { origin, "content-type": "text/plain" })).toMatch(/^200/);
+  expect(await ask(...change, { origin: "http://other.example" })).toMatch(/^403/);
+  expect(await ask("/v1/keys/put", new Blob([Buffer.alloc(9 * 2 ** 20)]).stream())).toMatch(/^413/);
+  expect(await ask("/v1/keys/put", JSON.stringify({ key: "k", value }))).toMatch(/^200/);
+  expect((await ask("/v1/keys/get", '{"key":"k"}')).includes(value)).toBe(true);
+}
+
+/** Builds the service, and runs three instances from a copy in an empty folder. Kills the leader, and stops the others. */
 async function expectWorkingBuild(
   service: Service,
-  { build, deployed, foundsCluster }: Framework,
+  { build, deployed, foundsCluster, addHandlers }: Framework,
 ): Promise<void> {
+  addHandlers?.(service);
   expect(await service.sh(build)).not.toMatch(/warning/i);
   expect(existsSync(join(service.folder, "quorate-data"))).toBe(foundsCluster);
   const machine = await temporaryFolder();
@@ -251,11 +329,15 @@ async function expectWorkingBuild(
       QUORATE_DATA,
       PORT: `${port + at}`,
       HOSTNAME: "127.0.0.1",
+      // These two are for SvelteKit.
+      PROTOCOL_HEADER: "x-forwarded-proto",
+      BODY_SIZE_LIMIT: "Infinity",
     };
     return { id, port: port + at, running: service.start(scripts.start, environment, machine) };
   });
   for (const each of instances) await answers(each.running, each.port, each.id, "A1 belongs to n1");
   expect(instances[0]?.running.output.includes("Its data was moved")).toBe(foundsCluster);
+  if (addHandlers !== undefined) await expectHandlers(`http://127.0.0.1:${port}`);
 
   const client = connect(IDS.map((_, at) => `127.0.0.1:${memberPort + at}`));
   const { id: leader } = await client.waitForLeader();
@@ -278,17 +360,17 @@ async function expectWorkingBuild(
   }
 }
 
-/** Lets the machine of Next.js import a file, and that file a package. The standalone output needs both. */
-function addImports(service: Service): void {
+/** Lets the machine import a file, and that file a package. The output of a tracer needs both. */
+function addImports(service: Service, { example, shop }: Framework): void {
   service.write(
     "node_modules/verbs/package.json",
-    '{ "name": "verbs", "type": "module", "main": "index.js" }',
+    '{ "name": "verbs", "version": "1.0.0", "type": "module", "main": "index.js" }',
   );
   service.write("node_modules/verbs/index.js", 'export const verb = "belongs to";\n');
-  service.write("lib/words.js", 'export { verb } from "verbs";\n');
-  const shop = service.read(NEXT.shop).replace("belongs to", "${verb}");
-  service.write(NEXT.shop, `import { verb } from "./words.js";\n${shop}`);
-  service.edit("next.config.ts", '"quorate"', '"quorate", "verbs"');
+  service.write(join(dirname(shop), "words.js"), 'export { verb } from "verbs";\n');
+  const code = service.read(shop).replace("belongs to", "${verb}");
+  service.write(shop, `import { verb } from "./words.js";\n${code}`);
+  if (example === "nextjs") service.edit("next.config.ts", '"quorate"', '"quorate", "verbs"');
 }
 
 beforeAll(async () => {
@@ -306,10 +388,69 @@ describe.each(Object.entries(FRAMEWORKS))("%s", { timeout: 600_000 }, (_, framew
 
   test("three instances of the build survive the loss of the leader, and stop cleanly", async () => {
     const service = await Service.install(framework.example);
-    if (framework.example === "nextjs") addImports(service);
+    if (!framework.deployed.includes("node_modules")) addImports(service, framework);
     await expectWorkingBuild(service, framework);
   });
 });
+
+test("the recipes of the guide share logins and rate limits between two processes", async () => {
+  const service = await Service.install("hono");
+  await service.sh(
+    "npm install --no-audit hono@4.13.28 hono-rate-limiter@0.5.4 better-auth@1.7.30",
+  );
+  const recipes = [...GUIDE.matchAll(/```ts\n(import [^]*?)```/g)].map(([, code]) => code).join("");
+  // Each process has its own users, so only the store can tell the second one about a session.
+  const database = `import { memoryAdapter } from "better-auth/adapters/memory";
+    const database = memoryAdapter({ user: [], account: [] });\n`;
+  service.edit("main.ts", "app.get(", `${database}${recipes}app.get(`);
+  service.edit(
+    "main.ts",
+    "enabled: true",
+    'enabled: true, sendResetPassword: async ({ token }) => console.log("token", token)',
+  );
+  await service.sh("npm run build");
+  const [port, origin] = [await freePorts(), "http://shop.example"];
+  const settings = {
+    NODE_ENV: "production",
+    BETTER_AUTH_URL: origin,
+    BETTER_AUTH_SECRET: randomUUID(),
+  };
+  const first = service.start("npm start", { ...settings, PORT: `${port}` });
+  await answers(first, port, "ann", "A1 belongs to ann");
+  const second = service.start("npm start", { ...settings, PORT: `${port + 1}` });
+  await answers(second, port + 1, "bob", "A1 belongs to ann");
+  const auth = (at: number, path: string, body?: object, cookie = "") =>
+    fetch(`http://127.0.0.1:${port + at}/api/auth/${path}`, {
+      headers: {
+        origin,
+        cookie,
+        "content-type": "application/json",
+        "x-forwarded-for": "192.0.2.1",
+      },
+      ...(body && { method: "POST", body: JSON.stringify(body) }),
+    });
+  const ann = { name: "ann", email: "ann@shop.example", password: "a long password" };
+
+  const seats = Array.from({ length: 30 }, (_, at) => reserve(port + (at % 2), "A1", "bob"));
+  expect((await Promise.all(seats)).filter((text) => text.startsWith("A1"))).toHaveLength(18);
+
+  const [cookie] =
+    (await auth(0, "sign-up/email", ann)).headers.get("set-cookie")?.split(";") ?? [];
+  const sessionAt = async (at: number) => (await auth(at, "get-session", undefined, cookie)).json();
+  expect(await sessionAt(1)).toMatchObject({ user: { name: "ann" } });
+  await auth(1, "sign-out", {}, cookie);
+  expect(await sessionAt(0)).toBeNull();
+
+  await auth(0, "request-password-reset", ann);
+  const [token] = await first.shows(/^token (\S+)/gm);
+  const resets = [token, token, "x".repeat(5000)].map((each) =>
+    auth(0, "reset-password", { token: each, newPassword: "another password" }),
+  );
+  expect(await statusesOf(resets)).toEqual([200, 400, 400]);
+
+  const logins = [0, 1, 0, 1].map((at) => auth(at, "sign-in/email", ann));
+  expect(await statusesOf(logins)).toEqual([401, 401, 401, 429]);
+}, 600_000);
 
 describe.each(["turbopack", "webpack"])(
   "Next.js without settings, with %s",

@@ -32,16 +32,20 @@ test("the examples in TypeScript compile in strict mode, and have no casts @slow
 
 test("the guide to frameworks quotes whole files of its examples, which have the same machine", () => {
   const [, ...sections] = textOf("docs/guides/frameworks.md").split(/^##? /m);
-  const folders = ["express", "express", "nestjs", "nextjs", "sveltekit"];
-  const quotes = sections.flatMap((text, at) =>
+  const folders = ["express", "express", "hono", "nestjs", "nextjs", "nuxt", "sveltekit"];
+  const quotes = sections.slice(0, folders.length).flatMap((text, at) =>
     [...text.matchAll(/```ts\n(?:\/\/ (.*)\n)?([^]*?)```/g)].map(([, file, code]) => ({
       path: `examples/${folders[at]}/${file}`,
       code,
     })),
   );
-  const shops = ["nestjs/src", "nextjs/lib", "sveltekit/src/lib/server"].map((folder) =>
-    textOf(`examples/${folder}/shop.ts`),
-  );
+  const shops = [
+    "hono",
+    "nestjs/src",
+    "nextjs/lib",
+    "nuxt/server/machines",
+    "sveltekit/src/lib/server",
+  ].map((folder) => textOf(`examples/${folder}/shop.ts`));
 
   expect(quotes.map(({ code }) => code)).toEqual(quotes.map(({ path }) => textOf(path)));
   expect(new Set(shops)).toEqual(new Set([quotes[0]?.code]));

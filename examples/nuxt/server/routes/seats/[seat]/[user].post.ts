@@ -1,0 +1,7 @@
+import { seats } from "../../../machines/shop";
+import { db } from "../../../plugins/db";
+
+export default defineEventHandler((event) => {
+  const { seat = "", user = "" } = getRouterParams(event, { decode: true });
+  return db.use(seats).reserve(seat, user);
+});
