@@ -10,6 +10,16 @@ export interface Note {
   readonly isWarning?: boolean;
 }
 
+const REDIS = "Redis is one server that syncs every write. It has no replica.";
+/** Explanations of the columns. */
+const SYSTEMS: Readonly<Record<string, string>> = {
+  Redis: REDIS,
+  BullMQ: REDIS,
+  DBOS: "DBOS has one PostgreSQL that syncs every commit. It has no replica.",
+  "bare line":
+    "The bare line shows what Node can do here without Raft: three processes send the same bytes, and a majority syncs them.",
+};
+
 export function notesOf(results: Results): Note[] {
   const { figures, versions, command, tookMs, quietness, failures, absent } = results;
   const hasRatios = figures.some(({ system }) => system !== "quorate");
@@ -18,12 +28,9 @@ export function notesOf(results: Results): Note[] {
   const cold = "The warm-up was shortened, so the figures are not reliable.";
   return [
     { text: `Figures are medians, and ± is their noise.${ratios}` },
-    ...(figures.some(({ system }) => system === "Redis" || system === "BullMQ")
-      ? [{ text: "Redis is one server that syncs every write. It has no replica." }]
-      : []),
-    ...(figures.some(({ system }) => system === "DBOS")
-      ? [{ text: "DBOS has one PostgreSQL that syncs every commit. It has no replica." }]
-      : []),
+    ...[...new Set(figures.flatMap(({ system }) => SYSTEMS[system] ?? []))].map((text) => ({
+      text,
+    })),
     ...placeNotes(results),
     { text: `${names.join(", ")}. \`${command}\` took ${(tookMs / 1000).toFixed(0)} s.` },
     quietnessNote(quietness),
