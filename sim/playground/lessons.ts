@@ -13,6 +13,8 @@ export interface Lesson {
   readonly title: string;
   readonly schedule: Schedule;
   readonly steps: readonly (readonly [text: string, ...claims: Claim[]])[];
+  /** The id of a known bug that follows the last step. */
+  readonly bug?: string;
 }
 
 /** Returns the time of each step in microseconds. The list ends before the first step whose claims never hold. */
@@ -45,6 +47,13 @@ const election: Lesson = {
       sends(n1, "Heartbeat"),
     ],
     [
+      "Raft divides time into numbered terms, each with at most one leader. This is term 2. Each log has two entries so far: “config” lists the members, and “no-op” is the empty entry with which a leader begins its term.",
+      after(700),
+      has(n1, { term: 2, lastIndex: 2 }),
+      labelled("1.1", "config"),
+      labelled("2.2", "no-op"),
+    ],
+    [
       "n1 has crashed. The others are not told: they only miss its heartbeats, and their timers run down. Each timer has a random length, so one of them ends first.",
       isDown(n1),
       after(1050),
@@ -60,7 +69,7 @@ const election: Lesson = {
       sends(n2, "RequestVoteResponse"),
     ],
     [
-      "Three votes of five are a majority, so n3 leads term 3. Two majorities always share a node, so no other node can win this term. n3 begins with an empty entry, a no-op.",
+      "Three votes of five are a majority, so n3 leads term 3. Two majorities always share a node, so no other node can win this term. n3 begins with a no-op of its own.",
       is(n3, "leader", 3),
       sends(n3, "AppendEntries"),
     ],
@@ -206,6 +215,7 @@ const deposed: Lesson = {
 
 export const figure8: Lesson = {
   id: "figure-8",
+  bug: "R10",
   title: "Figure 8: a majority is not enough",
   schedule: script(
     // One entry per message, so that an old entry travels without the no-op of the new leader.
@@ -266,7 +276,7 @@ export const figure8: Lesson = {
       has(n4, { votedFor: "n5" }),
     ],
     [
-      "n5 has overwritten w1, although a majority had it. That is why a leader counts copies only for entries of its own term. Earlier entries are committed together with those.",
+      "n5 has overwritten w1, although a majority had it. That is why a leader counts copies only for entries of its own term. Earlier entries are committed together with those. A leader without this rule would have committed w1, and the cluster would have lost it.",
       stores([n2, n3, n4, n5], 3, 3),
       has(n5, { commitIndex: 4 }),
     ],

@@ -80,23 +80,27 @@ function cardOf(player: Player): Card {
     player.goalUs === undefined ? label : "Skip ahead",
     player.isComplete ? run : undefined,
   ];
-  return { kicker, title: bug.title, text: bug.story, next };
+  const taught = LESSONS.find((each) => each.bug === bug.id);
+  return {
+    kicker,
+    title: bug.title,
+    text: bug.story,
+    next,
+    ...(taught && { back: after(taught) }),
+  };
 }
 
 function stepCard(player: Player, lesson: Lesson): Card {
   const { stepsUs, timeUs } = player;
   const at = stepsUs.findLastIndex((stepUs) => stepUs <= timeUs);
   const number = LESSONS.indexOf(lesson) + 1;
-  const following = LESSONS[number];
   const nextUs = stepsUs[at + 1];
   const backUs = stepsUs.findLast((stepUs) => stepUs < timeUs);
   const before = player.isComplete
     ? "The nodes start, found the cluster and elect their first leader."
     : "The cluster starts …";
-  const onward: Choice = [
-    following === undefined ? "Free play" : "Next lesson",
-    () => (location.hash = following === undefined ? "free" : `lesson=${following.id}`),
-  ];
+  const onward =
+    lesson.bug === undefined ? after(lesson) : link("See the bug", `bug=${lesson.bug}`);
   const forward: Choice = [
     player.goalUs === undefined ? "Next" : "Skip ahead",
     nextUs === undefined ? undefined : () => goTo(player, nextUs),
@@ -108,6 +112,15 @@ function stepCard(player: Player, lesson: Lesson): Card {
     back: ["Back", backUs === undefined ? undefined : () => player.seek(backUs)],
     next: at + 1 === lesson.steps.length ? onward : forward,
   };
+}
+
+function after(lesson: Lesson): Choice {
+  const next = LESSONS[LESSONS.indexOf(lesson) + 1];
+  return next === undefined ? link("Free play", "free") : link("Next lesson", `lesson=${next.id}`);
+}
+
+function link(label: string, fragment: string): Choice {
+  return [label, () => (location.hash = fragment)];
 }
 
 /** Plays up to a time. A second click skips the rest of the way. */

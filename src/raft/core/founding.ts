@@ -169,7 +169,7 @@ function waitForAgreement({ own, addresses, heard }: Founding): Waiting | undefi
   const missing = own.names.filter((name) => name !== self && !heard.has(name));
   if (missing.length > 0) {
     const places = missing.map((name) => `${name} at ${addresses.get(name)}`).join(", ");
-    return wait("members", `the first start needs all members: start ${places}`);
+    return wait("members", `the first start needs all members: no answer yet from ${places}`);
   }
   const states = [own, ...heard.values()];
   const other = states.find(({ names }) => names.join() !== own.names.join());

@@ -2,6 +2,7 @@
 
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
+import { pathToFileURL } from "node:url";
 import { compileFunction } from "node:vm";
 import { deflateSync } from "node:zlib";
 import { describe, expect, test } from "vitest";
@@ -288,12 +289,12 @@ describe("the built page", () => {
     },
   );
 
-  test("quorate playground writes the page, which has at most 800 KB, and prints its path", async () => {
+  test("quorate playground writes the page, which has at most 800 KB, and prints a link", async () => {
     const file = join(await temporaryFolder(), "raft.html");
 
     expect(await quorate("playground", "--out", file)).toMatchObject({
       code: 0,
-      stdout: `${file}\n`,
+      stdout: expect.stringContaining(`\n  ${pathToFileURL(file).href}\n`),
     });
 
     expect(readFileSync(file, "utf8")).toBe(html);

@@ -215,7 +215,7 @@ test("before the founding, calls say which peers are missing, and workers wait (
       .work(({ data }) => resolve(data))
       .catch(reject);
   });
-  const missing = `needs all members: start n3 at ${addressOf(3)}`;
+  const missing = `needs all members: no answer yet from n3 at ${addressOf(3)}`;
 
   await Promise.all([
     expect(db.put("key", 1, { timeoutMs: 1000 })).rejects.toThrow(missing),

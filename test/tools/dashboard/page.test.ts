@@ -80,6 +80,10 @@ test("a click kills the leader, another member leads, and the counter goes on; k
   await page.getByText("All 3 members answer.").waitFor();
   expect(await page.locator("#verdict").innerText()).toMatch("No acknowledged write is missing.");
 
+  await page.locator("#locks", { hasText: "playground/dispatcher" }).waitFor();
+  const { stdout } = await quorate("jobs", "--endpoints", endpointsFrom(basePort));
+  expect(stdout).toMatch(/playground-mails.*playground-orders/s);
+
   // The page notices that the dashboard has stopped, and that it is back.
   program.signal("SIGSTOP");
   await page.getByText("Not connected, trying again.").waitFor();

@@ -1,7 +1,7 @@
 /** `quorate playground`: writes the page on which Raft runs in a browser. */
 
 import { readFile, writeFile } from "node:fs/promises";
-import { resolve } from "node:path";
+import { pathToFileURL } from "node:url";
 import type { Command } from "commander";
 import { messageOf } from "../../../raft/errors.ts";
 import { UsageError } from "../failures.ts";
@@ -10,7 +10,7 @@ import { print } from "../terminal.ts";
 export function playground(command: Command): void {
   command
     .description(
-      `Writes the playground and prints its path. It is one HTML file, which needs no server and no network. Open it in a browser to
+      `Writes the playground and prints a link to it. It is one HTML file, which needs no server and no network. Open it in a browser to
 crash nodes, cut links, take a lesson on Raft, or see the simulator catch a known bug.`,
     )
     .option("--out <FILE>", "the file to write or replace", "quorate-playground.html")
@@ -20,6 +20,7 @@ crash nodes, cut links, take a lesson on Raft, or see the simulator catch a know
       await writeFile(out, page).catch((error: unknown) => {
         throw new UsageError(`--out ${out} cannot be written: ${messageOf(error)}`);
       });
-      print(resolve(out));
+      print(`Open this link in a browser, and press "Next" to follow the first lesson:\n`);
+      print(`  ${pathToFileURL(out).href}`);
     });
 }

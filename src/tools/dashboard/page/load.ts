@@ -47,7 +47,7 @@ class Graph {
     const last = points.at(-1);
     const value = last && this.#measure(last);
     setText(this.#value, value === undefined ? "–" : this.#format(value));
-    setText(this.#highest, max === 0 ? "" : `at most ${this.#format(max)}`);
+    setText(this.#highest, max === 0 ? "" : `peak ${this.#format(max)}`);
   }
 }
 

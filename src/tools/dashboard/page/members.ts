@@ -81,6 +81,8 @@ const marks = new Rows<string>(
 function createRow({ member: { id } }: Shown): Row<Shown> {
   const [address, details, disk] = [make("small"), make("small"), make("small")];
   const [role, position, distance] = [make("span"), make("span"), make("span", "distance")];
+  disk.title =
+    "A member creates the files of its log in advance, and keeps a reserve for a full disk.";
   const log = make("div", "log", make("p", "", position, distance), disk);
   const [lane, actions, problem] = [make("div", "lane"), make("div", "actions"), make("p")];
   const element = make(
@@ -138,7 +140,8 @@ function distanceOf({ behind, log, state }: Member, writesPerSecond: number): st
 }
 
 function diskText(disk: Member["disk"]): string {
-  return disk === undefined ? "" : `${size(disk.usedBytes)} used, ${size(disk.freeBytes)} free`;
+  if (disk === undefined) return "";
+  return `${size(disk.usedBytes)} used or reserved, ${size(disk.freeBytes)} free`;
 }
 
 function logText(log: Member["log"]): string {

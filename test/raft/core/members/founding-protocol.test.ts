@@ -40,7 +40,7 @@ const configuration = {
 };
 
 test("rule 74: the coordinator makes a record when it has heard from all members", () => {
-  const text = "the first start needs all members: start c at c:1";
+  const text = "the first start needs all members: no answer yet from c at c:1";
   expect(next(hearAll(a, b))).toEqual({ type: "wait", reason: "members", text });
   expect(next(hearAll(a, b, c))).toEqual({ type: "record", record });
   expect(next(forget(hearAll(a, b, c), "c"))).toMatchObject({ type: "wait", text });

@@ -98,7 +98,7 @@ test("rules 74 and 77: the first start needs all members, and a member with a ne
   await cluster.boot("n1");
   await cluster.boot("n3");
   await cluster.clock.advance(LONG_MS);
-  const text = "the first start needs all members: start n2 at n2:1";
+  const text = "the first start needs all members: no answer yet from n2 at n2:1";
   expect(waitsOf(cluster, "n1", "n3")).toEqual([text, text]);
   await cluster.boot("n2");
   await propose(cluster, await cluster.leader(), "kept");

@@ -255,7 +255,7 @@ If the data of a majority is lost, see "quorate help recover".
   });
 
   test("says what a member without a cluster waits for @slow", async () => {
-    const waitingFor = "the first start needs all members: start n2";
+    const waitingFor = "the first start needs all members: no answer yet from n2";
     const place = await answering({
       role: "follower",
       members: [],

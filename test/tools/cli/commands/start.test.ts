@@ -141,7 +141,7 @@ test("quorate start restarts a member after a signal, also while another one is 
   process.kill(slow, "SIGSTOP");
   onTestFinished(() => void (isRunning(slow) && process.kill(slow, "SIGKILL")));
   // This line shows that the program knows already that n1 listens.
-  await program.shows(/n1 does not belong to a cluster yet: .* start n2/);
+  await program.shows(/n1 does not belong to a cluster yet: .* no answer yet from n2/);
   process.kill(early, "SIGKILL");
   await untilEnded(early);
   process.kill(slow, "SIGCONT");
