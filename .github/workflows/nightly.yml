@@ -32,9 +32,13 @@ jobs:
       - run: npm run test:upgrade
       - run: .ci/nodes
 
-  sqlite:
+  checks:
     runs-on: ubuntu-24.04
-    timeout-minutes: 40
+    timeout-minutes: 60
+    strategy:
+      fail-fast: false
+      matrix:
+        script: ["check:sqlite", "mutants -- --check"]
     steps:
       - uses: actions/checkout@v6
         with:
@@ -44,7 +48,7 @@ jobs:
           node-version: 20
           cache: npm
       - run: npm ci
-      - run: npm run check:sqlite
+      - run: npm run ${{ matrix.script }}
 
   sim:
     runs-on: ubuntu-24.04

@@ -1,62 +1,36 @@
-/** Builds a mutant: a copy of the sources in a folder of its own, changed and compiled. */
+/** Builds a mutant: a copy of the build in a folder of its own, in which the changed files are compiled again. */
 
-import { execFile } from "node:child_process";
-import { cpSync, mkdirSync, symlinkSync } from "node:fs";
+import { cpSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { promisify } from "node:util";
-import { mutate } from "./mutant.ts";
+import { transformSync } from "esbuild";
+import { changed } from "./mutant.ts";
 import type { Change } from "./mutant.ts";
 
-/** Compiler options. A mutant may leave code unused or unreachable; otherwise it must compile. */
-const FLAGS = [
-  "--noUnusedLocals",
-  "false",
-  "--noUnusedParameters",
-  "false",
-  "--allowUnreachableCode",
-  "true",
-  "--declaration",
-  "false",
-  "--isolatedDeclarations",
-  "false",
-];
+const BUILD = ["dist/src", "dist/sim", "package.json"];
 
-/** Copies the sources from which all mutants are made, so that later edits do not affect the run. */
+/** Copies the files from which all mutants are made, so that later edits do not affect the run. */
 export function takeSources(project: string, folder: string): void {
-  mkdirSync(folder, { recursive: true });
-  for (const name of ["src", "sim", "tsconfig.json", "package.json"])
-    cpSync(join(project, name), join(folder, name), { recursive: true });
+  copy([...BUILD, "src", "sim", "tsconfig.json"], project, folder);
 }
 
-/**
- * Builds a mutant in `folder`. Rejects if a text to replace is not found exactly once, or if the result does not
- * compile.
- */
-export async function build(
+/** Builds a mutant in `folder`, without checking its types. Throws if a text to replace is not found exactly once, or for a syntax error. */
+export function build(
   project: string,
   sources: string,
   folder: string,
   changes: readonly Change[],
-): Promise<void> {
-  cpSync(sources, folder, { recursive: true });
-  symlinkSync(join(project, "node_modules"), join(folder, "node_modules"));
-  mkdirSync(join(folder, "bench"), { recursive: true });
-  mutate(folder, changes);
-  cpSync(
-    join(sources, "sim/simulator/report/page"),
-    join(folder, "dist/sim/simulator/report/page"),
-    {
-      recursive: true,
-    },
-  );
-  const compiler = join(project, "node_modules", "typescript", "bin", "tsc");
-  try {
-    await promisify(execFile)(process.execPath, [compiler, "-p", "tsconfig.json", ...FLAGS], {
-      cwd: folder,
-    });
-  } catch (error) {
-    const output =
-      typeof error === "object" && error !== null && "stdout" in error ? error.stdout : error;
-    throw new Error(`the mutant does not compile:\n${String(output)}`, { cause: error });
+): void {
+  const read = (file: string): string => readFileSync(join(sources, file), "utf8");
+  copy(BUILD, sources, folder);
+  symlinkSync(join(project, "node_modules"), join(folder, "node_modules"), "junction");
+  for (const file of new Set(changes.map((change) => change.file))) {
+    const source = changes.filter((change) => change.file === file).reduce(changed, read(file));
+    const options = { loader: "ts", target: "es2023", tsconfigRaw: read("tsconfig.json") } as const;
+    const code = transformSync(source, options).code.replaceAll(/("\.[^"\n]+)\.ts"/g, '$1.js"');
+    writeFileSync(join(folder, "dist", file.replace(/ts$/, "js")), code);
   }
+}
+
+function copy(names: readonly string[], from: string, to: string): void {
+  for (const name of names) cpSync(join(from, name), join(to, name), { recursive: true });
 }

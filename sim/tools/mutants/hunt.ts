@@ -56,6 +56,7 @@ export async function hunt(
   folder: string,
   { profile = "default", search }: Pick<Mutant, "profile" | "search">,
   { seeds: limit, seconds, workers }: Budget,
+  firstSeed: number = 1,
 ): Promise<Hunt> {
   const isGuided = search === "guided";
   const seeds = isGuided ? limit * RUNS_PER_SEED : limit;
@@ -68,7 +69,7 @@ export async function hunt(
     const part = await runSeeds(folder, {
       profile,
       isGuided,
-      first: run + 1,
+      first: firstSeed + run,
       count: seeds - run,
       workers,
       left,

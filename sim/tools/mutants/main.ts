@@ -12,8 +12,9 @@ import { removeScratch, scratchFolder } from "../../simulator/util/scratch.ts";
 import { DEFAULT_WORKERS, MAX_WORKERS, parseInteger } from "../../simulator/util/parse-integer.ts";
 import { build, takeSources } from "./build.ts";
 import { exploreAll, isExplorable } from "./exploring.ts";
+import { listed, record } from "./found.ts";
 import { hunt } from "./hunt.ts";
-import type { Budget } from "./hunt.ts";
+import type { Budget, Hunt } from "./hunt.ts";
 import { readMutants, WITHOUT_ASSERTIONS } from "./mutant.ts";
 import type { Mutant } from "./mutant.ts";
 import { shareText, shrinkFind, shrinkingText } from "./shrinking.ts";
@@ -24,7 +25,9 @@ import type { Verdict } from "./table.ts";
 const USAGE = `usage: npm run mutants -- [options]
 
   --only ID,ID    run only these mutants
-  --profile NAME  profile of the simulator (the one that the mutant names, or default)
+  --profile NAME  profile of the simulator (the one in test/mutants/FOUND.md, the one that the mutant names, or default)
+  --record        try the seeds in FOUND.md first, and write the results to this file
+  --check         run only the seeds in FOUND.md, each of which must violate the property in its row
   --seeds N       maximum number of seeds per mutant (2000); the guided search makes 25 short runs instead of each
   --seconds N     maximum real time per mutant (1800)
   --workers N     number of threads (${DEFAULT_WORKERS})
@@ -39,6 +42,8 @@ interface Options extends Budget {
   readonly profile: string | undefined;
   readonly assertions: boolean;
   readonly explore: boolean;
+  readonly record: boolean;
+  readonly check: boolean;
   readonly shrink: number;
   readonly json: boolean;
 }
@@ -60,8 +65,9 @@ async function main(args: readonly string[]): Promise<number> {
     options = optionsFrom(args);
     const all = readMutants(join(project, "test", "mutants"));
     mutants = chosen(options.explore ? all.filter(isExplorable) : all, options.only);
-    const { profile } = options;
-    if (profile !== undefined) mutants = mutants.map((mutant) => ({ ...mutant, profile }));
+    // A guided search differs from run to run.
+    if (options.record) mutants = mutants.filter(({ search }) => search === undefined);
+    if (options.check) mutants = mutants.filter(({ id }) => listed(id)?.seed !== undefined);
   } catch (error) {
     process.stderr.write(`${messageOf(error)}\nTry "npm run mutants -- --help".\n`);
     return 2;
@@ -71,9 +77,12 @@ async function main(args: readonly string[]): Promise<number> {
   const shrinkings: (Shrinking | undefined)[] = [];
   takeSources(project, join(folder, "sources"));
   if (!options.json) print(header(options.explore ? "states" : "seeds"));
-  for (const mutant of mutants) {
+  for (const each of mutants) {
+    const profile = options.profile ?? listed(each.id)?.profile ?? each.profile ?? "default";
+    const mutant = { ...each, profile };
     const verdict = await judge(mutant, options, project, folder);
     verdicts.push(verdict);
+    if (options.record) record(verdict, profile);
     if (!options.json) print(row(verdict));
     const own = join(folder, mutant.id);
     if (options.shrink > 0 && verdict.type === "killed") {
@@ -103,17 +112,28 @@ async function judge(
   const own = join(folder, id);
   try {
     const all = options.assertions ? changes : [...changes, ...WITHOUT_ASSERTIONS];
-    await build(project, join(folder, "sources"), own, all);
+    build(project, join(folder, "sources"), own, all);
   } catch (error) {
     return { ...base, type: "broken", reason: error instanceof Error ? error.message : "" };
   }
   const result = options.explore
     ? await exploreAll(own, options.seconds)
-    : await hunt(own, mutant, options);
+    : await huntListedFirst(own, mutant, options);
   const { found, ...spent } = result;
   return found === undefined
     ? { ...base, type: "survived", ...spent }
     : { ...base, type: "killed", ...spent, found };
+}
+
+async function huntListedFirst(folder: string, mutant: Mutant, options: Options): Promise<Hunt> {
+  const { property, seed } = listed(mutant.id) ?? {};
+  if (seed !== undefined && (options.record || options.check)) {
+    const again = await hunt(folder, mutant, { ...options, seeds: 1 }, seed);
+    if (options.check)
+      return again.found?.property === property ? again : { ...again, found: undefined };
+    if (again.found !== undefined) return again;
+  }
+  return await hunt(folder, mutant, options);
 }
 
 function print(text: string): void {
@@ -135,13 +155,19 @@ function optionsFrom(args: readonly string[]): Options {
       seeds: { type: "string", default: "2000" },
       seconds: { type: "string", default: "1800" },
       workers: { type: "string", default: String(DEFAULT_WORKERS) },
+      record: { type: "boolean", default: false },
+      check: { type: "boolean", default: false },
       explore: { type: "boolean", default: false },
       "no-assertions": { type: "boolean", default: false },
       shrink: { type: "string", default: "0" },
       json: { type: "boolean", default: false },
     },
   });
+  if (values.record && (values.check || values.explore || values["no-assertions"]))
+    throw new RangeError("--record cannot be combined with --check, --explore or --no-assertions");
   return {
+    record: values.record,
+    check: values.check,
     only: values.only.flatMap((ids) => ids.split(",")),
     profile: values.profile === undefined ? undefined : profileOf(values.profile),
     // The same limits as in the simulator. With higher values it would refuse to run, and no bug would be found.

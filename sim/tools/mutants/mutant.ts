@@ -3,7 +3,7 @@
  * text that must occur exactly once in its file, so that a mutant fails clearly if the code has changed.
  */
 
-import { readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 
 /** Source text, as one line or several. */
@@ -59,14 +59,6 @@ export function readMutants(folder: string): readonly Mutant[] {
       throw new TypeError(`${join(folder, name)} is not a valid mutant`);
     return mutant;
   });
-}
-
-/** Applies the changes to the files below `root`. Throws if a text to replace does not occur exactly once. */
-export function mutate(root: string, changes: readonly Change[]): void {
-  for (const change of changes) {
-    const path = join(root, change.file);
-    writeFileSync(path, changed(readFileSync(path, "utf8"), change));
-  }
 }
 
 /** Returns the source with a change. Throws if the text to replace does not occur exactly once. */

@@ -1,13 +1,12 @@
 /** Explores the founding of a cluster with the real protocol, and with a bug in it. */
 
-import { mkdtempSync, rmSync, symlinkSync } from "node:fs";
+import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { expect, test } from "vitest";
 import { exploreFounding } from "../../../sim/tools/model-checker/founding.ts";
-import { takeSources } from "../../../sim/tools/mutants/build.ts";
-import { mutate } from "../../../sim/tools/mutants/mutant.ts";
+import { copyMutated } from "./mutated.ts";
 
 const root = fileURLToPath(new URL("../../..", import.meta.url));
 const three = [["abc"], ["abc"], ["abc"]];
@@ -57,9 +56,7 @@ test.each([
 ])("explore finds two clusters if a disk takes %s", async (_, find, replace, wipes) => {
   const folder = mkdtempSync(join(tmpdir(), "quorate-founding-"));
   try {
-    takeSources(root, folder);
-    symlinkSync(join(root, "node_modules"), join(folder, "node_modules"));
-    mutate(folder, [{ file: "src/raft/core/founding.ts", find, replace }]);
+    copyMutated(root, folder, [{ file: "src/raft/core/founding.ts", find, replace }]);
     const url = pathToFileURL(join(folder, "sim", "tools", "model-checker", "founding.ts")).href;
     const changed = (await import(url)) as { exploreFounding: typeof exploreFounding };
     const setup = { lists: [["ab"], ["ab"]], crashes: 0, wipes, attempts: 2 };

@@ -1,6 +1,6 @@
 /** Tests of the model checker with the real core, and with known bugs in the core. */
 
-import { mkdtempSync, rmSync, symlinkSync } from "node:fs";
+import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
@@ -17,9 +17,9 @@ import type { World } from "../../../sim/tools/model-checker/world.ts";
 import { beginningOf } from "../../../sim/tools/model-checker/beginning.ts";
 import type { Setup } from "../../../sim/tools/model-checker/beginning.ts";
 import type { Message } from "../../../src/raft/core/message.ts";
-import { takeSources } from "../../../sim/tools/mutants/build.ts";
-import { mutate, readMutants } from "../../../sim/tools/mutants/mutant.ts";
+import { readMutants } from "../../../sim/tools/mutants/mutant.ts";
 import type { Change } from "../../../sim/tools/mutants/mutant.ts";
+import { copyMutated } from "./mutated.ts";
 
 const root = fileURLToPath(new URL("../../..", import.meta.url));
 const folder = mkdtempSync(join(tmpdir(), "quorate-explore-"));
@@ -251,9 +251,7 @@ describe("known bugs of the core", () => {
 /** Returns the model checker of a changed copy of the sources. */
 async function copyWith(name: string, changes: readonly Change[]): Promise<Explorer> {
   const own = join(folder, name);
-  takeSources(root, own);
-  symlinkSync(join(root, "node_modules"), join(own, "node_modules"));
-  mutate(own, changes);
+  copyMutated(root, own, changes);
   const url = (file: string): string =>
     pathToFileURL(join(own, "sim", "tools", "model-checker", file)).href;
   const parts: unknown[] = [await import(url("explore.ts")), await import(url("story.ts"))];

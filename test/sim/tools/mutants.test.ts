@@ -1,11 +1,19 @@
 import { execFile } from "node:child_process";
-import { cpSync, existsSync, readFileSync, mkdtempSync, rmSync } from "node:fs";
+import {
+  cpSync,
+  existsSync,
+  readFileSync,
+  mkdtempSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { afterAll, describe, expect, test } from "vitest";
-import { mutate, readMutants, WITHOUT_ASSERTIONS } from "../../../sim/tools/mutants/mutant.ts";
+import { changed, readMutants, WITHOUT_ASSERTIONS } from "../../../sim/tools/mutants/mutant.ts";
 import { row, scoreOf } from "../../../sim/tools/mutants/table.ts";
 
 const root = fileURLToPath(new URL("../../..", import.meta.url));
@@ -17,33 +25,46 @@ const mutants = readMutants(join(root, "test", "mutants"));
 describe("mutants", () => {
   test.each(mutants.map((mutant) => [mutant.id, mutant] as const))(
     "mutant %s replaces text that occurs exactly once in the sources",
-    (id, { changes }) => {
-      const own = join(folder, id);
-      for (const { file } of [...changes, ...WITHOUT_ASSERTIONS])
-        cpSync(join(root, file), join(own, file));
-      expect(() => mutate(own, changes)).not.toThrow();
-      expect(() => mutate(own, WITHOUT_ASSERTIONS)).not.toThrow();
-      // A module that a mutant imports can have moved.
-      for (const { file } of changes)
-        for (const [, path = ""] of readFileSync(join(own, file), "utf8").matchAll(
-          /from "(\..*)";/g,
-        ))
+    (_, { changes }) => {
+      const all = [...changes, ...WITHOUT_ASSERTIONS];
+      for (const { file } of all) {
+        const own = all.filter((change) => change.file === file);
+        const source = own.reduce(changed, readFileSync(join(root, file), "utf8"));
+        // A module that a mutant imports can have moved.
+        for (const [, path = ""] of source.matchAll(/from "(\..*)";/g))
           expect(existsSync(join(root, file, "..", path)), path).toBe(true);
+      }
     },
   );
 
-  test("mutate names the file if the text to replace is missing", () => {
-    const own = join(folder, "moved");
-    cpSync(join(root, "src/raft/core/quorum.ts"), join(own, "src/raft/core/quorum.ts"));
-    const change = {
-      file: "src/raft/core/quorum.ts",
-      find: "return count / 3;",
-      replace: "return 1;",
-    };
-    expect(() => mutate(own, [change])).toThrow(
-      /src\/raft\/core\/quorum\.ts must contain this text once, not 0 times/,
+  test("the error names the file if the text to replace is missing", () => {
+    expect(() => changed("a", { file: "quorum.ts", find: "b", replace: "c" })).toThrow(
+      "quorum.ts must contain this text once, not 0 times",
     );
   });
+});
+
+test("--check fails for a row of the table that is wrong, and --record corrects it @nightly", async () => {
+  for (const name of [
+    "src",
+    "sim",
+    "dist",
+    "package.json",
+    "tsconfig.json",
+    "test/mutants/R08.json",
+  ])
+    cpSync(join(root, name), join(folder, name), { recursive: true });
+  symlinkSync(join(root, "node_modules"), join(folder, "node_modules"), "junction");
+  writeFileSync(join(folder, "test/mutants/FOUND.md"), "```text\nR08  S1   raft  1  wrong\n```\n");
+  const run = (option: string) =>
+    promisify(execFile)(process.execPath, ["dist/sim/tools/mutants/main.js", option], {
+      cwd: folder,
+    });
+
+  await expect(run("--check")).rejects.toMatchObject({ code: 1 });
+  await run("--record");
+
+  expect((await run("--check")).stdout).toContain("killed 1 of 1");
 });
 
 test.each([
