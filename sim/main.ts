@@ -3,11 +3,13 @@
  *
  * Exit codes:
  * - 0: no violation
- * - 1: a property was violated, or the batch did not reach a state that it must reach
+ * - 1: a property was violated, the batch has tested too little, or a known bug was not caught
  * - 2: invalid options, or a file cannot be written
  * - 130: interrupted before a violation was found
  * - 141: the reader of the output has closed it
  */
+
+// oxlint-disable no-restricted-globals -- The user waits in real time.
 
 import { join } from "node:path";
 import { Worker } from "node:worker_threads";
@@ -60,6 +62,10 @@ async function main(args: readonly string[]): Promise<number> {
     process.stderr.write(`${messageOf(error)}\nTry "${invocation("sim", "--help")}".\n`);
     return 2;
   }
+  if (options.bug !== undefined) {
+    const { showBug } = await import("./playground/show-bug.ts");
+    return await showBug(options.bug);
+  }
   const report = new BatchReport({
     ...options,
     workers: Math.min(options.workers, options.runs),
@@ -67,18 +73,44 @@ async function main(args: readonly string[]): Promise<number> {
   const onResult = (result: SeedResult): void => {
     report.add(result);
     if (options.json) process.stdout.write(`${JSON.stringify(result)}\n`);
-    else if (process.stderr.isTTY) process.stderr.write(`\r${report.progress()}`);
   };
+  let isInterrupted = false;
   if (options.runs === 1 && !options.guided) onResult(await runSeed(taskOf(options, options.seed)));
-  else await runOnWorkers(options, onResult);
+  else {
+    const stopProgress = options.json ? undefined : showProgress(report);
+    isInterrupted = await runOnWorkers(options, onResult).finally(stopProgress);
+  }
+  const { verdict } = report.summary();
   if (options.json) process.stdout.write(`${JSON.stringify(report.summary())}\n`);
   else process.stdout.write(`\n${report.text()}\n`);
+  if (!options.json && options.time !== undefined && verdict !== "violation") {
+    const longer = invocation("sim", `--time ${10 * options.time}`);
+    const bug = invocation("sim", "--bug list");
+    process.stdout.write(`\nSearch longer:          ${longer}\nSee a bug get caught:   ${bug}\n`);
+  }
   const problem = await writeFiles(options);
   if (problem !== undefined) process.stderr.write(`${problem}\n`);
   if (!options.json && options.shrink > 0) await explainEach(options, report.bad);
-  if (!report.isGood) return 1;
+  if (verdict === "violation") return 1;
   if (problem !== undefined) return 2;
-  return report.isComplete ? 0 : INTERRUPTED;
+  if (isInterrupted) return INTERRUPTED;
+  // A single run can be a shrunk schedule without clients.
+  return verdict === "ok" || options.runs === 1 ? 0 : 1;
+}
+
+/** Prints the progress until the returned function is called: in one line of a terminal, or else as a new line every ten seconds. */
+function showProgress(report: BatchReport): () => void {
+  const { isTTY } = process.stdout;
+  const show = (): void =>
+    void process.stdout.write(isTTY ? `\r\u001B[K${report.progress()}` : `${report.progress()}\n`);
+  process.stdout.write(
+    "Running quorate in simulated clusters. Ctrl-C prints the summary so far.\n",
+  );
+  const timer = setInterval(show, isTTY ? 500 : 10_000);
+  return () => {
+    clearInterval(timer);
+    if (isTTY) process.stdout.write("\r\u001B[K");
+  };
 }
 
 /** Explains only the first violation of each property, because the others probably have the same cause. */
@@ -120,30 +152,37 @@ async function writeFiles(options: Options): Promise<string | undefined> {
   return undefined;
 }
 
-/**
- * Runs the seeds on worker threads. After a first SIGINT, the current runs end and no more begin. A second SIGINT ends
- * the program.
- */
+/** Runs the seeds on worker threads. SIGINT and the time limit drop the unfinished runs. Resolves with whether SIGINT has come. */
 async function runOnWorkers(
   options: Options,
   onResult: (result: SeedResult) => void,
-): Promise<void> {
-  const { runs, workers } = options;
+): Promise<boolean> {
+  const { runs, time, workers } = options;
   const search = options.guided
     ? new GuidedSearch(options.seed, optionsOf(taskOf(options, options.seed)))
     : undefined;
   let begun = 0;
-  const onInterrupt = (): void => {
+  let isInterrupted = false;
+  const threads: Worker[] = [];
+  const stop = (): void => {
     begun = runs;
-    // oxlint-disable-next-line no-restricted-globals -- Signals arrive in real time.
-    setTimeout(() => process.off("SIGINT", onInterrupt), REPEATED_SIGNAL_MS).unref();
+    for (const thread of threads) void thread.terminate();
   };
+  const onInterrupt = (): void => {
+    isInterrupted = true;
+    stop();
+  };
+  const timer = time === undefined ? undefined : setTimeout(stop, time * 1000);
   process.on("SIGINT", onInterrupt);
   const work = (): Promise<void> =>
     new Promise((resolve, reject) => {
       const worker = new Worker(new URL("./worker.js", import.meta.url), {
         resourceLimits: LIMITS,
       });
+      threads.push(worker);
+      worker.on("exit", () =>
+        begun === runs ? resolve() : reject(new Error("a run never ended")),
+      );
       let schedule: Schedule | undefined;
       const next = (): void => {
         if (begun < runs) {
@@ -152,7 +191,6 @@ async function runOnWorkers(
           return worker.postMessage({ ...taskOf(options, seed), schedule });
         }
         void worker.terminate();
-        resolve();
       };
       worker.on("message", ({ reached, ...result }: SeedResult) => {
         if (schedule !== undefined && reached !== undefined) search?.add(schedule, reached);
@@ -166,8 +204,10 @@ async function runOnWorkers(
       next();
     });
   await Promise.all(Array.from({ length: Math.min(workers, runs) }, work));
-  // From now on, SIGINT ends the program at once.
-  process.off("SIGINT", onInterrupt);
+  clearTimeout(timer);
+  // After that, SIGINT ends the program at once.
+  setTimeout(() => process.off("SIGINT", onInterrupt), REPEATED_SIGNAL_MS).unref();
+  return isInterrupted;
 }
 
 /** Writes the schedule of a guided run to a file, because its seed alone does not repeat it. */

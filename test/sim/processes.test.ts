@@ -101,6 +101,21 @@ test("Ctrl-C ends a batch of runs, which prints its summary, also if npm repeats
   expect(child.exitCode ?? (await once(child, "exit"))[0]).toBe(130);
 });
 
+test("--time ends a run that is not finished, and a batch without a finished run fails", async () => {
+  const args = [built("main.js"), ..."--time 1 --seconds 3600 --workers 1".split(" ")];
+
+  await expect(run(process.execPath, args)).rejects.toMatchObject({
+    code: 1,
+    stdout: expect.stringMatching(/this shows nothing.*--time 10\n/s),
+  });
+});
+
+test("quorate sim --bug shows the change, the story of its violation, and that the bug is the cause", async () => {
+  const { stdout } = await run(process.execPath, [PROGRAM, "sim", "--bug", "R08"]);
+
+  expect(stdout).toMatch(/\+ send\(state, message\);.*S10 is violated:.*the same run passes/s);
+});
+
 test("a run uses no real timers, immediates, files or random bytes, and the leak guard reports a real timer", async () => {
   expect(await evaluate(LEAKS)).toEqual({
     clean: [],
@@ -171,7 +186,7 @@ test("a single run prints the path of its report, and that it used one thread", 
   const page = join(await mkdtemp(join(tmpdir(), "quorate-sim-")), "run.html");
   const args = ["--seed", "20", "--seconds", "1", "--workers", "2", "--report", page];
   const { stdout } = await run(process.execPath, [built("main.js"), ...args]);
-  expect(stdout).toContain(" on one thread: ");
+  expect(stdout).toContain(" on one thread\n");
   expect(stdout).toContain(`report    ${page}\n`);
   expect(await readFile(page, "utf8")).toContain("</html>");
   await rm(dirname(page), { recursive: true });

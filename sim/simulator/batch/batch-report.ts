@@ -1,7 +1,7 @@
 /** The result of a batch of seeds: totals, the states that were reached, and the verdict. */
 
 import { plural } from "../util/plural.ts";
-import { STATES } from "../engine/recorder.ts";
+import { GUARANTEES, STATES } from "../engine/recorder.ts";
 import type { State } from "../engine/recorder.ts";
 import type { Profile } from "../schedule/schedule.ts";
 import type { SeedResult } from "./seed-run.ts";
@@ -46,10 +46,40 @@ const OPTIONAL_IN_SMALL_CLUSTERS: readonly State[] = [
   "damagesNoticed",
 ];
 
+/** The groups of faults in the summary. A fault belongs to the first group that matches its type. */
+const FAULT_GROUPS: Readonly<Record<string, RegExp>> = {
+  "crashes and pauses": /^(?:crash|pause|slow)/,
+  "disk faults": /disk|-fail|quota|bit-rot|damage|lose-batch/,
+  "clock faults": /^clock/,
+  "actions of an operator": /member|change|^move|short-list|new-cluster|recover|restore|transfer/,
+  "bursts of writes": /^propose/,
+  "network faults": /./,
+};
+
+/** Plain words for the states whose names mean little to a newcomer. */
+const STATE_WORDS: Readonly<Record<string, string>> = {
+  truncations: "overwritten entries",
+  snapshotsInstalled: "snapshots sent",
+  duplicatesSuppressed: "repeated commands",
+  unsyncedBatchesLost: "writes lost before their sync",
+  damagesNoticed: "damaged disks",
+  operationsOk: "successful calls",
+  segmentsMade: "new log files",
+  segmentsGivenUp: "deleted log files",
+  membersChanged: "changes of the members",
+  configurationsDropped: "a snapshot that replaces a change of the members",
+  clustersRecovered: "a recovery after the loss of a majority",
+} satisfies Partial<Record<State, string>>;
+
+const WIDTH = 100;
+const INDENT = 10;
+
 interface BatchOptions {
   readonly runs: number;
+  /** Maximum real time in seconds. */
+  readonly time?: number | undefined;
   readonly workers: number;
-  readonly profile: Profile;
+  readonly profiles: readonly Profile[];
   /** Number of nodes in all runs. `undefined` if each seed chooses it. */
   readonly nodes?: number | undefined;
   /** Whether the runs belong to a guided search. They are too short to reach all states. */
@@ -71,18 +101,24 @@ export interface BatchSummary {
   readonly faults: Readonly<Record<string, number>>;
   readonly lost: Readonly<Record<string, number>>;
   readonly states: Readonly<Record<string, number>>;
+  /** Number of times that each guarantee was checked. */
+  readonly checked: Readonly<Record<string, number>>;
+  /** The states that a batch of this size had to reach, but did not. */
   readonly unreached: readonly State[];
-  readonly verdict: "ok" | "violation" | "unreached";
+  /** `"empty"`: no call of a client has succeeded. */
+  readonly verdict: "ok" | "violation" | "unreached" | "empty";
 }
 
 export class BatchReport {
   readonly #runs: number;
+  readonly #time: number | undefined;
   readonly #workers: number;
   readonly #excused: readonly State[];
   readonly #beginMs = performance.now();
   readonly #beginCpu = process.cpuUsage();
   readonly #bad: SeedResult[] = [];
   readonly #faults = new Map<string, number>();
+  readonly #checked = new Map<string, number>();
   readonly #lost = new Map<string, number>();
   readonly #states = new Map<string, number>(STATES.map((state) => [state, 0]));
   #seeds = 0;
@@ -90,24 +126,18 @@ export class BatchReport {
   #operations = 0;
   #simulatedMs = 0;
 
-  constructor({ runs, workers, profile, nodes = Infinity, guided = false }: BatchOptions) {
+  constructor({ runs, time, workers, profiles, nodes = Infinity, guided = false }: BatchOptions) {
     this.#runs = runs;
     this.#workers = workers;
-    this.#excused = [
+    this.#time = time;
+    const excusedIn = (profile: Profile): readonly State[] => [
       ...(guided || profile === "stopwatch" ? STATES : []),
       ...(OPTIONAL_STATES[profile] ?? []),
       ...STATES.filter((state) => PROFILES_OF_STATE[state]?.includes(profile) === false),
       ...(nodes < 3 ? OPTIONAL_IN_SMALL_CLUSTERS : []),
     ];
-  }
-
-  get isGood(): boolean {
-    return this.summary().verdict === "ok";
-  }
-
-  /** Whether all seeds were run. */
-  get isComplete(): boolean {
-    return this.#seeds === this.#runs;
+    // In a mix, each profile has only a part of the seeds.
+    this.#excused = profiles.flatMap(excusedIn);
   }
 
   add(result: SeedResult): void {
@@ -116,6 +146,7 @@ export class BatchReport {
     this.#operations += result.counts.operations;
     this.#simulatedMs += result.simulatedMs;
     addTo(this.#faults, result.counts.faults);
+    addTo(this.#checked, result.counts.checked);
     addTo(this.#lost, result.counts.lost);
     addTo(this.#states, result.counts.states);
     if (result.violation !== undefined) this.#bad.push(result);
@@ -128,7 +159,12 @@ export class BatchReport {
 
   progress(): string {
     const found = this.#bad.length === 0 ? "" : `, ${plural(this.#bad.length, "violation")}`;
-    return `${this.#seeds} of ${this.#runs} seeds, ${Math.round(this.#simulatedMs / 1000)} s simulated${found} `;
+    const realS = Math.round((performance.now() - this.#beginMs) / 1000);
+    const done =
+      this.#time === undefined
+        ? `${this.#seeds} of ${this.#runs} seeds`
+        : `${realS} of ${this.#time} s, ${plural(this.#seeds, "seed")}`;
+    return `${done}, ${durationText(this.#simulatedMs)} simulated${found}`;
   }
 
   summary(): BatchSummary {
@@ -137,6 +173,7 @@ export class BatchReport {
         ? []
         : STATES.filter((state) => this.#states.get(state) === 0 && !this.#excused.includes(state));
     const violations = this.#bad.length;
+    const held = this.#states.get("operationsOk") === 0 ? "empty" : "ok";
     const cpu = process.cpuUsage(this.#beginCpu);
     return {
       seeds: this.#seeds,
@@ -150,38 +187,43 @@ export class BatchReport {
       faults: Object.fromEntries(this.#faults),
       lost: Object.fromEntries(this.#lost),
       states: Object.fromEntries(this.#states),
+      checked: Object.fromEntries(this.#checked),
       unreached,
-      verdict: violations > 0 ? "violation" : unreached.length > 0 ? "unreached" : "ok",
+      verdict: violations > 0 ? "violation" : unreached.length > 0 ? "unreached" : held,
     };
   }
 
-  /** The summary as text. */
+  /** The violations, and the summary on one screen. */
   text(): string {
-    const summary = this.summary();
-    const { seeds, events, operations, faults, states, lost, unreached, verdict } = summary;
-    const simulatedS = summary.simulatedMs / 1000;
-    const realS = Math.max(1, summary.realMs) / 1000;
-    const cpuS = Math.max(1, summary.cpuMs) / 1000;
+    const { seeds, operations, simulatedMs, realMs, checked, unreached, verdict } = this.summary();
     const threads = this.#workers === 1 ? "one thread" : `${this.#workers} threads`;
-    const caveat =
-      this.#states.get("operationsOk") === 0
-        ? ", but no client operation succeeded: use more --runs or --seconds"
-        : "";
+    const stopped = this.#time === undefined && seeds < this.#runs ? ` of ${this.#runs}` : "";
+    const groups = new Map(Object.keys(FAULT_GROUPS).map((name) => [name, 0]));
+    for (const [type, count] of this.#faults) {
+      const [name = ""] = Object.entries(FAULT_GROUPS).find(([, its]) => its.test(type)) ?? [];
+      addTo(groups, { [name]: count });
+    }
+    const shown = ["elections", "snapshotsInstalled", "membersChanged"];
+    const guarantees = Object.entries(GUARANTEES).map(
+      ([name, [promise, cases]]) =>
+        `${promise.padEnd(33)}${numberText(checked[name] ?? 0).padStart(10)} ${checked[name] === 1 ? cases.slice(0, -1) : cases}`,
+    );
+    const missed = [...groups, ...this.#states].filter(([, count]) => count === 0);
+    const verdicts = {
+      ok: "all properties held in these runs",
+      empty: "no call of a client has succeeded, so this shows nothing: run more or longer seeds",
+      violation: `${this.#bad.length} of ${plural(seeds, "seed")} violated a property`,
+      unreached: `this batch has tested too little, as no run had: ${unreached.map(words).join(", ")}`,
+    };
     return [
       ...this.bad.map(violationText),
-      `seeds     ${seeds}${this.isComplete ? "" : ` of ${this.#runs}: stopped`}`,
-      `time      ${Math.round(simulatedS)} s simulated in ${realS.toFixed(1)} s on ${threads}: ${Math.round(simulatedS / realS)} times real time`,
-      `cpu       ${cpuS.toFixed(1)} s: ${Math.round(simulatedS / cpuS)} times processor time`,
-      `events    ${events} (${Math.round(events / realS)} per second)`,
-      `clients   ${operations} operations (${(operations / simulatedS).toFixed(1)} per simulated second)`,
-      `faults    ${listText(faults)}`,
-      `lost      messages: ${listText(lost)}`,
-      `reached   ${listText(states)}`,
-      verdict === "ok"
-        ? `verdict   all properties held${caveat}`
-        : verdict === "violation"
-          ? `verdict   ${this.#bad.length} of ${seeds} seeds violated a property`
-          : `verdict   not reached in any run: ${unreached.map(words).join(", ")}; this batch has tested too little`,
+      `seeds     ${seeds}${stopped}, each a cluster of its own, with ${numberText(operations)} calls of clients`,
+      `time      ${durationText(simulatedMs)} simulated in ${durationText(realMs)} on ${threads}`,
+      `faults    ${countsText([...groups])}`,
+      `reached   ${countsText([...this.#states].filter(([state]) => shown.includes(state)))}`,
+      `checked   ${linesText(guarantees)}`,
+      `missed    ${listText(missed.map(([name]) => words(name)))}`,
+      `verdict   ${verdicts[verdict]}`,
     ].join("\n");
   }
 }
@@ -208,10 +250,28 @@ function addTo(
 
 /** Converts a name such as `snapshotsTaken` to words. */
 function words(name: string): string {
-  return name.replaceAll(/[A-Z]/g, (capital) => ` ${capital.toLowerCase()}`);
+  return STATE_WORDS[name] ?? name.replaceAll(/[A-Z]/g, (capital) => ` ${capital.toLowerCase()}`);
 }
 
-function listText(counts: Readonly<Record<string, number>>): string {
-  const texts = Object.entries(counts).map(([name, count]) => `${words(name)} ${count}`);
-  return texts.length === 0 ? "none" : texts.join(", ");
+function numberText(count: number): string {
+  return Math.round(count).toLocaleString("en-US");
+}
+
+function durationText(ms: number): string {
+  return ms < 120_000 ? `${numberText(ms / 1000)} s` : `${numberText(ms / 60_000)} min`;
+}
+
+function countsText(counts: readonly (readonly [string, number])[]): string {
+  const present = counts.filter(([, count]) => count > 0).toSorted(([, a], [, b]) => b - a);
+  return listText(present.map(([name, count]) => `${numberText(count)} ${words(name)}`));
+}
+
+/** Joins the items, and breaks lines after commas. */
+function listText(items: readonly string[]): string {
+  const lines = items.join(", ").match(RegExp(`\\S.{0,${WIDTH - INDENT - 2}}(?:, |$)`, "g"));
+  return linesText(lines?.map((line) => line.trimEnd()) ?? ["none"]);
+}
+
+function linesText(lines: readonly string[]): string {
+  return lines.join(`\n${" ".repeat(INDENT)}`);
 }

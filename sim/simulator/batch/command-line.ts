@@ -13,11 +13,14 @@ export const USAGE: string = `usage: ${invocation("sim", "[options]")}
 
 Runs clusters in simulated time with random faults, and checks each step. See docs/guides/simulator.md.
 
-  --runs N        number of seeds (300)
-  --seed N        first seed; without --runs, only this one is run (1)
+  --time N        real seconds after which it stops (60, but no limit with --runs or --seed)
+  --runs N        number of seeds
+  --seed N        first seed; without --runs and --time, only this one is run (1)
+  --bug NAME      puts a known bug into a copy of the code, and shows how it is caught; "list" shows the names
   --shard I/N     splits the seeds into N ranges, for N machines, and runs only range I, from 1 to N
   --nodes N       number of nodes, 1 to 7 (chosen by each seed, with --guided 4)
-  --profile NAME  kinds of faults: ${PROFILES.join(", ")} (default)
+  --profile NAME  kinds of faults: ${PROFILES.join(", ")}
+                  (a mix, but default with --runs, --guided or a single seed)
   --seconds N     simulated seconds with faults, per run (20, with --guided 2)
   --rate N        client operations per simulated second (chosen by each seed, with --guided 2)
   --guided        keeps schedules that reach new states, varies them, and stops at the first violation
@@ -31,16 +34,17 @@ Runs clusters in simulated time with random faults, and checks each step. See do
 
 To search for bugs that need a long sequence of events, in 10000 short runs of a cluster with four nodes:
   ${invocation("sim", "--guided --profile members --runs 10000")}
-
-To measure the speed on one core, with at least 50 client operations per simulated second:
-  ${invocation("sim", "--nodes 5 --runs 100 --workers 1 --rate 60")}
 `;
 
 export interface Options {
   readonly runs: number;
+  /** Maximum real time in seconds. */
+  readonly time: number | undefined;
+  readonly bug: string | undefined;
   readonly seed: number;
   readonly nodes: number | undefined;
-  readonly profile: Profile;
+  /** The seeds use these profiles in turn. */
+  readonly profiles: readonly Profile[];
   readonly seconds: number;
   readonly rate: number | undefined;
   readonly guided: boolean;
@@ -53,9 +57,23 @@ export interface Options {
   readonly out: string;
 }
 
+const MAX_RUNS = 10_000_000;
+
+/** The profiles of a search that only the time limits. Its first seeds already change members and send snapshots. */
+const MIX: readonly Profile[] = [
+  "default",
+  "raft",
+  "members",
+  "snapshots",
+  "raft",
+  "default",
+  "raft",
+];
+
 /** Options that cannot be combined with `--schedule`, because the schedule defines them. */
 const SEED_OPTIONS = [
   "runs",
+  "time",
   "seed",
   "shard",
   "nodes",
@@ -67,10 +85,13 @@ const SEED_OPTIONS = [
 
 /** Parses and validates the options. Throws if one is invalid. */
 export function optionsFrom(args: readonly string[]): Options {
-  const { values } = parseArgs({
+  const { values, tokens } = parseArgs({
+    tokens: true,
     args: [...args],
     options: {
       runs: { type: "string" },
+      time: { type: "string" },
+      bug: { type: "string" },
       seed: { type: "string" },
       shard: { type: "string" },
       nodes: { type: "string" },
@@ -87,7 +108,8 @@ export function optionsFrom(args: readonly string[]): Options {
       out: { type: "string", default: "sim-failures" },
     },
   });
-  const { schedule, report, history, out, guided = false } = values;
+  const { schedule, report, history, out, bug, guided = false } = values;
+  if (bug !== undefined && tokens.length > 1) throw new RangeError("--bug takes no other options");
   if (schedule !== undefined) {
     const unused = SEED_OPTIONS.filter((name) => values[name] !== undefined).map(
       (name) => `--${name}`,
@@ -98,8 +120,11 @@ export function optionsFrom(args: readonly string[]): Options {
       );
     }
   }
-  const isOne = (values.seed !== undefined && !guided) || schedule !== undefined;
-  const runs = parseInteger("runs", values.runs ?? (isOne ? "1" : "300"), 1, 10_000_000);
+  const isOne = (values.seed ?? schedule) !== undefined && !guided && values.time === undefined;
+  const isOpen = !isOne && values.runs === undefined;
+  const runs = isOpen ? MAX_RUNS : parseInteger("runs", values.runs ?? "1", 1, MAX_RUNS);
+  const time = values.time ?? (isOpen ? "60" : undefined);
+  const isMixed = isOpen && !guided && values.profile === undefined;
   if (runs > 1 && (report ?? history) !== undefined) {
     throw new RangeError("--report and --history need a single run: use --seed without --runs");
   }
@@ -108,7 +133,9 @@ export function optionsFrom(args: readonly string[]): Options {
   const options = {
     ...shardOf(seed, runs, values.shard),
     nodes: values.nodes === undefined ? undefined : parseInteger("nodes", values.nodes, 1, 7),
-    profile: profileOf(values.profile ?? "default"),
+    time: time === undefined ? undefined : parseInteger("time", time, 1, 1_000_000),
+    bug,
+    profiles: isMixed ? MIX : [profileOf(values.profile ?? "default")],
     seconds: parseInteger("seconds", values.seconds ?? (guided ? "2" : "20"), 1, 3600),
     rate: values.rate === undefined ? undefined : parseInteger("rate", values.rate, 1, 1000),
     guided,
@@ -147,6 +174,7 @@ function checkFiles({ report, history, out, shrink, json, guided }: Options): vo
 }
 
 export function taskOf(options: Options, seed: number): SeedTask {
-  const { nodes, profile, seconds, rate, schedule: file } = options;
+  const { nodes, profiles, seconds, rate, schedule: file } = options;
+  const profile = profiles[seed % profiles.length] ?? "default";
   return { seed, nodes, profile, seconds, rate, file };
 }

@@ -37,7 +37,21 @@ export const STATES = [
 ] as const;
 export type State = (typeof STATES)[number];
 
+/** The guarantees of the README, each with the cases in which the simulator checks it. */
+export const GUARANTEES = {
+  durable: ["An acknowledged write is durable", "committed commands"],
+  honest: ["Errors are honest", "rejected writes"],
+  linearizable: ["Reads are linearizable", "reads"],
+  once: ["Retries are safe", "repeated commands"],
+  minority: ["A minority stops", "isolated leaders"],
+  damage: ["Damage is reported", "damaged disks"],
+  compared: ["Members check each other", "checksum reports"],
+} as const;
+export type Guarantee = keyof typeof GUARANTEES;
+
 export interface Counts {
+  /** Number of times that each guarantee was checked. */
+  readonly checked: Readonly<Partial<Record<Guarantee, number>>>;
   /** Number of times that each fault happened. */
   readonly faults: Readonly<Partial<Record<ActionType, number>>>;
   readonly states: Readonly<Record<State, number>>;
@@ -57,6 +71,7 @@ export class Recorder {
   readonly #scheduler: Scheduler;
   readonly #listener: ((event: TraceEvent) => void) | undefined;
   readonly #faults: Partial<Record<ActionType, number>> = {};
+  readonly #checked: Partial<Record<Guarantee, number>> = {};
   readonly #lost: Partial<Record<LossReason, number>> = {};
   readonly #states: Record<State, number>;
   #messages = 0;
@@ -92,6 +107,11 @@ export class Recorder {
   /** Returns all counts. The two arguments are not counted here. */
   counts(committed: number, duplicatesSuppressed: number): Counts {
     return {
+      checked: {
+        ...this.#checked,
+        once: duplicatesSuppressed,
+        damage: this.#states.damagesNoticed,
+      },
       faults: this.#faults,
       states: { ...this.#states, duplicatesSuppressed },
       messages: this.#messages,
@@ -103,6 +123,10 @@ export class Recorder {
 
   count(state: State, by: number = 1): void {
     this.#states[state] += by;
+  }
+
+  onChecked(guarantee: Guarantee): void {
+    this.#checked[guarantee] = (this.#checked[guarantee] ?? 0) + 1;
   }
 
   emit(event: Body<TraceEvent>): void {

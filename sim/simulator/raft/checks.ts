@@ -99,6 +99,7 @@ export class ChecksumChecks implements ApplicationChecks<DirectCall> {
     this.#open.delete(call);
     if (kind === "write" && outcome === "rejected") {
       this.#rejected.add(id);
+      this.#ghost.onChecked("honest");
       this.#checkRejected(id);
     }
     if (outcome !== "ok") return;
@@ -108,9 +109,10 @@ export class ChecksumChecks implements ApplicationChecks<DirectCall> {
       this.#ghost.report(kind === "write" ? "S17" : "S19", `${call.call} ${problem}`, undefined);
     if (kind === "write" && this.#committed.get(id) !== index)
       report(`returned index ${index}, but the command is not committed there`);
-    if (answer !== String(this.#checksumAt(index)))
-      report(`returned ${answer} at index ${index}, expected ${this.#checksumAt(index)}`);
+    if (answer !== `returns ${this.#checksumAt(index)}`)
+      report(`${answer} at index ${index}, expected ${this.#checksumAt(index)}`);
     if (kind === "local") return;
+    if (kind !== "write") this.#ghost.onChecked("linearizable");
     if (state.index < seenBefore)
       report(`returned the state at ${index}, but an earlier call has seen command ${seenBefore}`);
     this.#seen = Math.max(this.#seen, state.index);

@@ -144,8 +144,8 @@ async function send(
 ): Promise<End> {
   if (kind === "write") {
     const { index, result } = await node.propose(withNumber(id, bytes), { signal });
-    return { outcome: "ok", index, answer: String(result) };
+    return { outcome: "ok", index, answer: `returns ${String(result)}` };
   }
   const { index, answer } = await node.read(undefined, { signal, consistency: kind });
-  return { outcome: "ok", index, answer: String(answer) };
+  return { outcome: "ok", index, answer: `returns ${String(answer)}` };
 }

@@ -83,8 +83,10 @@ export class AuthorityChecks {
       (id) => id === options.id || this.#heard.has(id),
     );
     if (isNew || wasAway || hasQuorum) this.#restart();
-    if (!options.checkQuorum || this.#silentMs <= QUORUM_HEARD_WITHIN * options.electionTimeoutMs)
-      return;
+    if (!options.checkQuorum) return;
+    const overdueMs = this.#silentMs - options.electionTimeoutMs;
+    if (overdueMs > 0 && overdueMs <= elapsedMs) this.#ghost.onChecked("minority");
+    if (this.#silentMs <= QUORUM_HEARD_WITHIN * options.electionTimeoutMs) return;
     const ms = Math.floor(this.#silentMs);
     this.#report(`leads term ${currentTerm} although no quorum has responded for ${ms} ms`);
   }

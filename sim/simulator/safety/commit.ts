@@ -77,6 +77,7 @@ function commitFirst(
     );
     return false;
   }
+  if (entry.kind === "command") ghost.onChecked("durable");
   if (entry.kind === "configuration") checkMembersCommitted(ghost, view, entry);
   ghost.golden.push({ entry, commitTerm: state.currentTerm, timeUs: ghost.nowUs });
   return true;

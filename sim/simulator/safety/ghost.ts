@@ -17,6 +17,7 @@ import type { RaftState } from "../../../src/raft/core/state.ts";
 import type { MemberChange } from "../../../src/raft/interfaces/members.ts";
 import type { DurableState } from "../disk/durable-state.ts";
 import { deepEqual } from "../util/deep-equal.ts";
+import type { Guarantee } from "../engine/recorder.ts";
 
 /** The parts of a member that checks can read. A member is a name and a disk, so a new disk is another member. */
 export interface NodeView {
@@ -69,6 +70,8 @@ export class Ghost {
   /** The requests of the operator that may change the members, because they were not rejected. */
   readonly requests: Set<MemberChange> = new Set();
   readonly report: Report;
+  /** Counts a check for the summary. */
+  onChecked: (guarantee: Guarantee) => void = () => undefined;
   /** Whether nodes have such small inboxes that they drop some messages unread. */
   isCrowded = false;
   /** Whether the first entry was on a disk. */

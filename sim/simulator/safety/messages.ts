@@ -138,6 +138,7 @@ export class MessageChecks {
   #checkVerdict(view: NodeView, verification: Verification): void {
     const tables = verification.members.flatMap(({ differences }) => differences);
     if (tables.length > 0 && tables.every(({ table }) => table === MISREAD_TABLE)) return;
+    if (verification.outcome === "equal") this.#ghost.onChecked("compared");
     if (verification.outcome === "different" || verification.outcome === "no-majority")
       this.#ghost.report("S54", describeVerification(verification), view.slot);
   }

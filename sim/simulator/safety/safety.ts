@@ -103,6 +103,7 @@ export class Safety {
       (property, text, slot) => this.report(property, text, slot),
       () => this.#scheduler.nowUs,
     );
+    ghost.onChecked = (guarantee) => this.#recorder.onChecked(guarantee);
     const messages = new MessageChecks(ghost);
     messages.hasCommitted = (view, index) => this.#hooks.isCommittedAt(view.slot, index);
     return { ghost, messages, application: this.#checks(ghost) };

@@ -53,7 +53,9 @@ export class ClientChecks {
         `returned a result of index ${index}, which is not committed`,
       );
     }
-    if ((type === "get" || operation.step?.isRead === true) && index < floor) {
+    const isRead = type === "get" || operation.step?.isRead === true;
+    if (isRead) this.#ghost.onChecked("linearizable");
+    if (isRead && index < floor) {
       const text = `reflects index ${index}, although index ${floor} was acknowledged before it began`;
       return this.#report("S19", operation, text);
     }
@@ -92,6 +94,7 @@ export class ClientChecks {
     this.onCommit();
     if (this.#executed.has(value)) this.#report("S17", operation, "was rejected, but executed");
     this.#rejected.add(value);
+    this.#ghost.onChecked("honest");
   }
 
   #checkRead(operation: KvOperation, index: LogIndex): void {

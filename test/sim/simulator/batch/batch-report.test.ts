@@ -1,21 +1,30 @@
 /** Tests of the verdict on a batch of seeds. */
 
+import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { BatchReport } from "../../../../sim/simulator/batch/batch-report.ts";
-import { STATES } from "../../../../sim/simulator/engine/recorder.ts";
+import { GUARANTEES, STATES } from "../../../../sim/simulator/engine/recorder.ts";
 import type { Counts, State } from "../../../../sim/simulator/engine/recorder.ts";
 import type { Profile } from "../../../../sim/simulator/schedule/schedule.ts";
 
-/** The verdict on 50 seeds that have reached all states except these. */
-function verdictWithout(
+/** The report on 50 seeds that have reached all states except these. */
+function reportWithout(
   missing: readonly State[],
   batch: { readonly profile: Profile; readonly nodes?: number },
-): string {
-  const report = new BatchReport({ runs: 50, workers: 1, ...batch });
+): BatchReport {
+  const report = new BatchReport({ runs: 50, workers: 1, ...batch, profiles: [batch.profile] });
   const states = Object.fromEntries(
     STATES.map((state) => [state, missing.includes(state) ? 0 : 1]),
   ) as Counts["states"];
-  const counts: Counts = { faults: {}, lost: {}, states, messages: 1, operations: 1, committed: 1 };
+  const counts: Counts = {
+    checked: { durable: 30 },
+    faults: { swizzle: 1, cut: 2, "disk-slow": 1 },
+    lost: {},
+    states,
+    messages: 1,
+    operations: 1,
+    committed: 1,
+  };
   for (let seed = 1; seed <= 50; seed += 1) {
     report.add({
       seed,
@@ -30,8 +39,33 @@ function verdictWithout(
       command: "",
     });
   }
-  return report.summary().verdict;
+  return report;
 }
+
+const verdictWithout = (...args: Parameters<typeof reportWithout>): string =>
+  reportWithout(...args).summary().verdict;
+
+test("the summary groups the faults, counts each guarantee of the README, and names what was missed", () => {
+  const readme = readFileSync(new URL("../../../../README.md", import.meta.url), "utf8");
+  const [section = ""] = /## Guarantees.*?\n## /s.exec(readme) ?? [];
+
+  const text = reportWithout(["membersChanged"], { profile: "default" }).text();
+
+  expect(Object.values(GUARANTEES).map(([name]) => name)).toEqual(
+    section.match(/(?<=^- \*\*)[^.]+/gm),
+  );
+  expect(text).toContain("faults    150 network faults, 50 disk faults\n");
+  expect(text).toMatch(/An acknowledged write is durable +1,500 committed commands/);
+  expect(text).toMatch(/missed .*clock faults.*changes of the members/s);
+});
+
+test("a batch in which nothing has happened does not say that all properties held", () => {
+  const report = new BatchReport({ runs: 5, workers: 1, profiles: ["default"] });
+
+  expect(report.summary().verdict).toBe("empty");
+  expect(report.text()).not.toContain("held");
+  expect(report.text().split("\n").length).toBeLessThan(24);
+});
 
 test("a batch that misses a state of its profile has the verdict unreached", () => {
   expect(verdictWithout([], { profile: "default" })).toBe("ok");

@@ -82,6 +82,15 @@ test("the default number of workers is at most 64, even with more processors", (
   expect([2, 64, 96].map(workersFor)).toEqual([2, 64, 64]);
 });
 
+test.each([
+  ["", { time: 60, profiles: expect.arrayContaining(["default", "members", "snapshots"]) }],
+  ["--time 5 --seed 9 --profile raft", { time: 5, seed: 9, runs: 10_000_000, profiles: ["raft"] }],
+  ["--runs 20", { time: undefined, runs: 20, profiles: ["default"] }],
+  ["--seed 9", { time: undefined, runs: 1, profiles: ["default"] }],
+])("the options %j choose the time and the profiles", (args, options) => {
+  expect(optionsFrom(args.match(/\S+/g) ?? [])).toMatchObject(options);
+});
+
 test("an unknown option is refused", () => {
   expect(refusalOf(["--nonsense"])).toContain("Unknown option '--nonsense'");
 });
