@@ -72,13 +72,13 @@ export default defineConfig(({ mode }) => ({
       : { reporters: [new FailuresOnly()], silent: "passed-only" as const }),
     // These limits only end tests that hang. Some need almost a minute when they share two cores with the others.
     testTimeout: mode === "separate" ? 300_000 : 180_000,
-    expect: { poll: { timeout: 20_000 } },
+    expect: { poll: { timeout: 60_000 } },
     // Some hooks delete thousands of files, which takes long if the machine is busy.
     hookTimeout: 60_000,
     // Test files of one worker share the modules that they import, because loading them again takes longer than most tests.
     isolate: false,
-    // More than processors, because many tests wait for disks, and slow ones also for timers and other processes.
-    maxWorkers: availableParallelism() + (mode === "slow" ? 4 : 2),
+    // More than processors, because many tests wait for disks and timers. Still more workers starve the clusters of slow tests.
+    maxWorkers: availableParallelism() + 2,
     server: { deps: { external: [/\/dist\/(?:src|sim|bench|bundles)\//] } },
   },
 }));

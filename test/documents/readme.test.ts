@@ -26,7 +26,7 @@ import { kvStore } from "../../src/store/member/kv-store.ts";
 import { RaftNode } from "../../src/raft/node/node.ts";
 import { memoryStorage } from "../../src/raft/storage/memory.ts";
 import { TcpTransport } from "../../src/raft/transport/tcp.ts";
-import { freePorts } from "../tools/cli/support.ts";
+import { freePorts, PATIENCE_MS } from "../tools/cli/support.ts";
 import { World } from "../store/support/world.ts";
 
 const root = fileURLToPath(new URL("../..", import.meta.url));
@@ -301,16 +301,19 @@ test("the order service continues the jobs of a process that is killed @slow", a
     if (first.output.includes(`${job} 1`)) return [first, second];
     expect(second.output).toContain(`${job} 1`);
     return [second, first];
-  }, 20_000);
+  }, PATIENCE_MS);
   killed.child.kill("SIGKILL");
-  await vi.waitFor(() => expect(other.output).toContain(`${job} 2`), 20_000);
+  await vi.waitFor(() => expect(other.output).toContain(`${job} 2`), PATIENCE_MS);
   other.child.kill("SIGINT");
   expect(await once(other.child, "exit")).toEqual([0, null]);
 });
 
 test("the example of a cron job runs its job, and ends after Ctrl-C @slow", async () => {
   const worker = startWorker(await startStore(), [join(root, "examples/cron.mjs")]);
-  await vi.waitFor(() => expect(worker.output).toMatch(/^the job runs with token \d+\n/), 20_000);
+  await vi.waitFor(
+    () => expect(worker.output).toMatch(/^the job runs with token \d+\n/),
+    PATIENCE_MS,
+  );
   worker.child.kill("SIGINT");
   expect(await once(worker.child, "exit")).toEqual([0, null]);
 });

@@ -230,7 +230,7 @@ describe.each(versions)("the recording of %s", (version) => {
       sources.stock.changes.set(ids.twoPhase, ["item"]);
       expect(await listTwoPhase(client)).toMatchObject([{ id: ids.twoPhase, pending: ["stock"] }]);
       void twoPhase(client, "shop", sources).recover();
-      await expect.poll(() => sources.stock.rows, { timeout: 30_000 }).toEqual(["item"]);
+      await expect.poll(() => sources.stock.rows).toEqual(["item"]);
     },
   );
 });

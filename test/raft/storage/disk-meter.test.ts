@@ -96,7 +96,7 @@ test.each(["while it runs", "at its next start"])(
     if (when === "at its next start") await storage.close();
     disk.use.foreignMib = 120 - 4 - logMib;
     if (when === "at its next start") opened = await disk.open();
-    else await expect.poll(() => sizeOf("log/ballast"), { timeout: 10_000 }).toBe(0);
+    else await expect.poll(() => sizeOf("log/ballast")).toBe(0);
 
     expect(await opened.sizeOf("log/ballast")).toBe(0);
     await opened.storage.write(write(1, { entries: commands(1, 1, 1, "delete") }));

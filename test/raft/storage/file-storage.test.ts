@@ -399,7 +399,7 @@ test("the storage measures all files in its folder and the free space, also for 
   await writeFile(join(folder, "state", "table"), Buffer.alloc(10 * SEGMENT_BYTES));
   const storage = create();
   await storage.open(identity);
-  await expect.poll(() => storage.diskUsage, { timeout: 10_000 }).toBeDefined();
+  await expect.poll(() => storage.diskUsage).toBeDefined();
   const { usedBytes = 0, freeBytes } = storage.diskUsage ?? {};
   expect(usedBytes).toBeGreaterThan(10 * SEGMENT_BYTES);
   expect(usedBytes).toBeLessThan(20 * SEGMENT_BYTES);

@@ -42,7 +42,7 @@ async function setUp() {
   const [first, second] = await Promise.all([embedded(1), embedded(2)]);
   const remote = connect([3, 1, 2].map(addressOf));
   onTestFinished(() => remote.close());
-  await expect.poll(() => remote.transferLeadership("n3"), { timeout: 30_000 }).toBeUndefined();
+  await expect.poll(() => remote.transferLeadership("n3")).toBeUndefined();
   return { first, second, remote, kill };
 }
 

@@ -29,7 +29,7 @@ export const PROGRAM: string = fileURLToPath(
 if (!existsSync(PROGRAM)) throw new Error(`${PROGRAM} does not exist: run "npm run build" first`);
 
 /** Maximum time to wait for an output. Other tests can keep the machine busy. */
-export const PATIENCE_MS = 20_000;
+export const PATIENCE_MS = 60_000;
 
 /** Options of members that replace a dead leader quickly. */
 export const TIMING: readonly string[] = [

@@ -95,7 +95,7 @@ async function addDeadLetters(name: string, ids: readonly string[]): Promise<voi
   await queue.enqueueMany(ids.map((id) => ({ id, data: {} })));
   const options = { signal: stop.signal, concurrency: 100 };
   const working = queue.work(() => Promise.reject(new RangeError("no such mailbox")), options);
-  await expect.poll(() => queue.status(), { timeout: 30_000 }).toMatchObject({ dead: ids.length });
+  await expect.poll(() => queue.status()).toMatchObject({ dead: ids.length });
   stop.abort();
   await working;
 }
@@ -330,7 +330,7 @@ test("a schedule shows its next run, and runs now with its data", async () => {
     ),
   );
   const nextOf = async () => (await ask("schedules", { search: "0059" })).items[0]?.next;
-  await expect.poll(nextOf, { timeout: 30_000 }).toBeGreaterThan(Date.now());
+  await expect.poll(nextOf).toBeGreaterThan(Date.now());
   const next = await nextOf();
 
   expect(await change("run-schedule", { name: "report-0059" })).toMatch(/^200 Added/);
@@ -423,7 +423,7 @@ test("a long workflow shows its latest steps and an early wait, and gets a signa
     }),
   );
   await queue.enqueue(null, { id: "a" });
-  await expect.poll(() => queue.status(), { timeout: 30_000 }).toMatchObject({ delayed: 1 });
+  await expect.poll(() => queue.status()).toMatchObject({ delayed: 1 });
   const signal = { ...fields, name: "paid", data: '{"cents":3}' };
 
   expect((await ask("job", fields)).job).toMatchObject({

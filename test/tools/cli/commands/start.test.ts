@@ -68,7 +68,7 @@ test("--members adds members to an existing cluster, and Ctrl-C stops all of the
   const { program, basePort, pids } = await start("--data", folder, "--members", "3");
   await program.shows(/Adding n2, n3 to the cluster of n1\.\n/);
   await program.shows(/The cluster has 3 members now\.\n/);
-  await expect.poll(() => localValue(basePort + 2), { timeout: 10_000 }).toBe("v\n");
+  await expect.poll(() => localValue(basePort + 2)).toBe("v\n");
   expect(pids.map(isRunning)).toEqual([true, true, true]);
 
   program.signal("SIGINT");
@@ -97,11 +97,9 @@ test("--members says how to remove members, and the last one stops if quorate st
   program.signal("SIGKILL");
   await program.ended;
   const status = ["status", "--endpoints", `127.0.0.1:${basePort}`];
-  await expect.poll(async () => (await quorate(...status)).code, { timeout: 10_000 }).toBe(1);
+  await expect.poll(async () => (await quorate(...status)).code).toBe(1);
   // The member has also unlocked its data.
-  await expect
-    .poll(async () => (await quorate("log", join(folder, "n1"))).code, { timeout: 10_000 })
-    .toBe(0);
+  await expect.poll(async () => (await quorate("log", join(folder, "n1"))).code).toBe(0);
 });
 
 test("quorate start stops all members and fails if another process uses the data or a port of one of them", async () => {
@@ -197,7 +195,7 @@ test("a member that has lost its data takes part again with its former data, or 
     await rename(aside, data);
   });
   const [, again] = await program.shows(/n2 was restarted \(pid (\d+)\)/);
-  await expect.poll(() => localValue(basePort + 1), { timeout: 10_000 }).toBe("v\n");
+  await expect.poll(() => localValue(basePort + 1)).toBe("v\n");
 
   await killWhile(Number(again), () => rm(data, { recursive: true }));
   await program.shows(/n2 was restarted[^]*n2 was restarted/);
@@ -205,7 +203,7 @@ test("a member that has lost its data takes part again with its former data, or 
     code: 0,
     stdout: "n2 is a member again, with its new disk.\nThe members are n1, n2, n3.\n",
   });
-  await expect.poll(() => localValue(basePort + 1), { timeout: 10_000 }).toBe("v\n");
+  await expect.poll(() => localValue(basePort + 1)).toBe("v\n");
   program.signal("SIGTERM");
   expect(await program.ended).toMatchObject({ code: 0 });
 });
