@@ -103,7 +103,9 @@ test("a member without koffi says that a bundle must leave quorate external", as
 
 test("a member whose koffi lacks its binary says which files to deploy", async () => {
   const library = await libraryWith("level");
-  await cp(join(root, "node_modules/koffi"), join(library, "node_modules/koffi"), { recursive: true });
+  await cp(join(root, "node_modules/koffi"), join(library, "node_modules/koffi"), {
+    recursive: true,
+  });
 
   const [line] = await openIn(library);
 
