@@ -58,10 +58,11 @@ export async function listJobs(client: KvClient, fields: Fields): Promise<Answer
   };
   const contains = matcherOf(search);
   const first = exact !== undefined && after === undefined ? [exact] : [];
-  // The lists contain this job, too. Earlier jobs can have the same id and state.
-  let [twin] = first;
+  // The lists contain this job, too, on any page. Earlier jobs can have the same id and state.
+  let twin = exact;
   const matches = (job: KvJobInfo): boolean => {
-    if (job.id !== twin?.id || job.state !== twin.state || job.isSuperseded)
+    const isAsOld = job.addedAt?.getTime() === twin?.addedAt?.getTime();
+    if (job.id !== twin?.id || job.state !== twin.state || !isAsOld || job.isSuperseded)
       return [job.id, job.key, job.group, job.error, jsonOf(job.data)].some(contains);
     twin = undefined;
     return false;

@@ -255,6 +255,9 @@ test("the pages of a queue have each job once, in all states, in one state and i
     expect((await pages("jobs", { queue: "paged", state, search: "dead-0119" })).flat()).toEqual([
       "dead-0119",
     ]);
+  await queue.enqueue({}, { id: "Bob" });
+  const withExact = await pages("jobs", { queue: "paged", search: "Bob" });
+  expect(withExact.flat()).toEqual(["Bob", ...found.flat()]);
 });
 
 test("a search for an id that was used again also finds its earlier job", async () => {
