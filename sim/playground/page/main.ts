@@ -128,7 +128,7 @@ async function openAddress(): Promise<void> {
     }
     const { version, timeUs, schedule, bug: id } = await sharedIn(fragment);
     if (id !== undefined && bug === undefined) throw new RangeError("it names an unknown bug");
-    const isSame = (other: Scene): boolean =>
+    const isSame = (other: Pick<Scene, "schedule">): boolean =>
       JSON.stringify(other.schedule) === JSON.stringify(schedule);
     const known = bug === undefined ? LESSONS.find(isSame) : undefined;
     const original = known ?? (bug !== undefined && isSame(bug) ? bug : { schedule });
