@@ -5,9 +5,14 @@ import { GUARANTEES, STATES } from "../engine/recorder.ts";
 import type { State } from "../engine/recorder.ts";
 import type { Profile } from "../schedule/schedule.ts";
 import type { SeedResult } from "./seed-run.ts";
+import { COUNTED_LIMITS } from "../schedule/limits.ts";
 
 /** Number of seeds after which a batch must have reached all states that its profile can reach. */
 const ENOUGH_SEEDS = 50;
+/** Number of usual seeds of the profile `default` after which a batch must have reached all limits. */
+const ENOUGH_FOR_LIMITS = 300;
+/** Maximum number of missed limits that the text names. */
+const SHOWN_LIMITS = 8;
 
 /** States that a batch need not reach, by profile. */
 const OPTIONAL_STATES: Readonly<Partial<Record<Profile, readonly State[]>>> = {
@@ -84,6 +89,8 @@ interface BatchOptions {
   readonly nodes?: number | undefined;
   /** Whether the runs belong to a guided search. They are too short to reach all states. */
   readonly guided?: boolean;
+  readonly seconds?: number;
+  readonly rate?: number | undefined;
 }
 
 export interface BatchSummary {
@@ -103,8 +110,10 @@ export interface BatchSummary {
   readonly states: Readonly<Record<string, number>>;
   /** Number of times that each guarantee was checked. */
   readonly checked: Readonly<Record<string, number>>;
-  /** The states that a batch of this size had to reach, but did not. */
-  readonly unreached: readonly State[];
+  /** The states and limits that a batch of this size had to reach, but did not. */
+  readonly unreached: readonly string[];
+  /** Number of times that each limit was reached. */
+  readonly limits: Readonly<Record<string, number>>;
   /** `"empty"`: no call of a client has succeeded. */
   readonly verdict: "ok" | "violation" | "unreached" | "empty";
 }
@@ -121,12 +130,20 @@ export class BatchReport {
   readonly #checked = new Map<string, number>();
   readonly #lost = new Map<string, number>();
   readonly #states = new Map<string, number>(STATES.map((state) => [state, 0]));
+  readonly #limits = new Map(COUNTED_LIMITS.map((name) => [name, 0]));
+  /** The part of the seeds that counts toward `ENOUGH_FOR_LIMITS`. */
+  readonly #usualShare: number;
   #seeds = 0;
   #events = 0;
   #operations = 0;
   #simulatedMs = 0;
 
-  constructor({ runs, time, workers, profiles, nodes = Infinity, guided = false }: BatchOptions) {
+  constructor(options: BatchOptions) {
+    const { runs, time, workers, profiles, nodes = Infinity, guided = false } = options;
+    const isUsual =
+      !guided && (options.seconds ?? 20) >= 20 && (options.nodes ?? options.rate) === undefined;
+    this.#usualShare =
+      profiles.filter((each) => isUsual && each === "default").length / profiles.length;
     this.#runs = runs;
     this.#workers = workers;
     this.#time = time;
@@ -147,6 +164,7 @@ export class BatchReport {
     this.#simulatedMs += result.simulatedMs;
     addTo(this.#faults, result.counts.faults);
     addTo(this.#checked, result.counts.checked);
+    addTo(this.#limits, result.counts.limits);
     addTo(this.#lost, result.counts.lost);
     addTo(this.#states, result.counts.states);
     if (result.violation !== undefined) this.#bad.push(result);
@@ -155,6 +173,10 @@ export class BatchReport {
   /** The runs with a violation, sorted by seed, because the order in which they end is random. */
   get bad(): readonly SeedResult[] {
     return this.#bad.toSorted((a, b) => a.seed - b.seed);
+  }
+
+  get #missedLimits(): readonly string[] {
+    return COUNTED_LIMITS.filter((name) => this.#limits.get(name) === 0);
   }
 
   progress(): string {
@@ -168,10 +190,11 @@ export class BatchReport {
   }
 
   summary(): BatchSummary {
-    const unreached =
+    const unreached: string[] =
       this.#seeds < ENOUGH_SEEDS
         ? []
         : STATES.filter((state) => this.#states.get(state) === 0 && !this.#excused.includes(state));
+    if (this.#usualShare * this.#seeds >= ENOUGH_FOR_LIMITS) unreached.push(...this.#missedLimits);
     const violations = this.#bad.length;
     const held = this.#states.get("operationsOk") === 0 ? "empty" : "ok";
     const cpu = process.cpuUsage(this.#beginCpu);
@@ -189,6 +212,7 @@ export class BatchReport {
       states: Object.fromEntries(this.#states),
       checked: Object.fromEntries(this.#checked),
       unreached,
+      limits: Object.fromEntries(this.#limits),
       verdict: violations > 0 ? "violation" : unreached.length > 0 ? "unreached" : held,
     };
   }
@@ -209,6 +233,9 @@ export class BatchReport {
         `${promise.padEnd(33)}${numberText(checked[name] ?? 0).padStart(10)} ${checked[name] === 1 ? cases.slice(0, -1) : cases}`,
     );
     const missed = [...groups, ...this.#states].filter(([, count]) => count === 0);
+    const limits = this.#missedLimits.map((name) => `limit ${name}`);
+    const more = limits.splice(SHOWN_LIMITS).length;
+    if (more > 0) limits.push(`${plural(more, "more limit")} (see --json)`);
     const verdicts = {
       ok: "all properties held in these runs",
       empty: "no call of a client has succeeded, so this shows nothing: run more or longer seeds",
@@ -222,7 +249,7 @@ export class BatchReport {
       `faults    ${countsText([...groups])}`,
       `reached   ${countsText([...this.#states].filter(([state]) => shown.includes(state)))}`,
       `checked   ${linesText(guarantees)}`,
-      `missed    ${listText(missed.map(([name]) => words(name)))}`,
+      `missed    ${listText([...missed.map(([name]) => words(name)), ...limits])}`,
       `verdict   ${verdicts[verdict]}`,
     ].join("\n");
   }

@@ -7,7 +7,7 @@
 
 import { UNNAMED } from "../../../src/raft/interfaces/state-machine.ts";
 import { USAGE } from "../disk/device.ts";
-import { measuresDisks } from "../schedule/limits.ts";
+import { limitsOf, measuresDisks } from "../schedule/limits.ts";
 import { idOf } from "../schedule/schedule.ts";
 import { idOf as memberId } from "../../../src/raft/node/members/members.ts";
 import { RaftNode } from "../../../src/raft/node/node.ts";
@@ -423,6 +423,7 @@ function startNode({
     transport,
     clock,
     snapshot: schedule.snapshot,
+    bounds: limitsOf(schedule),
     verifyEveryMs: schedule.verifyEveryMs ?? 0,
     ...(schedule.inbox === undefined ? {} : { limits: schedule.inbox }),
     random: () => rng.fraction(),

@@ -7,7 +7,7 @@
  * If a change adds a disk that is lost since, the operator cancels it.
  */
 
-import { shrinks } from "../schedule/limits.ts";
+import { bears } from "../schedule/limits.ts";
 import {
   activeConfiguration,
   has,
@@ -95,7 +95,7 @@ function hasData(simulation: Simulation, id: string): boolean {
 async function checkMoves(simulation: Simulation, core: readonly number[]): Promise<void> {
   const { scheduler, safety, workload, network } = simulation;
   const withinUs = ANSWER_WITHIN * timeoutUs(simulation);
-  if (core.length < 2) return;
+  if (core.length < 2 || !bears(simulation.schedule).timedCalls) return;
   // A member looks for the others that its log names, and a change does not wait for learners.
   const { lastIndex } = safety.ghost.golden;
   await scheduler.run(scheduler.nowUs + withinUs, () =>
@@ -116,9 +116,7 @@ async function checkMoves(simulation: Simulation, core: readonly number[]): Prom
     const areDone = (): boolean => calls.every(({ outcome }) => outcome !== undefined);
     await scheduler.run(scheduler.nowUs + withinUs + timeoutUs(simulation), areDone);
     if (safety.violation !== undefined) return;
-    // Calls from the time of the faults can still fill a client with a small limit.
-    const excuse = shrinks(simulation.schedule, "maxPending") ? "RAFT_OVERLOADED" : "";
-    const failed = calls.find(({ outcome, error }) => outcome !== "ok" && error !== excuse);
+    const failed = calls.find(({ outcome }) => outcome !== "ok");
     if (isFound && failed === undefined) continue;
     const who = failed === undefined ? "the leader" : `client ${failed.client + 1}`;
     return safety.report(
@@ -140,15 +138,10 @@ function isLocated(simulation: Simulation, slots: readonly number[]): boolean {
 async function checkAnswers(simulation: Simulation, down: readonly number[]): Promise<void> {
   const { scheduler, safety, workload } = simulation;
   const withinUs = ANSWER_WITHIN * timeoutUs(simulation);
-  const untilUs = scheduler.nowUs + withinUs;
-  let calls = workload.callByAll(withinUs / 1000);
+  const calls = workload.callByAll(withinUs / 1000);
   const isAnswered = (): boolean => calls.some(({ outcome }) => outcome === "ok");
-  while (scheduler.nowUs < untilUs && safety.violation === undefined) {
-    if (await scheduler.run(scheduler.nowUs + timeoutUs(simulation), isAnswered)) return;
-    // Calls from the time of the faults can still fill a client with a small limit.
-    if (calls.every(({ error }) => error === "RAFT_OVERLOADED"))
-      calls = workload.callByAll(withinUs / 1000);
-  }
+  if (await scheduler.run(scheduler.nowUs + withinUs, isAnswered)) return;
+  if (!bears(simulation.schedule).timedCalls) return;
   const without =
     down.length === 0 ? "" : ` while ${down.map((slot) => `n${slot + 1}`).join(", ")} did not run`;
   const text = `no client got an answer within ${ANSWER_WITHIN} election timeouts${without}`;

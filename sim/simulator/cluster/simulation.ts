@@ -30,6 +30,7 @@ import type { Schedule } from "../schedule/schedule.ts";
 import { KIND, Scheduler } from "../engine/scheduler.ts";
 import type { Actor } from "../engine/scheduler.ts";
 import type { ClientOperation, Damage } from "../engine/trace.ts";
+import { countLimitsOf } from "../schedule/limits.ts";
 
 /** Error codes with which a node may stop when it finds damage on its disk. */
 const DISK_CODES: ReadonlySet<string> = new Set(["RAFT_CORRUPT", "RAFT_STORAGE_FAILED"]);
@@ -377,6 +378,7 @@ export class Simulation<Operation extends ClientOperation = ClientOperation> {
 
   #look({ incarnation }: SimProcess): void {
     if (incarnation?.node === undefined) return;
+    countLimitsOf(incarnation.node.state);
     incarnation.observer?.look(incarnation.node.state);
   }
 

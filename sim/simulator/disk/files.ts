@@ -247,13 +247,18 @@ function emptyContent(size: number): Content {
   return contentWith(both.subarray(0, size), both.subarray(size));
 }
 
+/** The larger buffers into which files can grow. Without them, each chunk of a snapshot would copy all earlier chunks. */
+const rooms = new WeakMap<Buffer, Buffer>();
+
 /** Adds zeros to a file that is shorter than `size`. */
 function enlarge(content: Content, size: number): void {
   if (size <= content.cache.length) return;
   for (const version of ["disk", "cache"] as const) {
-    const larger = Buffer.alloc(size);
-    content[version].copy(larger);
-    content[version] = larger;
+    let room = rooms.get(content[version]);
+    if (room === undefined || room.length < size)
+      content[version].copy((room = Buffer.alloc(4 * size)));
+    content[version] = room.subarray(0, size);
+    rooms.set(content[version], room);
   }
 }
 

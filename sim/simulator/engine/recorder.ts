@@ -15,6 +15,7 @@ import type {
   TraceEvent,
   Violation,
 } from "./trace.ts";
+import { limitsReached } from "../../../src/raft/util/bounds.ts";
 
 /** Situations that a large batch of runs has to reach. If a count stays 0, the simulator no longer tests that situation. */
 export const STATES = [
@@ -55,6 +56,8 @@ export interface Counts {
   /** Number of times that each fault happened. */
   readonly faults: Readonly<Partial<Record<ActionType, number>>>;
   readonly states: Readonly<Record<State, number>>;
+  /** Number of times that each limit was reached. Runs that overlap in one thread share these counts. */
+  readonly limits: Readonly<Record<string, number>>;
   /** Number of messages sent between nodes. */
   readonly messages: number;
   /** Number of operations that clients have started. */
@@ -74,6 +77,7 @@ export class Recorder {
   readonly #checked: Partial<Record<Guarantee, number>> = {};
   readonly #lost: Partial<Record<LossReason, number>> = {};
   readonly #states: Record<State, number>;
+  readonly #limitsBefore = new Map(limitsReached);
   #messages = 0;
   #operations = 0;
 
@@ -106,6 +110,10 @@ export class Recorder {
 
   /** Returns all counts. The two arguments are not counted here. */
   counts(committed: number, duplicatesSuppressed: number): Counts {
+    const limits = [...limitsReached]
+      .map(([name, count]) => [name, count - (this.#limitsBefore.get(name) ?? 0)] as const)
+      .filter(([, count]) => count > 0)
+      .toSorted(([left], [right]) => (left < right ? -1 : 1));
     return {
       checked: {
         ...this.#checked,
@@ -114,6 +122,7 @@ export class Recorder {
       },
       faults: this.#faults,
       states: { ...this.#states, duplicatesSuppressed },
+      limits: Object.fromEntries(limits),
       messages: this.#messages,
       operations: this.#operations,
       lost: this.#lost,

@@ -11,10 +11,11 @@ import { BASIC_FEATURES, FURTHER_FEATURES } from "../store/features/features.ts"
 import { hostile } from "../store/features/hostile/hostile.ts";
 import { withFeatures } from "../store/features/plans.ts";
 import { Rng } from "../util/random.ts";
+import { crowds } from "../store/features/crowds.ts";
 
 export function generate(seed: number, options: GenerateOptions = {}): Schedule {
   const { profile = "default" } = options;
-  if (profile === "raft") return generateForRaft(seed, options);
+  if (profile === "raft") return withSmallLimits(generateForRaft(seed, options));
   const isFree = (options.nodes ?? options.operationsPerSecond ?? options.mayDeploy) === undefined;
   const isDrawn = profile === "default" && isFree && new Rng(seed, "generate kind").chance(80_000);
   if (profile === "stopwatch" || isDrawn) return generateDrills(seed, profile, options);
@@ -23,7 +24,8 @@ export function generate(seed: number, options: GenerateOptions = {}): Schedule 
   const features = options.mayDeploy === false ? [hostile] : FURTHER_FEATURES;
   const planned = withFeatures(schedule, features);
   const varied = withServices(withStaging(withUpgrade(planned)));
-  return options.mayDeploy === false ? varied : withSmallLimits(withQuotas(withVersions(varied)));
+  if (options.mayDeploy === false) return varied;
+  return withFeatures(withSmallLimits(withQuotas(withVersions(varied))), [crowds]);
 }
 
 function withBasicFeatures(schedule: Schedule): Schedule {

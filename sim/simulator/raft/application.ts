@@ -13,10 +13,11 @@ import type { DirectCall } from "./workload.ts";
 export const raftApplication: Application<DirectCall> = {
   member({ clock, store, schedule }) {
     if (usesJson(schedule)) return { stateMachine: jsonChecksumMachine() };
+    const limits = limitsOf(schedule);
     const machine = checksumMachine(
-      store === undefined ? memoryTables() : durableTables(store, clock, limitsOf(schedule)),
+      store === undefined ? memoryTables() : durableTables(store, clock, limits),
     );
-    return { stateMachine: usesNotes(schedule) ? notedMachine(machine, clock) : machine };
+    return { stateMachine: usesNotes(schedule) ? notedMachine(machine, clock, limits) : machine };
   },
   isRecoverable: true,
   workload: (world) => new DirectWorkload(world),

@@ -10,7 +10,7 @@ import { withSessions } from "../../../src/raft/server/sessions.ts";
 import { loadWhenOpen } from "../../../src/raft/tables/load-when-open.ts";
 import { splitSnapshots } from "../../../src/raft/tables/records.ts";
 import { wrapped } from "../cluster/wrapped-machine.ts";
-import type { Schedule } from "../schedule/schedule.ts";
+import type { Limits, Schedule } from "../schedule/schedule.ts";
 import { Rng } from "../util/random.ts";
 
 type Machine = StateMachine<number, undefined, number>;
@@ -25,14 +25,13 @@ export function usesNotes({ seed, stateOnDisk }: Schedule): boolean {
  * command before it has opened, and whose id is the checksum. If the sessions and the state are from different moments, the command is
  * refused and has a wrong result (S13). Other broken promises of the node become uncaught exceptions (S27).
  */
-export function notedMachine(checksums: Machine, clock: Clock): Machine {
+export function notedMachine(checksums: Machine, clock: Clock, limits: Limits): Machine {
   const fail = (text: string): void =>
     clock.soon(() => {
       throw new Error(text);
     });
-  const machine = withSessions(readingFlushedState(checksums, fail), {
-    sessionTimeoutMs: Number.MAX_SAFE_INTEGER,
-  });
+  const options = { sessionTimeoutMs: Number.MAX_SAFE_INTEGER };
+  const machine = withSessions(readingFlushedState(checksums, fail), options, undefined, limits);
   const sessionId = (): number => 1 + (checksums.query(undefined) as number);
   const applyOne = (entry: AppliedCommand): number => {
     const run = (command: Parameters<typeof encodeSessionCommand>[0], index = entry.index) => {

@@ -6,6 +6,10 @@
 import { STORE_BOUNDS } from "../../../src/store/protocol/bounds.ts";
 import { Rng } from "../util/random.ts";
 import type { Fault, Limits, Schedule } from "./schedule.ts";
+import { atLimit } from "../../../src/raft/util/bounds.ts";
+import type { RaftState } from "../../../src/raft/core/state.ts";
+
+export type Bearable = Readonly<Record<"timedCalls" | "contention" | "rest", boolean>>;
 
 /** The limits of a run that shrinks none. */
 export const USUAL_LIMITS: Limits = {
@@ -28,17 +32,18 @@ const HARSH = {
   maxPending: [6, 12],
   waitingQueries: [3, 4],
   leaseReferences: [2, 3],
-  leaseGaps: [1, 2],
+  leaseGaps: [1],
   lockWaiters: [1, 2],
   subscriptions: [1],
   schedules: [1, 2],
   journalEntries: [8, 20],
   journalBytes: [300, 900],
   unreadSignals: [1, 2],
-  // A call needs three to get its turn next to a steady writer.
-  conflicts: [3],
-  machineCalls: [2, 4],
-  viewsLength: [100, 2000],
+  conflicts: [0],
+  machineCalls: [1, 2],
+  machineCallBytes: [1, 100],
+  viewsLength: [1, 100],
+  waitingMessagesLength: [100, 200],
 } as const;
 
 /** No caller may notice these. */
@@ -72,10 +77,46 @@ const GENTLE = {
   itemsPerPart: [1, 2, 3],
   runningBytes: [100, 1000],
   pacedBytes: [1, 300],
+  chunkBytes: [200, 1000],
+  chunksInFlight: [2, 3],
+  packedCalls: [2, 3],
+  packBytes: [20, 60],
+  stagedBytes: [1, 300],
+  enqueuedBytes: [1, 100],
+  rangeBytes: [1, 40],
+  changesBytes: [1, 60],
+  jobsLength: [1, 100],
+  listedJobs: [1],
+  listedLength: [1],
+  scheduleChecks: [1],
+  recordedEntries: [1],
+  recordedBytes: [1],
+  packedMessagesLength: [1],
+  ownLoads: [1, 2],
 } as const satisfies Record<
   Exclude<keyof Limits, keyof typeof HARSH | "historyBlockBytes">,
   readonly number[]
 >;
+
+/** The limits that a large batch must reach. `generate.ts` shrinks the options of the nodes. */
+export const COUNTED_LIMITS: readonly string[] = [
+  ...Object.keys({ ...HARSH, ...GENTLE }),
+  ..."maxProposals maxProposalBytes maxReads maxMessages maxMessageBytes".split(" "),
+  ..."maxInflightAppends maxInflightBytes maxUncommittedBytes maxPendingReads".split(" "),
+  ..."maxWritesInFlight everyEntries everyBytes".split(" "),
+];
+
+/** Counts the limits at which a leader is. The core is pure, so it cannot count them itself. */
+export function countLimitsOf({ options, leadership, durability }: Readonly<RaftState>): void {
+  if (leadership === undefined) return;
+  atLimit("maxWritesInFlight", durability.inFlight.length >= options.maxWritesInFlight);
+  atLimit("maxUncommittedBytes", leadership.uncommittedBytes >= options.maxUncommittedBytes);
+  atLimit("maxPendingReads", leadership.reads.length >= options.maxPendingReads);
+  for (const { inflight, inflightBytes } of leadership.progress.values()) {
+    atLimit("maxInflightAppends", inflight.length >= options.maxInflightAppends);
+    atLimit("maxInflightBytes", inflightBytes >= options.maxInflightBytes);
+  }
+}
 
 /** Returns all limits of a run. They are the same on all members. */
 export function limitsOf({ limits }: Pick<Schedule, "limits">): Limits {
@@ -94,16 +135,49 @@ export function losesSessions(schedule: Schedule): boolean {
   return shrinks(schedule, "maxSessions", "sessionTimeoutMs", "keptResultBytes");
 }
 
-/** Shrinks limits in four of five seeds. */
+/**
+ * Returns which checks of time and rest a run can bear. If such a check raises a false alarm, narrow its runs here, and leave the check
+ * without an exception.
+ */
+export function bears(schedule: Schedule): Bearable {
+  return {
+    // These limits can fail a call in a healthy cluster.
+    timedCalls: !losesSessions(schedule) && !shrinks(schedule, "maxPending"),
+    // With these limits, a call of a machine may never get its turn next to a steady writer.
+    contention: !shrinks(schedule, "conflicts", "viewsLength"),
+    // Hostile clients leave schedules that never occur, and queues that stay full.
+    rest: !schedule.operations.some(({ type }) => type === "hostile"),
+  };
+}
+
+/** Shrinks limits in four of five seeds. Each limit has its own random numbers, so that a new one leaves the others as they are. */
 export function withSmallLimits(schedule: Schedule): Schedule {
-  const rng = new Rng(schedule.seed, "generate limits");
-  if (rng.chance(200_000)) return schedule;
+  const { seed, profile, operations } = schedule;
+  if (new Rng(seed, "generate limits").chance(200_000)) return schedule;
   const draw = (small: Readonly<Record<string, readonly number[]>>, ppm: number) =>
-    Object.entries(small).flatMap(([name, values]) =>
-      rng.chance(ppm) ? [[name, rng.pick(values)] as const] : [],
+    Object.fromEntries(
+      Object.entries(small).flatMap(([name, values]) => {
+        const rng = new Rng(seed, `generate ${name}`);
+        return rng.chance(ppm) ? [[name, rng.pick(values)] as const] : [];
+      }),
     );
-  const drawn = Object.fromEntries([...draw(HARSH, 170_000), ...draw(GENTLE, 400_000)]);
-  return { ...schedule, limits: { ...drawn, ...schedule.limits } };
+  const drawn = { ...draw(HARSH, profile === "raft" ? 0 : 170_000), ...draw(GENTLE, 400_000) };
+  if (profile === "raft" && drawn.chunkBytes !== undefined) drawn.chunkBytes /= 20;
+  // A large state in tiny chunks would take up the whole run.
+  for (const { type, bytes = type === "hostile" ? 17_000 : 0 } of operations)
+    if (drawn.chunkBytes !== undefined) drawn.chunkBytes = Math.max(drawn.chunkBytes, bytes >> 2);
+  const sizes = draw({ everyBytes: [3000, 10_000], keepBytes: [0, 500] }, 170_000);
+  const [snapshot, limits] = [
+    { ...sizes, ...schedule.snapshot },
+    { ...drawn, ...schedule.limits },
+  ];
+  // So would a flush after almost every command in a large and busy cluster, because each flush is checked in full.
+  const isBusy = schedule.stateOnDisk !== undefined && schedule.nodes * operations.length >= 4000;
+  if (profile === "default" && isBusy) {
+    limits.changedBytes &&= 20_000;
+    snapshot.everyEntries &&= Math.max(30, snapshot.everyEntries);
+  }
+  return { ...schedule, snapshot, limits };
 }
 
 /** Lets the data of some nodes reach their quota for a while, in a sixth of the seeds. */

@@ -29,6 +29,7 @@ export const NOT_SIMULATED: Readonly<Record<string, readonly string[]>> = {
     "store/http/",
     "store/metrics/",
     "store/two-phase/postgres",
+    "store/util/exchange.ts",
     "store/util/web.ts",
   ],
   "the command line and its page": ["tools/"],

@@ -53,6 +53,7 @@ import { SessionManager } from "./session.ts";
 import { SuccessorWatch } from "./successor.ts";
 import { sessionResultFrom } from "../protocol/sessions.ts";
 import type { RefusalReason } from "../protocol/sessions.ts";
+import { atLimit } from "../util/bounds.ts";
 
 /** Number of moves to another node that need no pause. After a leader has died, several members may still redirect to it. */
 const QUICK_MOVES = 5;
@@ -88,7 +89,7 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
   #closed = false;
   readonly #lanes: Readonly<Record<LaneName, Lane>>;
   readonly #allLanes: readonly Lane[];
-  readonly #maxBytes: number;
+  readonly #bounds: Bounds;
   /** Number of times that polling was paused since a node last answered a ping. */
   #pollWaits = 0;
   /** The last attempt to connect. */
@@ -111,7 +112,7 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
   constructor(settings: ClientSettings, cluster: KnownCluster, bounds: Bounds) {
     const { endpoints, random, clock } = settings;
     const { waitingQueries, othersInFlight } = bounds;
-    this.#maxBytes = bounds.bytesInFlight;
+    this.#bounds = bounds;
     this.#cluster = cluster;
     this.#lanes = {
       calls: new Lane(settings.maxPending, settings.maxInFlight),
@@ -256,7 +257,7 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
     if (signal?.aborted === true)
       return rejection("RAFT_ABORTED", "the call was aborted", { cause: signal.reason });
     const { pending, maxPending } = this.#lanes[laneOf(request)];
-    if (pending < maxPending || isUrgent(request)) return undefined;
+    if (!atLimit("maxPending", pending >= maxPending) || isUrgent(request)) return undefined;
     return rejection("RAFT_OVERLOADED", `the client already has ${pending} unfinished calls`);
   }
 
@@ -462,7 +463,9 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
     const { mismatch } = this.#current;
     let bytes = bytesInFlight;
     let next = queue.first;
-    while (next !== undefined && lane.inFlight < lane.maxInFlight && bytes < this.#maxBytes) {
+    const limit = lane === this.#lanes.calls ? "maxInFlight" : "othersInFlight";
+    while (next !== undefined && !atLimit(limit, lane.inFlight >= lane.maxInFlight)) {
+      if (atLimit("bytesInFlight", bytes >= this.#bounds.bytesInFlight)) break;
       const operation = next;
       next = operation.behind;
       if (mismatch !== undefined && isForStateMachine(operation.request)) {
@@ -552,7 +555,7 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
       this.#fail(operation, "RAFT_SESSION_EXPIRED", text);
       return undefined;
     }
-    if (isNew && this.#mayPack) Pack.form(operation, request);
+    if (isNew && this.#mayPack) Pack.form(operation, request, this.#bounds);
     const payload = operation.pack?.commandAfter(operation) ?? request.command;
     const { key: sessionKey, id: sessionId, lowestOutstanding } = session;
     const place = { sessionKey, sessionId, sequence: operation.sequence, lowestOutstanding };

@@ -7,11 +7,9 @@
  * would answer it with the result of an earlier copy.
  */
 
-import { MAX_PACKED_CALLS } from "../protocol/sessions.ts";
 import type { Operation, Packer, SharedCommand, WriteRequest } from "./operation.ts";
-
-/** Maximum size of the commands in a pack, in bytes. Larger writes gain nothing. */
-const MAX_PACK_BYTES: number = 64 * 1024;
+import { atLimit } from "../util/bounds.ts";
+import type { Bounds } from "../util/bounds.ts";
 
 export class Pack implements SharedCommand {
   /** The calls of this pack in queue order, including calls that have already ended. */
@@ -23,17 +21,18 @@ export class Pack implements SharedCommand {
    * Forms a pack from a new write and the writes behind it in the queue, if any of them fit. The pack ends at the first write that cannot
    * join, so that writes stay in order. It also ends at a repeated key, because each write of a key needs its own log index.
    */
-  static form(first: Operation, { packer, key, command }: WriteRequest): void {
+  static form(first: Operation, { packer, key, command }: WriteRequest, bounds: Bounds): void {
     if (packer === undefined || first.behind === undefined) return;
     const calls = [first];
     const keys = new Set([key]);
     let bytes = command.length;
     let next: Operation | undefined = first.behind;
-    for (let seen = 1; next !== undefined && seen < MAX_PACKED_CALLS; seen += 1) {
+    for (let seen = 1; next !== undefined; seen += 1) {
+      if (atLimit("packedCalls", seen >= bounds.packedCalls)) break;
       const { request }: Operation = next;
       if (request.type === "write") {
         bytes += request.command.length;
-        if (request.packer !== packer || bytes > MAX_PACK_BYTES) break;
+        if (request.packer !== packer || atLimit("packBytes", bytes > bounds.packBytes)) break;
         if (next.session !== undefined || keys.has(request.key)) break;
         keys.add(request.key);
         calls.push(next);

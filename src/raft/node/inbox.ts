@@ -4,6 +4,7 @@ import type { Message } from "../core/message.ts";
 import type { Input } from "../core/ready.ts";
 import type { NodeId } from "../core/types.ts";
 import type { NodeLimits } from "./options.ts";
+import { atLimit } from "../util/bounds.ts";
 
 /** Inputs that wait for the next turn. Messages of peers are dropped when too many wait; the node's own reports never are. */
 export class Inbox {
@@ -32,9 +33,13 @@ export class Inbox {
   receive(message: Message): boolean {
     const { maxMessages, maxMessageBytes } = this.#limits;
     const bytes = payloadBytes(message);
-    if (this.#messages >= maxMessages) return false;
+    if (atLimit("maxMessages", this.#messages >= maxMessages)) return false;
     // One message always fits, however large.
-    if (this.#messageBytes > 0 && this.#messageBytes + bytes > maxMessageBytes) return false;
+    if (
+      this.#messageBytes > 0 &&
+      atLimit("maxMessageBytes", this.#messageBytes + bytes > maxMessageBytes)
+    )
+      return false;
     this.#messages += 1;
     this.#messageBytes += bytes;
     this.#inputs.push({ type: "message", message });

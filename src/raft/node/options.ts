@@ -34,6 +34,8 @@ import { silentLogger, throttled } from "../util/logging.ts";
 import type { Logger } from "../interfaces/logger.ts";
 import type { LeaderTask, StateMachine } from "../interfaces/state-machine.ts";
 import { UNNAMED } from "../interfaces/state-machine.ts";
+import { BOUNDS } from "../util/bounds.ts";
+import type { Bounds } from "../util/bounds.ts";
 
 /**
  * When to take a snapshot, and how much of the log to keep for slow followers. After a snapshot of more than 1 MiB, the log must also grow
@@ -127,6 +129,8 @@ export interface MemberOptions<
   readonly clock?: Clock | undefined;
   /** Returns a number from 0 to below 1, like `Math.random`. Used for election timeouts and unique ids. */
   readonly random?: (() => number) | undefined;
+  /** @internal */
+  readonly bounds?: Bounds;
 }
 
 /** All options with their defaults, checked. */
@@ -152,6 +156,7 @@ export interface Settings<Result = unknown, Query = unknown, Answer = unknown> {
   readonly snapshot: SnapshotPolicy;
   readonly verifyEveryMs: number;
   readonly limits: NodeLimits;
+  readonly bounds: Bounds;
   readonly logger: Logger;
   readonly clock: Clock;
   readonly random: () => number;
@@ -235,6 +240,7 @@ const rules: Rules = {
   logger: hasMethods("info", "warn", "error"),
   onClient: anyFunction,
   random: anyFunction,
+  bounds: anything,
   snapshot: group({
     everyEntries: count,
     everyBytes: count,
@@ -310,6 +316,7 @@ export function settingsOf<Result, Query, Answer>(
     snapshot: withDefaults(options.snapshot ?? {}, defaultSnapshotPolicy),
     verifyEveryMs: options.verifyEveryMs ?? 86_400_000,
     limits: withDefaults(options.limits ?? {}, defaultNodeLimits),
+    bounds: options.bounds ?? BOUNDS,
     logger: throttled(logger, clock),
     clock,
     random,

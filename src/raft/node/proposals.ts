@@ -12,6 +12,7 @@ import { RaftError, rejection } from "../errors.ts";
 import type { LeaderHint } from "../errors.ts";
 import type { CompletionHandler } from "../interfaces/results.ts";
 import type { NodeLimits } from "./options.ts";
+import { atLimit } from "../util/bounds.ts";
 
 /** Takes the place of a command that was withdrawn. */
 const WITHDRAWN = new Uint8Array(0);
@@ -104,7 +105,7 @@ export class Proposals<Result> {
     }
     // One command always fits, however large.
     const isFull = queue.bytes > 0 && queue.bytes + bytes > maxProposalBytes;
-    if (isFull || this.size >= maxProposals) {
+    if (atLimit("maxProposalBytes", isFull) || atLimit("maxProposals", this.size >= maxProposals)) {
       return rejection("RAFT_OVERLOADED", `${this.size} proposals are waiting already`);
     }
     queue.size += 1;

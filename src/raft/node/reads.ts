@@ -17,6 +17,7 @@ import { repeated, Wait } from "../interfaces/waiting.ts";
 import { isPromise } from "../util/promises.ts";
 import { applyError } from "./failures.ts";
 import { refusalError } from "./proposals.ts";
+import { atLimit } from "../util/bounds.ts";
 
 /** The kinds of reads, which `NodeReadOptions` describes. */
 export type Consistency = "linearizable" | "lease" | "local";
@@ -102,7 +103,7 @@ export class Reads<Query, Answer> {
     consistency: Consistency,
     index?: LogIndex,
   ): RaftError | undefined {
-    if (this.#size >= this.#maxReads)
+    if (atLimit("maxReads", this.#size >= this.#maxReads))
       return rejection("RAFT_OVERLOADED", `${this.#size} reads are waiting already`);
     this.#size += 1;
     const { query, handler, requestId } = given;

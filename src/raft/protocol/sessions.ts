@@ -17,6 +17,7 @@ import { malformed, naturalFrom } from "../codec/msgpack.ts";
 import { checked, variants } from "../codec/rules.ts";
 import { isVerdict } from "../errors.ts";
 import { integer, oneOf } from "../util/check-options.ts";
+import { BOUNDS } from "../util/bounds.ts";
 
 /**
  * Default number of results that members keep per session. It is defined here so that clients need not load the server code, which would
@@ -25,7 +26,7 @@ import { integer, oneOf } from "../util/check-options.ts";
 export const DEFAULT_RESULTS_PER_SESSION = 1024;
 
 /** Maximum number of calls of a client that share one command; see `client/pack.ts`. */
-export const MAX_PACKED_CALLS = 256;
+export const MAX_PACKED_CALLS: number = BOUNDS.packedCalls;
 
 /** Identifies a session. */
 export interface SessionReference {

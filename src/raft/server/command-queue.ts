@@ -7,6 +7,7 @@
 
 import type { Clock } from "../interfaces/clock.ts";
 import type { Bounds } from "../util/bounds.ts";
+import { atLimit } from "../util/bounds.ts";
 
 /** A command counts as large from this part of `Bounds.runningBytes` on: 1 KiB by default. */
 const LARGE_PART = 1 / 4096;
@@ -92,7 +93,7 @@ export class CommandQueue {
     const { queues } = this.#load;
     // The loop comes back to a queue that it has added again.
     for (const queue of queues) {
-      if (this.#load.runningBytes >= this.#maxRunningBytes) return;
+      if (atLimit("runningBytes", this.#load.runningBytes >= this.#maxRunningBytes)) return;
       let room = TURN_PART * this.#maxRunningBytes;
       for (const [id, command] of queue.#waiting) {
         if (room <= 0 && this.#isLarge(command)) break;

@@ -8,6 +8,7 @@
 
 import { SortedMap } from "../util/sorted-map.ts";
 import type { LogIndex } from "../core/types.ts";
+import { atLimit } from "../util/bounds.ts";
 
 /**
  * Maximum size of a small result, in bytes. Forgetting such a result would save no memory, because a note that it was
@@ -71,6 +72,6 @@ export class LargeResults<Result> {
 
   #isKept(index: LogIndex): boolean {
     const start = this.#kept.get(index)?.start ?? 0;
-    return this.#totalBytes - start <= this.#maxBytes;
+    return !atLimit("keptResultBytes", this.#totalBytes - start > this.#maxBytes);
   }
 }

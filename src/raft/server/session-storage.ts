@@ -20,6 +20,7 @@ import type { Queued } from "../util/linked-queue.ts";
 import { Ring } from "../util/ring.ts";
 import { LargeResults, MAX_SMALL_BYTES } from "./large-results.ts";
 import type { LargeResult } from "./large-results.ts";
+import { atLimit } from "../util/bounds.ts";
 
 /** Maximum span of the sequence numbers whose results are kept for a session. */
 export const MAX_WINDOW: number = 2 ** 20;
@@ -136,7 +137,7 @@ export class SessionTable<Result> {
 
   /** Whether the batch must end, so that the results in memory can be saved. */
   get isFull(): boolean {
-    return this.#unsavedNumbers > this.#bounds.unsavedNumbers;
+    return atLimit("unsavedNumbers", this.#unsavedNumbers > this.#bounds.unsavedNumbers);
   }
 
   get size(): number {
@@ -214,14 +215,14 @@ export class SessionTable<Result> {
   removeIdleSince(time: number): void {
     for (;;) {
       const oldest = this.#byUse.first;
-      if (oldest === undefined || oldest.lastActive >= time) return;
+      if (oldest === undefined || !atLimit("sessionTimeoutMs", oldest.lastActive < time)) return;
       this.remove(oldest);
     }
   }
 
   /** Removes the least recently used sessions until fewer than `count` are left. */
   makeRoom(count: number): void {
-    while (this.#byUse.first !== undefined && this.#byUse.size >= count)
+    while (this.#byUse.first !== undefined && atLimit("maxSessions", this.#byUse.size >= count))
       this.remove(this.#byUse.first);
   }
 

@@ -45,7 +45,7 @@ import { loadWhenOpen } from "../tables/load-when-open.ts";
 import { memoryTables } from "../tables/memory.ts";
 import { splitSnapshots } from "../tables/records.ts";
 import type { Bounds } from "../util/bounds.ts";
-import { BOUNDS } from "../util/bounds.ts";
+import { BOUNDS, atLimit } from "../util/bounds.ts";
 import {
   anyFunction,
   checkOptions,
@@ -439,7 +439,13 @@ class SessionMachine<Result, Query, Answer> implements Required<
     if (sequence < results.lowest) return FORGOTTEN;
     // Limits the distance from the lowest number instead of the number of results, so that the command with the lowest
     // number is always accepted.
-    if (sequence - results.lowest >= this.#limits.maxResultsPerSession) return WINDOW_FULL;
+    if (
+      atLimit(
+        "maxResultsPerSession",
+        sequence - results.lowest >= this.#limits.maxResultsPerSession,
+      )
+    )
+      return WINDOW_FULL;
 
     fresh.push(withPayload(command, payload));
     return this.#table.begin(results, sequence, command.index);

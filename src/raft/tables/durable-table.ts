@@ -5,6 +5,7 @@ import type { Bounds } from "../util/bounds.ts";
 import { HashedRanges } from "./hashed-ranges.ts";
 import { decodeKey, encodeKey } from "./records.ts";
 import type { TableRecord } from "./records.ts";
+import { atLimit } from "../util/bounds.ts";
 
 /** Memory that a cached value takes up in addition to its encoded form. */
 const CACHE_OVERHEAD_BYTES = 200;
@@ -93,7 +94,8 @@ export class DurableTable<Value> implements Table<Value> {
     if (cached !== undefined) return cached;
     const bytes = this.#stored.get(encodeKey(key));
     if (bytes === undefined) {
-      if (this.#missing.size < this.#usage.bounds.missingKeys) this.#missing.add(key);
+      if (!atLimit("missingKeys", this.#missing.size >= this.#usage.bounds.missingKeys))
+        this.#missing.add(key);
       return undefined;
     }
     const value = this.codec.decode(bytes);
@@ -234,7 +236,7 @@ export async function* applyChanges<Value>(
       const [changed, value] = next.value;
       if (value !== DELETED) page.push([changed, value]);
       applied += 1;
-      if (applied % pageSize !== 0) continue;
+      if (!atLimit("mergedChanges", applied % pageSize === 0)) continue;
       yield page;
       page = [];
       await pause();
@@ -313,7 +315,7 @@ class Cache<Value> {
   add(key: string, value: Value, bytes: number): void {
     const usage = this.#usage;
     usage.cachedBytes += bytes;
-    if (2 * usage.cachedBytes > usage.bounds.cacheBytes) {
+    if (atLimit("cacheBytes", 2 * usage.cachedBytes > usage.bounds.cacheBytes)) {
       for (const cache of usage.caches) cache.age();
       usage.cachedBytes = bytes;
     }

@@ -30,7 +30,7 @@ import { arrayFrom, decode, encode, naturalFrom } from "../codec/msgpack.ts";
 import { continueCrc, readUint32 } from "../codec/bytes.ts";
 import { readingSnapshot } from "../codec/blocks.ts";
 import type { Bounds } from "../util/bounds.ts";
-import { BOUNDS } from "../util/bounds.ts";
+import { BOUNDS, atLimit } from "../util/bounds.ts";
 import { Scope } from "../util/scope.ts";
 import {
   applyChanges,
@@ -60,7 +60,6 @@ const CHECKSUM_BYTES = 4;
 const STAGED = "~";
 const NOTES = { start: "~~note/", end: "~~note0", reverse: false };
 const KEPT = "~~kept";
-const STAGED_BATCH_BYTES = 128 * 1024;
 const KEPT_BATCH_BYTES = 4 * 1024 * 1024;
 const DELETION = new Uint8Array(0);
 
@@ -189,7 +188,7 @@ class DurableTables implements Tables, DurableState, TableMemory {
 
   async spill(): Promise<void> {
     await this.#flushing;
-    if (this.#usage.recentBytes <= this.#usage.bounds.changedBytes) return;
+    if (!atLimit("changedBytes", this.#usage.recentBytes > this.#usage.bounds.changedBytes)) return;
     this.#stage = "waiting";
     // The stage holds a part of a command, so no later flush may complete it.
     if (this.#running.hasEnded)
@@ -396,7 +395,8 @@ class DurableTables implements Tables, DurableState, TableMemory {
       await this.#write(meta, joined(sealed(prefix, changes), noted), options);
     else {
       // LevelDB keeps several copies of a batch in memory.
-      for (const part of inParts(sealed(prefix + STAGED, changes, DELETION), STAGED_BATCH_BYTES))
+      const { stagedBytes } = this.#usage.bounds;
+      for (const part of inParts(sealed(prefix + STAGED, changes, DELETION), stagedBytes))
         await this.#write(this.#meta, part, { sync: false });
       await this.#write(meta, noted, options);
     }
@@ -636,7 +636,7 @@ function* inParts(
   for (const change of changes) {
     part.push(change);
     bytes += CHANGE_BYTES + change[0].length + (change[1]?.length ?? 0);
-    if (bytes < maxBytes) continue;
+    if (!atLimit("stagedBytes", bytes >= maxBytes)) continue;
     yield part;
     [part, bytes] = [[], 0];
   }

@@ -5,6 +5,7 @@
 
 import type { KeyRange } from "../interfaces/tables.ts";
 import { compareText } from "../codec/text.ts";
+import { atLimit } from "../util/bounds.ts";
 
 /** One hash map, which holds the keys from `first` up to the first key of the next part. */
 interface Part<Value> {
@@ -44,7 +45,7 @@ export class HashedRanges<Value> {
     part.values.set(key, value);
     if (part.values.size === size) return former;
     this.#size += 1;
-    if (size === this.#maxKeys) this.#divide(at, part);
+    if (atLimit("hashedKeys", size === this.#maxKeys)) this.#divide(at, part);
     return undefined;
   }
 

@@ -30,6 +30,23 @@ export const BOUNDS = {
   runningBytes: 4 * 2 ** 20,
   /** Bytes of large requests, or of large answers, after which a member lets the event loop handle other events. */
   pacedBytes: 4 * 2 ** 20,
+  /** Size in bytes of the chunks in which a snapshot is sent, and the maximum number in flight. They take 4 MiB on each side. */
+  chunkBytes: 128 * 1024,
+  chunksInFlight: 32,
+  /** Maximum number of a client's calls that share one command, and their maximum size in bytes. Larger writes gain nothing. */
+  packedCalls: 256,
+  packBytes: 64 * 1024,
+  /** Size in bytes of the batches in which staged changes are written. */
+  stagedBytes: 128 * 1024,
 };
 
 export type Bounds = Readonly<typeof BOUNDS>;
+
+/** Number of times that each limit was reached in this thread. It is only for monitoring: no behaviour may depend on it. */
+export const limitsReached = new Map<string, number>();
+
+/** Returns `isReached`, and counts it under the name of a bound or an option. */
+export function atLimit(name: string, isReached: boolean): boolean {
+  if (isReached) limitsReached.set(name, (limitsReached.get(name) ?? 0) + 1);
+  return isReached;
+}

@@ -1,7 +1,7 @@
 /** Spreads large pieces of work over several turns of the event loop. After a long turn, followers would take their leader for dead. */
 
 import type { Clock } from "../interfaces/clock.ts";
-import { BOUNDS } from "./bounds.ts";
+import { BOUNDS, atLimit } from "./bounds.ts";
 
 /** A piece counts as large from this part of a turn on: 16 KiB by default. */
 const LARGE_PART = 1 / 256;
@@ -21,7 +21,7 @@ export class Pace {
 
   /** Resolves when there may be room for another piece. `undefined` if there is room now. */
   get pause(): Promise<void> | undefined {
-    return this.#bytes < this.#bytesPerTurn ? undefined : this.#next;
+    return atLimit("pacedBytes", this.#bytes >= this.#bytesPerTurn) ? this.#next : undefined;
   }
 
   /** Counts a piece that is handled now. */

@@ -14,16 +14,17 @@ import {
 import { randomHex } from "../../raft/util/random.ts";
 import { channelName } from "../protocol/broadcasts.ts";
 import { textOf, valueFromJson } from "../protocol/plain-data.ts";
-import { MAX_VALUE_LENGTH, orInvalid } from "../protocol/values.ts";
+import { orInvalid } from "../protocol/values.ts";
 import type { KvValue } from "../protocol/values.ts";
 import type { Broadcaster } from "./broadcasts.ts";
 import { Events } from "./events.ts";
 import { ChangeReader } from "./watch.ts";
 import type { Position } from "./watch.ts";
+import { atLimit } from "../../raft/util/bounds.ts";
+import type { StoreBounds } from "../protocol/bounds.ts";
 
-/** Maximum length of one message as JSON text. The next constant limits the total length of a client's waiting messages. */
+/** Maximum length of one message as JSON text. */
 const MAX_MESSAGE_LENGTH = 256 * 1024;
-const MAX_WAITING_LENGTH = 8 * 2 ** 20;
 
 /** Overhead that is added to the length of each waiting message, to account for its promise. */
 const ENTRY_LENGTH = 64;
@@ -99,13 +100,15 @@ interface Pack {
 export class Channels {
   readonly #calls: Calls;
   readonly #keys: Keys;
+  readonly #bounds: StoreBounds;
   readonly #broadcaster: Broadcaster;
   #id: string | undefined;
   /** The waiting batches of each key that has a write in flight. They wait because concurrent writes could be reordered. */
   readonly #waiting = new Map<string, Pack[]>();
   #waitingLength = 0;
 
-  constructor(calls: Calls, broadcaster: Broadcaster, keys: Keys) {
+  constructor(calls: Calls, broadcaster: Broadcaster, keys: Keys, bounds: StoreBounds) {
+    this.#bounds = bounds;
     this.#calls = calls;
     this.#keys = keys;
     this.#broadcaster = broadcaster;
@@ -153,12 +156,13 @@ export class Channels {
   }
 
   #publish(route: Route, line: string): Promise<void> {
+    const { waitingMessagesLength, packedMessagesLength: max } = this.#bounds;
     const length = line.length + ENTRY_LENGTH;
-    if (this.#waitingLength + length > MAX_WAITING_LENGTH)
+    if (atLimit("waitingMessagesLength", this.#waitingLength + length > waitingMessagesLength))
       throw rejection("RAFT_OVERLOADED", "messages of 8 MiB are waiting: await the earlier ones");
     const packs = this.#waiting.get(route.key) ?? [];
     let pack = packs.at(-1);
-    if (pack === undefined || pack.length + length > MAX_VALUE_LENGTH)
+    if (pack === undefined || atLimit("packedMessagesLength", pack.length + length > max))
       packs.push((pack = newPack()));
     pack.lines.push(line);
     pack.length += length;

@@ -172,11 +172,8 @@ export class KvClient implements AsyncDisposable {
     this.#locks = new LockRequests(leases);
     this.#cronJobs = new CronJobs(leases, this.#ids);
     const witness = () => this.#own?.witness();
-    this.#channels = new Channels(
-      calls,
-      new Broadcaster(this.#store, calls.settings, witness),
-      this,
-    );
+    const broadcaster = new Broadcaster(this.#store, calls.settings, witness);
+    this.#channels = new Channels(calls, broadcaster, this, this.#store.bounds);
     allParts.set(this, { calls, ids: this.#ids, leases });
   }
 

@@ -8,6 +8,7 @@ import type { Board, OwnAnswers, OwnRequest, OwnValue, Port } from "../protocol/
 import type { StoreBounds } from "../protocol/bounds.ts";
 import { lengthOf } from "../protocol/values.ts";
 import type { StoredValue } from "../protocol/values.ts";
+import { atLimit } from "../../raft/util/bounds.ts";
 
 /** Overhead that is added to the length of each cached value. */
 const ENTRY_LENGTH = 160;
@@ -122,7 +123,7 @@ export class OwnMember {
     const value = found.safeUntil === 0 ? undefined : found.value;
     const length = ENTRY_LENGTH + key.length + (value === undefined ? 0 : lengthOf(value));
     this.#recentLength += length;
-    if (2 * this.#recentLength > this.#bounds.ownValuesLength) {
+    if (atLimit("ownValuesLength", 2 * this.#recentLength > this.#bounds.ownValuesLength)) {
       this.#former = this.#recent;
       this.#recent = new Map();
       this.#recentLength = length;
@@ -144,7 +145,9 @@ export class OwnMember {
     const at = this.#clock.now();
     const deadline = at + this.#patienceMs;
     const isAvailable =
-      !this.#isLate && !this.#isClosed && this.#unanswered < this.#bounds.ownRequests;
+      !this.#isLate &&
+      !this.#isClosed &&
+      !atLimit("ownRequests", this.#unanswered >= this.#bounds.ownRequests);
     // The call must have time left for another way.
     if (!isAvailable || deadline + this.#patienceMs > callDeadline) return undefined;
     const id = (this.#lastId += 1);

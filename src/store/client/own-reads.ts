@@ -30,9 +30,7 @@ import type { Call, Shortcuts } from "./machines.ts";
 import { OwnMember } from "./own-member.ts";
 import type { Found } from "./own-member.ts";
 import { withLifetime } from "./calls.ts";
-
-/** Maximum number of keys that one call of a query loads, including `VERSIONS_KEY`. The next call can load more keys. */
-const MAX_LOADS = 9;
+import { atLimit } from "../../raft/util/bounds.ts";
 
 /** Limits for a query that runs in the caller's thread. A larger query runs on a member, because it could exceed the members' limits. */
 const MAX_READS = 64;
@@ -139,7 +137,8 @@ export class OwnReads implements Shortcuts {
     let run = this.#run(machine, call, options, now);
     if (member === undefined || run === undefined) return await send(options);
     const deadline = this.#deadlineOf(options, now);
-    for (let loads = 0; typeof run === "string" && loads < MAX_LOADS; loads += 1) {
+    for (let loads = 0; typeof run === "string"; loads += 1) {
+      if (atLimit("ownLoads", loads === this.#store.bounds.ownLoads)) break;
       const found: Found | undefined = await this.#load(member, run, deadline, options);
       run = found && this.#run(machine, call, options, this.#clock.now());
     }

@@ -18,6 +18,7 @@ import { decodeCommand, FORMAT_VERSION, typeIn } from "../protocol/commands.ts";
 import type { KvCommand } from "../protocol/commands.ts";
 import type { MachineQuery } from "../protocol/queries.ts";
 import type { StoreQuery } from "./state-machine.ts";
+import { atLimit } from "../../raft/util/bounds.ts";
 
 const GAP: BroadcastsAnswer = { type: "broadcasts", found: [] };
 const INVALID = rejection("RAFT_INVALID_COMMAND", "the messages cannot be decoded");
@@ -183,7 +184,10 @@ class Stream {
   #forgetOldest(): void {
     const { broadcasts, broadcastsLength } = this.#bounds;
     const surplus = this.#end - broadcasts - 1;
-    while (this.#length > broadcastsLength || this.#firstWhole <= surplus) {
+    while (
+      atLimit("broadcastsLength", this.#length > broadcastsLength) ||
+      atLimit("broadcasts", this.#firstWhole <= surplus)
+    ) {
       const kept = this.#kept.get(this.#firstWhole++) as Kept;
       this.#length -= kept.lines?.length ?? 0;
       kept.lines = undefined;

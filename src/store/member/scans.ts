@@ -3,6 +3,7 @@
 import type { Clock, Timer } from "../../raft/interfaces/clock.ts";
 import { Wait } from "../../raft/interfaces/waiting.ts";
 import { isPromise } from "../../raft/util/promises.ts";
+import { atLimit } from "../../raft/util/bounds.ts";
 
 /**
  * Interval in milliseconds at which a timer wakes waiting queries. The timer is needed because a query that is cancelled after being woken
@@ -29,7 +30,7 @@ export class Scans {
   }
 
   #start<Answer>(scan: () => Answer): Answer | Wait {
-    if (this.#running === this.#max) return this.#wait(scan);
+    if (atLimit("scans", this.#running === this.#max)) return this.#wait(scan);
     const answer = scan();
     const end = (): void => {
       this.#running -= 1;

@@ -7,6 +7,7 @@ import type { VersionedValue } from "../protocol/results.ts";
 import { lengthOf } from "../protocol/values.ts";
 import type { StoredValue } from "../protocol/values.ts";
 import type { Keys } from "../state/keys.ts";
+import { atLimit } from "../../raft/util/bounds.ts";
 
 /** Maximum length of the former keys and values of a view, in bytes or characters. */
 const MAX_LENGTH = 16 * 2 ** 20;
@@ -53,7 +54,7 @@ export class Views {
     for (const view of views) view.keep(key, value, length);
     this.#keptLength += length + views.length * KEPT_KEY_LENGTH;
     for (const [view, start] of this.#open) {
-      if (this.#keptLength - start <= this.#maxLength) return;
+      if (!atLimit("viewsLength", this.#keptLength - start > this.#maxLength)) return;
       view.fail(
         rejection("RAFT_OVERLOADED", "too much has changed while many queries were running"),
       );

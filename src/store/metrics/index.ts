@@ -7,6 +7,7 @@ import type { KvJobEvent } from "../client/jobs/attempt.ts";
 import type { MonitoringEvents } from "../../raft/util/channels.ts";
 import { Histogram, Metric } from "./prometheus.ts";
 import type { Labels } from "./prometheus.ts";
+import { limitsReached } from "../../raft/util/bounds.ts";
 
 export { queueMetrics, twoPhaseMetrics } from "./queues-and-two-phase.ts";
 export type { MonitoringEvents } from "../../raft/util/channels.ts";
@@ -247,8 +248,12 @@ export class Metrics {
       }
       for (const [code, count] of Object.entries(errors)) this.#errors.set({ member, code }, count);
     }
+    const help = "Times that a limit of a queue, batch or cache was reached in this thread.";
+    const limits = new Metric("counter", "quorate_limits_reached_total", help);
+    for (const [limit, count] of limitsReached) limits.set({ limit }, count);
     return [
       ...processMetrics(),
+      limits,
       this.#voters,
       this.#voter,
       this.#clients,

@@ -6,7 +6,6 @@ import type { RaftNode } from "../../raft/node/node.ts";
 import { Metric } from "./prometheus.ts";
 import type { StoreCalls } from "../client/calls.ts";
 import { readDecided } from "../two-phase/records.ts";
-import { MAX_RANGE_BYTES } from "../protocol/keys.ts";
 import type { RangeQuery } from "../protocol/keys.ts";
 import type { KvGetAnswer, KvRangeAnswer } from "../protocol/results.ts";
 import { lengthOf } from "../protocol/values.ts";
@@ -79,7 +78,7 @@ export async function readTwoPhaseMetrics(member: StoreMember): Promise<string> 
     const { answer } = await member.read(query, { consistency: "local" });
     const { entries, more } = answer as KvRangeAnswer;
     // Only a page with a single entry can be larger.
-    bytes += Math.max(MAX_RANGE_BYTES, lengthOf(entries[0]?.value ?? ""));
+    bytes += Math.max(STORE_BOUNDS.rangeBytes, lengthOf(entries[0]?.value ?? ""));
     return { answer: { entries, more: more && bytes < MAX_BYTES } };
   };
   const all = await readDecided(

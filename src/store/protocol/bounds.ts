@@ -1,8 +1,10 @@
 /** The large limits of the store that users cannot configure, plus the limits of the Raft library. The simulator lowers them. */
 
 import { BOUNDS } from "../../raft/util/bounds.ts";
-import { MAX_ANSWER_BYTES } from "./changes.ts";
+import { MAX_ANSWER_BYTES, TARGET_ANSWER_BYTES } from "./changes.ts";
 import { MAX_RANGE_LIMIT } from "./keys.ts";
+import { MAX_ENTRIES, MAX_RESULT_BYTES } from "./journals.ts";
+import { MAX_VALUE_LENGTH } from "./values.ts";
 
 /** The limits that affect the results of commands. They must be the same on all members of a cluster. */
 const REPLICATED = {
@@ -58,8 +60,9 @@ export const STORE_BOUNDS = {
   broadcastsLength: 8 * 2 ** 20,
   /** Maximum number of conflicts per machine call. After that, the client must resend the call, so the client's timeout can end it. */
   conflicts: 20,
-  /** Maximum number of machine calls that are waiting to run or in flight. */
+  /** Maximum number of machine calls that are waiting to run or in flight, and their maximum size in bytes. */
   machineCalls: 16_384,
+  machineCallBytes: 16 * 2 ** 20,
   /** Maximum size in bytes of the in-flight entries of machine calls. Above it, no call runs, because their writes are held in memory. */
   effectsBytes: 16 * 2 ** 20,
   /** Maximum total length of the keys and values that a client caches from the member in its own process. */
@@ -68,6 +71,27 @@ export const STORE_BOUNDS = {
   ownRequests: 1024,
   /** Maximum number of items that a client reads, deletes or adds in one part of a long call. */
   itemsPerPart: MAX_RANGE_LIMIT,
+  /** Maximum size in bytes of the jobs in one part of `enqueueMany`. */
+  enqueuedBytes: 2 ** 20,
+  /** Maximum total length of the keys and values in a page of a range, in bytes or characters. A single entry can exceed it. */
+  rangeBytes: 256 * 1024,
+  /** An answer to a watch ends with the log index whose changes exceed this size in bytes. */
+  changesBytes: TARGET_ANSWER_BYTES,
+  /** Maximum total length of the texts in an answer with claimed jobs, dead letters or subscriptions. A single item can exceed it. */
+  jobsLength: 256 * 1024,
+  /** Maximum number of jobs that one list query reads, and the total length of their texts. Jobs in other states count, too. */
+  listedJobs: 1000,
+  listedLength: 2 ** 20,
+  /** Maximum number of schedules that the leader checks in one pass. A pass blocks the leader, so it must be short. */
+  scheduleChecks: 100,
+  /** Maximum number and size of the entries that a workflow sends in one command. */
+  recordedEntries: MAX_ENTRIES,
+  recordedBytes: MAX_RESULT_BYTES,
+  /** Maximum total length of a client's waiting messages for channels, and of the messages that share one write. */
+  waitingMessagesLength: 8 * 2 ** 20,
+  packedMessagesLength: MAX_VALUE_LENGTH,
+  /** Maximum number of keys that one call of a query loads from the member in its process. The next call can load more keys. */
+  ownLoads: 9,
 };
 
 export type StoreBounds = Readonly<typeof STORE_BOUNDS>;

@@ -25,6 +25,7 @@ import { integer, trueOrFalse } from "../../raft/util/check-options.ts";
 import { malformed } from "../../raft/codec/msgpack.ts";
 import { isStoredText, keyFrom, MAX_KEY_LENGTH, textUpTo, valueFrom } from "./values.ts";
 import type { StoredValue } from "./values.ts";
+import { atLimit } from "../../raft/util/bounds.ts";
 
 /** A change of a key. */
 export type KvChange<Value = StoredValue> =
@@ -100,7 +101,7 @@ const NUMBER_BYTES = 8;
 const INDEX_BYTES = 8;
 
 /** Target size of an answer in bytes. A larger answer ends after the changes of the current log index. */
-const TARGET_ANSWER_BYTES: number = 256 * 1024;
+export const TARGET_ANSWER_BYTES: number = 256 * 1024;
 
 /** Maximum size of the changes of one log index, in bytes. */
 const MAX_INDEX_BYTES: number = 8 * 1024 * 1024;
@@ -168,14 +169,19 @@ export function selector({
  * Encodes an answer with as many of the first changes as fit. Never splits the changes of one log index, because the client may continue
  * after that index at another member. `end` is the log index up to which `changes` is complete.
  */
-export function answerWith(changes: readonly EncodedChange[], end: LogIndex): ChangesAnswer {
+export function answerWith(
+  changes: readonly EncodedChange[],
+  end: LogIndex,
+  targetBytes: number = TARGET_ANSWER_BYTES,
+): ChangesAnswer {
   /** Number and size of the changes before the current log index. */
   let [whole, wholeBytes] = [0, 0];
   let bytes = 0;
   for (const [at, change] of changes.entries()) {
     if (change.index !== changes[at - 1]?.index) [whole, wholeBytes] = [at, bytes];
     bytes += change.bytes.length;
-    if (wholeBytes <= TARGET_ANSWER_BYTES && bytes - wholeBytes <= MAX_INDEX_BYTES) continue;
+    const isFull = atLimit("changesBytes", wholeBytes > targetBytes);
+    if (!isFull && bytes - wholeBytes <= MAX_INDEX_BYTES) continue;
     const last = changes[whole - 1]?.index;
     return last === undefined ? LOST : encodeAnswer(changes.slice(0, whole), last, wholeBytes);
   }

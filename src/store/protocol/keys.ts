@@ -204,12 +204,6 @@ export function expiryIn(options: Expiry | undefined): Expiry {
 /** Maximum value of `limit`. */
 export const MAX_RANGE_LIMIT = 1000;
 
-/**
- * Maximum total length of the keys and values in the answer to a range query, in bytes or characters. The answer can
- * exceed it only if it has a single entry.
- */
-export const MAX_RANGE_BYTES: number = 256 * 1024;
-
 /** Reads a single key. */
 interface GetQuery {
   readonly type: "get";

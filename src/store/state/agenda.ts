@@ -2,6 +2,7 @@
 
 import type { Table } from "../../raft/interfaces/tables.ts";
 import type { Steps } from "../../raft/util/promises.ts";
+import { atLimit } from "../../raft/util/bounds.ts";
 
 /** A set of names to process. It is empty between commands, and undoing the changes of a transaction does not affect it. */
 export class Agenda {
@@ -21,7 +22,7 @@ export class Agenda {
   }
 
   add(name: string): void {
-    if (this.#names.size < this.#maxInMemory || this.#names.has(name))
+    if (this.#names.has(name) || !atLimit("agendaNames", this.#names.size >= this.#maxInMemory))
       return void this.#names.add(name);
     this.#others.set(name, true);
     this.#first = "";

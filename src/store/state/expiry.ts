@@ -15,6 +15,7 @@ import type { Leases } from "./leases.ts";
 import type { Locks } from "./locks.ts";
 import type { Moment } from "./moment.ts";
 import type { UndoableTables } from "./undoable-tables.ts";
+import { atLimit } from "../../raft/util/bounds.ts";
 
 /** The parts of `StoreState` in which something can expire. */
 interface State {
@@ -86,7 +87,8 @@ export class Expiry {
   pace(): Promise<void> | undefined {
     const { tables } = this.#state;
     this.#expired += 1;
-    if (this.#expired % tables.bounds.expiredPerTurn !== 0) return tables.makeRoom();
+    if (!atLimit("expiredPerTurn", this.#expired % tables.bounds.expiredPerTurn === 0))
+      return tables.makeRoom();
     this.#state.reportChanges();
     return this.#listener.pause();
   }

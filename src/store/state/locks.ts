@@ -22,6 +22,7 @@ import type { LinkedList, Links, Relink } from "./linked-records.ts";
 import type { Moment } from "./moment.ts";
 import { plainCodec } from "./record-codecs.ts";
 import type { UndoableTables } from "./undoable-tables.ts";
+import { atLimit } from "../../raft/util/bounds.ts";
 
 /** A lock that is held. A free lock has no record. */
 export interface Lock extends LinkedList {
@@ -116,7 +117,8 @@ export class Locks {
     this.#append(lock, wanted);
     this.#grantNext(name, lock, moment);
     const state = this.state(command);
-    if (state.status !== "waiting" || (wait && lock.waiters <= this.#tables.bounds.lockWaiters))
+    const max = this.#tables.bounds.lockWaiters;
+    if (state.status !== "waiting" || (wait && !atLimit("lockWaiters", lock.waiters > max)))
       return state;
     this.#release(command, moment);
     return { status: wait ? "overloaded" : "taken" };

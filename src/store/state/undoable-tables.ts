@@ -13,6 +13,7 @@ import type { StoreBounds } from "../protocol/bounds.ts";
 import { STORE_BOUNDS } from "../protocol/bounds.ts";
 import { Agenda } from "./agenda.ts";
 import { bytesCodec, keyOnlyCodec } from "./record-codecs.ts";
+import { atLimit } from "../../raft/util/bounds.ts";
 
 export class UndoableTables implements Tables {
   /** The limits for all parts of the state. */
@@ -80,10 +81,11 @@ export class UndoableTables implements Tables {
    * because drafts may be saved.
    */
   makeRoom(): Promise<void> | undefined {
-    if (this.#open.count > this.bounds.drafts) this.save();
+    if (atLimit("drafts", this.#open.count > this.bounds.drafts)) this.save();
     const { memory } = this.#tables;
     if (memory === undefined) return undefined;
-    if (!memory.isFull && memory.usedBytes - this.#usedAtTurn < this.bounds.bytesPerTurn)
+    const bytes = memory.usedBytes - this.#usedAtTurn;
+    if (!memory.isFull && !atLimit("bytesPerTurn", bytes >= this.bounds.bytesPerTurn))
       return undefined;
     this.save();
     this.#log.moveToTable();

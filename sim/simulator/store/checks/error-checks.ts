@@ -46,6 +46,8 @@ const ALLOWED: Readonly<Partial<Record<RaftErrorCode, (failure: Failure) => bool
       failure.method.includes("enqueue") ||
       (failure.method === "transaction" && /^the queue .* is full/.test(failure.error.message)) ||
       (failure.method === "schedule" && shrinks(failure.schedule, "schedules")) ||
+      (failure.method === "channel.publish" &&
+        shrinks(failure.schedule, "waitingMessagesLength")) ||
       (failure.method === "queue.send" && shrinks(failure.schedule, "unreadSignals")) ||
       (hasLease(failure) && shrinks(failure.schedule, "leaseReferences", "lockWaiters"))),
   RAFT_NO_SPACE: ({ method, schedule }) => !READS.test(method) && measuresDisks(schedule),
@@ -66,6 +68,10 @@ const ALLOWED: Readonly<Partial<Record<RaftErrorCode, (failure: Failure) => bool
   RAFT_INVALID_OPTION: ({ method, schedule }) =>
     /subscribe|schedule/.test(method) && shrinks(schedule, "subscriptions", "schedules"),
   RAFT_COMMAND_FAILED: (failure) => isCertain(failure) && failure.method.startsWith("use."),
+  // A member measures the time of a query with its own clock.
+  RAFT_QUERY_FAILED: ({ error, schedule }) =>
+    / took (too long|more than)/.test(error.message) &&
+    schedule.faults.some(({ action }) => action.type === "clock-jump"),
   RAFT_JOB_FAILED: ({ method }) => method === "queue.result",
   RAFT_UNKNOWN_JOB: ({ method }) => method === "queue.result",
   RAFT_NO_RESULT: ({ method }) => method === "queue.result",

@@ -46,7 +46,7 @@ function problemOfDecision({ name, settings, added, decision }: NaiveSchedule): 
 }
 
 /** Returns the time between two occurrences, if it is always the same. */
-export function periodOf({
+function periodOf({
   cron = "",
   timeZone,
   everyMs,

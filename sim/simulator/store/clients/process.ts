@@ -12,6 +12,7 @@ import type { ClientOperation } from "../../engine/trace.ts";
 import type { Rng } from "../../util/random.ts";
 import type { Model } from "../model/model.ts";
 import type { AwkwardCalls } from "./awkward-calls.ts";
+import type { Bearable } from "../../schedule/limits.ts";
 
 /** One step of a program. It says what the program has seen or believes, and brings the checks of this claim. */
 export interface Step {
@@ -52,6 +53,8 @@ export interface Process extends Handles {
   readonly rng: Rng;
   /** Maximum duration of a watch, or of each call of another program. */
   readonly timeoutMs: number;
+  /** The checks of time and rest that this run can bear. */
+  readonly bears: Bearable;
   /** Whether all wall clocks are correct. */
   readonly hasCorrectClocks: boolean;
   /** Aborts when the faults have ended. */

@@ -44,6 +44,7 @@ import { readEnded, steadyClocksOf } from "../checks/wall-clocks.ts";
 import type { Ending, Feature } from "../features/feature.ts";
 import { FEATURES } from "../features/features.ts";
 import { END_SCHEDULES } from "../features/jobs/end-schedules.ts";
+import { bears } from "../../schedule/limits.ts";
 
 /** The type of an operation on a single key. */
 type KeyOperationType = Exclude<CallType, "command">;
@@ -336,6 +337,7 @@ export class KvWorkload implements Workload<KvOperation> {
     return {
       ...client,
       variant: key,
+      bears: bears(schedule),
       rng: new Rng(schedule.seed, `program ${id}`),
       timeoutMs,
       hasCorrectClocks: this.#hasCorrectClocks,
@@ -381,11 +383,12 @@ export class KvWorkload implements Workload<KvOperation> {
   ): KvOperation {
     const { scheduler, onInvoke } = this.#world;
     const operation: KvOperation = {
-      ...newOperation(scheduler, id, client.number, asked.call),
-      ...asked,
       status: undefined,
       found: undefined,
       foundIndex: undefined,
+      // In Node 20, an object that begins with a spread is slow to extend.
+      ...newOperation(scheduler, id, client.number, asked.call),
+      ...asked,
     };
     this.history.push(operation);
     onInvoke(operation);

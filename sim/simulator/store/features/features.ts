@@ -11,6 +11,7 @@ import { transfers } from "./transfers.ts";
 import { twoPhase } from "./two-phase/two-phase.ts";
 import { caches, registry, watches } from "./watches.ts";
 import { workflows } from "./workflows/workflows.ts";
+import { crowds } from "./crowds.ts";
 
 /** The features that every profile of the store has, even `calm`. */
 export const BASIC_FEATURES: readonly Feature[] = [
@@ -29,6 +30,6 @@ export const BASIC_FEATURES: readonly Feature[] = [
 export const FURTHER_FEATURES: readonly Feature[] = [hostile, tours, channels, workflows];
 
 /** Plans and endings run in this order. */
-export const FEATURES: readonly Feature[] = [...BASIC_FEATURES, ...FURTHER_FEATURES];
+export const FEATURES: readonly Feature[] = [...BASIC_FEATURES, ...FURTHER_FEATURES, crowds];
 
 export const PROGRAM_TYPES: readonly string[] = FEATURES.map(({ type }) => type);

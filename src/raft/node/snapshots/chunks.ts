@@ -19,6 +19,7 @@ export function snapshotChunks(
   machine: Pick<StateMachine, "snapshot">,
   index: LogIndex,
   isWanted: () => boolean,
+  maxBytes?: number,
 ): AsyncGenerator<Uint8Array, void> {
   async function* whileWanted(): AsyncGenerator<Uint8Array> {
     try {
@@ -31,7 +32,7 @@ export function snapshotChunks(
         throw applyError(`the state machine cannot take a snapshot at ${index}`, cause);
     }
   }
-  return inChunks(whileWanted());
+  return inChunks(whileWanted(), maxBytes);
 }
 
 /** Yields the output of `machine.snapshot()`. Throws a `TypeError` for a value that is not a `Uint8Array`. */
@@ -50,11 +51,12 @@ export async function* bytesOf(
 }
 
 /**
- * Combines or splits the bytes of `source` into chunks of the maximum size. Yields at least one chunk, which is empty if there are no
+ * Combines or splits the bytes of `source` into chunks of `maxBytes`. Yields at least one chunk, which is empty if there are no
  * bytes. Starts reading `source` as soon as the first chunk is requested.
  */
 export async function* inChunks(
   source: AsyncIterable<Uint8Array>,
+  maxBytes: number = MAX_CHUNK_BYTES,
 ): AsyncGenerator<Uint8Array, void> {
   let chunk = Buffer.allocUnsafeSlow(FIRST_CHUNK_BYTES);
   let size = 0;
@@ -62,15 +64,15 @@ export async function* inChunks(
   for await (const bytes of source) {
     for (let offset = 0; offset < bytes.length;) {
       // Copies the bytes before it requests the next ones, because the state machine may reuse its buffer.
-      const part = bytes.subarray(offset, offset + MAX_CHUNK_BYTES - size);
+      const part = bytes.subarray(offset, offset + maxBytes - size);
       if (size + part.length > chunk.length) chunk = enlarged(chunk, size + part.length);
       chunk.set(part, size);
       size += part.length;
       offset += part.length;
-      if (size < MAX_CHUNK_BYTES) continue;
-      yield chunk;
+      if (size < maxBytes) continue;
+      yield chunk.subarray(0, size);
       hasYielded = true;
-      chunk = Buffer.allocUnsafeSlow(MAX_CHUNK_BYTES);
+      chunk = Buffer.allocUnsafeSlow(maxBytes);
       size = 0;
     }
   }

@@ -13,6 +13,7 @@ import { snapshotChunks } from "./chunks.ts";
 import type { NodeContext } from "../context.ts";
 import { isFull } from "../disk-space.ts";
 import type { SnapshotPolicy } from "../options.ts";
+import { atLimit } from "../../util/bounds.ts";
 
 /**
  * After a snapshot of more than 1 MiB, the next one is taken when the log has grown by four times its size. So snapshots are
@@ -189,7 +190,9 @@ export class SnapshotTaker {
     const bytes = this.#commandBytes;
     const { durable } = stateMachine;
     const share = durable === undefined ? 1 : this.#flushShare;
-    const isLong = entries >= share * snapshot.everyEntries || bytes >= share * snapshot.everyBytes;
+    const isLong =
+      atLimit("everyEntries", entries >= share * snapshot.everyEntries) ||
+      atLimit("everyBytes", bytes >= share * snapshot.everyBytes);
     if (durable !== undefined) {
       const isLarge = this.#unflushedBytes(durable) >= share * MAX_FLUSH_BYTES;
       return isLong || isLarge || bytes >= share * MAX_UNFLUSHED_BYTES;

@@ -17,6 +17,7 @@ import type { CollectedJobWrites, JobWrites } from "./job-writes.ts";
 import type { JournalEntry, NewEntry } from "../../protocol/journals.ts";
 import type { JobIds, WithSignals } from "../../protocol/new-jobs.ts";
 import type { Call } from "../machines.ts";
+import type { StoreBounds } from "../../protocol/bounds.ts";
 
 /** A job, as its handler sees it. */
 export interface KvJob<Data = unknown> {
@@ -96,6 +97,7 @@ export async function outcomeOf(call: () => unknown): Promise<Outcome> {
 
 /** The parts of a worker that its attempts use. */
 export interface AttemptHost {
+  readonly bounds: StoreBounds;
   readonly clock: Clock;
   readonly logger: Logger | undefined;
   readonly ids: JobIds;

@@ -11,6 +11,7 @@ import { jobOperation, jobRules, nameOf } from "../../protocol/new-jobs.ts";
 import type { JobIds, JobOptions, Named } from "../../protocol/new-jobs.ts";
 import { fullQueueError, partialFailure } from "../calls.ts";
 import type { StoreCalls } from "../calls.ts";
+import { atLimit } from "../../../raft/util/bounds.ts";
 
 /** A job for `enqueueMany`. */
 export interface NewJob<Data = unknown> extends JobOptions {
@@ -26,9 +27,6 @@ export interface KvEnqueued {
   /** `"updated"` if a job with this `id` was already waiting. That job now has the new data and options. */
   readonly status: "added" | "updated";
 }
-
-/** Maximum size of the jobs in a command. */
-const MAX_BYTES = 2 ** 20;
 
 const newJobRules = { data: anything, ...jobRules };
 
@@ -46,7 +44,7 @@ export async function enqueueMany(
   checkOptions(options, callRules);
   const added: KvEnqueued[] = [];
   try {
-    for (const then of partsOf(queue, jobs, ids, calls.bounds.itemsPerPart)) {
+    for (const then of partsOf(queue, jobs, ids, calls.bounds)) {
       const command = { type: "transaction", when: [], then, else: [] } as const;
       const { index, result } = await calls.call(command, options);
       if (result.status === "aborted")
@@ -68,7 +66,7 @@ function partsOf(
   queue: Named,
   jobs: readonly NewJob[],
   ids: JobIds,
-  maxJobs: number,
+  { itemsPerPart, enqueuedBytes }: StoreCalls["bounds"],
 ): EnqueueOperation[][] {
   const parts: EnqueueOperation[][] = [];
   let bytes = 0;
@@ -78,7 +76,10 @@ function partsOf(
       const operation = jobOperation({ ...job, type: "enqueue", queue }, ids);
       const { length } = encodeCommand(operation);
       const last = parts.at(-1);
-      const fits = last !== undefined && last.length < maxJobs && bytes + length <= MAX_BYTES;
+      const fits =
+        last !== undefined &&
+        !atLimit("itemsPerPart", last.length >= itemsPerPart) &&
+        !atLimit("enqueuedBytes", bytes + length > enqueuedBytes);
       if (fits) last.push(operation);
       else parts.push([operation]);
       bytes = fits ? bytes + length : length;

@@ -176,6 +176,7 @@ class Registration {
       this.#call({ type: "report-stacks", ...this.#id, reports }, this.#over.signal),
     );
     this.#host = {
+      bounds: worker.leases.calls.bounds,
       clock: this.#clock,
       logger: worker.leases.settings.logger,
       ids: worker.settings.ids,

@@ -12,12 +12,7 @@
 import { RaftError, rejection } from "../../../raft/errors.ts";
 import { format, throwIfInvalid } from "../../../raft/util/check-options.ts";
 import { stepNameRule } from "../../protocol/job-operations.ts";
-import {
-  bytesOfEntry,
-  JOURNAL_IS_FULL,
-  MAX_ENTRIES,
-  MAX_RESULT_BYTES,
-} from "../../protocol/journals.ts";
+import { bytesOfEntry, JOURNAL_IS_FULL } from "../../protocol/journals.ts";
 import type { JournalEntry, JournalMark, NewEntry } from "../../protocol/journals.ts";
 import { loopOf } from "../event-loop.ts";
 import { JobAttempt, outcomeOf, reasonFrom } from "./attempt.ts";
@@ -27,6 +22,7 @@ import type { History, Label } from "./journal.ts";
 import { errorFrom, StepAttempt } from "./step.ts";
 import type { StepOptions, Task } from "./step.ts";
 import { survivable } from "./survivable.ts";
+import { atLimit } from "../../../raft/util/bounds.ts";
 
 type Request =
   | ({ readonly kind: "step" } & Pick<Task, "run" | "options">)
@@ -324,8 +320,10 @@ export class WorkflowRun {
     let bytes = 0;
     const excess = this.#unsent.findIndex((each, at) => {
       bytes += bytesOfEntry(each.entry);
-      const isFull = at === MAX_ENTRIES || bytes > MAX_RESULT_BYTES;
-      return at > 0 && (isFull || (writer ?? each.writer) !== undefined);
+      if (at === 0) return false;
+      if (atLimit("recordedEntries", at === job.host.bounds.recordedEntries)) return true;
+      if (atLimit("recordedBytes", bytes > job.host.bounds.recordedBytes)) return true;
+      return (writer ?? each.writer) !== undefined;
     });
     const entries = this.#unsent
       .splice(0, excess < 0 ? Infinity : excess)

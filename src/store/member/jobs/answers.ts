@@ -11,7 +11,7 @@ import type {
   Subscription,
 } from "../../protocol/jobs.ts";
 import type { Leases } from "../../state/leases.ts";
-import { lengthOfJob, MAX_ANSWER_LENGTH } from "../../state/jobs/dead-letters.ts";
+import { lengthOfJob } from "../../state/jobs/dead-letters.ts";
 import type { DeadLetters } from "../../state/jobs/dead-letters.ts";
 import type { JobDates } from "./dates.ts";
 import { JobLookups } from "./lookups.ts";
@@ -20,6 +20,7 @@ import { capacityOf, keyOfJob, keyOfWorker, limitsFor } from "../../state/jobs/r
 import type { JobRecords, Queue } from "../../state/jobs/records.ts";
 import { subjectOfJournal } from "../../state/jobs/journals.ts";
 import type { Journals } from "../../state/jobs/journals.ts";
+import { atLimit } from "../../../raft/util/bounds.ts";
 
 /** The queues that are subscribed to each topic. */
 type Subscribers = Table<readonly string[]>;
@@ -104,7 +105,8 @@ export class JobAnswers {
       const job = claim > query.after ? this.#records.jobs.get(worker.jobs[at] ?? "") : undefined;
       if (queue === undefined || job === undefined) continue;
       length += lengthOfJob(job);
-      if (claimed.length > 0 && length > MAX_ANSWER_LENGTH) break;
+      if (claimed.length > 0 && atLimit("jobsLength", length > this.#records.bounds.jobsLength))
+        break;
       const { id, data, key, attempt, journal, isUndoing } = job;
       const { maxAttempts, baseMs, maxMs, timeoutMs } = limitsFor(queue, job);
       claimed.push({
@@ -133,7 +135,7 @@ export class JobAnswers {
         subscriptions.push({ topic, queue });
         length += topic.length + queue.length;
       }
-      if (subscriptions.length >= 1_000 || length >= MAX_ANSWER_LENGTH) break;
+      if (subscriptions.length >= 1_000 || length >= this.#records.bounds.jobsLength) break;
     }
     return { type: "subscriptions", subscriptions };
   }

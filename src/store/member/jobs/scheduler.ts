@@ -4,9 +4,7 @@ import { Cron } from "../../protocol/cron.ts";
 import type { ClockCommand, ScheduleStep } from "../../protocol/schedules.ts";
 import { MINUTE } from "../../state/jobs/schedules.ts";
 import type { Schedule, Schedules } from "../../state/jobs/schedules.ts";
-
-/** Maximum number of schedules that the leader checks in one pass. A pass blocks the leader, so it must be short. */
-const MAX_CHECKS = 100;
+import { atLimit } from "../../../raft/util/bounds.ts";
 
 /** An occurrence that is late by less than this always adds a job. Otherwise, an election could cause its loss. */
 const MIN_CATCH_UP_MS = MINUTE;
@@ -25,8 +23,10 @@ export class Scheduler {
   #checks: Iterator<string> = this.#checkAt.keys();
   /** The latest wall time that this member has seen. It is reset when the clocks are set back. */
   #latestTime = 0;
+  readonly #maxChecks: number;
 
-  constructor(schedules: Pick<Schedules, "get">) {
+  constructor(schedules: Pick<Schedules, "get">, maxChecks: number) {
+    this.#maxChecks = maxChecks;
     this.#schedules = schedules;
   }
 
@@ -66,7 +66,7 @@ export class Scheduler {
     let checks = 0;
     for (const [name, checkAt] of this.#checkAt) {
       if (checkAt > now && name !== checked.value) continue;
-      if (checks === MAX_CHECKS) break;
+      if (atLimit("scheduleChecks", checks === this.#maxChecks)) break;
       checks += 1;
       const schedule = this.#schedules.get(name);
       const step = schedule && stepOf(schedule, now);

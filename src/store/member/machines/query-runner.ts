@@ -21,6 +21,7 @@ import type { Runner } from "./context.ts";
 import { bugIn, invoke, isKnown, returned, thrown, unknownError } from "./outcomes.ts";
 import type { Target } from "./outcomes.ts";
 import type { Task } from "./time-limit.ts";
+import { atLimit } from "../../../raft/util/bounds.ts";
 
 /** Maximum duration of an `async` query in milliseconds. */
 const MAX_QUERY_MS = 5000;
@@ -232,7 +233,7 @@ export class QueryRunner {
   async #inTurn<Value>(scan: () => Promise<Value>): Promise<Value> {
     // The time limit can interrupt the caller without running `finally`, and the turn would then never end.
     await Promise.resolve();
-    if (this.#scans < this.#runner.bounds.scans) this.#scans += 1;
+    if (!atLimit("scans", this.#scans >= this.#runner.bounds.scans)) this.#scans += 1;
     else await new Promise<void>((resolve) => this.#nextScans.add(resolve));
     try {
       return await scan();

@@ -19,6 +19,7 @@ import {
   writeChange,
 } from "../../protocol/changes.ts";
 import type { EncodedChange, KvChange, Selection } from "../../protocol/changes.ts";
+import { atLimit } from "../../../raft/util/bounds.ts";
 
 /** Consecutive changes. */
 interface Block {
@@ -136,7 +137,8 @@ export class RecentChanges {
         size = sizeAt(bytes, at);
         const index = indexAt(bytes, at);
         if (index <= after) continue;
-        if (searched > this.#bounds.searchBytes && index > last) return { changes, end: last };
+        if (atLimit("searchBytes", searched > this.#bounds.searchBytes && index > last))
+          return { changes, end: last };
         searched += size;
         last = index;
         if (isSelected(bytes, at)) changes.push({ index, bytes: bytes.subarray(at, at + size) });
@@ -164,7 +166,7 @@ export class RecentChanges {
     const capacity = Math.max(size, this.#bounds.historyBlockBytes);
     this.#bytes += capacity;
     let free: Buffer | undefined;
-    while (this.#bytes > this.#bounds.historyBytes) {
+    while (atLimit("historyBytes", this.#bytes > this.#bounds.historyBytes)) {
       const oldest = this.#blocks.shift();
       if (oldest === undefined) break;
       this.#bytes -= oldest.bytes.length;

@@ -11,6 +11,8 @@ import { Wait } from "../../../raft/interfaces/waiting.ts";
 import { answerWith, MAX_ANSWER_BYTES } from "../../protocol/changes.ts";
 import type { ChangesAnswer, EncodedChange, Selection } from "../../protocol/changes.ts";
 import type { RecentChanges } from "./recent-changes.ts";
+import { atLimit } from "../../../raft/util/bounds.ts";
+import type { StoreBounds } from "../../protocol/bounds.ts";
 
 /** Time in milliseconds after which a watch learns the current log index, even if none of its keys has changed. */
 export const PROGRESS_EVERY_MS = 10_000;
@@ -54,9 +56,9 @@ export class WaitingPolls {
   readonly #prefixLengths = new Map<number, number>();
   /** Groups with changes. */
   #due: Group[] = [];
-  /** Size of the changes of all groups, and its maximum. */
+  /** Size of the changes of all groups. */
   #collectedBytes = 0;
-  readonly #maxBytes: number;
+  readonly #bounds: StoreBounds;
   readonly #timer: DeadlineTimer;
   readonly #deliver: (answer: ChangesAnswer) => unknown;
 
@@ -64,10 +66,10 @@ export class WaitingPolls {
   constructor(
     clock: Clock,
     recent: RecentChanges,
-    maxBytes: number,
+    bounds: StoreBounds,
     deliver: (answer: ChangesAnswer) => unknown,
   ) {
-    this.#maxBytes = maxBytes;
+    this.#bounds = bounds;
     this.#deliver = deliver;
     this.#clock = clock;
     this.#recent = recent;
@@ -96,10 +98,11 @@ export class WaitingPolls {
 
   /** Answers the polls whose keys have changed. Call it after all changes of a log index. */
   answer(): void {
+    const { changesBytes } = this.#bounds;
     for (const group of this.#due)
       this.#end(
         group,
-        group.isIncomplete ? undefined : answerWith(group.changes, this.#recent.end),
+        group.isIncomplete ? undefined : answerWith(group.changes, this.#recent.end, changesBytes),
       );
     this.#due = [];
     this.#collectedBytes = 0;
@@ -122,7 +125,10 @@ export class WaitingPolls {
     if (group.changes.length === 0) this.#due.push(group);
     // The answer cannot contain any more.
     if (group.bytes > MAX_ANSWER_BYTES) return;
-    group.isIncomplete = this.#collectedBytes > this.#maxBytes;
+    group.isIncomplete = atLimit(
+      "collectedBytes",
+      this.#collectedBytes > this.#bounds.collectedBytes,
+    );
     if (group.isIncomplete) return;
     const { last } = this.#recent;
     group.changes.push(last);

@@ -21,11 +21,13 @@ export class Watches {
   readonly #recent: RecentChanges;
   readonly #waiting: WaitingPolls;
   /** Each client gets a copy of its own of a large answer. */
+  readonly #maxBytes: number;
   readonly #pace: Pace;
 
   constructor(clock: Clock, bounds: StoreBounds = STORE_BOUNDS) {
+    this.#maxBytes = bounds.changesBytes;
     this.#recent = new RecentChanges(bounds);
-    this.#waiting = new WaitingPolls(clock, this.#recent, bounds.collectedBytes, (answer) =>
+    this.#waiting = new WaitingPolls(clock, this.#recent, bounds, (answer) =>
       this.#whenDue(answer),
     );
     this.#pace = new Pace(clock, bounds.pacedBytes);
@@ -58,7 +60,8 @@ export class Watches {
     const found = this.#recent.find(query.after, query);
     if (found === undefined) return LOST;
     const isNews = found.changes.length > 0 || found.end < this.#recent.end;
-    if (isNews || !query.wait) return this.#counted(answerWith(found.changes, found.end));
+    if (isNews || !query.wait)
+      return this.#counted(answerWith(found.changes, found.end, this.#maxBytes));
     return this.#waiting.wait(query);
   }
 

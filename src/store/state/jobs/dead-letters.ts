@@ -11,9 +11,7 @@ import { contentOf, keyOfJob } from "./records.ts";
 import type { Job, Queue } from "./records.ts";
 import { lengthOfFailures } from "./failures.ts";
 import type { Journals } from "./journals.ts";
-
-/** Maximum total length of the texts in an answer, in characters. The answer can exceed it only if it has a single job. */
-export const MAX_ANSWER_LENGTH: number = 256 * 1024;
+import { atLimit } from "../../../raft/util/bounds.ts";
 
 /** Maximum total length of the texts of the jobs that one command redrives or deletes. It must be the same on all members. */
 export const PART_LENGTH = 1_048_576;
@@ -123,7 +121,8 @@ export class DeadLetters {
     for await (const entry of all) {
       const position = positionOf(entry[0]);
       if (position > until) break;
-      if (found.length === this.#tables.bounds.jobsPerCommand || length >= PART_LENGTH)
+      const { jobsPerCommand } = this.#tables.bounds;
+      if (atLimit("jobsPerCommand", found.length === jobsPerCommand) || length >= PART_LENGTH)
         return { found, last };
       found.push(entry);
       length += lengthOfJob(entry[1]) + lengthOfFailures(entry[1]);
@@ -187,7 +186,8 @@ export class DeadLetters {
     let length = 0;
     for await (const [key, letter] of this.#letters.range(numbersAfter(queue, after))) {
       length += roughSizeOf(letter);
-      if (letters.length > 0 && length > MAX_ANSWER_LENGTH) return { position, letters };
+      if (letters.length > 0 && length > this.#tables.bounds.jobsLength)
+        return { position, letters };
       letters.push({ ...letter, isSuperseded: this.isSuperseded(keyOfJob(queue, letter.id), key) });
       position = positionOf(key);
     }

@@ -9,6 +9,7 @@ import type { Agenda } from "../agenda.ts";
 import { keyOnlyCodec, plainCodec } from "../record-codecs.ts";
 import type { UndoableTables } from "../undoable-tables.ts";
 import type { Job } from "./records.ts";
+import { atLimit } from "../../../raft/util/bounds.ts";
 
 const LAST_ID = "last";
 
@@ -35,7 +36,10 @@ export class Journals {
   /** Returns a page of entries, after the first `after` ones. */
   page(id: number, after: number): readonly JournalEntry[] {
     const page: JournalEntry[] = [];
-    for (let bytes = 0; bytes < this.#tables.bounds.journalPageBytes;) {
+    for (
+      let bytes = 0;
+      !atLimit("journalPageBytes", bytes >= this.#tables.bounds.journalPageBytes);
+    ) {
       const entry = this.#entries.get(`${id}/${after + page.length}`);
       if (entry === undefined) break;
       page.push(entry);
@@ -49,7 +53,9 @@ export class Journals {
     const { journalEntries, journalBytes } = this.#tables.bounds;
     const count = (journal?.recorded ?? 0) + entries.length;
     const bytes = entries.reduce((sum, entry) => sum + bytesOfEntry(entry), journal?.bytes ?? 0);
-    return Math.max(count / journalEntries, bytes / journalBytes) <= (isUndoing ? 2 : 1);
+    const factor = isUndoing ? 2 : 1;
+    if (atLimit("journalEntries", count > factor * journalEntries)) return false;
+    return !atLimit("journalBytes", bytes > factor * journalBytes);
   }
 
   /** Appends the entries of a worker. They show progress, so the count of attempts begins again. */

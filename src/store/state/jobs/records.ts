@@ -19,6 +19,7 @@ import type { Drafts, UndoableTables } from "../undoable-tables.ts";
 import { newPace } from "./retries-and-rates.ts";
 import type { Pace } from "./retries-and-rates.ts";
 import type { JournalHead } from "../../protocol/journals.ts";
+import type { StoreBounds } from "../../protocol/bounds.ts";
 
 type Mutable<Value> = { -readonly [Name in keyof Value]: Value[Name] };
 
@@ -261,6 +262,7 @@ export function newQueue(name: string, time: number): Queue {
 
 /** The records that change often. */
 export class JobRecords {
+  readonly bounds: StoreBounds;
   readonly queues: Drafts<Queue>;
   readonly jobs: Drafts<Job>;
   /** The jobs that wait for an earlier job with the same id. A successor has the same record key as that job. */
@@ -274,6 +276,7 @@ export class JobRecords {
   readonly deadGroups: Table<DeadGroup>;
 
   constructor(tables: UndoableTables) {
+    this.bounds = tables.bounds;
     this.queues = tables.drafts("queues", plainCodec<Queue>(), copyOfQueue);
     this.jobs = tables.drafts("jobs", plainCodec(sizeOfJob));
     this.successors = tables.drafts("job-successors", plainCodec<Successor>());

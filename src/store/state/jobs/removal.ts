@@ -10,6 +10,7 @@ import { lengthOfJob, PART_LENGTH } from "./dead-letters.ts";
 import { keyOfJob } from "./records.ts";
 import type { JobRecords, Queue } from "./records.ts";
 import { hasStarted } from "../../protocol/journals.ts";
+import { atLimit } from "../../../raft/util/bounds.ts";
 
 /** Deletes the successor of a job, and the job itself if `isWhole` is set. */
 type Delete = (jobKey: string, isWhole: boolean) => void;
@@ -53,7 +54,8 @@ export class QueueRemoval {
       await this.#tables.makeRoom();
       read += 1;
       length += lengthOfJob(job);
-      if (read < this.#tables.bounds.jobsPerCommand && length < PART_LENGTH) continue;
+      const isFull = atLimit("jobsPerCommand", read >= this.#tables.bounds.jobsPerCommand);
+      if (!isFull && length < PART_LENGTH) continue;
       next = { after: job.id, until };
       break;
     }

@@ -23,6 +23,7 @@ import type { Moment } from "../moment.ts";
 import { plainCodec } from "../record-codecs.ts";
 import type { UndoableTables } from "../undoable-tables.ts";
 import type { Jobs } from "./jobs.ts";
+import { atLimit } from "../../../raft/util/bounds.ts";
 
 export const MINUTE = 60_000;
 
@@ -76,7 +77,7 @@ export class Schedules {
     const { type: _, ...settings } = command;
     const { name } = settings;
     const found = this.#table.get(name);
-    if (found === undefined && this.#names.size >= this.#max) return FULL;
+    if (found === undefined && atLimit("schedules", this.#names.size >= this.#max)) return FULL;
     this.#names.add(name);
     if (found !== undefined && hasSettings(found, settings)) return OK;
     const { last, next, highest, since } = found ?? {};

@@ -5,6 +5,7 @@ import { SnapshotReceiver } from "../../../../src/raft/node/snapshots/transfer.t
 import { memoryStorage } from "../../../../src/raft/storage/memory.ts";
 import type { PeerMessage, SnapshotChunk } from "../../../../src/raft/interfaces/transport.ts";
 import { snapshotAt } from "../../core/support/say.ts";
+import { BOUNDS } from "../../../../src/raft/util/bounds.ts";
 
 function chunkOf(index: number, chunk: number, term = 3): SnapshotChunk {
   const snapshot = snapshotAt([2, index]);
@@ -19,6 +20,7 @@ async function answersTo(...chunks: readonly SnapshotChunk[]): Promise<readonly 
   const answers: string[] = [];
   const staging: Promise<unknown>[] = [];
   const context = {
+    bounds: BOUNDS,
     storage,
     transport: {
       send: (message: PeerMessage) => {

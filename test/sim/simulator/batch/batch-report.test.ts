@@ -4,13 +4,14 @@ import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { BatchReport } from "../../../../sim/simulator/batch/batch-report.ts";
 import { GUARANTEES, STATES } from "../../../../sim/simulator/engine/recorder.ts";
-import type { Counts, State } from "../../../../sim/simulator/engine/recorder.ts";
+import type { Counts } from "../../../../sim/simulator/engine/recorder.ts";
 import type { Profile } from "../../../../sim/simulator/schedule/schedule.ts";
+import { COUNTED_LIMITS } from "../../../../sim/simulator/schedule/limits.ts";
 
-/** The report on 50 seeds that have reached all states except these. */
+/** The report on seeds that have reached all states and limits except these. */
 function reportWithout(
-  missing: readonly State[],
-  batch: { readonly profile: Profile; readonly nodes?: number },
+  missing: readonly string[],
+  batch: { readonly profile: Profile; readonly nodes?: number; readonly runs?: number },
 ): BatchReport {
   const report = new BatchReport({ runs: 50, workers: 1, ...batch, profiles: [batch.profile] });
   const states = Object.fromEntries(
@@ -21,11 +22,14 @@ function reportWithout(
     faults: { swizzle: 1, cut: 2, "disk-slow": 1 },
     lost: {},
     states,
+    limits: Object.fromEntries(
+      COUNTED_LIMITS.map((name) => [name, Number(!missing.includes(name))]),
+    ),
     messages: 1,
     operations: 1,
     committed: 1,
   };
-  for (let seed = 1; seed <= 50; seed += 1) {
+  for (let seed = 1; seed <= (batch.runs ?? 50); seed += 1) {
     report.add({
       seed,
       hash: "",
@@ -71,6 +75,16 @@ test("a batch that misses a state of its profile has the verdict unreached", () 
   expect(verdictWithout([], { profile: "default" })).toBe("ok");
   expect(verdictWithout(["truncations"], { profile: "default" })).toBe("unreached");
   expect(verdictWithout(["truncations"], { profile: "calm" })).toBe("ok");
+});
+
+test("300 usual seeds fail if they miss a limit, and fewer only name it", () => {
+  const short = reportWithout(["rangeBytes"], { profile: "default", runs: 299 });
+
+  expect(short.summary().verdict).toBe("ok");
+  expect(short.text()).toContain("limit rangeBytes");
+  expect(verdictWithout([], { profile: "default", runs: 300 })).toBe("ok");
+  expect(verdictWithout(["rangeBytes"], { profile: "default", runs: 300 })).toBe("unreached");
+  expect(verdictWithout(["rangeBytes"], { profile: "raft", runs: 300 })).toBe("ok");
 });
 
 test("clusters of one or two nodes need not reach states that require three nodes", () => {

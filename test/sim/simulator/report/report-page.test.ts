@@ -233,7 +233,7 @@ function restartedRun(): string {
     { type: "start", node: 0, incarnation: 2 },
   ] as const;
   const events = bodies.map((body, at) => ({ ...body, step: at, timeUs: at }));
-  const counts = { faults: {}, lost: {}, messages: 0, operations: 0, committed: 0 };
+  const counts = { faults: {}, lost: {}, limits: {}, messages: 0, operations: 0, committed: 0 };
   const outcome = {
     schedule,
     violation: undefined,

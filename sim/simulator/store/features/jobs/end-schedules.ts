@@ -2,7 +2,6 @@
 
 import { pause } from "../../../../../src/raft/util/scope.ts";
 import { storeCalls } from "../../../../../src/store/client/calls.ts";
-import { periodOf } from "../../checks/schedule-checks.ts";
 import type { Process, Step } from "../../clients/process.ts";
 import { says } from "../../clients/process.ts";
 import type { Ending } from "../feature.ts";
@@ -22,7 +21,7 @@ export const END_SCHEDULES: Ending = {
  * rest, because the wall clock jumps.
  */
 async function endSchedules(process: Process): Promise<Step> {
-  const { kv, clock } = process;
+  const { kv, clock, bears } = process;
   const calls = storeCalls(process.calls);
   const schedules = async () =>
     (await calls.ask({ type: "schedules", limit: 1000 })).answer.schedules;
@@ -30,12 +29,8 @@ async function endSchedules(process: Process): Promise<Step> {
   // A copy of a command can arrive after its client has given up.
   await pause(clock, 1000);
   let all = await schedules();
-  // The schedule of a hostile client may never occur, and that client can make a queue so small that it stays full.
   const late = (): string | undefined =>
-    all.find(
-      (each) =>
-        periodOf(each) !== undefined && !each.isQueueFull && (each.next ?? 0) <= clock.wallTime(),
-    )?.name;
+    bears.rest ? all.find(({ next = 0 }) => next <= clock.wallTime())?.name : undefined;
   while (late() !== undefined && clock.now() < deadline) {
     await pause(clock, 100);
     all = await schedules();

@@ -20,6 +20,8 @@ const UNEXPECTED: ReadonlySet<string> = new Set(["RAFT_INTERNAL", "RAFT_ROLLED_B
 
 /** Time limit in milliseconds of a call after the faults, next to a steady writer. */
 const CONTENDED_MS = 10_000;
+/** The time limit in runs in which such a call need not succeed. */
+const BRIEF_MS = 100;
 
 /** Number of plain writes that the steady writer keeps in flight. */
 const STEADY_WRITES = 3;
@@ -78,7 +80,8 @@ async function* callInRounds(process: Process): AsyncGenerator<Step, Step> {
 
 /** L14: after the faults, commands and queries end, although another client writes their key all the time. */
 async function contend(process: Process): Promise<Step> {
-  const { kv, clock, number } = process;
+  const { kv, clock, number, bears } = process;
+  const timeoutMs = bears.contention ? CONTENDED_MS : BRIEF_MS;
   const [cell = ""] = CELLS;
   const over = new AbortController();
   let writes = 0;
@@ -89,13 +92,13 @@ async function contend(process: Process): Promise<Step> {
   });
   const plan = { reads: [cell], writes: [{ cell, change: "small" }], addsJob: false } as const;
   const calls = async (): Promise<readonly Call[]> => [
-    await change(process, { ...plan, id: `${number + 1}.1`, throws: "never" }, CONTENDED_MS),
-    await change(process, { ...plan, id: `${number + 1}.2`, throws: "always" }, CONTENDED_MS),
-    await query(process, "", CONTENDED_MS),
+    await change(process, { ...plan, id: `${number + 1}.1`, throws: "never" }, timeoutMs),
+    await change(process, { ...plan, id: `${number + 1}.2`, throws: "always" }, timeoutMs),
+    ...(await Promise.all([1, 2, 3].map(() => query(process, "", timeoutMs)))),
   ];
   const [steps] = await Promise.all([calls().finally(() => over.abort()), ...writers]);
   const failed = steps.find(({ isAnswered }) => isAnswered !== true);
-  if (failed === undefined) return says("has got all answers");
+  if (failed === undefined || !bears.contention) return says("has competed");
   return broken("L14", `${failed.answer} next to a steady writer, after the faults have ended`);
 }
 

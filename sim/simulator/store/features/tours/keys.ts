@@ -80,9 +80,12 @@ export const ranges: Tour = async ({ store, rng }, name) => {
       scanned.map(({ key }) => key),
       expected,
     );
-    const first = await rows.range({ ...range, end, limit: 2 });
-    const rest = first.more ? await rows.range({ ...range, end, after: first.next }) : undefined;
-    const paged = [...first.entries, ...(rest?.entries ?? [])];
+    let page = await rows.range({ ...range, end, limit: 2 });
+    const paged = [...page.entries];
+    while (page.more) {
+      page = await rows.range({ ...range, end, after: page.next });
+      paged.push(...page.entries);
+    }
     expect(
       `${subject} in pages`,
       paged.map(({ key }) => key),

@@ -1,0 +1,110 @@
+/** Keeps each limit of `src` either shrunk and counted in the simulator, or listed here with the reason. */
+
+import { readdirSync, readFileSync } from "node:fs";
+import { basename } from "node:path";
+import { expect, test } from "vitest";
+import { generate } from "../../../sim/simulator/profiles/generate.ts";
+import { runProfile } from "../../../sim/simulator/profiles/run.ts";
+import { bears, COUNTED_LIMITS } from "../../../sim/simulator/schedule/limits.ts";
+import { canBeSimulated } from "../../../sim/tools/coverage/scope.ts";
+import { defaultRaftOptions } from "../../../src/raft/core/options.ts";
+import { defaultNodeLimits } from "../../../src/raft/node/options.ts";
+
+/** Finds a constant that limits a number or a size. Durations are left to the drills. */
+const LIMIT =
+  /^(?:export )?const (?:MAX_|(?=(?:TARGET|PAGE|PART|BLOCK|\w+_BATCH)_))(\w+)(?<!_MS)\b/gm;
+
+/** The constants that no seed shrinks, as `file:NAME,NAME` without `MAX_`. A new limit usually belongs into a `bounds.ts` instead. */
+const FIXED = {
+  "only refuses a single input or answer that is too large, whatever the faults are": `
+    address:HOST_LENGTH channels:MESSAGE_LENGTH commands:ORIGIN deployment:LABEL_LENGTH encoded-result:RESULT_BYTES,DEPTH
+    founding:LISTED_MEMBERS,NAME_LENGTH,ID_LENGTH,ADDRESS_LENGTH job-operations:DATA_BYTES,COPIES jobs:CONCURRENCY,REPORT_LENGTH
+    keys:LEASED_LENGTH log-entries:ID_LENGTH,ADDRESS_LENGTH machine-calls:ARGUMENTS messages:TEXT_LENGTH,LISTED_MEMBERS
+    msgpack-reader:DEPTH,VALUES plain-data:DEPTH recorded-effects:BYTES requests:QUERY_BYTES saga:STEPS schedules:TIME
+    responses:CLIENT_FRAME_BYTES,COMMAND_BYTES transactions:TRANSACTION_ITEMS,TOUCHED_LENGTH,ANSWER_BYTES values:KEY_LENGTH,VALUE_LENGTH`,
+  "only shortens a report or a log": `
+    attempt:CAUSES authorization:DETAILS checksum:TABLES,LABEL_LENGTH,DIFFERENCES error-fields:ERROR_LENGTH events:PAST
+    jobs:REASON_LENGTH,STACK_LENGTH,FAILURES journals:ERROR_TEXT json-state:QUOTED logging:REPETITIONS,LINES,SUBJECTS
+    rules:PROBLEM_LENGTH schemas:ISSUES,NAMED_ISSUES,TEXT_LENGTH verification:PARTS warnings:QUEUES,CONCERNS,LOSSES`,
+  "is small already": `
+    blocks:BLOCK_HEADER_BYTES bytes:COPIED_CHARACTERS checks:RESTARTS connection:PATIENCE endpoints:BRIEF_MOVES,SLOWNESS
+    health:BROKEN_TRANSFERS large-results:SMALL_BYTES locks:ATTEMPTS log-state:SHARED_BYTES machine-calls:REPEATED_LENGTH
+    memory:PAGE_RECORDS records:BLOCK_RECORDS,BLOCK_BYTES requests:PART_BYTES responses:TARGET_FRAME_BYTES retries-and-rates:FAILURES
+    role:BACKOFF segments:PAGE_BYTES snapshots:KEPT_SIZES,REQUESTS_OF_REPAIR successor:ATTEMPTS suspects:SHARED_LOSSES text:SHORT
+    transfer:ATTEMPTS,PATIENCE write-and-sync:LAG`,
+  "leads to the same code as a limit or an option that is shrunk": `
+    board:OWN_LENGTH changes:TARGET_ANSWER_BYTES,INDEX_BYTES,ANSWER_BYTES dead-letters:PART_LENGTH durable:KEPT_BATCH_BYTES
+    job-operations:WAITING jobs:DEAD_LETTERS,KEPT_JOBS,KEPT_BYTES journals:RESULT_BYTES,ENTRIES keys:RANGE_LIMIT
+    own-reads:READS,ARGUMENTS_LENGTH,DIRECT_LENGTH reads:WAITING server:QUERY_BYTES_OF_ALL,WAITING_OF_ALL session-storage:WINDOW
+    sessions:PACKED_CALLS storage:CHUNK_BYTES taker:FLUSH_BYTES views:LENGTH watch:PAGE_KEYS`,
+  "needs full sockets or the sizes of real files, which are not simulated": `
+    disk-space:MARKS,FLOOR_BYTES outbox:BUFFERED_BYTES,UNREAD_BYTES relay:BUFFERED_BYTES`,
+  "only bounds memory under a load far beyond that of a run, so the simulator does not test it": `
+    attendance:WORKERS command-queue:WAITING_BYTES cron:OFFSETS endpoints:HINT_FAILURES jobs:ATTENDANCE members:ANNOUNCED
+    query-runner:LENGTH_OF_ALL recovery:BATCH_BYTES responses:ITEMS_PER_FRAME,ADDRESSES,MARKS taker:UNFLUSHED_BYTES`,
+};
+
+/** Options that are shrunk, but whose effect cannot be seen in the state of the core. */
+const UNCOUNTED = ["maxAppendBytes", "maxApplyBytes", "maxTailBytes", "keepEntries", "keepBytes"];
+
+const SRC = new URL("../../../src/", import.meta.url);
+const textOf = (path: string): string => readFileSync(new URL(path, SRC), "utf8");
+const paths = readdirSync(SRC, { recursive: true, encoding: "utf8" })
+  .map((path) => path.replaceAll("\\", "/"))
+  .filter((path) => path.endsWith(".ts") && canBeSimulated(path));
+
+test("each constant limit of the simulated code is listed with a reason", () => {
+  const found = paths.flatMap((path) =>
+    Array.from(textOf(path).matchAll(LIMIT), ([, name]) => `${basename(path, ".ts")}:${name}`),
+  );
+
+  const listed = [
+    ...Object.values(FIXED)
+      .join(" ")
+      .matchAll(/(\S+):(\S+)/g),
+  ].flatMap(([, file, names = ""]) => names.split(",").map((name) => `${file}:${name}`));
+
+  expect(found.toSorted()).toEqual(listed.toSorted());
+});
+
+test("each limit that a batch must reach is counted, and no other", () => {
+  const code = [...paths, "../sim/simulator/schedule/limits.ts"].map(textOf).join("");
+
+  const counted = code.match(/(?<=atLimit\(\s*"|const limit = lane .* ")\w+/g);
+
+  expect(new Set(counted)).toEqual(new Set(COUNTED_LIMITS));
+});
+
+test("some seeds shrink each bound and each option of a node that is a limit", () => {
+  const options = Object.keys({ ...defaultRaftOptions, ...defaultNodeLimits }).filter(
+    // `maxCommandBytes` only refuses a single input.
+    (name) => name.startsWith("max") && name !== "maxCommandBytes",
+  );
+
+  const shrunk = Array.from({ length: 60 }, (_, seed) =>
+    generate(seed, { durationMs: 1000 }),
+  ).flatMap(({ raft, inbox, snapshot, limits }) =>
+    Object.keys({ ...raft, ...inbox, ...snapshot, ...limits }),
+  );
+
+  const known = [...COUNTED_LIMITS, ...UNCOUNTED];
+  expect(options.filter((name) => !known.includes(name))).toEqual([]);
+  expect(known.filter((name) => !shrunk.includes(name))).toEqual([]);
+});
+
+test("a run counts only the limits that it has reached itself", async () => {
+  const calm = { ...generate(1, { profile: "calm", nodes: 1, durationMs: 1500 }), liveness: false };
+
+  const small = await runProfile({ ...calm, limits: { unsavedNumbers: 1 } });
+  const usual = await runProfile(calm);
+
+  expect(small.counts.limits).toHaveProperty("unsavedNumbers");
+  expect(usual.counts.limits).not.toHaveProperty("unsavedNumbers");
+});
+
+test("most seeds bear the checks of time, and most bear those of rest", () => {
+  const all = Array.from({ length: 100 }, (_, seed) => bears(generate(seed, { durationMs: 1000 })));
+
+  expect(all.filter(({ timedCalls }) => timedCalls).length).toBeGreaterThan(50);
+  expect(all.filter(({ rest }) => rest).length).toBeGreaterThan(50);
+});
