@@ -33,6 +33,7 @@ interface MemberPlace {
   readonly slot: number;
   readonly clock: Clock;
   readonly store?: TableStore | undefined;
+  readonly report?: (property: string, text: string) => void;
 }
 
 /** A new, empty state machine, the handler for clients that connect to its node, and the function that the leader calls. */
@@ -53,6 +54,7 @@ export interface WorkloadWorld<Operation extends ClientOperation> {
   readonly nodeAt: (slot: number) => RaftNode | undefined;
   /** Returns what the checks know about the present cluster. */
   readonly ghost: () => Ghost;
+  readonly checks: () => ApplicationChecks<ClientOperation>;
   readonly onInvoke: (operation: Operation) => void;
   readonly onReturn: (operation: Operation) => void;
 }

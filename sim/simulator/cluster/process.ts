@@ -49,6 +49,7 @@ export interface Incarnation {
 interface ProcessHooks {
   /** The storage has recovered, and the node has not taken its first turn yet. */
   readonly onStarted: (process: SimProcess, incarnation: Incarnation) => void;
+  readonly onViolation: (property: string, text: string) => void;
   readonly onStartFailed: (process: SimProcess, incarnation: Incarnation, error: unknown) => void;
   /** The node is about to be notified that a write has failed. */
   readonly onWriteFailed: (process: SimProcess) => void;
@@ -275,6 +276,7 @@ export class SimProcess {
         slot: this.slot,
         clock: incarnation.clock,
         store: this.#state?.openFor(actor),
+        report: hooks.onViolation,
       });
       const observer = this.#machineObserver(incarnation, observe);
       if (this.isForeign && this.disk.durable.lastIndex === 0)

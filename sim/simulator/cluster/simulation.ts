@@ -99,6 +99,7 @@ export class Simulation<Operation extends ClientOperation = ClientOperation> {
         return process?.isForeign === false ? process.node : undefined;
       },
       ghost: () => this.safety.ghost,
+      checks: () => this.safety.application,
       onInvoke: (operation) => this.safety.onInvoke(operation),
       onReturn: (operation) => this.safety.onReturn(operation),
     });
@@ -324,6 +325,7 @@ export class Simulation<Operation extends ClientOperation = ClientOperation> {
           this.workload.onStarted?.({ ...incarnation, slot, node, oscillator, isForeign });
           this.nemesis.on("restarts", slot);
         },
+        onViolation: (property, text) => this.safety.report(property, `n${slot + 1} ${text}`, slot),
         onStartFailed: (_, incarnation, error) => this.#onStopped(slot, incarnation, error),
         onWriteFailed: () => this.safety.messages.onWriteRejected(slot),
         onCapture: () => this.nemesis.on("takes-snapshot", slot),

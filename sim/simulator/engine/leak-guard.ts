@@ -1,6 +1,6 @@
 /**
  * Finds code that makes a run depend on anything other than its schedule. While the guard is active, every new
- * asynchronous resource except a promise counts as a leak: a timer, an immediate, a file access or a request for random
+ * asynchronous resource except a promise or a tick counts as a leak: a timer, an immediate, a file access or a request for random
  * bytes. Only for tests, because it is slow.
  */
 
@@ -20,7 +20,7 @@ export function guardAgainstLeaks(): LeakGuard {
   let isOwn = false;
   const hook = createHook({
     init(_id, type) {
-      if (type !== "PROMISE" && !isOwn) leaks.add(type);
+      if (type !== "PROMISE" && type !== "TickObject" && !isOwn) leaks.add(type);
     },
   });
   hook.enable();

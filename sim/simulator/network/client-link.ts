@@ -83,6 +83,11 @@ export class ClientNetwork {
     }
   }
 
+  /** Closes all connections of a client. The requests that it has sent still arrive. */
+  disconnect(client: Actor): void {
+    for (const pipe of this.#pipes) if (pipe.client.actor === client) pipe.client.close();
+  }
+
   /** Whether the link between two nodes is cut in any direction. `from` can also be a client. */
   areApart(from: number, to: number): boolean {
     if (from >= this.#cuts.length) return false;

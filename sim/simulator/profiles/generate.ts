@@ -1,5 +1,6 @@
 /** Generates a schedule from a seed. The same seed and profile always give the same schedule, on every JavaScript engine. */
 
+import { usesNotes } from "../raft/noted-machine.ts";
 import { withDeployment, withSteadyCalls } from "../schedule/deployment.ts";
 import { generateForRaft, generateWith } from "../schedule/generate.ts";
 import type { GenerateOptions } from "../schedule/generate.ts";
@@ -18,6 +19,11 @@ export function generate(seed: number, options: GenerateOptions = {}): Schedule 
   const isFree = (options.nodes ?? options.operationsPerSecond ?? options.mayDeploy) === undefined;
   const isDrawn = profile === "default" && isFree && new Rng(seed, "generate kind").chance(80_000);
   if (profile === "stopwatch" || isDrawn) return generateDrills(seed, profile, options);
+  // The store keeps its sessions in tables, so only a state machine of the profile `raft` has them in notes.
+  const mayBeRaft =
+    profile === "default" && isFree && new Rng(seed, "generate notes").chance(200_000);
+  const raft = mayBeRaft ? generateForRaft(seed, options) : undefined;
+  if (raft !== undefined && usesNotes(raft)) return raft;
   const schedule = generateWith(seed, profile, options, withBasicFeatures);
   if (profile === "calm") return schedule;
   const features = options.mayDeploy === false ? [hostile] : FURTHER_FEATURES;

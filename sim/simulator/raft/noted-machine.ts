@@ -40,10 +40,15 @@ export function notedMachine(checksums: Machine, clock: Clock): Machine {
       return (results as readonly { readonly result?: number }[])[0]?.result;
     };
     const session = { sessionKey: 1n, sessionId: sessionId() };
-    const open = (): unknown => run({ type: "open", sessionKey: 1n }, sessionId());
+    const call = (sequence: number, payload: Uint8Array) =>
+      run({ type: "command", ...session, sequence, lowestOutstanding: 1, payload });
+    const open = (): void => {
+      run({ type: "open", sessionKey: 1n }, (session.sessionId = sessionId()));
+      call(1, Uint8Array.of(0));
+    };
     if (session.sessionId === 1) open();
-    const { payload } = entry;
-    const result = run({ type: "command", ...session, sequence: 1, lowestOutstanding: 1, payload });
+    if (call(1, entry.payload) !== session.sessionId - 1) fail("a session has lost a result");
+    const result = call(2, entry.payload);
     run({ type: "close", ...session });
     open();
     return result ?? -1;
@@ -86,7 +91,9 @@ function readingFlushedState(machine: Machine, fail: (text: string) => void): Ma
     ...wrapped(machine),
     apply(commands) {
       applied += 1;
-      return machine.apply(commands);
+      // The first command of each session changes nothing.
+      const isFirst = commands[0]?.payload.length === 1;
+      return isFirst ? [machine.query(undefined) as number] : machine.apply(commands);
     },
     snapshot: () => read(machine.snapshot()),
     records: () => read(machine.records?.() ?? []),

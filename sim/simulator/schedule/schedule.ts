@@ -99,6 +99,7 @@ export const DRILL_NAMES = [
   "transfer-with-quarantine",
   "frozen-watched-member",
   "rolling-restart",
+  "tours",
   "repair",
   "full-disk",
   "time-limit",

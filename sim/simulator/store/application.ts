@@ -15,11 +15,12 @@ import { ledgerOptions } from "./features/ledger/machine.ts";
 import { withDeliveries } from "./features/jobs/claim-checks.ts";
 import type { KvOperation } from "./clients/operation.ts";
 import { steadyClocksOf } from "./checks/wall-clocks.ts";
+import { checkWakeUps } from "./checks/wake-ups.ts";
 import { KvWorkload } from "./clients/workload.ts";
 import { FEATURES } from "./features/features.ts";
 
 export const kvApplication: Application<KvOperation> = {
-  member: ({ schedule, scheduler, slot, clock, store }) => {
+  member: ({ schedule, scheduler, slot, clock, store, report }) => {
     // An upgraded cluster refuses to add a node with the old build.
     const isFounding = scheduler.nowUs === 0 && slot < (schedule.founders ?? schedule.nodes);
     const isUpgraded = schedule.upgrades === true && !isFounding;
@@ -39,6 +40,7 @@ export const kvApplication: Application<KvOperation> = {
       { ...options, ...server },
       limits,
     );
+    if (report !== undefined) checkWakeUps(member.stateMachine, clock, schedule, report);
     return withDeliveries({
       ...member,
       onClient: (host, connection) => reportingErrors(member.onClient(host, connection), clock),

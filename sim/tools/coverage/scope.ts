@@ -25,7 +25,9 @@ export const NOT_SIMULATED: Readonly<Record<string, readonly string[]>> = {
   ],
   "threads and processes": ["store/embed/", "raft/util/environment.ts", "raft/util/version.ts"],
   "HTTP, metrics, and the clients of other software": [
-    "store/adapters/",
+    "store/adapters/index.ts",
+    "store/adapters/keyv.ts",
+    "store/adapters/socket-io.ts",
     "store/http/",
     "store/metrics/",
     "store/two-phase/postgres",

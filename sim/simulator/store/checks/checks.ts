@@ -46,6 +46,11 @@ export class KvChecks implements ApplicationChecks<KvOperation> {
     return this.#machines.model.duplicates;
   }
 
+  /** Returns the keys that have changed since the last call, whatever has changed them. */
+  takeChangedKeys(): readonly string[] {
+    return this.#machines.model.store.changed.splice(0);
+  }
+
   onCommit(): void {
     this.#clients.onCommit();
     for (const checks of this.#features) checks.onCommit?.();

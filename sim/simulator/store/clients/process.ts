@@ -1,6 +1,7 @@
 /** The parts that the programs of clients share. */
 
 import type { LogIndex } from "../../../../src/raft/core/types.ts";
+import { isRaftError } from "../../../../src/raft/errors.ts";
 import type { Clock } from "../../../../src/raft/interfaces/clock.ts";
 import type { Caller, ClientLink } from "../../../../src/raft/interfaces/transport.ts";
 import { pause } from "../../../../src/raft/util/scope.ts";
@@ -58,6 +59,10 @@ export interface Process extends Handles {
   readonly ending: AbortSignal;
   /** Returns a link on which the process has another role. Every address leads to the leader. */
   readonly linkAs: (caller: Caller) => ClientLink;
+  /** Returns the client of a service that embeds a member, if the run has any. It is closed when the faults end. */
+  readonly embedded: () => KvClient | undefined;
+  /** Closes all connections of the process, so that answers are lost and calls are repeated. */
+  readonly disconnect: () => void;
   readonly kill: () => void;
   /** Pauses the whole process. */
   readonly freeze: (durationMs: number) => void;
@@ -109,6 +114,11 @@ export function inModel(
   problemIn: (scene: Scene) => string | undefined,
 ): StepCheck {
   return (scene) => scene.report(property, scene.isPresent ? problemIn(scene) : undefined);
+}
+
+/** Throws an error again, unless a fault can have caused it. */
+export function ignoreFault(error: unknown): undefined {
+  if (!isRaftError(error)) throw error;
 }
 
 /** Returns whether a signal has not aborted, although the process has had time for all timers that were due, also after a pause. */

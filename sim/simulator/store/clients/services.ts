@@ -4,6 +4,7 @@
  */
 
 import { Calls } from "../../../../src/raft/client/calls.ts";
+import type { Witness } from "../../../../src/raft/core/types.ts";
 import type { KvClient } from "../../../../src/store/client/client.ts";
 import { OwnReads } from "../../../../src/store/client/own-reads.ts";
 import { serveOwnClient } from "../../../../src/store/member/own-client.ts";
@@ -22,6 +23,7 @@ import { limitsOf } from "../../schedule/limits.ts";
 import { addressOf } from "../../schedule/schedule.ts";
 import { Rng } from "../../util/random.ts";
 import { clientOf } from "./client-process.ts";
+import type { KvChecks } from "../checks/checks.ts";
 import { checkErrors } from "../checks/error-checks.ts";
 import { CELL_PREFIX, DEPLOYED, ledgerOf } from "../features/ledger/machine.ts";
 import type { KvOperation, OwnRead } from "./operation.ts";
@@ -98,7 +100,13 @@ export class Services {
       consistency: allowsLeases(schedule) && rng.chance(800_000) ? "lease" : "linearizable",
       timeoutMs: 600,
     } as const;
-    const kv = clientOf(new Calls(options, {}, STORE_NAME), limitsOf(schedule));
+    const calls = new Calls(options, {}, STORE_NAME);
+    const read = calls.read.bind(calls);
+    calls.read = (query, accept, given, witness) => {
+      this.#checkWitness(witness);
+      return read(query, accept, given, witness);
+    };
+    const kv = clientOf(calls, limitsOf(schedule));
     checkErrors(kv, this.#world);
     const reads = new OwnReads(kv);
     const service = { slot, actor, clock, kv, reads, detach: undefined, restsUntilUs: 0 };
@@ -114,6 +122,8 @@ export class Services {
 
   #act(service: Service, rng: Rng): void {
     const { nowUs } = this.#world.scheduler;
+    this.#checkWitness(service.reads.witness());
+    this.#followChanges();
     if (rng.chance(3000)) service.restsUntilUs = nowUs + 1000 * rng.between(500, 2000);
     if (rng.chance(10_000)) service.actor.gateUs = nowUs + 1000 * rng.between(10, 400);
     const isDeploying = isDeployed(this.#world.schedule, nowUs);
@@ -124,6 +134,25 @@ export class Services {
     else if (this.#keys.length > 0) this.#get(service, rng.pick(this.#keys));
   }
 
+  /** S72: a service names no term that its member has left. */
+  #checkWitness(witness: Witness | undefined): void {
+    const ghost = this.#world.ghost();
+    const view = witness && ghost.view(witness.id);
+    if (view !== undefined && view.durable.hardState.currentTerm > (witness?.term ?? 0))
+      ghost.report(
+        "S72",
+        `${view.id} is a witness for its former term ${witness?.term}`,
+        view.slot,
+      );
+  }
+
+  /** Reads what jobs, steps, commands and expiries have changed. A key always has the same reader, which so has its former value. */
+  #followChanges(): void {
+    const all = [...this.#services.values()];
+    for (const key of new Set((this.#world.checks() as KvChecks).takeChangedKeys()))
+      if (!/^(count-)?k\d/.test(key)) this.#get(all[key.length % all.length] as Service, key);
+  }
+
   /** The keys of the workload rarely expire, because they are written again before. Half of these keys later get a longer or shorter life. */
   #writeBriefKey({ kv, clock }: Service, ttlMs: number): void {
     const key = `_brief/${(this.#lastId += 1)}`;
@@ -131,6 +160,9 @@ export class Services {
       () => this.onWritten(key, ttlMs),
       () => undefined,
     );
+    // These keys share its log entry, and one shares its deadline.
+    for (const more of [0, 50])
+      kv.put(`${key}+${more}`, 0, { ttlMs: ttlMs + more }).catch(() => undefined);
     if (ttlMs % 2 === 0)
       clock.setTimer(ttlMs / 2, () => void kv.expire(key, 200).catch(() => undefined));
   }

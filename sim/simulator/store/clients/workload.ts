@@ -39,6 +39,7 @@ import {
   oneTimeCode,
   randomCommand,
 } from "./random-command.ts";
+import { Probes } from "./probes.ts";
 import { Services } from "./services.ts";
 import { readEnded, steadyClocksOf } from "../checks/wall-clocks.ts";
 import type { Ending, Feature } from "../features/feature.ts";
@@ -83,6 +84,7 @@ export class KvWorkload implements Workload<KvOperation> {
   /** The objects that programs share, by their class. */
   readonly #shared = new Map<unknown, unknown>();
   readonly #services: Services;
+  readonly #probes: Probes;
   readonly #attempts: Attempts;
   /** Aborts when the faults have ended. */
   readonly #ending = new AbortController();
@@ -97,6 +99,7 @@ export class KvWorkload implements Workload<KvOperation> {
   constructor(world: WorkloadWorld<KvOperation>) {
     this.#world = world;
     this.#attempts = new Attempts(world.ghost);
+    this.#probes = new Probes(world);
     this.#services = new Services(world);
     world.scheduler.steadyClocks = steadyClocksOf(world.schedule);
     for (const plan of world.schedule.clients) this.#connect(plan);
@@ -110,6 +113,7 @@ export class KvWorkload implements Workload<KvOperation> {
   }
 
   onStarted(member: StartedMember): void {
+    this.#probes.onStarted(member);
     this.#services.onStarted(member);
   }
 
@@ -341,6 +345,8 @@ export class KvWorkload implements Workload<KvOperation> {
       hasCorrectClocks: this.#hasCorrectClocks,
       ending: this.#ending.signal,
       linkAs: (caller) => linkToLeader(this.#world, client.actor, caller),
+      embedded: () => this.#services.pick(),
+      disconnect: () => this.#world.network.disconnect(client.actor),
       kill: () => (client.actor.isAlive = false),
       freeze: (durationMs) => (client.actor.gateUs = scheduler.nowUs + 1000 * durationMs),
       block: (durationMs) => client.clock.block(durationMs),

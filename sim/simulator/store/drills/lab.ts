@@ -16,6 +16,7 @@ import { addressOf } from "../../schedule/schedule.ts";
 import { Rng } from "../../util/random.ts";
 import { clientOf } from "../clients/client-process.ts";
 import { attach } from "../clients/services.ts";
+import type { Tourist } from "../features/tours/tour.ts";
 
 const FIRST_CLIENT = 100;
 
@@ -83,11 +84,11 @@ export class Lab {
   }
 
   /** Returns a client that has a session. With `only`, it runs on this node, knows no other one, and has made no call. */
-  async client(only?: SimProcess): Promise<LabClient> {
+  async client(only?: SimProcess, consistency?: "lease"): Promise<LabClient> {
     const { actor, clock, link } = this.#newProcess(only?.oscillator);
     const slots = only === undefined ? this.simulation.processes : [only];
     const endpoints = slots.map(({ slot }) => addressOf(slot));
-    const options = { endpoints, link, clock, random: () => this.#rng.fraction() };
+    const options = { endpoints, link, clock, consistency, random: () => this.#rng.fraction() };
     const db = clientOf(new Calls(options, {}, STORE_NAME), STORE_BOUNDS);
     const kill = (): void => {
       void link.close();
@@ -105,14 +106,21 @@ export class Lab {
   }
 
   /** Returns a client that reads through a member, as after `embed`. */
-  async service(member: SimProcess): Promise<LabClient> {
+  async service(member: SimProcess, consistency?: "lease"): Promise<LabClient> {
     const { incarnation, node } = member;
-    const client = await this.client(member);
+    const client = await this.client(member, consistency);
     await client.db.status();
     if (incarnation === undefined || node === undefined) return client;
     const service = { actor: client.actor, reads: new OwnReads(client.db) };
     attach(this.simulation.scheduler, service, { ...incarnation, node }, 512);
     return client;
+  }
+
+  /** Returns the clients for a tour. The first one reads through a follower. */
+  async tourist(): Promise<Tourist> {
+    const rng = this.#rng;
+    const { db: store } = await this.service(this.followers[0], rng.pick([undefined, "lease"]));
+    return { store, kv: (await this.client()).db, clock: this.#clock, rng, hasCorrectClocks: true };
   }
 
   /** Starts a service that reads through a member all the time. Resolves when the member has a read lease. */

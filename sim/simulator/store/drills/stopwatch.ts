@@ -4,6 +4,7 @@
  */
 
 import { isRaftError, messageOf } from "../../../../src/raft/errors.ts";
+import type { KvChannel } from "../../../../src/store/client/channels.ts";
 import type { KvClient } from "../../../../src/store/client/client.ts";
 import type { JobHandler } from "../../../../src/store/client/jobs/attempt.ts";
 import type { KvQueue } from "../../../../src/store/client/jobs/queue.ts";
@@ -13,6 +14,7 @@ import type { DrillName } from "../../schedule/schedule.ts";
 import { Lab } from "./lab.ts";
 import { LEASE_TTL_MS } from "../clients/process.ts";
 import { itemsOf } from "../features/tours/tour.ts";
+import { makeAllTours } from "../features/tours/tours.ts";
 
 interface Drill {
   /** The time that it measures. */
@@ -22,6 +24,8 @@ interface Drill {
   readonly maxMs: number;
   /** Whether the followers wait for `leaderGraceMs` if it is set. */
   readonly hasGrace?: boolean;
+  /** A drill without an election needs no median. Default `ROUNDS`. */
+  readonly rounds?: number;
   readonly measure: (lab: Lab) => Promise<number>;
 }
 
@@ -89,9 +93,19 @@ const DRILLS: Readonly<Record<DrillName, Drill>> = {
       for (let reads = 0; reads < 3; reads += 1) await db.get(key);
       const channel = db.channel(key, { durable: false });
       await channel.publish("old");
+      const [current, late] = [writer, await lab.client()].map((each) =>
+        each.db.channel(key, { durable: false }),
+      ) as [KvChannel, KvChannel];
       lab.isolate(lab.leader);
       await writer.db.put(key, "new");
-      const events = await writer.db.channel(key, { durable: false }).subscribe();
+      await current.publish("old");
+      const events = await current.subscribe();
+      const first = late.subscribe().then(async (own) => {
+        await message;
+        await current.publish("new");
+        if ((await itemsOf(own, 1))[0]?.type !== "message")
+          throw new Error("a deposed leader has accepted a subscriber");
+      });
       const read = db.get(key).then(({ value }) => {
         if (value !== "new")
           lab.simulation.safety.report("S58", "a deposed leader has answered a read", undefined);
@@ -101,7 +115,7 @@ const DRILLS: Readonly<Record<DrillName, Drill>> = {
         () => events.next(),
         () => undefined,
       );
-      return (await Promise.all([lab.time(read), message]))[0];
+      return (await Promise.all([lab.time(read), first]))[0];
     },
   },
   "hanging-disk": {
@@ -189,6 +203,13 @@ const DRILLS: Readonly<Record<DrillName, Drill>> = {
     subject: "the time in which a busy subscriber catches up after a rolling restart",
     maxMs: 250,
     measure: restartInTurn,
+  },
+  // The longest tour watches a cron job for three seconds.
+  tours: {
+    subject: "the duration of all tours",
+    maxMs: 4000,
+    rounds: 1,
+    measure: (lab) => lab.time(makeAllTours(() => lab.tourist(), lab.name())),
   },
   // No document promises this time. It has two checks and a copy of the former state, of half a second each.
   repair: {
@@ -346,7 +367,7 @@ export async function runStopwatch(simulation: Simulation): Promise<readonly num
     const times: number[] = [];
     // The faults of the last drill may have made some nodes patient.
     lab.restartsAll = name !== schedule.drills?.[0];
-    while (times.length < ROUNDS && safety.violation === undefined) {
+    while (times.length < (drill.rounds ?? ROUNDS) && safety.violation === undefined) {
       // The clock of a client can be a little fast.
       const timeMs = Math.round(await runRound(lab, drill));
       const text = `${drill.subject} is ${timeMs} ms`;
@@ -357,7 +378,7 @@ export async function runStopwatch(simulation: Simulation): Promise<readonly num
     // The grace begins with the last heartbeat.
     const minMs = Math.max(drill.minMs ?? 0, graceMs - HEARTBEAT_MS);
     const maxMs = Math.max(drill.maxMs, graceMs && graceMs + ELECTION_TIMEOUT_MS) + WORK_MS;
-    const [, medianMs = minMs] = times.toSorted((a, b) => a - b);
+    const medianMs = times.toSorted((a, b) => a - b)[times.length >> 1] ?? minMs;
     if (medianMs >= minMs && medianMs <= maxMs) continue;
     const text = `${drill.subject} is ${medianMs} ms, expected ${Math.round(minMs)} to ${maxMs}`;
     safety.report("L17", text, undefined);
@@ -496,6 +517,15 @@ async function transferWithQuarantine(lab: Lab): Promise<number> {
   const timeMs = await lab.time(node?.transferLeadership() ?? Promise.resolve());
   await lab.sleep(2 * HEARTBEAT_MS);
   if (termNow() > term + 1) throw new Error(`the transfer has taken ${termNow() - term} elections`);
+  // After this restart, only the notes of its state can tell it about the quarantine.
+  lab.isolate(suspect);
+  lab.simulation.crash(suspect.slot);
+  lab.simulation.start(suspect.slot);
+  await lab.sleep(2 * HEARTBEAT_MS);
+  const read = suspect.node?.read({ type: "get", key: "_lab" }, { consistency: "local" });
+  if (await read?.catch(() => false)) throw new Error("a restart has ended the quarantine");
+  lab.simulation.network.heal();
+  await lab.sleep(ELECTION_TIMEOUT_MS);
   suspect.misreads = false;
   await db.verify();
   await lab.until(() => !isQuarantined());

@@ -5,7 +5,7 @@
 
 import { isRaftError } from "../../../../src/raft/errors.ts";
 import { pause, Scope } from "../../../../src/raft/util/scope.ts";
-import type { KvChannel } from "../../../../src/store/client/channels.ts";
+import type { KvClient } from "../../../../src/store/client/client.ts";
 import type { PlannedOperation, Schedule } from "../../schedule/schedule.ts";
 import { Rng } from "../../util/random.ts";
 import { broken, says } from "../clients/process.ts";
@@ -26,7 +26,7 @@ const PATIENCE_MS = 8000;
 /** A message, whose data is its index in `Talk.messages`. Its moments come from `Talk.now`. */
 interface Message {
   readonly variant: number;
-  readonly publisher: number;
+  readonly publisher: KvClient;
   readonly calledAt: number;
   acknowledgedAt: number;
   isRejected: boolean;
@@ -72,7 +72,8 @@ async function* talk(process: Process): AsyncGenerator<Step, Step> {
   const { store, clock, rng, ending, variant, shared } = process;
   const { name, durable } = CHANNELS[variant] ?? CHANNELS[0];
   const all = shared(Talk);
-  const channel = store.channel<number>(name, { durable });
+  // Such a client names its member as a witness.
+  const client = (rng.chance(400_000) ? process.embedded() : undefined) ?? store;
   // A new subscription finds a new leader, while other clients still use the former one.
   const restlessness = rng.pick([0, 300_000]);
   let subscription = await subscribe(process);
@@ -80,8 +81,10 @@ async function* talk(process: Process): AsyncGenerator<Step, Step> {
   yield says(`has subscribed to ${name}, which is ${durable ? "durable" : "not durable"}`);
 
   while (!ending.aborted) {
-    const first = publish(process, channel);
-    if (rng.chance(300_000)) await pause(clock, rng.below(3)).then(() => publish(process, channel));
+    const first = publish(process, client);
+    if (rng.chance(100_000)) void publish(process, client);
+    if (rng.chance(50_000)) clock.setTimer(rng.below(4), process.disconnect);
+    if (rng.chance(300_000)) await pause(clock, rng.below(3)).then(() => publish(process, client));
     await first;
     await pause(clock, rng.below(durable ? 1000 : 300));
     if (!rng.chance(restlessness)) continue;
@@ -93,7 +96,7 @@ async function* talk(process: Process): AsyncGenerator<Step, Step> {
   let hasHeard = false;
   for (let tries = 0; tries < 20 && !hasHeard; tries += 1) {
     await pause(clock, rng.below(300));
-    const id = await publish(process, channel);
+    const id = await publish(process, store);
     const [now, deadline] = [all.now(), clock.now() + PATIENCE_MS];
     const missing = () =>
       missingIn(all, variant, subscription.run(), (each) => each.acknowledgedAt < now);
@@ -132,16 +135,14 @@ async function subscribe({ kv, clock, rng, ending, variant, shared, note }: Proc
 }
 
 /** Publishes a new message, and returns its id whatever the outcome is. */
-async function publish(
-  { shared, variant, number }: Process,
-  channel: KvChannel<number>,
-): Promise<number> {
+async function publish({ shared, variant }: Process, publisher: KvClient): Promise<number> {
+  const { name, durable } = CHANNELS[variant] ?? CHANNELS[0];
   const all = shared(Talk);
-  const call = { variant, publisher: number, calledAt: all.now() };
+  const call = { variant, publisher, calledAt: all.now() };
   const message = { ...call, acknowledgedAt: Infinity, isRejected: false };
   const id = all.messages.push(message) - 1;
   try {
-    await channel.publish(id);
+    await publisher.channel(name, { durable }).publish(id);
     message.acknowledgedAt = all.now();
   } catch (error) {
     if (!isRaftError(error)) throw error;

@@ -1,5 +1,6 @@
 /** The list of all features that the simulation of the store uses. */
 
+import { adapters } from "./adapters.ts";
 import { channels } from "./channels.ts";
 import type { Feature } from "./feature.ts";
 import { hostile } from "./hostile/hostile.ts";
@@ -26,7 +27,7 @@ export const BASIC_FEATURES: readonly Feature[] = [
 ];
 
 /** Add a new feature at the end, so that seeds without it stay as they are. */
-export const FURTHER_FEATURES: readonly Feature[] = [hostile, tours, channels, workflows];
+export const FURTHER_FEATURES: readonly Feature[] = [hostile, tours, channels, workflows, adapters];
 
 /** Plans and endings run in this order. */
 export const FEATURES: readonly Feature[] = [...BASIC_FEATURES, ...FURTHER_FEATURES];

@@ -18,6 +18,20 @@ export function withFeatures(schedule: Schedule, features: readonly Feature[]): 
   );
 }
 
+/** Returns a plan that replaces `count` random calls of one type by programs, in `ppm` of a million seeds. */
+export function replacing(call: string, type: string, count: number, ppm: number): Feature["plan"] {
+  return (schedule) => {
+    const rng = new Rng(schedule.seed, `generate ${type}s`);
+    if (!rng.chance(ppm)) return schedule;
+    const calls = schedule.operations.filter((each) => each.type === call);
+    const chosen = new Set(rng.shuffled(calls).slice(0, count));
+    const operations = schedule.operations.map((each) =>
+      chosen.has(each) ? { ...each, type } : each,
+    );
+    return { ...schedule, operations };
+  };
+}
+
 function withGroups(schedule: Schedule, features: readonly Feature[]): Schedule {
   const rng = new Rng(schedule.seed, "generate programs");
   const turns = features.flatMap(({ type, plan }) =>

@@ -7,10 +7,11 @@ import type { KvService } from "../../../../src/store/client/registry.ts";
 import type { KvEvent } from "../../../../src/store/client/watch.ts";
 import { LAST_TURNS, settle } from "./locks.ts";
 import { pause, Scope } from "../../../../src/raft/util/scope.ts";
-import { broken, LEASE_TTL_MS, says } from "../clients/process.ts";
+import { broken, ignoreFault, LEASE_TTL_MS, says } from "../clients/process.ts";
 import type { Process, Step } from "../clients/process.ts";
 import type { Feature } from "./feature.ts";
 import { owns } from "./lock-checks.ts";
+import { fail } from "./tours/tour.ts";
 import { hasCopy, isListed, viewOf } from "./watch-checks.ts";
 import type { View } from "./watch-checks.ts";
 
@@ -99,13 +100,14 @@ async function* cache(process: Process): AsyncGenerator<Step, Step> {
   try {
     for (let turns = rng.between(4, 12); turns > 0 && !ending.aborted; turns -= 1) {
       yield look();
-      await unlessFailed(async () => {
-        const index = await changeKeys(process);
-        if (rng.chance(500_000)) return;
-        await keys.reached(index, { timeoutMs });
-        from = index;
-        process.note(look());
-      });
+      await changeKeys(process)
+        .then(async (index) => {
+          if (rng.chance(500_000)) return;
+          await keys.reached(index, { timeoutMs });
+          from = index;
+          process.note(look());
+        })
+        .catch(ignoreFault);
       await pause(clock, rng.below(200), ending);
     }
     if (prefix !== CACHED || rng.chance(600_000)) return look();
@@ -130,7 +132,10 @@ async function* register(process: Process): AsyncGenerator<Step, Step> {
   const isStaying = rng.chance(250_000);
   const isKept = await process.watchLease();
   const startedAt = clock.now();
-  const load = (): number => (clock.now() === startedAt ? 1 : 2);
+  const load = (): number => {
+    if (clock.now() === startedAt) return 1;
+    return ending.aborted || rng.chance(500_000) ? 2 : fail();
+  };
   const registration = await store.register(SERVICE, { address, load });
   note(says("is registered", owns(key, process.liveLeases())));
   const sees = viewOf(SERVICE_KEYS);
@@ -181,14 +186,6 @@ async function changeKeys({ store, rng, timeoutMs }: Process): Promise<LogIndex>
     return { type: "put", key, value: rng.below(1_000_000), ttlMs } as const;
   });
   return (await store.transaction({ then }, { timeoutMs })).index;
-}
-
-async function unlessFailed(call: () => Promise<void>): Promise<void> {
-  try {
-    await call();
-  } catch (error) {
-    if (!isRaftError(error)) throw error;
-  }
 }
 
 /** Returns false if the cluster answers, but the condition does not become true in time. */

@@ -78,6 +78,8 @@ export class StoreModel {
   readonly schedules: NaiveSchedules;
   /** The keys that their own client has taken away from a lease, or whose lease it has ended. */
   readonly givenUp = new Set<string>();
+  /** The keys that were written, have expired or have got another lifetime. */
+  readonly changed: string[] = [];
   /** The wall time minus the cluster time. `NaN` if the clocks do not agree. */
   origin: number = NaN;
   /** Each version of a machine that has come into force, in the order of the log. */
@@ -524,6 +526,7 @@ export class StoreModel {
   }
 
   #endAfter(key: string, last: number): void {
+    this.changed.push(key);
     this.ends.set(key, { time: last, wallTime: this.origin + last });
   }
 
@@ -554,6 +557,7 @@ export class StoreModel {
   }
 
   #write(key: string, version: Version): void {
+    this.changed.push(key);
     const versions = this.#versions.get(key);
     if (versions === undefined) this.#versions.set(key, [version]);
     else versions.push(version);

@@ -1,8 +1,11 @@
-/** Tours of values, ranges, leases and elections. */
+/** Tours of values, lifetimes, ranges, leases, elections, channels, and callbacks that fail. */
 
+import { pause } from "../../../../../src/raft/util/scope.ts";
+import { rateLimitStore } from "../../../../../src/store/adapters/rate-limit.ts";
 import type { ScanOptions } from "../../../../../src/store/protocol/ranges.ts";
 import type { Process } from "../../clients/process.ts";
-import { AMOUNT, dateAt, expect, expectMonth, failureOf, itemsOf, MONTH_MS } from "./tour.ts";
+import { shop } from "./machine.ts";
+import { AMOUNT, dateAt, expect, expectMonth, fail, failureOf, itemsOf, MONTH_MS } from "./tour.ts";
 import type { Tour } from "./tour.ts";
 
 export const values: Tour = async ({ store, clock }, name, signal) => {
@@ -61,6 +64,78 @@ async function readInLine(store: Process["store"], key: string): Promise<unknown
   });
   return await second;
 }
+
+/** Writes of one moment share a log entry, but each keeps its own options. No kind of read shows a key after its lifetime. */
+export const lifetimes: Tour = async ({ store, clock, rng, hasCorrectClocks }, name) => {
+  const rows = store.table<number>(name);
+  const months = rng.shuffled([0, 0, 1, 2, 3, 1000]);
+  await rows.put("z", 0, { ttlMs: MONTH_MS });
+  await Promise.all([
+    ...months.map((each, at) => rows.put(`${at}`, 0, { ttlMs: each * MONTH_MS || undefined })),
+    rows.put("z", 1, { keepTtl: true }),
+  ]);
+  const found = (await itemsOf(rows.scan())).map(({ expiresInMs = 0 }) => expiresInMs / MONTH_MS);
+  expect("the lifetimes in months", found.map(Math.round), [...months, 1]);
+
+  const stock = store.table(shop, "stock");
+  const get = () => stock.get(name, { consistency: "linearizable" });
+  await store.use(shop).stock(name, 1, 200);
+  await stock.get(name);
+  await pause(clock, 105);
+  const { expiresInMs = 0 } = await stock.get(name);
+  await pause(clock, 100);
+  const shown = await Promise.all([
+    expiresInMs > 100,
+    ...[get(), stock.get(name)].map(async (read) => (await read).value !== undefined),
+    stock.range({ start: name }).then(({ entries }) => entries[0]?.key === name),
+    store.use(shop).has(name),
+  ]);
+  if (hasCorrectClocks) expect("the read that prolongs a lifetime", shown.indexOf(true), -1);
+};
+
+/** A blocked client passes again in the next window, from which no earlier request is taken back. */
+export const windows: Tour = async ({ store, kv, clock }, name) => {
+  const [first, second] = [rateLimitStore(store, name, { limit: 1 }), rateLimitStore(kv, name)];
+  const counts: number[] = [];
+  for (const limiter of [second, first, first, first, first]) {
+    limiter.init({ windowMs: 1000, limit: 1 });
+    if (counts.length === 4) await second.decrement("a");
+    counts.push((await limiter.increment("a")).totalHits);
+    await pause(clock, 380);
+  }
+  expect("the counts in two windows", counts, [1, 2, 3, 1, 2]);
+};
+
+/** Without faults, all messages arrive unchanged, without a gap, and only in their own channel. */
+export const messages: Tour = async ({ store, kv }, name, signal) => {
+  const sent = ["a\nb", dateAt(1), Uint8Array.of(1)];
+  const expected = [...sent, ...sent].map((data) => ({ type: "message", data }));
+  for (const durable of [true, false]) {
+    const channel = store.channel(name, { durable });
+    const events = await kv.channel(name, { durable }).subscribe({ signal });
+    const others = [
+      kv.channel(`${name}/b`, { durable }),
+      store.channel(name, { durable: !durable }),
+    ];
+    const noise = others.map((other) => other.publish(0));
+    await Promise.all([...noise, ...sent.map((data) => channel.publish(data))]);
+    for (const data of sent) await channel.publish(data);
+    expect("the events of a channel", await itemsOf(events, expected.length), expected);
+  }
+};
+
+/** The caller gets the error of its callback, and nothing stays locked. */
+export const callbacks: Tour = async ({ store }, name, signal) => {
+  const calls = {
+    lock: () => store.lock(name).run(fail, { signal }),
+    election: () => store.election(name, { value: 0 }).run(fail, { signal }),
+    load: () => store.register(name, { address: "host:1", load: fail }),
+    query: () => store.use(shop).fail(),
+    "async query": () => store.use(shop).failLater(),
+  };
+  for (const [subject, call] of [calls, calls].flatMap((each) => Object.entries(each)))
+    await failureOf(`a failing ${subject}`, call(), "E_OWN");
+};
 
 export const ranges: Tour = async ({ store, rng }, name) => {
   const rows = store.table<number>(name);

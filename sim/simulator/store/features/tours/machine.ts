@@ -1,7 +1,7 @@
 /** The tour of a machine that uses lifetimes, schemas, ranges, jobs and topics. */
 
 import { defineMachine, table } from "../../../../../src/store/protocol/machines.ts";
-import { AMOUNT, dateAt, expect, expectMonth, failureOf, itemsOf, MONTH_MS } from "./tour.ts";
+import { AMOUNT, dateAt, expect, expectMonth, fail, failureOf, itemsOf, MONTH_MS } from "./tour.ts";
 import type { Tour } from "./tour.ts";
 
 export const shop = defineMachine("shop", {
@@ -20,8 +20,12 @@ export const shop = defineMachine("shop", {
       publish(key, "sold");
       return enqueue(key, at, { delayMs: MONTH_MS, priority: "low", key: "k", group: "g" });
     },
+    signal: ({ send }, queue: string, data: number) => send(queue, "a", "x", data),
   },
   queries: {
+    has: ({ stock }, key: string) => stock.has(key),
+    fail,
+    failLater: ({ stock }) => stock.range().then(fail),
     scan: async ({ orders }, key: string) =>
       (await itemsOf(orders.scan({ prefix: `${key}/` }))).map(({ value }) => value.at),
   },

@@ -6,8 +6,10 @@ import type { RaftErrorCode } from "../../../../../src/raft/errors.ts";
 import type { StandardSchema } from "../../../../../src/store/protocol/schemas.ts";
 import type { Process } from "../../clients/process.ts";
 
+export type Tourist = Pick<Process, "store" | "kv" | "clock" | "rng" | "hasCorrectClocks">;
+
 /** Uses one part of the API on keys and queues that only it uses. `signal` aborts when it has ended. */
-export type Tour = (process: Process, name: string, signal: AbortSignal) => Promise<void>;
+export type Tour = (process: Tourist, name: string, signal: AbortSignal) => Promise<void>;
 
 /** No key with this lifetime ends in a run, although wall clocks are wrong by hours. */
 export const MONTH_MS: number = 30 * 86_400_000;
@@ -38,7 +40,7 @@ export function expectMonth(subject: string, restMs: number = Infinity): void {
 export async function failureOf(
   subject: string,
   call: Promise<unknown>,
-  code: RaftErrorCode,
+  code: RaftErrorCode | "E_OWN",
 ): Promise<Error> {
   const found = await call.catch((error: unknown) => {
     if (isRaftError(error) && error.code !== code) throw error;
@@ -46,6 +48,11 @@ export async function failureOf(
   });
   expect(`the error of ${subject}`, codeOf(found), code);
   return found as Error;
+}
+
+/** A callback of a user that fails. */
+export function fail(): never {
+  throw Object.assign(new Error("the callback fails"), { code: "E_OWN" });
 }
 
 /** Returns all items of an iteration, or the first `count`. */

@@ -3,13 +3,24 @@
  * call. So it knows each result. S64: these results are those that the documents promise.
  */
 
-import { isRaftError } from "../../../../../src/raft/errors.ts";
+import { isRaftError, messageOf } from "../../../../../src/raft/errors.ts";
 import { Scope } from "../../../../../src/raft/util/scope.ts";
 import { impatience } from "./impatience.ts";
 import { cronJobs, manyQueues, runningJobs, settings, waitingJobs } from "./jobs.ts";
-import { elections, leases, ranges, values } from "./keys.ts";
+import {
+  callbacks,
+  elections,
+  leases,
+  lifetimes,
+  messages,
+  ranges,
+  values,
+  windows,
+} from "./keys.ts";
 import { machines, shop } from "./machine.ts";
 import { Mismatch } from "./tour.ts";
+import type { Tourist } from "./tour.ts";
+import { cancelling, signals, steps, undoing } from "./workflows.ts";
 import { broken, LAST_RENEWAL_MS, says } from "../../clients/process.ts";
 import type { Process, Step } from "../../clients/process.ts";
 import type { Feature } from "../feature.ts";
@@ -30,7 +41,12 @@ const TOURS = Object.entries({
   cronJobs,
   impatience,
   manyQueues,
+  lifetimes,
+  callbacks,
 });
+
+/** Faults would change the results of these tours. */
+const CALM_TOURS = Object.entries({ windows, messages, steps, signals, undoing, cancelling });
 
 /** Time in milliseconds after which a tour stops waiting for events. */
 const MAX_TOUR_MS = 15_000;
@@ -47,6 +63,22 @@ export const tours: Feature = {
   maxTtlMs: Math.max(LAST_EXPIRY_MS, LAST_RENEWAL_MS),
   isPunctual: true,
 };
+
+/** Makes all tours in a cluster without faults, where nothing excuses an error or a wait. Rejects with the first problem. */
+export async function makeAllTours(
+  newTourist: () => Promise<Tourist>,
+  name: string,
+): Promise<void> {
+  const all = [...TOURS, ...CALM_TOURS].map(async ([subject, run]) => {
+    const tourist = await newTourist();
+    const scope = new Scope(tourist.clock).endAfter(MAX_TOUR_MS);
+    await run(tourist, `${name}${subject}`, scope.signal).catch((error: unknown) => {
+      throw new Error(`the tour of ${subject} fails: ${messageOf(error)}`);
+    });
+    scope.end();
+  });
+  await Promise.all(all);
+}
 
 /** Replaces a few reads by tours of the API, in half of the seeds. The key chooses the tour. */
 function withTours(schedule: Schedule): Schedule {

@@ -1,13 +1,13 @@
 /**
  * The workflow of `workflows.ts`, and its checks. S67: the writes of a step take effect once, with its result. S68: all attempts see the
- * same. S69: signals arrive once and in order. S70: steps are undone as promised.
+ * same. S69: signals arrive once and in order. S70: steps are undone as promised. S75: waits and retries keep their times.
  */
 
 import { messageOf } from "../../../../../src/raft/errors.ts";
 import { pause } from "../../../../../src/raft/util/scope.ts";
 import type { StepContext } from "../../../../../src/store/client/jobs/step.ts";
 import type { Flow } from "../../../../../src/store/client/jobs/workflow.ts";
-import { broken } from "../../clients/process.ts";
+import { broken, inModel, says } from "../../clients/process.ts";
 import type { Process, Scene } from "../../clients/process.ts";
 import { markOf, tally } from "../jobs/tally.ts";
 
@@ -20,6 +20,9 @@ export const PLOTS = ["done", "done", "cancel", "fail", "bad step", "bad undo", 
 
 /** The steps with an `undo`, in the order of their starts. */
 const BOOKINGS = ["flight", "hotel", "car"];
+
+/** The durations in milliseconds of the waits that have one. */
+const WAITS: Readonly<Record<string, number>> = { patience: 100, haste: 95, go: 200 };
 
 const BUG = "the function has a bug";
 
@@ -95,20 +98,50 @@ export async function travel({ clock, rng, note }: Process, trip: Trip, flow: Fl
   };
 
   const both = [book("flight"), book("hotel")];
-  const sleep = flow.sleep("patience", 100).then(() => "the sleep");
-  see("the winner", await Promise.race([...both, sleep]));
+  const sleeps = ["patience", "haste"].map((name) =>
+    flow.sleep(name, WAITS[name] ?? 0).then(() => name),
+  );
+  see("the winner", await Promise.race([...both, ...sleeps]));
   await Promise.all(both);
-  await receive(200);
+  await receive(WAITS["go"]);
   // This step ends only if a signal reaches the running attempt.
   const count = received;
   const hold = flow.step("hold", async ({ signal }) => {
     while (!seen.has("signal 2") && !signal.aborted) await pause(clock, 100, signal);
   });
   await Promise.all([hold, receive()]);
+  note(
+    says(
+      `has got a signal for ${id}`,
+      inModel("S75", (scene) => problemOfTimes(scene, id)),
+    ),
+  );
   await book("car");
   await Promise.all(Array.from({ length: SIGNALS - count - 1 }, () => receive()));
   if (plot === "fail" || plot === "bad undo") flow.fail("the trip is off");
   if (plot === "bug" && !trip.isRepaired) throw new TypeError(BUG);
+}
+
+/** Checks the cluster times in the journal of a trip. */
+function problemOfTimes({ model }: Scene, id: string): string | undefined {
+  const entries = model.store.jobs.jobs.find((job) => job.id === id)?.journal?.entries ?? [];
+  const signalAt = entries.find(({ kind }) => kind === "signal")?.time ?? Infinity;
+  const limits = new Map<string, number>();
+  let lastEnd = 0;
+  for (const entry of entries) {
+    if (entry.kind === "signal") continue;
+    const { kind, name, type, time, value, delayMs = 0 } = entry;
+    const limit = limits.get(`${kind} ${name}`) ?? 0;
+    limits.set(`${kind} ${name}`, time + (WAITS[name] ?? delayMs));
+    const text = `finds ${name} of ${id} ${type} at ${time}, with the limit ${limit}`;
+    if (time < limit && (kind !== "receive" || value === undefined)) return text;
+    if (type !== "done") continue;
+    if (name === "go" && signalAt > limit !== (value === undefined))
+      return `${text} and the result ${value}, but its signal came at ${signalAt}`;
+    if (kind === "sleep" && limit < lastEnd) return `${text}, after a longer sleep`;
+    if (kind === "sleep") lastEnd = limit;
+  }
+  return undefined;
 }
 
 /** Compares the writes of a trip that no longer runs with what its attempts have seen. */

@@ -1,15 +1,13 @@
 /** Processes that start, signal, cancel and run workflows, and that die or are paused. L19: after the faults, each workflow ends. */
 
-import { isRaftError } from "../../../../../src/raft/errors.ts";
 import { pause } from "../../../../../src/raft/util/scope.ts";
 import { workflow } from "../../../../../src/store/client/jobs/workflow.ts";
 import { JOURNAL_IS_FULL } from "../../../../../src/store/protocol/journals.ts";
-import type { PlannedOperation, Schedule } from "../../../schedule/schedule.ts";
-import { Rng } from "../../../util/random.ts";
-import { LEASE_TTL_MS, says, withoutFrames } from "../../clients/process.ts";
+import { ignoreFault, LEASE_TTL_MS, says, withoutFrames } from "../../clients/process.ts";
 import type { Process, Step } from "../../clients/process.ts";
 import type { Feature } from "../feature.ts";
 import { tally } from "../jobs/tally.ts";
+import { replacing } from "../plans.ts";
 import { checkTrip, PLOTS, SIGNALS, travel, Trip, TRIPS } from "./trips.ts";
 
 const PROCESSES = 4;
@@ -22,23 +20,11 @@ class Trips {
 
 export const workflows: Feature = {
   type: "workflow",
-  plan: withTrips,
+  plan: replacing("put", "workflow", PROCESSES, 333_333),
   program: organize,
   machines: [tally],
   ending: { type: "workflow", call: "finish all workflows", program: finishTrips },
 };
-
-/** Replaces some puts by processes, in a third of the seeds. */
-function withTrips(schedule: Schedule): Schedule {
-  const rng = new Rng(schedule.seed, "generate workflows");
-  if (!rng.chance(333_333)) return schedule;
-  const puts = schedule.operations.filter(({ type }) => type === "put");
-  const chosen = new Set(rng.shuffled(puts).slice(0, PROCESSES));
-  const operations = schedule.operations.map((each): PlannedOperation =>
-    chosen.has(each) ? { ...each, type: "workflow" } : each,
-  );
-  return { ...schedule, operations };
-}
 
 async function* organize(process: Process): AsyncGenerator<Step, Step> {
   const { clock, rng, number, ending, kill, freeze } = process;
@@ -117,8 +103,4 @@ async function finishTrips(process: Process): Promise<Step> {
     scene.report("L19", left && `finds that ${left.id} has not ended: it is ${left.state}`);
     for (const trip of trips) checkTrip(scene, trip);
   });
-}
-
-function ignoreFault(error: unknown): undefined {
-  if (!isRaftError(error)) throw error;
 }

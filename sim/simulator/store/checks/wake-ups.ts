@@ -1,0 +1,52 @@
+/** L20: no query sleeps although it has an answer. Its caller would hide that, because it gives up or asks another member after a while. */
+
+import type { Clock } from "../../../../src/raft/interfaces/clock.ts";
+import { Wait } from "../../../../src/raft/interfaces/waiting.ts";
+import type { KvStore } from "../../../../src/store/member/kv-store.ts";
+import { shrinks } from "../../schedule/limits.ts";
+import type { Schedule } from "../../schedule/schedule.ts";
+
+/** These queries wait for nothing but a change, and a repetition has no effect. */
+const REPEATABLE = ["version", "request", "worker", "job", "journal", "dead-letters"];
+const REPEAT_EVERY_MS = 100;
+
+/** Repeats the sleeping queries of a member before it applies commands. Each must wait again, and none may be older than a restore. */
+export function checkWakeUps(
+  machine: KvStore["stateMachine"],
+  clock: Clock,
+  schedule: Schedule,
+  report: (property: string, text: string) => void,
+): void {
+  const [query, apply] = [machine.query.bind(machine), machine.apply.bind(machine)];
+  const restore = machine.restore.bind(machine);
+  // A leader may forget the cursor of a subscriber that waits.
+  const types = shrinks(schedule, "broadcasts") ? REPEATABLE : [...REPEATABLE, "aside"];
+  const sleepers = new Map<Wait, { asked: Parameters<typeof query>[0]; restores: number }>();
+  let [restores, dueAt] = [0, 0];
+  const hasAnswer = (asked: Parameters<typeof query>[0]): boolean => {
+    const again = query(asked);
+    if (again instanceof Wait) again.cancel();
+    return !(again instanceof Wait);
+  };
+  machine.query = (asked, ...rest) => {
+    const wait = query(asked, ...rest);
+    if (!(wait instanceof Wait)) return wait;
+    const [wake, cancel] = [wait.wake.bind(wait), wait.cancel.bind(wait)];
+    sleepers.set(wait, { asked, restores });
+    wait.wake = (answer) => sleepers.delete(wait) && wake(answer);
+    wait.cancel = () => sleepers.delete(wait) && cancel();
+    return wait;
+  };
+  machine.restore = async (chunks) => {
+    await restore(chunks);
+    [restores, dueAt] = [restores + 1, 0];
+  };
+  machine.apply = (...batch) => {
+    if (clock.now() < dueAt) return apply(...batch);
+    dueAt = clock.now() + REPEAT_EVERY_MS;
+    for (const { asked, restores: before } of sleepers.values())
+      if (before < restores || (types.includes(asked.type) && hasAnswer(asked)))
+        report("L20", `has not woken the query ${JSON.stringify(asked)}`);
+    return apply(...batch);
+  };
+}

@@ -1,0 +1,64 @@
+/**
+ * Calls that go straight to a member, at moments that real clients rarely hit. S71: a version of a machine comes into force only if a
+ * quorum has it. S72: a read with a true witness misses no earlier commit.
+ */
+
+import type { NodeId } from "../../../../src/raft/core/types.ts";
+import type { StartedMember, WorkloadWorld } from "../../cluster/application.ts";
+import { isQuorum } from "../../safety/ghost.ts";
+import { isDeployed } from "../../schedule/deployment.ts";
+import { Rng } from "../../util/random.ts";
+import { DEPLOYED } from "../features/ledger/machine.ts";
+
+const PROBE_EVERY_MS = 100;
+
+export class Probes {
+  readonly #world: WorkloadWorld<never>;
+  readonly #rng: Rng;
+  readonly #deployed = new Set<NodeId>();
+
+  constructor(world: WorkloadWorld<never>) {
+    this.#world = world;
+    this.#rng = new Rng(world.schedule.seed, "probes");
+  }
+
+  onStarted(member: StartedMember): void {
+    const { schedule, scheduler } = this.#world;
+    const { node, clock, isForeign } = member;
+    if (isForeign) return;
+    if (isDeployed(schedule, scheduler.nowUs)) this.#deployed.add(node.state.options.id);
+    node.once("leader", () => clock.setTimer(0, () => this.#awaitVersion(member)));
+    node.on("role", () => node.isLeader && clock.setTimer(0, () => this.#readWithWitness(member)));
+  }
+
+  /** So each member also has a query that sleeps when a snapshot arrives (L20). */
+  #awaitVersion({ node, slot }: StartedMember): void {
+    const completed = (): void => {
+      const { configurations, report } = this.#world.ghost();
+      const has = (id: NodeId): boolean => this.#deployed.has(id);
+      if (!configurations.some(({ configuration }) => isQuorum(configuration, has)))
+        report("S71", `a version is in force that only ${[...this.#deployed].join()} have`, slot);
+    };
+    const query = { type: "version", machine: "ledger", atLeast: DEPLOYED };
+    node.submitRead(query, { completed, failed: () => undefined }, 0, "local");
+  }
+
+  /** Reads whenever a leader is behind: it is new, slow or deposed. Any other member can be the witness. */
+  #readWithWitness(member: StartedMember): void {
+    const { schedule, scheduler, nodeAt, ghost } = this.#world;
+    const { node, clock, slot } = member;
+    if (!node.isLeader || scheduler.nowUs >= 1000 * schedule.durationMs) return;
+    clock.setTimer(PROBE_EVERY_MS, () => this.#readWithWitness(member));
+    const committed = ghost().golden.lastIndex;
+    const other = nodeAt(this.#rng.below(schedule.nodes))?.state;
+    if (node.state.lastApplied >= committed || other === undefined) return;
+    const witness = { id: other.options.id, term: other.currentTerm };
+    const completed = (_: number, index: number): void => {
+      const text = `a read with the witness ${witness.id} of term ${witness.term} shows index ${index}`;
+      if (index < committed) ghost().report("S72", `${text}, but ${committed} was committed`, slot);
+    };
+    const handler = { completed, failed: () => undefined };
+    if (this.#rng.chance(500_000)) node.submitBarrier(handler, 0, witness);
+    else node.submitWitnessed({ type: "get", key: "k0" }, handler, 0, witness);
+  }
+}

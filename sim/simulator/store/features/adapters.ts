@@ -1,0 +1,124 @@
+/**
+ * Instances of a web service that share sessions and a rate limit. S73: a session lasts until it is destroyed, and never returns. S74: no
+ * more requests pass than the limit allows, and none is counted twice.
+ */
+
+import { promisify } from "node:util";
+import { pause } from "../../../../src/raft/util/scope.ts";
+import { rateLimitStore } from "../../../../src/store/adapters/rate-limit.ts";
+import type { RateLimitStore } from "../../../../src/store/adapters/rate-limit.ts";
+import { sessionStore } from "../../../../src/store/adapters/sessions.ts";
+import type { SessionStore } from "../../../../src/store/adapters/sessions.ts";
+import { ignoreFault, inModel, says } from "../clients/process.ts";
+import type { Process, Step } from "../clients/process.ts";
+import type { Feature } from "./feature.ts";
+import { replacing } from "./plans.ts";
+import { MONTH_MS } from "./tours/tour.ts";
+
+const LIMIT = 3;
+
+/** A user whose login was acknowledged. All requests are for the latest one. */
+interface User {
+  readonly id: string;
+  readonly cluster: string | undefined;
+  /** The session as the request of the login has it, and the store of that process. */
+  readonly login: readonly [SessionStore, object];
+  state: "present" | "leaving" | "gone";
+  requests: number;
+  passed: number;
+}
+
+class Users {
+  readonly all: User[] = [];
+}
+
+export const adapters: Feature = {
+  type: "web",
+  plan: replacing("get", "web", 3, 200_000),
+  program: serve,
+  maxTtlMs: 0,
+};
+
+async function* serve(process: Process): AsyncGenerator<Step, Step> {
+  const { store, clock, rng, number, ending, shared, onlyCluster } = process;
+  const { all } = shared(Users);
+  const sessions = sessionStore(store, { ttlMs: MONTH_MS, touchAfterMs: rng.pick([0, 60_000]) });
+  const limiter = rateLimitStore(store, "web", { limit: rng.pick([undefined, 1, LIMIT]) });
+  limiter.init({ windowMs: MONTH_MS, limit: LIMIT });
+  const request = async (): Promise<unknown> => {
+    await pause(clock, rng.below(50));
+    const user = all.at(-1);
+    if (user !== undefined && user.requests < 3 * LIMIT)
+      return Promise.all(
+        [count(process, limiter, user), visit(process, sessions, user)].map((part) =>
+          part.catch(ignoreFault),
+        ),
+      );
+    const [id, login] = [`${number}.${rng.next()}`, [sessions, {}] as const];
+    await promisify<string, object>(sessions.set.bind(sessions))(id, login[1]);
+    return all.push({
+      id,
+      login,
+      cluster: onlyCluster(),
+      state: "present",
+      requests: 0,
+      passed: 0,
+    });
+  };
+  for (let rounds = 0; rounds < 12 && !ending.aborted; rounds += 1) {
+    if (rng.chance(300_000)) clock.setTimer(rng.below(50), process.disconnect);
+    await Promise.all([request().catch(ignoreFault), request().catch(ignoreFault)]);
+    yield says("has served two requests");
+    await pause(clock, rng.below(1000), ending);
+  }
+  return says("ends");
+}
+
+async function count(process: Process, limiter: RateLimitStore, user: User): Promise<void> {
+  user.requests += 1;
+  const { totalHits } = await limiter.increment(user.id);
+  if (totalHits <= LIMIT) user.passed += 1;
+  const text = `counts ${totalHits} of ${user.requests} requests, and ${user.passed} have passed`;
+  claim(process, user, "S74", text, user.passed <= LIMIT && totalHits <= user.requests);
+  if (!process.rng.chance(200_000)) return;
+  if (totalHits <= LIMIT) user.passed -= 1;
+  await limiter.decrement(user.id);
+}
+
+/** Loads the session, possibly right after a logout that it has not awaited, and saves it late. */
+async function visit(process: Process, sessions: SessionStore, user: User): Promise<void> {
+  const { clock, rng } = process;
+  const { id, state, login } = user;
+  const logOut = async (): Promise<true> => {
+    if (state === "present") user.state = "leaving";
+    await promisify(sessions.destroy.bind(sessions))(id);
+    user.state = "gone";
+    return true;
+  };
+  const [hasLeft, session] = await Promise.all([
+    rng.chance(200_000) && logOut(),
+    promisify<string, object | null | undefined>(sessions.get.bind(sessions))(id),
+  ]);
+  const isRight = session ? state !== "gone" && !hasLeft : user.state !== "present";
+  claim(process, user, "S73", `finds ${session ? "a" : "no"} session`, isRight);
+  if (!session) return;
+  await pause(clock, rng.below(200));
+  const changed = { ...session, page: rng.next() };
+  const saved = rng.pick([session, changed, login[0] === sessions ? login[1] : changed]);
+  const method = rng.pick(["set", "set", "touch", "compareAndSet"] as const);
+  await new Promise((done) => {
+    if (method === "compareAndSet") sessions.compareAndSet(id, id, saved, done);
+    else sessions[method](id, saved, done);
+  });
+}
+
+function claim(process: Process, user: User, property: string, text: string, holds: boolean): void {
+  const answer = `${text} for the user ${user.id}, who is ${user.state}`;
+  const isWrong = !holds && user.cluster === process.onlyCluster();
+  process.note(
+    says(
+      answer,
+      inModel(property, () => (isWrong ? answer : undefined)),
+    ),
+  );
+}

@@ -1,0 +1,127 @@
+/** Tours of workflows. They need a calm cluster, and `workflows/` has the checks under faults. */
+
+import { codeOf } from "../../../../../src/raft/errors.ts";
+import { pause } from "../../../../../src/raft/util/scope.ts";
+import type { JobHandler } from "../../../../../src/store/client/jobs/attempt.ts";
+import { saga } from "../../../../../src/store/client/jobs/saga.ts";
+import type { StepContext } from "../../../../../src/store/client/jobs/step.ts";
+import { workflow } from "../../../../../src/store/client/jobs/workflow.ts";
+import type { Flow } from "../../../../../src/store/client/jobs/workflow.ts";
+import type { AnySignals } from "../../../../../src/store/protocol/new-jobs.ts";
+import { withoutFrames } from "../../clients/process.ts";
+import { shop } from "./machine.ts";
+import { dateAt, expect, failureOf, MONTH_MS } from "./tour.ts";
+import type { Tour, Tourist } from "./tour.ts";
+
+const JOB = { id: "a", maxAttempts: 3, backoff: { baseMs: 10, maxMs: 20 } };
+
+/** Each step ends in another way. */
+export const steps: Tour = async ({ store, clock }, name, signal) => {
+  const once = { maxAttempts: 1 };
+  let pauses = 0;
+  const main = async (_: unknown, flow: Flow): Promise<unknown> => {
+    const ends = await Promise.all([
+      flow.step("throws", throwAttempt).catch((error) => `${error} ${codeOf(error)}`),
+      flow.step("fails", (s) => s.fail(`at ${s.attempt}`)).catch(String),
+      flow
+        .step("hangs", (s) => pause(clock, MONTH_MS, s.signal), { ...once, attemptTimeoutMs: 20 })
+        .catch(codeOf),
+      flow.step("map", () => new Map() as never).catch(codeOf),
+      flow.step("nests", () => flow.sleep("inside", 1), once).catch(codeOf),
+      flow.step("refused", (s) => s.tx.send(name, "z", "x", 0), once).catch(codeOf),
+      flow.step("pauses", (s) => ((pauses += 1) < 3 ? s.retryAfter(5) : dateAt(s.attempt))),
+    ]);
+    const keys = new Set<string>();
+    for (const by of [1, 2]) {
+      keys.add(await flow.step("key", (s) => s.idempotencyKey));
+      for (const side of "ab") void flow.step(side, (s) => s.tx.increment(name, by));
+    }
+    void flow.step("late", (s) => pause(clock, 50).then(() => s.tx.increment(name)));
+    await Promise.race([flow.sleep("rest", 0), flow.sleep("long", MONTH_MS)]);
+    return [...ends, keys.size];
+  };
+  const queue = await start(store, name, signal, workflow(main));
+  const codes = ["RAFT_TIMEOUT", "RAFT_NO_RESULT", "RAFT_INVALID_COMMAND", "RAFT_COMMAND_FAILED"];
+  const ends = ["RangeError: at 3 E_OWN", "Error: at 1", ...codes, dateAt(1), 2];
+  expect("the ends of the steps", await queue.result("a", { signal }), ends);
+  expect("the sum of the writes of steps", (await store.get(name)).value, 7);
+};
+
+/** Signals come in all ways, before and after their `receive`. */
+export const signals: Tour = async ({ store, clock }, name, signal) => {
+  const main = async (_: unknown, flow: Flow): Promise<unknown> => [
+    (await flow.receive("x", { timeoutMs: 20 })) ?? "none",
+    ...(await Promise.all(["x", "x"].map((each) => flow.receive(each, { timeoutMs: MONTH_MS })))),
+    await flow.receive("y"),
+  ];
+  const queue = await start(store, name, signal, workflow(main));
+  await queue.send("a", "y", dateAt(1));
+  await pause(clock, 500);
+  const job = await queue.get("a");
+  expect("the state of a workflow that waits", job?.state, "delayed");
+  const waits = job?.steps?.map((each) => `${each.name} ${each.state}`);
+  expect("the steps of a workflow", waits, ["x done", "x#2 waiting", "x#3 waiting"]);
+  await store.transaction((tx) => {
+    for (const data of [1, 2]) tx.send(name, "a", "x", data, { id: "once" });
+    tx.send(name, "z", "x", 0, { ifExists: true });
+  });
+  await store.use(shop).signal(name, 3);
+  expect("the signals", await queue.result("a", { signal }), ["none", 1, 3, dateAt(1)]);
+  expect("a signal after the end", await queue.send("a", "x", 4), false);
+  await failureOf("a command with it", store.use(shop).signal(name, 4), "RAFT_UNKNOWN_JOB");
+};
+
+/** A saga fails. Then its `undo` fails, then a deployment lacks its first step, and at last it is undone. */
+export const undoing: Tour = async ({ store }, name, signal) => {
+  let release = 0;
+  const stepOf = (step: string): Parameters<typeof saga>[0][number] => ({
+    name: step,
+    run: (_, s) => (step === "c" ? s.fail("no") : step),
+    undo(_, s) {
+      s.tx.append(name, `${step} after [${Object.values(s.results).join()}];`);
+      if (release === 0 && step === "a") throwAttempt(s);
+    },
+  });
+  const queue = await start(store, name, signal, (job, tx) =>
+    saga((release === 1 ? ["b", "c"] : ["a", "b", "c"]).map(stepOf))(job, tx),
+  );
+  for (const state of ["dead", "dead", "undone"]) {
+    await failureOf("the result of a saga", queue.result("a", { signal }), "RAFT_JOB_FAILED");
+    expect(`the state of a saga in release ${release}`, (await queue.get("a"))?.state, state);
+    release += 1;
+    await queue.redrive();
+  }
+  expect("the writes of the undos", (await store.get(name)).value, "b after [a];a after [];");
+};
+
+/** A sleep ends next to a running step. `cancel` aborts this step and undoes it. The next job with this id has other keys. */
+export const cancelling: Tour = async ({ store, clock }, name, signal) => {
+  const keys = new Set<string>();
+  const undo = (s: StepContext): unknown => keys.add(s.idempotencyKey);
+  const main = async (_: unknown, flow: Flow): Promise<void> => {
+    void flow.step("hangs", (s) => pause(clock, MONTH_MS, s.signal), { undo });
+    await flow.sleep("rest", 100);
+    await flow.step("cancels", () => store.queue(name).cancel("a"));
+  };
+  for (const count of [1, 2]) {
+    const queue = await start(store, name, signal, workflow(main));
+    await failureOf("a cancelled workflow", queue.result("a", { signal }), "RAFT_JOB_FAILED");
+    expect("the number of idempotency keys of the undos", keys.size, count);
+  }
+};
+
+async function start(
+  store: Tourist["store"],
+  name: string,
+  signal: AbortSignal,
+  run: JobHandler<unknown, unknown, AnySignals>,
+) {
+  const queue = store.queue(name);
+  queue.work(withoutFrames(run), { signal }).catch(() => undefined);
+  await queue.enqueue(null, JOB);
+  return queue;
+}
+
+function throwAttempt({ attempt }: StepContext): void {
+  throw Object.assign(new RangeError(`at ${attempt}`), { code: "E_OWN" });
+}
