@@ -105,7 +105,8 @@ export class DurableState {
       if (entries === undefined) return true;
       const heads = new EntryHeads(entries);
       if (!heads.next() || heads.index !== next) return false;
-      next = (decodeEntries(entries).at(-1)?.index ?? 0) + 1;
+      do next = heads.index + 1;
+      while (heads.next());
       return true;
     });
   }
@@ -152,7 +153,7 @@ export class DurableState {
 
   #append(bytes: Uint8Array): readonly Entry[] {
     // A copy, because the file can be overwritten while the checks still use the entries.
-    const entries = decodeEntries(Uint8Array.from(bytes));
+    const entries = decodeEntries(Buffer.from(bytes));
     for (const entry of entries) {
       this.#terms[entry.index] = entry.term;
       this.lastIndex = entry.index;

@@ -9,6 +9,9 @@ import { Rng } from "../util/random.ts";
 const BEGIN_MS = 1_900_000_000_000;
 const MAX_JUMP_MS = 3_600_000;
 
+/** The jump of each simulated second, because drawing it is slow. */
+const OFFSETS_MS: number[] = [];
+
 /** Earliest time that the wall clock can show. It can also jump up to two hours ahead of this. */
 export const EARLIEST_MS: number = BEGIN_MS - MAX_JUMP_MS;
 
@@ -33,6 +36,6 @@ export function steadyMs({ wrong }: SteadyClocks, nowUs: number, slot: number | 
 /** Returns what `Date.now` returns at a simulated time. It depends on nothing else. */
 export function wallClockMs(nowUs: number): number {
   const second = Math.floor(nowUs / 1_000_000);
-  const offsetMs = new Rng(second, "wall clock").between(-MAX_JUMP_MS, MAX_JUMP_MS);
-  return BEGIN_MS + Math.floor(nowUs / 1000) + offsetMs;
+  OFFSETS_MS[second] ??= new Rng(second, "wall clock").between(-MAX_JUMP_MS, MAX_JUMP_MS);
+  return BEGIN_MS + Math.floor(nowUs / 1000) + OFFSETS_MS[second];
 }

@@ -413,6 +413,8 @@ export class SimTransport implements Transport {
     const { addresses } = this.#network;
     const name = nameIn(to);
     const peer = this.#peers.find((each) => each.name === name);
+    const first = addresses.slotAt(peer?.addresses[0] ?? "");
+    if (first !== undefined && this.#network.at(first)?.isAddressedBy(to) === true) return first;
     const slots = peer?.addresses.flatMap((address) => addresses.slotAt(address) ?? []) ?? [];
     const isThere = (slot: number): boolean => this.#network.at(slot)?.isAddressedBy(to) === true;
     const connected = (): SimTransport | undefined =>

@@ -8,7 +8,9 @@ export function deepEqual(a: unknown, b: unknown): boolean {
   if (Array.isArray(a) && Array.isArray(b)) return equalLists(a, b);
   if (!isRecord(a) || !isRecord(b)) return false;
   if (a instanceof Uint8Array && b instanceof Uint8Array) return Buffer.compare(a, b) === 0;
-  if (isDate(a) || isDate(b)) return isDate(a) && isDate(b) && a.getTime() === b.getTime();
+  const arePlain = a.constructor === Object && b.constructor === Object;
+  if (!arePlain && (isDate(a) || isDate(b)))
+    return isDate(a) && isDate(b) && a.getTime() === b.getTime();
   // All properties of `a` are also in `b`, so `b` has no others if it has equally many.
   let fields = 0;
   for (const name in a) {

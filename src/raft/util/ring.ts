@@ -92,7 +92,7 @@ export class Ring<Value> {
   #grow(span: number): void {
     let length = Math.max(MIN_SLOTS, this.#slots.length);
     while (length < span) length *= 2;
-    const slots = Array.from<Value | undefined>({ length });
+    const slots = Array<Value | undefined>(length).fill(undefined);
     for (const [number, value] of this.entries()) slots[number % length] = value;
     this.#slots = slots;
   }

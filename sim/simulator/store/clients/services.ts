@@ -174,7 +174,6 @@ export class Services {
     if (nowUs < service.restsUntilUs || nowUs >= 1000 * schedule.durationMs) return;
     const client = FIRST_CLIENT + service.slot;
     const operation: KvOperation = {
-      ...newOperation(scheduler, (this.#lastId += 1), client, `${call} on n${service.slot + 1}`),
       type: "watch",
       key: "",
       value: undefined,
@@ -182,11 +181,12 @@ export class Services {
       status: undefined,
       found: undefined,
       foundIndex: undefined,
+      ...newOperation(scheduler, (this.#lastId += 1), client, `${call} on n${service.slot + 1}`),
     };
     const end = (ownRead: OwnRead | undefined): void => {
       const answer = ownRead && `finds ${JSON.stringify(ownRead)}`;
       const outcome = ownRead === undefined ? "rejected" : "ok";
-      onReturn({ ...operation, outcome, answer, ownRead, endStep: scheduler.steps });
+      onReturn(Object.assign(operation, { outcome, answer, ownRead, endStep: scheduler.steps }));
     };
     onInvoke(operation);
     read().then(end, () => end(undefined));

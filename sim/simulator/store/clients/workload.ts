@@ -381,11 +381,12 @@ export class KvWorkload implements Workload<KvOperation> {
   ): KvOperation {
     const { scheduler, onInvoke } = this.#world;
     const operation: KvOperation = {
-      ...newOperation(scheduler, id, client.number, asked.call),
-      ...asked,
       status: undefined,
       found: undefined,
       foundIndex: undefined,
+      // In Node 20, an object that begins with a spread is slow to extend.
+      ...newOperation(scheduler, id, client.number, asked.call),
+      ...asked,
     };
     this.history.push(operation);
     onInvoke(operation);

@@ -282,7 +282,10 @@ export class NaiveJobs {
 
   /** Returns the jobs and the successors that are delayed, in the order in which they were delayed. */
   #delayed(moment: Moment) {
-    const all = this.jobs.flatMap((job) => {
+    const waiting = this.jobs.filter(
+      ({ state, place }) => state === "delayed" || place !== undefined,
+    );
+    const all = waiting.flatMap((job) => {
       const { place, successor } = job;
       const own = { ...job, run: () => this.#addDue(job, moment) };
       const run = () => void (job.place === place && this.#place(job, "due"));

@@ -16,8 +16,8 @@ export function assignJobs(model: NaiveJobs, { time }: Moment): void {
 
 function startAll(model: NaiveJobs, queue: NaiveQueue, time: number): void {
   for (;;) {
-    const job = nextJob(model.jobs, queue);
     const [worker] = model.freeWorkers(queue.name);
+    const job = worker && nextJob(model.jobs, queue);
     if (job === undefined || worker === undefined) return;
     const { rateLimit, maxRunning } = queue.settings;
     // The rate limit must allow a start at the end of the wait.

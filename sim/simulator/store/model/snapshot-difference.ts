@@ -151,10 +151,9 @@ async function differingKey(
   let found = 0;
   for await (const [key, record] of table.range({})) {
     const wanted = expected.get(key);
-    const known = Object.fromEntries(
-      Object.keys(wanted ?? {}).map((name) => [name, Reflect.get(record, name)]),
-    );
-    if (wanted === undefined || !deepEqual(known, wanted)) return key;
+    if (wanted === undefined) return key;
+    for (const name in wanted)
+      if (!deepEqual(Reflect.get(record, name), Reflect.get(wanted, name))) return key;
     found += 1;
   }
   if (found === expected.size) return undefined;
