@@ -3,6 +3,7 @@
 import type { Clock } from "../../../../src/raft/interfaces/clock.ts";
 import { Wait } from "../../../../src/raft/interfaces/waiting.ts";
 import type { KvStore } from "../../../../src/store/member/kv-store.ts";
+import type { MachineAnswer } from "../../../../src/store/protocol/queries.ts";
 import { shrinks } from "../../schedule/limits.ts";
 import type { Schedule } from "../../schedule/schedule.ts";
 
@@ -24,8 +25,10 @@ export function checkWakeUps(
   const sleepers = new Map<Wait, { asked: Parameters<typeof query>[0]; restores: number }>();
   let [restores, dueAt] = [0, 0];
   const hasAnswer = (asked: Parameters<typeof query>[0]): boolean => {
-    const again = query(asked);
+    const again = query(asked) as MachineAnswer | Wait;
     if (again instanceof Wait) again.cancel();
+    // A worker knows the other entries of its journal.
+    else if (again.type === "journal") return again.entries.some(({ kind }) => kind === "signal");
     return !(again instanceof Wait);
   };
   machine.query = (asked, ...rest) => {

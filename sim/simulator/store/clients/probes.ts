@@ -7,19 +7,16 @@ import type { NodeId } from "../../../../src/raft/core/types.ts";
 import type { StartedMember, WorkloadWorld } from "../../cluster/application.ts";
 import { isQuorum } from "../../safety/ghost.ts";
 import { isDeployed } from "../../schedule/deployment.ts";
-import { Rng } from "../../util/random.ts";
 import { DEPLOYED } from "../features/ledger/machine.ts";
 
 const PROBE_EVERY_MS = 100;
 
 export class Probes {
   readonly #world: WorkloadWorld<never>;
-  readonly #rng: Rng;
   readonly #deployed = new Set<NodeId>();
 
   constructor(world: WorkloadWorld<never>) {
     this.#world = world;
-    this.#rng = new Rng(world.schedule.seed, "probes");
   }
 
   onStarted(member: StartedMember): void {
@@ -43,22 +40,24 @@ export class Probes {
     node.submitRead(query, { completed, failed: () => undefined }, 0, "local");
   }
 
-  /** Reads whenever a leader is behind: it is new, slow or deposed. Any other member can be the witness. */
+  /** Reads whenever a leader is behind: it is new, slow or deposed. Each member is a witness. */
   #readWithWitness(member: StartedMember): void {
     const { schedule, scheduler, nodeAt, ghost } = this.#world;
     const { node, clock, slot } = member;
     if (!node.isLeader || scheduler.nowUs >= 1000 * schedule.durationMs) return;
     clock.setTimer(PROBE_EVERY_MS, () => this.#readWithWitness(member));
     const committed = ghost().golden.lastIndex;
-    const other = nodeAt(this.#rng.below(schedule.nodes))?.state;
-    if (node.state.lastApplied >= committed || other === undefined) return;
+    for (let at = 0; at < schedule.nodes && node.state.lastApplied < committed; at += 1) {
+    const other = nodeAt(at)?.state;
+    if (other === undefined) continue;
     const witness = { id: other.options.id, term: other.currentTerm };
     const completed = (_: number, index: number): void => {
       const text = `a read with the witness ${witness.id} of term ${witness.term} shows index ${index}`;
       if (index < committed) ghost().report("S72", `${text}, but ${committed} was committed`, slot);
     };
     const handler = { completed, failed: () => undefined };
-    if (this.#rng.chance(500_000)) node.submitBarrier(handler, 0, witness);
+    if ((at + committed) % 2 === 0) node.submitBarrier(handler, 0, witness);
     else node.submitWitnessed({ type: "get", key: "k0" }, handler, 0, witness);
+}
   }
 }

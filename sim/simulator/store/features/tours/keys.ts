@@ -65,8 +65,8 @@ async function readInLine(store: Process["store"], key: string): Promise<unknown
   return await second;
 }
 
-/** Writes of one moment share a log entry, but each keeps its own options. No kind of read shows a key after its lifetime. */
-export const lifetimes: Tour = async ({ store, clock, rng, hasCorrectClocks }, name) => {
+/** Writes of one moment share a log entry, but each keeps its own options. */
+export const lifetimes: Tour = async ({ store, rng }, name) => {
   const rows = store.table<number>(name);
   const months = rng.shuffled([0, 0, 1, 2, 3, 1000]);
   await rows.put("z", 0, { ttlMs: MONTH_MS });
@@ -76,9 +76,13 @@ export const lifetimes: Tour = async ({ store, clock, rng, hasCorrectClocks }, n
   ]);
   const found = (await itemsOf(rows.scan())).map(({ expiresInMs = 0 }) => expiresInMs / MONTH_MS);
   expect("the lifetimes in months", found.map(Math.round), [...months, 1]);
+};
 
+/** No kind of read shows a key after its lifetime, although the leader removes it a little later. */
+export const expiry: Tour = async ({ store, kv, clock }, name) => {
   const stock = store.table(shop, "stock");
-  const get = () => stock.get(name, { consistency: "linearizable" });
+  // This asks for a read lease.
+  await stock.get(name).then(() => pause(clock, 300));
   await store.use(shop).stock(name, 1, 200);
   await stock.get(name);
   await pause(clock, 105);
@@ -86,11 +90,11 @@ export const lifetimes: Tour = async ({ store, clock, rng, hasCorrectClocks }, n
   await pause(clock, 100);
   const shown = await Promise.all([
     expiresInMs > 100,
-    ...[get(), stock.get(name)].map(async (read) => (await read).value !== undefined),
+    ...[stock, kv.table(shop, "stock")].map(async (each) => (await each.get(name)).value === 1),
     stock.range({ start: name }).then(({ entries }) => entries[0]?.key === name),
     store.use(shop).has(name),
   ]);
-  if (hasCorrectClocks) expect("the read that prolongs a lifetime", shown.indexOf(true), -1);
+  expect("the read that prolongs a lifetime", shown.indexOf(true), -1);
 };
 
 /** A blocked client passes again in the next window, from which no earlier request is taken back. */
@@ -104,6 +108,8 @@ export const windows: Tour = async ({ store, kv, clock }, name) => {
     await pause(clock, 380);
   }
   expect("the counts in two windows", counts, [1, 2, 3, 1, 2]);
+  await first.increment("a").then(() => first.decrement("a"));
+  expect("the count after a blocked request was taken back", (await second.get("a"))?.totalHits, 2);
 };
 
 /** Without faults, all messages arrive unchanged, without a gap, and only in their own channel. */

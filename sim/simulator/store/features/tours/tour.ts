@@ -25,7 +25,7 @@ export class Mismatch extends Error {}
 /** Throws a `Mismatch` unless two values look the same. */
 export function expect(subject: string, found: unknown, expected: unknown): void {
   const [left, right] = [found, expected].map((value) =>
-    inspect(value, { depth: 6, sorted: true, breakLength: Infinity }),
+    inspect(value, { depth: 6, sorted: true, compact: true, breakLength: Infinity }),
   );
   if (left !== right) throw new Mismatch(`finds that ${subject} is ${left}, expected ${right}`);
 }

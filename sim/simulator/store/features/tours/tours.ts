@@ -9,7 +9,7 @@ import { impatience } from "./impatience.ts";
 import { cronJobs, manyQueues, runningJobs, settings, waitingJobs } from "./jobs.ts";
 import {
   callbacks,
-  elections,
+  elections, expiry,
   leases,
   lifetimes,
   messages,
@@ -46,7 +46,7 @@ const TOURS = Object.entries({
 });
 
 /** Faults would change the results of these tours. */
-const CALM_TOURS = Object.entries({ windows, messages, steps, signals, undoing, cancelling });
+const CALM_TOURS = Object.entries({ expiry, windows, messages, steps, signals, undoing, cancelling });
 
 /** Time in milliseconds after which a tour stops waiting for events. */
 const MAX_TOUR_MS = 15_000;
