@@ -22,7 +22,7 @@ export function generate(seed: number, options: GenerateOptions = {}): Schedule 
   // The store keeps its sessions in tables, so only a state machine of the profile `raft` has them in notes.
   const mayBeRaft =
     profile === "default" && isFree && new Rng(seed, "generate notes").chance(200_000);
-  const raft = mayBeRaft ? generateForRaft(seed, options) : undefined;
+  const raft = mayBeRaft ? generate(seed, { ...options, profile: "raft" }) : undefined;
   if (raft !== undefined && usesNotes(raft)) return raft;
   const schedule = generateWith(seed, profile, options, withBasicFeatures);
   if (profile === "calm") return schedule;

@@ -48,16 +48,17 @@ export class Probes {
     clock.setTimer(PROBE_EVERY_MS, () => this.#readWithWitness(member));
     const committed = ghost().golden.lastIndex;
     for (let at = 0; at < schedule.nodes && node.state.lastApplied < committed; at += 1) {
-    const other = nodeAt(at)?.state;
-    if (other === undefined) continue;
-    const witness = { id: other.options.id, term: other.currentTerm };
-    const completed = (_: number, index: number): void => {
-      const text = `a read with the witness ${witness.id} of term ${witness.term} shows index ${index}`;
-      if (index < committed) ghost().report("S72", `${text}, but ${committed} was committed`, slot);
-    };
-    const handler = { completed, failed: () => undefined };
-    if ((at + committed) % 2 === 0) node.submitBarrier(handler, 0, witness);
-    else node.submitWitnessed({ type: "get", key: "k0" }, handler, 0, witness);
-}
+      const other = nodeAt(at)?.state;
+      if (other === undefined) continue;
+      const witness = { id: other.options.id, term: other.currentTerm };
+      const completed = (_: number, index: number): void => {
+        const text = `a read with the witness ${witness.id} of term ${witness.term} shows index ${index}`;
+        if (index < committed)
+          ghost().report("S72", `${text}, but ${committed} was committed`, slot);
+      };
+      const handler = { completed, failed: () => undefined };
+      if ((at + committed) % 2 === 0) node.submitBarrier(handler, 0, witness);
+      else node.submitWitnessed({ type: "get", key: "k0" }, handler, 0, witness);
+    }
   }
 }

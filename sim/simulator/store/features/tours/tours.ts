@@ -9,7 +9,8 @@ import { impatience } from "./impatience.ts";
 import { cronJobs, manyQueues, runningJobs, settings, waitingJobs } from "./jobs.ts";
 import {
   callbacks,
-  elections, expiry,
+  elections,
+  expiry,
   leases,
   lifetimes,
   messages,
@@ -20,7 +21,7 @@ import {
 import { machines, shop } from "./machine.ts";
 import { Mismatch } from "./tour.ts";
 import type { Tourist } from "./tour.ts";
-import { cancelling, signals, steps, undoing } from "./workflows.ts";
+import { cancelling, pauses, signals, steps, undoing } from "./workflows.ts";
 import { broken, LAST_RENEWAL_MS, says } from "../../clients/process.ts";
 import type { Process, Step } from "../../clients/process.ts";
 import type { Feature } from "../feature.ts";
@@ -46,7 +47,16 @@ const TOURS = Object.entries({
 });
 
 /** Faults would change the results of these tours. */
-const CALM_TOURS = Object.entries({ expiry, windows, messages, steps, signals, undoing, cancelling });
+const CALM_TOURS = Object.entries({
+  expiry,
+  windows,
+  messages,
+  steps,
+  signals,
+  undoing,
+  cancelling,
+  pauses,
+});
 
 /** Time in milliseconds after which a tour stops waiting for events. */
 const MAX_TOUR_MS = 15_000;

@@ -18,7 +18,7 @@ const JOB = { id: "a", maxAttempts: 3, backoff: { baseMs: 10, maxMs: 20 } };
 /** Each step ends in another way. */
 export const steps: Tour = async ({ store, clock }, name, signal) => {
   const once = { maxAttempts: 1 };
-  let pauses = 0;
+  let calls = 0;
   const main = async (_: unknown, flow: Flow): Promise<unknown> => {
     const ends = await Promise.all([
       flow.step("throws", throwAttempt).catch((error) => `${error} ${codeOf(error)}`),
@@ -29,7 +29,7 @@ export const steps: Tour = async ({ store, clock }, name, signal) => {
       flow.step("map", () => new Map() as never).catch(codeOf),
       flow.step("nests", () => flow.sleep("inside", 1), once).catch(codeOf),
       flow.step("refused", (s) => s.tx.send(name, "z", "x", 0), once).catch(codeOf),
-      flow.step("pauses", (s) => ((pauses += 1) < 3 ? s.retryAfter(5) : dateAt(s.attempt))),
+      flow.step("pauses", (s) => ((calls += 1) < 3 ? s.retryAfter(5) : dateAt(s.attempt))),
     ]);
     const keys = new Set<string>();
     for (const by of [1, 2]) {
@@ -47,26 +47,50 @@ export const steps: Tour = async ({ store, clock }, name, signal) => {
   expect("the sum of the writes of steps", (await store.get(name)).value, 7);
 };
 
-/** Signals come in all ways, before and after their `receive`. */
+/** A sleep, a `retryAfter` and the pause before a retry each take about 400 ms. */
+export const pauses: Tour = async ({ store, clock }, name, signal) => {
+  const times: number[] = [];
+  const run = (s: StepContext): void => {
+    if (times.push(clock.now()) === 2) s.retryAfter(400);
+    if (times.length === 3) throwAttempt(s);
+  };
+  const main = async (_: unknown, flow: Flow): Promise<void> => {
+    await flow.step("first", run);
+    await flow.sleep("rest", 400);
+    await flow.step("second", run, { backoff: { baseMs: 500 } });
+  };
+  await (await start(store, name, signal, workflow(main))).result("a", { signal });
+  const gaps = times.slice(1).map((time, at) => time - (times[at] ?? 0));
+  expect(
+    "the wrong pauses",
+    gaps.filter((ms) => ms < 250 || ms > 700),
+    [],
+  );
+};
+
+/** Signals come in all ways. It counts when they were sent, and not when a worker looks at them. */
 export const signals: Tour = async ({ store, clock }, name, signal) => {
   const main = async (_: unknown, flow: Flow): Promise<unknown> => [
-    (await flow.receive("x", { timeoutMs: 20 })) ?? "none",
-    ...(await Promise.all(["x", "x"].map((each) => flow.receive(each, { timeoutMs: MONTH_MS })))),
-    await flow.receive("y"),
+    ...(await Promise.all(["x", "y"].map((each) => flow.receive(each, { timeoutMs: 600 })))).map(
+      (data) => data ?? "none",
+    ),
+    ...(await Promise.all([flow.receive("x"), flow.receive("x", { timeoutMs: MONTH_MS })])),
   ];
   const queue = await start(store, name, signal, workflow(main));
+  await pause(clock, 300);
+  const { state, steps: waits = [] } = (await queue.get("a")) ?? {};
+  const states = [state, ...waits.map((each) => `${each.name} ${each.state}`)];
+  expect("a workflow that waits", states, ["delayed", "x waiting", "y waiting"]);
+  await queue.pause();
   await queue.send("a", "y", dateAt(1));
-  await pause(clock, 500);
-  const job = await queue.get("a");
-  expect("the state of a workflow that waits", job?.state, "delayed");
-  const waits = job?.steps?.map((each) => `${each.name} ${each.state}`);
-  expect("the steps of a workflow", waits, ["x done", "x#2 waiting", "x#3 waiting"]);
+  await pause(clock, 700);
   await store.transaction((tx) => {
     for (const data of [1, 2]) tx.send(name, "a", "x", data, { id: "once" });
     tx.send(name, "z", "x", 0, { ifExists: true });
   });
+  await queue.resume().then(() => pause(clock, 100));
   await store.use(shop).signal(name, 3);
-  expect("the signals", await queue.result("a", { signal }), ["none", 1, 3, dateAt(1)]);
+  expect("the signals", await queue.result("a", { signal }), ["none", dateAt(1), 1, 3]);
   expect("a signal after the end", await queue.send("a", "x", 4), false);
   await failureOf("a command with it", store.use(shop).signal(name, 4), "RAFT_UNKNOWN_JOB");
 };
