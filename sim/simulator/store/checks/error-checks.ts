@@ -39,7 +39,8 @@ const IN_PARTS = /enqueueMany|deletePrefix|^queue\.(redrive|deleteDeadLetters|em
 const ALLOWED: Readonly<Partial<Record<RaftErrorCode, (failure: Failure) => boolean>>> = {
   RAFT_TIMEOUT: ({ isLate }) => isLate,
   RAFT_ABORTED: ({ options }) => options.signal?.aborted === true,
-  RAFT_STOPPED: ({ isClosed }) => isClosed,
+  // A tour closes its cache when its time is over.
+  RAFT_STOPPED: ({ isClosed, method }) => isClosed || method === "cache.reached",
   RAFT_OVERLOADED: (failure) =>
     isCertain(failure) &&
     (shrinks(failure.schedule, "maxPending") ||
