@@ -55,7 +55,7 @@ async function* serve(process: Process): AsyncGenerator<Step, Step> {
         ),
       );
     const [id, login] = [`${number}.${rng.next()}`, [sessions, {}] as const];
-    await promisify<string, object>(sessions.set.bind(sessions))(id, login[1]);
+    await promisify<string, object, void>(sessions.set.bind(sessions))(id, login[1]);
     return all.push({
       id,
       login,

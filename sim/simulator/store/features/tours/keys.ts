@@ -87,9 +87,9 @@ export const expiry: Tour = async ({ store, kv, clock }, name) => {
   await stock.get(name);
   await pause(clock, 105);
   const { expiresInMs = 0 } = await stock.get(name);
+  expect("the rest of a lifetime", Math.max(expiresInMs, 100), 100);
   await pause(clock, 100);
   const shown = await Promise.all([
-    expiresInMs > 100,
     ...[stock, kv.table(shop, "stock")].map(async (each) => (await each.get(name)).value === 1),
     stock.range({ start: name }).then(({ entries }) => entries[0]?.key === name),
     store.use(shop).has(name),

@@ -70,13 +70,13 @@ export const pauses: Tour = async ({ store, clock }, name, signal) => {
 
 /** Signals come in all ways. It counts when they were sent, and not when a worker looks at them. */
 export const signals: Tour = async ({ store, clock }, name, signal) => {
-  const main = async (_: unknown, flow: Flow): Promise<unknown> => [
+  const handler = workflow(async (_, flow) => [
     ...(await Promise.all(["x", "y"].map((each) => flow.receive(each, { timeoutMs: 600 })))).map(
       (data) => data ?? "none",
     ),
     ...(await Promise.all([flow.receive("x"), flow.receive("x", { timeoutMs: MONTH_MS })])),
-  ];
-  const queue = await start(store, name, signal, workflow(main));
+  ]);
+  const queue = await start(store, name, signal, handler);
   await pause(clock, 300);
   const { state, steps: waits = [] } = (await queue.get("a")) ?? {};
   const states = [state, ...waits.map((each) => `${each.name} ${each.state}`)];
