@@ -28,7 +28,7 @@ export class Probes {
     node.on("role", () => node.isLeader && clock.setTimer(0, () => this.#readWithWitness(member)));
   }
 
-  /** So each member also has a query that sleeps when a snapshot arrives (L20). */
+  /** Waits for the deployment. So each member also has a query that sleeps when a snapshot arrives (L20). */
   #awaitVersion({ node, slot }: StartedMember): void {
     const completed = (): void => {
       const { configurations, report } = this.#world.ghost();

@@ -8,7 +8,7 @@ import { pause } from "../../../../../src/raft/util/scope.ts";
 import type { StepContext } from "../../../../../src/store/client/jobs/step.ts";
 import type { Flow } from "../../../../../src/store/client/jobs/workflow.ts";
 import { broken, inModel, says } from "../../clients/process.ts";
-import type { Process, Scene } from "../../clients/process.ts";
+import type { Process, Scene, StepCheck } from "../../clients/process.ts";
 import { markOf, tally } from "../jobs/tally.ts";
 
 export const TRIPS = "trips";
@@ -110,16 +110,15 @@ export async function travel({ clock, rng, note }: Process, trip: Trip, flow: Fl
     while (!seen.has("signal 2") && !signal.aborted) await pause(clock, 100, signal);
   });
   await Promise.all([hold, receive()]);
-  note(
-    says(
-      `has got a signal for ${id}`,
-      inModel("S75", (scene) => problemOfTimes(scene, id)),
-    ),
-  );
+  note(says(`has got a signal for ${id}`, keepsTimes(id)));
   await book("car");
   await Promise.all(Array.from({ length: SIGNALS - count - 1 }, () => receive()));
   if (plot === "fail" || plot === "bad undo") flow.fail("the trip is off");
   if (plot === "bug" && !trip.isRepaired) throw new TypeError(BUG);
+}
+
+function keepsTimes(id: string): StepCheck {
+  return inModel("S75", (scene) => problemOfTimes(scene, id));
 }
 
 /** Checks the cluster times in the journal of a trip. */
