@@ -19,7 +19,7 @@ const FIXED = {
   "only refuses a single input or answer that is too large, whatever the faults are": `
     address:HOST_LENGTH channels:MESSAGE_LENGTH commands:ORIGIN deployment:LABEL_LENGTH encoded-result:RESULT_BYTES,DEPTH
     founding:LISTED_MEMBERS,NAME_LENGTH,ID_LENGTH,ADDRESS_LENGTH job-operations:DATA_BYTES,COPIES jobs:CONCURRENCY,REPORT_LENGTH
-    keys:LEASED_LENGTH log-entries:ID_LENGTH,ADDRESS_LENGTH machine-calls:ARGUMENTS messages:TEXT_LENGTH,LISTED_MEMBERS
+    keys:LEASED_LENGTH,PLAIN_LENGTH log-entries:ID_LENGTH,ADDRESS_LENGTH machine-calls:ARGUMENTS messages:TEXT_LENGTH,LISTED_MEMBERS
     msgpack-reader:DEPTH,VALUES plain-data:DEPTH recorded-effects:BYTES requests:QUERY_BYTES saga:STEPS schedules:TIME
     responses:CLIENT_FRAME_BYTES,COMMAND_BYTES transactions:TRANSACTION_ITEMS,TOUCHED_LENGTH,ANSWER_BYTES values:KEY_LENGTH,VALUE_LENGTH`,
   "only shortens a report or a log": `
@@ -41,7 +41,7 @@ const FIXED = {
     disk-space:MARKS,FLOOR_BYTES outbox:BUFFERED_BYTES,UNREAD_BYTES relay:BUFFERED_BYTES`,
   "only bounds memory under a load far beyond that of a run, so the simulator does not test it": `
     attendance:WORKERS command-queue:WAITING_BYTES cron:OFFSETS endpoints:HINT_FAILURES jobs:ATTENDANCE members:ANNOUNCED
-    query-runner:LENGTH_OF_ALL recovery:BATCH_BYTES responses:ITEMS_PER_FRAME,ADDRESSES,MARKS taker:UNFLUSHED_BYTES`,
+    query-runner:LENGTH_OF_ALL rate-limit:REMEMBERED recovery:BATCH_BYTES responses:ITEMS_PER_FRAME,ADDRESSES,MARKS taker:UNFLUSHED_BYTES`,
 };
 
 /** Options that are shrunk, but whose effect cannot be seen in the state of the core. */
