@@ -58,18 +58,18 @@ export async function listJobs(client: KvClient, fields: Fields): Promise<Answer
   };
   const contains = matcherOf(search);
   const first = exact !== undefined && after === undefined ? [exact] : [];
-  // The lists contain this job, too, on any page. Earlier jobs can have the same id and state.
-  let twin = exact;
-  const matches = (job: KvJobInfo): boolean => {
-    const isAsOld = job.addedAt?.getTime() === twin?.addedAt?.getTime();
-    if (job.id !== twin?.id || job.state !== twin.state || !isAsOld || job.isSuperseded)
-      return [job.id, job.key, job.group, job.error, jsonOf(job.data)].some(contains);
-    twin = undefined;
-    return false;
-  };
+  const matches = (job: KvJobInfo): boolean =>
+    [job.id, job.key, job.group, job.error, jsonOf(job.data)].some(contains);
   const mayRead = budget(first.length === 0 ? undefined : AFTER_EXACT_MS);
-  const { items, next } = await fillPage(after, read, search === "" ? undefined : matches, mayRead);
-  return { queue, items: [...first, ...items].map(lineOf), next };
+  const from = after?.replace(/^!/, "");
+  const { items, next } = await fillPage(from, read, search === "" ? undefined : matches, mayRead);
+  // The lists contain the exact job, too, and earlier jobs can have its id and state. So a position begins with "!" until it has passed one.
+  const ahead = after === undefined || after !== from ? exact : undefined;
+  const twin = items.find(
+    (job) => job.id === ahead?.id && job.state === ahead.state && !job.isSuperseded,
+  );
+  const lines = [...first, ...items.filter((job) => job !== twin)].map(lineOf);
+  return { queue, items: lines, next: next && ahead && !twin ? `!${next}` : next };
 }
 
 export async function readJob(client: KvClient, { text }: Fields): Promise<Answers["job"]> {

@@ -255,9 +255,14 @@ test("the pages of a queue have each job once, in all states, in one state and i
     expect((await pages("jobs", { queue: "paged", state, search: "dead-0119" })).flat()).toEqual([
       "dead-0119",
     ]);
+  // The exact job is on the first page of its list, or on the last one.
   await queue.enqueue({}, { id: "Bob" });
-  const withExact = await pages("jobs", { queue: "paged", search: "Bob" });
-  expect(withExact.flat()).toEqual(["Bob", ...found.flat()]);
+  await queue.enqueue({}, { id: "mailbox" });
+  await queue.cancel("mailbox");
+  for (const [search, others] of Object.entries({ Bob: found.flat(), mailbox: dead })) {
+    const [exact, ...rest] = (await pages("jobs", { queue: "paged", search })).flat();
+    expect([exact, ...rest.toSorted()]).toEqual([search, ...others]);
+  }
 });
 
 test("a search for an id that was used again also finds its earlier job", async () => {
