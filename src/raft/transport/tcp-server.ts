@@ -67,10 +67,9 @@ export class TcpServer {
       // A connection that just ends is a check of the port, or was closed by the waiting room.
       const hasEnded = "code" in error && error.code === "ECONNRESET" && !socket.authorizationError;
       // OpenSSL does not show the bytes that it has refused.
-      const hint =
-        codeOf(error) === "ERR_SSL_WRONG_VERSION_NUMBER"
-          ? "the caller has no secret or certificate, or a balancer uses the PROXY protocol, so "
-          : "";
+      const hint = /WRONG_VERSION_NUMBER|PACKET_LENGTH_TOO_LONG/.test(codeOf(error) ?? "")
+        ? "the caller has no secret or certificate, or a balancer uses the PROXY protocol, so "
+        : "";
       if (!hasEnded)
         this.#warn(
           socket.remoteAddress ?? "unknown",

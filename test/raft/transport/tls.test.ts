@@ -85,9 +85,9 @@ test("a member with TLS and a member without it cannot connect, and both log the
     n2.logger.warnings.until((text) => text.includes("n1")),
   ]);
   expect(plainClient).toMatch(
-    /(closed by the other side|lost: .*) before it answered: has it stopped, or does it want a secret or a certificate\?$/,
+    /(closed by the other side|middle of a frame|lost: .*) before it answered: has it stopped, or does it want a secret or a certificate\?$/,
   );
-  expect(encryptedServer).toMatch(/TLS failed: wrong version number$/);
+  expect(encryptedServer).toMatch(/TLS failed: (wrong version number|packet length too long)$/);
   expect(plainServer).toContain("the other side uses TLS, but this side does not");
   expect(encryptedClient).toMatch(/or does it not speak TLS\?$/);
   expect([...n1.admissions.items, ...n2.admissions.items]).toEqual([]);
