@@ -14,11 +14,17 @@ export type Snapshot = () => AsyncIterable<Uint8Array>;
 /** Yields the encoded records of one table, in the order of their keys. */
 export async function* recordsOf(snapshot: Snapshot, name: string): AsyncGenerator<TableRecord> {
   const start = `${name}/`;
-  for await (const records of decodeSnapshot(snapshot()))
-    for (const [path, value] of records) {
-      if (path.startsWith(start)) yield [decodeKey(path.slice(start.length)), value];
-      else if (path > start) return;
-    }
+  const chunks = snapshot()[Symbol.asyncIterator]();
+  try {
+    for await (const records of decodeSnapshot({ [Symbol.asyncIterator]: () => chunks }))
+      for (const [path, value] of records) {
+        if (path.startsWith(start)) yield [decodeKey(path.slice(start.length)), value];
+        else if (path > start) return;
+      }
+  } finally {
+    // Closes the file if the rest of it is not read.
+    await chunks.return?.();
+  }
 }
 
 /** A summary of a snapshot: the machine versions, the origin of the wall time, and the number of records in each table. */
