@@ -20,7 +20,7 @@ const SEPARATE = [
   "test/package/{frameworks,installed}.test.ts",
   "test/{sim/playground,tools/dashboard}/browser.test.ts",
   "test/system/acceptance/{embedded-service,large-values,memory}.test.ts",
-  "test/system/{acceptance/http,acceptance/postgres,acceptance/upgrade,kubernetes}/**",
+  "test/system/{acceptance/http,acceptance/postgres,acceptance/upgrade,kubernetes,windows}/**",
 ];
 
 /** Returns the files that have no test of a tier. Vitest would load each of them only to skip its tests. */
@@ -42,8 +42,8 @@ const builtModules: Plugin = {
   resolveId(source, importer) {
     if (importer === undefined || !/^\..*\.ts$/.test(source)) return undefined;
     const path = relative(import.meta.dirname, resolve(dirname(importer), source));
-    if (!/^(?:src|sim|bench)\//.test(path)) return undefined;
-    return join(import.meta.dirname, "dist", path.replace(/\.ts$/, ".js"));
+    if (!/^(?:src|sim|bench)[\\/]/.test(path)) return undefined;
+    return join(import.meta.dirname, "dist", path.replace(/\.ts$/, ".js")).replaceAll("\\", "/");
   },
 };
 

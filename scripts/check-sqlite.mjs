@@ -18,7 +18,11 @@ const prefix = join(process.execPath, "../..");
 if (existsSync(join(prefix, "include/node/node.h"))) process.env.npm_config_nodedir ??= prefix;
 
 function npm(cwd, ...args) {
-  const { status } = spawnSync("npm", args, { cwd, stdio: "inherit" });
+  // On Windows, only a shell can start the command `npm`.
+  const { status } = spawnSync(process.execPath, [process.env.npm_execpath, ...args], {
+    cwd,
+    stdio: "inherit",
+  });
   if (status !== 0) process.exit(status ?? 1);
 }
 

@@ -199,6 +199,20 @@ test("commands print only through terminal.ts, which escapes control characters"
   expect(printing.map(({ path }) => path)).toEqual(["src/tools/cli/terminal.ts"]);
 });
 
+test("only two source files ask whether they run on Windows", () => {
+  const asking = sourcesIn("src").filter(({ text }) => /win32|IS_WINDOWS/.test(text));
+  expect(asking.map(({ path }) => path).toSorted()).toEqual([
+    "src/raft/util/folders.ts",
+    "src/raft/util/platform.ts",
+  ]);
+});
+
+test("files are renamed and removed through folders.ts, which waits while they are busy", () => {
+  const direct = /import [^;]*\b(?:rename|rm)(?:Sync)?\b[^;]* from "node:fs/;
+  const using = sourcesIn("src").filter(({ text }) => direct.test(text));
+  expect(using.map(({ path }) => path)).toEqual(["src/raft/util/folders.ts"]);
+});
+
 test("only one source file uses msgpackr", () => {
   const using = sourcesIn("src").filter(({ text }) => text.includes('from "msgpackr'));
   expect(using.map(({ path }) => path)).toEqual(["src/raft/codec/msgpack.ts"]);

@@ -10,6 +10,7 @@ if (cluster.isPrimary) {
 
   for (const name of ["SIGTERM", "SIGINT"]) process.once(name, () => {
     isStopping = true;
+    if (process.platform === "win32") return;    // Ctrl-C has reached all workers, and `kill` would not let them finish
     for (const worker of Object.values(cluster.workers ?? {})) worker?.process.kill("SIGTERM");
   });
 

@@ -15,5 +15,6 @@ const instances = ids.map((id, at) => spawn(process.execPath, [...process.execAr
 }));
 
 for (const name of ["SIGTERM", "SIGINT"]) process.once(name, () => {
+  if (process.platform === "win32") return;    // Ctrl-C has reached all instances, and `kill` would not let them finish
   for (const instance of instances) instance.kill("SIGTERM");
 });

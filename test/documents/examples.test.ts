@@ -6,10 +6,11 @@
  */
 
 import { spawnSync } from "node:child_process";
-import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect, onTestFinished, test } from "vitest";
+import { pathsIn } from "../support/paths.ts";
 
 const root = fileURLToPath(new URL("../..", import.meta.url));
 const textOf = (path: string): string => readFileSync(join(root, path), "utf8");
@@ -17,7 +18,7 @@ const textOf = (path: string): string => readFileSync(join(root, path), "utf8");
  * The programs in `frameworks.md` need other packages. They are files of the examples, which `npm run test:separate -- frameworks` runs. The tutorials have
  * no types, and `tutorials.test.ts` runs them.
  */
-const guides = readdirSync(join(root, "docs"), { recursive: true, encoding: "utf8" }).filter(
+const guides = pathsIn(join(root, "docs")).filter(
   (name) =>
     name.endsWith(".md") && name !== "guides/frameworks.md" && !name.startsWith("tutorials/"),
 );

@@ -1,6 +1,6 @@
 /** Tests the index of the documents, and the check that `npm run site` makes of its result. */
 
-import { readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect, test } from "vitest";
@@ -8,6 +8,7 @@ import { problemsOf } from "../../docs/.vitepress/check.ts";
 import { sectionsIn } from "../../docs/.vitepress/contents.ts";
 import type { Item } from "../../docs/.vitepress/contents.ts";
 import { temporaryFolder } from "../tools/cli/support.ts";
+import { pathsIn } from "../support/paths.ts";
 
 const docs = fileURLToPath(new URL("../../docs", import.meta.url));
 const linksOf = ({ link, items = [] }: Item): string[] =>
@@ -19,7 +20,7 @@ test("docs/README.md lists each document in the section that is named like its f
     linksOf(section).filter((link) => link.startsWith(`/docs/${section.text.toLowerCase()}/`)),
   );
 
-  const documents = readdirSync(docs, { recursive: true, encoding: "utf8" })
+  const documents = pathsIn(docs)
     .filter((name) => name.endsWith(".md") && !/^(?:README|contributing\/)/.test(name))
     .map((name) => `/docs/${name}`);
 

@@ -1,6 +1,6 @@
 /** Tests that this build keeps the promises of docs/reference/versions.md to each recorded version. CONTRIBUTING.md says how to record one. */
 
-import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
+import { cpSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, describe, expect, onTestFinished, test } from "vitest";
@@ -53,6 +53,7 @@ import {
   SEGMENT_BYTES,
 } from "./recording.ts";
 import { listTwoPhase, twoPhase } from "../../src/store/two-phase/index.ts";
+import { pathsIn } from "../support/paths.ts";
 
 afterEach(closeAll);
 
@@ -311,7 +312,7 @@ describe("the recordings are complete (if not, run npm run formats:record)", () 
   });
 
   test("each kind of change of the log is recorded, and so are a snapshot file and a table file of LevelDB", () => {
-    const files = readdirSync(ROOT, { recursive: true, encoding: "utf8" }).filter((name) =>
+    const files = pathsIn(ROOT).filter((name) =>
       versions.some((version) => name.startsWith(`${version}/`)),
     );
     const segments = files.filter((name) => name.includes("/segment-"));

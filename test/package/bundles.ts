@@ -17,7 +17,7 @@ export async function installedCopy(): Promise<string> {
     readonly dependencies: object;
   };
   for (const name of Object.keys(dependencies))
-    await symlink(join(root, "node_modules", name), join(modules, name));
+    await symlink(join(root, "node_modules", name), join(modules, name), "junction");
   return join(modules, "quorate/dist/bundles/src/tools/cli/main.js");
 }
 

@@ -116,6 +116,24 @@ test("tables without level say that a bundle must leave quorate external", async
   expect(await openIn(await libraryWith("koffi"))).toEqual([mustBeExternal("level")]);
 });
 
+test.each(["missing", "for another system"])(
+  "tables say how to compile classic-level if its binary is %s",
+  async (kind) => {
+    const library = await libraryWith("koffi", "abstract-level", "module-error", "node-gyp-build");
+    for (const name of ["node_modules/level", "node_modules/classic-level"])
+      await cp(join(root, name), join(library, name), {
+        recursive: true,
+        filter: (path) => !/(?:prebuilds|deps)$/.test(path),
+      });
+    const binary = `node_modules/classic-level/prebuilds/${process.platform}-${process.arch}/classic-level.node`;
+    if (kind !== "missing") await cp(join(root, "LICENSE"), join(library, binary));
+
+    expect(await openIn(library)).toEqual([
+      expect.stringMatching(/^RAFT_UNSUPPORTED .*npm rebuild classic-level/),
+    ]);
+  },
+);
+
 test("a member that Node's permission model restricts says how to start it", async () => {
   const flags = process.allowedNodeEnvironmentFlags;
   const permission = flags.has("--permission") ? "--permission" : "--experimental-permission";

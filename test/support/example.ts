@@ -31,9 +31,9 @@ export class Project {
     cpSync(join(ROOT, "examples", example), folder, { recursive: true });
     writeFileSync(join(folder, "package.json"), '{ "type": "module" }');
     mkdirSync(join(folder, "node_modules"));
-    symlinkSync(ROOT, join(folder, "node_modules", "quorate"));
+    symlinkSync(ROOT, join(folder, "node_modules", "quorate"), "junction");
     for (const name of ["fastify", "tsx"])
-      symlinkSync(join(ROOT, "node_modules", name), join(folder, "node_modules", name));
+      symlinkSync(join(ROOT, "node_modules", name), join(folder, "node_modules", name), "junction");
     return new Project(folder);
   }
 

@@ -1,4 +1,4 @@
-/** Vitest's runner for all tests. It reads the tier from the name of a test, and keeps processes out of the fast tier. */
+/** Vitest's runner for all tests. It reads the tier and the operating systems from the name of a test, and keeps processes out of the fast tier. */
 
 import childProcess from "node:child_process";
 import { subscribe } from "node:diagnostics_channel";
@@ -26,6 +26,14 @@ export default class extends TestRunner {
     const { tags, fullTestName } = context.task;
     tags?.push(...(fullTestName.match(/(?<= @)(?:slow|nightly|smoke)\b/g) ?? []));
     return super.extendTaskContext(context);
+  }
+
+  /** Skips a test on other systems if its name has "(only Linux: REASON)" or "(not Windows: REASON)". */
+  override async onBeforeRunTask(test: RunnerTestCase): Promise<void> {
+    const has = (mark: string): boolean => test.fullTestName.includes(`(${mark}: `);
+    if (has("only Linux") && process.platform !== "linux") test.mode = "skip";
+    if (has("not Windows") && process.platform === "win32") test.mode = "skip";
+    await super.onBeforeRunTask(test);
   }
 
   override onAfterTryTask(test: RunnerTestCase): void {

@@ -60,7 +60,7 @@ function compile(folder: string): void {
   const places = ["--project", project, "--outDir", join(folder, "dist")];
   execFileSync(process.execPath, [compiler, ...places, ...flags], { stdio: "inherit" });
   cpSync(join(project, "package.json"), join(folder, "package.json"));
-  symlinkSync(join(project, "node_modules"), join(folder, "node_modules"));
+  symlinkSync(join(project, "node_modules"), join(folder, "node_modules"), "junction");
 }
 
 /** Returns the lines of each source file, by its path below `src`. */

@@ -23,7 +23,12 @@ export const NOT_SIMULATED: Readonly<Record<string, readonly string[]>> = {
     "raft/util/folders.ts",
     "raft/util/libc.ts",
   ],
-  "threads and processes": ["store/embed/", "raft/util/environment.ts", "raft/util/version.ts"],
+  "threads and processes": [
+    "store/embed/",
+    "raft/util/environment.ts",
+    "raft/util/platform.ts",
+    "raft/util/version.ts",
+  ],
   "HTTP, metrics, and the clients of other software": [
     "store/adapters/index.ts",
     "store/adapters/keyv.ts",

@@ -1,6 +1,6 @@
 /** Storage in a folder of the file system. */
 
-import { readdir, rm } from "node:fs/promises";
+import { readdir } from "node:fs/promises";
 import { resolve } from "node:path";
 import type { Backup } from "../interfaces/state-machine.ts";
 import type { Storage } from "../interfaces/storage.ts";
@@ -15,6 +15,7 @@ import type { Rules } from "../util/check-options.ts";
 import { writeBackup } from "./backup-file.ts";
 import { FileFolder } from "./log/file-folder.ts";
 import { LogStorage } from "./log/storage.ts";
+import { rm } from "../util/folders.ts";
 
 /** Options of `fileStorage`. All of them are optional. */
 export interface FileStorageOptions {

@@ -51,6 +51,7 @@ import type {
   TransportHandler,
 } from "../interfaces/transport.ts";
 import { Scope } from "../util/scope.ts";
+import { warnIfUntested } from "../util/platform.ts";
 
 /** Options of a `TcpTransport`. All of them are optional. */
 export interface TcpTransportOptions extends MemberCredentials {
@@ -330,6 +331,7 @@ export class TcpTransport implements Transport {
       this.#peers.delete(name);
     }
     for (const [name, addresses] of wanted) {
+      warnIfUntested(context.log, addresses);
       const peer = this.#peers.get(name);
       if (peer === undefined) this.#peers.set(name, new TcpPeer(name, addresses, context));
       else peer.addresses = addresses;

@@ -1,11 +1,13 @@
 /** Turns the backup of a store into JSON Lines, which any program can read. `docs/guides/export.md` describes them. */
 
-import { mkdtempSync, openSync, closeSync, readSync, rmSync, writeFileSync } from "node:fs";
+import { randomUUID } from "node:crypto";
+import { openSync, closeSync, readSync, unlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { rejection } from "../../raft/errors.ts";
 import type { Backup } from "../../raft/interfaces/state-machine.ts";
 import { chunksIn, readBackup } from "../../raft/storage/backup-file.ts";
+import { PRIVATE_FILE } from "../../raft/util/folders.ts";
 import { STORE_NAME } from "../../store/protocol/commands.ts";
 import { dataIn, textOf } from "../../store/protocol/plain-data.ts";
 import { fromStored, valueToJson } from "../../store/protocol/values.ts";
@@ -207,10 +209,10 @@ async function* schedulesIn({ snapshot, counts }: Source): AsyncGenerator<string
 
 /** Sorts lines, and buffers them in a temporary file to save memory. */
 async function* inOrder(all: AsyncIterable<Ranked>): AsyncGenerator<string> {
-  const folder = mkdtempSync(join(tmpdir(), "quorate-export-"));
-  const file = openSync(join(folder, "jobs"), "w+");
+  const path = join(tmpdir(), `quorate-export-${randomUUID()}`);
+  const file = openSync(path, "wx+", PRIVATE_FILE);
   // The open file remains, and no end of the process can leave it behind.
-  rmSync(folder, { recursive: true });
+  unlinkSync(path);
   try {
     const places: Record<"part" | "order" | "start" | "length", number>[] = [];
     let end = 0;

@@ -1,19 +1,13 @@
 /** Helpers for the backup and export commands: download the state of a cluster, and copy the standard input to a file. */
 
-import {
-  createReadStream,
-  createWriteStream,
-  existsSync,
-  mkdtempSync,
-  rmSync,
-  statSync,
-} from "node:fs";
+import { createReadStream, createWriteStream, existsSync, mkdtempSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { MemberClient, TcpClientLink } from "../../raft/client/index.ts";
 import type { CapturedState } from "../../raft/client/index.ts";
 import { isRaftError, RaftError, storageFailure } from "../../raft/errors.ts";
+import { removeAtExit, rm } from "../../raft/util/folders.ts";
 import { onAbort } from "../../raft/util/scope.ts";
 import { encodeBackup, writeBackup } from "../admin/index.ts";
 import { clientSettings } from "./arguments.ts";
@@ -100,10 +94,10 @@ export async function withTemporaryFile<Value>(
   } catch (error) {
     throw storageFailure(
       error,
-      "cannot create a temporary file, so set TMPDIR to a folder with room",
+      "cannot create a temporary file, so set TMPDIR (TEMP on Windows) to a folder with room",
     );
   }
-  const remove = (): void => rmSync(folder, { recursive: true, force: true });
+  const remove = (): void => removeAtExit(folder);
   process.once("exit", remove);
   try {
     return await withStop((stop) => {
@@ -111,8 +105,8 @@ export async function withTemporaryFile<Value>(
       return use(join(folder, "data"));
     });
   } finally {
+    await rm(folder, { recursive: true, force: true });
     process.off("exit", remove);
-    remove();
   }
 }
 

@@ -11,6 +11,7 @@ import { readLocks, readTwoPhase } from "./lists.ts";
 import { answerOf, checkOf, knownMembers, Probe, stateMachineOf, viewOf } from "./members.ts";
 import type { DashboardState, LockList, Playground, TwoPhaseList } from "./state.ts";
 import { Load, Timeline, TIMELINE_MS } from "./timeline.ts";
+import { CAN_PAUSE } from "../../raft/util/platform.ts";
 
 const INTERVAL_MS = 500;
 
@@ -114,6 +115,7 @@ export class Collector {
       load: this.#load.points,
       locks: this.#locks,
       twoPhase: this.#twoPhase,
+      canPause: CAN_PAUSE,
       counter: playground?.counter,
     };
   }

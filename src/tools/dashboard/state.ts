@@ -151,6 +151,8 @@ export interface DashboardState {
   /** The locks, or `undefined` if they have not been read yet. */
   readonly locks: LockList | undefined;
   readonly twoPhase: TwoPhaseList | undefined;
+  /** Whether this machine can pause a process. */
+  readonly canPause: boolean;
   /** The state of the test counter, or `undefined` unless the cluster runs on this machine. */
   readonly counter: CounterState | undefined;
 }

@@ -29,6 +29,7 @@ import { encode } from "../../../src/raft/codec/msgpack.ts";
 import type { Storage } from "../../../src/raft/interfaces/storage.ts";
 import { Rng } from "../../../sim/simulator/util/random.ts";
 import { commands, hard, identity, snapshotAt, write } from "./support.ts";
+import { pathsIn } from "../../support/paths.ts";
 
 const SEGMENT_BYTES = 64 * 1024;
 
@@ -118,7 +119,7 @@ async function isDoneAtOnce(bytes: number, inlineWrites: boolean): Promise<boole
   return atOnce;
 }
 
-describe.runIf(process.platform === "linux")("small writes", () => {
+describe("small writes (only Linux: needs O_DSYNC)", () => {
   test("a write of 1 KiB is synchronous", async () => {
     expect(await isDoneAtOnce(1024, true)).toBe(true);
   });
@@ -160,7 +161,7 @@ async function syncedPaths(): Promise<string[]> {
   return paths;
 }
 
-describe.runIf(process.platform === "linux")("names of files", () => {
+describe("names of files (only Linux: needs /proc)", () => {
   test("a sync after a rename includes the rename, even if another sync began before its end", async () => {
     const files = new FileFolder(folder, { inlineWrites: true });
     opened.push(files);
@@ -193,28 +194,25 @@ describe("the lock of a folder", () => {
   test("a folder that is already open is also refused under another path", async () => {
     await create().open(identity);
     const link = `${folder}-link`;
-    await symlink(folder, link);
+    await symlink(folder, link, "junction");
     onTestFinished(() => rm(link));
     for (const name of [relative(".", folder), link]) {
       await expect(create(name).open(identity)).rejects.toMatchObject({ code: "RAFT_LOCKED" });
     }
   });
 
-  test.skipIf(process.platform !== "linux")(
-    "a folder that cannot be created is reported as RAFT_STORAGE_FAILED without endless attempts",
-    async () => {
-      await expect(create("/proc/quorate/data").open(identity)).rejects.toMatchObject({
-        code: "RAFT_STORAGE_FAILED",
-        message: expect.stringContaining("/proc/quorate"),
-      });
-    },
-  );
+  test("a folder that cannot be created is reported as RAFT_STORAGE_FAILED without endless attempts (only Linux: needs /proc)", async () => {
+    await expect(create("/proc/quorate/data").open(identity)).rejects.toMatchObject({
+      code: "RAFT_STORAGE_FAILED",
+      message: expect.stringContaining("/proc/quorate"),
+    });
+  });
 
   test("a file in place of the folder is reported as RAFT_STORAGE_FAILED with its cause", async () => {
     await writeFile(join(folder, "file"), "");
     await expect(create(join(folder, "file", "data")).open(identity)).rejects.toMatchObject({
       code: "RAFT_STORAGE_FAILED",
-      message: expect.stringContaining("ENOTDIR"),
+      message: expect.stringContaining(process.platform === "win32" ? "ENOENT" : "ENOTDIR"),
     });
   });
 });
@@ -424,7 +422,7 @@ test("a start and a repair leave foreign files whose names end like unfinished o
   await storage.open(identity);
   await storage.keepAside?.({ ...facts, chunks: Readable.from([]) });
 
-  expect(await readdir(folder, { recursive: true })).toEqual(expect.arrayContaining(names));
+  expect(pathsIn(folder)).toEqual(expect.arrayContaining(names));
 });
 
 test("a copy for a repair takes the place of those that a crash has interrupted, and can be dropped", async () => {

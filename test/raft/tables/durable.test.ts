@@ -263,6 +263,7 @@ afterEach(() => {
 
 test.each([
   ["the list of files is damaged", /^MANIFEST/, 30],
+  ["the list of files is lost", /^MANIFEST/, undefined],
   ["the file CURRENT is damaged", /^CURRENT/, 0],
 ])("a LevelDB database is replaced by an empty one if %s", async (_, name, position) => {
   const folder = mkdtempSync(join(tmpdir(), "quorate-"));
@@ -272,6 +273,8 @@ test.each([
   await opened.tables.durable?.close();
   for (const file of readdirSync(folder).filter((each) => name.test(each))) {
     const bytes = readFileSync(join(folder, file));
+    rmSync(join(folder, file));
+    if (position === undefined) continue;
     bytes[position] = (bytes[position] ?? 0) ^ 255;
     writeFileSync(join(folder, file), bytes);
   }
@@ -372,7 +375,15 @@ test("a LevelDB database returns the space of a range that is deleted", async ()
   await store.close();
 });
 
-test("a new database does not delete other files in its folder, such as the log of the member", async () => {
+test("tables refuse a folder in which LevelDB would take the log of the member for its file LOG", async () => {
+  const folder = mkdtempSync(join(tmpdir(), "quorate-"));
+  folders.push(folder);
+  mkdirSync(join(folder, process.platform === "win32" ? "log" : "LOG"));
+
+  await expect(open(levelTables(folder))).rejects.toMatchObject({ code: "RAFT_INVALID_OPTION" });
+});
+
+test("a new database does not delete other files in its folder, such as the log of the member (only Linux: log and LOG must differ)", async () => {
   const folder = mkdtempSync(join(tmpdir(), "quorate-"));
   folders.push(folder);
   const storage = fileStorage(folder);

@@ -181,7 +181,11 @@ describe("a flipped bit in the journal of level", () => {
     for (let n = 10; n < 50; n += 1) {
       await store.batch([[`${n}`, value]], { sync: true });
     }
-    await cp(path, join(folder, "copy"), { recursive: true });
+    // Windows cannot copy a locked file.
+    await cp(path, join(folder, "copy"), {
+      recursive: true,
+      filter: (file) => !/lock$/i.test(file),
+    });
     await store.close();
     const copy = join(folder, "copy");
     const journal = join(copy, await journalOf(copy));

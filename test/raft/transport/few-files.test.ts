@@ -31,35 +31,32 @@ async function startMember(): Promise<string> {
   return new Promise((resolve) => createInterface(child.stdout).once("line", resolve));
 }
 
-test.skipIf(process.platform !== "linux")(
-  "idle clients are refused before they use up the file descriptors that a member needs for its storage",
-  async () => {
-    const address = await startMember();
-    const client = KvClient.connect({ endpoints: [address], link: new TcpClientLink() });
-    await client.put("key", "before");
-    const idle = new TcpClientLink();
-    onTestFinished(() => idle.close());
-    const handler = { onFrame: (): void => undefined, onClose: (): void => undefined };
-    const connectIdle = (): Promise<unknown> =>
-      idle.connect(address, handler).then(
-        () => undefined,
-        (error: unknown) => error,
-      );
-    let refusal = await connectIdle();
-    while (refusal === undefined) refusal = await connectIdle();
-    // These connections never start a handshake.
-    const port = Number(address.split(":").at(-1));
-    for (let count = 0; count < OPEN_FILES; count += 1) {
-      const socket = connect({ host: "127.0.0.1", port }).on("error", () => undefined);
-      onTestFinished(() => void socket.destroy());
-      await new Promise((resolve) => socket.once("connect", resolve));
-    }
+test("idle clients are refused before they use up the file descriptors that a member needs for its storage (only Linux: needs ulimit)", async () => {
+  const address = await startMember();
+  const client = KvClient.connect({ endpoints: [address], link: new TcpClientLink() });
+  await client.put("key", "before");
+  const idle = new TcpClientLink();
+  onTestFinished(() => idle.close());
+  const handler = { onFrame: (): void => undefined, onClose: (): void => undefined };
+  const connectIdle = (): Promise<unknown> =>
+    idle.connect(address, handler).then(
+      () => undefined,
+      (error: unknown) => error,
+    );
+  let refusal = await connectIdle();
+  while (refusal === undefined) refusal = await connectIdle();
+  // These connections never start a handshake.
+  const port = Number(address.split(":").at(-1));
+  for (let count = 0; count < OPEN_FILES; count += 1) {
+    const socket = connect({ host: "127.0.0.1", port }).on("error", () => undefined);
+    onTestFinished(() => void socket.destroy());
+    await new Promise((resolve) => socket.once("connect", resolve));
+  }
 
-    for (let count = 0; count < 50; count += 1) await client.put("key", "x".repeat(64 * 1024));
-    expect(refusal).toMatchObject({
-      code: "RAFT_OVERLOADED",
-      message: expect.stringContaining(`may open ${OPEN_FILES} files`),
-    });
-    await client.close();
-  },
-);
+  for (let count = 0; count < 50; count += 1) await client.put("key", "x".repeat(64 * 1024));
+  expect(refusal).toMatchObject({
+    code: "RAFT_OVERLOADED",
+    message: expect.stringContaining(`may open ${OPEN_FILES} files`),
+  });
+  await client.close();
+});

@@ -17,8 +17,8 @@ function run(ulimit: string, module: string): unknown {
   return JSON.parse(output);
 }
 
-test.skipIf(process.platform !== "linux").each(["-n $(ulimit -n)", "-n 100", "-S -n 100"])(
-  "the limit for open files is the one that Linux shows in /proc/self/limits: ulimit %s",
+test.each(["-n $(ulimit -n)", "-n 100", "-S -n 100"])(
+  "the limit for open files is the one that Linux shows in /proc/self/limits: ulimit %s (only Linux: needs /proc)",
   (ulimit) => {
     const [limit, shown] = run(
       ulimit,

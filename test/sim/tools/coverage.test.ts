@@ -1,7 +1,7 @@
-import { readdirSync } from "node:fs";
 import { expect, test } from "vitest";
 import { gapsIn, linesOf } from "../../../sim/tools/coverage/lines.ts";
 import { NOT_SIMULATED } from "../../../sim/tools/coverage/scope.ts";
+import { pathsIn } from "../../support/paths.ts";
 
 const SCRIPT = ['import "a";', "if (x) {", "  one();", "  two();", "}", "three();"].join("\n");
 
@@ -39,7 +39,7 @@ test("the first line of an exported function has not run unless the function is 
 });
 
 test("all files that are said not to be simulated exist", () => {
-  const paths = readdirSync("src", { recursive: true, encoding: "utf8" });
+  const paths = pathsIn("src");
   const starts = Object.values(NOT_SIMULATED).flat();
 
   expect(starts.filter((start) => !paths.some((path) => path.startsWith(start)))).toEqual([]);

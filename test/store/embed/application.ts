@@ -40,7 +40,7 @@ export function serviceFor(name: string): string {
 export async function application(files: Files): Promise<string> {
   const folder = await temporaryFolder();
   await mkdir(join(folder, "node_modules"));
-  await symlink(root, join(folder, "node_modules/quorate"));
+  await symlink(root, join(folder, "node_modules/quorate"), "junction");
   for (const [name, text] of Object.entries({ "package.json": '{ "type": "module" }', ...files }))
     await writeFile(join(folder, name), text);
   return folder;

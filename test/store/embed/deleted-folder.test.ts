@@ -61,23 +61,20 @@ test.each<[string, (data: string) => void]>([
   expect(await ask(db, "/healthz")).toBe("200 ok\n");
 });
 
-test.runIf(process.platform === "linux")(
-  "a member keeps its deleted files until it is closed, and no process creates the folder again",
-  async () => {
-    const { db, data, logger } = await running();
-    const other = await start({ data });
-    const failed = once(other.member, "error");
+test("a member keeps its deleted files until it is closed, and no process creates the folder again (only Linux: needs /proc)", async () => {
+  const { db, data, logger } = await running();
+  const other = await start({ data });
+  const failed = once(other.member, "error");
 
-    rmSync(data, { recursive: true, maxRetries: 3 });
+  rmSync(data, { recursive: true, maxRetries: 3 });
 
-    await logger.shows(LOSS);
-    expect(await failed).toMatchObject([{ message: expect.stringMatching(LOSS) }]);
-    expect(await ask(db, "/readyz")).toMatch(LOSS);
-    expect(openIn(data).join()).toMatch(/segment-.*state|state.*segment-/);
-    await db.close();
-    expect([openIn(data), existsSync(data)]).toEqual([[], false]);
-  },
-);
+  await logger.shows(LOSS);
+  expect(await failed).toMatchObject([{ message: expect.stringMatching(LOSS) }]);
+  expect(await ask(db, "/readyz")).toMatch(LOSS);
+  expect(openIn(data).join()).toMatch(/segment-.*state|state.*segment-/);
+  await db.close();
+  expect([openIn(data), existsSync(data)]).toEqual([[], false]);
+});
 
 test("a node that fails because of its deleted folder reports the deletion, and closes only in stop", async () => {
   const folder = join(await temporaryFolder(), "data");

@@ -3,6 +3,7 @@
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { once } from "node:events";
 import { hostname } from "node:os";
+import { resolve as absolute } from "node:path";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { settingsOf } from "../../../src/store/embed/options.ts";
 import { connect } from "../../../src/index.ts";
@@ -128,12 +129,12 @@ describe("options (embedding rule 15)", () => {
     const environment = { QUORATE_ID: "b", QUORATE_DATA: "/data", QUORATE_PEERS: FAR };
 
     expect(settingsOf({}, environment)).toMatchObject({
-      data: "/data",
+      data: absolute("/data"),
       member: { id: "b", address: "b.invalid:7000" },
     });
     expect(settingsOf({ id: "c", data: "/other", peers: { c: "c:1" } }, environment)).toMatchObject(
       {
-        data: "/other",
+        data: absolute("/other"),
         member: { id: "c", address: "c:1" },
       },
     );

@@ -20,29 +20,23 @@ async function startMember(address: string): Promise<Program> {
   return new Program("node", "--id", "n1", "--peers", peers, "--data", folder, "--insecure");
 }
 
-test.skipIf(process.platform === "win32")(
-  "a member stops although the name lookups of its peers hang",
-  async () => {
-    const member = await startMember(`127.0.0.1:${await freePorts()}`);
-    await member.shows(/looks up peers\.invalid/);
-    await member.shows(/n1 info {2}listens on/);
-    member.signal("SIGTERM");
-    const { code, stderr } = await member.ended;
-    expect(code).toBe(0);
-    expect(stderr).toMatch(/n1 info {2}stopped\n/);
-    // A lookup that is still running is not repeated.
-    expect(stderr.match(/looks up peers\.invalid/g)).toHaveLength(1);
-  },
-);
+test("a member stops although the name lookups of its peers hang (not Windows: needs mkfifo)", async () => {
+  const member = await startMember(`127.0.0.1:${await freePorts()}`);
+  await member.shows(/looks up peers\.invalid/);
+  await member.shows(/n1 info {2}listens on/);
+  member.signal("SIGTERM");
+  const { code, stderr } = await member.ended;
+  expect(code).toBe(0);
+  expect(stderr).toMatch(/n1 info {2}stopped\n/);
+  // A lookup that is still running is not repeated.
+  expect(stderr.match(/looks up peers\.invalid/g)).toHaveLength(1);
+});
 
-test.skipIf(process.platform === "win32")(
-  "a member stops although the name lookup of its own address hangs",
-  async () => {
-    const member = await startMember("n1.invalid:7000");
-    await member.shows(/looks up n1\.invalid/);
-    member.signal("SIGTERM");
-    const { code, stderr } = await member.ended;
-    expect(code).toBe(0);
-    expect(stderr).not.toContain("RAFT_");
-  },
-);
+test("a member stops although the name lookup of its own address hangs (not Windows: needs mkfifo)", async () => {
+  const member = await startMember("n1.invalid:7000");
+  await member.shows(/looks up n1\.invalid/);
+  member.signal("SIGTERM");
+  const { code, stderr } = await member.ended;
+  expect(code).toBe(0);
+  expect(stderr).not.toContain("RAFT_");
+});

@@ -52,20 +52,17 @@ describe("the documented commands for machines", () => {
     expect(inContainer.replace("/data", "/var/lib/quorate")).toBe(start);
   });
 
-  test.runIf(process.platform === "linux")(
-    "a reload does not end a member that has just started @slow",
-    async () => {
-      const [args = []] = clusterArguments(await temporaryFolder(), await freeBasePort(1), ["n1"]);
-      const [, reload = ""] =
-        /^ExecReload=sh -c '(.*)'$/m.exec(textOf("deploy/quorate.service")) ?? [];
-      const member = new Program(...args);
-      const env = { ...process.env, MAINPID: String(member.pid) };
-      await promisify(execFile)("sh", ["-c", reload.replaceAll("$$", "$")], { env });
-      await member.shows(/ leader in term /);
-      member.signal("SIGTERM");
-      expect(await member.ended).toMatchObject({ code: 0 });
-    },
-  );
+  test("a reload does not end a member that has just started (only Linux: imitates systemd) @slow", async () => {
+    const [args = []] = clusterArguments(await temporaryFolder(), await freeBasePort(1), ["n1"]);
+    const [, reload = ""] =
+      /^ExecReload=sh -c '(.*)'$/m.exec(textOf("deploy/quorate.service")) ?? [];
+    const member = new Program(...args);
+    const env = { ...process.env, MAINPID: String(member.pid) };
+    await promisify(execFile)("sh", ["-c", reload.replaceAll("$$", "$")], { env });
+    await member.shows(/ leader in term /);
+    member.signal("SIGTERM");
+    expect(await member.ended).toMatchObject({ code: 0 });
+  });
 
   test(
     "a cluster grows, shrinks, moves and survives lost disks with the documented commands @slow",

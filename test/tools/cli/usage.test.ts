@@ -19,7 +19,7 @@ afterAll(() => rmSync(FOLDER, { recursive: true }));
 const NODE = ["node", "--id", "n1", "--peers", MEMBERS, "--data", FOLDER];
 
 /** A member whose folder cannot be created, so that it never starts. */
-const LOCAL_NODE = ["node", "--id", "a", "--data", "/dev/null/data"];
+const LOCAL_NODE = ["node", "--id", "a", "--data", `${process.execPath}/data`];
 
 const THIS_FILE = fileURLToPath(import.meta.url);
 const CA = file("ca.crt");

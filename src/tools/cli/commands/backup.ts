@@ -1,6 +1,6 @@
 /** `quorate backup` writes the state of a cluster to a file, `check-backup` checks it, and `restore` creates a new cluster from it. */
 
-import { existsSync, readdirSync, rmSync, statSync } from "node:fs";
+import { existsSync, readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
 import type { Command } from "commander";
 import { checkBackup, describeBackup, foundCluster, readBackup } from "../../admin/index.ts";
@@ -25,6 +25,7 @@ import { finishReplacement, hasData, replaceData } from "../../../store/embed/da
 import { saveState, STANDARD, withInput } from "../backups.ts";
 import { UsageError } from "../failures.ts";
 import { counted, print, printError } from "../terminal.ts";
+import { rm } from "../../../raft/util/folders.ts";
 
 /** Matches the names of the files that `--keep` writes. Sorting them by name also sorts them by time. */
 const NAME = /^quorate-\d{8}T\d{9}Z\.backup(\.\d+\.incomplete)?$/;
@@ -103,15 +104,15 @@ async function save(
   const found = keep === undefined ? [] : backupsIn(given).filter((path) => path !== file);
   const report = file === STANDARD ? printError : print;
   const deleted: string[] = [];
-  const remove = (path: string): void => {
-    rmSync(path, { force: true });
+  const remove = async (path: string): Promise<void> => {
+    await rm(path, { force: true });
     deleted.push(path);
     if (!flags.json) report(`Deleted ${path}.`);
   };
   const saved = await saveState(flags, file, force, async (clusterUid) => {
     // The files of killed backups could fill the disk.
     const killed = found.filter((path) => path.endsWith(".incomplete"));
-    for (const path of await ownOf(killed, clusterUid, describeBackup)) remove(path);
+    for (const path of await ownOf(killed, clusterUid, describeBackup)) await remove(path);
   });
   const place = file === STANDARD ? "the standard output" : file;
   if (!flags.json)
@@ -119,7 +120,7 @@ async function save(
   // A damaged backup must not take the place of an intact one.
   const described = await ownOf(found, saved.clusterUid, describeBackup);
   const own = await ownOf(described, saved.clusterUid, readBackup);
-  for (const path of own.slice((keep ?? Infinity) - 1)) remove(path);
+  for (const path of own.slice((keep ?? Infinity) - 1)) await remove(path);
   const foreign = found.filter((path) => !own.includes(path) && existsSync(path)).length;
   if (flags.json) report(JSON.stringify({ file, ...saved, deleted, foreign }));
   else if (foreign > 0)

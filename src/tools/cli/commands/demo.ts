@@ -1,6 +1,6 @@
 /** `quorate demo`: kills the leader of three processes under load, and checks that no acknowledged write is lost. */
 
-import { mkdtemp, rm } from "node:fs/promises";
+import { mkdtemp } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
@@ -13,6 +13,7 @@ import { Exit } from "../failures.ts";
 import { LocalCluster } from "../local-cluster/cluster.ts";
 import { abortOn, overwrite, print, printError, styled } from "../terminal.ts";
 import type { KvClient } from "../../../index.ts";
+import { rm } from "../../../raft/util/folders.ts";
 
 /** Maximum duration of each step. Steps take about a second, but a busy machine needs longer. */
 const PATIENCE_MS = 30_000;

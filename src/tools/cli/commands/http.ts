@@ -23,6 +23,7 @@ import {
 import type { ClientSettings } from "../arguments.ts";
 import { UsageError } from "../failures.ts";
 import { abortOn, print, printLog } from "../terminal.ts";
+import { onReload, RELOAD } from "../../../raft/util/platform.ts";
 
 const TIMEOUT = "maximum time for the cluster to answer a call, in milliseconds (default: 5000)";
 
@@ -34,7 +35,7 @@ JSON object; docs/reference/http.md lists them. The server is a client of the cl
 several behind a load balancer. GET /readyz says whether it reaches a leader.
 
 Beyond loopback, it needs HTTPS and a token, or --insecure. SIGTERM and Ctrl-C end it after the requests in progress.
-SIGHUP makes it read the files of its secret, its token and its certificates again.`,
+${RELOAD} makes it read the files of its secret, its token and its certificates again.`,
     )
     .addOption(
       textOption("--listen <HOST:PORT>", "address of this server").default("127.0.0.1:7180"),
@@ -103,7 +104,7 @@ async function serve(
       reload("the cluster", () => link.setCredentials(files.forCluster()));
       reload("callers", () => server.setCredentials(files.forCallers()));
     };
-    process.on("SIGHUP", () => void starting.then(reloadAll, () => undefined));
+    onReload(() => void starting.then(reloadAll, () => undefined));
     const server = await starting;
     print(`Listening on ${server.url}`);
     if (!stop.aborted) await once(stop, "abort");

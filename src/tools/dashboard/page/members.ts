@@ -57,13 +57,15 @@ interface Shown {
   readonly writesPerSecond: number;
   readonly now: number;
   readonly timelineMs: number;
+  readonly canPause: boolean;
 }
 
 const rows = new Rows<Shown>(find("#members > ul"), ({ member }) => member.id, createRow);
 
-export function showMembers({ load, members, now, spans, timelineMs }: DashboardState): void {
+export function showMembers(state: DashboardState): void {
+  const { canPause, load, members, now, spans, timelineMs } = state;
   const { writesPerSecond = 0 } = load.at(-1) ?? {};
-  const common = { writesPerSecond, now, timelineMs };
+  const common = { writesPerSecond, now, timelineMs, canPause };
   rows.show(members.map((member) => ({ member, spans: spans[member.id] ?? [], ...common })));
   const minutes = timelineMs / 60_000;
   marks.show(
@@ -100,7 +102,7 @@ function createRow({ member: { id } }: Shown): Row<Shown> {
   const buttons = new Rows<Action>(actions, ([, action]) => action, createButton(id));
   return {
     element,
-    update({ member, spans, writesPerSecond, now, timelineMs }) {
+    update({ member, spans, writesPerSecond, now, timelineMs, canPause }) {
       const { control, state, term } = member;
       element.className = `${state} ${control ?? ""}`;
       setText(address, member.address);
@@ -115,7 +117,8 @@ function createRow({ member: { id } }: Shown): Row<Shown> {
       log.title = logText(member.log);
       setText(problem, member.problem ?? "");
       const hadFocus = actions.contains(document.activeElement);
-      buttons.show(control === undefined ? [] : ACTIONS[control]);
+      const possible = control === undefined ? [] : ACTIONS[control];
+      buttons.show(possible.filter(([, action]) => canPause || action !== "pause"));
       // The button that was pressed may be gone.
       if (hadFocus && !actions.contains(document.activeElement))
         actions.querySelector("button")?.focus();

@@ -193,9 +193,13 @@ describe("output files", () => {
     ["--history", "/nonexistent/folder/file", "--history cannot be written: ENOENT"],
     ["--history", "-", '--history must be the name of a file, not "-"'],
     ["--report", "", '--report must be the name of a file, not ""'],
-    ["--report", "/dev/null/a.html", "--report cannot be written: "],
+    ["--report", join(process.execPath, "a.html"), "--report cannot be written: "],
     ["--out", "", '--out must be the name of a folder, not ""'],
-    ["--out", "/dev/null/failures", "--out cannot be a folder: /dev/null is a file"],
+    [
+      "--out",
+      join(process.execPath, "failures"),
+      `--out cannot be a folder: ${process.execPath} is a file`,
+    ],
   ])("%s %j is refused", (option, name, text) => {
     expect(refusalOf(["--seed", "1", option, name])).toContain(text);
   });

@@ -2,7 +2,7 @@
 
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdirSync, readdirSync, readFileSync, utimesSync, writeFileSync } from "node:fs";
+import { mkdirSync, readdirSync, readFileSync, statSync, utimesSync, writeFileSync } from "node:fs";
 import { createConnection, createServer } from "node:net";
 import { join } from "node:path";
 import { pipeline } from "node:stream";
@@ -159,6 +159,19 @@ test("jobs that wait for a key keep their order, even if they were added at the 
   finish.abort();
   await working;
   expect(lines.map((line) => (JSON.parse(line) as { data: string }).data).join("")).toBe("dbeca");
+});
+
+test("an export closes the backup (only Linux: needs /proc)", async () => {
+  const store = await startStore();
+  await store.db.put("large", "x".repeat(500_000));
+
+  await linesOf(store);
+
+  const { dev, ino } = statSync(join(store.folder, "backup"));
+  const open = readdirSync("/proc/self/fd").map((name) =>
+    statSync(`/proc/self/fd/${name}`, { throwIfNoEntry: false }),
+  );
+  expect(open.filter((file) => file?.dev === dev && file.ino === ino)).toEqual([]);
 });
 
 test("data that is not one line of JSON is exported as a reader gets it, and forges no line", async () => {

@@ -1,7 +1,7 @@
 /** Tests of `quorate node`: its log, members without a cluster, and its exit code after a removal. */
 // @module-tag slow
 
-import { spawn } from "node:child_process";
+import { fork, spawn } from "node:child_process";
 import { once } from "node:events";
 import { connect } from "node:net";
 import { join } from "node:path";
@@ -43,6 +43,17 @@ test("a member continues after the reader of its log has gone", async () => {
   expect(await quorate("kv", "put", "k", "v", "--endpoints", at)).toMatchObject({ code: 0 });
   child.kill("SIGTERM");
   expect(await ended).toEqual([0, null]);
+});
+
+test("a member stops at the shutdown message of pm2", async () => {
+  const [alone = []] = clusterArguments(await temporaryFolder(), await freePorts(), ["n1"]);
+  const child = fork(PROGRAM, alone, { execArgv: [], silent: true });
+  onTestFinished(() => void child.kill("SIGKILL"));
+  await once(child, "message");
+
+  child.send("shutdown");
+
+  expect(await once(child, "exit")).toEqual([0, null]);
 });
 
 test.each(["--listen", "--health"])(
