@@ -67,7 +67,8 @@ export function fromNode(request: IncomingMessage, response: ServerResponse): Ex
 
 function fromWeb(request: Request, resolve: (response: Response) => void): Exchange {
   // Frameworks have classes of their own, so `instanceof` would refuse too much.
-  if (typeof (request as Partial<Request> | undefined)?.bodyUsed !== "boolean") {
+  const hasBody = typeof (request as Partial<Request> | undefined)?.bodyUsed === "boolean";
+  if (!hasBody || !URL.canParse(request.url)) {
     const text = "fetch needs a Request, such as c.req.raw in Hono or event.request in SvelteKit";
     throw rejection("RAFT_INVALID_OPTION", text);
   }

@@ -54,7 +54,8 @@ test("a missing or used body is refused, and so is an argument that is not a Req
 
   expect((await fetch(post("keys/get", null))).status).toBe(400);
   expect(await (await fetch(used)).json()).toMatchObject({ code: "RAFT_UNSUPPORTED" });
-  await expect(fetch({ url: used.url } as Request)).rejects.toThrow("fetch needs a Request");
+  for (const other of [{ url: used.url }, new Response()])
+    await expect(fetch(other as Request)).rejects.toThrow("fetch needs a Request");
 });
 
 test("an endless body gets 413, and is neither cancelled nor read forever", async () => {
