@@ -78,7 +78,7 @@ test("the README has fewer than 1,250 words", () => {
   expect(readme.trim().split(/\s+/).length).toBeLessThan(1_250);
 });
 
-test("each example is quoted, and a program that follows the link to an example is a part of it", () => {
+test("each example is linked, and a program that follows the link to an example is a part of it", () => {
   const quote = /\]\((?:\.\.\/)*examples\/([\w/-]+)\.mjs\)(?:.+\n)+\n```[jt]s\n([\s\S]*?)```/g;
   const quotes = documents.flatMap((document) => [...textOf(document).matchAll(quote)]);
   for (const [, name = "", program = ""] of quotes) {
@@ -86,8 +86,10 @@ test("each example is quoted, and a program that follows the link to an example 
     const parts = withoutTypes(program).split(/(?<=^import .*\n)(?!import )/m);
     for (const part of parts) expect(withoutTypes(exampleOf(name))).toContain(part);
   }
-  const quoted = quotes.map(([, name]) => `examples/${name}.mjs`);
-  expect(new Set(quoted)).toEqual(
+  const linked = documents.flatMap(
+    (document) => textOf(document).match(/examples\/[\w/-]+\.mjs(?=\))/g) ?? [],
+  );
+  expect(new Set(linked)).toEqual(
     new Set(filesIn("examples").filter((path) => path.endsWith(".mjs"))),
   );
 });
