@@ -1,11 +1,15 @@
-import { defineMachine, table } from "quorate";
+import { defineMachine, defineQueue, table } from "quorate";
+
+export const orders = defineQueue<string>("orders");
 
 export const seats = defineMachine("seats", {
   tables: { owners: table<string>() },
   commands: {
-    reserve({ owners }, seat: string, user: string) {      // atomic, across all instances
-      if (owners.get(seat) === undefined) owners.set(seat, user);
-      return owners.get(seat);
+    reserve({ owners, enqueue }, seat: string, user: string) {
+      if (owners.has(seat)) return owners.get(seat);
+      owners.set(seat, user);
+      enqueue(orders, user);
+      return user;
     },
   },
 });

@@ -74,8 +74,8 @@ function storeProgram(text: string): string {
   return program;
 }
 
-test("the README has fewer than 1,250 words", () => {
-  expect(readme.trim().split(/\s+/).length).toBeLessThan(1_250);
+test("the README has at most 900 words", () => {
+  expect(readme.trim().split(/\s+/).length).toBeLessThanOrEqual(900);
 });
 
 test("each example is linked, and a program that follows the link to an example is a part of it", () => {
@@ -94,17 +94,27 @@ test("each example is linked, and a program that follows the link to an example 
   );
 });
 
-test("the first program of the README consists of the two files of its example, with at most 25 lines", () => {
+test("the programs of the README are the two files of its example, and one for Raft alone", () => {
   const files = ["seats", "main"].map((name) => textOf(`examples/first/${name}.ts`));
-  const blocks = [...readme.matchAll(/^```\w+\n([\s\S]*?)```/gm)].map(([, text]) => text);
-  expect(blocks.slice(0, 2)).toEqual(files);
-  expect(files.join("").trimEnd().split("\n").length).toBeLessThanOrEqual(25);
+  const blocks = [...readme.matchAll(/^```[jt]s\n([\s\S]*?)```/gm)].map(([, text]) => text);
+  expect(blocks).toEqual([...files, expect.stringContaining("RaftNode.start")]);
+  expect(files.join("").trimEnd().split("\n").length).toBeLessThanOrEqual(30);
 });
 
-test("the README has the table of the benchmark's guide, with etcd and Redis", () => {
-  const [table = ""] = /^(?:\|.*\n)+/m.exec(readme) ?? [];
-  expect(table).toMatch(/quorate.*etcd.*Redis/);
-  expect(textOf("docs/guides/benchmark.md")).toContain(`\n\n${table}\n`);
+test("the README's program for Raft alone prints what its comment says @slow", async () => {
+  const program = programsIn(readme).at(-1) ?? "";
+  const output = await outputInFolder(program.replace("7401", `${await freePorts()}`));
+  expect(readme).toContain(`.result);      // ${output}await`);
+});
+
+test("each row of figures in the README is a part of a row in the benchmark's guide", () => {
+  const rows = (readme.match(/^\|.*/gm) ?? []).slice(2);
+  expect(rows).not.toEqual([]);
+  const guide = textOf("docs/guides/benchmark.md").replaceAll(/ +/g, " ");
+  for (const row of rows) {
+    const figures = row.split("|").slice(2);
+    expect(guide).toMatch(new RegExp(figures.filter((cell) => cell.trim() !== "").join(".*")));
+  }
 });
 
 /** Returns a new folder for the data of a program. */

@@ -51,11 +51,12 @@ test("the guide to frameworks quotes whole files of its examples, which have the
   expect(new Set(shops)).toEqual(new Set([quotes[0]?.code]));
 });
 
-test("the first program runs alone, ends after Ctrl-C, and has its data after a restart @slow", async () => {
+test("the first program runs its workflow alone, ends after Ctrl-C, and has its data after a restart @slow", async () => {
   const project = await Project.of("first");
   for (const user of ["ann", "bob"]) {
     const program = project.run("main.ts", {}, user);
     expect(await program.shows(OWNER)).toEqual(["ann"]);
+    if (user === "ann") await program.shows(/charging ann\n[^]*ticket for ann\n/g);
     expect(await program.stop("SIGINT")).toBe(0);
   }
 });
@@ -65,6 +66,8 @@ test("the first program runs unchanged as three processes, which agree on the ow
   const programs = IDS.map((id) => project.run("main.ts", memberEnvironment(id, port), id));
   const owners = await Promise.all(programs.map((program) => program.shows(OWNER)));
   expect(new Set(owners.flat()).size).toBe(1);
+  const output = (): string => programs.map((program) => program.output).join("");
+  await vi.waitFor(() => expect(output()).toContain(`ticket for ${owners[0]?.[0]}`), PATIENCE_MS);
   expect(await Promise.all(programs.map((program) => program.stop("SIGINT")))).toEqual([0, 0, 0]);
 });
 
