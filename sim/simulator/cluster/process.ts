@@ -7,7 +7,7 @@
 
 import { UNNAMED } from "../../../src/raft/interfaces/state-machine.ts";
 import { USAGE } from "../disk/device.ts";
-import { measuresDisks } from "../schedule/limits.ts";
+import { limitsOf, measuresDisks } from "../schedule/limits.ts";
 import { idOf } from "../schedule/schedule.ts";
 import { idOf as memberId } from "../../../src/raft/node/members/members.ts";
 import { RaftNode } from "../../../src/raft/node/node.ts";
@@ -49,6 +49,7 @@ export interface Incarnation {
 interface ProcessHooks {
   /** The storage has recovered, and the node has not taken its first turn yet. */
   readonly onStarted: (process: SimProcess, incarnation: Incarnation) => void;
+  readonly onViolation: (property: string, text: string) => void;
   readonly onStartFailed: (process: SimProcess, incarnation: Incarnation, error: unknown) => void;
   /** The node is about to be notified that a write has failed. */
   readonly onWriteFailed: (process: SimProcess) => void;
@@ -275,6 +276,7 @@ export class SimProcess {
         slot: this.slot,
         clock: incarnation.clock,
         store: this.#state?.openFor(actor),
+        report: hooks.onViolation,
       });
       const observer = this.#machineObserver(incarnation, observe);
       if (this.isForeign && this.disk.durable.lastIndex === 0)
@@ -423,6 +425,7 @@ function startNode({
     transport,
     clock,
     snapshot: schedule.snapshot,
+    bounds: limitsOf(schedule),
     verifyEveryMs: schedule.verifyEveryMs ?? 0,
     ...(schedule.inbox === undefined ? {} : { limits: schedule.inbox }),
     random: () => rng.fraction(),

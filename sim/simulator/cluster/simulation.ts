@@ -30,6 +30,7 @@ import type { Schedule } from "../schedule/schedule.ts";
 import { KIND, Scheduler } from "../engine/scheduler.ts";
 import type { Actor } from "../engine/scheduler.ts";
 import type { ClientOperation, Damage } from "../engine/trace.ts";
+import { countLimitsOf } from "../schedule/limits.ts";
 
 /** Error codes with which a node may stop when it finds damage on its disk. */
 const DISK_CODES: ReadonlySet<string> = new Set(["RAFT_CORRUPT", "RAFT_STORAGE_FAILED"]);
@@ -99,6 +100,7 @@ export class Simulation<Operation extends ClientOperation = ClientOperation> {
         return process?.isForeign === false ? process.node : undefined;
       },
       ghost: () => this.safety.ghost,
+      checks: () => this.safety.application,
       onInvoke: (operation) => this.safety.onInvoke(operation),
       onReturn: (operation) => this.safety.onReturn(operation),
     });
@@ -324,6 +326,7 @@ export class Simulation<Operation extends ClientOperation = ClientOperation> {
           this.workload.onStarted?.({ ...incarnation, slot, node, oscillator, isForeign });
           this.nemesis.on("restarts", slot);
         },
+        onViolation: (property, text) => this.safety.report(property, `n${slot + 1} ${text}`, slot),
         onStartFailed: (_, incarnation, error) => this.#onStopped(slot, incarnation, error),
         onWriteFailed: () => this.safety.messages.onWriteRejected(slot),
         onCapture: () => this.nemesis.on("takes-snapshot", slot),
@@ -377,6 +380,7 @@ export class Simulation<Operation extends ClientOperation = ClientOperation> {
 
   #look({ incarnation }: SimProcess): void {
     if (incarnation?.node === undefined) return;
+    countLimitsOf(incarnation.node.state);
     incarnation.observer?.look(incarnation.node.state);
   }
 

@@ -39,11 +39,13 @@ import {
   oneTimeCode,
   randomCommand,
 } from "./random-command.ts";
+import { Probes } from "./probes.ts";
 import { Services } from "./services.ts";
 import { readEnded, steadyClocksOf } from "../checks/wall-clocks.ts";
 import type { Ending, Feature } from "../features/feature.ts";
 import { FEATURES } from "../features/features.ts";
 import { END_SCHEDULES } from "../features/jobs/end-schedules.ts";
+import { bears } from "../../schedule/limits.ts";
 
 /** The type of an operation on a single key. */
 type KeyOperationType = Exclude<CallType, "command">;
@@ -83,6 +85,7 @@ export class KvWorkload implements Workload<KvOperation> {
   /** The objects that programs share, by their class. */
   readonly #shared = new Map<unknown, unknown>();
   readonly #services: Services;
+  readonly #probes: Probes;
   readonly #attempts: Attempts;
   /** Aborts when the faults have ended. */
   readonly #ending = new AbortController();
@@ -97,6 +100,7 @@ export class KvWorkload implements Workload<KvOperation> {
   constructor(world: WorkloadWorld<KvOperation>) {
     this.#world = world;
     this.#attempts = new Attempts(world.ghost);
+    this.#probes = new Probes(world);
     this.#services = new Services(world);
     world.scheduler.steadyClocks = steadyClocksOf(world.schedule);
     for (const plan of world.schedule.clients) this.#connect(plan);
@@ -110,6 +114,7 @@ export class KvWorkload implements Workload<KvOperation> {
   }
 
   onStarted(member: StartedMember): void {
+    this.#probes.onStarted(member);
     this.#services.onStarted(member);
   }
 
@@ -336,11 +341,14 @@ export class KvWorkload implements Workload<KvOperation> {
     return {
       ...client,
       variant: key,
+      bears: bears(schedule),
       rng: new Rng(schedule.seed, `program ${id}`),
       timeoutMs,
       hasCorrectClocks: this.#hasCorrectClocks,
       ending: this.#ending.signal,
       linkAs: (caller) => linkToLeader(this.#world, client.actor, caller),
+      embedded: () => this.#services.pick(),
+      disconnect: () => this.#world.network.disconnect(client.actor),
       kill: () => (client.actor.isAlive = false),
       freeze: (durationMs) => (client.actor.gateUs = scheduler.nowUs + 1000 * durationMs),
       block: (durationMs) => client.clock.block(durationMs),
@@ -381,11 +389,12 @@ export class KvWorkload implements Workload<KvOperation> {
   ): KvOperation {
     const { scheduler, onInvoke } = this.#world;
     const operation: KvOperation = {
-      ...newOperation(scheduler, id, client.number, asked.call),
-      ...asked,
       status: undefined,
       found: undefined,
       foundIndex: undefined,
+      // In Node 20, an object that begins with a spread is slow to extend.
+      ...newOperation(scheduler, id, client.number, asked.call),
+      ...asked,
     };
     this.history.push(operation);
     onInvoke(operation);
