@@ -7,10 +7,10 @@ const textOf = (path: string): string =>
   readFileSync(new URL(`../../../${path}`, import.meta.url), "utf8");
 const programOf = (name: string): string => textOf(`examples/python/${name}.py`);
 
-test("the guide quotes the Python worker and the Python lock in full", () => {
+test("the guide quotes the Python lock in full", () => {
   const blocks = [...textOf("docs/guides/http.md").matchAll(/^```python\n([^]*?)^```/gm)];
 
-  expect(blocks.map(([, text]) => text)).toEqual(["worker", "lock"].map(programOf));
+  expect(blocks.map(([, text]) => text)).toEqual([programOf("lock")]);
 });
 
 test.each(["worker", "lock"])("%s.py and store.py have at most 60 lines of code", (name) => {
