@@ -6,7 +6,7 @@ import { expect, test } from "vitest";
 const urlOf = (path: string): URL => new URL(`../../${path}`, import.meta.url);
 const read = (path: string): string => readFileSync(urlOf(path), "utf8");
 
-const rows = read("docs/contributing/promises.md")
+const rows = read("test/sim/PROMISES.md")
   .split("\n")
   .filter((line) => line.startsWith("|"))
   .slice(2)
