@@ -110,7 +110,7 @@ export function withClients<Result, Query, Answer, Command extends Uint8Array = 
 }
 
 /**
- * Settings that only the store needs (see docs/background/architecture.md). With hooks, all results and answers must be immutable plain
+ * Settings that only the store needs. With hooks, all results and answers must be immutable plain
  * data of at most 8 MiB. So a result is encoded only by the member that sends it, not by every member.
  */
 interface Hooks<Result, Query> extends Pick<SessionOptions<Result>, "isProvisional" | "applyEach"> {
