@@ -554,7 +554,7 @@ function leadsSomewhere(document: string, link: string): boolean {
 
 /** Whether the path of a file or folder ends with `name`. */
 const exists = (name: string): boolean =>
-  paths.some((path) => `/${path}`.endsWith(`/${name.replace(/\/$/, "")}`));
+  paths.some((path) => `/${path}`.endsWith(`/${name.replaceAll(/^\/|\/$/g, "")}`));
 
 test("all files and folders that the documents name exist", () => {
   // A document may leave out the beginning of a path. The changelog also names what is gone. A command creates the file after ">".
