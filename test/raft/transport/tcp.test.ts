@@ -460,6 +460,7 @@ describe("half-open connections", () => {
     const signs = (): number => peer.frames.items.filter(({ length }) => length === 1).length;
     for (let at = 0; at < 10; at += 1) {
       peer.write(bytes.subarray(at, at + 1));
+      await node.parts.until(() => node.parts.items.length > at);
       clock.advanceSync(KEEP_ALIVE_MS);
       await peer.frames.until(() => signs() > at);
     }
@@ -609,7 +610,8 @@ async function stalled(): Promise<readonly [TestNode, RawSocket]> {
       return dialled.add(socket);
     });
   });
-  const node = await TestNode.start("n1");
+  // With a real clock, the node would drop the silent peer after three seconds.
+  const node = await TestNode.start("n1", { clock: new ManualTimers() });
   node.join({ name: "n9", address });
   const peer = await dialled.until();
   await sendUntil(
