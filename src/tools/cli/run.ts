@@ -13,10 +13,6 @@ export const COMMANDS: Readonly<
   Record<string, readonly [summary: string, () => Promise<Declare>]>
 > = {
   start: ["run a cluster on this machine", async () => (await import("./commands/start.ts")).start],
-  demo: [
-    "kill a leader under load, and check that no write is lost",
-    async () => (await import("./commands/demo.ts")).demo,
-  ],
   playground: [
     "write a page on which you can watch and disturb Raft in a browser",
     async () => (await import("./commands/playground.ts")).playground,

@@ -58,11 +58,6 @@ export function showProgress(text: string): void {
   if (process.stderr.isTTY) process.stderr.write(`\r${ESCAPE}[K${text}`);
 }
 
-/** Replaces the current line of a terminal. */
-export function overwrite(text: string): void {
-  process.stdout.write(`\r${forTerminal(text)}`);
-}
-
 /** Returns a text that this file prints in a style. */
 export function styled(style: "bold" | "green" | "yellow" | "red", text: string): string {
   return styleText(style, visible(text, "\n\t")).replaceAll(ESCAPE, OWN_ESCAPE);

@@ -207,8 +207,7 @@ describe("invalid arguments", () => {
       'got "65528"',
     ],
     ["an empty data folder", ["start", "--data", ""], "--data needs a value"],
-    ["a negative duration", ["demo", "--seconds", "-1"], 'from 1 to 3600, got "-1"'],
-    ["a demo of 0 seconds", ["demo", "--seconds", "0"], "--seconds must be an integer from 1"],
+    ["a negative number", ["start", "--members", "-1"], 'from 1 to 9, got "-1"'],
   ])("the command line rejects %s", async (_, args, sentence) => {
     const refusal: unknown = await run(args).catch((error: unknown) => error);
     expect(describeFailure(refusal)).toContain(sentence);
@@ -275,7 +274,6 @@ test.each([
 test("each command has a help page", async () => {
   const pages = [
     "start",
-    "demo",
     "node",
     "dashboard",
     "http",
