@@ -80,7 +80,6 @@ export type { EmbedOptions } from "./store/embed/options.ts";
 export type { MemberEvents } from "./store/embed/supervisor.ts";
 export { STORE_NAME } from "./store/protocol/commands.ts";
 export type { JobPriority } from "./store/protocol/job-operations.ts";
-export { MAX_DEAD_LETTERS } from "./store/protocol/jobs.ts";
 export type { JobState, Subscription as KvListedSubscription } from "./store/protocol/jobs.ts";
 export { MAX_KEY_TTL_MS } from "./store/protocol/keys.ts";
 export type { Expiry } from "./store/protocol/keys.ts";
@@ -103,7 +102,7 @@ export type {
   KvJobOperation,
   MessageOptions,
   QueueDefinition,
-  SignalOptions,
+  SendOptions,
 } from "./store/protocol/new-jobs.ts";
 export { valueFromJson } from "./store/protocol/plain-data.ts";
 export { MAX_TRANSACTION_ITEMS } from "./store/protocol/transactions.ts";

@@ -41,7 +41,7 @@ import type {
   MessageOptions,
   QueueOf,
   SendSignal,
-  SignalOptions,
+  SendOptions,
 } from "../protocol/new-jobs.ts";
 import { storedOperation } from "./keys.ts";
 import type { KvTable, TableInTransaction, TableWrites } from "./table.ts";
@@ -133,7 +133,7 @@ export class CollectedWrites implements TransactionWrites {
     return operation.id;
   }
 
-  send(queue: Named, job: string, name: string, data: unknown, options?: SignalOptions): void {
+  send(queue: Named, job: string, name: string, data: unknown, options?: SendOptions): void {
     this.#add(sendOperation(queue, job, name, data, options));
   }
 

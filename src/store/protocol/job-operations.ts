@@ -114,7 +114,7 @@ export const jobOperations = {
     result: resultOf<Bare<"ok"> | (Bare<"full"> & { readonly queue: string })>(),
     whenDiskIsFull: "refuse",
   }),
-  /** Appends a signal to the journal of a job, and wakes the job if it is suspended. See `SignalOptions`. */
+  /** Appends a signal to the journal of a job, and wakes the job if it is suspended. See `SendOptions`. */
   send: command({
     fields: {
       queue: queueRule,

@@ -183,7 +183,7 @@ interface KvPublish extends MessageOptions {
 }
 
 /** Options for a signal. */
-export interface SignalOptions {
+export interface SendOptions {
   /** Identifies the signal, with 1 to 1,024 characters. If the job has got a signal with this id before, the call succeeds without effect. */
   readonly id?: string | undefined;
   /** Whether to drop the signal if the job does not exist or has ended. By default, all writes fail with `RAFT_UNKNOWN_JOB`. */
@@ -199,7 +199,7 @@ export type SendSignal = <
   job: string,
   name: Name,
   data: Signals[Name],
-  options?: SignalOptions,
+  options?: SendOptions,
 ) => void;
 
 /** An operation on jobs that can be a part of a transaction. */
@@ -261,7 +261,7 @@ export function sendOperation(
   job: string,
   name: string,
   data: unknown,
-  options: SignalOptions = {},
+  options: SendOptions = {},
 ): SendOperation {
   throwIfInvalid(stepNameRule("the name of a signal", name));
   checkOptions(options, { id: anything, ifExists: anything });

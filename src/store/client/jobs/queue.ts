@@ -46,7 +46,7 @@ import type {
   MessageOptions,
   Named,
   QueueFor,
-  SignalOptions,
+  SendOptions,
 } from "../../protocol/new-jobs.ts";
 import { enqueueMany } from "./enqueue-many.ts";
 import type { KvEnqueued, NewJob } from "./enqueue-many.ts";
@@ -288,7 +288,7 @@ export class KvQueue<Data = unknown, Result = unknown, Output = Data, Signals = 
     job: string,
     name: Name,
     data: Signals[Name],
-    options: CallOptions & Pick<SignalOptions, "id"> = {},
+    options: CallOptions & Pick<SendOptions, "id"> = {},
   ): Promise<boolean> {
     checkOptions(options, { ...callRules, id: anything });
     const { id, ...rest } = options;
