@@ -75,7 +75,8 @@ async function main(args: readonly string[]): Promise<number> {
     if (options.json) process.stdout.write(`${JSON.stringify(result)}\n`);
   };
   let isInterrupted = false;
-  if (options.runs === 1 && !options.guided) onResult(await runSeed(taskOf(options, options.seed)));
+  const isSingle = options.runs === 1 && !options.guided && options.time === undefined;
+  if (isSingle) onResult(await runSeed(taskOf(options, options.seed)));
   else {
     const stopProgress = options.json ? undefined : showProgress(report);
     isInterrupted = await runOnWorkers(options, onResult).finally(stopProgress);
@@ -84,7 +85,8 @@ async function main(args: readonly string[]): Promise<number> {
   if (options.json) process.stdout.write(`${JSON.stringify(report.summary())}\n`);
   else process.stdout.write(`\n${report.text()}\n`);
   if (!options.json && options.time !== undefined && verdict !== "violation") {
-    const longer = invocation("sim", `--time ${10 * options.time}`);
+    const others = args.join(" ").replaceAll(/ ?--(?:time|runs)[ =]\S+/g, "");
+    const longer = invocation("sim", `${others} --time ${10 * options.time}`.trim());
     const bug = invocation("sim", "--bug list");
     process.stdout.write(`\nSearch longer:          ${longer}\nSee a bug get caught:   ${bug}\n`);
   }
@@ -95,7 +97,7 @@ async function main(args: readonly string[]): Promise<number> {
   if (problem !== undefined) return 2;
   if (isInterrupted) return INTERRUPTED;
   // A single run can be a shrunk schedule without clients.
-  return verdict === "ok" || options.runs === 1 ? 0 : 1;
+  return verdict === "ok" || isSingle ? 0 : 1;
 }
 
 /** Prints the progress until the returned function is called: in one line of a terminal, or else as a new line every ten seconds. */
@@ -164,6 +166,7 @@ async function runOnWorkers(
   let begun = 0;
   let isInterrupted = false;
   const threads: Worker[] = [];
+  const unfinished = new Set<number>();
   const stop = (): void => {
     begun = runs;
     for (const thread of threads) void thread.terminate();
@@ -187,12 +190,14 @@ async function runOnWorkers(
       const next = (): void => {
         if (begun < runs) {
           const seed = options.seed + begun++;
+          unfinished.add(seed);
           schedule = search?.next(seed);
           return worker.postMessage({ ...taskOf(options, seed), schedule });
         }
         void worker.terminate();
       };
       worker.on("message", ({ reached, ...result }: SeedResult) => {
+        unfinished.delete(result.seed);
         if (schedule !== undefined && reached !== undefined) search?.add(schedule, reached);
         const isEnd = schedule !== undefined && result.violation !== undefined;
         // Variations of this schedule would only find the same violation.
@@ -205,6 +210,9 @@ async function runOnWorkers(
     });
   await Promise.all(Array.from({ length: Math.min(workers, runs) }, work));
   clearTimeout(timer);
+  // One of them may be in an endless loop.
+  if (unfinished.size > 0 && !options.json && !options.guided)
+    process.stdout.write(`\nUnfinished seeds, which do not count: ${[...unfinished].join(", ")}\n`);
   // After that, SIGINT ends the program at once.
   setTimeout(() => process.off("SIGINT", onInterrupt), REPEATED_SIGNAL_MS).unref();
   return isInterrupted;
