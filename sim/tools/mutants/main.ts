@@ -68,6 +68,7 @@ async function main(args: readonly string[]): Promise<number> {
     // A guided search differs from run to run.
     if (options.record) mutants = mutants.filter(({ search }) => search === undefined);
     if (options.check) mutants = mutants.filter(({ id }) => listed(id)?.seed !== undefined);
+    if (mutants.length === 0) throw new RangeError("no mutant can be run with these options");
   } catch (error) {
     process.stderr.write(`${messageOf(error)}\nTry "npm run mutants -- --help".\n`);
     return 2;
