@@ -28,10 +28,12 @@ const FIXED = {
     rules:PROBLEM_LENGTH schemas:ISSUES,NAMED_ISSUES,TEXT_LENGTH verification:PARTS warnings:QUEUES,CONCERNS,LOSSES`,
   "is small already": `
     blocks:BLOCK_HEADER_BYTES bytes:COPIED_CHARACTERS checks:RESTARTS connection:PATIENCE endpoints:BRIEF_MOVES,SLOWNESS
-    health:BROKEN_TRANSFERS large-results:SMALL_BYTES locks:ATTEMPTS log-state:SHARED_BYTES machine-calls:REPEATED_LENGTH
-    memory:PAGE_RECORDS records:BLOCK_RECORDS,BLOCK_BYTES requests:PART_BYTES responses:TARGET_FRAME_BYTES retries-and-rates:FAILURES
+    health:BROKEN_TRANSFERS large-results:SMALL_BYTES locks:ATTEMPTS machine-calls:REPEATED_LENGTH
+    memory:PAGE_RECORDS records:BLOCK_RECORDS requests:PART_BYTES retries-and-rates:FAILURES
     role:BACKOFF segments:PAGE_BYTES snapshots:KEPT_SIZES,REQUESTS_OF_REPAIR successor:ATTEMPTS suspects:SHARED_LOSSES text:SHORT
     transfer:ATTEMPTS,PATIENCE write-and-sync:LAG`,
+  "is not shrunk yet, so only runs with large values can reach it": `
+    log-state:SHARED_BYTES records:BLOCK_BYTES responses:TARGET_FRAME_BYTES`,
   "leads to the same code as a limit or an option that is shrunk": `
     board:OWN_LENGTH changes:TARGET_ANSWER_BYTES,INDEX_BYTES,ANSWER_BYTES dead-letters:PART_LENGTH durable:KEPT_BATCH_BYTES
     job-operations:WAITING jobs:DEAD_LETTERS,KEPT_JOBS,KEPT_BYTES journals:RESULT_BYTES,ENTRIES keys:RANGE_LIMIT
