@@ -9,7 +9,7 @@
 
 import { membersOf } from "../../../src/raft/core/membership.ts";
 import type { RaftState } from "../../../src/raft/core/state.ts";
-import { bears, measuresDisks } from "../schedule/limits.ts";
+import { losesSessions, measuresDisks, shrinks } from "../schedule/limits.ts";
 import { Rng } from "../util/random.ts";
 import { runDrills } from "./drills.ts";
 import { settleMembers } from "./settle-members.ts";
@@ -83,11 +83,11 @@ async function checkLiveness(simulation: Simulation, core: readonly number[]): P
   const areDone = (): boolean => calls.every(({ outcome }) => outcome !== undefined);
   await scheduler.run(scheduler.nowUs + 1000 * finishMs + timeoutUs, areDone);
   if (safety.violation !== undefined) return;
-  const mustSucceed = bears(schedule).timedCalls;
-  // A replaced cluster does not know the sessions of the clients.
-  const failed = calls
-    .filter(({ error }) => !safety.isReplaced || error !== "RAFT_SESSION_EXPIRED")
-    .find(({ outcome }) => (mustSucceed ? outcome !== "ok" : outcome === undefined));
+  // A write that was sent in a session that the cluster does not know has no certain outcome.
+  const isExcused = (error: string | undefined): boolean =>
+    ((safety.isReplaced || losesSessions(schedule)) && error === "RAFT_SESSION_EXPIRED") ||
+    (shrinks(schedule, "maxPending") && error === "RAFT_OVERLOADED");
+  const failed = calls.find(({ outcome, error }) => outcome !== "ok" && !isExcused(error));
   if (failed !== undefined) {
     const text = `a call of client ${failed.client + 1} was not answered within ${CALLS_WITHIN} election timeouts: ${failed.error ?? failed.doubt ?? "no answer"}`;
     return safety.report("L2", text, undefined);

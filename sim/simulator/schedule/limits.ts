@@ -141,8 +141,8 @@ export function losesSessions(schedule: Schedule): boolean {
  */
 export function bears(schedule: Schedule): Bearable {
   return {
-    // These limits can fail a call in a healthy cluster.
-    timedCalls: !losesSessions(schedule) && !shrinks(schedule, "maxPending"),
+    // This limit can fail a call in a healthy cluster.
+    timedCalls: !shrinks(schedule, "maxPending"),
     // With these limits, a call of a machine may never get its turn next to a steady writer.
     contention: !shrinks(schedule, "conflicts", "viewsLength"),
     // Hostile clients leave schedules that never occur, and queues that stay full.
