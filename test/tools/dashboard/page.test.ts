@@ -81,8 +81,10 @@ test("a click kills the leader, another member leads, and the counter goes on; k
   expect(await page.locator("#verdict").innerText()).toMatch("No acknowledged write is missing.");
 
   await page.locator("#locks", { hasText: "playground/dispatcher" }).waitFor();
-  const { stdout } = await quorate("jobs", "--endpoints", endpointsFrom(basePort));
-  expect(stdout).toMatch(/playground-mails.*playground-orders/s);
+  await page.getByRole("link", { name: "Queues" }).click();
+  for (const name of ["playground-mails", "playground-orders"])
+    await page.getByText(name).waitFor();
+  await page.getByRole("link", { name: "Cluster" }).click();
 
   // The page notices that the dashboard has stopped, and that it is back.
   program.signal("SIGSTOP");
