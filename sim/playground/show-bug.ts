@@ -3,6 +3,7 @@
 import { on } from "node:events";
 import { readFileSync } from "node:fs";
 import { Worker } from "node:worker_threads";
+import { systemClock } from "../../src/raft/interfaces/clock.ts";
 import type { TraceEvent, Violation } from "../simulator/engine/trace.ts";
 import { runProfile } from "../simulator/profiles/run.ts";
 import { shrink } from "../simulator/report/shrink.ts";
@@ -22,7 +23,7 @@ const GLOBALS = `
   globalThis.addEventListener = (name, listener) => parentPort.addEventListener(name, listener);
 `;
 
-const SHRINKING = { maxRuns: 300, withinMs: 30_000, now: () => performance.now() };
+const SHRINKING = { maxRuns: 300, withinMs: 30_000, now: () => systemClock.now() };
 
 /** Resolves with the exit code: 0 if the bug is caught, 1 if not, and 2 if the name is unknown. */
 export async function showBug(name: string): Promise<number> {
@@ -68,7 +69,7 @@ async function tell({ schedule, harm }: Bug, engine: Worker): Promise<boolean> {
 
 async function eventsOf(schedule: Schedule, engine: Worker): Promise<TraceEvent[]> {
   const events: TraceEvent[] = [];
-  engine.postMessage({ id: 1, schedule });
+  engine.postMessage({ id: 1, schedule }, []);
   for await (const [part] of on(engine, "message") as AsyncIterable<[RunPart]>) {
     if (part.problem !== undefined) throw new Error(`the run has failed: ${part.problem}`);
     events.push(...part.events.filter((event) => "step" in event));

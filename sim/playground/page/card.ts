@@ -86,7 +86,7 @@ function cardOf(player: Player): Card {
     title: bug.title,
     text: bug.story,
     next,
-    ...(taught && { back: after(taught) }),
+    ...(taught && { back: lessonAfter(taught) }),
   };
 }
 
@@ -100,7 +100,7 @@ function stepCard(player: Player, lesson: Lesson): Card {
     ? "The nodes start, found the cluster and elect their first leader."
     : "The cluster starts …";
   const onward =
-    lesson.bug === undefined ? after(lesson) : link("See the bug", `bug=${lesson.bug}`);
+    lesson.bug === undefined ? lessonAfter(lesson) : link("See the bug", `bug=${lesson.bug}`);
   const forward: Choice = [
     player.goalUs === undefined ? "Next" : "Skip ahead",
     nextUs === undefined ? undefined : () => goTo(player, nextUs),
@@ -114,7 +114,7 @@ function stepCard(player: Player, lesson: Lesson): Card {
   };
 }
 
-function after(lesson: Lesson): Choice {
+function lessonAfter(lesson: Lesson): Choice {
   const next = LESSONS[LESSONS.indexOf(lesson) + 1];
   return next === undefined ? link("Free play", "free") : link("Next lesson", `lesson=${next.id}`);
 }

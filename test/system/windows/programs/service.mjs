@@ -4,6 +4,6 @@
 import { embed } from "quorate";
 
 const db = await embed({ ...JSON.parse(process.argv[2]), logger: console });
-process.once("SIGINT", () => db.close());
+process.once("SIGINT", () => void db.close());
 await db.ready();
 console.log("is ready");
