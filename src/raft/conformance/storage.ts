@@ -353,7 +353,9 @@ const SNAPSHOT_TESTS: Tests<Run> = {
     await run.write({ snapshot: snapshotAt(5, 1, "s") });
     await run.again();
     for (const [chunk, bytes] of chunks.entries()) {
-      assert.deepEqual(Buffer.from((await run.storage.readChunk("s", chunk)) ?? "none"), bytes);
+      const read = await run.storage.readChunk("s", chunk);
+      // In Node 22 and 24, `deepEqual` runs out of memory while it describes how two large buffers differ.
+      assert.ok(read !== undefined && bytes.equals(read), `chunk ${chunk} is missing or differs`);
     }
     assert.equal(await run.storage.readChunk("s", chunks.length), undefined);
   },
