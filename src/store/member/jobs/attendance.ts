@@ -52,6 +52,8 @@ export class Attendance {
   onTerm(term: number): void {
     if (term <= this.#term) return;
     this.#term = term;
+    // `screen` gives other answers from now on.
+    if (this.#isLeading) for (const key of this.#contacts.keys()) this.#notifier.notify(key);
     this.reset();
   }
 

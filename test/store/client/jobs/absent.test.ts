@@ -1,6 +1,7 @@
 /** Tests of workers that are gone, or have given up their lease: no job loses an attempt or a result because of them. */
 
 import { expect, test } from "vitest";
+import type { Wait } from "../../../../src/raft/interfaces/waiting.ts";
 import type { KvClient } from "../../../../src/store/client/client.ts";
 import { encodeCommand } from "../../../../src/store/protocol/commands.ts";
 import type { KvCommand } from "../../../../src/store/protocol/commands.ts";
@@ -81,6 +82,20 @@ test("store rule 36: the leader takes back only the claims that it has not sent,
     { id: "sent", state: "running", attempt: 1 },
     { id: "unsent", state: "waiting", attempt: 0 },
   ]);
+});
+
+test("store rule 36: a new term wakes the query of a worker whose jobs were withheld", async () => {
+  const store = new QueueStore();
+  const { machine } = store.store;
+  const worker = await store.worker();
+  await store.enqueue("unsent");
+  commandsDue(store);
+  let isWoken = false;
+  (machine.query({ type: "worker", ...worker, after: 0 }) as Wait).listen(() => (isWoken = true));
+
+  machine.onLeading(1_000);
+
+  expect(isWoken).toBe(true);
 });
 
 test("store rule 36: a worker that was away gets jobs again when it asks for them", async () => {
