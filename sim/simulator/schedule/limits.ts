@@ -162,6 +162,8 @@ export function withSmallLimits(schedule: Schedule): Schedule {
       }),
     );
   const drawn = { ...draw(HARSH, profile === "raft" ? 0 : 170_000), ...draw(GENTLE, 400_000) };
+  // A call that never gets its turn would block a session with a small window.
+  if (drawn.conflicts !== undefined) delete drawn.maxResultsPerSession;
   if (profile === "raft" && drawn.chunkBytes !== undefined) drawn.chunkBytes /= 20;
   // A large state in tiny chunks would take up the whole run.
   for (const { type, bytes = type === "hostile" ? 17_000 : 0 } of operations)
