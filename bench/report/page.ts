@@ -51,7 +51,7 @@ function rowHtml(cells: readonly string[], tag: "td" | "th"): string {
   return `<tr>${cells.map((cell) => `<${tag}>${escaped(cell)}</${tag}>`).join("")}</tr>`;
 }
 
-const STYLE = `
+export const STYLE = `
 :root { font: 14px/1.45 system-ui, sans-serif; color: var(--ink); background: var(--paper); color-scheme: light dark;
   --paper: #fff; --ink: #1c2430; --dim: #5b6675; --line: #dde2e9; --grid: #e6eaef; --red: #d11f2f; }
 @media (prefers-color-scheme: dark) { :root {

@@ -16,7 +16,7 @@ export function asText(results: Results, isSummary: boolean): string {
   return [...tables, notes.join("\n")].join("\n\n");
 }
 
-function tableText({ columns, rows }: Table): string {
+export function tableText({ columns, rows }: Table): string {
   const widths = columns.map((name, at) =>
     Math.max(name.length, ...rows.map((row) => row[at]?.length ?? 0)),
   );

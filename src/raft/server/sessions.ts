@@ -103,7 +103,8 @@ type ApplyEach<Result> = (
   maxBytes?: number,
 ) => readonly Result[] | Promise<readonly Result[]>;
 
-const defaults = {
+/** The defaults of `SessionOptions`. `npm run soak` shortens the timeout. */
+export const sessionDefaults = {
   sessionTimeoutMs: 3_600_000,
   maxSessions: 10_000,
   maxResultsPerSession: DEFAULT_RESULTS_PER_SESSION,
@@ -167,7 +168,7 @@ class SessionMachine<Result, Query, Answer> implements Required<
   readonly records: StateMachine["records"];
   readonly #applyEach: ApplyEach<Result> | undefined;
   readonly #machine: StateMachine<Result, Query, Answer>;
-  readonly #limits: typeof defaults & Bounds;
+  readonly #limits: typeof sessionDefaults & Bounds;
   readonly #keep: (result: Result) => Result;
   readonly #isProvisional: (result: Result) => boolean;
   /** The tables that store the sessions. If `#isShared` is set, the state machine uses the same tables. */
@@ -196,7 +197,7 @@ class SessionMachine<Result, Query, Answer> implements Required<
       tables: hasMethods("table", "snapshot", "restore"),
     });
     this.#machine = machine;
-    this.#limits = { ...bounds, ...withDefaults(options, defaults) };
+    this.#limits = { ...bounds, ...withDefaults(options, sessionDefaults) };
     this.#keep = options.keep ?? ((result) => result);
     this.#isProvisional = options.isProvisional ?? (() => false);
     this.#applyEach = options.applyEach;

@@ -1,0 +1,28 @@
+/** The module of the machines. The member's thread loads it, so it can also prepare and measure that thread. */
+
+import { BroadcastChannel, isMainThread } from "node:worker_threads";
+import { defineMachine, table } from "../../src/index.ts";
+import { sessionDefaults } from "../../src/raft/server/sessions.ts";
+
+export const counter = defineMachine("counter", {
+  tables: { counts: table<number>() },
+  commands: { set: ({ counts }, count: number) => counts.set("only", count) },
+  queries: { get: ({ counts }) => counts.get("only") ?? 0 },
+});
+
+/** Collects the garbage of this thread, and returns the MiB of its heap and its buffers. */
+export function liveMib(): number {
+  // Buffers are freed in the background. The second collection waits for that.
+  for (let n = 0; n < 2; n += 1) (gc as () => void)();
+  const { heapUsed, external } = process.memoryUsage();
+  return (heapUsed + external) / 2 ** 20;
+}
+
+/** The member's thread answers each message with its `liveMib`. */
+export const probe = new BroadcastChannel("heap");
+
+if (!isMainThread) {
+  probe.onmessage = () => probe.postMessage(liveMib());
+  // `embed` has no such option, because members with different values would diverge.
+  Object.assign(sessionDefaults, { sessionTimeoutMs: 300_000 });
+}

@@ -1,0 +1,113 @@
+/** A service with `embed`, which runs the calls of its parent. Any error ends the process, and with it the run. */
+
+import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
+import { once } from "node:events";
+import { promisify } from "node:util";
+import { defineQueue, embed, workflow } from "../../src/index.ts";
+import { rateLimitStore, sessionStore } from "../../src/store/adapters/index.ts";
+import { counter, liveMib, probe } from "./in-member.ts";
+
+export type Calls = typeof calls;
+
+const [LIFETIME_MS = 0, PATIENCE_MS = 0] = process.argv.slice(2).map(Number);
+
+process.on("disconnect", () => process.exit());
+const db = await embed({
+  machines: new URL("./in-member.js", import.meta.url),
+  consistency: "lease",
+  // A busy machine must not fail a call, or depose the leader.
+  timeoutMs: PATIENCE_MS,
+  electionTimeoutMs: 3000,
+  heartbeatIntervalMs: 300,
+  // The log must fill and empty several times in each quarter of the hour.
+  snapshot: { everyBytes: 16 * 2 ** 20 },
+});
+await db.ready();
+// This keeps the read lease between two rounds.
+setInterval(() => void db.get("flag").catch(allow("RAFT_STOPPED")), 500);
+
+const sessions = sessionStore(db, { ttlMs: LIFETIME_MS });
+const limits = rateLimitStore(db, "soak", { timeoutMs: PATIENCE_MS });
+limits.init({ windowMs: LIFETIME_MS });
+
+const jobs = db.queue(defineQueue<number>("jobs"));
+const flows = db.queue(defineQueue<number, void, { go: number }>("flows"));
+void jobs.work((job, tx) => void tx.increment("sum/jobs", job.data));
+void flows.work(
+  workflow(async (_, flow) => {
+    const n = await flow.receive("go");
+    await flow.sleep("pause", 1000);
+    await flow.step("add", (step) => step.tx.increment("sum/flows", n));
+  }),
+);
+void db.cron("tick", { everyMs: 5000 }, async ({ scheduledAt }, tx) => {
+  const { value: last = 0 } = await db.get("cron/last");
+  if (Number(scheduledAt) <= Number(last)) tx.increment("cron/repeats");
+  tx.put("cron/last", Number(scheduledAt));
+});
+// With the default, the finished jobs would grow for most of the hour.
+for (const name of ["jobs", "flows", "cron/tick"])
+  await db.queue(name).configure({ keep: { jobs: 100 } });
+
+const channels = [true, false].map((durable) => db.channel<[number, string]>("news", { durable }));
+/** The last message of each channel, or `undefined` after a gap. */
+const heard: (number | undefined)[] = [];
+for (const [at, channel] of channels.entries()) {
+  const events = await channel.subscribe();
+  void (async () => {
+    for await (const event of events) {
+      const [last, n] = [heard[at], event.type === "gap" ? undefined : event.data[0]];
+      if (n === undefined) console.error(`channel ${at} has a gap after message ${last}`);
+      else if (last !== undefined) assert.equal(n, last + 1, `channel ${at}: ${n} after ${last}`);
+      heard[at] = n;
+    }
+  })();
+}
+
+/** Returns a text that LevelDB cannot compress. */
+const padding = (length: number): string => randomBytes(length * 0.75).toString("base64");
+
+const calls = {
+  put: (key: string, n: number, length: number) => db.put(key, `${n} ${padding(length)}`),
+  get: async (key: string) => parseInt(`${(await db.get(key)).value as string}`, 10) || 0,
+  deletePrefix: (prefix: string) => db.deletePrefix(prefix),
+  hasKeys: async (prefix: string) => (await db.range({ prefix, limit: 1 })).entries.length > 0,
+  logIn: (n: number) => promisify(sessions.set.bind(sessions))(`s${n}`, { cookie: {}, n }),
+  session: async (n: number) =>
+    ((await promisify(sessions.get.bind(sessions))(`s${n}`)) as { n: number } | undefined)?.n,
+  hit: async (key: string) => (await limits.increment(key)).totalHits,
+  async publish(n: number) {
+    await channels[0]?.publish([n, ""]);
+    // These messages fill the leader's memory within ten minutes. A change of the leader can lose one.
+    await channels[1]?.publish([n, padding(40_000)]).catch(allow("RAFT_LOST"));
+  },
+  heard: () => heard,
+  countWithLock: (name: string) =>
+    db.lock(name).run(async () => {
+      const count = (await db.use(counter).get()) + 1;
+      await db.use(counter).set(count);
+      return count;
+    }),
+  enqueue: (n: number) => Promise.all([jobs.enqueue(n), flows.enqueue(n, { id: `f${n}` })]),
+  signal: (n: number) => flows.send(`f${n}`, "go", n),
+  leads: async () => (await db.member.status()).role === "leader",
+  async heaps() {
+    probe.postMessage(undefined);
+    const [{ data }] = (await once(probe as never, "message")) as [{ data: number }];
+    return { service: liveMib(), member: data };
+  },
+  close: () => db.close(),
+};
+
+process.on("message", ([id, name, args]: [string, keyof Calls, unknown[]]) => {
+  const call = calls[name] as (...args: unknown[]) => unknown;
+  void Promise.resolve(call(...args)).then((result) => process.send?.([id, result]));
+});
+process.send?.(["ready"]);
+
+function allow(code: string) {
+  return (error: { code?: string }): void => {
+    if (error.code !== code) throw error;
+  };
+}
