@@ -10,7 +10,7 @@ import { withSessions } from "../../../src/raft/server/sessions.ts";
 import { loadWhenOpen } from "../../../src/raft/tables/load-when-open.ts";
 import { splitSnapshots } from "../../../src/raft/tables/records.ts";
 import { wrapped } from "../cluster/wrapped-machine.ts";
-import type { Schedule } from "../schedule/schedule.ts";
+import type { Limits, Schedule } from "../schedule/schedule.ts";
 import { Rng } from "../util/random.ts";
 
 type Machine = StateMachine<number, undefined, number>;
@@ -25,14 +25,13 @@ export function usesNotes({ seed, stateOnDisk }: Schedule): boolean {
  * command before it has opened, and whose id is the checksum. If the sessions and the state are from different moments, the command is
  * refused and has a wrong result (S13). Other broken promises of the node become uncaught exceptions (S27).
  */
-export function notedMachine(checksums: Machine, clock: Clock): Machine {
+export function notedMachine(checksums: Machine, clock: Clock, limits: Limits): Machine {
   const fail = (text: string): void =>
     clock.soon(() => {
       throw new Error(text);
     });
-  const machine = withSessions(readingFlushedState(checksums, fail), {
-    sessionTimeoutMs: Number.MAX_SAFE_INTEGER,
-  });
+  const options = { sessionTimeoutMs: Number.MAX_SAFE_INTEGER };
+  const machine = withSessions(readingFlushedState(checksums, fail), options, undefined, limits);
   const sessionId = (): number => 1 + (checksums.query(undefined) as number);
   const applyOne = (entry: AppliedCommand): number => {
     const run = (command: Parameters<typeof encodeSessionCommand>[0], index = entry.index) => {
@@ -40,10 +39,15 @@ export function notedMachine(checksums: Machine, clock: Clock): Machine {
       return (results as readonly { readonly result?: number }[])[0]?.result;
     };
     const session = { sessionKey: 1n, sessionId: sessionId() };
-    const open = (): unknown => run({ type: "open", sessionKey: 1n }, sessionId());
+    const call = (sequence: number, payload: Uint8Array) =>
+      run({ type: "command", ...session, sequence, lowestOutstanding: 1, payload });
+    const open = (): void => {
+      run({ type: "open", sessionKey: 1n }, (session.sessionId = sessionId()));
+      call(1, Uint8Array.of(0));
+    };
     if (session.sessionId === 1) open();
-    const { payload } = entry;
-    const result = run({ type: "command", ...session, sequence: 1, lowestOutstanding: 1, payload });
+    if (call(1, entry.payload) !== session.sessionId - 1) fail("a session has lost a result");
+    const result = call(2, entry.payload);
     run({ type: "close", ...session });
     open();
     return result ?? -1;
@@ -86,7 +90,9 @@ function readingFlushedState(machine: Machine, fail: (text: string) => void): Ma
     ...wrapped(machine),
     apply(commands) {
       applied += 1;
-      return machine.apply(commands);
+      // The first command of each session changes nothing.
+      const isFirst = commands[0]?.payload.length === 1;
+      return isFirst ? [machine.query(undefined) as number] : machine.apply(commands);
     },
     snapshot: () => read(machine.snapshot()),
     records: () => read(machine.records?.() ?? []),

@@ -1,5 +1,6 @@
 /** The list of all features that the simulation of the store uses. */
 
+import { adapters } from "./adapters.ts";
 import { channels } from "./channels.ts";
 import type { Feature } from "./feature.ts";
 import { hostile } from "./hostile/hostile.ts";
@@ -11,6 +12,7 @@ import { transfers } from "./transfers.ts";
 import { twoPhase } from "./two-phase/two-phase.ts";
 import { caches, registry, watches } from "./watches.ts";
 import { workflows } from "./workflows/workflows.ts";
+import { crowds } from "./crowds.ts";
 
 /** The features that every profile of the store has, even `calm`. */
 export const BASIC_FEATURES: readonly Feature[] = [
@@ -26,9 +28,9 @@ export const BASIC_FEATURES: readonly Feature[] = [
 ];
 
 /** Add a new feature at the end, so that seeds without it stay as they are. */
-export const FURTHER_FEATURES: readonly Feature[] = [hostile, tours, channels, workflows];
+export const FURTHER_FEATURES: readonly Feature[] = [hostile, tours, channels, workflows, adapters];
 
 /** Plans and endings run in this order. */
-export const FEATURES: readonly Feature[] = [...BASIC_FEATURES, ...FURTHER_FEATURES];
+export const FEATURES: readonly Feature[] = [...BASIC_FEATURES, ...FURTHER_FEATURES, crowds];
 
 export const PROGRAM_TYPES: readonly string[] = FEATURES.map(({ type }) => type);
