@@ -1,5 +1,6 @@
 /** The module of the machines. The member's thread loads it, so it can also prepare and measure that thread. */
 
+import { once } from "node:events";
 import { BroadcastChannel, isMainThread } from "node:worker_threads";
 import { defineMachine, table } from "../../src/index.ts";
 import { sessionDefaults } from "../../src/raft/server/sessions.ts";
@@ -19,10 +20,16 @@ export function liveMib(): number {
 }
 
 /** The member's thread answers each message with its `liveMib`. */
-export const probe = new BroadcastChannel("heap");
+const probe = new BroadcastChannel("heap") as BroadcastChannel & EventTarget;
+const send = probe.postMessage.bind(probe);
+
+export async function liveMibOfMember(): Promise<number> {
+  send(undefined);
+  return ((await once(probe, "message")) as [{ data: number }])[0].data;
+}
 
 if (!isMainThread) {
-  probe.onmessage = () => probe.postMessage(liveMib());
+  probe.addEventListener("message", () => send(liveMib()));
   // `embed` has no such option, because members with different values would diverge.
   Object.assign(sessionDefaults, { sessionTimeoutMs: 300_000 });
 }

@@ -2,11 +2,10 @@
 
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
-import { once } from "node:events";
 import { promisify } from "node:util";
 import { defineQueue, embed, workflow } from "../../src/index.ts";
 import { rateLimitStore, sessionStore } from "../../src/store/adapters/index.ts";
-import { counter, liveMib, probe } from "./in-member.ts";
+import { counter, liveMib, liveMibOfMember } from "./in-member.ts";
 
 export type Calls = typeof calls;
 
@@ -33,7 +32,7 @@ limits.init({ windowMs: LIFETIME_MS });
 
 const jobs = db.queue(defineQueue<number>("jobs"));
 const flows = db.queue(defineQueue<number, void, { go: number }>("flows"));
-void jobs.work((job, tx) => void tx.increment("sum/jobs", job.data));
+void jobs.work((job, tx) => tx.increment("sum/jobs", job.data));
 void flows.work(
   workflow(async (_, flow) => {
     const n = await flow.receive("go");
@@ -70,10 +69,11 @@ const padding = (length: number): string => randomBytes(length * 0.75).toString(
 
 const calls = {
   put: (key: string, n: number, length: number) => db.put(key, `${n} ${padding(length)}`),
-  get: async (key: string) => parseInt(`${(await db.get(key)).value as string}`, 10) || 0,
+  get: async (key: string) => parseInt((await db.get(key)).value as string, 10) || 0,
   deletePrefix: (prefix: string) => db.deletePrefix(prefix),
   hasKeys: async (prefix: string) => (await db.range({ prefix, limit: 1 })).entries.length > 0,
-  logIn: (n: number) => promisify(sessions.set.bind(sessions))(`s${n}`, { cookie: {}, n }),
+  logIn: (n: number) =>
+    promisify<string, object, void>(sessions.set.bind(sessions))(`s${n}`, { cookie: {}, n }),
   session: async (n: number) =>
     ((await promisify(sessions.get.bind(sessions))(`s${n}`)) as { n: number } | undefined)?.n,
   hit: async (key: string) => (await limits.increment(key)).totalHits,
@@ -92,11 +92,7 @@ const calls = {
   enqueue: (n: number) => Promise.all([jobs.enqueue(n), flows.enqueue(n, { id: `f${n}` })]),
   signal: (n: number) => flows.send(`f${n}`, "go", n),
   leads: async () => (await db.member.status()).role === "leader",
-  async heaps() {
-    probe.postMessage(undefined);
-    const [{ data }] = (await once(probe as never, "message")) as [{ data: number }];
-    return { service: liveMib(), member: data };
-  },
+  heaps: async () => ({ member: await liveMibOfMember(), service: liveMib() }),
   close: () => db.close(),
 };
 

@@ -39,7 +39,10 @@ export async function startService(id: string, data: string, peers: string) {
       child.send([`${(calls += 1)}`, name, args]);
       return (await answer(`${calls}`))[0] as Awaited<ReturnType<Calls[Name]>>;
     },
-    kill: () => Promise.all([answer("exit"), child.kill("SIGKILL")]),
+    async kill() {
+      child.kill("SIGKILL");
+      await answer("exit");
+    },
   };
 }
 

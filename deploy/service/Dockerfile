@@ -10,6 +10,8 @@ RUN npm install ./quorate.tgz
 COPY server.mjs ./
 # For commands in the container, for example: kubectl exec shop-0 -- quorate members
 ENV PATH=/app/node_modules/.bin:$PATH
+# Makes glibc return freed memory after a burst of large values.
+ENV MALLOC_TRIM_THRESHOLD_=131072
 USER node
 # Node must be the first process, so that it gets SIGTERM. Do not put "npm start" or a shell in between.
 CMD ["node", "server.mjs"]
