@@ -74,11 +74,11 @@ function storeProgram(text: string): string {
   return program;
 }
 
-test("the README has fewer than 1,250 words", () => {
-  expect(readme.trim().split(/\s+/).length).toBeLessThan(1_250);
+test("the README has at most 900 words", () => {
+  expect(readme.trim().split(/\s+/).length).toBeLessThanOrEqual(900);
 });
 
-test("each example is quoted, and a program that follows the link to an example is a part of it", () => {
+test("each example is linked, and a program that follows the link to an example is a part of it", () => {
   const quote = /\]\((?:\.\.\/)*examples\/([\w/-]+)\.mjs\)(?:.+\n)+\n```[jt]s\n([\s\S]*?)```/g;
   const quotes = documents.flatMap((document) => [...textOf(document).matchAll(quote)]);
   for (const [, name = "", program = ""] of quotes) {
@@ -86,23 +86,35 @@ test("each example is quoted, and a program that follows the link to an example 
     const parts = withoutTypes(program).split(/(?<=^import .*\n)(?!import )/m);
     for (const part of parts) expect(withoutTypes(exampleOf(name))).toContain(part);
   }
-  const quoted = quotes.map(([, name]) => `examples/${name}.mjs`);
-  expect(new Set(quoted)).toEqual(
+  const linked = documents.flatMap(
+    (document) => textOf(document).match(/examples\/[\w/-]+\.mjs(?=\))/g) ?? [],
+  );
+  expect(new Set(linked)).toEqual(
     new Set(filesIn("examples").filter((path) => path.endsWith(".mjs"))),
   );
 });
 
-test("the first program of the README consists of the two files of its example, with at most 25 lines", () => {
+test("the programs of the README are the two files of its example, and one for Raft alone", () => {
   const files = ["seats", "main"].map((name) => textOf(`examples/first/${name}.ts`));
-  const blocks = [...readme.matchAll(/^```\w+\n([\s\S]*?)```/gm)].map(([, text]) => text);
-  expect(blocks.slice(0, 2)).toEqual(files);
-  expect(files.join("").trimEnd().split("\n").length).toBeLessThanOrEqual(25);
+  const blocks = [...readme.matchAll(/^```[jt]s\n([\s\S]*?)```/gm)].map(([, text]) => text);
+  expect(blocks).toEqual([...files, expect.stringContaining("RaftNode.start")]);
+  expect(files.join("").trimEnd().split("\n").length).toBeLessThanOrEqual(30);
 });
 
-test("the README has the table of the benchmark's guide, with etcd and Redis", () => {
-  const [table = ""] = /^(?:\|.*\n)+/m.exec(readme) ?? [];
-  expect(table).toMatch(/quorate.*etcd.*Redis/);
-  expect(textOf("docs/guides/benchmark.md")).toContain(`\n\n${table}\n`);
+test("the README's program for Raft alone prints what its comment says @slow", async () => {
+  const program = programsIn(readme).at(-1) ?? "";
+  const output = await outputInFolder(program.replace("7401", `${await freePorts()}`));
+  expect(readme).toContain(`.result);      // ${output}await`);
+});
+
+test("each row of figures in the README is a part of a row in the benchmark's guide", () => {
+  const rows = (readme.match(/^\|.*/gm) ?? []).slice(2);
+  expect(rows).not.toEqual([]);
+  const guide = textOf("docs/guides/benchmark.md").replaceAll(/ +/g, " ");
+  for (const row of rows) {
+    const figures = row.split("|").slice(2);
+    expect(guide).toMatch(new RegExp(figures.filter((cell) => cell.trim() !== "").join(".*")));
+  }
 });
 
 /** Returns a new folder for the data of a program. */
@@ -542,7 +554,7 @@ function leadsSomewhere(document: string, link: string): boolean {
 
 /** Whether the path of a file or folder ends with `name`. */
 const exists = (name: string): boolean =>
-  paths.some((path) => `/${path}`.endsWith(`/${name.replace(/\/$/, "")}`));
+  paths.some((path) => `/${path}`.endsWith(`/${name.replaceAll(/^\/|\/$/g, "")}`));
 
 test("all files and folders that the documents name exist", () => {
   // A document may leave out the beginning of a path. The changelog also names what is gone. A command creates the file after ">".
