@@ -36,8 +36,15 @@ class MarkedInput extends Uint8Array<ArrayBufferLike> {
   }
 }
 
+/** Maximum size of a buffer that later results share. It is enough for a text of 1 MiB. */
+const MAX_SHARED_BYTES = 16 * 1024 * 1024;
+
+/** Returns a view of a buffer that other results share. */
 export function encode(value: unknown): Uint8Array {
-  return packr.pack(value);
+  const bytes = packr.pack(value);
+  // msgpackr 2.1.4 grows its buffer to up to twelve times the size of a value, and never shrinks it (`makeRoom` in its pack.js).
+  if (bytes.buffer.byteLength > MAX_SHARED_BYTES) packr.useBuffer(Buffer.allocUnsafeSlow(8192));
+  return bytes;
 }
 
 /** Decodes one value, whose type the caller must check. Throws `RAFT_BAD_FRAME` if `bytes` are not one MessagePack value. */

@@ -284,10 +284,12 @@ class History {
   readonly half: number;
   readonly seed: number;
   readonly #fixture: StateMachineFixture<unknown, unknown, unknown>;
+  readonly #queries: readonly unknown[];
   readonly #created: Tested[] = [];
 
   constructor(fixture: StateMachineFixture<unknown, unknown, unknown>, seed: number) {
     this.#fixture = fixture;
+    this.#queries = fixture.queries(seed);
     this.seed = seed;
     this.commands = fixture.commands(seed).map((payload, position) => ({
       // There is a gap after every third command, because no-op entries take indexes too.
@@ -320,7 +322,7 @@ class History {
 
   async answersOf(machine: Tested): Promise<readonly unknown[]> {
     const answers: unknown[] = [];
-    for (const query of this.#fixture.queries(this.seed)) answers.push(await machine.query(query));
+    for (const query of this.#queries) answers.push(await machine.query(query));
     return answers;
   }
 

@@ -5,6 +5,7 @@ import { execFile } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { expect, test } from "vitest";
+import { encode } from "../../../src/raft/codec/msgpack.ts";
 
 const path = (name: string): string => fileURLToPath(new URL(`../../../${name}`, import.meta.url));
 
@@ -42,4 +43,10 @@ test("values are decoded unchanged on a machine with all packages", async () => 
 test("values are decoded unchanged on a machine without the native part of msgpackr", async () => {
   const environment = { MSGPACKR_NATIVE_ACCELERATION_DISABLED: "true" };
   expect(await outputWith(environment)).toEqual({ isNative: false, changed: [] });
+});
+
+test("the buffer for a large value is not used for later ones", () => {
+  encode("x".repeat(4 * 2 ** 20));
+
+  expect(encode(1).buffer.byteLength).toBeLessThan(2 ** 20);
 });

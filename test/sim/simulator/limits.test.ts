@@ -32,7 +32,7 @@ const FIXED = {
     memory:PAGE_RECORDS records:BLOCK_RECORDS requests:PART_BYTES retries-and-rates:FAILURES
     role:BACKOFF segments:PAGE_BYTES snapshots:KEPT_SIZES,REQUESTS_OF_REPAIR successor:ATTEMPTS suspects:SHARED_LOSSES text:SHORT
     transfer:ATTEMPTS,PATIENCE write-and-sync:LAG`,
-  "is not shrunk yet, so only runs with large values can reach it": `
+  "only cuts a list into pieces, in the same way whatever the faults are": `
     log-state:SHARED_BYTES records:BLOCK_BYTES responses:TARGET_FRAME_BYTES`,
   "leads to the same code as a limit or an option that is shrunk": `
     board:OWN_LENGTH changes:TARGET_ANSWER_BYTES,INDEX_BYTES,ANSWER_BYTES dead-letters:PART_LENGTH durable:KEPT_BATCH_BYTES
@@ -42,7 +42,7 @@ const FIXED = {
   "needs full sockets or the sizes of real files, which are not simulated": `
     disk-space:MARKS,FLOOR_BYTES outbox:BUFFERED_BYTES,UNREAD_BYTES relay:BUFFERED_BYTES`,
   "only bounds memory under a load far beyond that of a run, so the simulator does not test it": `
-    attendance:WORKERS command-queue:WAITING_BYTES cron:OFFSETS endpoints:HINT_FAILURES jobs:ATTENDANCE members:ANNOUNCED
+    attendance:WORKERS command-queue:WAITING_BYTES cron:OFFSETS endpoints:HINT_FAILURES jobs:ATTENDANCE members:ANNOUNCED msgpack:SHARED_BYTES
     query-runner:LENGTH_OF_ALL rate-limit:REMEMBERED recovery:BATCH_BYTES responses:ITEMS_PER_FRAME,ADDRESSES,MARKS taker:UNFLUSHED_BYTES`,
 };
 
