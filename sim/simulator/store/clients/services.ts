@@ -170,6 +170,7 @@ export class Services {
   /** These keys are rarely written. So a member that was away can get their last changes with a snapshot. */
   #useQuietKeys(service: Service, rng: Rng): void {
     if (rng.chance(200_000)) service.kv.put(rng.pick(QUIET_KEYS), 0).catch(() => undefined);
+    else if (rng.chance(50_000)) service.kv.expire(rng.pick(QUIET_KEYS), 20).catch(() => undefined);
     else for (const key of QUIET_KEYS) this.#get(service, key);
   }
 

@@ -85,7 +85,7 @@ async function count(process: Process, limiter: RateLimitStore, user: User): Pro
   await limiter.decrement(user.id);
 }
 
-/** Loads the session, possibly right after a logout that it has not awaited, and saves it late. */
+/** Loads the session twice, possibly right after a logout that it has not awaited, and saves it late. */
 async function visit(process: Process, sessions: SessionStore, user: User): Promise<void> {
   const { clock, rng } = process;
   const { id, state, login } = user;
@@ -95,12 +95,13 @@ async function visit(process: Process, sessions: SessionStore, user: User): Prom
     user.state = "gone";
     return true;
   };
-  const [hasLeft, session] = await Promise.all([
-    rng.chance(200_000) && logOut(),
-    promisify<string, object | null | undefined>(sessions.get.bind(sessions))(id),
-  ]);
-  const isRight = session ? state !== "gone" && !hasLeft : user.state !== "present";
-  claim(process, user, "S73", `finds ${session ? "a" : "no"} session`, isRight);
+  const get = promisify<string, object | null | undefined>(sessions.get.bind(sessions));
+  const leaving = rng.chance(200_000) && logOut();
+  const [hasLeft, session, again] = await Promise.all([leaving, get(id), get(id)]);
+  for (const found of [session, again]) {
+    const isRight = found ? state !== "gone" && !hasLeft : user.state !== "present";
+    claim(process, user, "S73", `finds ${found ? "a" : "no"} session`, isRight);
+  }
   if (!session) return;
   await pause(clock, rng.below(200));
   const changed = { ...session, page: rng.next() };

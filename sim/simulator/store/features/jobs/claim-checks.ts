@@ -23,6 +23,8 @@ class Deliveries {
   /** The moments at which it has led and had no command to propose. */
   readonly idle: { readonly term: number; readonly time: number; readonly applied: LogIndex }[] =
     [];
+  /** For each worker, the length of `idle` at its last claim. A worker that still fetches earlier claims is not away. */
+  readonly servedAt = new Map<string, number>();
   applied: LogIndex = 0;
 }
 
@@ -34,14 +36,13 @@ export function withDeliveries(store: KvStore): ApplicationMember {
   stateMachine.query = (given, index, agreedTime) => {
     const result = query(given, index, agreedTime);
     const [asked, answer] = [given as MachineQuery, result as MachineAnswer];
-    if (asked.type === "worker") {
-      const worker = `${asked.lease}/${asked.request}`;
-      const highest = Math.max(asked.after, deliveries.confirmed.get(worker) ?? 0);
-      deliveries.confirmed.set(worker, highest);
+    if (asked.type !== "worker") return result;
+    const worker = `${asked.lease}/${asked.request}`;
+    deliveries.confirmed.set(worker, Math.max(asked.after, deliveries.confirmed.get(worker) ?? 0));
+    for (const { claim } of answer.type === "worker" ? (answer.jobs ?? []) : []) {
+      deliveries.sent.add(`${worker}/${claim}`);
+      deliveries.servedAt.set(worker, deliveries.idle.length);
     }
-    if (asked.type === "worker" && answer.type === "worker")
-      for (const { claim } of answer.jobs ?? [])
-        deliveries.sent.add(`${asked.lease}/${asked.request}/${claim}`);
     return result;
   };
   const whileLeading: KvStore["whileLeading"] = (cluster) => {
@@ -130,7 +131,7 @@ export class ClaimChecks {
     )
       return undefined;
     const times = members
-      .flatMap(({ idle }) => idle)
+      .flatMap(({ idle, servedAt }) => idle.slice(servedAt.get(`${lease}/${request}`)))
       .filter(
         ({ term, applied }) => term === claim.term && applied >= claim.index && applied < index,
       )
