@@ -89,9 +89,13 @@ export class JobsApplication implements Application {
     });
     const store = this.#machines?.model.store;
     for (const key of store?.keys ?? []) {
-      for (let at = store?.at(key, Infinity); at !== undefined; at = store?.at(key, at.index - 1)) {
+      for (
+        let at = store?.at(key, Infinity);
+        at !== undefined;
+        at = store?.at(key, at.modifiedIndex - 1)
+      ) {
         const text = `the key ${valueText(key)} gets the value ${valueText(fromStored(at.value))}`;
-        remarks.push({ step: 0, timeUs: 0, ...this.#commits[at.index - 1], text });
+        remarks.push({ step: 0, timeUs: 0, ...this.#commits[at.modifiedIndex - 1], text });
       }
     }
     return remarks.toSorted((a, b) => a.step - b.step);

@@ -63,8 +63,10 @@ export class RecordedClient {
     value: HistoryValue | undefined,
     options?: CallOptions,
   ): Promise<KvWrite> {
+    const sent =
+      expected.type === "index" ? { type: expected.type, modifiedIndex: expected.index } : expected;
     return this.#write({ op: "cas", key, expected, value }, () =>
-      this.#client.compareAndSet(key, expected, value, { ...options, ...PREVIOUS }),
+      this.#client.compareAndSet(key, sent, value, { ...options, ...PREVIOUS }),
     );
   }
 
@@ -152,7 +154,7 @@ function resultOfRead({ index, value, modifiedIndex }: KvRead): Result {
 }
 
 function foundOf(previous: VersionedValue<KvValue> | undefined): Found {
-  return { value: optionalValueOf(previous?.value), index: previous?.index };
+  return { value: optionalValueOf(previous?.value), index: previous?.modifiedIndex };
 }
 
 function optionalValueOf(value: KvValue | undefined): HistoryValue | undefined {

@@ -155,12 +155,12 @@ async function count(db: KvClient, key: string, ttlMs: number, timeoutMs: number
   if (answer.status === "aborted")
     throw rejection("RAFT_INVALID_COMMAND", `another program has written the key ${key}`);
   const [counter, mark] = answer.results as KvOperationResult<KvValue>[];
-  const window = mark?.previous?.index ?? answer.index;
+  const window = mark?.previous?.modifiedIndex ?? answer.index;
   return { hits: numberIn(counter?.previous) + 1, restMs: counter?.expiresInMs ?? ttlMs, window };
 }
 
 function decrementOf(key: string, window: number): Transaction {
-  const when = [{ key: markOf(key), expected: { type: "index", index: window } }] as const;
+  const when = [{ key: markOf(key), expected: { type: "index", modifiedIndex: window } }] as const;
   return { when, then: DECREMENT.map((by) => ({ type: "increment", key, by })) };
 }
 

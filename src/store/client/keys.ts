@@ -130,7 +130,7 @@ function resultFrom(result: OperationResult): OperationResult<KvValue> {
 }
 
 /** Converts the value of an entry, a change or a result to the data of the application. */
-export function decoded<Item extends VersionedValue>(
+export function decoded<Item extends Pick<VersionedValue, "value">>(
   item: Item,
 ): Omit<Item, "value"> & { readonly value: KvValue } {
   return { ...item, value: fromStored(item.value) };

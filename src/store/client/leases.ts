@@ -560,7 +560,7 @@ export class LeasedKey {
       this.#lease.call({
         type: "compare-and-set",
         key: this.#key,
-        expected: { type: "index", index },
+        expected: { type: "index", modifiedIndex: index },
       }),
     );
   }

@@ -407,7 +407,7 @@ class Attempt {
       this.#since = Math.max(this.#since, modifiedIndex ?? index);
       this.#until = Math.min(this.#until, index);
       const isAbsent = modifiedIndex === undefined;
-      const expected = isAbsent ? ABSENT : ({ type: "index", index: modifiedIndex } as const);
+      const expected = isAbsent ? ABSENT : ({ type: "index", modifiedIndex } as const);
       this.#conditions.push({ key, expected });
       return value;
     });
@@ -423,7 +423,7 @@ function isChange(operation: TransactionOperation): operation is KeyChange {
 
 /** Returns the value of a key after a write, as the members will compute it. Throws an error if they will refuse the write. */
 function valueAfter(write: KeyChange, value: StoredValue | undefined): StoredValue | undefined {
-  const change = changeBy(write, value === undefined ? undefined : { value, index: 0 });
+  const change = changeBy(write, value === undefined ? undefined : { value, modifiedIndex: 0 });
   if (change.status === "ok") return change.value;
   throw failureOf(write, change.status);
 }

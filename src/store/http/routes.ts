@@ -56,7 +56,11 @@ const consistency = maybe(choice("linearizable", "lease", "local"));
 const requestId = { lease, request: whole(leaseRequest.request) };
 const claim = whole(integer(1));
 
-const expected = variants("Expectation", { absent: {}, value: { value: data }, index: { index } });
+const expected = variants("Expectation", {
+  absent: {},
+  value: { value: data },
+  index: { modifiedIndex: index },
+});
 
 const writes = {
   put: { key, value: data, previous, ...expiry },
@@ -93,7 +97,7 @@ const end = variants("JobEnd", {
   returned: { claim },
 });
 
-const versioned = maybe(object({ value: data, index }, "VersionedValue"));
+const versioned = maybe(object({ value: data, modifiedIndex: index }, "VersionedValue"));
 const result = object(
   { status: string, previous: versioned, expiresInMs, queue: maybe(queue) },
   "OperationResult",
@@ -165,7 +169,7 @@ export const ROUTES: Readonly<Record<string, Route>> = {
     },
     answer: {
       index,
-      entries: list(object({ key, value: data, index, expiresInMs })),
+      entries: list(object({ key, value: data, modifiedIndex: index, expiresInMs })),
       next: after,
       more: flag,
     },

@@ -36,7 +36,13 @@ export function serveOwnClient(
       const { found, safeUntil, expiresInMs } = result as OwnGetAnswer;
       if (found !== undefined && lengthOf(found.value) > MAX_OWN_LENGTH) return answer(id);
       // The port would copy the whole buffer of which the bytes are a part.
-      answer(id, [index, found && copyOf(found.value), found?.index, safeUntil, expiresInMs]);
+      answer(id, [
+        index,
+        found && copyOf(found.value),
+        found?.modifiedIndex,
+        safeUntil,
+        expiresInMs,
+      ]);
     },
     failed: (id) => answer(id),
   };

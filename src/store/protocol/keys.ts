@@ -21,7 +21,7 @@ export const MAX_KEY_TTL_MS: number = 100 * 365 * 24 * 60 * 60 * 1_000;
 export type Expectation<Value = StoredValue> =
   | { readonly type: "absent" }
   | { readonly type: "value"; readonly value: Value }
-  | { readonly type: "index"; readonly index: LogIndex };
+  | { readonly type: "index"; readonly modifiedIndex: LogIndex };
 
 /** Requires that a key has the expected state. */
 export interface Condition<Value = StoredValue> {
@@ -125,7 +125,7 @@ const key = ruleOf(keyFrom);
 const value = ruleOf(valueFrom);
 const previous = optional(trueOrFalse);
 const safeInteger = must<number>("a safe integer", Number.isSafeInteger);
-const expected = variants({ absent: {}, value: { value }, index: { index: safeInteger } });
+const expected = variants({ absent: {}, value: { value }, index: { modifiedIndex: safeInteger } });
 const positive = integer(1);
 const leaseId: Rule<number> = (_, id) => positive("the id of the lease", id);
 const ttl = integer(1, MAX_KEY_TTL_MS);

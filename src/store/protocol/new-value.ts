@@ -50,7 +50,7 @@ export function meets(expected: Expectation, found: VersionedValue | undefined):
     case "value":
       return found !== undefined && sameValue(found.value, expected.value);
     case "index":
-      return found?.index === expected.index;
+      return found?.modifiedIndex === expected.modifiedIndex;
   }
 }
 

@@ -9,7 +9,7 @@ import type { StoredValue } from "./values.ts";
  */
 export interface VersionedValue<Value = StoredValue> {
   readonly value: Value;
-  readonly index: LogIndex;
+  readonly modifiedIndex: LogIndex;
 }
 
 /** The statuses of an operation on a key: success, or the reason why it changed nothing. */

@@ -26,10 +26,10 @@ export function lengthOfAll(texts: readonly (string | undefined)[]): number {
 
 /** The codec for the values of keys. It leaves out the field names, because a store can have very many keys. */
 export const versionedValueCodec: ValueCodec<VersionedValue> = {
-  encode: ({ value, index }) => encode([value, index]),
+  encode: ({ value, modifiedIndex }) => encode([value, modifiedIndex]),
   decode(bytes) {
-    const [value, index] = detached(decode(bytes) as [StoredValue, LogIndex]);
-    return { value, index };
+    const [value, modifiedIndex] = detached(decode(bytes) as [StoredValue, LogIndex]);
+    return { value, modifiedIndex };
   },
   sizeOf: ({ value }) => lengthOf(value),
 };

@@ -142,7 +142,7 @@ export class Records {
     const decidedAt = Math.floor(this.#calls.settings.clock.wallTime());
     const names = { name: this.name, sources, pending: sources };
     const decision = { state: "committed", id, ...names, decidedAt } as const;
-    const when = [{ key, expected: { type: "index", index } }] as const;
+    const when = [{ key, expected: { type: "index", modifiedIndex: index } }] as const;
     const then = [...writes, { type: "put", key, value: stored(decision) }] as const;
     const command = { type: "transaction", when, then, else: [] } as const;
     // A restored cluster can still have the record, although it has expired in the old one and sources were aborted.
@@ -165,7 +165,11 @@ export class Records {
     const pending = decision.pending.filter((source) => !sources.includes(source));
     if (pending.length > 0 && pending.length === decision.pending.length) return;
     const value = pending.length === 0 ? undefined : stored({ ...decision, pending });
-    const write = { key: keyOf(decision.id), expected: { type: "index", index }, value } as const;
+    const write = {
+      key: keyOf(decision.id),
+      expected: { type: "index", modifiedIndex: index },
+      value,
+    } as const;
     const { result } = await this.#store.call({ type: "compare-and-set", ...write }, options);
     // Each other write has removed a source from the list, so this ends.
     const current =
@@ -186,7 +190,11 @@ export class Records {
   /** Marks a decision as adopted, so that it is no longer in doubt. Does nothing if the record has changed. */
   async adopt({ decision, index }: Decided, options: CallOptions): Promise<void> {
     const value = stored({ ...decision, isAdopted: true });
-    const write = { key: keyOf(decision.id), expected: { type: "index", index }, value } as const;
+    const write = {
+      key: keyOf(decision.id),
+      expected: { type: "index", modifiedIndex: index },
+      value,
+    } as const;
     await this.#store.call({ type: "compare-and-set", ...write }, options);
   }
 
@@ -280,7 +288,7 @@ function decidedIn(key: string, found: VersionedValue | undefined): Decided | un
   const decision = { state, id, name, sources, pending, decidedAt } as const;
   return {
     decision: isAdopted === true ? { ...decision, isAdopted } : decision,
-    index: found.index,
+    index: found.modifiedIndex,
   };
 }
 

@@ -131,7 +131,9 @@ export async function deleteKey(client: KvClient, fields: Fields): Promise<strin
 async function write(client: KvClient, fields: Fields, value: KvValue | undefined): Promise<void> {
   const index = fields.optional("index");
   const isNew = index === undefined;
-  const expected: Expectation = isNew ? { type: "absent" } : { type: "index", index: +index };
+  const expected: Expectation = isNew
+    ? { type: "absent" }
+    : { type: "index", modifiedIndex: +index };
   const options = { ...CALL, keepTtl: !isNew && value !== undefined };
   const { status } = await client.compareAndSet(fields.text("key"), expected, value, options);
   if (status === "ok") return;

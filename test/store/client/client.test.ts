@@ -39,7 +39,7 @@ describe("calls", () => {
     expect(await run(client.append("a", "+two", { previous: true }))).toEqual({
       index: 3,
       status: "ok",
-      previous: { value: "one", index: 2 },
+      previous: { value: "one", modifiedIndex: 2 },
     });
     expect(await run(client.get("a"))).toEqual({ index: 3, value: "one+two", modifiedIndex: 3 });
     expect(await run(client.get("b"))).toEqual({
@@ -58,8 +58,8 @@ describe("calls", () => {
         outcome: "rejected",
         message: expect.stringContaining(`cannot increment "${key}"`),
       });
-    const swap = client.compareAndSet("a", { type: "index", index: 2 }, "no");
-    expect(await run(swap)).toMatchObject({ status: "mismatch", previous: { index: 3 } });
+    const swap = client.compareAndSet("a", { type: "index", modifiedIndex: 2 }, "no");
+    expect(await run(swap)).toMatchObject({ status: "mismatch", previous: { modifiedIndex: 3 } });
     const bytes = Uint8Array.of(0, 255, 7);
     await run(client.compareAndSet("b", { type: "absent" }, bytes));
     expect((await run(client.get("b"))).value).toEqual(bytes);
@@ -484,7 +484,12 @@ describe("writes that are sent again", () => {
 
     const write = await outcome(clock, client.increment("n"));
 
-    expect(write).toEqual({ index: 3, status: "ok", value: 1, previous: { value: 0, index: 2 } });
+    expect(write).toEqual({
+      index: 3,
+      status: "ok",
+      value: 1,
+      previous: { value: 0, modifiedIndex: 2 },
+    });
     expect(cluster.index).toBe(4);
     expect((await outcome(clock, client.get("n"))).value).toBe(1);
   });
@@ -741,7 +746,7 @@ describe("sessions", () => {
 
     const write = await outcome(clock, client.put("k", "w", { previous: true }));
 
-    expect(write.previous).toEqual({ value: "v", index: 2 });
+    expect(write.previous).toEqual({ value: "v", modifiedIndex: 2 });
     expect(write.index).toBe(5);
   });
 

@@ -375,7 +375,7 @@ describe("store rule 151: a lease read uses a kept value until an entry changes 
     const versions = async (): Promise<Map<string, number>> => {
       const answer = await store.machine.query(range);
       const entries = "type" in answer && answer.type === "range" ? answer.entries : [];
-      return new Map(entries.map(({ key, index }) => [key, index]));
+      return new Map(entries.map(({ key, modifiedIndex }) => [key, modifiedIndex]));
     };
     let changes = 0;
     for (let count = 0; count < 2000; count += 1) {

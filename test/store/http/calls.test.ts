@@ -17,7 +17,7 @@ test("the calls for keys have the results of KvClient, and a missing key or a mi
   expect(await front.call("keys/append", { key: "a", value: "y", previous: true })).toEqual({
     index,
     status: "ok",
-    previous: { value: "x", index: put.index },
+    previous: { value: "x", modifiedIndex: put.index },
   });
   expect(await front.post("keys/increment", { key: "a" })).toMatchObject({ status: 400 });
   expect(await front.call("keys/increment", { key: "n", by: -2 })).toMatchObject({ value: -2 });
@@ -26,11 +26,11 @@ test("the calls for keys have the results of KvClient, and a missing key or a mi
   expect(await front.call("keys/compare-and-set", swap)).toEqual({
     index,
     status: "mismatch",
-    previous: { value: null, index },
+    previous: { value: null, modifiedIndex: index },
   });
   expect(await front.call("keys/range", { limit: 1, reverse: true })).toEqual({
     index,
-    entries: [{ key: "n", value: -2, index }],
+    entries: [{ key: "n", value: -2, modifiedIndex: index }],
     next: "n",
     more: true,
   });
@@ -124,8 +124,8 @@ test("a transaction writes keys and adds jobs together, and reports a conflict o
     index,
     status: "conflict",
     failedAt: 0,
-    current: { bytes: "AQ==", index },
-    results: [{ status: "ok", previous: { value: 1, index } }],
+    current: { bytes: "AQ==", modifiedIndex: index },
+    results: [{ status: "ok", previous: { value: 1, modifiedIndex: index } }],
   });
   const aborted = await front.call("transaction", { then: [{ type: "increment", key: "a" }] });
   expect(aborted).toMatchObject({ status: "aborted", cause: { status: "wrong-type" } });

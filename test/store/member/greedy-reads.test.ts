@@ -65,7 +65,7 @@ function startViews() {
   const views = new Views(keys, STORE_BOUNDS.viewsLength);
   const put = (key: string, value: string): void => {
     views.keep(key);
-    keys.set(key, { value, index: 1 });
+    keys.set(key, { value, modifiedIndex: 1 });
   };
   return { views, put };
 }

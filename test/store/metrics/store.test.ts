@@ -46,7 +46,7 @@ test("store rule 108: the metrics of two-phase commit read a limited amount, and
     const pending = Array.from({ length: 100 }, (_, at) => `${read}/${at}`);
     const decision = { state: "committed", id: `${read}`, name: "n", decidedAt: 0 };
     const value = toStored({ ...decision, sources: pending, pending });
-    return { entries: [{ key: `_two-phase/${read}`, value, index: 1 }], more: read < 100 };
+    return { entries: [{ key: `_two-phase/${read}`, value, modifiedIndex: 1 }], more: read < 100 };
   });
 
   const text = await twoPhaseMetrics(leader.member);

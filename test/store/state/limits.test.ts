@@ -55,7 +55,10 @@ describe.each<readonly [string, KvCommand]>([
   ["the other branch", { ...transaction(deletes), else: [last] }],
   [
     "a condition",
-    { ...transaction(deletes), when: [{ key: "last", expected: { type: "index", index: 17 } }] },
+    {
+      ...transaction(deletes),
+      when: [{ key: "last", expected: { type: "index", modifiedIndex: 17 } }],
+    },
   ],
   [
     "the write of a machine",

@@ -122,7 +122,7 @@ test("a key that does not exist differs from a key with an empty string", () => 
   apply(machine, 1, { type: "put", key: "k", value: "" });
   expect(machine.query({ type: "get", key: "k" })).toEqual({
     type: "get",
-    found: { value: "", index: 1 },
+    found: { value: "", modifiedIndex: 1 },
   });
   expect(machine.query({ type: "get", key: "l" })).toEqual({ type: "get", found: undefined });
   const swap = { type: "compare-and-set", key: "l", value: "v" } as const;
@@ -136,7 +136,7 @@ test("an append fails if the value would become too large, and a transaction if 
   for (let n = 1; n <= 5; n++) apply(machine, n, { type: "put", key: `k${n}`, value: big });
 
   const grown = apply(machine, 6, { type: "append", key: "k1", value: "y" });
-  expect(grown).toMatchObject({ status: "too-large", previous: { index: 1 } });
+  expect(grown).toMatchObject({ status: "too-large", previous: { modifiedIndex: 1 } });
 
   const operations = [1, 2, 3, 4, 5].map((n) => ({ type: "delete", key: `k${n}` }) as const);
   const asking = operations.map((each) => ({ ...each, previous: true }));
@@ -161,12 +161,12 @@ test("a result contains the previous value only if the command asks for it or ch
 
   expect(put(1, true)).toEqual({ status: "ok", previous: undefined });
   expect(put(2)).toEqual({ status: "ok", previous: undefined });
-  expect(put(3, true)).toEqual({ status: "ok", previous: { value: "v2", index: 2 } });
+  expect(put(3, true)).toEqual({ status: "ok", previous: { value: "v2", modifiedIndex: 2 } });
   const expected = { type: "absent" } as const;
   const swap = { type: "compare-and-set", key: "k", expected, value: "w" } as const;
   expect(apply(machine, 4, swap)).toEqual({
     status: "mismatch",
-    previous: { value: "v3", index: 3 },
+    previous: { value: "v3", modifiedIndex: 3 },
   });
   expect(apply(machine, 5, { type: "delete", key: "k" })).toEqual({
     status: "ok",

@@ -70,7 +70,7 @@ export const EXAMPLES: {
       "00 98 af636f6d706172652d616e642d736574 a16b91a6616273656e74a0d4000001d40000d40000",
     ],
     [
-      { type: "compare-and-set", key: "k", expected: { type: "index", index: 9 } },
+      { type: "compare-and-set", key: "k", expected: { type: "index", modifiedIndex: 9 } },
       "00 98 af636f6d706172652d616e642d736574 a16b92a5696e64657809d40000d40000d40000d40000d40000",
     ],
     [

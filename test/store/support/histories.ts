@@ -29,7 +29,9 @@ export const value: fc.Arbitrary<StoredValue> = fc.oneof(
 const expected: fc.Arbitrary<Expectation> = fc.oneof(
   fc.constant<Expectation>({ type: "absent" }),
   value.map((what): Expectation => ({ type: "value", value: what })),
-  fc.integer({ min: 1, max: 40 }).map((index): Expectation => ({ type: "index", index })),
+  fc
+    .integer({ min: 1, max: 40 })
+    .map((index): Expectation => ({ type: "index", modifiedIndex: index })),
 );
 
 const previous: fc.Arbitrary<true | undefined> = fc.constantFrom(true, undefined);

@@ -26,7 +26,7 @@ export function commandsWithLease(lease: number, own: number): ReadonlyMap<strin
     places.map(({ path, fill }) => {
       const command = fill(lease, own) as KvCommand;
       // A transaction only executes this branch if a condition fails.
-      const when = [{ key: "k", expected: { type: "index", index: 1 } }];
+      const when = [{ key: "k", expected: { type: "index", modifiedIndex: 1 } }];
       return [path.join("."), path[1] === "else" ? { ...command, when } : command] as const;
     }),
   ) as ReadonlyMap<string, KvCommand>;

@@ -64,7 +64,7 @@ export class NaiveStore {
         ? this.ends.get(key)
         : undefined;
     this.#delete(key);
-    if (next.value !== undefined) this.state.set(key, { value: next.value, index });
+    if (next.value !== undefined) this.state.set(key, { value: next.value, modifiedIndex: index });
     if (end !== undefined) this.ends.set(key, end);
     if ("ttlMs" in operation && operation.ttlMs !== undefined)
       this.ends.set(key, time + operation.ttlMs);
@@ -133,7 +133,7 @@ function effectOf(operation: KvOperation, previous: VersionedValue | undefined):
 
 function holds(expected: Expectation, found: VersionedValue | undefined): boolean {
   if (expected.type === "absent") return found === undefined;
-  if (expected.type === "index") return found?.index === expected.index;
+  if (expected.type === "index") return found?.modifiedIndex === expected.modifiedIndex;
   return same(found?.value, expected.value);
 }
 

@@ -100,11 +100,11 @@ export class ClientChecks {
   #checkRead(operation: KvOperation, index: LogIndex): void {
     const { key, found, foundIndex } = operation;
     const expected = this.#machines.model.store.at(key, index);
-    if (expected?.value === found && expected?.index === foundIndex) return;
+    if (expected?.value === found && expected?.modifiedIndex === foundIndex) return;
     this.#report(
       "S19",
       operation,
-      `read ${String(found)} (written at ${String(foundIndex)}) at index ${index}, expected ${JSON.stringify(expected?.value)} (written at ${String(expected?.index)})`,
+      `read ${String(found)} (written at ${String(foundIndex)}) at index ${index}, expected ${JSON.stringify(expected?.value)} (written at ${String(expected?.modifiedIndex)})`,
     );
   }
 
@@ -114,7 +114,7 @@ export class ClientChecks {
     const { lastIndex } = this.#ghost.golden;
     const holdsAt = (index: LogIndex): boolean =>
       "key" in read
-        ? store.at(read.key, index)?.index === read.modifiedIndex
+        ? store.at(read.key, index)?.modifiedIndex === read.modifiedIndex
         : CELLS.every(
             (cell) => labelOf(store.dataAt(CELL_PREFIX + cell, index)) === read.labels[cell],
           );
@@ -144,7 +144,7 @@ export class ClientChecks {
     const previous =
       operation.foundIndex === undefined
         ? undefined
-        : { value: operation.found, index: operation.foundIndex };
+        : { value: operation.found, modifiedIndex: operation.foundIndex };
     this.#checkResult(operation, index, { status: operation.status, previous });
   }
 

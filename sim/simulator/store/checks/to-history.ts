@@ -99,7 +99,11 @@ function callIn(command: KvCommand): Call | undefined {
         op: "cas",
         key,
         expected:
-          expected.type === "value" ? { ...expected, value: plainValue(expected.value) } : expected,
+          expected.type === "value"
+            ? { ...expected, value: plainValue(expected.value) }
+            : expected.type === "index"
+              ? { type: "index", index: expected.modifiedIndex }
+              : expected,
         value: value === undefined ? undefined : plainValue(value),
       };
     }

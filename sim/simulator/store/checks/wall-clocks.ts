@@ -46,7 +46,7 @@ export async function readEnded(kv: KvClient, key: string, index: LogIndex): Pro
   const found =
     index % 2 === 0
       ? (await kv.get(key, options)).modifiedIndex
-      : (await kv.range({ start: key, end: `${key}\0` }, options)).entries[0]?.index;
+      : (await kv.range({ start: key, end: `${key}\0` }, options)).entries[0]?.modifiedIndex;
   if (found === index) return broken("S47", `reads ${key} of entry ${index} after its lifetime`);
   return says(`does not find ${key} of entry ${index}`);
 }

@@ -407,7 +407,7 @@ export class KvWorkload implements Workload<KvOperation> {
     if ("status" in done) {
       operation.status = done.status;
       operation.found = plain(done.previous?.value);
-      operation.foundIndex = done.previous?.index;
+      operation.foundIndex = done.previous?.modifiedIndex;
       if (done.status === "ok") client.seen.set(operation.key, operation.value);
       this.#services.onWritten(operation.key);
     } else {

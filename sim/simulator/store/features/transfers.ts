@@ -108,7 +108,7 @@ async function moveIfUnchanged({ store, rng, timeoutMs }: Process): Promise<Step
   const expected: Expectation =
     read.modifiedIndex === undefined
       ? { type: "absent" }
-      : { type: "index", index: read.modifiedIndex };
+      : { type: "index", modifiedIndex: read.modifiedIndex };
   const { index, status } = await store.transaction(
     {
       when: [{ key: from, expected }],

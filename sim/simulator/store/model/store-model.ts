@@ -114,7 +114,9 @@ export class StoreModel {
   /** Returns the version of a key after all entries up to `index`, or `undefined` if the key was absent. */
   at(key: string, index: LogIndex): VersionedValue | undefined {
     const found = this.#versions.get(key)?.findLast((version) => version.index <= index);
-    return found?.value === undefined ? undefined : { value: found.value, index: found.index };
+    return found?.value === undefined
+      ? undefined
+      : { value: found.value, modifiedIndex: found.index };
   }
 
   /** Like `at`, but returns only the value, as a client gets it. */
@@ -445,7 +447,7 @@ export class StoreModel {
       const isCurrent =
         read.index === undefined
           ? deepEqual(read, readOf(read.key, found?.value))
-          : read.index === found?.index;
+          : read.index === found?.modifiedIndex;
       if (!isCurrent) return { status: "again" };
     }
     if (job?.end.type === "refused") return { status: "refused", reason: job.end.reason };
@@ -619,6 +621,6 @@ function meets(expected: Expectation, before: VersionedValue | undefined): boole
     case "value":
       return deepEqual(before?.value, expected.value);
     case "index":
-      return before?.index === expected.index;
+      return before?.modifiedIndex === expected.modifiedIndex;
   }
 }

@@ -223,7 +223,7 @@ function written(key: string, { index, status, previous }: KvWrite): Answer {
   const found =
     previous === undefined
       ? "it does not exist"
-      : `its value is ${visible(textOf(previous.value))}, written at log index ${previous.index}`;
+      : `its value is ${visible(textOf(previous.value))}, written at log index ${previous.modifiedIndex}`;
   return { problem: `${status}: the key ${JSON.stringify(key)} was not changed; ${found}`, json };
 }
 
@@ -238,7 +238,7 @@ function expectationFrom(options: WriteFlags): Expectation {
     given.push({ type: "value", value: valueFrom(options.expect, options) });
   }
   if (options.expectAbsent) given.push({ type: "absent" });
-  if (index !== undefined) given.push({ type: "index", index });
+  if (index !== undefined) given.push({ type: "index", modifiedIndex: index });
   const [expectation] = given;
   if (expectation !== undefined && given.length === 1) return expectation;
   throw new UsageError(
@@ -278,5 +278,7 @@ function jsonOf(value: KvValue): unknown {
 }
 
 function versionedJson(found: VersionedValue | undefined): object | null {
-  return found === undefined ? null : { value: jsonOf(found.value), modifiedIndex: found.index };
+  return found === undefined
+    ? null
+    : { value: jsonOf(found.value), modifiedIndex: found.modifiedIndex };
 }

@@ -29,7 +29,7 @@ const SETUP: readonly KvCommand[] = [
 const REFUSED = {
   type: "compare-and-set",
   key: "n",
-  expected: { type: "index", index: 1 },
+  expected: { type: "index", modifiedIndex: 1 },
   value: 1,
 } as const;
 

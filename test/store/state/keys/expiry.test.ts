@@ -31,7 +31,7 @@ test("store rule 3: a key that is due no longer exists for the command at the sa
   expect(result).toMatchObject({ status: "ok" });
   store.time = 1_000;
   await store.apply({ type: "tick" });
-  expect(store.get("k")).toEqual({ value: 2, index: store.index - 1 });
+  expect(store.get("k")).toEqual({ value: 2, modifiedIndex: store.index - 1 });
 });
 
 test.each<[string, KvOperation]>([

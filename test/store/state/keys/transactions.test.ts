@@ -55,9 +55,9 @@ test("store rule 15: a conflict names the first condition that failed and the cu
       { type: "get", key: "stock" },
     ],
   });
-  const current = { value: 3, index: written };
+  const current = { value: 3, modifiedIndex: written };
   expect(result).toMatchObject({ status: "conflict", failedAt: 1, current });
-  expect(store.get("stock")).toEqual({ value: 0, index: store.index });
+  expect(store.get("stock")).toEqual({ value: 0, modifiedIndex: store.index });
 });
 
 test.each(["then", "else"] as const)(
@@ -79,7 +79,7 @@ test.each(["then", "else"] as const)(
         { type: "increment", key: "text", by: 1 },
       ],
     });
-    const cause = { status: "wrong-type", previous: { value: "b", index: store.index } };
+    const cause = { status: "wrong-type", previous: { value: "b", modifiedIndex: store.index } };
     expect(result).toEqual({ status: "aborted", branch, failedAt: 3, cause });
     await other.apply({ type: "get", key: "text" });
     // Also compares what later commands write, because that can depend on values that are kept in memory.
@@ -101,8 +101,8 @@ test("a client gets the result of each kind of transaction", async () => {
     index: index + 1,
     status: "conflict",
     failedAt: 0,
-    current: { value: "v", index },
-    results: [{ status: "ok", previous: { value: "v", index } }],
+    current: { value: "v", modifiedIndex: index },
+    results: [{ status: "ok", previous: { value: "v", modifiedIndex: index } }],
   });
   const failing = client.transaction({ ...create, else: [{ type: "increment", key: "k", by: 1 }] });
   expect(await outcome(clock, failing)).toMatchObject({ status: "aborted", branch: "else" });

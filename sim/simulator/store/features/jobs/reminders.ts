@@ -86,7 +86,7 @@ function problemOf(id: string, { golden }: Ghost, machines: MachineChecks): stri
     if (command?.type === "enqueue" && indexIn(machines.resultAt(index)) === index)
       orders.push({ index, data: command.data, dueAt: time + (command.delayMs ?? 0) });
     const written = store.at(lastRunOf(id), index);
-    if (written?.index !== index) continue;
+    if (written?.modifiedIndex !== index) continue;
     const order = orders.find(({ data }) => data === written.value);
     if (order === undefined) return `is done at index ${index} with data that was never added`;
     const text = `of index ${order.index} is done at index ${index}`;

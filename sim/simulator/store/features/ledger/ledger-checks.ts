@@ -97,12 +97,12 @@ export class LedgerChecks {
 
   #checkEntry(index: LogIndex): void {
     const receipt = this.#machines.model.store.at(RECEIPT_KEY, index);
-    if (receipt?.index === index)
+    if (receipt?.modifiedIndex === index)
       return this.#checkRun(index, fromStored(receipt.value) as unknown as Run);
     for (const cell of CELLS) {
       const key = CELL_PREFIX + cell;
       const { store } = this.#machines.model;
-      if (store.at(key, index)?.index === store.at(key, index - 1)?.index) continue;
+      if (store.at(key, index)?.modifiedIndex === store.at(key, index - 1)?.modifiedIndex) continue;
       const label = this.#labelAt(cell, index);
       const type = this.#machines.readings.at(index)?.command?.type;
       if (type !== "put" && type !== "pack" && type !== "delete")
