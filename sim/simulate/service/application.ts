@@ -247,7 +247,7 @@ export class JobsApplication implements Application {
             queue,
             id,
             data: dataIn(data),
-            reason,
+            error: reason,
             attempts: attempt,
             isSuperseded,
           };

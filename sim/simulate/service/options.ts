@@ -96,7 +96,7 @@ export interface StoreEnd<Model = undefined> extends StoreSeen<Model> {
     readonly data: unknown;
   }[];
   /** The dead letters of all queues: jobs that have failed and will not be retried. */
-  readonly deadLetters: readonly (Omit<KvDeadLetter, "diedAt" | "stack"> & {
+  readonly deadLetters: readonly (Omit<KvDeadLetter, "endedAt" | "stack"> & {
     readonly queue: string;
   })[];
 }

@@ -118,9 +118,9 @@ class OrderService {
 
   async #alert(queue: Service): Promise<void> {
     for await (const letter of this.client.queue<Message>(queue).deadLetters()) {
-      const { id, data, reason } = letter;
+      const { id, data, error } = letter;
       this.alerts.push({ queue, id, order: data.order });
-      if (isLong) process.stdout.write(`ALERT: ${queue} of order ${data.order}: ${reason}\n`);
+      if (isLong) process.stdout.write(`ALERT: ${queue} of order ${data.order}: ${error}\n`);
     }
   }
 }

@@ -149,13 +149,13 @@ export interface KvDeadLetter<Data = unknown> {
   readonly id: string;
   readonly data: Data;
   /** The message of the last error, or the argument of `deadLetter`. */
-  readonly reason: string;
+  readonly error: string;
   /** The stack of the last error, if the handler has thrown one. `get` also returns the earlier failures. */
   readonly stack: string | undefined;
   /** Number of attempts. */
   readonly attempts: number;
   /** When the last attempt failed. */
-  readonly diedAt: Date;
+  readonly endedAt: Date;
   /** Whether a later job reused this id. If so, `redrive` does not run this dead letter, except to undo the steps of a workflow. */
   readonly isSuperseded: boolean;
 }
@@ -387,7 +387,7 @@ export class KvQueue<Data = unknown, Result = unknown, Output = Data, Signals = 
 
   /**
    * Delivers all dead letters of the queue, and then each new one. Ends without an error when `signal` aborts or the client is closed. Throws
-   * the same errors as `work`.
+   * the same errors as `work`. For the current ones only, use `list({ state: "dead" })`.
    */
   deadLetters(
     options: { readonly signal?: AbortSignal | undefined } = {},
@@ -555,10 +555,10 @@ function deadLetterFrom(letter: DeadLetter): KvDeadLetter {
   return {
     id,
     data: dataIn(data),
-    reason,
+    error: reason,
     stack: letter.failures?.at(-1)?.stack,
     attempts: attempt,
-    diedAt: new Date(diedAt),
+    endedAt: new Date(diedAt),
     isSuperseded,
   };
 }

@@ -140,17 +140,17 @@ test("store rule 33: deadLetters delivers existing and new dead letters, also if
   const shutdown = new AbortController();
   const [first, second] = [collect(queue, shutdown.signal), collect(queue)];
   await clock.advance(25_000);
-  const diedAt = expect.any(Date) as Date;
+  const endedAt = expect.any(Date) as Date;
   const letter = {
     id: "a",
     data: { order: 1 },
-    reason: "no address",
+    error: "no address",
     attempts: 1,
-    diedAt,
+    endedAt,
     isSuperseded: false,
   };
   expect(first).toEqual([letter]);
-  const ageMs = clock.wallTime() - Number(first[0]?.diedAt);
+  const ageMs = clock.wallTime() - Number(first[0]?.endedAt);
   expect(ageMs).toBeGreaterThan(25_000);
   expect(ageMs).toBeLessThan(27_000);
   stopping.abort();
@@ -162,7 +162,7 @@ test("store rule 33: deadLetters delivers existing and new dead letters, also if
   await clock.advance(20_000);
   expect(first[1]).toMatchObject({
     id: "b",
-    reason: expect.stringContaining("that ran the job has died") as string,
+    error: expect.stringContaining("that ran the job has died") as string,
   });
   shutdown.abort();
   await clock.advance(10);

@@ -134,7 +134,7 @@ export const runningJobs: Tour = async ({ store, clock }, name, signal) => {
   const letters = await itemsOf(queue.deadLetters({ signal }), 3);
   expect(
     "the dead letters",
-    letters.map(({ reason }) => reason),
+    letters.map(({ error }) => error),
     ["c dies", "d dies", "e dies"],
   );
   await failureOf("the result of a dead letter", queue.result("c"), "RAFT_JOB_FAILED");
