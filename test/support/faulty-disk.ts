@@ -136,7 +136,8 @@ export class FaultyDisk {
     const folder: LogFolder = {
       open: async () => {
         this.#assertAlive(life);
-        if (this.#owner !== undefined) throw new RaftError("RAFT_LOCKED", "the folder is in use");
+        if (this.#owner !== undefined)
+          throw new RaftError("RAFT_DATA_IN_USE", "the folder is in use");
         this.#owner = folder;
       },
       list: () => call("list", "", () => readOnly(() => [...files.shown.keys()])),

@@ -100,7 +100,8 @@ export class LogDisk implements SimDisk {
     return {
       open: () =>
         device.read(actor, () => {
-          if (this.#owner !== undefined) throw new RaftError("RAFT_LOCKED", "the log is in use");
+          if (this.#owner !== undefined)
+            throw new RaftError("RAFT_DATA_IN_USE", "the log is in use");
           this.#owner = actor;
         }),
       list: () =>

@@ -103,7 +103,7 @@ const LOG_TESTS: Tests<Run> = {
   async "a second storage on open data is refused"(run) {
     await run.open();
     const second = run.create();
-    await assertRejects(second.open(IDENTITY), "RAFT_LOCKED");
+    await assertRejects(second.open(IDENTITY), "RAFT_DATA_IN_USE");
     await second.close();
     await run.write({ entries: [command(1, 1)] });
   },

@@ -185,7 +185,7 @@ export function whenDiskIsFull(
 export interface DurableState {
   /**
    * Opens the state. Resolves with the log index of its last flush, or with 0 if it was never flushed: the state is empty then.
-   * `storeId` identifies the member's log. Called once, before all other methods of the machine. Rejects with `RAFT_LOCKED` if
+   * `storeId` identifies the member's log. Called once, before all other methods of the machine. Rejects with `RAFT_DATA_IN_USE` if
    * another process uses the state, with `RAFT_FORMAT_VERSION` if this version does not support it, or if the disk fails. Nothing
    * stays open after a rejection.
    */

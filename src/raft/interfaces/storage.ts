@@ -82,7 +82,7 @@ export interface Storage {
 
   /**
    * Opens or creates the storage, verifies it, and discards staged snapshots. Rejects with `RAFT_WRONG_CLUSTER`,
-   * `RAFT_WRONG_NODE`, `RAFT_FORMAT_VERSION`, `RAFT_LOCKED`, `RAFT_CORRUPT` if a checksum differs
+   * `RAFT_WRONG_NODE`, `RAFT_FORMAT_VERSION`, `RAFT_DATA_IN_USE`, `RAFT_CORRUPT` if a checksum differs
    * or an acknowledged write is missing, `RAFT_INVALID_OPTION` if it was opened or closed before, or `RAFT_STOPPED` if it is
    * closed in the meantime. Nothing stays open after a rejection.
    */

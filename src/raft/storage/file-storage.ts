@@ -54,7 +54,7 @@ const rules: Rules<keyof FileStorageOptions> = {
 
 /**
  * Returns a storage that keeps its data in `folder`. The folder and its parents are created if they do not exist. Only one
- * process at a time can open the storage: for others, `open` rejects with `RAFT_LOCKED`. In a bundle or under
+ * process at a time can open the storage: for others, `open` rejects with `RAFT_DATA_IN_USE`. In a bundle or under
  * `node --permission`, it can reject with `RAFT_UNSUPPORTED`.
  *
  * A storage belongs to one node and can be opened only once: create a new one for each start of the node. Throws

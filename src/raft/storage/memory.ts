@@ -40,7 +40,7 @@ export class MemoryDisk {
     const folder: LogFolder = {
       open: async () => {
         if (this.#owner !== undefined)
-          throw new RaftError("RAFT_LOCKED", "the memory disk is in use by another storage");
+          throw new RaftError("RAFT_DATA_IN_USE", "the memory disk is in use by another storage");
         this.#owner = folder;
       },
       list: () => soon(() => [...files.keys()]),

@@ -31,7 +31,7 @@ export type TableChange = readonly [key: string, value: Uint8Array | undefined];
  */
 export interface TableStore {
   /**
-   * Opens or creates the store. With `isNew`, any existing data is discarded. Rejects with `RAFT_LOCKED` if another process has opened the
+   * Opens or creates the store. With `isNew`, any existing data is discarded. Rejects with `RAFT_DATA_IN_USE` if another process has opened the
    * store, and with `RAFT_CORRUPT` if the data is damaged. Nothing stays open after a rejection.
    */
   open(options: { readonly isNew: boolean }): Promise<void>;

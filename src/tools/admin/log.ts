@@ -64,7 +64,7 @@ export interface LogVerdict {
 
 /**
  * Reads the stored state and a range of log entries from the folder of a `fileStorage`, leaving out damaged records. Commands of the
- * key-value store are decoded. Rejects with `RAFT_LOCKED` while the member runs, and with `RAFT_FORMAT_VERSION` if another version has
+ * key-value store are decoded. Rejects with `RAFT_DATA_IN_USE` while the member runs, and with `RAFT_FORMAT_VERSION` if another version has
  * written the log.
  */
 export function readLog(path: string, { from, limit }: LogRange): Promise<LogContent> {

@@ -50,7 +50,7 @@ export class Survivor {
   readonly #storage: Storage;
   readonly #opened: OpenedStorage;
 
-  /** Opens the storage. Rejects like `Storage.open`, for example with `RAFT_LOCKED` if the member still runs. */
+  /** Opens the storage. Rejects like `Storage.open`, for example with `RAFT_DATA_IN_USE` if the member still runs. */
   static async open(storage: Storage, identity: SurvivorIdentity): Promise<Survivor> {
     const { id: name, ...others } = identity;
     const opened = await storage.open({ ...others, name, newStoreId: randomId(systemRandom) });

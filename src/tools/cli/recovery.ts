@@ -22,7 +22,7 @@ export interface MemberFolder {
 
 /**
  * Turns the member with the most recent log into the only member of a new cluster, and returns its folder. Yields between the steps, at
- * each point where a crash could interrupt the work. Rejects with `RAFT_CHANGE_UNSAFE`, `RAFT_LOCKED`, `RAFT_FORMAT_VERSION`, or another
+ * each point where a crash could interrupt the work. Rejects with `RAFT_CHANGE_UNSAFE`, `RAFT_DATA_IN_USE`, `RAFT_FORMAT_VERSION`, or another
  * storage error.
  */
 export async function* recoverFolders({
@@ -57,9 +57,9 @@ async function openFolder({ name, path }: MemberFolder, clusterId: string): Prom
       stateMachine: STORE_NAME,
     });
   } catch (error) {
-    if (isRaftError(error, "RAFT_LOCKED")) {
+    if (isRaftError(error, "RAFT_DATA_IN_USE")) {
       const text = `${path} is in use: stop ${name} first`;
-      throw new RaftError("RAFT_LOCKED", text, { cause: error });
+      throw new RaftError("RAFT_DATA_IN_USE", text, { cause: error });
     }
     throw error;
   }

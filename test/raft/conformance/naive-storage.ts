@@ -70,7 +70,7 @@ export class NaiveStorage implements Storage {
   async open(identity: StorageIdentity): Promise<OpenedStorage> {
     const { disk } = this;
     if (this.isUsed) throw new RaftError("RAFT_INVALID_OPTION", "opened before");
-    if (disk.owner !== undefined) throw new RaftError("RAFT_LOCKED", "in use");
+    if (disk.owner !== undefined) throw new RaftError("RAFT_DATA_IN_USE", "in use");
     this.isUsed = true;
     disk.identity ??= identity;
     const { clusterId, name, newStoreId: storeId } = disk.identity;

@@ -262,7 +262,7 @@ test("a start that fails closes what it has opened, and nothing else", async () 
   const busy = await failedStart(cluster, memoryStorage(), at("n1:1"));
   expect(busy).toEqual({ code: "RAFT_ADDRESS_IN_USE", closed: ["storage"] });
   const locked = await failedStart(cluster, memoryStorage(disk), at("x:1"));
-  expect(locked).toEqual({ code: "RAFT_LOCKED", closed: [] });
+  expect(locked).toEqual({ code: "RAFT_DATA_IN_USE", closed: [] });
   await cluster.shutDown("n1");
   const otherCluster = await failedStart(cluster, memoryStorage(disk), at("n1:1"), {
     clusterId: "other",

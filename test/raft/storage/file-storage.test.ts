@@ -186,7 +186,7 @@ describe("the lock of a folder", () => {
   test("a folder that is already open is refused, with its name in the message", async () => {
     await create().open(identity);
     await expect(create().open(identity)).rejects.toMatchObject({
-      code: "RAFT_LOCKED",
+      code: "RAFT_DATA_IN_USE",
       message: expect.stringContaining(folder),
     });
   });
@@ -197,7 +197,7 @@ describe("the lock of a folder", () => {
     await symlink(folder, link, "junction");
     onTestFinished(() => rm(link));
     for (const name of [relative(".", folder), link]) {
-      await expect(create(name).open(identity)).rejects.toMatchObject({ code: "RAFT_LOCKED" });
+      await expect(create(name).open(identity)).rejects.toMatchObject({ code: "RAFT_DATA_IN_USE" });
     }
   });
 

@@ -285,7 +285,7 @@ test.each([
   await found.tables.durable?.close();
   const again = await open(levelTables(folder));
   expect([again.index, again.left.get("3")]).toEqual([2, 2]);
-  await expect(open(levelTables(folder))).rejects.toMatchObject({ code: "RAFT_LOCKED" });
+  await expect(open(levelTables(folder))).rejects.toMatchObject({ code: "RAFT_DATA_IN_USE" });
   await again.tables.durable?.close();
 });
 

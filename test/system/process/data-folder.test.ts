@@ -114,7 +114,7 @@ describe("a data folder", () => {
     try {
       await Promise.race([once(owner.stdout, "data"), exit]);
       await expect(lastIndex()).rejects.toMatchObject({
-        code: "RAFT_LOCKED",
+        code: "RAFT_DATA_IN_USE",
         message: expect.stringContaining(data),
       });
     } finally {

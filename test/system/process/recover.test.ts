@@ -77,7 +77,7 @@ test("after the loss of a majority, one member keeps all data, refuses an old me
   const recover = ["recover", `n3=${machines.folder("n3")}`, "--lost", "n1,n2"];
   const tooEarly = await quorate(...recover);
   expect(tooEarly).toMatchObject({ code: 1, stdout: "" });
-  expect(tooEarly.stderr).toMatch(/^RAFT_LOCKED: .* in use/);
+  expect(tooEarly.stderr).toMatch(/^RAFT_DATA_IN_USE: .* in use/);
   await machines.member("n3").kill();
   for (const id of ["n1", "n2"]) await machines.member(id).stop();
   expect(await new Program(...recover).ended).toMatchObject({ code: 0, stderr: "" });

@@ -47,6 +47,7 @@ const ALLOWED: Readonly<Partial<Record<RaftErrorCode, (failure: Failure) => bool
       failure.method.includes("enqueue") ||
       (failure.method === "transaction" && /^the queue .* is full/.test(failure.error.message)) ||
       (failure.method === "schedule" && shrinks(failure.schedule, "schedules")) ||
+      (failure.method === "topic.subscribe" && shrinks(failure.schedule, "subscriptions")) ||
       (failure.method === "channel.publish" &&
         shrinks(failure.schedule, "waitingMessagesLength")) ||
       (failure.method === "queue.send" && shrinks(failure.schedule, "unreadSignals")) ||
@@ -66,8 +67,6 @@ const ALLOWED: Readonly<Partial<Record<RaftErrorCode, (failure: Failure) => bool
       failure.method === "use.amend" ||
       (failure.method.startsWith("use.") && failure.schedule.deployAtMs !== undefined) ||
       (/pause|resume/.test(failure.method) && isReplaced(failure))),
-  RAFT_INVALID_OPTION: ({ method, schedule }) =>
-    /subscribe|schedule/.test(method) && shrinks(schedule, "subscriptions", "schedules"),
   RAFT_COMMAND_FAILED: (failure) => isCertain(failure) && failure.method.startsWith("use."),
   // A member measures the time of a query with its own clock.
   RAFT_QUERY_FAILED: ({ error, schedule }) =>

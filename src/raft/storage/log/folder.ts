@@ -25,7 +25,7 @@ export interface LogFile {
  * later `sync` has resolved.
  */
 export interface LogFolder {
-  /** Creates the folder if necessary, and locks it. Rejects with `RAFT_LOCKED` if it is in use. */
+  /** Creates the folder if necessary, and locks it. Rejects with `RAFT_DATA_IN_USE` if it is in use. */
   open(): Promise<void>;
   list(): Promise<readonly string[]>;
   /** Creates a file of `size` zero bytes, and replaces any file with the same name. The zeros are durable. */

@@ -586,7 +586,7 @@ export class KvTopic<Data = unknown> {
 
   /**
    * Subscribes a queue, so that each later message becomes a job in that queue. Every process can call this. Rejects with
-   * `RAFT_INVALID_OPTION` if the topic would have more than 100 queues.
+   * `RAFT_OVERLOADED` if the topic would have more than 100 queues.
    */
   subscribe(queue: QueueFor<Data> | string, options?: CallOptions): Promise<void> {
     return this.#subscribe(nameOf(queue), true, options);
@@ -617,7 +617,7 @@ export class KvTopic<Data = unknown> {
     if (result.status !== "full") return;
     const text = `the topic ${format(this.name)} already has 100 queues`;
     throw rejection(
-      "RAFT_INVALID_OPTION",
+      "RAFT_OVERLOADED",
       `${text}: unsubscribe one to make room for ${format(queue)}`,
     );
   }

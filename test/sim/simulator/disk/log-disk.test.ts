@@ -112,7 +112,7 @@ describe("writes", () => {
     crash(each, life);
     await expect(done(each, writing)).rejects.toThrow("not yet");
     await begin(each);
-    await expect(begin(each)).rejects.toMatchObject({ code: "RAFT_LOCKED" });
+    await expect(begin(each)).rejects.toMatchObject({ code: "RAFT_DATA_IN_USE" });
   });
 
   test("a write waits for a stalled disk, and takes longer on a slow disk", async () => {

@@ -118,7 +118,7 @@ test("quorate log refuses the folder of a running member", async () => {
   const storage = await openStorage();
   const { code, stderr } = await quorate("log", folder);
   await storage.close();
-  expect(stderr).toMatch(/^RAFT_LOCKED: .* is in use: stop the member first\n$/);
+  expect(stderr).toMatch(/^RAFT_DATA_IN_USE: .* is in use: stop the member first\n$/);
   expect(code).toBe(1);
 });
 

@@ -165,7 +165,7 @@ describe("a recovery of data", () => {
     const member = fileStorage(path, SMALL);
     await member.open(identityOf("n3"));
     await expect(take(recover(path))).rejects.toMatchObject({
-      code: "RAFT_LOCKED",
+      code: "RAFT_DATA_IN_USE",
       message: expect.stringContaining("in use") as string,
     });
     await member.close();

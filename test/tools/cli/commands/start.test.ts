@@ -113,7 +113,7 @@ test("quorate start stops all members and fails if another process uses the data
   const member = startMember(...args);
   await member.shows(/listens on/);
   const locked = await startAt(await freePorts(), "1");
-  expect(locked.stderr).toMatch(/^RAFT_LOCKED: n1: the log in /);
+  expect(locked.stderr).toMatch(/^RAFT_DATA_IN_USE: n1: the log in /);
   expect(locked.code).toBe(1);
   await member.stop();
 
@@ -229,5 +229,5 @@ test("a member does not take the folder of a service whose thread has unlocked t
 
   const member = new Program("node", "--id", "n1", "--data", folder, "--peers", peers);
 
-  expect((await member.ended).stderr).toMatch(/^RAFT_LOCKED: .* in use by a service/);
+  expect((await member.ended).stderr).toMatch(/^RAFT_DATA_IN_USE: .* in use by a service/);
 });
