@@ -121,7 +121,7 @@ async function endJobs(client: KvClient): Promise<void> {
     ending.abort();
     await working;
   }
-  await client.queue("removed").remove();
+  await client.queue("removed").destroy();
 }
 
 /** Sends the commands that a client sends only at certain moments, or never. */

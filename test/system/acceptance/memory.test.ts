@@ -314,7 +314,7 @@ describe("jobs", () => {
     await clients.send({ type: "leave", lease, request: 1 });
     await clients.send({ type: "pause-queue", queue, isPaused: false });
     await clients.send({ type: "end-lease", lease });
-    await clients.kv.queue(queue).remove({ timeoutMs: TIMEOUT_MS });
+    await clients.kv.queue(queue).destroy({ timeoutMs: TIMEOUT_MS });
   });
 
   attack("10,000 jobs that report, finish and die with long texts", async (clients) => {
@@ -344,7 +344,7 @@ describe("jobs", () => {
     for (const state of ["dead", "done"] as const)
       await list(clients, { type: "jobs", queue, state, limit: 1000 });
     await clients.sendEach(4, () => ({ type: "redrive", queue }));
-    await clients.kv.queue(queue).remove({ timeoutMs: TIMEOUT_MS });
+    await clients.kv.queue(queue).destroy({ timeoutMs: TIMEOUT_MS });
   });
 
   attack("jobs that write large values, and the other commands for one job", async (clients) => {

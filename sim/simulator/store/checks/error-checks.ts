@@ -30,11 +30,11 @@ const HANDLES = /^(lock|semaphore|election|queue|topic|table|channel|use)$|^(tab
 const ITERATIONS = /(^|\.)(watch|deadLetters)$|^(table\.)?scan$|^channel\.subscribe$/;
 
 /** These methods pass on the errors of other calls. */
-const NESTING = /^(table\.|channel\.|election\.|service)|\.(run|remove)$|^transaction$/;
+const NESTING = /^(table\.|channel\.|election\.|service)|\.(run|destroy)$|^transaction$/;
 
 const READS =
   /(^|\.)(get|range|list\w*|status|cache|service|result|reached|look|scan|watch|waitFor\w+)$/;
-const IN_PARTS = /enqueueMany|deletePrefix|^queue\.(redrive|deleteDeadLetters|empty|remove)$/;
+const IN_PARTS = /enqueueMany|deletePrefix|^queue\.(redrive|deleteDeadLetters|empty|destroy)$/;
 
 const ALLOWED: Readonly<Partial<Record<RaftErrorCode, (failure: Failure) => boolean>>> = {
   RAFT_TIMEOUT: ({ isLate }) => isLate,

@@ -585,7 +585,7 @@ function lastStart(
       void queue.work(handler);
       await lab.sleep(100);
       const timeMs = await lab.time(add(queue).then(() => lab.until(() => starts >= count)));
-      await queue.remove();
+      await queue.destroy();
       return timeMs;
     },
   };

@@ -498,7 +498,7 @@ export class KvQueue<Data = unknown, Result = unknown, Output = Data, Signals = 
    * Workers do not stop. If the queue has a worker or gets a new job, it exists again with the default settings. The call takes several
    * steps, and the time limit applies to each step. If the call rejects, the queue can be paused and partly deleted: call it again.
    */
-  async remove(options?: CallOptions): Promise<boolean> {
+  async destroy(options?: CallOptions): Promise<boolean> {
     const queue = this.name;
     // Otherwise, waiting jobs would start in the places of those that are deleted.
     await this.#calls.call({ type: "pause-queue", queue, isPaused: true }, options);

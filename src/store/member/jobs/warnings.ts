@@ -161,7 +161,7 @@ function problemsOf(queue: Readonly<Queue>, isForgotten: boolean): readonly stri
     problems.push(`has ${dead} dead letters. ${limits}: ${advice}`);
   }
   if (isForgotten) {
-    const advice = 'start a worker, or use "quorate jobs remove" if the queue is no longer needed';
+    const advice = 'start a worker, or use "quorate jobs destroy" if the queue is no longer needed';
     problems.push(`has had waiting jobs but no worker for at least 5 minutes: ${advice}`);
   }
   return problems;

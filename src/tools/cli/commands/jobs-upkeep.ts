@@ -17,9 +17,9 @@ export function addUpkeep(
     .description("delete all waiting and delayed jobs, except workflows that have started")
     .action((queue) => run(queue, (client) => empty(client, queue)));
   parent
-    .command("remove <QUEUE>")
+    .command("destroy <QUEUE>")
     .description("delete a queue with all its jobs, settings, subscriptions and schedules")
-    .action((queue) => run(queue, (client) => remove(client, queue)));
+    .action((queue) => run(queue, (client) => destroy(client, queue)));
   parent
     .command("subscriptions")
     .description("list which queues get the messages of which topics")
@@ -41,12 +41,12 @@ async function empty(client: KvClient, queue: string): Promise<Output> {
   return { text, json: { deleted, kept }, isEmpty: deleted + kept === 0 };
 }
 
-async function remove(client: KvClient, queue: string): Promise<Output> {
-  const removed = await client.queue(queue).remove();
+async function destroy(client: KvClient, queue: string): Promise<Output> {
+  const destroyed = await client.queue(queue).destroy();
   const isUsed = (await client.listQueues()).some(({ name }) => name === queue);
   const note = isUsed ? " A program still uses it, so it exists again, with default settings." : "";
-  const text = `Removed the queue ${JSON.stringify(queue)}.${note}`;
-  return { text, json: { removed }, isEmpty: !removed };
+  const text = `Destroyed the queue ${JSON.stringify(queue)}.${note}`;
+  return { text, json: { destroyed }, isEmpty: !destroyed };
 }
 
 async function listSubscriptions(client: KvClient): Promise<Output> {

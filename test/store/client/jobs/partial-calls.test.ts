@@ -6,7 +6,7 @@ import { testCluster } from "../../../../src/store/testing/index.ts";
 
 test.each([
   ["empty", "waiting"],
-  ["remove", "waiting"],
+  ["destroy", "waiting"],
   ["redrive", "dead"],
   ["deleteDeadLetters", "dead"],
 ] as const)("%s is rejected only as long as it has changed nothing", async (method, state) => {

@@ -137,7 +137,7 @@ test("store rule 85: a reader of dead letters gets those of a queue that was rem
   }
 });
 
-test("store rule 85: remove aborts running jobs, starts no others, and deletes everything of this queue alone", async () => {
+test("store rule 85: destroy aborts running jobs, starts no others, and deletes everything of this queue alone", async () => {
   const world = await World.start();
   const { clock } = world.cluster;
   await clock.advance(1_000);
@@ -163,7 +163,7 @@ test("store rule 85: remove aborts running jobs, starts no others, and deletes e
   );
   await clock.advance(1_000);
 
-  expect(await clock.settle(old.remove())).toBe(true);
+  expect(await clock.settle(old.destroy())).toBe(true);
   await clock.advance(1_000);
   expect(seen).toEqual(["done", "dead", "running", "aborted"]);
   const counts = { waiting: 0, running: 0, dead: 0, finished: 0, isPaused: false };
@@ -176,7 +176,7 @@ test("store rule 85: remove aborts running jobs, starts no others, and deletes e
 
   shutdown.abort();
   await clock.settle(working);
-  expect(await clock.settle(old.remove())).toBe(true);
-  expect(await clock.settle(old.remove())).toBe(false);
+  expect(await clock.settle(old.destroy())).toBe(true);
+  expect(await clock.settle(old.destroy())).toBe(false);
   expect(await world.stop()).toBe(0);
 });

@@ -63,7 +63,7 @@ test("store rule 170: the output for a date can be written again, and jobs show 
 
   expect((await client.get("dated")).value).toEqual([value]);
   expect(shown.stdout).toContain(`"data":${text}`);
-  await Promise.all([client.delete("dated"), client.queue("dated").remove()]);
+  await Promise.all([client.delete("dated"), client.queue("dated").destroy()]);
 });
 
 test("a key can be read after it was put, until it is deleted @slow", async () => {
@@ -488,8 +488,8 @@ test("the command line lists and ends subscriptions, and empties and removes a q
   expect(await jobs("unsubscribe", "news", "odl")).toMatchObject({ code: 1 });
   expect(await jsonOfJobs("unsubscribe", "news", "old")).toEqual({ deleted: true });
   expect((await jobs("empty", "old")).stdout).toBe('Deleted 1 job of the queue "old".\n');
-  expect((await jobs("remove", "old")).stdout).toBe('Removed the queue "old".\n');
-  expect(await jobs("remove", "old")).toMatchObject({ code: 1, stdout: "" });
+  expect((await jobs("destroy", "old")).stdout).toBe('Destroyed the queue "old".\n');
+  expect(await jobs("destroy", "old")).toMatchObject({ code: 1, stdout: "" });
 });
 
 function schedules(...args: readonly string[]): ReturnType<typeof quorate> {

@@ -45,7 +45,7 @@ export const settings: Tour = async ({ store }, name) => {
   const { cron, timeZone, overlap, catchUpMs } =
     (await store.listSchedules()).find((each) => each.name === name) ?? {};
   expect("a schedule", { cron, timeZone, overlap, catchUpMs }, times);
-  await queue.remove();
+  await queue.destroy();
   const left = (await store.listSchedules()).filter((each) => each.name === name);
   expect("the schedules of a removed queue", left, []);
 };
@@ -90,7 +90,7 @@ export const waitingJobs: Tour = async ({ store, clock }, name) => {
   expect("a listed queue", [listed?.isPaused, listed?.waiting, listed?.maxWaiting], [true, 2, 6]);
   await queue.resume();
   expect("empty", await queue.empty(), { deleted: 5, kept: 0 });
-  expect("remove", [await queue.remove(), await queue.remove()], [true, false]);
+  expect("destroy", [await queue.destroy(), await queue.destroy()], [true, false]);
 };
 
 type Plan = "fails once" | "hangs once" | "dies once" | "dies" | "returns a map";

@@ -58,6 +58,6 @@ export const machines: Tour = async ({ store, clock }, name) => {
     ["delayed", at, "low", "k", "g"],
   );
   expect("the number of published jobs", (await queue.status()).waiting, 1);
-  expect("the result of remove", await queue.remove(), true);
+  expect("the result of destroy", await queue.destroy(), true);
   expect("the version of a machine", await store.waitForVersion(shop, { timeoutMs: 5000 }), 0);
 };
