@@ -31,8 +31,6 @@ export type {
   RescheduleOptions,
   WorkOptions,
 } from "./store/client/jobs/queue.ts";
-export { saga } from "./store/client/jobs/saga.ts";
-export type { SagaContext, SagaStep } from "./store/client/jobs/saga.ts";
 export { workflow } from "./store/client/jobs/workflow.ts";
 export type { Flow } from "./store/client/jobs/workflow.ts";
 export type { StepContext, StepOptions } from "./store/client/jobs/step.ts";

@@ -11,16 +11,13 @@ import { importFrom } from "./build.ts";
 
 export type AddWorkflow = (token: number, outcome: Outcome) => void;
 
-/** Starts a worker, and returns a function that adds a workflow. A build without workflows runs a saga. */
+/** Starts a worker, and returns a function that adds a workflow. */
 export async function startWorkflows(client: KvClient, job: Job): Promise<AddWorkflow> {
-  const { saga, workflow } = await importFrom(givenAccess().folder, "quorate");
+  const { workflow } = await importFrom(givenAccess().folder, "quorate");
   const undo = job.steps === "undoable" ? () => undefined : undefined;
-  const handler =
-    workflow === undefined
-      ? saga<JobData>(STEPS.map((name) => ({ name, run: ({ writer }) => writer, undo })))
-      : workflow<JobData>(async ({ writer }, flow) => {
-          for (const name of STEPS) await flow.step(name, () => writer, undo && { undo });
-        });
+  const handler = workflow<JobData>(async ({ writer }, flow) => {
+    for (const name of STEPS) await flow.step(name, () => writer, undo && { undo });
+  });
   const queue = client.queue<JobData>(`${job.steps} steps`);
   await queue.configure({ maxRunning: job.concurrency });
   void queue.work(handler, { concurrency: job.concurrency });
@@ -28,7 +25,7 @@ export async function startWorkflows(client: KvClient, job: Job): Promise<AddWor
   let count = 0;
   subscribe("quorate:job", (message) => {
     const event = message as KvJobEvent;
-    // A saga has no result, so the id carries the token.
+    // The id carries the token.
     if (event.type === "done" && event.queue === queue.name)
       last?.done(Number(event.id.split("/")[1]));
   });

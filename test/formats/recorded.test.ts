@@ -12,7 +12,7 @@ import type { Tables } from "../../src/raft/interfaces/tables.ts";
 import { TO_MEMBER } from "../../src/raft/interfaces/transport.ts";
 import type { ClientLink } from "../../src/raft/interfaces/transport.ts";
 import { KvClient } from "../../src/store/client/client.ts";
-import { saga } from "../../src/store/client/jobs/saga.ts";
+import { workflow } from "../../src/store/client/jobs/workflow.ts";
 import { commands } from "../../src/store/protocol/commands.ts";
 import { queries } from "../../src/store/protocol/queries.ts";
 import { kvStore } from "../../src/store/member/kv-store.ts";
@@ -216,15 +216,15 @@ describe.each(versions)("the recording of %s", (version) => {
       expect(await mail.status()).toMatchObject({ waiting: 0, delayed: 2 });
 
       const step = await new Promise((resolve) => {
-        const steps = saga([
-          { name: "flight", run: () => resolve("the first step has run again") },
-          { name: "hotel", run: (_, context) => resolve(context) },
-        ]);
+        const steps = workflow(async (_, flow) => {
+          const flight = await flow.step("flight", () => "has run again");
+          await flow.step("hotel", ({ idempotencyKey }) => resolve({ idempotencyKey, flight }));
+        });
         void client.queue("trips").work(steps);
       });
       expect(step).toMatchObject({
         idempotencyKey: ids.idempotencyKey,
-        results: { flight: "booked" },
+        flight: "booked",
       });
 
       const sources = { orders: new FakeSource(), stock: new FakeSource() };

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { setTimeout as delay } from "node:timers/promises";
 import type { KvClient } from "../../src/store/client/client.ts";
-import { saga } from "../../src/store/client/jobs/saga.ts";
+import { workflow } from "../../src/store/client/jobs/workflow.ts";
 import type { KvCommand } from "../../src/store/protocol/commands.ts";
 import type { JobEnd } from "../../src/store/protocol/jobs.ts";
 import { FakeSource, hang, refuse } from "../store/support/fake-source.ts";
@@ -45,7 +45,10 @@ export async function fillStore(client: KvClient, propose: Propose): Promise<Rec
   await propose({ type: "raise-versions", versions: "versioned=2" });
   // From now on, the effects of each machine name its version.
   await client.use(seats).reserve("A2", "bob");
-  const ids = { idempotencyKey: await beginSaga(client), twoPhase: await beginTwoPhase(client) };
+  const ids = {
+    idempotencyKey: await beginWorkflow(client),
+    twoPhase: await beginTwoPhase(client),
+  };
   // The session keeps this result, which is too large for its own record.
   await client.put("large", "", { previous: true });
   return ids;
@@ -204,15 +207,15 @@ function jobOf(queue: string, id: string): KvCommand<"enqueue"> {
 }
 
 /** Returns the idempotency key of the step that never ends. */
-async function beginSaga(client: KvClient): Promise<string> {
+async function beginWorkflow(client: KvClient): Promise<string> {
   const trips = client.queue("trips");
   await trips.configure({ backoff: { baseMs: 1, maxMs: 1 } });
   await trips.enqueue("Rome", { id: "trip" });
   const key = await new Promise<string>((resolve) => {
-    const steps = saga([
-      { name: "flight", run: () => "booked" },
-      { name: "hotel", run: (_, { idempotencyKey }) => (resolve(idempotencyKey), hang()) },
-    ]);
+    const steps = workflow(async (_, flow) => {
+      await flow.step("flight", () => "booked");
+      await flow.step("hotel", ({ idempotencyKey }) => (resolve(idempotencyKey), hang()));
+    });
     void trips.work(steps);
   });
   await trips.send("trip", "paid", 7, { id: "hook" });

@@ -5,7 +5,7 @@ import { expect, test } from "vitest";
 import { simulate, SimulationError } from "../../../sim/simulate/index.ts";
 import type { StoreEnd, SimulateStoreOptions } from "../../../sim/simulate/index.ts";
 import type { KvJob } from "../../../src/store/client/jobs/attempt.ts";
-import { saga } from "../../../src/store/client/jobs/saga.ts";
+import { workflow } from "../../../src/store/client/jobs/workflow.ts";
 
 interface Order {
   readonly order: number;
@@ -41,7 +41,7 @@ async function violationOf(options: SimulateStoreOptions<Bank>): Promise<Simulat
   throw new Error(`expected a violation, got ${String(found)}`);
 }
 
-test("all writes of a handler take effect once and each saga is complete or undone, although their processes die", async () => {
+test("all writes of a handler take effect once and each workflow is complete or undone, although their processes die", async () => {
   const ends: StoreEnd<Set<string>>[] = [];
   const { unknown } = await simulate({
     ...SHORT,
@@ -54,15 +54,16 @@ test("all writes of a handler take effect once and each saga is complete or undo
         tx.enqueue("trip", job.data, { id: `trip-${job.data.order}` });
       },
       trip: (job, tx, { model: booked }) => {
-        const step = (name: string) => ({
-          name,
-          run: async ({ order }: Order, { id }: { readonly id: string }) => {
-            booked.add(id);
-            if (name === "hotel" && order % 3 === 0) throw new Error("the hotel is full");
-          },
-          undo: async (_: Order, { id }: { readonly id: string }) => void booked.delete(id),
+        const trip = workflow<Order>(async ({ order }, flow) => {
+          for (const name of ["flight", "hotel"]) {
+            const book = ({ id }: { readonly id: string }): void => {
+              booked.add(id);
+              if (name === "hotel" && order % 3 === 0) throw new Error("the hotel is full");
+            };
+            await flow.step(name, book, { undo: ({ id }) => booked.delete(id) });
+          }
         });
-        return saga([step("flight"), step("hotel")])(job as KvJob<Order>, tx);
+        return trip(job as KvJob<Order>, tx);
       },
     },
     workload: async ({ db, random }) => {

@@ -1,7 +1,7 @@
 /** Tests of the types of values, tables and queues. `npm run check:types` fails if a line below `@ts-expect-error` compiles. */
 
 import { assertType, expect, expectTypeOf, test } from "vitest";
-import { defineMachine, defineQueue, saga, table as tableOf } from "../../../src/index.ts";
+import { defineMachine, defineQueue, workflow, table as tableOf } from "../../../src/index.ts";
 import { MemoryNetwork, memoryStorage, RaftNode } from "../../../src/raft/index.ts";
 import { KvClient } from "../../../src/store/client/client.ts";
 import { kvStore } from "../../../src/store/member/index.ts";
@@ -151,7 +151,7 @@ test("wrong data for a defined queue does not compile", () => {
     // @ts-expect-error A misspelled field.
     client.queue(mail).work(({ data }) => data.too),
     // @ts-expect-error A misspelled field.
-    client.queue(mail).work(saga([{ name: "send", run: (data) => data.too }])),
+    client.queue(mail).work(workflow((data) => data.too)),
     // @ts-expect-error A missing field.
     client.transaction((tx) => tx.enqueue(mail, {})),
     // @ts-expect-error A misspelled optional field.
@@ -166,7 +166,7 @@ test("wrong data for a defined queue does not compile", () => {
     client.topic<{ order: number }>("orders").subscribe(mail),
     // @ts-expect-error The wrong type.
     client.transaction((tx) => tx.publish(client.topic<Mail>("news"), { to: 7 })),
-    client.queue(mail).work(saga([{ name: "send", run: (data) => data.to.length }])),
+    client.queue(mail).work(workflow((data) => data.to.length)),
   ]);
 });
 

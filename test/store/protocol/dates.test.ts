@@ -5,7 +5,7 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import {
   defineMachine,
   defineQueue,
-  saga,
+  workflow,
   table,
   valueFromJson,
   valueToJson,
@@ -81,23 +81,19 @@ const diary = defineMachine("diary", {
   queries: { day: ({ days }) => days.get("day") },
 });
 
-test("store rule 170: dates pass through machines, jobs, progress, results, schedules and sagas", async () => {
+test("store rule 170: dates pass through machines, jobs, progress, results, schedules and workflows", async () => {
   await using db = await testCluster({ machines: [diary], now: new Date("2029-01-01") });
   const seen: unknown[] = [];
   void db.queue(reminders).work((job) => (job.progress([job.data.due]), { sent: job.data.due }));
-  void db.queue("sagas").work(
-    saga([
-      { name: "first", run: (data) => data },
-      {
-        name: "second",
-        run: (_, { results, attempt, retryAfter }) =>
-          seen.push(results["first"]) === attempt && retryAfter(1),
-      },
-    ]),
+  void db.queue("workflows").work(
+    workflow(async (data, flow) => {
+      const first = await flow.step("first", () => data as Date);
+      await flow.step("second", (s) => seen.push(first) === s.attempt && s.retryAfter(1));
+    }),
   );
 
   expect(await db.use(diary).note(at)).toBe(true);
-  await db.schedule("daily", { cron: "1 0 * * *", queue: "sagas", data: at });
+  await db.schedule("daily", { cron: "1 0 * * *", queue: "workflows", data: at });
   await db.advance(90_000);
 
   const day = await db.use(diary).day();

@@ -35,10 +35,8 @@ type Call = Request & Label & { readonly settle: (end: NewEntry) => void };
 const MIN_TIMER_MS = 25;
 
 export class WorkflowRun {
-  readonly journal: Journal = new Journal();
+  readonly #journal = new Journal();
   readonly #job: JobAttempt;
-  /** The word for the job in messages. */
-  readonly #noun: string;
   /** The id of the journal, the cluster time up to which it was read, and the time of the local clock at that moment. */
   #known = { id: 0, time: 0, at: 0 };
   /** Number of calls with each name. */
@@ -67,11 +65,10 @@ export class WorkflowRun {
   #listening: AbortController | undefined;
   #wake: () => void = () => undefined;
 
-  constructor(job: KvJob, noun: string) {
+  constructor(job: KvJob) {
     if (!(job instanceof JobAttempt))
-      throw new TypeError(`a ${noun} needs the job of KvQueue.work`);
+      throw new TypeError("a workflow needs the job of KvQueue.work");
     this.#job = job;
-    this.#noun = noun;
   }
 
   get isUndoing(): boolean {
@@ -110,11 +107,13 @@ export class WorkflowRun {
     throw new RaftError("RAFT_JOB_FAILED", reason);
   }
 
-  /** Makes the job a dead letter and returns false, if it has started a step with an `undo` that is not among these names. */
-  expectSteps(names: Pick<ReadonlySet<string>, "has">): boolean {
-    const missing = this.journal.undoable.find((name) => !names.has(name) && !this.#isUndone(name));
+  /** Makes the job a dead letter and returns false, if it has started a step with an `undo` that the function has not asked for. */
+  #expectSteps(): boolean {
+    const missing = this.#journal.undoable.find(
+      (name) => !this.#steps.has(name) && !this.#isUndone(name),
+    );
     if (missing === undefined) return true;
-    const problem = `the job has started the step ${format(missing)}, which the ${this.#noun} does not have`;
+    const problem = `the job has started the step ${format(missing)}, which the workflow does not have`;
     // No step starts while the job is undone, so the function cannot get past a step that was added.
     const [added] = this.isUndoing ? this.#open.values() : [];
     const other = added === undefined ? "" : `, or remove ${format(added.name)} before it`;
@@ -192,7 +191,7 @@ export class WorkflowRun {
   }
 
   #place(call: Call): void {
-    const history = this.journal.of(call);
+    const history = this.#journal.of(call);
     if (history === undefined || !isEnd(history.last.type))
       return void this.#open.set(keyOf(call), call);
     this.#open.delete(keyOf(call));
@@ -216,14 +215,14 @@ export class WorkflowRun {
     const taken = new Map<unknown, number>();
     for (const call of this.#open.values()) {
       const { kind, name } = call;
-      const history = this.journal.of(call);
+      const history = this.#journal.of(call);
       if (call.kind === "step") dueAt = Math.min(dueAt, this.#start(call, true));
       else if (history === undefined)
         this.#unsent.push({ entry: { kind, name, type: "started", delayMs: call.delayMs } });
       else {
         const { last, position } = history;
         const limit = last.time + (last.delayMs ?? Infinity);
-        const unread = kind === "receive" ? this.journal.unread(call) : [];
+        const unread = kind === "receive" ? this.#journal.unread(call) : [];
         const signal = unread[taken.get(unread) ?? 0];
         if (signal !== undefined && signal.time <= limit) {
           taken.set(unread, (taken.get(unread) ?? 0) + 1);
@@ -241,14 +240,14 @@ export class WorkflowRun {
 
   /** Starts the undo of the last step that needs one. Returns like `#start`. */
   #undoNext(): number {
-    const { undoable } = this.journal;
+    const { undoable } = this.#journal;
     for (let name = undoable.at(-1); name !== undefined; undoable.pop(), name = undoable.at(-1)) {
       if (this.#isUndone(name)) continue;
       const options = this.#steps.get(name);
       if (options === undefined) break;
       const { undo } = options;
       if (undo === undefined) continue;
-      const end = this.journal.of({ kind: "step", name })?.last;
+      const end = this.#journal.of({ kind: "step", name })?.last;
       const run: Task["run"] = (context) => undo(context, end && valueOf(end));
       return this.#start({ kind: "undo", name, run, options }, end?.type === "done");
     }
@@ -256,20 +255,20 @@ export class WorkflowRun {
   }
 
   #isUndone(name: string): boolean {
-    return this.journal.of({ kind: "undo", name })?.last.type === "done";
+    return this.#journal.of({ kind: "undo", name })?.last.type === "done";
   }
 
   /** Starts an attempt if one is due. Returns the cluster time of a later attempt, or `Infinity`. */
   #start(task: Task, mayWrite: boolean): number {
     const { kind, name } = task;
     if (this.#running.has(name)) return Infinity;
-    const last = this.journal.of(task)?.last;
+    const last = this.#journal.of(task)?.last;
     if (last?.delayMs !== undefined && dueTimeOf(last) > this.#known.time) return dueTimeOf(last);
-    if (kind === "step" && task.options.undo && !this.journal.undoable.includes(name)) {
+    if (kind === "step" && task.options.undo && !this.#journal.undoable.includes(name)) {
       this.#unsent.push({ entry: { kind, name, type: "started" } });
       return Infinity;
     }
-    const step = new StepAttempt(this.#job, task, this.journal.attemptOf(task));
+    const step = new StepAttempt(this.#job, task, this.#journal.attemptOf(task));
     this.#running.set(name, step);
     void step.run().then((entry) => {
       this.#running.delete(name);
@@ -302,7 +301,7 @@ export class WorkflowRun {
     const mayListen = this.#listening === undefined && this.#isActive && !this.isUndoing;
     if (mayListen && [...this.#open.values()].some(({ kind }) => kind === "receive")) {
       this.#listening = new AbortController();
-      void job.host.read(id, this.journal.length, this.#listening.signal).then(() => {
+      void job.host.read(id, this.#journal.length, this.#listening.signal).then(() => {
         this.#listening = undefined;
         onNews();
       });
@@ -315,7 +314,7 @@ export class WorkflowRun {
 
   /** Records the next entries, and learns the cluster time and the new signals. An entry with writes goes alone, because they can be refused. */
   async #record(): Promise<void> {
-    const [job, journal] = [this.#job, this.journal];
+    const [job, journal] = [this.#job, this.#journal];
     const writer = this.#unsent[0]?.writer;
     let bytes = 0;
     const excess = this.#unsent.findIndex((each, at) => {
@@ -349,14 +348,14 @@ export class WorkflowRun {
 
   /** Reads the journal up to a mark, unless the attempt is aborted. */
   async #read([id, length, time]: JournalMark): Promise<void> {
-    const [job, journal] = [this.#job, this.journal];
+    const [job, journal] = [this.#job, this.#journal];
     this.#known = { id, time, at: job.host.clock.now() };
     while (journal.length < length && !job.isAborted)
       for (const entry of await job.host.read(id, journal.length, job.signal)) this.#add(entry);
   }
 
   #add(entry: JournalEntry): void {
-    this.journal.add(entry);
+    this.#journal.add(entry);
     const call = entry.kind === "signal" ? undefined : this.#open.get(keyOf(entry));
     if (call !== undefined) this.#place(call);
   }
@@ -369,23 +368,23 @@ export class WorkflowRun {
     const isBug = outcome !== undefined && "error" in outcome && !this.#errors.has(outcome.error);
     if (this.isUndoing ? dueAt < Infinity : outcome === undefined) {
       const until = dueAt === Infinity ? undefined : dueAt;
-      job.endAs({ type: "suspended", seen: this.journal.length, until, reason });
+      job.endAs({ type: "suspended", seen: this.#journal.length, until, reason });
     } else if (this.isUndoing && failure?.entry.type === "failed") {
       job.deadLetter(`the undo of the step ${format(failure.entry.name)} failed: ${reason}`);
-    } else if (isBug && (!this.isUndoing || this.journal.undoable.length > 0)) {
+    } else if (isBug && (!this.isUndoing || this.#journal.undoable.length > 0)) {
       throw outcome.error;
     } else if (this.isUndoing || outcome === undefined) {
-      return this.expectSteps(this.#steps) ? job.endAs({ type: "undone" }) : undefined;
+      return this.#expectSteps() ? job.endAs({ type: "undone" }) : undefined;
     } else if ("value" in outcome) {
-      return this.expectSteps(this.#steps) ? outcome.value : undefined;
+      return this.#expectSteps() ? outcome.value : undefined;
     } else if ("reason" in outcome) {
       job.isExpected = true;
-      if (this.journal.recorded > 0) return job.deadLetter(outcome.reason);
+      if (this.#journal.recorded > 0) return job.deadLetter(outcome.reason);
       return job.endAs({ type: "undone", cause: outcome.reason });
     } else {
       const name = this.#errors.get(outcome.error);
       const why = name === failure?.entry.name ? reason : reasonFrom(outcome.error);
-      job.deadLetter(`the ${this.#noun} stopped at the step ${format(name)}: ${why}`);
+      job.deadLetter(`the workflow stopped at the step ${format(name)}: ${why}`);
     }
     if (failure === undefined) return undefined;
     // The chosen end stays. The worker reports the error, with its stack.

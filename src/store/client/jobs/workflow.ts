@@ -81,7 +81,7 @@ export function workflow<Data = unknown, Result = unknown, Signals = AnySignals>
 ): JobHandler<Data, Result, Signals> {
   throwIfInvalid(anyFunction("the first argument", main));
   return (job) => {
-    const run = new WorkflowRun(job, "workflow");
+    const run = new WorkflowRun(job);
     const flow = {
       id: job.id,
       step: surviving(

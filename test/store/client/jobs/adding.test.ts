@@ -5,7 +5,7 @@ import { afterEach, beforeEach, expect, test } from "vitest";
 import type { KvClient } from "../../../../src/store/client/client.ts";
 import type { KvJob } from "../../../../src/store/client/jobs/attempt.ts";
 import type { KvQueue } from "../../../../src/store/client/jobs/queue.ts";
-import { saga } from "../../../../src/store/client/jobs/saga.ts";
+import { workflow } from "../../../../src/store/client/jobs/workflow.ts";
 import { World } from "../../support/world.ts";
 
 const HOUR = 3_600_000;
@@ -221,18 +221,18 @@ test("store rule 55: a job keeps its idempotency key in all attempts and after r
   expect([attempts.length, keysOf(attempts)]).toEqual([4, 1]);
 });
 
-test("store rule 55: each step of each saga has its own idempotency key, which its undo gets, too", async () => {
+test("store rule 55: each step of each workflow has its own idempotency key, which its undo gets, too", async () => {
   const [ran, undone]: [string[], string[]] = [[], []];
-  const steps = ["flight", "hotel"].map((name) => ({
-    name,
-    run(_: unknown, { idempotencyKey }: { readonly idempotencyKey: string }) {
-      ran.push(idempotencyKey);
-      if (name === "hotel") throw new Error("no room");
-    },
-    undo: (_: unknown, step: { readonly idempotencyKey: string }) =>
-      undone.push(step.idempotencyKey),
-  }));
-  void queue.work(saga(steps));
+  const steps = workflow(async (_, flow) => {
+    for (const name of ["flight", "hotel"]) {
+      const book = ({ idempotencyKey }: { readonly idempotencyKey: string }): void => {
+        ran.push(idempotencyKey);
+        if (name === "hotel") throw new Error("no room");
+      };
+      await flow.step(name, book, { undo: (step) => undone.push(step.idempotencyKey) });
+    }
+  });
+  void queue.work(steps);
   for (const trip of [1, 2]) {
     await settle(queue.enqueue(trip, { id: "a", maxAttempts: 1 }));
     await pass();

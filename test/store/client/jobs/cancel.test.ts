@@ -1,7 +1,7 @@
 /** Tests of jobs that are cancelled, deleted or too slow while they run: whatever must come afterwards waits for the handler. */
 
 import { expect, test } from "vitest";
-import { saga } from "../../../../src/store/client/jobs/saga.ts";
+import { workflow } from "../../../../src/store/client/jobs/workflow.ts";
 import { testCluster } from "../../../../src/store/testing/test-cluster.ts";
 import { abortOf, WorkerWorld } from "../../support/workers.ts";
 
@@ -67,14 +67,17 @@ test("store rule 39: cancel removes a waiting job, and returns false if no job h
   expect(await queue.status()).toMatchObject({ delayed: 0, waiting: 0 });
 });
 
-test("store rule 39: a cancelled saga starts no further step, and is undone after its step has ended", async () => {
+test("store rule 39: a cancelled workflow starts no further step, and is undone after its step has ended", async () => {
   await using db = await testCluster({ handlerWaitMs: 0 });
   const queue = db.queue("q");
   const [opened, open] = gate();
   const seen: string[] = [];
   const run = () => opened.then(() => void seen.push("book"));
-  const hotel = { name: "hotel", run, undo: () => seen.push("undo") };
-  void queue.work(saga([hotel, { name: "car", run: () => seen.push("car") }]));
+  const trip = workflow(async (_, flow) => {
+    await flow.step("hotel", run, { undo: () => seen.push("undo") });
+    await flow.step("car", () => seen.push("car"));
+  });
+  void queue.work(trip);
   await queue.enqueue(0, { id: "a" });
   await db.advance(0);
 
@@ -95,7 +98,7 @@ test("store rule 38: undo does not overtake a step that has timed out", async ()
     await new Promise<void>((resolve) => world.clock.setTimer(8_000, resolve));
     isBooked = true;
   };
-  world.work(saga([{ name: "hotel", run, undo: () => (isBooked = false) }]));
+  world.work(workflow((_, flow) => flow.step("hotel", run, { undo: () => (isBooked = false) })));
 
   await world.enqueue("a");
   await world.clock.advance(20_000);

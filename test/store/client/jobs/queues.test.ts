@@ -9,7 +9,7 @@ import type { RaftError } from "../../../../src/raft/errors.ts";
 import { KvClient } from "../../../../src/store/client/client.ts";
 import type { KvJobEvent } from "../../../../src/store/client/jobs/attempt.ts";
 import type { KvDeadLetter, KvQueue } from "../../../../src/store/client/jobs/queue.ts";
-import { saga } from "../../../../src/store/client/jobs/saga.ts";
+import { workflow } from "../../../../src/store/client/jobs/workflow.ts";
 import { STORE_NAME } from "../../../../src/store/protocol/commands.ts";
 import { kvStore } from "../../../../src/store/member/kv-store.ts";
 import { Cluster } from "../../../support/cluster.ts";
@@ -417,17 +417,16 @@ test("store rule 49: a message with an id adds no second job to a queue in which
   expect(await world.stop()).toBe(0);
 });
 
-test("a saga continues at another process after its worker has died", async () => {
+test("a workflow continues at another process after its worker has died", async () => {
   const world = await start();
   const { clock } = world;
   const steps: string[] = [];
-  const trip = saga([
-    { name: "flight", run: (_, { id }) => void steps.push(id) },
-    {
-      name: "hotel",
-      run: (_, { id }) => (steps.push(id) === 2 ? new Promise(() => undefined) : 1),
-    },
-  ]);
+  const trip = workflow(async (_, flow) => {
+    await flow.step("flight", ({ id }) => void steps.push(id));
+    await flow.step("hotel", ({ id }) =>
+      steps.push(id) === 2 ? new Promise<number>(() => undefined) : 1,
+    );
+  });
   const killed = world.client("n1");
   void killed.queue("trips").work(trip);
   const client = world.client("n2");

@@ -2,7 +2,7 @@
 
 import { once } from "node:events";
 import { expect, expectTypeOf, test } from "vitest";
-import { defineQueue, saga } from "../../../../src/index.ts";
+import { defineQueue, workflow } from "../../../../src/index.ts";
 import { MAX_COMMAND_BYTES } from "../../../../src/raft/protocol/responses.ts";
 import { testCluster } from "../../../../src/store/testing/test-cluster.ts";
 
@@ -141,7 +141,7 @@ test("store rule 74: result says why a job has none", async () => {
   await db.advance(600);
 
   await queue.delete("deleted");
-  const trip = saga([{ name: "hotel", run: fail }]);
+  const trip = workflow((_, flow) => flow.step("hotel", fail));
   void queue.work((job, tx) => (job.id === "undone" ? trip(job, tx) : job.id === "dead" && fail()));
   await db.advance(2_000);
   expect(await queue.result("forgotten")).toBe(false);
@@ -220,7 +220,7 @@ test("store rule 75: 1,000 calls of progress cost one entry, and the last value 
   expect(await queue.get("a")).toMatchObject({ state: "running", progress: { row: 1_000 } });
   end.open();
   await errorOf(queue.result("a"));
-  // With the recorded steps of a saga, the job would have run again to undo them.
+  // With the recorded steps of a workflow, the job would have run again to undo them.
   expect(await queue.get("a")).toMatchObject({ state: "dead", progress: "saving" });
 });
 

@@ -107,17 +107,17 @@ test.each([
   },
 );
 
-test("store rule 84: empty keeps running jobs and sagas that have started a step", async () => {
+test("store rule 84: empty keeps running jobs and workflows that have started a step", async () => {
   const store = new QueueStore();
   const worker = await store.worker({ concurrency: 1 });
-  for (const id of ["saga", "running", "waiting"]) await store.enqueue(id);
+  for (const id of ["workflow", "running", "waiting"]) await store.enqueue(id);
   await store.finish(worker, recordOf(1));
   await store.fail(worker, 1);
   await store.enqueue("running");
   await store.enqueue("delayed", { delayMs: 5_000 });
   const result = await store.store.apply({ type: "empty-queue", queue: "q", withBegun: false });
   expect(result).toMatchObject({ count: 3, kept: 1 });
-  expect(await store.jobs()).toMatchObject([{ id: "running" }, { id: "saga" }]);
+  expect(await store.jobs()).toMatchObject([{ id: "running" }, { id: "workflow" }]);
 });
 
 test("store rule 85: a reader of dead letters gets those of a queue that was removed and created again", async () => {

@@ -73,7 +73,7 @@ test("store rule 50: a job can enqueue itself again, also when its last attempt 
   expect(await store.store.apply(redrive)).toMatchObject({ status: "redriven", count: 0 });
 });
 
-test("store rule 53: redrive only undoes a saga that a later job has superseded", async () => {
+test("store rule 53: redrive only undoes a workflow that a later job has superseded", async () => {
   const store = new QueueStore();
   const worker = await store.worker();
   await store.enqueue("a", { data: "1" });

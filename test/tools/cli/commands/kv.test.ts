@@ -8,7 +8,6 @@ import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
 import { Calls } from "../../../../src/raft/client/calls.ts";
 import { storeCalls } from "../../../../src/store/client/calls.ts";
 import { KvClient } from "../../../../src/store/client/client.ts";
-import { saga } from "../../../../src/store/client/jobs/saga.ts";
 import { workflow } from "../../../../src/store/client/jobs/workflow.ts";
 import { STORE_NAME } from "../../../../src/store/protocol/commands.ts";
 import type { LockMode } from "../../../../src/store/protocol/locks.ts";
@@ -450,7 +449,7 @@ Steps:    step "reserve": done {"$bytes":"AQ=="}
     const queue = client.queue("tours");
     await queue.configure({ maxAttempts: 1 });
     const stopping = new AbortController();
-    const run = saga([{ name: "hotel", run: fail, undo: fail }]);
+    const run = workflow((_, flow) => flow.step("hotel", fail, { undo: fail }));
     const worked = queue.work(
       (job, tx) => (job.id === "c" ? run(job, tx) : job.deadLetter("no address")),
       { signal: stopping.signal },

@@ -3,7 +3,6 @@
 import { codeOf } from "../../../../../src/raft/errors.ts";
 import { pause } from "../../../../../src/raft/util/scope.ts";
 import type { JobHandler } from "../../../../../src/store/client/jobs/attempt.ts";
-import { saga } from "../../../../../src/store/client/jobs/saga.ts";
 import type { StepContext } from "../../../../../src/store/client/jobs/step.ts";
 import { workflow } from "../../../../../src/store/client/jobs/workflow.ts";
 import type { Flow } from "../../../../../src/store/client/jobs/workflow.ts";
@@ -95,27 +94,25 @@ export const signals: Tour = async ({ store, clock }, name, signal) => {
   await failureOf("a command with it", store.use(shop).signal(name, 4), "RAFT_UNKNOWN_JOB");
 };
 
-/** A saga fails. Then its `undo` fails, then a deployment lacks its first step, and at last it is undone. */
+/** A workflow fails. Then its `undo` fails, then a deployment lacks its first step, and at last it is undone. */
 export const undoing: Tour = async ({ store }, name, signal) => {
   let release = 0;
-  const stepOf = (step: string): Parameters<typeof saga>[0][number] => ({
-    name: step,
-    run: (_, s) => (step === "c" ? s.fail("no") : step),
-    undo(_, s) {
-      s.tx.append(name, `${step} after [${Object.values(s.results).join()}];`);
-      if (release === 0 && step === "a") throwAttempt(s);
-    },
-  });
-  const queue = await start(store, name, signal, (job, tx) =>
-    saga((release === 1 ? ["b", "c"] : ["a", "b", "c"]).map(stepOf))(job, tx),
-  );
+  const undo = (s: StepContext, result: unknown): void => {
+    s.tx.append(name, `${String(result)};`);
+    if (release === 0 && result === "a") throwAttempt(s);
+  };
+  const main = async (_: unknown, flow: Flow): Promise<void> => {
+    for (const step of release === 1 ? "bc" : "abc")
+      await flow.step(step, (s) => (step === "c" ? s.fail("no") : step), { undo });
+  };
+  const queue = await start(store, name, signal, workflow(main));
   for (const state of ["dead", "dead", "undone"]) {
-    await failureOf("the result of a saga", queue.result("a", { signal }), "RAFT_JOB_FAILED");
-    expect(`the state of a saga in release ${release}`, (await queue.get("a"))?.state, state);
+    await failureOf("the result of a workflow", queue.result("a", { signal }), "RAFT_JOB_FAILED");
+    expect(`the state of a workflow in release ${release}`, (await queue.get("a"))?.state, state);
     release += 1;
     await queue.redrive();
   }
-  expect("the writes of the undos", (await store.get(name)).value, "b after [a];a after [];");
+  expect("the writes of the undos", (await store.get(name)).value, "b;a;");
 };
 
 /** A sleep ends next to a running step. `cancel` aborts this step and undoes it. The next job with this id has other keys. */

@@ -1,9 +1,9 @@
-/** Tests of sagas. Their steps write to a list, so each test shows what has run and in which order. */
+/** Tests how workflows record, retry and undo steps. The steps write to a list, so each test shows what has run and in which order. */
 
 import { afterEach, expect, test } from "vitest";
 import type { JobHandler } from "../../../../src/store/client/jobs/attempt.ts";
-import { saga } from "../../../../src/store/client/jobs/saga.ts";
-import type { SagaContext, SagaStep } from "../../../../src/store/client/jobs/saga.ts";
+import type { StepContext } from "../../../../src/store/client/jobs/step.ts";
+import { workflow } from "../../../../src/store/client/jobs/workflow.ts";
 import { pause } from "../../../../src/raft/util/scope.ts";
 import { abortOf, WorkerWorld } from "../../support/workers.ts";
 
@@ -20,17 +20,32 @@ async function start(): Promise<WorkerWorld> {
 
 afterEach(() => world.end());
 
+interface Step {
+  readonly name: string;
+  /** `previous` is the result of the step before. */
+  readonly run: (context: StepContext, previous: unknown) => unknown;
+  readonly undo?: (context: StepContext, result: unknown) => unknown;
+}
+
+function inOrder(list: readonly Step[]): JobHandler {
+  return workflow(async (_, flow) => {
+    let previous: unknown;
+    for (const { name, run, undo } of list)
+      previous = await flow.step(name, (context) => run(context, previous), { undo });
+  });
+}
+
 /** Returns a step that notes each call. `run` and `undo` are called after that. */
-function step(name: string, { run, undo }: Partial<SagaStep> = {}): SagaStep {
+function step(name: string, { run, undo }: Partial<Step> = {}): Step {
   return {
     name,
-    run(data, context) {
+    run(context, value) {
       steps.push(name);
-      return run?.(data, context);
+      return run?.(context, value);
     },
-    undo(data, context) {
+    undo(context, value) {
       steps.push(`undo ${name}`);
-      return undo?.(data, context);
+      return undo?.(context, value);
     },
   };
 }
@@ -42,40 +57,20 @@ const fail = (): never => {
 /** Never settles. */
 const forever = (): Promise<never> => new Promise(() => undefined);
 
-test("a saga runs its steps in order, with the id and the results of earlier steps", async () => {
-  const { clock, events } = await start();
-  const contexts: Pick<SagaContext, "id" | "results">[] = [];
-  const run: SagaStep["run"] = (_, { id, results }) => {
-    contexts.push({ id, results });
-    return id === "a/flight" ? { seat: 7 } : undefined;
-  };
-  world.work(saga([step("flight", { run }), step("car", { run }), step("hotel", { run })]));
-  await world.enqueue("a");
-  await clock.advance(20);
-  expect(steps).toEqual(["flight", "car", "hotel"]);
-  expect(contexts).toEqual([
-    { id: "a/flight", results: {} },
-    { id: "a/car", results: { flight: { seat: 7 } } },
-    { id: "a/hotel", results: { flight: { seat: 7 }, car: undefined } },
-  ]);
-  expect(events).toEqual(["started a 1", "done a 1"]);
-  expect(await world.counts()).toEqual({ finished: 1 });
-});
-
 test("store rule 64: a step with a recorded end never runs again, and its result is kept", async () => {
   const { clock } = await start();
   const results: unknown[] = [];
   const hotel = step("hotel", {
-    run(_, context) {
-      results.push(context.results);
+    run(_, previous) {
+      results.push(previous);
       return results.length === 1 ? fail() : undefined;
     },
   });
-  world.work(saga([step("flight", { run: () => [7] }), step("car"), hotel]));
+  world.work(inOrder([step("flight"), step("car", { run: () => [7] }), hotel]));
   await world.enqueue("a");
   await clock.advance(100);
   expect(steps).toEqual(["flight", "car", "hotel", "hotel"]);
-  expect(results[1]).toEqual({ flight: [7], car: undefined });
+  expect(results[1]).toEqual([7]);
   expect(await world.counts()).toEqual({ finished: 1 });
 });
 
@@ -83,8 +78,8 @@ test("store rule 64: if two workers run the same step, one result is recorded (v
   const { clock, events } = await start();
   const seen: unknown[] = [];
   const gate = new AbortController();
-  const trip = (run: SagaStep["run"]): JobHandler =>
-    saga([step("flight", { run }), step("hotel", { run: (_, { results }) => seen.push(results) })]);
+  const trip = (run: Step["run"]): JobHandler =>
+    inOrder([step("flight", { run }), step("hotel", { run: (_, flight) => seen.push(flight) })]);
   const first = world.work(trip(() => abortOf(gate.signal).then(() => "first")));
   await world.enqueue("a");
   await clock.advance(10);
@@ -95,7 +90,7 @@ test("store rule 64: if two workers run the same step, one result is recorded (v
   first.client.clock.resume();
   await clock.advance(5_000);
   expect(steps).toEqual(["flight", "flight", "hotel"]);
-  expect(seen).toEqual([{ flight: "second" }]);
+  expect(seen).toEqual(["second"]);
   expect(events.filter((event) => event.startsWith("done"))).toEqual(["done a 2"]);
   expect(events.at(-1)).toMatch("lost a 1");
 });
@@ -103,7 +98,7 @@ test("store rule 64: if two workers run the same step, one result is recorded (v
 test("store rule 64: a step does not start if its start could not be recorded", async () => {
   const { clock, members } = await start();
   members.fateOf = (call) => (call === "record" || call === "renew-lease" ? "lost" : "done");
-  world.work(saga([step("flight")]));
+  world.work(inOrder([step("flight")]));
   await world.enqueue("a");
   await clock.advance(13_000);
   expect(steps).toEqual([]);
@@ -115,7 +110,7 @@ test("store rule 64: a step does not start if its start could not be recorded", 
 test("store rule 64: a step does not start if its worker stops while the start is recorded", async () => {
   const { clock, members } = await start();
   members.fateOf = (call) => (call === "record" ? "late" : "done");
-  const worker = world.work(saga([step("flight")]), { graceMs: 0 });
+  const worker = world.work(inOrder([step("flight")]), { graceMs: 0 });
   await world.enqueue("a");
   await clock.advance(10);
   worker.stop();
@@ -129,9 +124,8 @@ test("store rule 64: a step does not start if its worker stops while the start i
 test("store rule 64: the end of a step is recorded if it ends soon after its worker has aborted it", async () => {
   const { clock } = await start();
   for (const name of ["flight", "hotel"]) {
-    const run: SagaStep["run"] = (_, { id, signal }) =>
-      id === `a/${name}` ? abortOf(signal) : undefined;
-    const worker = world.work(saga([step("flight", { run }), step("hotel", { run })]), {
+    const run: Step["run"] = ({ id, signal }) => (id === `a/${name}` ? abortOf(signal) : undefined);
+    const worker = world.work(inOrder([step("flight", { run }), step("hotel", { run })]), {
       graceMs: 0,
     });
     if (name === "flight") await world.enqueue("a");
@@ -139,20 +133,19 @@ test("store rule 64: the end of a step is recorded if it ends soon after its wor
     worker.stop();
     await clock.advance(10);
   }
-  world.work(saga([step("flight"), step("hotel")]));
+  world.work(inOrder([step("flight"), step("hotel")]));
   await clock.advance(10);
   expect(steps).toEqual(["flight", "hotel"]);
   expect(await world.counts()).toEqual({ finished: 1 });
 });
 
-test("store rule 65: a saga that fails for the last time undoes its steps in reverse order, also the one that has failed", async () => {
+test("store rule 65: a workflow that fails for the last time undoes its steps in reverse order, also the one that has failed", async () => {
   const { clock, events } = await start();
   const ids: string[] = [];
-  const undo: SagaStep["undo"] = (_, { id, results }) =>
-    void ids.push(`${id} after ${Object.keys(results).join()}`);
+  const undo: Step["undo"] = ({ id }) => void ids.push(id);
   const noUndo = { name: "mail", run: () => void steps.push("mail") };
   world.work(
-    saga([
+    inOrder([
       step("flight", { undo }),
       noUndo,
       step("hotel", { run: fail, undo }),
@@ -162,7 +155,7 @@ test("store rule 65: a saga that fails for the last time undoes its steps in rev
   await world.enqueue("a");
   await clock.advance(1_000);
   expect(steps).toEqual(["flight", "mail", "hotel", "hotel", "undo hotel", "undo flight"]);
-  expect(ids).toEqual(["a/hotel after flight,mail", "a/flight after "]);
+  expect(ids).toEqual(["a/hotel", "a/flight"]);
   expect(await world.counts()).toEqual({ undone: 1 });
   expect(events.filter((event) => !event.startsWith("started"))).toEqual([
     "failed a 1 no",
@@ -174,22 +167,22 @@ test("store rule 65: a saga that fails for the last time undoes its steps in rev
 test("store rule 65: a step that was interrupted by the death of its process is undone, too", async () => {
   const { clock, members } = await start();
   await world.configure({ maxAttempts: 1 });
-  const killed = world.work(saga([step("flight"), step("hotel", { run: forever })]));
+  const killed = world.work(inOrder([step("flight"), step("hotel", { run: forever })]));
   await world.enqueue("a");
   await clock.advance(100);
   killed.client.clock.pause();
   members.fateOf = (_, client) => (client === killed.client ? "lost" : "done");
-  world.work(saga([step("flight"), step("hotel")]));
+  world.work(inOrder([step("flight"), step("hotel")]));
   await clock.advance(20_000);
   expect(steps).toEqual(["flight", "hotel", "undo hotel", "undo flight"]);
   expect(await world.counts()).toEqual({ undone: 1 });
 });
 
-test("store rule 66: an undo is retried, then the saga is a dead letter, and redrive continues with this undo (cadence-java-client PR #340)", async () => {
+test("store rule 66: an undo is retried, then the workflow is a dead letter, and redrive continues with this undo (cadence-java-client PR #340)", async () => {
   const { clock, members, events } = await start();
   let isFixed = false;
   const flight = step("flight", { undo: () => (isFixed ? undefined : fail()) });
-  world.work(saga([step("train"), flight, step("hotel", { run: fail })]));
+  world.work(inOrder([step("train"), flight, step("hotel", { run: fail })]));
   await world.enqueue("a");
   await clock.advance(1_000);
   const undone = ["undo hotel", "undo flight", "undo flight"];
@@ -206,23 +199,24 @@ test("store rule 66: an undo is retried, then the saga is a dead letter, and red
   expect(await world.counts()).toEqual({ undone: 1 });
 });
 
-test("store rule 67: a saga with a recorded step that the code does not have is a dead letter that names the step (temporalio/sdk-rust#443)", async () => {
+test("store rule 67: a workflow with a recorded step that the code does not have is a dead letter that names the step (temporalio/sdk-rust#443)", async () => {
   const { clock, members, events } = await start();
-  const old = world.work(saga([step("flight"), step("hotel", { run: forever })]), { graceMs: 0 });
+  const old = world.work(inOrder([step("flight"), step("hotel", { run: forever })]), {
+    graceMs: 0,
+  });
   await world.enqueue("a");
   await clock.advance(100);
   old.stop();
   await clock.advance(2_000);
-  const renamed = world.work(saga([step("plane"), step("hotel")]));
+  const shortened = world.work(inOrder([step("hotel")]));
   await clock.advance(100);
-  expect(steps).toEqual(["flight", "hotel"]);
-  const problem = 'the job has started the step "flight", which the saga does not have';
+  const problem = 'the job has started the step "flight", which the workflow does not have';
   const reason = `${problem}: add the step again, then redrive the job`;
   expect(events.at(-1)).toBe(`dead a 1 ${reason}`);
   expect(await world.counts()).toEqual({ dead: 1 });
-  renamed.stop();
+  shortened.stop();
   await clock.advance(100);
-  world.work(saga([step("flight"), step("hotel")]));
+  world.work(inOrder([step("flight"), step("hotel")]));
   await members.execute((moment) =>
     members.store.executeForJobs({ type: "redrive", queue: "q", id: "a" }, moment),
   );
@@ -235,23 +229,22 @@ test("store rule 68: five steps that each fail once are not undone", async () =>
   const { clock } = await start();
   const failed = new Set<string>();
   const attempts: number[] = [];
-  const run: SagaStep["run"] = (_, { id, attempt }) => {
+  const run: Step["run"] = ({ id, attempt }) => {
     attempts.push(attempt);
     return failed.size < failed.add(id).size ? fail() : undefined;
   };
-  world.work(saga(["a", "b", "c", "d", "e"].map((name) => step(name, { run }))));
+  world.work(inOrder(["a", "b", "c", "d", "e"].map((name) => step(name, { run }))));
   await world.enqueue("a");
   await clock.advance(1_000);
   expect(await world.counts()).toEqual({ finished: 1 });
   expect(attempts).toEqual([1, 2, 1, 2, 1, 2, 1, 2, 1, 2]);
 });
 
-test("store rule 68: a saga is no dead letter if each undo fails once", async () => {
+test("store rule 68: a workflow is no dead letter if each undo fails once", async () => {
   const { clock, events } = await start();
   const failed = new Set<string>();
-  const undo: SagaStep["undo"] = (_, { id }) =>
-    failed.size < failed.add(id).size ? fail() : undefined;
-  world.work(saga([step("a", { undo }), step("b", { undo }), step("c", { run: fail, undo })]));
+  const undo: Step["undo"] = ({ id }) => (failed.size < failed.add(id).size ? fail() : undefined);
+  world.work(inOrder([step("a", { undo }), step("b", { undo }), step("c", { run: fail, undo })]));
   await world.enqueue("a");
   await clock.advance(1_000);
   expect(await world.counts()).toEqual({ undone: 1 });
@@ -263,10 +256,10 @@ test("store rule 68: timeoutMs limits each step, and not all of them together", 
   await world.configure({ maxAttempts: 1, timeoutMs: 1_000 });
   const run = (): Promise<void> => pause(clock, 700);
   world.work(
-    saga([
+    inOrder([
       step("a", { run }),
       step("b", { run }),
-      step("c", { run: (_, { signal }) => abortOf(signal) }),
+      step("c", { run: ({ signal }) => abortOf(signal) }),
       step("d"),
     ]),
   );
@@ -280,26 +273,26 @@ test("store rule 68: timeoutMs limits each step, and not all of them together", 
 test("store rule 69: a step or an undo that calls retryAfter runs again, and loses no attempt", async () => {
   const { clock } = await start();
   await world.configure({ maxAttempts: 1 });
-  const run: SagaStep["run"] = (_, { retryAfter }) =>
+  const run: Step["run"] = ({ retryAfter }) =>
     steps.at(-1) === steps.at(-2) ? undefined : retryAfter(100);
-  world.work(saga([step("a", { run, undo: run }), step("b", { run: fail })]));
+  world.work(inOrder([step("a", { run, undo: run }), step("b", { run: fail })]));
   await world.enqueue("a");
   await clock.advance(1_000);
   expect(steps).toEqual(["a", "a", "b", "undo b", "undo a", "undo a"]);
   expect(await world.counts()).toEqual({ undone: 1 });
 });
 
-test("store rule 69 and store rule 70: a step can fail for good, and the saga says at which step it was undone and why", async () => {
+test("store rule 69 and store rule 70: a step can fail for good, and the workflow says at which step it was undone and why", async () => {
   const { clock, members } = await start();
   const { jobs } = members.store;
   let isFixed = false;
-  const undo: SagaStep["undo"] = (_, context) => (isFixed ? undefined : context.fail("no refund"));
-  const hotel = step("hotel", { run: (_, context) => context.fail("no rooms") });
-  world.work(saga([step("flight", { undo }), hotel, step("car")]));
+  const undo: Step["undo"] = (context) => (isFixed ? undefined : context.fail("no refund"));
+  const hotel = step("hotel", { run: (context) => context.fail("no rooms") });
+  world.work(inOrder([step("flight", { undo }), hotel, step("car")]));
   await world.enqueue("a");
   await clock.advance(1_000);
   expect(steps).toEqual(["flight", "hotel", "undo hotel", "undo flight"]);
-  const cause = 'the saga stopped at the step "hotel": no rooms';
+  const cause = 'the workflow stopped at the step "hotel": no rooms';
   expect(jobs.deadLetters.latest("q", "a")?.reason).toBe(
     `${cause}; then the undo of the step "flight" failed: no refund`,
   );
@@ -312,43 +305,19 @@ test("store rule 69 and store rule 70: a step can fail for good, and the saga sa
 });
 
 test.each([
-  ["is not plain data", { at: new Map() }],
-  ["is too large", "x".repeat(300_000)],
-])("store rule 64: a step has succeeded even if its result %s", async (_, result) => {
-  const { clock } = await start();
-  world.work(saga([step("flight", { run: () => result }), step("car"), step("hotel")]));
-  await world.enqueue("a");
-  await clock.advance(1_000);
-  expect(steps).toEqual(["flight", "car", "hotel"]);
-  expect(await world.counts()).toEqual({ finished: 1 });
-});
-
-test("store rule 64: a step that reads a result that could not be recorded fails, in all attempts", async () => {
-  const { clock, events } = await start();
-  const map = step("map", { run: () => ({ at: new Map() }) });
-  world.work(saga([map, step("next", { run: (_, { results }) => results["map"] })]));
-  await world.enqueue("a");
-  await clock.advance(1_000);
-  const reason = `the step "map" has no result: the result.at must be plain data (JSON, bytes or a Date), not Map(0) {}`;
-  expect(events).toContain(`failed a 1 ${reason}`);
-  expect(events).toContain(`failed a 2 ${reason}`);
-  expect(steps).toEqual(["map", "next", "next", "undo next", "undo map"]);
-});
-
-test.each([
   ["flight", ["flight", "hotel"], { finished: 1 }],
   ["hotel", ["flight", "hotel"], { finished: 1 }],
   ["undo hotel", ["flight", "hotel", "undo hotel", "undo flight"], { undone: 1 }],
   ["undo flight", ["flight", "hotel", "undo hotel", "undo flight"], { undone: 1 }],
 ])(
-  "store rule 37: a saga loses no attempt if %s succeeds during a long outage",
+  "store rule 37: a workflow loses no attempt if %s succeeds during a long outage",
   async (slow, expected, counts) => {
     const { clock, members } = await start();
     await world.configure({ maxAttempts: 1 });
     const wait = (): unknown => (steps.at(-1) === slow ? pause(clock, 15_000) : undefined);
     const run = slow.startsWith("undo") ? fail : wait;
     world.work(
-      saga([step("flight", { run: wait, undo: wait }), step("hotel", { run, undo: wait })]),
+      inOrder([step("flight", { run: wait, undo: wait }), step("hotel", { run, undo: wait })]),
     );
     await world.enqueue("a");
     await clock.advance(100);
@@ -362,18 +331,3 @@ test.each([
     expect(await world.counts()).toEqual(counts);
   },
 );
-
-test("invalid steps are refused", () => {
-  expect(() => saga([])).toThrow("steps must be a list of 1 to 100 steps");
-  const many = Array.from({ length: 101 }, (_, at) => ({ name: `${at}`, run: forever }));
-  expect(() => saga(many)).toThrow("steps must be a list of 1 to 100 steps");
-  expect(() => saga([{ name: "", run: forever }])).toThrow(
-    "steps[0].name must be a string of 1 to 64",
-  );
-  expect(() => saga([{ name: "a" } as SagaStep])).toThrow("steps[0].run must be a function");
-  const twice = [
-    { name: "a", run: forever },
-    { name: "a", run: forever },
-  ];
-  expect(() => saga(twice)).toThrow('the list of names contains "a" twice');
-});
