@@ -122,12 +122,12 @@ export async function embed(options: EmbedOptions = {}): Promise<Embedded> {
 
 async function start(options: EmbedOptions, given: Settings): Promise<Started<Embedded>> {
   // Checks the credentials also in a process that does not run the member yet.
-  const security = options.link ? undefined : new Security(given.tcp, "member");
-  const settings = { ...given, tcp: { ...given.tcp, ...security?.credentials } };
+  const security = new Security(given.tcp, "member");
+  const settings = { ...given, tcp: { ...given.tcp, ...security.credentials } };
   const { secret, tls } = settings.tcp;
   const { thread = true, timeoutMs, leaseTtlMs, clusterId, electionTimeoutMs = 0 } = options;
   const { id, address } = settings.member;
-  const link = options.link ?? new TcpClientLink({ secret, tls, clusterId });
+  const link = new TcpClientLink({ secret, tls, clusterId });
   const { logger = lineLogger(id, (line) => void process.stderr.write(line)) } = options;
   const { supervise } = await loadSupervisor();
   let onClient: ((reads: OwnReads) => void) | undefined;
@@ -149,9 +149,8 @@ async function start(options: EmbedOptions, given: Settings): Promise<Started<Em
     const own = new OwnReads(client);
     onClient?.(own);
     const db = withMember(client, id, supervisor, async (changes) => {
-      if (security === undefined) return throwIfInvalid([OWN_LINK]);
       security.update(changes, id);
-      (link as TcpClientLink).setCredentials({ secret: changes.secret, tls: changes.tls });
+      link.setCredentials({ secret: changes.secret, tls: changes.tls });
       await supervisor.renew(security.credentials);
     });
     return { db, reads: own, supervisor, logger };

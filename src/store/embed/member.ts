@@ -3,7 +3,6 @@
 import { join } from "node:path";
 import { codeOf, isRaftError, messageOf, RaftError } from "../../raft/errors.ts";
 import type { Logger } from "../../raft/interfaces/logger.ts";
-import type { Storage } from "../../raft/interfaces/storage.ts";
 import type { Transport } from "../../raft/interfaces/transport.ts";
 import { kvStore } from "../member/index.ts";
 import { machinesIn } from "../protocol/machines.ts";
@@ -30,8 +29,8 @@ import type { KvStore, KvStoreOptions } from "../member/index.ts";
 export type Machines = string | readonly Machine[];
 
 export interface MemberSettings {
-  /** The data folder, or a storage for the log. With a storage, the state is in memory. */
-  readonly data: string | Storage;
+  /** The data folder. */
+  readonly data: string;
   readonly storage: FileStorageOptions;
   readonly machines: Machines | undefined;
   readonly commandTimeoutMs: number | undefined;
@@ -67,11 +66,11 @@ export async function runMember(settings: MemberSettings, host: MemberHost): Pro
   const { data, member: options, commandTimeoutMs, watchHistoryBytes } = settings;
   const machines = await load(settings.machines);
   const store = { machines, commandTimeoutMs, watchHistoryBytes };
-  if (typeof data === "string") assertNotHalfReplaced(data);
+  assertNotHalfReplaced(data);
   const starting = RaftNode.start({
     ...options,
-    ...(typeof data === "string" ? storeIn(data, store) : kvStore(store)),
-    storage: typeof data === "string" ? fileStorage(data, settings.storage) : data,
+    ...storeIn(data, store),
+    storage: fileStorage(data, settings.storage),
     transport,
     logger,
   });
@@ -89,8 +88,7 @@ export async function runMember(settings: MemberSettings, host: MemberHost): Pro
   member.on("leader", (leader) => {
     if (leader !== undefined && leader.id !== options.id) logger.info(`follows ${leader.id}`);
   });
-  const place = typeof data === "string" ? `, data in ${data}` : "";
-  logger.info(`listens on ${host.listen ?? options.address}${place}`);
+  logger.info(`listens on ${host.listen ?? options.address}, data in ${data}`);
   const { own } = settings;
   if (own !== undefined)
     serveOwnClient(member, systemClock, boardOf(own.memory, "member"), own.port);

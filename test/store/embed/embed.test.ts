@@ -4,11 +4,14 @@ import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { once } from "node:events";
 import { hostname } from "node:os";
 import { resolve as absolute } from "node:path";
-import { describe, expect, onTestFinished, test, vi } from "vitest";
+import { describe, expect, onTestFinished, test } from "vitest";
 import { settingsOf } from "../../../src/store/embed/options.ts";
 import { connect } from "../../../src/index.ts";
-import { MemoryNetwork, memoryStorage } from "../../../src/raft/index.ts";
-import type { Embedded, EmbedOptions } from "../../../src/index.ts";
+import { askToJoin } from "../../../src/store/embed/serve.ts";
+import { kvStore } from "../../../src/store/member/kv-store.ts";
+import { Scope } from "../../../src/raft/util/scope.ts";
+import { MemoryNetwork, memoryStorage, RaftNode, systemClock } from "../../../src/raft/index.ts";
+import type { EmbedOptions } from "../../../src/index.ts";
 import { freePorts, occupy, temporaryFolder } from "../../tools/cli/support.ts";
 import { manualSystemTime } from "../../support/strangers.ts";
 import { certificate } from "../../raft/transport/fixtures.ts";
@@ -150,8 +153,7 @@ describe("options (embedding rule 15)", () => {
     [{ peers: FAR, id: "c" }, /id must be one of the ids in peers \(a, b\)/],
     [{ peers: "10.0.0.1:7000" }, /must be "id=host:port,..."/],
     [{ machines: [] }, /functions cannot be passed to a thread/],
-    [{ storage: memoryStorage() }, /need thread: false/],
-    [{ listen: "0.0.0.0:7000" }, /need address or peers/],
+    [{ listen: "0.0.0.0:7000" }, /needs address or peers/],
     [{ folder: "data" } as EmbedOptions, /folder is not an option/],
   ])("the options %j are refused", (options, message) => {
     expect(() => settingsOf(options, {})).toThrow(message);
@@ -252,55 +254,6 @@ test("close stops workers, releases locks and hands over the leadership (embeddi
   await expect(first.ready()).rejects.toMatchObject({ code: "RAFT_STOPPED" });
 });
 
-test("members use a storage and a transport of the user (embedding rule 18)", async () => {
-  const network = new MemoryNetwork();
-  const peers = { a: "a:1", b: "b:1", c: "c:1" };
-  const [first, second] = await Promise.all(
-    Object.entries(peers).map(([id, address]) => {
-      const link = network.clientLink(`client of ${id}`);
-      return start({
-        id,
-        peers,
-        storage: memoryStorage(),
-        transport: network.transport(address),
-        link,
-      });
-    }),
-  );
-
-  await first?.put("key", 1);
-
-  expect(await second?.get("key")).toMatchObject({ value: 1 });
-});
-
-/** Starts a member in `network`. All but the member `a` ask to join it. */
-function startIn(network: MemoryNetwork, id: string): Promise<Embedded> {
-  const address = `${id}:1`;
-  const [transport, link] = [network.transport(address), network.clientLink(`client of ${id}`)];
-  const options = { id, address, peers: { a: "a:1" }, join: id !== "a" };
-  return start({ ...options, storage: memoryStorage(), transport, link });
-}
-
-test("a member with a transport of the user ignores QUORATE_SECRET (embedding rule 18)", async () => {
-  vi.stubEnv("QUORATE_SECRET", "too short");
-  onTestFinished(() => void vi.unstubAllEnvs());
-
-  const db = await startIn(new MemoryNetwork(), "a");
-
-  expect(await db.put("key", 1)).toMatchObject({ status: "ok" });
-});
-
-test("a member with a transport of the user asks to join over the link (embedding rule 18)", async () => {
-  const network = new MemoryNetwork();
-  const first = await startIn(network, "a");
-  await first.put("key", 1);
-
-  const second = await startIn(network, "b");
-
-  await second.ready({ timeoutMs: 10_000 });
-  expect(await second.get("key")).toMatchObject({ value: 1 });
-});
-
 test("a member asks to join again if its addition is cancelled (embedding rule 15) @slow", async () => {
   let isMute = true;
   let addedAt = Infinity;
@@ -315,14 +268,31 @@ test("a member asks to join again if its addition is cancelled (embedding rule 1
       return last?.configuration.change?.state === "cancelled" ? [] : [0];
     },
   });
-  const first = await startIn(network, "a");
-  const second = await startIn(network, "b");
-  while ((await second.member.status()).members.length < 2) await once(second.member, "members");
+  const partsAt = (address: string) => ({
+    ...kvStore(),
+    storage: memoryStorage(),
+    transport: network.transport(address),
+  });
+  const members = [{ id: "a", address: "a:1" }];
+  const first = await RaftNode.start({ id: "a", members, ...partsAt("a:1") });
+  const second = await RaftNode.start({
+    id: "b",
+    address: "b:1",
+    join: ["a:1"],
+    ...partsAt("b:1"),
+  });
+  const running = new Scope(systemClock);
+  const cluster = { endpoints: ["a:1"], link: network.clientLink("client of b") };
+  const asking = askToJoin(second, cluster, running, new Lines());
+  onTestFinished(async () => {
+    running.end();
+    await Promise.all([asking, first.stop(), second.stop()]);
+  });
+  while (second.status().members.length < 2) await once(second, "members");
   await first.cancelMemberChange();
 
   isMute = false;
 
-  while ((await first.member.status()).members[1]?.learner !== false)
-    await once(first.member, "members");
-  expect((await first.member.status()).members).toHaveLength(2);
+  while (first.status().members[1]?.learner !== false) await once(first, "members");
+  expect(first.status().members).toHaveLength(2);
 });
