@@ -113,7 +113,9 @@ describe("one member per folder (embedding rule 14)", () => {
     await expect(start(optionsOf(1))).rejects.toMatchObject({ code: "RAFT_WRONG_CLUSTER" });
 
     const reachable = await start({ data, address: addressOf(1) });
-    const joined = await Promise.all([2, 3].map((n) => start({ ...optionsOf(n), join: true })));
+    const joined = await Promise.all(
+      [2, 3].map((n) => start({ ...optionsOf(n), askToJoin: true })),
+    );
     await Promise.all(joined.map((db) => db.ready()));
     await reachable.close();
 
@@ -189,7 +191,9 @@ describe("options (embedding rule 15)", () => {
 
   test("members that all ask to join found a cluster together", async () => {
     const { optionsOf } = await threeMembers();
-    const all = await Promise.all([1, 2, 3].map((n) => start({ ...optionsOf(n), join: true })));
+    const all = await Promise.all(
+      [1, 2, 3].map((n) => start({ ...optionsOf(n), askToJoin: true })),
+    );
 
     await Promise.all(all.map((db) => db.ready()));
 
