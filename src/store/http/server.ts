@@ -64,7 +64,7 @@ export async function serveHttp(client: KvClient, options: HttpServerOptions): P
   const { listen, tls, token, insecure = false } = options;
   const address = parseAddress(listen);
   if (!isLoopback(address.host) && !insecure && (tls === undefined || token === undefined)) {
-    const advice = "use TLS and a token (--https-cert, --https-key, --token-file), or --insecure";
+    const advice = "use TLS and a token (--https-cert, --https-key, --bearer-file), or --insecure";
     throw rejection(
       "RAFT_INVALID_OPTION",
       `other machines could use the store at ${listen}: ${advice}`,

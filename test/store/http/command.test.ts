@@ -168,7 +168,7 @@ test("a server with HTTPS and a token file answers a caller that has the token, 
   const [ca = "", cert = "", key = ""] = ["ca.crt", "n1.crt", "n1.key"].map((name) =>
     pathOf(`../../raft/transport/certificates/${name}`),
   );
-  const options = ["--token-file", file, "--https-cert", cert, "--https-key", key];
+  const options = ["--bearer-file", file, "--https-cert", cert, "--https-key", key];
   const { program, front } = await startServer((await startStore()).address, ...options);
   const { port } = new URL(front.url);
   const target = [
@@ -234,7 +234,7 @@ test("SIGHUP makes the server load its secret, its token and its certificate aga
     const { cert, key } = certificate(owner);
     const files = {
       "secret-file": secret,
-      "token-file": token,
+      "bearer-file": token,
       "https-cert": cert,
       "https-key": key,
     };
@@ -284,6 +284,6 @@ test("quorate http refuses to listen beyond loopback without protection, with th
 
   expect([code, stderr]).toEqual([
     2,
-    expect.stringMatching(/^RAFT_INVALID_OPTION: .*--token-file/),
+    expect.stringMatching(/^RAFT_INVALID_OPTION: .*--bearer-file/),
   ]);
 });

@@ -42,7 +42,7 @@ ${RELOAD} makes it read the files of its secret, its token and its certificates 
     )
     .addOption(
       textOption(
-        "--token-file <FILE>",
+        "--bearer-file <FILE>",
         'callers must send its text as "Authorization: Bearer TOKEN"',
       ),
     )
@@ -59,7 +59,7 @@ ${RELOAD} makes it read the files of its secret, its token and its certificates 
     .option("--openapi", "only print the OpenAPI document of all calls")
     .action(async (flags) => {
       if (flags.openapi === true) return print(JSON.stringify(openApiDocument(), undefined, 2));
-      const { listen, tokenFile, httpsCert, httpsKey, insecure } = flags;
+      const { listen, bearerFile, httpsCert, httpsKey, insecure } = flags;
       if ((httpsCert === undefined) !== (httpsKey === undefined))
         throw new UsageError("HTTPS needs both --https-cert and --https-key");
       const { credentials: _, ...settings } = clientSettings(flags);
@@ -76,7 +76,7 @@ ${RELOAD} makes it read the files of its secret, its token and its certificates 
               contentOf("https-key", httpsKey),
             ];
             const tls = cert === undefined || key === undefined ? undefined : { cert, key };
-            return { token: contentOf("token-file", tokenFile)?.trim(), tls };
+            return { token: contentOf("bearer-file", bearerFile)?.trim(), tls };
           },
         },
       );

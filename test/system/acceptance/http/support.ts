@@ -70,7 +70,7 @@ export async function startStore(count: number, { hasToken = true } = {}): Promi
   const args = [
     "--endpoints",
     cluster.endpoints.join(),
-    ...(hasToken ? ["--token-file", file] : []),
+    ...(hasToken ? ["--bearer-file", file] : []),
   ];
   const first = await freeBasePort(count);
   const ports = Array.from({ length: count }, (_, offset) => first + offset);
