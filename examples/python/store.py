@@ -28,7 +28,7 @@ class Lease:
         return self
 
     def __exit__(self, *_):
-        call("leases/end", lease=self.id)
+        call("leases/release", lease=self.id)
 
     def check(self):
         if time.monotonic() > self.renewed + 0.9 * TTL: raise Lost("the lease was not renewed in time")

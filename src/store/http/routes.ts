@@ -287,7 +287,7 @@ export const ROUTES: Readonly<Record<string, Route>> = {
       return renewed;
     },
   }),
-  "leases/end": route("safe", "Ends a lease with its keys, locks and workers.", {
+  "leases/release": route("safe", "Ends a lease with its keys, locks and workers.", {
     request: { lease },
     answer: { index },
     run: (given, { store }) => store.call({ type: "end-lease", lease: given.lease.id }),

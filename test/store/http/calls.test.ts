@@ -246,7 +246,7 @@ test("the job of a worker whose lease has ended names the holder of the lease", 
   await client.queue("q").enqueue(1, { id: "j", maxAttempts: 1 });
   await front.call("workers/start", { lease, request: 1, queue: "q" });
 
-  await front.call("leases/end", { lease });
+  await front.call("leases/release", { lease });
 
   const job = await client.queue("q").get("j");
   expect(job?.error).toMatch(/^the process mailer-7 that ran the job has died/);
@@ -372,7 +372,7 @@ test("a caller cannot use the lease of another client, although the client of th
     "workers/start": { ...request, queue: "q" },
     "workers/finish": { ...request, ends: [{ type: "returned", claim: 1 }] },
     "workers/leave": request,
-    "leases/end": { lease },
+    "leases/release": { lease },
   })) {
     expect(await front.post(name, body), name).toMatchObject({
       status: 403,

@@ -145,7 +145,7 @@ test("after a restore, an old lease gets 410 although its index has a lease, and
   const put = { type: "put", key: "k", value: 2, lease };
   for (const [name, body] of [
     ["leases/renew", { lease }],
-    ["leases/end", { lease }],
+    ["leases/release", { lease }],
     ["locks/acquire", { name: "l", lease, request: 1 }],
     ["transaction", { then: [put] }],
   ] as const)
@@ -219,7 +219,7 @@ test("a server that gets the secret is only an application, and shares its lease
 
   await other.call("leases/renew", { lease });
   await operator.call("leases/renew", { lease });
-  const forced = await front.post("leases/end", {
+  const forced = await front.post("leases/release", {
     lease: lease.replace(/\d+$/, String(foreign.id)),
   });
 

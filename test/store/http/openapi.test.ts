@@ -149,7 +149,7 @@ test("real requests and answers of all calls match the document", async () => {
 
   await call("machines/call", { machine: "seats", name: "reserve", arguments: ["A1"] });
   await call("leases/renew", { lease });
-  await call("leases/end", { lease });
+  await call("leases/release", { lease });
 
   expect(called).toEqual(new Set(Object.keys(ROUTES)));
   const ready: unknown = await (await fetch(`${url}/readyz`)).json();
@@ -161,7 +161,7 @@ test("real errors match the document, and it refuses the malformed requests that
   const reserve = { machine: "seats", name: "reserve", arguments: ["A1"] };
   await call("machines/call", reserve);
   const { lease } = await call("leases/grant", {});
-  await call("leases/end", { lease });
+  await call("leases/release", { lease });
 
   await call("keys/put", { key: "a", value: 1, ttlMS: 5000 }, 400);
   await call("keys/put", { key: "a", value: 1, bytes: "AQ==" }, 400);

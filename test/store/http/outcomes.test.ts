@@ -59,7 +59,7 @@ test("all safe calls and a transaction with a guard key take effect once if each
     { status: "lost" },
   ]);
   await twice("workers/leave", worker);
-  await twice("leases/end", { lease });
+  await twice("leases/release", { lease });
 
   expect((await client.get("n")).value).toBe(1);
   expect(await client.queue("q").status()).toMatchObject({ finished: 1, waiting: 0, running: 0 });

@@ -1,4 +1,4 @@
-/** The actions of `quorate jobs` that delete queues, subscriptions and schedules. */
+/** The actions of `quorate jobs` that delete jobs, queues and subscriptions. */
 
 import type { Command } from "commander";
 import type { KvClient } from "../../../index.ts";
@@ -28,10 +28,6 @@ export function addUpkeep(
     .command("unsubscribe <TOPIC> <QUEUE>")
     .description("add no more messages of a topic to a queue")
     .action((topic, queue) => run(queue, (client) => unsubscribe(client, topic, queue)));
-  parent
-    .command("unschedule <NAME>")
-    .description("delete a schedule; its jobs remain")
-    .action((name) => run("", (client) => unschedule(client, name)));
 }
 
 async function empty(client: KvClient, queue: string): Promise<Output> {
@@ -63,12 +59,4 @@ async function unsubscribe(client: KvClient, topic: string, queue: string): Prom
     return { problem: `there is no subscription of ${names}`, json: { deleted: false } };
   await client.topic(topic).unsubscribe(queue);
   return { text: `Ended the subscription of ${names}.`, json: { deleted: true } };
-}
-
-async function unschedule(client: KvClient, name: string): Promise<Output> {
-  const schedule = `schedule ${JSON.stringify(name)}`;
-  if (!(await client.listSchedules()).some((each) => each.name === name))
-    return { problem: `there is no ${schedule}`, json: { deleted: false } };
-  await client.unschedule(name);
-  return { text: `Deleted the ${schedule}.`, json: { deleted: true } };
 }

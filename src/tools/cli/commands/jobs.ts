@@ -1,4 +1,4 @@
-/** `quorate jobs`: shows queues, their jobs and their dead letters, and changes them. `quorate schedules`: lists the schedules. */
+/** `quorate jobs`: shows queues, their jobs and their dead letters, and changes them. `quorate schedules`: lists and deletes schedules. */
 
 import type { Command } from "commander";
 import { isRaftError } from "../../../raft/errors.ts";
@@ -290,13 +290,26 @@ async function absenceOf(client: KvClient, queue: string): Promise<string | unde
 const SCHEDULE_HEADINGS = ["SCHEDULE", "CRON", "TIME ZONE", "QUEUE", "LAST", "NEXT", "SKIPPED"];
 
 export function schedules(command: Command): void {
-  asClient(command)
+  const parent = asClient(command);
+  parent
     .description(
       `Lists all schedules with their last and their next occurrence. The times are in UTC. An occurrence is the last
 one if it has added a job to the queue. One is skipped if the previous job has not ended (overlap), the cluster was
-unavailable (late), or the queue was full. "quorate jobs unschedule NAME" deletes a schedule.`,
+unavailable (late), or the queue was full.`,
     )
     .action((flags) => call(flags, connect, listSchedules));
+  parent
+    .command("delete <NAME>")
+    .description("delete a schedule; its jobs remain")
+    .action((name) => call(parent.opts(), connect, (client) => unschedule(client, name)));
+}
+
+async function unschedule(client: KvClient, name: string): Promise<Answer> {
+  const schedule = `schedule ${JSON.stringify(name)}`;
+  if (!(await client.listSchedules()).some((each) => each.name === name))
+    return { problem: `there is no ${schedule}`, json: { deleted: false } };
+  await client.unschedule(name);
+  return { text: `Deleted the ${schedule}.`, json: { deleted: true } };
 }
 
 async function listSchedules(client: KvClient): Promise<Answer> {

@@ -508,8 +508,8 @@ describe("quorate schedules", () => {
     expect(line).toMatch(/^yearly +0 12 24 12 \* +Asia\/Tokyo +q +- +\d{4}-12-24T03:00Z +-$/);
     const listed: unknown = JSON.parse((await schedules("--json")).stdout);
     expect(listed).toMatchObject([{ name: "yearly", overlap: "skip", last: null }]);
-    expect(await jobs("unschedule", "yearly")).toMatchObject({ code: 0 });
-    expect(await jobs("unschedule", "yearly")).toMatchObject({ code: 1 });
+    expect(await schedules("delete", "yearly")).toMatchObject({ code: 0 });
+    expect(await schedules("delete", "yearly")).toMatchObject({ code: 1 });
     await client.close();
     expect((await schedules("--json")).stdout).toBe("[]\n");
   });
