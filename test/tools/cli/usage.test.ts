@@ -161,24 +161,10 @@ describe("invalid arguments", () => {
     ],
     [
       "an integer that would be rounded",
-      ["kv", "put", "k", "9007199254740993", "--number"],
+      ["kv", "put", "k", "9007199254740993", "--json-value"],
       "integers must not exceed 2^53 - 1: 9007199254740993 would be rounded to 9007199254740992",
     ],
-    [
-      "an integer with a sign that would be rounded",
-      ["kv", "put", "k", "+9007199254740993", "--number"],
-      "+9007199254740993 would be rounded to 9007199254740992",
-    ],
-    [
-      "a hexadecimal integer that would be rounded",
-      ["kv", "put", "k", "0x20000000000001", "--number"],
-      "0x20000000000001 would be rounded to 9007199254740992",
-    ],
-    [
-      "a value that is not a number",
-      ["kv", "put", "k", "x", "--number"],
-      'a finite number, got "x"',
-    ],
+    ["a value that is not JSON", ["kv", "put", "k", "x", "--json-value"], 'must be JSON, got "x"'],
     ["a key that expires at once", ["kv", "put", "k", "v", "--ttl", "0"], "--ttl must be"],
     ["a limit out of bounds", ["kv", "range", "--limit", "0"], 'from 1 to 1000, got "0"'],
     ["two names of locks", ["locks", "a", "b"], "locks takes [NAME], got 2 arguments"],

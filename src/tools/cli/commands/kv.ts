@@ -20,7 +20,6 @@ import { abortOn, print, tabbed } from "../terminal.ts";
 
 /** Options of the actions that write a value. */
 interface WriteFlags {
-  readonly number?: true;
   readonly jsonValue?: true;
   readonly ttl?: number;
   readonly delete?: true;
@@ -32,8 +31,7 @@ interface WriteFlags {
 type Run = (work: (client: KvClient) => Promise<Answer | undefined>) => Promise<void>;
 
 const LOCAL = "read what the responding member has applied, which may be out of date";
-const NUMBER = "the value is a number";
-const JSON_VALUE = "the value is JSON: an object, an array, true, false or null";
+const JSON_VALUE = "the value is JSON: a number, an object, an array, true, false or null";
 const TTL = "the key expires after this time in milliseconds; without it, the key is permanent";
 
 export function kv(command: Command): void {
@@ -53,7 +51,6 @@ find out whether the write was applied, it says so. Put a key or a value that be
   parent
     .command("put <KEY> <VALUE>")
     .description("set the value")
-    .option("--number", NUMBER)
     .option("--json-value", JSON_VALUE)
     .addOption(ttl)
     .action((key, text, flags) =>
@@ -77,7 +74,6 @@ find out whether the write was applied, it says so. Put a key or a value that be
       }),
     )
     .option("--delete", "remove the key instead of setting a VALUE")
-    .option("--number", NUMBER)
     .option("--json-value", JSON_VALUE)
     .addOption(ttl)
     .action((key, text, flags) => run((client) => compareAndSet(client, key, text, flags)));
@@ -248,18 +244,10 @@ function expectationFrom(options: WriteFlags): Expectation {
 }
 
 function valueFrom(text: string, options: WriteFlags): KvValue {
-  if (options.jsonValue === true) return dataFrom("with --json-value, the value", text);
-  if (options.number !== true) return text;
-  const value = Number(text);
-  if (text.trim() === "" || !Number.isFinite(value))
-    throw new UsageError(
-      `with --number, the value must be a finite number, got ${JSON.stringify(text)}`,
-    );
-  const isWhole = !/^[^x]*[.e]/i.test(text);
-  if (isWhole && !Number.isSafeInteger(value))
-    throw new UsageError(
-      `with --number, integers must not exceed 2^53 - 1: ${text} would be rounded to ${value}`,
-    );
+  if (options.jsonValue !== true) return text;
+  const value = dataFrom("with --json-value, the value", text);
+  if (typeof value === "number" && !/[.e]/i.test(text) && !Number.isSafeInteger(value))
+    throw new UsageError(`integers must not exceed 2^53 - 1: ${text} would be rounded to ${value}`);
   return value;
 }
 

@@ -88,8 +88,8 @@ test("a key can be read after it was put, until it is deleted @slow", async () =
   });
 });
 
-test("kv put stores a number with --number, and text without it", async () => {
-  await kv("put", "number", "42", "--number");
+test("kv put stores a number with --json-value, and text without it", async () => {
+  await kv("put", "number", "42", "--json-value");
   await kv("put", "text", "42");
   expect(await json("get", "number")).toMatchObject({ value: 42 });
   expect(await json("get", "text")).toMatchObject({ key: "text", value: "42" });
@@ -165,7 +165,7 @@ test("kv watch prints the keys and then every change, until Ctrl-C @slow", async
   const watch = ["kv", "watch", "w/", "--endpoints", endpoints];
   const program = new Program(...watch);
   const [, index = ""] = await program.shows(/^keys at log index (\d+): 1\n\d+\tput\tw\/a\told\n$/);
-  await kv("put", "w/b", "5", "--number");
+  await kv("put", "w/b", "5", "--json-value");
   await kv("delete", "w/a");
   await program.shows(/\n\d+\tput\tw\/b\t5\n\d+\tdelete\tw\/a\n$/);
   await kv("put", "w/c", "short-lived", "--ttl", "1");
