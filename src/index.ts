@@ -103,8 +103,7 @@ export type {
   SendOptions,
 } from "./store/protocol/new-jobs.ts";
 export { valueFromJson } from "./store/protocol/plain-data.ts";
-export { MAX_TRANSACTION_ITEMS } from "./store/protocol/transactions.ts";
-export { MAX_KEY_LENGTH, MAX_VALUE_LENGTH, valueToJson } from "./store/protocol/values.ts";
+export { valueToJson } from "./store/protocol/values.ts";
 export type { StandardSchema } from "./store/protocol/schemas.ts";
 export type { KvValue, Plain } from "./store/protocol/values.ts";
 

@@ -1,6 +1,7 @@
 /** Sends load to a node in the same process, through `submit` and `submitRead`. */
 
-import type { CompletionHandler, RaftNode } from "../../src/raft/index.ts";
+import type { CompletionHandler } from "../../src/raft/interfaces/results.ts";
+import type { RaftNode } from "../../src/raft/index.ts";
 import type { LogIndex, RaftError } from "../../src/index.ts";
 import type { Job } from "../load/job.ts";
 import type { Outcome, Target } from "../load/target.ts";

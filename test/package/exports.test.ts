@@ -48,9 +48,6 @@ export const total = async (): Promise<number> => (await counter.propose(new Uin
 export const answer = counter.read(undefined, { timeoutMs: undefined });
 export const raft = ({ state }: OpenedStorage) =>
   Raft.open({ ...defaultRaftOptions, id: "a", seed: 1 }, state, 0);
-export const log = (opened: OpenedStorage) => raft(opened).state.log;
-export const leadership = (opened: OpenedStorage) => raft(opened).state.leadership;
-export const progress = (opened: OpenedStorage) => leadership(opened)?.progress.get("b");
 export const encoded = (opened: OpenedStorage) => raft(opened).takeReady().write?.entries[0]?.encoded;
 export const member = MemberClient.connect("a:1", { timeoutMs: undefined });
 export const backups = [member.backup(), readBackup("file")] as const;

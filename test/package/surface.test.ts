@@ -101,9 +101,9 @@ function lineOf(head: string, parts: readonly string[]): string {
 function linesOf(command: CommandUnknownOpts, parent: string): readonly string[] {
   const path = `${parent} ${command.name()}`;
   const operands = command.registeredArguments.map((each) => each.name());
-  const flags = command.options.map(({ flags: text, envVar }) =>
-    envVar === undefined ? text : `${text} ($${envVar})`,
-  );
+  const flags = command.options
+    .filter(({ hidden }) => !hidden)
+    .map(({ flags: text, envVar }) => (envVar === undefined ? text : `${text} ($${envVar})`));
   const actions = command.commands.flatMap((action) => linesOf(action, path));
   return [lineOf([path, ...operands].join(" "), flags), ...actions];
 }

@@ -66,11 +66,15 @@ export interface ClientOptions {
   /**
    * Maximum wait before the first retry, in milliseconds. This maximum doubles with each further retry. The client does not wait the first
    * five times that it switches to another node, unless a member is too full to accept it. Default 20.
+   *
+   * @internal
    */
   readonly retryBaseMs?: number | undefined;
   /**
    * Maximum wait before any retry, in milliseconds. After an election, the client finds the new leader within a few such waits. While a
    * member is too full to accept the client, the maximum is ten times as high. Default 200.
+   *
+   * @internal
    */
   readonly retryMaxMs?: number | undefined;
   /**

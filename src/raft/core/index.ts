@@ -2,7 +2,6 @@
 
 export { InvariantViolation } from "./assert.ts";
 export type { Obstacle } from "./change.ts";
-export type { Log } from "./log.ts";
 export type {
   AppendEntries,
   AppendEntriesRefusal,
@@ -25,7 +24,6 @@ export type {
 } from "./message.ts";
 export { defaultRaftOptions, validateRaftOptions } from "./options.ts";
 export type { RaftOptions } from "./options.ts";
-export type { Progress } from "./progress.ts";
 export { Raft } from "./raft.ts";
 export type {
   ApplyTask,
@@ -38,7 +36,6 @@ export type {
   Refusal,
   SendSnapshot,
 } from "./ready.ts";
-export type { Leadership, RaftState } from "./state.ts";
 export type { PeerStatus, RaftStatus } from "./status.ts";
 export type {
   CommandEntry,

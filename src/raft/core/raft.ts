@@ -81,7 +81,7 @@ export class Raft {
     return new Raft(state);
   }
 
-  /** The complete state. The caller must not change it. */
+  /** The complete state. The caller must not change it. @internal */
   get state(): Readonly<RaftState> {
     return this.#state;
   }
@@ -145,7 +145,7 @@ export class Raft {
     return statusOf(this.#state);
   }
 
-  /** Returns an independent copy, for example for a model checker that tries several next inputs. */
+  /** Returns an independent copy, for example for a model checker that tries several next inputs. @internal */
   clone(): Raft {
     return new Raft(clone(this.#state));
   }

@@ -108,7 +108,7 @@ export interface StateMachine<
    */
   readonly handshakeLabel?: string | undefined;
   /**
-   * Converts a command of `RaftNode.propose`, `submit` or `whileLeading` to the payload that `apply` receives. By default the payload is the command
+   * Converts a command of `RaftNode.propose` or `whileLeading` to the payload that `apply` receives. By default the payload is the command
    * itself. Only needed if the log also has other commands, as with `withClients`. If it throws, the command is rejected with
    * `RAFT_INVALID_COMMAND`.
    *

@@ -27,6 +27,8 @@ export interface Table<Value> {
   /**
    * Tells the table that this key does not exist. Call it before you add a record without calling `get` first. A table on disk then writes
    * nothing if the record is soon deleted again. Never call it for an existing key, because the old record could reappear after a deletion.
+   *
+   * @internal
    */
   noteMissing?(key: string): void;
   /**

@@ -5,13 +5,7 @@ import { isRaftError, RaftError } from "../errors.ts";
 import type { Outcome } from "../errors.ts";
 import type { CompletionHandler } from "../interfaces/results.ts";
 import { onAbort } from "../util/scope.ts";
-import {
-  abortSignal,
-  hasMethods,
-  oneOf,
-  throwIfInvalid,
-  trueOrFalse,
-} from "../util/check-options.ts";
+import { abortSignal, oneOf, trueOrFalse } from "../util/check-options.ts";
 import type { Rules } from "../util/check-options.ts";
 import type { Consistency } from "./reads.ts";
 
@@ -45,7 +39,7 @@ export interface NodeReadOptions extends NodeCallOptions {
   readonly consistency?: Consistency | undefined;
 }
 
-export const CONSISTENCIES: readonly Consistency[] = ["linearizable", "lease", "local"];
+const CONSISTENCIES: readonly Consistency[] = ["linearizable", "lease", "local"];
 
 export const callRules: Rules<keyof NodeCallOptions> = { signal: abortSignal };
 export const changeRules: Rules<keyof NodeChangeOptions> = { ...callRules, repeated: trueOrFalse };
@@ -103,15 +97,6 @@ export class Call<Value> implements CompletionHandler<Value> {
     if (this.#abortError === undefined) this.#cancelWait = cancel;
     else cancel(this.#abortError);
   }
-}
-
-const handlerRule = hasMethods("completed", "failed");
-
-/** Throws `RAFT_INVALID_OPTION` for an invalid handler, which would otherwise fail in the middle of a turn. */
-export function checkHandler(handler: Partial<CompletionHandler<unknown>> | undefined): void {
-  // The rule creates hundreds of bytes of garbage, which is too much for each command.
-  const isValid = typeof handler?.completed === "function" && typeof handler.failed === "function";
-  if (!isValid) throwIfInvalid(handlerRule("handler", handler));
 }
 
 /** Promises that wait for a condition on the node's state, which is checked after each turn. */

@@ -64,9 +64,9 @@ export interface NodeLimits {
   readonly maxProposalBytes: number;
   /** Maximum number of unanswered reads. Clients that wait for a change of the key-value store do not count. Default 65,536. */
   readonly maxReads: number;
-  /** Maximum number of messages from peers that wait to be processed. Default 16,384. */
+  /** Maximum number of messages from peers that wait to be processed. Default 16,384. @internal */
   readonly maxMessages: number;
-  /** Maximum total size in bytes of the commands in waiting messages from peers. One message always fits. Default 64 MiB. */
+  /** Maximum total size in bytes of the commands in waiting messages from peers. One message always fits. Default 64 MiB. @internal */
   readonly maxMessageBytes: number;
   /** Maximum size in bytes of a single command. Larger commands are rejected with `RAFT_TOO_LARGE`. Maximum and default 8 MiB. */
   readonly maxCommandBytes: number;
@@ -118,7 +118,7 @@ export interface MemberOptions<
   readonly verifyEveryMs?: number | undefined;
   /** Limits on the number and size of queued calls and messages. Omitted fields use their defaults. */
   readonly limits?: Defaulted<NodeLimits> | undefined;
-  /** Advanced options of the Raft core. Each value that is left out is taken from `defaultRaftOptions` of `quorate/core`. */
+  /** Advanced options of the Raft core. Each value that is left out is taken from `defaultRaftOptions` of `quorate/core`. @internal */
   readonly tuning?: RaftTuning | undefined;
   /**
    * Logs what an operator should know, for example that a peer cannot be reached. The same line is logged at most

@@ -225,7 +225,7 @@ export class KvClient implements AsyncDisposable {
 
   /**
    * Sets the value of a key, whether it exists or not. A key with `ttlMs` or `lease` is deleted when it expires. Rejects with
-   * `RAFT_LOST` if the lease has ended. The value is plain data of at most 1 MiB (see `KvValue` and `MAX_VALUE_LENGTH`).
+   * `RAFT_LOST` if the lease has ended. The value is plain data of at most 1 MiB (see `KvValue`).
    */
   put<Value extends Writable<Value>>(
     key: string,
@@ -257,8 +257,7 @@ export class KvClient implements AsyncDisposable {
 
   /**
    * Appends to a string or to bytes. If the key does not exist, `value` becomes its value. The `status` is
-   * `"wrong-type"` if the current value has another type, and `"too-large"` if the new value would be longer than
-   * `MAX_VALUE_LENGTH`.
+   * `"wrong-type"` if the current value has another type, and `"too-large"` if the new value would be longer than 1 MiB.
    */
   append(key: string, value: string | Uint8Array, options?: WriteOptions): Promise<KvWrite> {
     return this.#write({ type: "append", key, value, previous: options?.previous }, options);

@@ -14,7 +14,6 @@ type Untyped = Record<
 >;
 
 const BYTES = Uint8Array.of(1);
-const SINK = { completed: (): void => undefined, failed: (): void => undefined };
 
 const WRONG: readonly (readonly [call: (node: Untyped) => unknown, ...mentions: string[]])[] = [
   [(node) => node.propose(BYTES, null), "options", "null"],
@@ -22,24 +21,10 @@ const WRONG: readonly (readonly [call: (node: Untyped) => unknown, ...mentions: 
   [(node) => node.propose(BYTES, { signal: 5 }), "signal", "not 5"],
   [(node) => node.propose(BYTES, { signal: {} }), "signal", "{}, which lacks"],
   [(node) => node.propose(BYTES, { signal: null }), "signal", "not null"],
-  [
-    (node) => node.submit(BYTES),
-    "handler must be an object with the methods completed, failed, not undefined",
-  ],
-  [(node) => node.submit(BYTES, { completed: SINK.completed }, 0), "handler", "lacks failed"],
-  [
-    (node) => node.submit("text"),
-    "handler must be an object with the methods completed, failed, not undefined",
-  ],
   [(node) => node.read(undefined, null), "options", "null"],
   [(node) => node.read(undefined, "local"), "options", '"local"'],
   [(node) => node.read(undefined, { signal: 5 }), "signal", "not 5"],
   [(node) => node.read(undefined, { consistency: "eventual" }), "consistency", '"eventual"'],
-  [
-    (node) => node.submitRead(undefined),
-    "handler must be an object with the methods completed, failed, not undefined",
-  ],
-  [(node) => node.submitRead(undefined, {}, 0), "handler", "{}, which lacks completed, failed"],
   [(node) => node.waitForLeader(null), "options", "null"],
   [(node) => node.waitForLeader({ signal: 5 }), "signal", "not 5"],
   [(node) => node.waitForApplied(), "index", "undefined"],
@@ -66,22 +51,7 @@ test.each(WRONG.map(([call, ...mentions]) => ({ call, mentions })))(
   },
 );
 
-test("submitRead reports an invalid consistency to its completion handler", async () => {
-  const cluster = await Cluster.start({ size: 1 });
-  onTestFinished(() => cluster.stop());
-  const leader = await cluster.leader();
-  const failures: unknown[] = [];
-  const handler = {
-    ...SINK,
-    failed: (token: number, error: unknown) => failures.push(token, error),
-  };
-
-  leader.submitRead(undefined, handler, 7, "eventual" as "local");
-
-  expect(failures).toEqual([7, expect.objectContaining({ code: "RAFT_INVALID_OPTION" })]);
-});
-
-/** Returns the error of a call, also if it is thrown: methods without a promise and a completion handler throw. */
+/** Returns the error of a call, also if it is thrown: methods without a promise throw. */
 async function errorOf(call: (node: Untyped) => unknown, node: Untyped): Promise<unknown> {
   try {
     return await call(node);
