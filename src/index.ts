@@ -112,7 +112,12 @@ export type { LogIndex } from "./raft/core/types.ts";
 export { isRaftError, RaftError } from "./raft/errors.ts";
 export type { DataIssue, LeaderHint, Outcome, RaftErrorCode } from "./raft/errors.ts";
 export type { Logger } from "./raft/interfaces/logger.ts";
-export type * from "./raft/interfaces/members.ts";
+export type {
+  MemberChange,
+  MembersChanged,
+  MemberStatus,
+  NewMember,
+} from "./raft/interfaces/members.ts";
 export type { Verification } from "./raft/interfaces/verification.ts";
 export type { NodeStatus } from "./raft/node/status.ts";
 export type { RemoteStatus } from "./raft/protocol/status.ts";

@@ -10,7 +10,12 @@ export type { Clock, Timer } from "./interfaces/clock.ts";
 export { jsonCommand, jsonState } from "./interfaces/json-state.ts";
 export type { JsonCommand, JsonStateOptions } from "./interfaces/json-state.ts";
 export type { Logger } from "./interfaces/logger.ts";
-export type * from "./interfaces/members.ts";
+export type {
+  MemberChange,
+  MembersChanged,
+  MemberStatus,
+  NewMember,
+} from "./interfaces/members.ts";
 export type { Answered, Applied } from "./interfaces/results.ts";
 export type {
   AppliedCommand,
@@ -31,8 +36,26 @@ export type {
   Storage,
   StorageIdentity,
 } from "./interfaces/storage.ts";
-export type * from "./interfaces/transport.ts";
-export type * from "./interfaces/verification.ts";
+export type {
+  Caller,
+  ClientLink,
+  Connection,
+  ConnectionHandler,
+  Peer,
+  PeerIdentity,
+  PeerMessage,
+  PeerRefusal,
+  Transport,
+  TransportContext,
+  TransportHandler,
+} from "./interfaces/transport.ts";
+export type {
+  Difference,
+  MemberVerdict,
+  Repaired,
+  StateRecord,
+  Verification,
+} from "./interfaces/verification.ts";
 export { Notifier, Wait } from "./interfaces/waiting.ts";
 export type { NodeCallOptions, NodeChangeOptions, NodeReadOptions } from "./node/call.ts";
 export type { RaftNodeEvents } from "./node/events.ts";
