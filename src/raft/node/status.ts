@@ -48,7 +48,7 @@ export interface NodeStatus extends Omit<RaftStatus, "configuration" | "waitsFor
   readonly verification: Verification | undefined;
 }
 
-/** Result of `RaftNode.diagnostics`: plain data without commands, and without the state of the state machine. */
+/** Result of `RaftNode.diagnostics`: plain data without commands, and without the state of the state machine. Any release can change it. */
 export interface Diagnostics {
   /** Version of this package. */
   readonly version: string;
