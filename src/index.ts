@@ -31,8 +31,6 @@ export type {
   RescheduleOptions,
   WorkOptions,
 } from "./store/client/jobs/queue.ts";
-export { saga } from "./store/client/jobs/saga.ts";
-export type { SagaContext, SagaStep } from "./store/client/jobs/saga.ts";
 export { workflow } from "./store/client/jobs/workflow.ts";
 export type { Flow } from "./store/client/jobs/workflow.ts";
 export type { StepContext, StepOptions } from "./store/client/jobs/step.ts";
@@ -105,8 +103,7 @@ export type {
   SendOptions,
 } from "./store/protocol/new-jobs.ts";
 export { valueFromJson } from "./store/protocol/plain-data.ts";
-export { MAX_TRANSACTION_ITEMS } from "./store/protocol/transactions.ts";
-export { MAX_KEY_LENGTH, MAX_VALUE_LENGTH, valueToJson } from "./store/protocol/values.ts";
+export { valueToJson } from "./store/protocol/values.ts";
 export type { StandardSchema } from "./store/protocol/schemas.ts";
 export type { KvValue, Plain } from "./store/protocol/values.ts";
 
@@ -115,7 +112,12 @@ export type { LogIndex } from "./raft/core/types.ts";
 export { isRaftError, RaftError } from "./raft/errors.ts";
 export type { DataIssue, LeaderHint, Outcome, RaftErrorCode } from "./raft/errors.ts";
 export type { Logger } from "./raft/interfaces/logger.ts";
-export type * from "./raft/interfaces/members.ts";
+export type {
+  MemberChange,
+  MembersChanged,
+  MemberStatus,
+  NewMember,
+} from "./raft/interfaces/members.ts";
 export type { Verification } from "./raft/interfaces/verification.ts";
 export type { NodeStatus } from "./raft/node/status.ts";
 export type { RemoteStatus } from "./raft/protocol/status.ts";

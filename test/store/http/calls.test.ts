@@ -17,7 +17,7 @@ test("the calls for keys have the results of KvClient, and a missing key or a mi
   expect(await front.call("keys/append", { key: "a", value: "y", previous: true })).toEqual({
     index,
     status: "ok",
-    previous: { value: "x", index: put.index },
+    previous: { value: "x", modifiedIndex: put.index },
   });
   expect(await front.post("keys/increment", { key: "a" })).toMatchObject({ status: 400 });
   expect(await front.call("keys/increment", { key: "n", by: -2 })).toMatchObject({ value: -2 });
@@ -26,11 +26,11 @@ test("the calls for keys have the results of KvClient, and a missing key or a mi
   expect(await front.call("keys/compare-and-set", swap)).toEqual({
     index,
     status: "mismatch",
-    previous: { value: null, index },
+    previous: { value: null, modifiedIndex: index },
   });
   expect(await front.call("keys/range", { limit: 1, reverse: true })).toEqual({
     index,
-    entries: [{ key: "n", value: -2, index }],
+    entries: [{ key: "n", value: -2, modifiedIndex: index }],
     next: "n",
     more: true,
   });
@@ -124,8 +124,8 @@ test("a transaction writes keys and adds jobs together, and reports a conflict o
     index,
     status: "conflict",
     failedAt: 0,
-    current: { bytes: "AQ==", index },
-    results: [{ status: "ok", previous: { value: 1, index } }],
+    current: { bytes: "AQ==", modifiedIndex: index },
+    results: [{ status: "ok", previous: { value: 1, modifiedIndex: index } }],
   });
   const aborted = await front.call("transaction", { then: [{ type: "increment", key: "a" }] });
   expect(aborted).toMatchObject({ status: "aborted", cause: { status: "wrong-type" } });
@@ -246,7 +246,7 @@ test("the job of a worker whose lease has ended names the holder of the lease", 
   await client.queue("q").enqueue(1, { id: "j", maxAttempts: 1 });
   await front.call("workers/start", { lease, request: 1, queue: "q" });
 
-  await front.call("leases/end", { lease });
+  await front.call("leases/release", { lease });
 
   const job = await client.queue("q").get("j");
   expect(job?.error).toMatch(/^the process mailer-7 that ran the job has died/);
@@ -372,7 +372,7 @@ test("a caller cannot use the lease of another client, although the client of th
     "workers/start": { ...request, queue: "q" },
     "workers/finish": { ...request, ends: [{ type: "returned", claim: 1 }] },
     "workers/leave": request,
-    "leases/end": { lease },
+    "leases/release": { lease },
   })) {
     expect(await front.post(name, body), name).toMatchObject({
       status: 403,

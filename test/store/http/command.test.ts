@@ -145,7 +145,7 @@ test("after a restore, an old lease gets 410 although its index has a lease, and
   const put = { type: "put", key: "k", value: 2, lease };
   for (const [name, body] of [
     ["leases/renew", { lease }],
-    ["leases/end", { lease }],
+    ["leases/release", { lease }],
     ["locks/acquire", { name: "l", lease, request: 1 }],
     ["transaction", { then: [put] }],
   ] as const)
@@ -168,7 +168,7 @@ test("a server with HTTPS and a token file answers a caller that has the token, 
   const [ca = "", cert = "", key = ""] = ["ca.crt", "n1.crt", "n1.key"].map((name) =>
     pathOf(`../../raft/transport/certificates/${name}`),
   );
-  const options = ["--token-file", file, "--https-cert", cert, "--https-key", key];
+  const options = ["--bearer-file", file, "--https-cert", cert, "--https-key", key];
   const { program, front } = await startServer((await startStore()).address, ...options);
   const { port } = new URL(front.url);
   const target = [
@@ -219,7 +219,7 @@ test("a server that gets the secret is only an application, and shares its lease
 
   await other.call("leases/renew", { lease });
   await operator.call("leases/renew", { lease });
-  const forced = await front.post("leases/end", {
+  const forced = await front.post("leases/release", {
     lease: lease.replace(/\d+$/, String(foreign.id)),
   });
 
@@ -234,7 +234,7 @@ test("SIGHUP makes the server load its secret, its token and its certificate aga
     const { cert, key } = certificate(owner);
     const files = {
       "secret-file": secret,
-      "token-file": token,
+      "bearer-file": token,
       "https-cert": cert,
       "https-key": key,
     };
@@ -284,6 +284,6 @@ test("quorate http refuses to listen beyond loopback without protection, with th
 
   expect([code, stderr]).toEqual([
     2,
-    expect.stringMatching(/^RAFT_INVALID_OPTION: .*--token-file/),
+    expect.stringMatching(/^RAFT_INVALID_OPTION: .*--bearer-file/),
   ]);
 });

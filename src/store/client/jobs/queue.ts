@@ -149,13 +149,13 @@ export interface KvDeadLetter<Data = unknown> {
   readonly id: string;
   readonly data: Data;
   /** The message of the last error, or the argument of `deadLetter`. */
-  readonly reason: string;
+  readonly error: string;
   /** The stack of the last error, if the handler has thrown one. `get` also returns the earlier failures. */
   readonly stack: string | undefined;
   /** Number of attempts. */
   readonly attempts: number;
   /** When the last attempt failed. */
-  readonly diedAt: Date;
+  readonly endedAt: Date;
   /** Whether a later job reused this id. If so, `redrive` does not run this dead letter, except to undo the steps of a workflow. */
   readonly isSuperseded: boolean;
 }
@@ -387,7 +387,7 @@ export class KvQueue<Data = unknown, Result = unknown, Output = Data, Signals = 
 
   /**
    * Delivers all dead letters of the queue, and then each new one. Ends without an error when `signal` aborts or the client is closed. Throws
-   * the same errors as `work`.
+   * the same errors as `work`. For the current ones only, use `list({ state: "dead" })`.
    */
   deadLetters(
     options: { readonly signal?: AbortSignal | undefined } = {},
@@ -498,7 +498,7 @@ export class KvQueue<Data = unknown, Result = unknown, Output = Data, Signals = 
    * Workers do not stop. If the queue has a worker or gets a new job, it exists again with the default settings. The call takes several
    * steps, and the time limit applies to each step. If the call rejects, the queue can be paused and partly deleted: call it again.
    */
-  async remove(options?: CallOptions): Promise<boolean> {
+  async destroy(options?: CallOptions): Promise<boolean> {
     const queue = this.name;
     // Otherwise, waiting jobs would start in the places of those that are deleted.
     await this.#calls.call({ type: "pause-queue", queue, isPaused: true }, options);
@@ -555,10 +555,10 @@ function deadLetterFrom(letter: DeadLetter): KvDeadLetter {
   return {
     id,
     data: dataIn(data),
-    reason,
+    error: reason,
     stack: letter.failures?.at(-1)?.stack,
     attempts: attempt,
-    diedAt: new Date(diedAt),
+    endedAt: new Date(diedAt),
     isSuperseded,
   };
 }
@@ -586,7 +586,7 @@ export class KvTopic<Data = unknown> {
 
   /**
    * Subscribes a queue, so that each later message becomes a job in that queue. Every process can call this. Rejects with
-   * `RAFT_INVALID_OPTION` if the topic would have more than 100 queues.
+   * `RAFT_OVERLOADED` if the topic would have more than 100 queues.
    */
   subscribe(queue: QueueFor<Data> | string, options?: CallOptions): Promise<void> {
     return this.#subscribe(nameOf(queue), true, options);
@@ -617,7 +617,7 @@ export class KvTopic<Data = unknown> {
     if (result.status !== "full") return;
     const text = `the topic ${format(this.name)} already has 100 queues`;
     throw rejection(
-      "RAFT_INVALID_OPTION",
+      "RAFT_OVERLOADED",
       `${text}: unsubscribe one to make room for ${format(queue)}`,
     );
   }

@@ -1,4 +1,4 @@
-/** The actions of `quorate jobs` that delete queues, subscriptions and schedules. */
+/** The actions of `quorate jobs` that delete jobs, queues and subscriptions. */
 
 import type { Command } from "commander";
 import type { KvClient } from "../../../index.ts";
@@ -17,9 +17,9 @@ export function addUpkeep(
     .description("delete all waiting and delayed jobs, except workflows that have started")
     .action((queue) => run(queue, (client) => empty(client, queue)));
   parent
-    .command("remove <QUEUE>")
+    .command("destroy <QUEUE>")
     .description("delete a queue with all its jobs, settings, subscriptions and schedules")
-    .action((queue) => run(queue, (client) => remove(client, queue)));
+    .action((queue) => run(queue, (client) => destroy(client, queue)));
   parent
     .command("subscriptions")
     .description("list which queues get the messages of which topics")
@@ -28,10 +28,6 @@ export function addUpkeep(
     .command("unsubscribe <TOPIC> <QUEUE>")
     .description("add no more messages of a topic to a queue")
     .action((topic, queue) => run(queue, (client) => unsubscribe(client, topic, queue)));
-  parent
-    .command("unschedule <NAME>")
-    .description("delete a schedule; its jobs remain")
-    .action((name) => run("", (client) => unschedule(client, name)));
 }
 
 async function empty(client: KvClient, queue: string): Promise<Output> {
@@ -41,12 +37,12 @@ async function empty(client: KvClient, queue: string): Promise<Output> {
   return { text, json: { deleted, kept }, isEmpty: deleted + kept === 0 };
 }
 
-async function remove(client: KvClient, queue: string): Promise<Output> {
-  const removed = await client.queue(queue).remove();
+async function destroy(client: KvClient, queue: string): Promise<Output> {
+  const destroyed = await client.queue(queue).destroy();
   const isUsed = (await client.listQueues()).some(({ name }) => name === queue);
   const note = isUsed ? " A program still uses it, so it exists again, with default settings." : "";
-  const text = `Removed the queue ${JSON.stringify(queue)}.${note}`;
-  return { text, json: { removed }, isEmpty: !removed };
+  const text = `Destroyed the queue ${JSON.stringify(queue)}.${note}`;
+  return { text, json: { destroyed }, isEmpty: !destroyed };
 }
 
 async function listSubscriptions(client: KvClient): Promise<Output> {
@@ -63,12 +59,4 @@ async function unsubscribe(client: KvClient, topic: string, queue: string): Prom
     return { problem: `there is no subscription of ${names}`, json: { deleted: false } };
   await client.topic(topic).unsubscribe(queue);
   return { text: `Ended the subscription of ${names}.`, json: { deleted: true } };
-}
-
-async function unschedule(client: KvClient, name: string): Promise<Output> {
-  const schedule = `schedule ${JSON.stringify(name)}`;
-  if (!(await client.listSchedules()).some((each) => each.name === name))
-    return { problem: `there is no ${schedule}`, json: { deleted: false } };
-  await client.unschedule(name);
-  return { text: `Deleted the ${schedule}.`, json: { deleted: true } };
 }

@@ -9,7 +9,7 @@ import type { RaftError } from "../../../../src/raft/errors.ts";
 import { KvClient } from "../../../../src/store/client/client.ts";
 import type { KvJobEvent } from "../../../../src/store/client/jobs/attempt.ts";
 import type { KvDeadLetter, KvQueue } from "../../../../src/store/client/jobs/queue.ts";
-import { saga } from "../../../../src/store/client/jobs/saga.ts";
+import { workflow } from "../../../../src/store/client/jobs/workflow.ts";
 import { STORE_NAME } from "../../../../src/store/protocol/commands.ts";
 import { kvStore } from "../../../../src/store/member/kv-store.ts";
 import { Cluster } from "../../../support/cluster.ts";
@@ -140,17 +140,17 @@ test("store rule 33: deadLetters delivers existing and new dead letters, also if
   const shutdown = new AbortController();
   const [first, second] = [collect(queue, shutdown.signal), collect(queue)];
   await clock.advance(25_000);
-  const diedAt = expect.any(Date) as Date;
+  const endedAt = expect.any(Date) as Date;
   const letter = {
     id: "a",
     data: { order: 1 },
-    reason: "no address",
+    error: "no address",
     attempts: 1,
-    diedAt,
+    endedAt,
     isSuperseded: false,
   };
   expect(first).toEqual([letter]);
-  const ageMs = clock.wallTime() - Number(first[0]?.diedAt);
+  const ageMs = clock.wallTime() - Number(first[0]?.endedAt);
   expect(ageMs).toBeGreaterThan(25_000);
   expect(ageMs).toBeLessThan(27_000);
   stopping.abort();
@@ -162,7 +162,7 @@ test("store rule 33: deadLetters delivers existing and new dead letters, also if
   await clock.advance(20_000);
   expect(first[1]).toMatchObject({
     id: "b",
-    reason: expect.stringContaining("that ran the job has died") as string,
+    error: expect.stringContaining("that ran the job has died") as string,
   });
   shutdown.abort();
   await clock.advance(10);
@@ -417,17 +417,16 @@ test("store rule 49: a message with an id adds no second job to a queue in which
   expect(await world.stop()).toBe(0);
 });
 
-test("a saga continues at another process after its worker has died", async () => {
+test("a workflow continues at another process after its worker has died", async () => {
   const world = await start();
   const { clock } = world;
   const steps: string[] = [];
-  const trip = saga([
-    { name: "flight", run: (_, { id }) => void steps.push(id) },
-    {
-      name: "hotel",
-      run: (_, { id }) => (steps.push(id) === 2 ? new Promise(() => undefined) : 1),
-    },
-  ]);
+  const trip = workflow(async (_, flow) => {
+    await flow.step("flight", ({ id }) => void steps.push(id));
+    await flow.step("hotel", ({ id }) =>
+      steps.push(id) === 2 ? new Promise<number>(() => undefined) : 1,
+    );
+  });
   const killed = world.client("n1");
   void killed.queue("trips").work(trip);
   const client = world.client("n2");
@@ -465,7 +464,7 @@ test("a topic has at most 100 queues", async () => {
   await clock.settle(Promise.all(names.map((name) => topic.subscribe(name))));
   await clock.settle(topic.subscribe("q0"));
   await expect(clock.settle(topic.subscribe("q100"))).rejects.toMatchObject({
-    code: "RAFT_INVALID_OPTION",
+    code: "RAFT_OVERLOADED",
     message: 'the topic "t" already has 100 queues: unsubscribe one to make room for "q100"',
   });
   expect(await world.stop()).toBe(0);

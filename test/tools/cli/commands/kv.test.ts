@@ -8,7 +8,6 @@ import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
 import { Calls } from "../../../../src/raft/client/calls.ts";
 import { storeCalls } from "../../../../src/store/client/calls.ts";
 import { KvClient } from "../../../../src/store/client/client.ts";
-import { saga } from "../../../../src/store/client/jobs/saga.ts";
 import { workflow } from "../../../../src/store/client/jobs/workflow.ts";
 import { STORE_NAME } from "../../../../src/store/protocol/commands.ts";
 import type { LockMode } from "../../../../src/store/protocol/locks.ts";
@@ -63,7 +62,7 @@ test("store rule 170: the output for a date can be written again, and jobs show 
 
   expect((await client.get("dated")).value).toEqual([value]);
   expect(shown.stdout).toContain(`"data":${text}`);
-  await Promise.all([client.delete("dated"), client.queue("dated").remove()]);
+  await Promise.all([client.delete("dated"), client.queue("dated").destroy()]);
 });
 
 test("a key can be read after it was put, until it is deleted @slow", async () => {
@@ -89,8 +88,8 @@ test("a key can be read after it was put, until it is deleted @slow", async () =
   });
 });
 
-test("kv put stores a number with --number, and text without it", async () => {
-  await kv("put", "number", "42", "--number");
+test("kv put stores a number with --json-value, and text without it", async () => {
+  await kv("put", "number", "42", "--json-value");
   await kv("put", "text", "42");
   expect(await json("get", "number")).toMatchObject({ value: 42 });
   expect(await json("get", "text")).toMatchObject({ key: "text", value: "42" });
@@ -166,7 +165,7 @@ test("kv watch prints the keys and then every change, until Ctrl-C @slow", async
   const watch = ["kv", "watch", "w/", "--endpoints", endpoints];
   const program = new Program(...watch);
   const [, index = ""] = await program.shows(/^keys at log index (\d+): 1\n\d+\tput\tw\/a\told\n$/);
-  await kv("put", "w/b", "5", "--number");
+  await kv("put", "w/b", "5", "--json-value");
   await kv("delete", "w/a");
   await program.shows(/\n\d+\tput\tw\/b\t5\n\d+\tdelete\tw\/a\n$/);
   await kv("put", "w/c", "short-lived", "--ttl", "1");
@@ -450,7 +449,7 @@ Steps:    step "reserve": done {"$bytes":"AQ=="}
     const queue = client.queue("tours");
     await queue.configure({ maxAttempts: 1 });
     const stopping = new AbortController();
-    const run = saga([{ name: "hotel", run: fail, undo: fail }]);
+    const run = workflow((_, flow) => flow.step("hotel", fail, { undo: fail }));
     const worked = queue.work(
       (job, tx) => (job.id === "c" ? run(job, tx) : job.deadLetter("no address")),
       { signal: stopping.signal },
@@ -488,8 +487,8 @@ test("the command line lists and ends subscriptions, and empties and removes a q
   expect(await jobs("unsubscribe", "news", "odl")).toMatchObject({ code: 1 });
   expect(await jsonOfJobs("unsubscribe", "news", "old")).toEqual({ deleted: true });
   expect((await jobs("empty", "old")).stdout).toBe('Deleted 1 job of the queue "old".\n');
-  expect((await jobs("remove", "old")).stdout).toBe('Removed the queue "old".\n');
-  expect(await jobs("remove", "old")).toMatchObject({ code: 1, stdout: "" });
+  expect((await jobs("destroy", "old")).stdout).toBe('Destroyed the queue "old".\n');
+  expect(await jobs("destroy", "old")).toMatchObject({ code: 1, stdout: "" });
 });
 
 function schedules(...args: readonly string[]): ReturnType<typeof quorate> {
@@ -509,8 +508,8 @@ describe("quorate schedules", () => {
     expect(line).toMatch(/^yearly +0 12 24 12 \* +Asia\/Tokyo +q +- +\d{4}-12-24T03:00Z +-$/);
     const listed: unknown = JSON.parse((await schedules("--json")).stdout);
     expect(listed).toMatchObject([{ name: "yearly", overlap: "skip", last: null }]);
-    expect(await jobs("unschedule", "yearly")).toMatchObject({ code: 0 });
-    expect(await jobs("unschedule", "yearly")).toMatchObject({ code: 1 });
+    expect(await schedules("delete", "yearly")).toMatchObject({ code: 0 });
+    expect(await schedules("delete", "yearly")).toMatchObject({ code: 1 });
     await client.close();
     expect((await schedules("--json")).stdout).toBe("[]\n");
   });
