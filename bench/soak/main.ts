@@ -9,16 +9,17 @@ import { freeBasePort } from "../../src/tools/cli/local-cluster/cluster.ts";
 import { median } from "../statistics.ts";
 import { judge, measure, plots } from "./report.ts";
 import type { Sample } from "./report.ts";
-import { burst, checkEnd, fillCaches, round, startService, visit } from "./workload.ts";
+import { burst, check, checkEnd, fillCaches, round, startService, visit } from "./workload.ts";
 import type { Service } from "./workload.ts";
 
 const ROUND_MS = 1800;
 const ROUNDS_PER_VISIT = 4;
-const ROUNDS_PER_SAMPLE = 12;
 
 const minutes = Number(process.argv[2] ?? 60);
 assert(minutes >= 1, `the number of minutes must be at least 1, got ${process.argv[2]}`);
 const restartMinutes = Math.min(3, minutes / 3);
+/** Each quarter of a short run needs samples, too. */
+const roundsPerSample = Math.min(12, Math.floor(2 * minutes));
 
 const folder = mkdtempSync(join(tmpdir(), "quorate-soak-"));
 console.log(`The plots are in soak.html. A wrong result leaves the data in ${folder}.`);
@@ -32,6 +33,8 @@ const running: Service[] = [];
 for (const service of await Promise.all(["n1", "n2", "n3"].map(start)))
   running[(await service.call("leads")) ? "unshift" : "push"](service);
 const watched = running.slice(0, 2);
+const leader = running[0] as Service;
+const term = await leader.call("term");
 await fillCaches(running);
 
 const began = performance.now();
@@ -46,14 +49,16 @@ await burst(running);
 await sample();
 await runUntil(now() + Math.min(5, minutes));
 await sample();
+const { table, hasPassed } = judge(samples, minutes);
+console.log(table);
+
+// After an election, the table would compare different roles.
+check("the term", await leader.call("term"), term);
 for (const service of watched) await checkEnd(rounds, service);
+check("the states of the members", await leader.call("verify"), ["equal", "equal", "equal"]);
 await Promise.all(running.map((service) => service.kill()));
 rmSync(folder, { recursive: true });
-
-const { table, hasPassed } = judge(samples, minutes);
-console.log(
-  `${table}\n\nNo wrong result in ${rounds} rounds, ${visits} clients and ${restarts} restarts.`,
-);
+console.log(`\nNo wrong result in ${rounds} rounds, ${visits} clients and ${restarts} restarts.`);
 process.exitCode = hasPassed ? 0 : 1;
 
 async function runUntil(minute: number): Promise<void> {
@@ -67,7 +72,7 @@ async function runUntil(minute: number): Promise<void> {
     latencies.get(writer)?.push(writeMs);
     if (rounds % ROUNDS_PER_VISIT === 0)
       background.push(visit((visits += 1), endpoints, visits % 2 === 0));
-    if (rounds % ROUNDS_PER_SAMPLE === 0) await sample();
+    if (rounds % roundsPerSample === 0) await sample();
     await pause;
   }
   await Promise.all(background.splice(0));

@@ -12,6 +12,8 @@ export type Calls = typeof calls;
 const [LIFETIME_MS = 0, PATIENCE_MS = 0] = process.argv.slice(2).map(Number);
 
 process.on("disconnect", () => process.exit());
+// The parent can have ended during the imports.
+if (!process.connected) process.exit();
 const db = await embed({
   machines: new URL("./in-member.js", import.meta.url),
   consistency: "lease",
@@ -23,6 +25,8 @@ const db = await embed({
   snapshot: { everyBytes: 16 * 2 ** 20 },
 });
 await db.ready();
+// `embed` replaces a thread that has crashed, which would hide both the crash and a leak.
+process.on("worker", () => assert.fail("the member was restarted"));
 // This keeps the read lease between two rounds.
 setInterval(() => void db.get("flag").catch(allow("RAFT_STOPPED")), 500);
 
@@ -50,16 +54,21 @@ for (const name of ["jobs", "flows", "cron/tick"])
   await db.queue(name).configure({ keep: { jobs: 100 } });
 
 const channels = [true, false].map((durable) => db.channel<[number, string]>("news", { durable }));
-/** The last message of each channel, or `undefined` after a gap. */
-const heard: (number | undefined)[] = [];
+/** The number of messages that each channel has delivered. */
+const heard = [0, 0];
 for (const [at, channel] of channels.entries()) {
   const events = await channel.subscribe();
   void (async () => {
+    let [last, maySkip] = [0, true];
     for await (const event of events) {
-      const [last, n] = [heard[at], event.type === "gap" ? undefined : event.data[0]];
-      if (n === undefined) console.error(`channel ${at} has a gap after message ${last}`);
-      else if (last !== undefined) assert.equal(n, last + 1, `channel ${at}: ${n} after ${last}`);
-      heard[at] = n;
+      if (event.type === "gap") console.error(`channel ${at} has a gap after message ${last}`);
+      else {
+        const [n] = event.data;
+        assert(maySkip ? n > last : n === last + 1, `channel ${at}: ${n} after ${last}`);
+        last = n;
+        heard[at] = (heard[at] ?? 0) + 1;
+      }
+      maySkip = event.type === "gap";
     }
   })();
 }
@@ -92,6 +101,9 @@ const calls = {
   enqueue: (n: number) => Promise.all([jobs.enqueue(n), flows.enqueue(n, { id: `f${n}` })]),
   signal: (n: number) => flows.send(`f${n}`, "go", n),
   leads: async () => (await db.member.status()).role === "leader",
+  term: async () => (await db.member.status()).currentTerm,
+  locks: () => db.listLocks(),
+  verify: async () => (await db.verify()).members.map(({ result }) => result),
   heaps: async () => ({ member: await liveMibOfMember(), service: liveMib() }),
   close: () => db.close(),
 };

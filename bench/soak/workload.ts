@@ -28,7 +28,10 @@ export async function startService(id: string, data: string, peers: string) {
   child.on("exit", () => assert(child.killed, `${id} has ended`));
   child.on("message", ([name, result]: [string, unknown]) => child.emit(name, result));
   child.setMaxListeners(0);
-  const answer = (name: string) => once(child, name, { signal: AbortSignal.timeout(PATIENCE_MS) });
+  const answer = (event: string, what = event) =>
+    once(child, event, { signal: AbortSignal.timeout(PATIENCE_MS) }).catch((cause: unknown) => {
+      throw new Error(`the wait for "${what}" of ${id} has failed`, { cause });
+    });
   await answer("ready");
   let calls = 0;
   return {
@@ -37,7 +40,7 @@ export async function startService(id: string, data: string, peers: string) {
     pid: child.pid ?? 0,
     async call<Name extends keyof Calls>(name: Name, ...args: Parameters<Calls[Name]>) {
       child.send([`${(calls += 1)}`, name, args]);
-      return (await answer(`${calls}`))[0] as Awaited<ReturnType<Calls[Name]>>;
+      return (await answer(`${calls}`, name))[0] as Awaited<ReturnType<Calls[Name]>>;
     },
     async kill() {
       child.kill("SIGKILL");
@@ -105,7 +108,7 @@ export async function visit(n: number, endpoints: string[], vanishes: boolean): 
   await db.close();
 }
 
-/** Waits until the background work of all rounds has taken effect exactly once, and all short-lived keys have expired. */
+/** Waits until the background work of all rounds has taken effect exactly once, and all short-lived keys and locks have expired. */
 export async function checkEnd(rounds: number, service: Service): Promise<void> {
   const [sum, endedAt] = [(rounds * (rounds + 1)) / 2, Date.now()];
   const becomes = async (what: string, read: () => Promise<unknown>, expected: unknown) => {
@@ -117,10 +120,11 @@ export async function checkEnd(rounds: number, service: Service): Promise<void> 
     await becomes(`keys in ${prefix}`, () => service.call("hasKeys", prefix), false);
   for (const [key, n] of Object.entries({ "sum/jobs": sum, "sum/flows": sum, "cron/repeats": 0 }))
     await becomes(key, () => service.call("get", key), n);
-  await becomes("the last messages", () => service.call("heard"), [rounds, rounds]);
+  await becomes("the numbers of messages", () => service.call("heard"), [rounds, rounds]);
+  await becomes("the locks", () => service.call("locks"), []);
   await becomes("cron runs", async () => (await service.call("get", "cron/last")) > endedAt, true);
 }
 
-function check(what: string, actual: unknown, expected: unknown): void {
+export function check(what: string, actual: unknown, expected: unknown): void {
   assert.deepEqual({ [what]: actual }, { [what]: expected });
 }
