@@ -230,7 +230,7 @@ export class BatchReport {
     const shown = ["elections", "snapshotsInstalled", "membersChanged"];
     const guarantees = Object.entries(GUARANTEES).map(
       ([name, [promise, cases]]) =>
-        `${promise.padEnd(33)}${numberText(checked[name] ?? 0).padStart(10)} ${checked[name] === 1 ? cases.slice(0, -1) : cases}`,
+        `${promise.padEnd(33)}${numberText(checked[name] ?? 0).padStart(10)} ${inflected(cases, checked[name])}`,
     );
     const missed = [...groups, ...this.#states].filter(([, count]) => count === 0);
     const limits = this.#missedLimits.map((name) => `limit ${name}`);
@@ -280,6 +280,11 @@ function words(name: string): string {
   return STATE_WORDS[name] ?? name.replaceAll(/[A-Z]/g, (capital) => ` ${capital.toLowerCase()}`);
 }
 
+/** Puts the first plural noun into the singular if `count` is 1. */
+function inflected(things: string, count = 0): string {
+  return count === 1 ? things.replace("crashes and", "crash or").replace(/s\b/, "") : things;
+}
+
 function numberText(count: number): string {
   return Math.round(count).toLocaleString("en-US");
 }
@@ -290,7 +295,9 @@ function durationText(ms: number): string {
 
 function countsText(counts: readonly (readonly [string, number])[]): string {
   const present = counts.filter(([, count]) => count > 0).toSorted(([, a], [, b]) => b - a);
-  return listText(present.map(([name, count]) => `${numberText(count)} ${words(name)}`));
+  return listText(
+    present.map(([name, count]) => `${numberText(count)} ${inflected(words(name), count)}`),
+  );
 }
 
 /** Joins the items, and breaks lines after commas. */

@@ -63,6 +63,13 @@ test("the summary groups the faults, counts each guarantee of the README, and na
   expect(text).toMatch(/missed .*clock faults.*changes of the members/s);
 });
 
+test("the summary uses the singular for a count of one", () => {
+  const text = reportWithout([], { profile: "default", runs: 1 }).text();
+
+  expect(text).toContain("3 network faults, 1 disk fault\n");
+  expect(text).toContain("1 change of the members");
+});
+
 test("a batch in which nothing has happened does not say that all properties held", () => {
   const report = new BatchReport({ runs: 5, workers: 1, profiles: ["default"] });
 
