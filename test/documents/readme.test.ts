@@ -104,7 +104,7 @@ test("the programs of the README are the two files of its example, and one for R
 test("the README's program for Raft alone prints what its comment says @slow", async () => {
   const program = programsIn(readme).at(-1) ?? "";
   const output = await outputInFolder(program.replace("7401", `${await freePorts()}`));
-  expect(readme).toContain(`.result);      // ${output}await`);
+  expect(readme).toContain(`.result);      // ${output.trim()}, next time`);
 });
 
 test("each row of figures in the README is a part of a row in the benchmark's guide", () => {
