@@ -19,6 +19,8 @@ import type { CustomOperation, Request } from "../operation.ts";
 import type { CustomOptions, SimulatedClient } from "../options.ts";
 import type { Exchange } from "./connection.ts";
 import { PlannedCalls, sleep } from "../planned-calls.ts";
+import { readRules } from "../../../src/raft/node/call.ts";
+import { throwIfInvalid } from "../../../src/raft/util/check-options.ts";
 
 export interface CustomWorkloadParts {
   readonly world: WorkloadWorld<CustomOperation>;
@@ -153,6 +155,7 @@ export class CustomWorkload implements Workload<CustomOperation> {
     query: unknown,
     { consistency = "linearizable" }: NodeReadOptions = {},
   ): Promise<Answered<unknown>> {
+    throwIfInvalid(readRules.consistency("consistency", consistency));
     const { index, value: answer } = await this.#request(call, {
       type: "read",
       query,

@@ -5,6 +5,8 @@ import type { KvCommand } from "../../../src/store/protocol/commands.ts";
 import { commandIn } from "../../../src/store/protocol/declarations.ts";
 import type { Rule, Rules } from "../../../src/raft/util/check-options.ts";
 
+let known: readonly Place[] | undefined;
+
 /** A simple value within a command. */
 interface Place {
   /** The types and the names of the fields that lead to it. */
@@ -14,7 +16,7 @@ interface Place {
 }
 
 export function allPlaces(): readonly Place[] {
-  return placesIn(commandIn(commands));
+  return (known ??= placesIn(commandIn(commands)));
 }
 
 /** Returns a command for each place at which a lease can be named. It has `lease` there, and `own` wherever else it needs one. */

@@ -47,8 +47,12 @@ export function checkWakeUps(
   machine.apply = (...batch) => {
     if (clock.now() < dueAt) return apply(...batch);
     dueAt = clock.now() + REPEAT_EVERY_MS;
-    for (const { asked, restores: before } of sleepers.values())
-      if (before < restores || (types.includes(asked.type) && hasAnswer(asked)))
+    // In the turn in which a leader steps down, the repetition itself ends the stream of broadcasts, and so wakes their queries.
+    for (const [wait, { asked, restores: before }] of sleepers)
+      if (
+        before < restores ||
+        (types.includes(asked.type) && hasAnswer(asked) && sleepers.has(wait))
+      )
         report("L20", `has not woken the query ${JSON.stringify(asked)}`);
     return apply(...batch);
   };

@@ -16,13 +16,13 @@ const CALM = generate(1, {
 });
 
 /**
- * Ends soon after its faults. The time limits of the liveness phase are multiples of the election timeout. After random commands, a run
- * waits until everything that they have created has expired.
+ * Ends soon after its faults. The time limits of the liveness phase are multiples of the election timeout. After random commands
+ * and programs, a run waits until everything that they have created has expired.
  */
 const MANY: Schedule = {
   ...CALM,
   raft: { ...CALM.raft, electionTimeoutMs: 400 },
-  operations: CALM.operations.filter(({ type }) => type !== "command"),
+  operations: CALM.operations.filter(({ type }) => type !== "command" && type !== "watch"),
 };
 
 /** One fault of each type, for a calm cluster of five nodes. */

@@ -26,8 +26,9 @@ describe("RecordedClient", () => {
   test("a result is recorded with the previous value and the index", async () => {
     const write = { status: "mismatch", previous: { value: "b", index: 3 }, index: 7 };
     const expected = { type: "absent" } as const;
-    const history = await recorded({ compareAndSet: async () => write }, (client) =>
-      client.compareAndSet(key, expected, "a"),
+    const history = await recorded(
+      { compareAndSet: async () => ({ ...write, previous: { value: "b", modifiedIndex: 3 } }) },
+      (client) => client.compareAndSet(key, expected, "a"),
     );
     expect(history).toMatchObject([
       { client: "c1", call: { op: "cas", key, expected, value: "a" }, end: 2, result: write },
@@ -55,7 +56,7 @@ describe("RecordedClient", () => {
   });
 
   test("a range is recorded as one get for each of its keys", async () => {
-    const entries = [{ key: "b", value: 1, index: 4 }];
+    const entries = [{ key: "b", value: 1, modifiedIndex: 4 }];
     const read = { index: 9, entries, more: true };
     const history = await recorded({ range: async () => read }, (client) =>
       client.range(["a", "b", "c"], {}),
