@@ -44,13 +44,15 @@ const LEAKS = `
 
 test("the same seeds give the same hashes in this process and in two workers of quorate sim", async () => {
   const seeds = [46, 47];
-  const options = "--seed 46 --runs 2 --seconds 1 --workers 2 --json";
+  const options = "--seed 46 --runs 2 --seconds 1 --nodes 3 --rate 5 --workers 2 --json";
   const { stdout } = await run(process.execPath, [PROGRAM, "sim", ...options.split(" ")]);
   const lines = stdout.trim().split("\n");
   const results = lines.map((line) => JSON.parse(line) as { seed?: number; hash?: string });
   for (const seed of seeds) {
-    const { hash } = await runSchedule(generate(seed, { durationMs: 1000 }));
-    const command = `npx quorate sim --seed ${seed} --profile default --seconds 1`;
+    const { hash } = await runSchedule(
+      generate(seed, { durationMs: 1000, nodes: 3, operationsPerSecond: 5 }),
+    );
+    const command = `npx quorate sim --seed ${seed} --profile default --seconds 1 --nodes 3 --rate 5`;
     expect(results).toContainEqual(expect.objectContaining({ seed, hash, command }));
   }
 });

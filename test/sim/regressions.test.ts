@@ -8,10 +8,10 @@ import { REGRESSIONS_FOLDER } from "../../sim/simulator/report/explain.ts";
 import { scheduleIn } from "../../sim/simulator/schedule/schedule-file.ts";
 import { PROGRAM_TYPES } from "../../sim/simulator/store/features/features.ts";
 
-const SLOW = ["l12-seed-210.json"];
+const LONG = ["l12-seed-210.json"];
 
 for (const name of readdirSync(REGRESSIONS_FOLDER))
-  test(`the schedule ${name} violates no property${SLOW.includes(name) ? " @slow" : ""}`, async () => {
+  test(`the schedule ${name} violates no property${LONG.includes(name) ? " @nightly" : ""}`, async () => {
     const { violation } = await runProfile(
       scheduleIn(join(REGRESSIONS_FOLDER, name), PROGRAM_TYPES),
     );

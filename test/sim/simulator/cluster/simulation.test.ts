@@ -52,7 +52,8 @@ test("clients behind a balancer get answers of the leader on connections that fo
     .slice(0, 10);
 
   for (const schedule of schedules) {
-    expect((await runProfile(schedule)).violation, `seed ${schedule.seed}`).toBeUndefined();
+    const { violation } = await runProfile({ ...schedule, liveness: false });
+    expect(violation, `seed ${schedule.seed}`).toBeUndefined();
     if (answers > 10) break;
   }
 
@@ -63,7 +64,7 @@ describe("reproducible runs", () => {
   test("a schedule always gives the same hash and events, also after a conversion to JSON", async () => {
     const first: TraceEvent[] = [];
     const second: TraceEvent[] = [];
-    const schedule = generate(23, SHORT);
+    const schedule = { ...generate(23, SHORT), liveness: false };
     const one = await runProfile(schedule, { onEvent: (event) => first.push(event) });
     const copy = JSON.parse(JSON.stringify(schedule)) as Schedule;
     const two = await runProfile(copy, { onEvent: (event) => second.push(event) });

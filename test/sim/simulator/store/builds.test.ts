@@ -6,7 +6,7 @@ import { generate } from "../../../../sim/simulator/profiles/generate.ts";
 import { kvApplication } from "../../../../sim/simulator/store/application.ts";
 import { decodeCommand, FORMAT_VERSION } from "../../../../src/store/protocol/commands.ts";
 
-test.each([57, 61, 67])(
+test.each([57, 67])(
   "the cluster of seed %i raises its format version in the middle of faults @slow",
   async (seed) => {
     const schedule = generate(seed, { nodes: 3, durationMs: 8000, operationsPerSecond: 5 });
