@@ -743,7 +743,9 @@ describe("checks of results", () => {
     commit(opening, copy(2, "a"), copy(3, "b", 2));
     machines.onApplied(view, applied(copy(2, "a")), [result(2, undefined)]);
     expect(properties()).toEqual(["S13"]);
-    machines.onApplied(view, applied(copy(3, "x", 2)), [result(3, { value: "a", index: 2 })]);
+    machines.onApplied(view, applied(copy(3, "x", 2)), [
+      result(3, { value: "a", modifiedIndex: 2 }),
+    ]);
     machines.onApplied(view, applied(copy(3, "b", 2)), [result(3, undefined)]);
     expect(properties()).toEqual(["S13", "S13", "S13"]);
   });
@@ -758,7 +760,7 @@ describe("checks of results", () => {
     apply(1, copy(2, "a"), result(2, undefined));
     apply(1, copy(3, "a"), { type: "refused", reason: "sequence-forgotten" });
     expect(properties()).toEqual([]);
-    apply(2, copy(3, "a"), result(2, { value: "a", index: 2 }));
+    apply(2, copy(3, "a"), result(2, { value: "a", modifiedIndex: 2 }));
     expect(properties()).toEqual(["S18"]);
     apply(2, copy(3, "a"), result(3, undefined));
     expect(properties()).toEqual(["S18", "S18"]);
