@@ -111,9 +111,8 @@ async function checkLiveness(simulation: Simulation, core: readonly number[]): P
       `the leader changed from ${leaderBefore} to ${leaderOf(simulation)} although there was no fault`,
       undefined,
     );
-  // Clients that renew leases can have a write in flight at any one moment.
-  if (workload.isNeverSilent === true)
-    await scheduler.run(scheduler.nowUs + timeoutUs, () => unrest(simulation, core) === undefined);
+  // Renewals of leases and comparisons of the states can have a write in flight at any one moment.
+  await scheduler.run(scheduler.nowUs + timeoutUs, () => unrest(simulation, core) === undefined);
   const busy = unrest(simulation, core);
   if (busy !== undefined) safety.report("S24", busy.text, busy.slot);
   await runDrills(simulation, core, async (situation) => {
