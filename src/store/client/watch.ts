@@ -189,8 +189,8 @@ export class ChangeReader {
     let page = await this.#page(this.#selection.text, options);
     let { position } = page;
     for (let bytes = 0; ;) {
-      for (const { modifiedIndex: index, ...entry } of page.entries) {
-        const put = { type: "put", ...entry, index } as const;
+      for (const { key, value, modifiedIndex: index } of page.entries) {
+        const put = { type: "put", key, value, index } as const;
         const change = this.#delivered(put);
         found.set(change.key, change);
         bytes += sizeOfChange(put);

@@ -186,11 +186,11 @@ async function* deadLettersIn({ snapshot, counts }: Source): AsyncGenerator<stri
   }
   for await (const [key, bytes] of recordsOf(snapshot, "dead-letters")) {
     const letter = decoded<Letter & JobContent>(bytes);
-    const { id, reason, attempt: attempts, journal } = letter;
+    const { id, reason: error, attempt: attempts, journal } = letter;
     counts[journal === undefined ? "deadLetters" : "workflows"] += 1;
     const [[queue], isSuperseded] = [splitAtQueue(key), older.has(key)];
     if (journal === undefined)
-      yield jobLine({ type: "dead-letter", queue, id, reason, attempts, isSuperseded }, letter);
+      yield jobLine({ type: "dead-letter", queue, id, error, attempts, isSuperseded }, letter);
   }
 }
 

@@ -198,7 +198,7 @@ function itemOf({ number, type, fields }: Line): Item | undefined {
     };
   }
   if (type !== "job" && type !== "dead-letter") return undefined;
-  const { queue: name, data, at, reason: _, attempts: __, isSuperseded: ___, ...others } = fields;
+  const { queue: name, data, at, error: _, attempts: __, isSuperseded: ___, ...others } = fields;
   const [queue, options] = [name as string, { ...others, at: dateOfField("at", at) } as JobOptions];
   encodeCommand(enqueueOperation(queue, data, options, { next: () => "id" }));
   return {

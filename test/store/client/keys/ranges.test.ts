@@ -125,3 +125,12 @@ test("store rule 166: a watch without the state delivers an empty state, and the
   expect(first.value).toEqual({ type: "state", index, changes: [] });
   expect((await events.next()).value).toMatchObject({ changes: [{ key: "new", value: 2 }] });
 });
+
+test("the state of a watch has only the fields of a change, also for a key with a lifetime", async () => {
+  await using db = await testCluster();
+  const { index } = await db.put("a", 1, { ttlMs: 60_000 });
+
+  const { value } = await db.watch({ key: "a" }).next();
+
+  expect(value?.changes).toEqual([{ type: "put", key: "a", value: 1, index }]);
+});

@@ -281,7 +281,7 @@ test("dead letters are exported, and imported only as waiting jobs", async () =>
   await addDeadLetter(store, "hello");
   const lines = await linesOf(store);
   expect(lines.map((line): unknown => JSON.parse(line))).toMatchObject([
-    { type: "dead-letter", queue: "mail", id: "a", reason: "no such address", data: "hello" },
+    { type: "dead-letter", queue: "mail", id: "a", error: "no such address", data: "hello" },
   ]);
   const path = fileWith(
     store,
