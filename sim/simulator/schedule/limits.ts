@@ -9,7 +9,9 @@ import type { Fault, Limits, Schedule } from "./schedule.ts";
 import { atLimit } from "../../../src/raft/util/bounds.ts";
 import type { RaftState } from "../../../src/raft/core/state.ts";
 
-export type Bearable = Readonly<Record<"timedCalls" | "contention" | "rest", boolean>>;
+export type Bearable = Readonly<
+  Record<"timedCalls" | "contention" | "busyWorkers" | "rest", boolean>
+>;
 
 /** The limits of a run that shrinks none. */
 export const USUAL_LIMITS: Limits = {
@@ -145,6 +147,8 @@ export function bears(schedule: Schedule): Bearable {
     timedCalls: !shrinks(schedule, "maxPending"),
     // With these limits, a call of a machine may never get its turn next to a steady writer.
     contention: !shrinks(schedule, "conflicts", "viewsLength"),
+    // If a session takes one command at a time, the renewal of a lease can wait behind the other commands until it is too late.
+    busyWorkers: schedule.limits?.maxResultsPerSession !== 1,
     // Hostile clients leave schedules that never occur, and queues that stay full.
     rest: !schedule.operations.some(({ type }) => type === "hostile"),
   };

@@ -100,7 +100,8 @@ async function finishTrips(process: Process): Promise<Step> {
   await working;
   return says("has finished all workflows", (scene) => {
     const left = scene.model.store.jobs.jobs.find((job) => job.queue === TRIPS);
-    scene.report("L19", left && `finds that ${left.id} has not ended: it is ${left.state}`);
+    if (process.bears.busyWorkers)
+      scene.report("L19", left && `finds that ${left.id} has not ended: it is ${left.state}`);
     for (const trip of trips) checkTrip(scene, trip);
   });
 }
