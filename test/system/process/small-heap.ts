@@ -192,7 +192,8 @@ export class Clients {
 
   async #connectAll(count: number): Promise<readonly RudeClient[]> {
     const clients: RudeClient[] = [];
-    await forEach(count, async () => clients.push(await this.connect()), 20);
+    // Node accepts one connection per turn (findings/node-accepts-one-connection-per-turn.sh), and a handshake has a time limit.
+    await forEach(count, async () => clients.push(await this.connect()), 4);
     return clients;
   }
 }
