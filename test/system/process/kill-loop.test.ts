@@ -13,7 +13,7 @@ import { afterEach, beforeEach, expect, test } from "vitest";
 import { MEMBER_IDS } from "../../../src/tools/cli/local-cluster/cluster.ts";
 import type { LocalCluster } from "../../../src/tools/cli/local-cluster/cluster.ts";
 import { systemClock } from "../../../src/raft/interfaces/clock.ts";
-import { Workload } from "./workload.ts";
+import { connect, Workload } from "./workload.ts";
 import { PATIENCE_MS, QUICK, runningCluster } from "../../tools/cli/support.ts";
 
 /**
@@ -24,7 +24,7 @@ import { PATIENCE_MS, QUICK, runningCluster } from "../../tools/cli/support.ts";
 const VICTIMS = ["leader", "leader", "all", "leader", "catching-up", "restoring"] as const;
 const MIN_ROUNDS: number = VICTIMS.length;
 /** If that follower leads by then, another one is killed, which may rebuild its state. Then the kills go on, until a state is lost. */
-const MAX_ROUNDS = 60;
+const MAX_ROUNDS: number = 4 * MIN_ROUNDS;
 
 /** Each writer waits this many milliseconds after a write, so that members restart sooner. Before a kill, writers do not wait. */
 const REST_MS = 150;
@@ -62,6 +62,18 @@ async function leaderOf(cluster: LocalCluster): Promise<string> {
 async function deleteState(id: string): Promise<void> {
   for (const attempt of await readdir(folder))
     await rm(join(folder, attempt, id, "state"), { recursive: true, force: true });
+}
+
+/**
+ * Waits until a member that has just started no longer has the snapshot that it receives, from which it could rebuild its state. Its
+ * snapshot changes when it has received it, and at each flush. The first flush deletes the received one in the background.
+ */
+async function untilFlushed(cluster: LocalCluster, id: string): Promise<void> {
+  const client = connect([cluster.addresses.get(id) ?? ""], PATIENCE_MS);
+  const snapshotIndex = async (): Promise<number> => (await client.status()).snapshotIndex;
+  for (let changes = 0; changes < 4; changes += 1)
+    await expect.poll(snapshotIndex).toBeGreaterThan(await snapshotIndex());
+  await client.close();
 }
 
 /**
@@ -105,7 +117,7 @@ async function start(): Promise<LocalCluster> {
   return started;
 }
 
-const timeout = 240_000 + 2 * longMs;
+const timeout = 360_000 + 2 * longMs;
 
 test(
   `SIGKILL under load neither loses nor repeats a write (seed ${seed})`,
@@ -150,6 +162,7 @@ test(
       for (let round = 0; !isOver(round); round += 1) {
         await progress();
         const victim = VICTIMS[round % VICTIMS.length] ?? "leader";
+        if (victim === "restoring") for (const id of killed) await untilFlushed(running, id);
         await hurry(100);
         killed = await killMembers(running, victim, killed, onKill, () => hurry(0));
         // After a flush, the leader no longer has the commands that a follower has missed.

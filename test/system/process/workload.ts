@@ -153,7 +153,7 @@ export class Workload {
   }
 }
 
-function connect(endpoints: readonly string[], timeoutMs: number): KvClient {
+export function connect(endpoints: readonly string[], timeoutMs: number): KvClient {
   return KvClient.connect({
     endpoints,
     link: new TcpClientLink({ clock: systemClock }),
