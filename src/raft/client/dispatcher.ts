@@ -90,7 +90,7 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
   readonly #lanes: Readonly<Record<LaneName, Lane>>;
   readonly #allLanes: readonly Lane[];
   readonly #bounds: Bounds;
-  /** Number of times that polling was paused since a node last answered a ping. */
+  /** Number of times that the pause of the polls has doubled. Answers to pings and to polls lower it. */
   #pollWaits = 0;
   /** The last attempt to connect. */
   #current: ConnectionState;
@@ -392,8 +392,15 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
 
   #succeed(operation: Operation, index: LogIndex, value: unknown): void {
     operation.succeed(index, value);
-    this.#lanes[operation.lane].pending -= 1;
+    const lane = this.#lanes[operation.lane];
+    lane.pending -= 1;
     this.#progressed();
+    // The node serves polls, so they need only pause for about `retryBaseMs` per poll that it may still refuse.
+    if (operation.lane === "polls")
+      this.#pollWaits = Math.min(
+        this.#pollWaits,
+        Math.floor(Math.log2(1 + lane.queue.size + lane.inFlight)),
+      );
   }
 
   #fail(operation: Operation, code: RaftErrorCode, message: string, cause?: unknown): void {

@@ -3,7 +3,7 @@ import { describe, expect, test } from "vitest";
 import { RaftError, rejection } from "../../../src/raft/errors.ts";
 import { encodeCommand } from "../../../src/store/protocol/commands.ts";
 import { encodeSessionCommand } from "../../../src/raft/protocol/sessions.ts";
-import { KvClient } from "../../../src/store/client/client.ts";
+import { KvClient, partsOf } from "../../../src/store/client/client.ts";
 import { ASKS_NOBODY, failure, outcome, setUp, setUpBehindForwarding } from "../support/client.ts";
 import { FakeCluster } from "../support/fake-cluster.ts";
 import { seededRandom } from "../../support/random.ts";
@@ -878,6 +878,22 @@ describe("back-pressure", () => {
     expect(cluster.dialled).toEqual(["n1"]);
     // The waits take at least 10 + 20 + 40 + 80 + 100 + 100 ms.
     expect(clock.now()).toBeGreaterThan(340);
+  });
+
+  test("the wait after a refused poll is short again once a poll was answered", async () => {
+    const { clock, cluster, client } = setUp();
+    await outcome(clock, client.put("k", 0));
+
+    for (let round = 0; round < 12; round += 1) {
+      const startedAt = clock.now();
+      cluster.readScript.push("overloaded");
+      await outcome(
+        clock,
+        partsOf(client).calls.poll({ type: "get", key: "k" }, () => 0, {}),
+      );
+
+      expect(clock.now() - startedAt).toBeLessThan(100);
+    }
   });
 
   test("calls beyond maxPending are refused at once, and calls beyond maxInFlight wait", async () => {
