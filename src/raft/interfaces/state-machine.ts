@@ -323,7 +323,7 @@ export interface Voters {
  * A function with which the leader creates its own commands, for example to expire data. The node proposes the returned command, and
  * `apply` receives its bytes unchanged, without `checkCommand`. Usually there is nothing to do, and the function returns `undefined`.
  *
- * The node calls the function about once per heartbeat interval, beginning when the state machine has applied all commands of former
+ * The node calls the function every one to two heartbeat intervals, beginning when the state machine has applied all commands of former
  * leaders. If the function returns a command, the next call waits until that command has been applied or has failed. A command can be
  * proposed twice, because the former leader may have proposed it, too.
  *

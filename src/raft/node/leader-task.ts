@@ -35,7 +35,7 @@ export class LeaderTaskCaller {
     this.#driver = driver;
   }
 
-  /** Calls `whileLeading` if it is due. A leader has at least one turn per heartbeat interval. */
+  /** Calls `whileLeading` if it is due. A leader has at least one turn per heartbeat interval, so a call is at most one interval late. */
   onTurn(): void {
     const { raft, members, clocks } = this.#driver;
     const { leadership, lastApplied, now, currentTerm: term } = raft.state;

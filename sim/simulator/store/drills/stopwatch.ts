@@ -38,6 +38,8 @@ const WORK_MS = 20;
 const ELECTION_MS = 30;
 const ELECTION_TIMEOUT_MS = 500;
 const HEARTBEAT_MS = 50;
+/** Maximum time between two calls of the `LeaderTask`, which ends delays and lifetimes. */
+const TASK_MS = 2 * HEARTBEAT_MS;
 const BACKOFF_MS = 1000;
 
 const ROUNDS = 3;
@@ -246,7 +248,7 @@ const DRILLS: Readonly<Record<DrillName, Drill>> = {
   "key-lifetime": {
     subject: "the lifetime of a key with a ttlMs of 700",
     minMs: 700,
-    maxMs: 700 + HEARTBEAT_MS,
+    maxMs: 700 + TASK_MS,
     async measure(lab) {
       const [{ db }, key] = [await lab.client(), lab.name()];
       const expiring = db.put(key, 1, { ttlMs: 700 });
@@ -342,7 +344,7 @@ const DRILLS: Readonly<Record<DrillName, Drill>> = {
   ),
   cron: {
     subject: "the delay of the occurrence of a cron job",
-    maxMs: HEARTBEAT_MS + WORK_MS,
+    maxMs: TASK_MS,
     async measure(lab) {
       const [{ db }, name] = [await lab.client(), lab.name()];
       const { scheduler } = lab.simulation;
@@ -432,7 +434,7 @@ function takeover(
   return {
     subject: `the time until the ${subject} of a dead process is free`,
     minMs: LEASE_TTL_MS - WORK_MS,
-    maxMs: LEASE_TTL_MS + HEARTBEAT_MS,
+    maxMs: LEASE_TTL_MS + TASK_MS,
     async measure(lab) {
       const [first, { db }, name] = [await lab.client(), await lab.client(), lab.name()];
       await new Promise((resolve) => void hold(first.db, name, () => new Promise(resolve)));
@@ -574,7 +576,7 @@ function lastStart(
   return {
     subject: `the time until the start of ${job}`,
     minMs,
-    maxMs: maxMs + HEARTBEAT_MS,
+    maxMs: maxMs + TASK_MS,
     async measure(lab) {
       const queue = (await lab.client()).db.queue(lab.name());
       let starts = 0;
