@@ -8,9 +8,10 @@ import { Rng } from "../util/random.ts";
 import type { Fault, Limits, Schedule } from "./schedule.ts";
 import { atLimit } from "../../../src/raft/util/bounds.ts";
 import type { RaftState } from "../../../src/raft/core/state.ts";
+import { tailEntries } from "../../../src/raft/core/log.ts";
 
 export type Bearable = Readonly<
-  Record<"timedCalls" | "contention" | "busyWorkers" | "rest", boolean>
+  Record<"timedCalls" | "contention" | "busyWorkers" | "promptReleases" | "rest", boolean>
 >;
 
 /** The limits of a run that shrinks none. */
@@ -46,6 +47,22 @@ const HARSH = {
   machineCallBytes: [1, 100],
   viewsLength: [1, 100],
   waitingMessagesLength: [100, 200],
+} as const;
+
+/** The limits of a member that is short of memory. They are small together, because some are only reached behind others. */
+const SCARCE = {
+  runningBytes: [100],
+  waitingCommandBytes: [4, 1000],
+  smallBytes: [16, 64],
+  queryBytes: [1000, 4000],
+  unreadBytes: [50, 1000],
+  queriedLength: [1, 100],
+  flushBytes: [3000, 10_000],
+  unflushedBytes: [3000, 10_000],
+  keptBatchBytes: [1],
+  ownReads: [1, 2],
+  directLength: [1, 8],
+  attendance: [1],
 } as const;
 
 /** No caller may notice these. */
@@ -96,25 +113,37 @@ const GENTLE = {
   packedMessagesLength: [1],
   ownLoads: [1, 2],
 } as const satisfies Record<
-  Exclude<keyof Limits, keyof typeof HARSH | "historyBlockBytes">,
+  | Exclude<keyof Limits, keyof (typeof HARSH & typeof SCARCE) | "historyBlockBytes">
+  | "runningBytes",
   readonly number[]
 >;
 
 /** The limits that a large batch must reach. `generate.ts` shrinks the options of the nodes. */
 export const COUNTED_LIMITS: readonly string[] = [
-  ...Object.keys({ ...HARSH, ...GENTLE }),
+  ...Object.keys({ ...HARSH, ...SCARCE, ...GENTLE }),
   ..."maxProposals maxProposalBytes maxReads maxMessages maxMessageBytes".split(" "),
   ..."maxInflightAppends maxInflightBytes maxUncommittedBytes maxPendingReads".split(" "),
-  ..."maxWritesInFlight everyEntries everyBytes".split(" "),
+  ..."maxWritesInFlight maxAppendBytes maxApplyBytes maxTailBytes".split(" "),
+  ..."everyEntries everyBytes keepEntries keepBytes".split(" "),
 ];
 
 /** Counts the limits at which a leader is. The core is pure, so it cannot count them itself. */
-export function countLimitsOf({ options, leadership, durability }: Readonly<RaftState>): void {
+export function countLimitsOf(state: Readonly<RaftState>): void {
+  const { options, leadership, durability, log, applying, lastApplied, commitIndex } = state;
   if (leadership === undefined) return;
+  const isCut = (from: number, to: number, maxBytes: number): boolean =>
+    log.tailBytes > maxBytes && (tailEntries(log, from, to, maxBytes)?.at(-1)?.index ?? to) < to;
+  const next = (applying ?? lastApplied) + 1;
+  atLimit(
+    "maxApplyBytes",
+    isCut(next, Math.min(commitIndex, log.durableIndex), options.maxApplyBytes),
+  );
+  atLimit("maxTailBytes", log.tailBytes > options.maxTailBytes);
   atLimit("maxWritesInFlight", durability.inFlight.length >= options.maxWritesInFlight);
   atLimit("maxUncommittedBytes", leadership.uncommittedBytes >= options.maxUncommittedBytes);
   atLimit("maxPendingReads", leadership.reads.length >= options.maxPendingReads);
-  for (const { inflight, inflightBytes } of leadership.progress.values()) {
+  for (const { inflight, inflightBytes, nextIndex } of leadership.progress.values()) {
+    atLimit("maxAppendBytes", isCut(nextIndex, log.lastIndex, options.maxAppendBytes));
     atLimit("maxInflightAppends", inflight.length >= options.maxInflightAppends);
     atLimit("maxInflightBytes", inflightBytes >= options.maxInflightBytes);
   }
@@ -149,6 +178,8 @@ export function bears(schedule: Schedule): Bearable {
     contention: !shrinks(schedule, "conflicts", "viewsLength"),
     // If a session takes one command at a time, the renewal of a lease can wait behind the other commands until it is too late.
     busyWorkers: schedule.limits?.maxResultsPerSession !== 1,
+    // A release is repeated only after a second if its result is dropped and its session has expired.
+    promptReleases: !(shrinks(schedule, "unreadBytes") && losesSessions(schedule)),
     // Hostile clients leave schedules that never occur, and queues that stay full.
     rest: !schedule.operations.some(({ type }) => type === "hostile"),
   };
@@ -166,6 +197,8 @@ export function withSmallLimits(schedule: Schedule): Schedule {
       }),
     );
   const drawn = { ...draw(HARSH, profile === "raft" ? 0 : 170_000), ...draw(GENTLE, 400_000) };
+  if (new Rng(seed, "generate scarcity").chance(150_000))
+    Object.assign(drawn, draw(SCARCE, 1_000_000));
   // A call that never gets its turn would block a session with a small window.
   if (drawn.conflicts !== undefined) delete drawn.maxResultsPerSession;
   if (profile === "raft" && drawn.chunkBytes !== undefined) drawn.chunkBytes /= 20;

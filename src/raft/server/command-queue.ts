@@ -15,9 +15,6 @@ const LARGE_PART = 1 / 4096;
 /** A turn ends after this part of `Bounds.runningBytes`. With one command per turn, the largest commands would starve the others. */
 const TURN_PART = 1 / 16;
 
-/** Maximum size in bytes of the waiting commands: of one connection, which is more than a client sends, and of all connections. */
-const MAX_WAITING_BYTES = { own: 32 * 2 ** 20, all: 128 * 2 ** 20 };
-
 /** The commands of all connections of a member. */
 export interface CommandLoad {
   runningBytes: number;
@@ -30,7 +27,7 @@ export interface CommandLoad {
 export class CommandQueue {
   readonly #load: CommandLoad;
   readonly #clock: Clock;
-  readonly #maxRunningBytes: number;
+  readonly #bounds: Bounds;
   readonly #run: (command: Uint8Array, id: number) => void;
   /** The waiting commands, and the sizes of the large ones that run, by request id. */
   readonly #waiting = new Map<number, Uint8Array>();
@@ -45,20 +42,20 @@ export class CommandQueue {
   ) {
     this.#load = load;
     this.#clock = clock;
-    this.#maxRunningBytes = bounds.runningBytes;
+    this.#bounds = bounds;
     this.#run = run;
   }
 
   /** Runs a command now or in its turn. Returns false if there is no room for it. */
   add(command: Uint8Array, id: number): boolean {
     const load = this.#load;
-    const isCrowded = load.runningBytes >= this.#maxRunningBytes || load.queues.size > 0;
+    const isCrowded = load.runningBytes >= this.#bounds.runningBytes || load.queues.size > 0;
     if (this.#waiting.size === 0 && !(isCrowded && this.#isLarge(command))) {
       this.#start(command, id);
       return true;
     }
-    const { own, all } = MAX_WAITING_BYTES;
-    if (this.#waitingBytes >= own || load.waitingBytes >= all) return false;
+    const bytes = Math.max(4 * this.#waitingBytes, load.waitingBytes);
+    if (atLimit("waitingCommandBytes", bytes >= this.#bounds.waitingCommandBytes)) return false;
     this.#waiting.set(id, command);
     this.#count(command.length);
     load.queues.add(this);
@@ -93,8 +90,8 @@ export class CommandQueue {
     const { queues } = this.#load;
     // The loop comes back to a queue that it has added again.
     for (const queue of queues) {
-      if (atLimit("runningBytes", this.#load.runningBytes >= this.#maxRunningBytes)) return;
-      let room = TURN_PART * this.#maxRunningBytes;
+      if (atLimit("runningBytes", this.#load.runningBytes >= this.#bounds.runningBytes)) return;
+      let room = TURN_PART * this.#bounds.runningBytes;
       for (const [id, command] of queue.#waiting) {
         if (room <= 0 && this.#isLarge(command)) break;
         room -= command.length;
@@ -114,7 +111,7 @@ export class CommandQueue {
   }
 
   #isLarge({ length }: Uint8Array): boolean {
-    return length >= LARGE_PART * this.#maxRunningBytes;
+    return length >= LARGE_PART * this.#bounds.runningBytes;
   }
 
   #count(bytes: number): void {

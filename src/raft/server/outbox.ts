@@ -12,18 +12,19 @@ import type { Connection } from "../interfaces/transport.ts";
 import { encodeResponses, MAX_ITEMS_PER_FRAME, TARGET_FRAME_BYTES } from "../protocol/responses.ts";
 import type { NodeItem } from "../protocol/responses.ts";
 import type { Timeline } from "./timeline.ts";
+import { atLimit } from "../util/bounds.ts";
 
 /** Number of bytes in the connection above which further frames are held back. */
 const MAX_BUFFERED_BYTES = 4 * 2 ** 20;
 
 /**
- * Maximum size in bytes of the unread responses of all connections. The answer to a query can be computed again later. The result of a command
+ * The room for responses, as multiples of `Bounds.unreadBytes`. The answer to a query can be computed again later. The result of a command
  * may be lost, so there is room for all 256 commands that a client has in flight, even if each returns a value of 1 MiB.
  */
-export const MAX_UNREAD_BYTES = { answer: 64 * 2 ** 20, result: 320 * 2 ** 20 } as const;
+const ROOM = { answer: 1, result: 5 };
 
-/** Number of unread bytes that each connection may always have, regardless of the shared limit. */
-const ALWAYS_ALLOWED_BYTES = 32 * 1024;
+/** The part of `Bounds.unreadBytes` that each connection may always have: 32 KiB by default. */
+const OWN_PART = 1 / 2048;
 
 /** When the limit for answers is reached, a connection is closed if its client has read nothing for this many milliseconds. */
 const STALLED_MS = 10_000;
@@ -38,7 +39,7 @@ const REPORT_WAITING_AT = 32;
 /** The unread responses of all connections of a member. */
 export interface Unread {
   bytes: number;
-  /** The outboxes with more than `ALWAYS_ALLOWED_BYTES` unread. The outbox whose client has not read for the longest time comes first. */
+  /** The outboxes with more than `OWN_PART` unread. The outbox whose client has not read for the longest time comes first. */
   readonly large: Set<Outbox>;
 }
 
@@ -46,6 +47,7 @@ interface OutboxOptions {
   readonly clock: Clock;
   readonly timeline?: Timeline | undefined;
   readonly unread: Unread;
+  readonly maxBytes: number;
   readonly isWaiting: (id: number) => boolean;
 }
 
@@ -93,13 +95,13 @@ export class Outbox {
   }
 
   /** Returns whether a response of this size may be added. One connection gets at most half of the room for answers. */
-  hasRoomFor(bytes: number, kind: keyof typeof MAX_UNREAD_BYTES): boolean {
-    if (this.#bytes + bytes <= ALWAYS_ALLOWED_BYTES) return true;
-    const max = MAX_UNREAD_BYTES[kind];
-    if (this.#options.unread.bytes < max && (kind === "result" || 2 * this.#bytes < max))
-      return true;
-    this.#hasRefused = true;
-    return false;
+  hasRoomFor(bytes: number, kind: keyof typeof ROOM): boolean {
+    const { unread, maxBytes } = this.#options;
+    if (this.#bytes + bytes <= OWN_PART * maxBytes) return true;
+    const max = ROOM[kind] * maxBytes;
+    const hasRoom = unread.bytes < max && (kind === "result" || 2 * this.#bytes < max);
+    if (atLimit("unreadBytes", !hasRoom)) this.#hasRefused = true;
+    return hasRoom;
   }
 
   /** Records the log index of a result or an answer. */
@@ -186,20 +188,20 @@ export class Outbox {
   }
 
   #recount(): void {
-    const { unread, clock } = this.#options;
+    const { unread, clock, maxBytes } = this.#options;
     const waiting = this.#responseBytes + this.#frameBytes + this.#connection.bufferedBytes;
     const bytes = this.#closed ? 0 : waiting;
     unread.bytes += bytes - this.#bytes;
-    if (bytes > ALWAYS_ALLOWED_BYTES && !unread.large.has(this)) {
+    if (bytes > OWN_PART * maxBytes && !unread.large.has(this)) {
       this.#readAt = clock.now();
       unread.large.add(this);
-    } else if (bytes <= ALWAYS_ALLOWED_BYTES && this.#bytes > bytes) unread.large.delete(this);
+    } else if (bytes <= OWN_PART * maxBytes && this.#bytes > bytes) unread.large.delete(this);
     this.#bytes = bytes;
   }
 
   #closeStalled(): void {
-    const { unread, clock } = this.#options;
-    if (unread.bytes < MAX_UNREAD_BYTES.answer) return;
+    const { unread, clock, maxBytes } = this.#options;
+    if (unread.bytes < maxBytes) return;
     for (const each of unread.large) {
       if (each.#readAt + STALLED_MS > clock.now()) return;
       each.close();

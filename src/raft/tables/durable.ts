@@ -60,7 +60,6 @@ const CHECKSUM_BYTES = 4;
 const STAGED = "~";
 const NOTES = { start: "~~note/", end: "~~note0", reverse: false };
 const KEPT = "~~kept";
-const KEPT_BATCH_BYTES = 4 * 1024 * 1024;
 const DELETION = new Uint8Array(0);
 
 /** The key range that covers the records of all tables. */
@@ -346,8 +345,11 @@ class DurableTables implements Tables, DurableState, TableMemory {
     this.#save = undefined;
     if (parts.length === 0) return;
     const records = parts.map((part, at) => [keptPath(at, parts.length), part] as const);
-    for (const batch of inParts(sealed(dataPath(this.#generation), records), KEPT_BATCH_BYTES))
+    const { keptBatchBytes } = this.#usage.bounds;
+    for (const batch of inParts(sealed(dataPath(this.#generation), records), keptBatchBytes)) {
+      atLimit("keptBatchBytes", batch.length < records.length);
       await this.#write(undefined, batch, { sync: true });
+    }
   }
 
   async #readKept(): Promise<void> {

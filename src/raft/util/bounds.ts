@@ -38,6 +38,23 @@ export const BOUNDS = {
   packBytes: 64 * 1024,
   /** Size in bytes of the batches in which staged changes are written. */
   stagedBytes: 128 * 1024,
+  /** Size in bytes of the batches that store the data which a member keeps across a restart. */
+  keptBatchBytes: 4 * 2 ** 20,
+  /** A durable state is flushed when the changes since the last flush, which are all in memory, have about this size in bytes. */
+  flushBytes: 4 * 2 ** 20,
+  /**
+   * Bytes of commands after which a durable state is always flushed, because a restart must apply them again. Above this limit, further
+   * commands wait for the running flush.
+   */
+  unflushedBytes: 32 * 2 ** 20,
+  /** Maximum size in bytes of the commands that wait for their turn. One connection gets a quarter, which is more than a client sends. */
+  waitingCommandBytes: 128 * 2 ** 20,
+  /** Queries and responses up to this size in bytes are exempt from the size limits. Only their number is limited. */
+  smallBytes: 256,
+  /** Maximum size in bytes of the unanswered queries of all clients together, not counting the first `smallBytes` of each query. */
+  queryBytes: 8 * 2 ** 20,
+  /** Size in bytes of the unread responses of all connections, from which on answers to queries are refused. */
+  unreadBytes: 64 * 2 ** 20,
 };
 
 export type Bounds = Readonly<typeof BOUNDS>;

@@ -32,12 +32,8 @@ import type { Found } from "./own-member.ts";
 import { withLifetime } from "./calls.ts";
 import { atLimit } from "../../raft/util/bounds.ts";
 
-/** Limits for a query that runs in the caller's thread. A larger query runs on a member, because it could exceed the members' limits. */
-const MAX_READS = 64;
+/** A query with longer arguments runs on a member, because it could exceed the members' limits. */
 const MAX_ARGUMENTS_LENGTH = 4096;
-
-/** Maximum length of a value that comes faster from the leader than from the local member. */
-const MAX_DIRECT_LENGTH = 4096;
 
 /** Time in milliseconds for which reads stay with the local member after the leader has not answered one. */
 const DIRECT_PAUSE_MS = 10_000;
@@ -193,7 +189,7 @@ export class OwnReads implements Shortcuts {
   }
 
   #weigh(value: StoredValue): StoredValue {
-    this.#wasLight &&= lengthOf(value) <= MAX_DIRECT_LENGTH;
+    this.#wasLight &&= !atLimit("directLength", lengthOf(value) > this.#store.bounds.directLength);
     return value;
   }
 
@@ -236,7 +232,7 @@ export class OwnReads implements Shortcuts {
     const inForce = member.kept(VERSIONS_KEY);
     if (inForce === undefined || !member.isCurrent(inForce, now)) return VERSIONS_KEY;
     if (!this.#isIn(inForce.value as string, machine)) return undefined;
-    let readsLeft = MAX_READS;
+    let readsLeft = this.#store.bounds.ownReads;
     // The query can catch the interruption.
     let end: { readonly run: Run } | undefined;
     const interrupt = (run?: string): never => {
@@ -244,7 +240,7 @@ export class OwnReads implements Shortcuts {
       throw INTERRUPTED;
     };
     const read = (key: string): StoredValue | undefined => {
-      if (end !== undefined || (readsLeft -= 1) < 0) return interrupt();
+      if (end !== undefined || atLimit("ownReads", (readsLeft -= 1) < 0)) return interrupt();
       const kept = member.kept(key);
       return kept !== undefined && member.isCurrent(kept, now) ? kept.value : interrupt(key);
     };

@@ -5,6 +5,8 @@ import { MAX_ANSWER_BYTES, TARGET_ANSWER_BYTES } from "./changes.ts";
 import { MAX_RANGE_LIMIT } from "./keys.ts";
 import { MAX_ENTRIES, MAX_RESULT_BYTES } from "./journals.ts";
 import { MAX_VALUE_LENGTH } from "./values.ts";
+import { MAX_ATTENDANCE } from "./jobs.ts";
+import { MAX_TOUCHED_LENGTH } from "./transactions.ts";
 
 /** The limits that affect the results of commands. They must be the same on all members of a cluster. */
 const REPLICATED = {
@@ -92,6 +94,14 @@ export const STORE_BOUNDS = {
   packedMessagesLength: MAX_VALUE_LENGTH,
   /** Maximum number of keys that one call of a query loads from the member in its process. The next call can load more keys. */
   ownLoads: 9,
+  /** Maximum number of reads of a query in the caller's thread. A larger query runs on a member, because it could exceed the limits there. */
+  ownReads: 64,
+  /** Maximum length of a value that comes faster from the leader than from the local member. */
+  directLength: 4096,
+  /** Maximum total length of the data that running queries have read. Above it, only the first query continues, and clients retry the rest. */
+  queriedLength: MAX_TOUCHED_LENGTH,
+  /** Maximum number of workers that one command records as away or back. */
+  attendance: MAX_ATTENDANCE,
 };
 
 export type StoreBounds = Readonly<typeof STORE_BOUNDS>;

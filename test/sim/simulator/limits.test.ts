@@ -14,8 +14,25 @@ import { defaultNodeLimits } from "../../../src/raft/node/options.ts";
 const LIMIT =
   /^(?:export )?const (?:MAX_|(?=(?:TARGET|PAGE|PART|BLOCK|\w+_BATCH)_))(\w+)(?<!_MS)\b/gm;
 
-/** The constants that no seed shrinks, as `file:NAME,NAME` without `MAX_`. A new limit usually belongs into a `bounds.ts` instead. */
-const FIXED = {
+/**
+ * The limits that a load can reach, but that no seed shrinks, as `file:NAME,NAME` without `MAX_`. A new limit belongs into a `bounds.ts`
+ * instead.
+ */
+const NOT_SHRUNK = {
+  "needs full sockets or the sizes of real files, which are not simulated": `
+    disk-space:MARKS,FLOOR_BYTES outbox:BUFFERED_BYTES relay:BUFFERED_BYTES`,
+  "leads to the same code as a limit that is shrunk": `
+    changes:INDEX_BYTES dead-letters:PART_LENGTH reads:WAITING server:WAITING_OF_ALL views:LENGTH watch:PAGE_KEYS`,
+  "only cuts a list into pieces, in the same way whatever the faults are": `
+    records:BLOCK_BYTES recovery:BATCH_BYTES responses:TARGET_FRAME_BYTES,ITEMS_PER_FRAME`,
+  "only forgets what can be learned or computed again": `
+    cron:OFFSETS endpoints:HINT_FAILURES members:ANNOUNCED rate-limit:REMEMBERED`,
+  "needs far more workers, members or elections than a run has": `
+    attendance:WORKERS responses:ADDRESSES,MARKS`,
+};
+
+/** The other constants that `LIMIT` finds. They need no shrinking. */
+const OTHERS = {
   "only refuses a single input or answer that is too large, whatever the faults are": `
     address:HOST_LENGTH channels:MESSAGE_LENGTH commands:ORIGIN deployment:LABEL_LENGTH encoded-result:RESULT_BYTES,DEPTH
     founding:LISTED_MEMBERS,NAME_LENGTH,ID_LENGTH,ADDRESS_LENGTH job-operations:DATA_BYTES,COPIES jobs:CONCURRENCY,REPORT_LENGTH
@@ -32,22 +49,12 @@ const FIXED = {
     memory:PAGE_RECORDS records:BLOCK_RECORDS requests:PART_BYTES retries-and-rates:FAILURES
     role:BACKOFF segments:PAGE_BYTES snapshots:KEPT_SIZES,REQUESTS_OF_REPAIR successor:ATTEMPTS suspects:SHARED_LOSSES text:SHORT
     transfer:ATTEMPTS,PATIENCE write-and-sync:LAG`,
-  "only cuts a list into pieces, in the same way whatever the faults are": `
-    log-state:SHARED_BYTES records:BLOCK_BYTES responses:TARGET_FRAME_BYTES`,
-  "leads to the same code as a limit or an option that is shrunk": `
-    board:OWN_LENGTH changes:TARGET_ANSWER_BYTES,INDEX_BYTES,ANSWER_BYTES dead-letters:PART_LENGTH durable:KEPT_BATCH_BYTES
-    job-operations:WAITING jobs:DEAD_LETTERS,KEPT_JOBS,KEPT_BYTES journals:RESULT_BYTES,ENTRIES keys:RANGE_LIMIT
-    own-reads:READS,ARGUMENTS_LENGTH,DIRECT_LENGTH reads:WAITING server:QUERY_BYTES_OF_ALL,WAITING_OF_ALL session-storage:WINDOW
-    sessions:PACKED_CALLS storage:CHUNK_BYTES taker:FLUSH_BYTES views:LENGTH watch:PAGE_KEYS`,
-  "needs full sockets or the sizes of real files, which are not simulated": `
-    disk-space:MARKS,FLOOR_BYTES outbox:BUFFERED_BYTES,UNREAD_BYTES relay:BUFFERED_BYTES`,
-  "only bounds memory under a load far beyond that of a run, so the simulator does not test it": `
-    attendance:WORKERS command-queue:WAITING_BYTES cron:OFFSETS endpoints:HINT_FAILURES jobs:ATTENDANCE members:ANNOUNCED msgpack:SHARED_BYTES
-    query-runner:LENGTH_OF_ALL rate-limit:REMEMBERED recovery:BATCH_BYTES responses:ITEMS_PER_FRAME,ADDRESSES,MARKS taker:UNFLUSHED_BYTES`,
+  "only chooses the path of a single large value": `
+    board:OWN_LENGTH log-state:SHARED_BYTES msgpack:SHARED_BYTES own-reads:ARGUMENTS_LENGTH`,
+  "is the default or the highest value of a bound or an option": `
+    changes:TARGET_ANSWER_BYTES,ANSWER_BYTES job-operations:WAITING jobs:ATTENDANCE,DEAD_LETTERS,KEPT_JOBS,KEPT_BYTES
+    journals:RESULT_BYTES,ENTRIES keys:RANGE_LIMIT session-storage:WINDOW sessions:PACKED_CALLS storage:CHUNK_BYTES`,
 };
-
-/** Options that are shrunk, but whose effect cannot be seen in the state of the core. */
-const UNCOUNTED = ["maxAppendBytes", "maxApplyBytes", "maxTailBytes", "keepEntries", "keepBytes"];
 
 const SRC = new URL("../../../src/", import.meta.url);
 const textOf = (path: string): string => readFileSync(new URL(path, SRC), "utf8");
@@ -61,7 +68,7 @@ test("each constant limit of the simulated code is listed with a reason", () => 
   );
 
   const listed = [
-    ...Object.values(FIXED)
+    ...Object.values({ ...NOT_SHRUNK, ...OTHERS })
       .join(" ")
       .matchAll(/(\S+):(\S+)/g),
   ].flatMap(([, file, names = ""]) => names.split(",").map((name) => `${file}:${name}`));
@@ -89,9 +96,8 @@ test("some seeds shrink each bound and each option of a node that is a limit", (
     Object.keys({ ...raft, ...inbox, ...snapshot, ...limits }),
   );
 
-  const known = [...COUNTED_LIMITS, ...UNCOUNTED];
-  expect(options.filter((name) => !known.includes(name))).toEqual([]);
-  expect(known.filter((name) => !shrunk.includes(name))).toEqual([]);
+  expect(options.filter((name) => !COUNTED_LIMITS.includes(name))).toEqual([]);
+  expect(COUNTED_LIMITS.filter((name) => !shrunk.includes(name))).toEqual([]);
 });
 
 test("a run counts only the limits that it has reached itself", async () => {

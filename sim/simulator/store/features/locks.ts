@@ -219,5 +219,6 @@ export async function settle(process: Process, keptLease?: number): Promise<Step
     await pause(clock, 50);
     await store.transaction({ then: [] }, { timeoutMs });
   }
-  return says("has released everything", ownsNothing(keptLease, process.liveLeases()));
+  const live = process.bears.promptReleases ? process.liveLeases() : [];
+  return says("has released everything", ownsNothing(keptLease, live));
 }

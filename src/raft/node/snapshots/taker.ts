@@ -22,14 +22,6 @@ import { atLimit } from "../../util/bounds.ts";
 const SMALL_SNAPSHOT_BYTES = 1024 * 1024;
 const EXPANSION_FACTOR = 4;
 
-/** A durable state is flushed when the changes since the last flush, which are all in memory, have about this size in bytes. */
-const MAX_FLUSH_BYTES = 4 * 1024 * 1024;
-/**
- * Bytes of commands after which a durable state is always flushed, because a restart must apply them again. Above this limit, further
- * commands wait for the running flush.
- */
-const MAX_UNFLUSHED_BYTES: number = 8 * MAX_FLUSH_BYTES;
-
 /**
  * Each flush of a durable state is due at a random fraction of the limits, between this value and 1. If all members flushed at the same
  * time, no majority could write at full speed.
@@ -106,7 +98,8 @@ export class SnapshotTaker {
     const { durable } = this.#context.stateMachine;
     if (durable === undefined || this.flushing === undefined) return undefined;
     const bytes = Math.max(this.#commandBytes, this.#unflushedBytes(durable));
-    return bytes > MAX_UNFLUSHED_BYTES ? this.flushing : undefined;
+    const { unflushedBytes } = this.#context.bounds;
+    return atLimit("unflushedBytes", bytes > unflushedBytes) ? this.flushing : undefined;
   }
 
   /** Abandons the current snapshot, if there is one. */
@@ -181,7 +174,7 @@ export class SnapshotTaker {
   }
 
   #isDue(): boolean {
-    const { snapshot, stateMachine } = this.#context;
+    const { snapshot, stateMachine, bounds } = this.#context;
     const entries = this.#marks.end.index - this.#taken.index;
     // Each turn asks, also those that only answer reads.
     if (entries === 0 && !this.isForced) return false;
@@ -194,8 +187,8 @@ export class SnapshotTaker {
       atLimit("everyEntries", entries >= share * snapshot.everyEntries) ||
       atLimit("everyBytes", bytes >= share * snapshot.everyBytes);
     if (durable !== undefined) {
-      const isLarge = this.#unflushedBytes(durable) >= share * MAX_FLUSH_BYTES;
-      return isLong || isLarge || bytes >= share * MAX_UNFLUSHED_BYTES;
+      const isLarge = this.#unflushedBytes(durable) >= share * bounds.flushBytes;
+      return isLong || atLimit("flushBytes", isLarge) || bytes >= share * bounds.unflushedBytes;
     }
     if (!isLong || this.#size <= SMALL_SNAPSHOT_BYTES) return isLong;
     // Includes the headers of the entries, because commands without payload make the log grow, too.
@@ -314,7 +307,8 @@ export class LogMarks {
   cut(): LogIndex {
     this.#forget();
     const byBytes = this.#marks[0]?.index ?? this.#index;
-    return Math.max(0, this.#index - this.#policy.keepEntries, byBytes);
+    const byEntries = this.#index - this.#policy.keepEntries;
+    return atLimit("keepEntries", byEntries > byBytes) ? byEntries : byBytes;
   }
 
   /** The lowest index after which the log has at most about `maxBytes`, including the headers of its entries. */
@@ -335,7 +329,7 @@ export class LogMarks {
     const minBytes = this.#bytes - this.#policy.keepBytes;
     const first = this.#marks.findIndex(({ bytes }, at) => {
       const next = this.#marks[at + 1]?.index ?? Infinity;
-      return bytes >= minBytes && next > minIndex;
+      return next > minIndex && !atLimit("keepBytes", bytes < minBytes);
     });
     this.#marks.splice(0, first);
     this.#limit = FEW_MARKS + 2 * this.#marks.length;

@@ -9,7 +9,7 @@ import { Wait } from "../../../raft/interfaces/waiting.ts";
 import type { Notifier } from "../../../raft/interfaces/waiting.ts";
 import type { LedCluster } from "../../../raft/interfaces/state-machine.ts";
 import type { KvCommand } from "../../protocol/commands.ts";
-import { MAX_ATTENDANCE } from "../../protocol/jobs.ts";
+import { atLimit } from "../../../raft/util/bounds.ts";
 import type { AnswerOfJobs, QueryForJobs } from "../../protocol/jobs.ts";
 import { keyOfWorker } from "../../state/jobs/records.ts";
 import type { JobRecords, Worker } from "../../state/jobs/records.ts";
@@ -106,7 +106,7 @@ export class Attendance {
   commandDue({ time }: Pick<LedCluster, "time">): KvCommand<"attendance"> | undefined {
     const workers = [];
     for (const [workerKey, contact] of this.#contacts) {
-      if (workers.length === MAX_ATTENDANCE) break;
+      if (atLimit("attendance", workers.length === this.#records.bounds.attendance)) break;
       const isListening = this.#notifier.count(workerKey) > 0;
       contact.missedSince = isListening ? undefined : (contact.missedSince ?? time);
       const isMissed = time - (contact.missedSince ?? time) >= AWAY_AFTER_MS;

@@ -12,7 +12,6 @@ import { allPages, pageOf, rangeQuery } from "../../protocol/ranges.ts";
 import type { CallAnswer, CallOutcome } from "../../protocol/machine-calls.ts";
 import { keyIn, prefixOfTable } from "../../protocol/machines.ts";
 import type { Machine, QueryTable } from "../../protocol/machines.ts";
-import { MAX_TOUCHED_LENGTH } from "../../protocol/transactions.ts";
 import { endOfPrefix, fromStored } from "../../protocol/values.ts";
 import type { StoredValue } from "../../protocol/values.ts";
 import { Allowance } from "./allowance.ts";
@@ -31,11 +30,6 @@ const MAX_QUERY_MS = 5000;
  * for the time that other queries take.
  */
 const READS_PER_CHECK = 1024;
-
-/**
- * Maximum total length of the data that running queries have read. Above it, only the first query continues, and clients retry the rest.
- */
-const MAX_LENGTH_OF_ALL = MAX_TOUCHED_LENGTH;
 
 const CROWDED = rejection("RAFT_OVERLOADED", "the running queries have read too much together");
 
@@ -219,8 +213,9 @@ export class QueryRunner {
       this.#length += allowance.length - before;
     }
     query.isCrowded ||=
-      this.#length > MAX_LENGTH_OF_ALL && this.#readers.values().next().value !== query;
-    if (query.isCrowded) throw CROWDED;
+      this.#length > this.#runner.bounds.queriedLength &&
+      this.#readers.values().next().value !== query;
+    if (atLimit("queriedLength", query.isCrowded)) throw CROWDED;
   }
 
   #release(query: Query): void {
