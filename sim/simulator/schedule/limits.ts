@@ -59,7 +59,9 @@ const SCARCE = {
   queriedLength: [1, 100],
   flushBytes: [3000, 10_000],
   unflushedBytes: [3000, 10_000],
+  smallSnapshotBytes: [1000, 5000],
   keptBatchBytes: [1],
+  jobsPerPage: [1, 3],
   ownReads: [1, 2],
   directLength: [1, 8],
   attendance: [1],
@@ -138,7 +140,8 @@ export function countLimitsOf(state: Readonly<RaftState>): void {
     "maxApplyBytes",
     isCut(next, Math.min(commitIndex, log.durableIndex), options.maxApplyBytes),
   );
-  atLimit("maxTailBytes", log.tailBytes > options.maxTailBytes);
+  // Only this limit drops a leader's own entries from memory before they are applied.
+  atLimit("maxTailBytes", next > leadership.firstIndex && log.tailFirst > next);
   atLimit("maxWritesInFlight", durability.inFlight.length >= options.maxWritesInFlight);
   atLimit("maxUncommittedBytes", leadership.uncommittedBytes >= options.maxUncommittedBytes);
   atLimit("maxPendingReads", leadership.reads.length >= options.maxPendingReads);
@@ -213,7 +216,8 @@ export function withSmallLimits(schedule: Schedule): Schedule {
   // So would a flush after almost every command in a large and busy cluster, because each flush is checked in full.
   const isBusy = schedule.stateOnDisk !== undefined && schedule.nodes * operations.length >= 4000;
   if (profile === "default" && isBusy) {
-    limits.changedBytes &&= 20_000;
+    for (const name of ["changedBytes", "flushBytes", "unflushedBytes"] as const)
+      limits[name] &&= 20_000;
     snapshot.everyEntries &&= Math.max(30, snapshot.everyEntries);
   }
   return { ...schedule, snapshot, limits };

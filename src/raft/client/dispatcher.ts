@@ -622,7 +622,7 @@ export class Dispatcher implements ConnectionEvents<RequestOwner> {
   }
 
   /**
-   * Pauses the polls before a retry. The pauses grow long, because each retry costs the node a query and a full node usually stays full.
+   * Pauses the polls before a retry. The pauses can grow long, because each retry costs the node a query and a full node usually stays full.
    */
   #pausePolls(): void {
     const { polls } = this.#lanes;

@@ -39,7 +39,7 @@ const REPORT_WAITING_AT = 32;
 /** The unread responses of all connections of a member. */
 export interface Unread {
   bytes: number;
-  /** The outboxes with more than `OWN_PART` unread. The outbox whose client has not read for the longest time comes first. */
+  /** The outboxes that exceed their `OWN_PART`. The outbox whose client has not read for the longest time comes first. */
   readonly large: Set<Outbox>;
 }
 
@@ -47,6 +47,7 @@ interface OutboxOptions {
   readonly clock: Clock;
   readonly timeline?: Timeline | undefined;
   readonly unread: Unread;
+  /** See `Bounds.unreadBytes`. */
   readonly maxBytes: number;
   readonly isWaiting: (id: number) => boolean;
 }

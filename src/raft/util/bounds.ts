@@ -40,6 +40,8 @@ export const BOUNDS = {
   stagedBytes: 128 * 1024,
   /** Size in bytes of the batches that store the data which a member keeps across a restart. */
   keptBatchBytes: 4 * 2 ** 20,
+  /** After a snapshot of more bytes than this, the next one waits until the log is several times as large. */
+  smallSnapshotBytes: 2 ** 20,
   /** A durable state is flushed when the changes since the last flush, which are all in memory, have about this size in bytes. */
   flushBytes: 4 * 2 ** 20,
   /**
@@ -53,7 +55,7 @@ export const BOUNDS = {
   smallBytes: 256,
   /** Maximum size in bytes of the unanswered queries of all clients together, not counting the first `smallBytes` of each query. */
   queryBytes: 8 * 2 ** 20,
-  /** Size in bytes of the unread responses of all connections, from which on answers to queries are refused. */
+  /** Size in bytes of the unread responses of all connections at which answers to queries are refused. */
   unreadBytes: 64 * 2 ** 20,
 };
 

@@ -21,6 +21,8 @@ const REPLICATED = {
   schedules: 10_000,
   /** Maximum number of jobs that one command redrives or deletes. */
   jobsPerCommand: 1000,
+  /** Maximum number of finished jobs that share one record. */
+  jobsPerPage: 100,
   /** Maximum number and size of the entries that a workflow records. */
   journalEntries: 10_000,
   journalBytes: 16 * 2 ** 20,

@@ -10,21 +10,23 @@ import { canBeSimulated } from "../../../sim/tools/coverage/scope.ts";
 import { defaultRaftOptions } from "../../../src/raft/core/options.ts";
 import { defaultNodeLimits } from "../../../src/raft/node/options.ts";
 
-/** Finds a constant that limits a number or a size. Durations are left to the drills. */
+/** Finds a constant that limits a number or a size. Durations are left to the drills, and a part shrinks with its bound. */
 const LIMIT =
-  /^(?:export )?const (?:MAX_|(?=(?:TARGET|PAGE|PART|BLOCK|\w+_BATCH)_))(\w+)(?<!_MS)\b/gm;
+  /^(?:export )?const (?:MAX_|(?=(?:TARGET|PAGE|PART|BLOCK|SMALL|LARGE|KEPT|\w+_BATCH)_))(\w+)(?<!_MS|_PART)\b/gm;
 
 /**
- * The limits that a load can reach, but that no seed shrinks, as `file:NAME,NAME` without `MAX_`. A new limit belongs into a `bounds.ts`
+ * The limits that a load can reach, but that no seed shrinks, as `file:NAME,NAME` without `MAX_`. A new limit belongs in a `bounds.ts`
  * instead.
  */
 const NOT_SHRUNK = {
   "needs full sockets or the sizes of real files, which are not simulated": `
-    disk-space:MARKS,FLOOR_BYTES outbox:BUFFERED_BYTES relay:BUFFERED_BYTES`,
+    disk-space:MARKS,FLOOR_BYTES,SMALL_APPEND_BYTES outbox:BUFFERED_BYTES relay:BUFFERED_BYTES`,
   "leads to the same code as a limit that is shrunk": `
-    changes:INDEX_BYTES dead-letters:PART_LENGTH reads:WAITING server:WAITING_OF_ALL views:LENGTH watch:PAGE_KEYS`,
+    dead-letters:PART_LENGTH finished:PAGE_BYTES reads:WAITING server:WAITING_OF_ALL,WAITING_IF_FULL watch:PAGE_KEYS`,
+  "changes results in a way that the model of the store does not describe": `
+    changes:INDEX_BYTES,ANSWER_BYTES jobs:KEPT_JOBS,KEPT_BYTES views:LENGTH`,
   "only cuts a list into pieces, in the same way whatever the faults are": `
-    records:BLOCK_BYTES recovery:BATCH_BYTES responses:TARGET_FRAME_BYTES,ITEMS_PER_FRAME`,
+    log-state:SHARED_BYTES records:BLOCK_BYTES recovery:BATCH_BYTES responses:TARGET_FRAME_BYTES,ITEMS_PER_FRAME`,
   "only forgets what can be learned or computed again": `
     cron:OFFSETS endpoints:HINT_FAILURES members:ANNOUNCED rate-limit:REMEMBERED`,
   "needs far more workers, members or elections than a run has": `
@@ -36,7 +38,7 @@ const OTHERS = {
   "only refuses a single input or answer that is too large, whatever the faults are": `
     address:HOST_LENGTH channels:MESSAGE_LENGTH commands:ORIGIN deployment:LABEL_LENGTH encoded-result:RESULT_BYTES,DEPTH
     founding:LISTED_MEMBERS,NAME_LENGTH,ID_LENGTH,ADDRESS_LENGTH job-operations:DATA_BYTES,COPIES jobs:CONCURRENCY,REPORT_LENGTH
-    keys:LEASED_LENGTH,PLAIN_LENGTH log-entries:ID_LENGTH,ADDRESS_LENGTH machine-calls:ARGUMENTS messages:TEXT_LENGTH,LISTED_MEMBERS
+    log-entries:ID_LENGTH,ADDRESS_LENGTH machine-calls:ARGUMENTS messages:TEXT_LENGTH,LISTED_MEMBERS
     msgpack-reader:DEPTH,VALUES plain-data:DEPTH recorded-effects:BYTES requests:QUERY_BYTES schedules:TIME
     responses:CLIENT_FRAME_BYTES,COMMAND_BYTES transactions:TRANSACTION_ITEMS,TOUCHED_LENGTH,ANSWER_BYTES values:KEY_LENGTH,VALUE_LENGTH`,
   "only shortens a report or a log": `
@@ -48,11 +50,12 @@ const OTHERS = {
     health:BROKEN_TRANSFERS large-results:SMALL_BYTES locks:ATTEMPTS machine-calls:REPEATED_LENGTH
     memory:PAGE_RECORDS records:BLOCK_RECORDS requests:PART_BYTES retries-and-rates:FAILURES
     role:BACKOFF segments:PAGE_BYTES snapshots:KEPT_SIZES,REQUESTS_OF_REPAIR successor:ATTEMPTS suspects:SHARED_LOSSES text:SHORT
-    transfer:ATTEMPTS,PATIENCE write-and-sync:LAG`,
+    transfer:ATTEMPTS,PATIENCE views:KEPT_KEY_LENGTH write-and-sync:LAG`,
   "only chooses the path of a single large value": `
-    board:OWN_LENGTH log-state:SHARED_BYTES msgpack:SHARED_BYTES own-reads:ARGUMENTS_LENGTH`,
+    board:OWN_LENGTH connection:LARGE_BYTES durable-table:LARGE_BYTES keys:LEASED_LENGTH,PLAIN_LENGTH msgpack:SHARED_BYTES
+    own-reads:ARGUMENTS_LENGTH recorded-effects:LARGE_LENGTH`,
   "is the default or the highest value of a bound or an option": `
-    changes:TARGET_ANSWER_BYTES,ANSWER_BYTES job-operations:WAITING jobs:ATTENDANCE,DEAD_LETTERS,KEPT_JOBS,KEPT_BYTES
+    changes:TARGET_ANSWER_BYTES cron:KEPT_DEAD_LETTERS job-operations:WAITING jobs:ATTENDANCE,DEAD_LETTERS
     journals:RESULT_BYTES,ENTRIES keys:RANGE_LIMIT session-storage:WINDOW sessions:PACKED_CALLS storage:CHUNK_BYTES`,
 };
 

@@ -896,6 +896,22 @@ describe("back-pressure", () => {
     }
   });
 
+  test("the waits keep growing if a node answers one poll and refuses many others", async () => {
+    const { clock, cluster, client } = setUp();
+    await outcome(clock, client.put("k", 0));
+    const { calls } = partsOf(client);
+    const fates = Array.from({ length: 10_000 }, (_, at) => (at % 100 ? "overloaded" : "apply"));
+    cluster.readScript.push(...fates);
+    const poll = (): unknown =>
+      calls.poll({ type: "get", key: "k" }, () => 0, {}).then(poll, () => 0);
+
+    for (let polls = 0; polls < 100; polls += 1) poll();
+    await clock.advance(2000);
+
+    expect(fates.length - cluster.readScript.length).toBeLessThan(1200);
+    await outcome(clock, client.close());
+  });
+
   test("calls beyond maxPending are refused at once, and calls beyond maxInFlight wait", async () => {
     const { clock, cluster, client } = setUp({ maxPending: 100, maxInFlight: 10 });
     await outcome(clock, client.put("k", "v"));

@@ -318,7 +318,7 @@ const DRILLS: Readonly<Record<DrillName, Drill>> = {
   "dead-worker": {
     subject: "the time until the job of a dead process runs elsewhere",
     minMs: LEASE_TTL_MS,
-    maxMs: LEASE_TTL_MS + BACKOFF_MS + 2 * HEARTBEAT_MS,
+    maxMs: LEASE_TTL_MS + BACKOFF_MS + 2 * TASK_MS,
     measure: (lab) => loseWorker(lab, true),
   },
   "absent-worker": {

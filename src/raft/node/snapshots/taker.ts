@@ -16,10 +16,9 @@ import type { SnapshotPolicy } from "../options.ts";
 import { atLimit } from "../../util/bounds.ts";
 
 /**
- * After a snapshot of more than 1 MiB, the next one is taken when the log has grown by four times its size. So snapshots are
+ * After a large snapshot, the next one is taken when the log has grown by four times its size. So snapshots are
  * at most a fifth of all written bytes (thesis 5.1.2, expansion factor).
  */
-const SMALL_SNAPSHOT_BYTES = 1024 * 1024;
 const EXPANSION_FACTOR = 4;
 
 /**
@@ -190,7 +189,8 @@ export class SnapshotTaker {
       const isLarge = this.#unflushedBytes(durable) >= share * bounds.flushBytes;
       return isLong || atLimit("flushBytes", isLarge) || bytes >= share * bounds.unflushedBytes;
     }
-    if (!isLong || this.#size <= SMALL_SNAPSHOT_BYTES) return isLong;
+    if (!isLong || !atLimit("smallSnapshotBytes", this.#size > bounds.smallSnapshotBytes))
+      return isLong;
     // Includes the headers of the entries, because commands without payload make the log grow, too.
     return bytes + entries * ENTRY_HEADER_BYTES >= EXPANSION_FACTOR * this.#size;
   }
