@@ -202,8 +202,10 @@ export function withSmallLimits(schedule: Schedule): Schedule {
   const drawn = { ...draw(HARSH, profile === "raft" ? 0 : 170_000), ...draw(GENTLE, 400_000) };
   if (new Rng(seed, "generate scarcity").chance(150_000))
     Object.assign(drawn, draw(SCARCE, 1_000_000));
-  // A call that never gets its turn would block a session with a small window.
-  if (drawn.conflicts !== undefined) delete drawn.maxResultsPerSession;
+  // A call that never gets its turn would block a session with a small window. Clients do not know that the window is small, so they
+  // would also fill a tiny inbox forever with the commands behind that call.
+  if (drawn.conflicts !== undefined || (schedule.inbox?.maxProposals ?? Infinity) <= 2)
+    delete drawn.maxResultsPerSession;
   if (profile === "raft" && drawn.chunkBytes !== undefined) drawn.chunkBytes /= 20;
   // A large state in tiny chunks would take up the whole run.
   for (const { type, bytes = type === "hostile" ? 17_000 : 0 } of operations)

@@ -903,6 +903,7 @@ describe("back-pressure", () => {
     const fates = Array.from({ length: 10_000 }, (_, at) => (at % 100 ? "overloaded" : "apply"));
     cluster.readScript.push(...fates);
     const poll = (): unknown =>
+      cluster.readScript.length > 0 &&
       calls.poll({ type: "get", key: "k" }, () => 0, {}).then(poll, () => 0);
 
     for (let polls = 0; polls < 100; polls += 1) poll();
