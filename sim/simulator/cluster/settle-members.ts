@@ -116,7 +116,10 @@ async function checkMoves(simulation: Simulation, core: readonly number[]): Prom
     const areDone = (): boolean => calls.every(({ outcome }) => outcome !== undefined);
     await scheduler.run(scheduler.nowUs + withinUs + timeoutUs(simulation), areDone);
     if (safety.violation !== undefined) return;
-    const failed = calls.find(({ outcome }) => outcome !== "ok");
+    // Only the leader reports an expired session, so that client has found it.
+    const failed = calls.find(
+      ({ outcome, error }) => outcome !== "ok" && error !== "RAFT_SESSION_EXPIRED",
+    );
     if (isFound && failed === undefined) continue;
     const who = failed === undefined ? "the leader" : `client ${failed.client + 1}`;
     return safety.report(

@@ -175,8 +175,8 @@ export function losesSessions(schedule: Schedule): boolean {
  */
 export function bears(schedule: Schedule): Bearable {
   return {
-    // This limit can fail a call in a healthy cluster.
-    timedCalls: !shrinks(schedule, "maxPending"),
+    // These limits can fail a call in a healthy cluster: one response to a dead client can fill `unreadBytes` for ten seconds.
+    timedCalls: !shrinks(schedule, "maxPending", "unreadBytes"),
     // With these limits, a call of a machine may never get its turn next to a steady writer.
     contention: !shrinks(schedule, "conflicts", "viewsLength"),
     // If a session takes one command at a time, the renewal of a lease can wait behind the other commands until it is too late.
