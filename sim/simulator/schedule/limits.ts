@@ -56,6 +56,7 @@ const SCARCE = {
   smallBytes: [16, 64],
   queryBytes: [1000, 4000],
   unreadBytes: [50, 1000],
+  stalledMs: [700],
   queriedLength: [1, 100],
   flushBytes: [3000, 10_000],
   unflushedBytes: [3000, 10_000],
@@ -175,8 +176,8 @@ export function losesSessions(schedule: Schedule): boolean {
  */
 export function bears(schedule: Schedule): Bearable {
   return {
-    // These limits can fail a call in a healthy cluster: one response to a dead client can fill `unreadBytes` for ten seconds.
-    timedCalls: !shrinks(schedule, "maxPending", "unreadBytes"),
+    // This limit can fail a call in a healthy cluster.
+    timedCalls: !shrinks(schedule, "maxPending"),
     // With these limits, a call of a machine may never get its turn next to a steady writer.
     contention: !shrinks(schedule, "conflicts", "viewsLength"),
     // If a session takes one command at a time, the renewal of a lease can wait behind the other commands until it is too late.

@@ -13,6 +13,7 @@ import { encodeResponses, MAX_ITEMS_PER_FRAME, TARGET_FRAME_BYTES } from "../pro
 import type { NodeItem } from "../protocol/responses.ts";
 import type { Timeline } from "./timeline.ts";
 import { atLimit } from "../util/bounds.ts";
+import type { Bounds } from "../util/bounds.ts";
 
 /** Number of bytes in the connection above which further frames are held back. */
 const MAX_BUFFERED_BYTES = 4 * 2 ** 20;
@@ -25,9 +26,6 @@ const ROOM = { answer: 1, result: 5 };
 
 /** The part of `Bounds.unreadBytes` that each connection may always have: 32 KiB by default. */
 const OWN_PART = 1 / 2048;
-
-/** When the limit for answers is reached, a connection is closed if its client has read nothing for this many milliseconds. */
-const STALLED_MS = 10_000;
 
 /**
  * Maximum delay and maximum count before a client is told which of its requests are waiting. An earlier response takes this notice along. A
@@ -47,8 +45,7 @@ interface OutboxOptions {
   readonly clock: Clock;
   readonly timeline?: Timeline | undefined;
   readonly unread: Unread;
-  /** See `Bounds.unreadBytes`. */
-  readonly maxBytes: number;
+  readonly bounds: Bounds;
   readonly isWaiting: (id: number) => boolean;
 }
 
@@ -97,9 +94,9 @@ export class Outbox {
 
   /** Returns whether a response of this size may be added. One connection gets at most half of the room for answers. */
   hasRoomFor(bytes: number, kind: keyof typeof ROOM): boolean {
-    const { unread, maxBytes } = this.#options;
-    if (this.#bytes + bytes <= OWN_PART * maxBytes) return true;
-    const max = ROOM[kind] * maxBytes;
+    const { unread, bounds } = this.#options;
+    if (this.#bytes + bytes <= OWN_PART * bounds.unreadBytes) return true;
+    const max = ROOM[kind] * bounds.unreadBytes;
     const hasRoom = unread.bytes < max && (kind === "result" || 2 * this.#bytes < max);
     if (atLimit("unreadBytes", !hasRoom)) this.#hasRefused = true;
     return hasRoom;
@@ -189,22 +186,23 @@ export class Outbox {
   }
 
   #recount(): void {
-    const { unread, clock, maxBytes } = this.#options;
+    const { unread, clock, bounds } = this.#options;
     const waiting = this.#responseBytes + this.#frameBytes + this.#connection.bufferedBytes;
     const bytes = this.#closed ? 0 : waiting;
     unread.bytes += bytes - this.#bytes;
-    if (bytes > OWN_PART * maxBytes && !unread.large.has(this)) {
+    if (bytes > OWN_PART * bounds.unreadBytes && !unread.large.has(this)) {
       this.#readAt = clock.now();
       unread.large.add(this);
-    } else if (bytes <= OWN_PART * maxBytes && this.#bytes > bytes) unread.large.delete(this);
+    } else if (bytes <= OWN_PART * bounds.unreadBytes && this.#bytes > bytes)
+      unread.large.delete(this);
     this.#bytes = bytes;
   }
 
   #closeStalled(): void {
-    const { unread, clock, maxBytes } = this.#options;
-    if (unread.bytes < maxBytes) return;
+    const { unread, clock, bounds } = this.#options;
+    if (unread.bytes < bounds.unreadBytes) return;
     for (const each of unread.large) {
-      if (each.#readAt + STALLED_MS > clock.now()) return;
+      if (!atLimit("stalledMs", clock.now() >= each.#readAt + bounds.stalledMs)) return;
       each.close();
       each.#connection.close();
     }
