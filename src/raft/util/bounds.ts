@@ -57,7 +57,7 @@ export const BOUNDS = {
   queryBytes: 8 * 2 ** 20,
   /** Size in bytes of the unread responses of all connections at which answers to queries are refused. */
   unreadBytes: 64 * 2 ** 20,
-  /** When `unreadBytes` is reached, a connection is closed if its client has read nothing for this many milliseconds. */
+  /** At `unreadBytes`, a connection with many unread bytes is closed if its client has read nothing for this many milliseconds. */
   stalledMs: 10_000,
 };
 

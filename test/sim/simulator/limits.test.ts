@@ -29,8 +29,8 @@ const NOT_SHRUNK = {
     log-state:SHARED_BYTES records:BLOCK_BYTES recovery:BATCH_BYTES responses:TARGET_FRAME_BYTES,ITEMS_PER_FRAME`,
   "only forgets what can be learned or computed again": `
     cron:OFFSETS endpoints:HINT_FAILURES members:ANNOUNCED rate-limit:REMEMBERED`,
-  "needs far more workers, members or elections than a run has": `
-    attendance:WORKERS responses:ADDRESSES,MARKS`,
+  "needs far more workers, failures, members or elections than a run has": `
+    attendance:WORKERS cron:KEPT_DEAD_LETTERS responses:ADDRESSES,MARKS`,
 };
 
 /** The other constants that `LIMIT` finds. They need no shrinking. */
@@ -55,7 +55,7 @@ const OTHERS = {
     board:OWN_LENGTH connection:LARGE_BYTES durable-table:LARGE_BYTES keys:LEASED_LENGTH,PLAIN_LENGTH msgpack:SHARED_BYTES
     own-reads:ARGUMENTS_LENGTH recorded-effects:LARGE_LENGTH`,
   "is the default or the highest value of a bound or an option": `
-    changes:TARGET_ANSWER_BYTES cron:KEPT_DEAD_LETTERS job-operations:WAITING jobs:ATTENDANCE,DEAD_LETTERS
+    changes:TARGET_ANSWER_BYTES job-operations:WAITING jobs:ATTENDANCE,DEAD_LETTERS
     journals:RESULT_BYTES,ENTRIES keys:RANGE_LIMIT session-storage:WINDOW sessions:PACKED_CALLS storage:CHUNK_BYTES`,
 };
 
