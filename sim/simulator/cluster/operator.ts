@@ -81,14 +81,16 @@ export class Operator {
   }
 
   /**
-   * The nodes of former members that still run, although they must learn of their removal: according to their logs, they are
-   * voters, so they ask the others for votes, and one of these is still a member at the same address.
+   * The nodes of former members that still run, although they have committed their removal, or must learn of it: according to their
+   * logs, they are voters, so they ask the others for votes, and one of these is still a member at the same address.
    */
   get removed(): readonly number[] {
     return this.#world.processes.flatMap(({ slot, node }) => {
       const id = this.#idAt(slot);
       if (node === undefined || this.isInvolved(id)) return [];
       const { configurations, commitIndex } = node.state;
+      const committed = configurations.findLast(({ index }) => index <= commitIndex);
+      if (committed?.configuration.removed?.includes(id) === true) return slot;
       const known = configurations.at(-1)?.configuration.voters ?? [];
       const asks = isElectable(configurations, commitIndex, id);
       const isThere = (voter: Member): boolean =>
