@@ -178,8 +178,10 @@ export function bears(schedule: Schedule): Bearable {
   return {
     // This limit can fail a call in a healthy cluster.
     timedCalls: !shrinks(schedule, "maxPending"),
-    // With these limits, a call of a machine may never get its turn next to a steady writer.
-    contention: !shrinks(schedule, "conflicts", "viewsLength"),
+    // With these limits, a call of a machine may never get its turn next to a steady writer. In the smallest room for responses, the
+    // refusal of one query leaves no space for the answers to the others.
+    contention:
+      !shrinks(schedule, "conflicts", "viewsLength") && limitsOf(schedule).unreadBytes > 100,
     // If a session takes one command at a time, the renewal of a lease can wait behind the other commands until it is too late.
     busyWorkers: schedule.limits?.maxResultsPerSession !== 1,
     // A release is repeated only after a second if its result is dropped and its session has expired.

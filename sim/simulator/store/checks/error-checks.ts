@@ -46,6 +46,9 @@ const ALLOWED: Readonly<Partial<Record<RaftErrorCode, (failure: Failure) => bool
     (shrinks(failure.schedule, "maxPending") ||
       failure.method.includes("enqueue") ||
       (failure.method === "transaction" && /^the queue .* is full/.test(failure.error.message)) ||
+      (failure.error.message.startsWith("the store changes faster") &&
+        shrinks(failure.schedule, "historyBytes") &&
+        shrinks(failure.schedule, "changesBytes")) ||
       (failure.method === "schedule" && shrinks(failure.schedule, "schedules")) ||
       (failure.method === "topic.subscribe" && shrinks(failure.schedule, "subscriptions")) ||
       (failure.method === "channel.publish" &&
