@@ -68,7 +68,7 @@ export function connect(
   number: number,
   plan: ClientPlan,
   driftPpm: number = 0,
-  delaysMs: readonly number[] = driftPpm === 0 ? [0] : [0, 0.6 * LEASE_TTL_MS],
+  delaysMs: readonly number[] = [0],
 ): ClientProcess {
   const { scheduler, network, schedule, attempts = new Attempts(world.ghost) } = world;
   const { seed, nodes } = schedule;
