@@ -30,7 +30,7 @@ export interface RateLimitStoreOptions {
   /**
    * The same `limit` that you pass to express-rate-limit. If this option is set, this process remembers up to 10,000 blocked keys until
    * their windows end, so a flood of requests causes no writes. This process does not notice if another process resets a remembered key or
-   * lowers its count. The option has no effect if the `limit` of the limiter is a function.
+   * lowers its count. The count of such a key is an estimate. The option has no effect if the `limit` of the limiter is a function.
    */
   readonly limit?: number | undefined;
   /** Time limit of a call in milliseconds. After a timeout, the limiter's `passOnStoreError` option applies. Default 1,000. */

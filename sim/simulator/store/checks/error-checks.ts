@@ -7,7 +7,7 @@ import { isObject } from "../../../../src/raft/util/check-options.ts";
 import { partsOf } from "../../../../src/store/client/client.ts";
 import type { KvClient } from "../../../../src/store/client/client.ts";
 import type { WorkloadWorld } from "../../cluster/application.ts";
-import { losesSessions, measuresDisks, shrinks } from "../../schedule/limits.ts";
+import { limitsOf, losesSessions, measuresDisks, shrinks } from "../../schedule/limits.ts";
 import type { Schedule } from "../../schedule/schedule.ts";
 
 /** A call at its start. */
@@ -47,8 +47,8 @@ const ALLOWED: Readonly<Partial<Record<RaftErrorCode, (failure: Failure) => bool
       failure.method.includes("enqueue") ||
       (failure.method === "transaction" && /^the queue .* is full/.test(failure.error.message)) ||
       (failure.error.message.startsWith("the store changes faster") &&
-        shrinks(failure.schedule, "historyBytes") &&
-        shrinks(failure.schedule, "changesBytes")) ||
+        limitsOf(failure.schedule).historyBytes <= 256 &&
+        shrinks(failure.schedule, "rangeBytes")) ||
       (failure.method === "schedule" && shrinks(failure.schedule, "schedules")) ||
       (failure.method === "topic.subscribe" && shrinks(failure.schedule, "subscriptions")) ||
       (failure.method === "channel.publish" &&
