@@ -11,7 +11,10 @@ import type { RaftState } from "../../../src/raft/core/state.ts";
 import { tailEntries } from "../../../src/raft/core/log.ts";
 
 export type Bearable = Readonly<
-  Record<"timedCalls" | "contention" | "busyWorkers" | "promptReleases" | "rest", boolean>
+  Record<
+    "timedCalls" | "contention" | "busyWorkers" | "promptReleases" | "lastingLeases" | "rest",
+    boolean
+  >
 >;
 
 /** The limits of a run that shrinks none. */
@@ -186,6 +189,8 @@ export function bears(schedule: Schedule): Bearable {
     busyWorkers: schedule.limits?.maxResultsPerSession !== 1,
     // A release is repeated only after a second if its result is dropped and its session has expired.
     promptReleases: !(shrinks(schedule, "unreadBytes") && losesSessions(schedule)),
+    // A leader whose monotonic clock jumps ends leases before their holders expect it.
+    lastingLeases: !schedule.faults.some(({ action }) => action.type === "clock-jump"),
     // Hostile clients leave schedules that never occur, and queues that stay full.
     rest: !schedule.operations.some(({ type }) => type === "hostile"),
   };
