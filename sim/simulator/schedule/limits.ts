@@ -190,7 +190,9 @@ export function bears(schedule: Schedule): Bearable {
     // A release is repeated only after a second if its result is dropped and its session has expired.
     promptReleases: !(shrinks(schedule, "unreadBytes") && losesSessions(schedule)),
     // A leader whose monotonic clock jumps ends leases before their holders expect it.
-    lastingLeases: !schedule.faults.some(({ action }) => action.type === "clock-jump"),
+    lastingLeases: !schedule.faults.some(
+      ({ action }) => action.type === "clock-jump" && action.byMs > 1,
+    ),
     // Hostile clients leave schedules that never occur, and queues that stay full.
     rest: !schedule.operations.some(({ type }) => type === "hostile"),
   };
