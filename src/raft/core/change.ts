@@ -132,16 +132,16 @@ export function obstacleOf(state: RaftState): Obstacle | undefined {
 /**
  * Stops replicating to removed members after they have had an election timeout to learn of their removal. The driver closes their
  * connections after the same time. A member that has never received an entry reconnects after the next heartbeat, and learns of its removal
- * that way. Called at each tick.
+ * that way. Its last read lease has ended by then. Called at each tick.
  */
 export function forgetRemoved(state: RaftState, { progress, holders }: Leadership): void {
   const { electionTimeoutMs, heartbeatIntervalMs } = state.options;
   if (!isLastCommitted(state.configurations, state.commitIndex)) return;
   const members = membersOf(configurationOf(state));
   for (const peer of progress.values()) {
-    if (has(members, peer.id)) peer.removedAt = undefined;
-    else if (peer.removedAt === undefined) peer.removedAt = state.now;
-    else if (state.now >= peer.removedAt + electionTimeoutMs + heartbeatIntervalMs) {
+    if (has(members, peer.id)) continue;
+    peer.removedAt ??= state.now;
+    if (state.now >= peer.removedAt + electionTimeoutMs + heartbeatIntervalMs) {
       progress.delete(peer.id);
       holders.delete(peer.id);
     }
@@ -195,8 +195,11 @@ function appendConfiguration(
   append(state.log, { kind: "configuration", ...id, time, configuration, encoded: undefined });
   state.configurations = [...state.configurations, { index: id.index, configuration }];
   for (const member of membersOf(configuration)) {
-    if (member.id === state.options.id || progress.has(member.id)) continue;
-    progress.set(member.id, newProgress(member.id, id.index - 1));
+    if (member.id === state.options.id) continue;
+    const peer = progress.get(member.id) ?? newProgress(member.id, id.index - 1);
+    // A member can return after a cancelled addition, and get a new read lease.
+    peer.removedAt = undefined;
+    progress.set(member.id, peer);
   }
   leadership.catchUp = undefined;
   leadership.formerGrantsUntil = leadership.grantedUntil;

@@ -1,7 +1,7 @@
 /** Read leases: while a member holds one, its log has every committed entry. */
 
 import { describe, expect, test } from "vitest";
-import { change, inForce } from "../support/change.ts";
+import { cancel, change, inForce } from "../support/change.ts";
 import { Network } from "../support/network.ts";
 import type { NetworkSetup } from "../support/network.ts";
 import { from } from "../support/say.ts";
@@ -68,6 +68,29 @@ describe("rule 114: the leader commits only what all holders have stored", () =>
     a.propose("y");
 
     expect(holds(network.settle().server("c"))).toBe(false);
+    expect(a.state.commitIndex).toBe(a.lastIndex);
+  });
+
+  test("the leader waits for a holder whose addition is cancelled for the second time", () => {
+    const network = reading("a", { blank: "de" }).isolate("e");
+    const [a, d] = [network.server("a"), network.server("d")];
+    const addAndCancel = (): void => {
+      expect(change(a, { add: "de" })).toBe("accepted");
+      network.settle();
+      d.step({ type: "reading" });
+      network.settle();
+      expect(cancel(a)).toBe("accepted");
+      network.settle();
+    };
+    addAndCancel();
+    read(network, "a", ELECTION_MS + HEARTBEAT_MS - 1);
+    addAndCancel();
+    expect(holds(d)).toBe(true);
+
+    network.isolate("d");
+    a.propose("x");
+    read(network, "a", PROMISE_MS + HEARTBEAT_MS);
+
     expect(a.state.commitIndex).toBe(a.lastIndex);
   });
 
