@@ -132,11 +132,13 @@ function grant(state: RaftState, leadership: Leadership, id: NodeId): number {
 }
 
 /**
- * Whether the member `id` may hold a read lease. If there is only one voter, no other member may hold one: that voter leads at once after a
- * restart, and would not wait for the lease to end.
+ * Whether the member `id` may hold a read lease. If there is only one voter, no other member may hold one, not even a leader that is
+ * leaving: that voter leads at once after a restart, and would not wait for the lease to end.
  */
 function mayHold(state: RaftState, id: NodeId): boolean {
   const configuration = configurationOf(state);
-  const isAlone = configuration.voters.length === 1 || configuration.votersOutgoing.length === 1;
-  return has(membersOf(configuration), id) && (id === state.options.id || !isAlone);
+  const isSafe = [configuration.voters, configuration.votersOutgoing].every(
+    (voters) => voters.length !== 1 || (id === state.options.id && has(voters, id)),
+  );
+  return has(membersOf(configuration), id) && isSafe;
 }

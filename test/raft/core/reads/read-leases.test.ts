@@ -133,6 +133,21 @@ describe("rule 115: a read lease ends within the lease of the leader", () => {
 
     expect(network.all().map(holds)).toEqual([true, false]);
   });
+
+  test.each([{ remove: "ac" }, { learners: "ac" }])(
+    "the leader's read lease has ended when %o leaves another only voter",
+    (letters) => {
+      const network = reading("a");
+      const a = network.server("a");
+      change(a, letters);
+
+      for (let ms = 0; ms < ELECTION_MS && inForce(a).includes("abc"); ms += 1)
+        read(network, "a", 1);
+
+      expect(inForce(a)).toMatch(/^b(\+ac)?$/);
+      expect(holds(a)).toBe(false);
+    },
+  );
 });
 
 describe("rule 116: the leader does not end its own lease while a read lease lasts", () => {
