@@ -89,6 +89,7 @@ export class Operator {
       const id = this.#idAt(slot);
       if (node === undefined || this.isInvolved(id)) return [];
       const { configurations, commitIndex } = node.state;
+      // This does not call `isRemoved`, because a bug in that function would then hide itself.
       const committed = configurations.findLast(({ index }) => index <= commitIndex);
       if (committed?.configuration.removed?.includes(id) === true) return slot;
       const known = configurations.at(-1)?.configuration.voters ?? [];
