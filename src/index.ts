@@ -3,29 +3,29 @@
 import type * as changes from "./store/protocol/changes.ts";
 import type * as keys from "./store/protocol/keys.ts";
 import type * as results from "./store/protocol/results.ts";
-import type { KvValue } from "./store/protocol/values.ts";
+import type { PlainValue } from "./store/protocol/values.ts";
 
-export type { CacheOptions, KvCache } from "./store/client/cache.ts";
-export type { KvRead } from "./store/client/calls.ts";
-export type { KvClient, KvClientOptions } from "./store/client/client.ts";
+export type { CacheOptions, Cache } from "./store/client/cache.ts";
+export type { GetResult } from "./store/client/calls.ts";
+export type { Client, ClientOptions } from "./store/client/client.ts";
 export type {
   ElectionCallOptions,
   ElectionOptions,
-  KvElection,
+  Election,
   Leader,
 } from "./store/client/election.ts";
-export type { JobHandler, KvJob, KvJobEvent } from "./store/client/jobs/attempt.ts";
+export type { JobHandler, Job, JobEvent } from "./store/client/jobs/attempt.ts";
 export type { CronHandler, CronJob, CronOptions, CronTimes } from "./store/client/jobs/cron.ts";
-export type { KvEnqueued, NewJob } from "./store/client/jobs/enqueue-many.ts";
-export type { KvJobInfo, KvJobPage, ListJobsOptions } from "./store/client/jobs/lookups.ts";
+export type { EnqueueResult, NewJob } from "./store/client/jobs/enqueue-many.ts";
+export type { JobInfo, JobPage, ListJobsOptions } from "./store/client/jobs/lookups.ts";
 export type {
   EnqueueOptions,
-  KvDeadLetter,
-  KvDeletedDeadLetters,
-  KvEmptied,
-  KvQueue,
-  KvQueueStatus,
-  KvTopic,
+  DeadLetter,
+  DeleteDeadLettersResult,
+  EmptyResult,
+  Queue,
+  QueueStatus,
+  Topic,
   PublishOptions,
   QueueOptions,
   RescheduleOptions,
@@ -39,57 +39,57 @@ export type {
   ReceiveOptions,
 } from "./store/client/jobs/workflow.ts";
 export type { StepContext, StepOptions } from "./store/client/jobs/step.ts";
-export type { KvStepInfo } from "./store/client/jobs/history.ts";
+export type { StepInfo } from "./store/client/jobs/history.ts";
 export type { ScheduleOptions } from "./store/client/jobs/schedules.ts";
 export type {
   IncrementOptions,
-  KvExpire,
-  KvIncrement,
-  KvTransactionResult,
-  KvWrite,
+  ExpireResult,
+  IncrementResult,
+  TransactionResult,
+  WriteResult,
   PutOptions,
   Transaction,
   WriteOptions,
 } from "./store/client/keys.ts";
-export type { GrantLeaseOptions, KvLease } from "./store/client/leases.ts";
+export type { GrantLeaseOptions, Lease } from "./store/client/leases.ts";
 export type {
-  KvListedLock,
-  KvListedQueue,
-  KvListedSchedule,
+  LockInfo,
+  QueueInfo,
+  ScheduleInfo,
   ListLocksOptions,
   ListOptions,
 } from "./store/client/lists.ts";
-export type { HeldLock, KvLock, LockOptions, SemaphoreOptions } from "./store/client/locks.ts";
+export type { HeldLock, Lock, LockOptions, SemaphoreOptions } from "./store/client/locks.ts";
 export type {
-  KvRegistration,
-  KvService,
+  Registration,
+  Service,
   PickOptions,
   RegisterOptions,
   ServiceInstance,
 } from "./store/client/registry.ts";
 export type {
-  KvTable,
+  Table,
   TableInTransaction,
   TableWatchOptions,
   TableWrites,
 } from "./store/client/table.ts";
 export type { JobWrites } from "./store/client/jobs/job-writes.ts";
 export type { TransactionClient, TransactionWrites } from "./store/client/transactions.ts";
-export type { ChannelEvent, ChannelOptions, KvChannel } from "./store/client/channels.ts";
-export type { KvEvent, WatchOptions } from "./store/client/watch.ts";
+export type { ChannelEvent, ChannelOptions, Channel } from "./store/client/channels.ts";
+export type { WatchEvent, WatchOptions } from "./store/client/watch.ts";
 export { connect, embed } from "./store/embed/embed.ts";
 export type { Connected, ConnectOptions, Embedded, EmbeddedMember } from "./store/embed/embed.ts";
 export type { EmbedOptions } from "./store/embed/options.ts";
 export type { MemberEvents } from "./store/embed/supervisor.ts";
 export { STORE_NAME } from "./store/protocol/commands.ts";
 export type { JobPriority } from "./store/protocol/job-operations.ts";
-export type { Subscription as KvListedSubscription } from "./store/protocol/jobs.ts";
+export type { Subscription as SubscriptionInfo } from "./store/protocol/jobs.ts";
 export type { JobState } from "./store/protocol/results.ts";
 export { MAX_KEY_TTL_MS } from "./store/protocol/keys.ts";
 export type { Expiry } from "./store/protocol/keys.ts";
 export type { RangeOptions, RangePage, ScanOptions } from "./store/protocol/ranges.ts";
-export type { KvRange } from "./store/client/ranges.ts";
-export type { KvListedLease } from "./store/protocol/leases.ts";
+export type { RangeResult } from "./store/client/ranges.ts";
+export type { LeaseInfo } from "./store/protocol/leases.ts";
 export type {
   ClientIndexes,
   IndexRangeOptions,
@@ -100,7 +100,7 @@ export type {
   NamedIndex,
   Row,
 } from "./store/protocol/index-types.ts";
-export type { KvListedIndex } from "./store/protocol/indexes.ts";
+export type { IndexInfo } from "./store/protocol/indexes.ts";
 export { defineMachine, table } from "./store/protocol/machines.ts";
 export type {
   CommandContext,
@@ -115,7 +115,7 @@ export type {
 export { defineQueue } from "./store/protocol/new-jobs.ts";
 export type {
   JobOptions,
-  KvJobOperation,
+  JobWrite,
   MessageOptions,
   QueueDefinition,
   SendOptions,
@@ -123,7 +123,7 @@ export type {
 export { valueFromJson } from "./store/protocol/plain-data.ts";
 export { valueToJson } from "./store/protocol/values.ts";
 export type { StandardSchema } from "./store/protocol/schemas.ts";
-export type { KvValue, Plain } from "./store/protocol/values.ts";
+export type { PlainValue, Plain } from "./store/protocol/values.ts";
 
 export type { CallOptions, ReadOptions } from "./raft/client/options.ts";
 export type { LogIndex } from "./raft/core/types.ts";
@@ -144,16 +144,16 @@ export { createSecret, createToken } from "./raft/transport/tokens.ts";
 
 // Inside the store, these types hold encoded values by default.
 /** Requires that a key has the expected state. */
-export type Condition<Value = KvValue> = keys.Condition<Value>;
+export type Condition<Value = PlainValue> = keys.Condition<Value>;
 /** The expected state of a key: it does not exist, has this value, or was last written at this log index of the same cluster. */
-export type Expectation<Value = KvValue> = keys.Expectation<Value>;
+export type Expectation<Value = PlainValue> = keys.Expectation<Value>;
 /** An operation on a single key. */
-export type KvOperation<Value = KvValue> = keys.KvOperation<Value>;
+export type KeyOperation<Value = PlainValue> = keys.KeyOperation<Value>;
 /** The result of an operation on a single key. */
-export type KvOperationResult<Value = KvValue> = results.KvOperationResult<Value>;
+export type KeyOperationResult<Value = PlainValue> = results.KeyOperationResult<Value>;
 /** A value and the log index of the command that wrote it. */
-export type VersionedValue<Value = KvValue> = results.VersionedValue<Value>;
+export type VersionedValue<Value = PlainValue> = results.VersionedValue<Value>;
 /** A key with its value. */
-export type KvEntry<Value = KvValue> = results.KvEntry<Value>;
+export type KeyEntry<Value = PlainValue> = results.KeyEntry<Value>;
 /** A change of a key. */
-export type KvChange<Value = KvValue> = changes.KvChange<Value>;
+export type KeyChange<Value = PlainValue> = changes.KeyChange<Value>;

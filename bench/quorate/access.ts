@@ -1,6 +1,6 @@
 /** Creates the clients of a cluster, in the benchmark and in its child processes. */
 
-import type { Credentials, KvClient, KvClientOptions } from "../../src/index.ts";
+import type { Credentials, Client, ClientOptions } from "../../src/index.ts";
 import { clientsOf, importFrom } from "./build.ts";
 
 /** Settings for the clients of a cluster. They must survive JSON, so certificates are texts. */
@@ -15,7 +15,7 @@ export interface Access {
   readonly prefix?: string;
 }
 
-export type NewClient = (options?: Partial<KvClientOptions>) => KvClient;
+export type NewClient = (options?: Partial<ClientOptions>) => Client;
 
 /** Returns the argument of `Child.withAccess` in the child. */
 export function givenAccess(): Access {
@@ -30,7 +30,7 @@ export async function clientsFor(access: Access): Promise<NewClient> {
   const { TcpClientLink: Link } = await importFrom(folder, "quorate/client");
   return (options) => {
     const tcp = new Link(credentials);
-    const link: KvClientOptions["link"] = {
+    const link: ClientOptions["link"] = {
       connect: (address, ...rest) => tcp.connect(shortcuts[address] ?? address, ...rest),
       close: () => tcp.close(),
     };

@@ -1,7 +1,7 @@
 /** The adapters of quorate. */
 
 import { setTimeout as sleep } from "node:timers/promises";
-import type { KvClient } from "../../src/index.ts";
+import type { Client } from "../../src/index.ts";
 import { library } from "../libraries.ts";
 import type { Adapters } from "../load/adapters.ts";
 import { importFrom } from "./build.ts";
@@ -10,7 +10,7 @@ const { Keyv } = library("keyv");
 const { Server } = library("socket.io");
 const { ClusterAdapterWithHeartbeat } = library("socket.io-adapter");
 
-export async function adaptersOf(db: KvClient, build: string): Promise<Adapters> {
+export async function adaptersOf(db: Client, build: string): Promise<Adapters> {
   const { keyvStore, rateLimitStore, sessionStore, socketIoAdapter } = await importFrom(
     build,
     "quorate/adapters",

@@ -9,7 +9,7 @@ import { createRequire } from "node:module";
 import { join, resolve } from "node:path";
 import { pathToFileURL } from "node:url";
 import { promisify } from "node:util";
-import type * as Client from "../../src/raft/client/index.ts";
+import type * as Raft from "../../src/raft/client/index.ts";
 import type * as Core from "../../src/raft/core/index.ts";
 import type * as Adapters from "../../src/store/adapters/index.ts";
 import type * as Main from "../../src/index.ts";
@@ -22,12 +22,12 @@ export interface Build {
   readonly folder: string;
 }
 
-export type Connect = (options: Main.KvClientOptions) => Main.KvClient;
+export type Connect = (options: Main.ClientOptions) => Main.Client;
 
 interface Exports {
   readonly quorate: typeof Main;
   readonly "quorate/adapters": typeof Adapters;
-  readonly "quorate/client": typeof Client;
+  readonly "quorate/client": typeof Raft;
   readonly "quorate/raft": typeof Library;
   readonly "quorate/core": typeof Core;
 }

@@ -1,7 +1,7 @@
 /** A client that works on a queue, and one that watches a key. Each job changes the key, and each change adds the next job. */
 
 import { setTimeout as sleep } from "node:timers/promises";
-import type { KvClient } from "../../src/index.ts";
+import type { Client } from "../../src/index.ts";
 
 const NAME = "busy";
 
@@ -12,11 +12,11 @@ const PAUSE_MS = 50;
 const PATIENCE_MS = 60_000;
 
 export class BusyClients {
-  readonly #clients: readonly KvClient[];
+  readonly #clients: readonly Client[];
   #changes = 0;
   #failure: unknown;
 
-  constructor(connect: () => KvClient) {
+  constructor(connect: () => Client) {
     const [worker, watcher] = [connect(), connect()];
     this.#clients = [worker, watcher];
     const working = worker.queue<number>(NAME).work((job, tx) => tx.put(NAME, job.data));
@@ -38,7 +38,7 @@ export class BusyClients {
     await Promise.all(this.#clients.map((client) => client.close()));
   }
 
-  async #watch(client: KvClient): Promise<void> {
+  async #watch(client: Client): Promise<void> {
     const queue = client.queue<number>(NAME);
     for await (const _ of client.watch({ key: NAME })) {
       this.#changes += 1;

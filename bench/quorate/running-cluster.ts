@@ -4,7 +4,7 @@ import { randomBytes } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import { plural } from "../../sim/simulator/util/plural.ts";
 import { shellWord } from "../../sim/simulator/util/shell-quote.ts";
-import type { KvClient } from "../../src/index.ts";
+import type { Client } from "../../src/index.ts";
 import { describeFailure } from "../../src/tools/cli/failures.ts";
 import { Child } from "../child.ts";
 import type { Job } from "../load/job.ts";
@@ -29,13 +29,13 @@ export class RunningCluster implements System {
   /** The endpoints and the number of members, as words. */
   readonly description: string;
   readonly #access: Access;
-  readonly #client: KvClient;
+  readonly #client: Client;
   #load: Promise<Child> | undefined;
   #mayHaveKeys = false;
   #leaving: Promise<void> | undefined;
   #problem = "";
 
-  private constructor(access: Access, client: KvClient, description: string) {
+  private constructor(access: Access, client: Client, description: string) {
     this.#access = { ...access, prefix: this.prefix };
     this.#client = client;
     this.description = description;

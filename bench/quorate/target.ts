@@ -1,6 +1,6 @@
-/** Sends load to a key-value store over TCP, with one `KvClient` per connection. */
+/** Sends load to a key-value store over TCP, with one `Client` per connection. */
 
-import type { KvClient } from "../../src/index.ts";
+import type { Client } from "../../src/index.ts";
 import type { Job } from "../load/job.ts";
 import { settle } from "../load/target.ts";
 import type { Outcome, Target } from "../load/target.ts";
@@ -10,9 +10,9 @@ import { startWorkflows } from "./workflow-clients.ts";
 import type { AddWorkflow } from "./workflow-clients.ts";
 
 export class QuorateTarget implements Target {
-  readonly #connect: () => KvClient;
+  readonly #connect: () => Client;
   readonly #prefix: string;
-  readonly #clients: KvClient[] = [];
+  readonly #clients: Client[] = [];
   #jobClients: JobClients | undefined;
   #withIds = false;
   readonly #workflows: Record<string, AddWorkflow> = {};
@@ -23,7 +23,7 @@ export class QuorateTarget implements Target {
   #query: ((key: string) => Promise<unknown>) | undefined;
 
   /** The keys of plain puts and gets begin with `prefix`. */
-  constructor(connect: () => KvClient, prefix = "") {
+  constructor(connect: () => Client, prefix = "") {
     this.#connect = connect;
     this.#prefix = prefix;
   }
@@ -79,7 +79,7 @@ export class QuorateTarget implements Target {
     this.#jobClients?.add(token, this.#withIds, outcome);
   }
 
-  #client(token: number): KvClient {
+  #client(token: number): Client {
     const client = this.#clients[token % this.#clients.length];
     if (client === undefined) throw new Error("there is no connection");
     return client;
@@ -88,7 +88,7 @@ export class QuorateTarget implements Target {
 
 /** Returns a function that increments a number. The numbers have other keys than the texts of `put`. */
 function incrementing(
-  client: KvClient,
+  client: Client,
   by: NonNullable<Job["incrementBy"]>,
 ): (key: string) => Promise<unknown> {
   if (by === "command") return client.use(counter).increment;
@@ -101,7 +101,7 @@ function incrementing(
 }
 
 /** Returns a function that reads rows of the machine `counter`. A range begins at the given key. */
-function listing(client: KvClient, limit: number, job: Job): (start: string) => Promise<unknown> {
+function listing(client: Client, limit: number, job: Job): (start: string) => Promise<unknown> {
   const [machine, rows] = [client.use(counter), client.table(counter, "rows")];
   return job.inMachine === true
     ? () => machine.sum(limit)
@@ -109,7 +109,7 @@ function listing(client: KvClient, limit: number, job: Job): (start: string) => 
 }
 
 /** Subscribes to a channel. A message is done when this subscriber has it, and its call has resolved. */
-async function messagesOf(client: KvClient, durable: boolean) {
+async function messagesOf(client: Client, durable: boolean) {
   const channel = client.channel<[token: number, value: string]>("bench", { durable });
   const events = await channel.subscribe();
   const onArrival = new Map<number, () => void>();

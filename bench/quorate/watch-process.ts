@@ -4,7 +4,7 @@
  */
 
 import { setTimeout as sleep } from "node:timers/promises";
-import type { KvEvent } from "../../src/index.ts";
+import type { WatchEvent } from "../../src/index.ts";
 import { Histogram } from "../load/histogram.ts";
 import type { LoadResult, WatchJob } from "../load/job.ts";
 import { serveJobs, tellParent } from "../load/serve-jobs.ts";
@@ -39,7 +39,7 @@ async function open(): Promise<void> {
   void follow(events);
 }
 
-async function follow(events: AsyncIterable<KvEvent>): Promise<void> {
+async function follow(events: AsyncIterable<WatchEvent>): Promise<void> {
   for await (const { changes } of events) {
     // The value is the time at which it was sent.
     latency.record(microseconds() - Number(changes.at(-1)?.value));

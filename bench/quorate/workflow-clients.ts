@@ -1,7 +1,7 @@
 /** A client of quorate that adds workflows to a queue and runs them. */
 
 import { subscribe } from "node:diagnostics_channel";
-import type { KvClient, KvJobEvent } from "../../src/index.ts";
+import type { Client, JobEvent } from "../../src/index.ts";
 import { jobDataOf, STEPS } from "../load/job-data.ts";
 import type { JobData } from "../load/job-data.ts";
 import type { Job } from "../load/job.ts";
@@ -12,7 +12,7 @@ import { importFrom } from "./build.ts";
 export type AddWorkflow = (token: number, outcome: Outcome) => void;
 
 /** Starts a worker, and returns a function that adds a workflow. */
-export async function startWorkflows(client: KvClient, job: Job): Promise<AddWorkflow> {
+export async function startWorkflows(client: Client, job: Job): Promise<AddWorkflow> {
   const build = process.env["BENCH_BUILD"] ?? givenAccess().folder;
   const { workflow } = await importFrom(build, "quorate");
   const undo = job.steps === "undoable" ? () => undefined : undefined;
@@ -25,7 +25,7 @@ export async function startWorkflows(client: KvClient, job: Job): Promise<AddWor
   let last: Outcome | undefined;
   let count = 0;
   subscribe("quorate:job", (message) => {
-    const event = message as KvJobEvent;
+    const event = message as JobEvent;
     // The id carries the token.
     if (event.type === "done" && event.queue === queue.name)
       last?.done(Number(event.id.split("/")[1]));

@@ -1,7 +1,7 @@
 /** Section `workflows`: the speed of workflows with five steps, and the memory of sleeping ones. */
 
 import { setTimeout as sleep } from "node:timers/promises";
-import type { KvQueue } from "../../src/index.ts";
+import type { Queue } from "../../src/index.ts";
 import type { Clusters } from "../clusters.ts";
 import { findPostgres } from "../dbos/postgres.ts";
 import { startDbos } from "../dbos/system.ts";
@@ -75,7 +75,7 @@ export async function measureSteps(
 }
 
 /** Adds jobs that sleep once they have started. Resolves when all of them are delayed or asleep. */
-async function fill(queue: KvQueue, count: number, delayMs: number): Promise<void> {
+async function fill(queue: Queue, count: number, delayMs: number): Promise<void> {
   const { workflow } = await importFrom(THIS_BUILD.folder, "quorate");
   await queue.configure({ maxRunning: AT_A_TIME, maxWaiting: count });
   const handler = workflow((_, flow) => flow.sleep("day", DAY_MS));

@@ -8,7 +8,7 @@ import type { MemberStatus } from "../../src/raft/interfaces/members.ts";
 import type { PeerMessage } from "../../src/raft/interfaces/transport.ts";
 import type { Verification } from "../../src/raft/interfaces/verification.ts";
 import { decodeCommand, encodeCommand, FORMAT_VERSION } from "../../src/store/protocol/commands.ts";
-import type { KvCommand } from "../../src/store/protocol/commands.ts";
+import type { StoreCommand } from "../../src/store/protocol/commands.ts";
 import {
   decodeRequests,
   encodeMemberRequest,
@@ -283,7 +283,7 @@ export const FORMATS: Readonly<Record<string, Format>> = {
     (bytes) => sessionResultFrom(decode(bytes)),
   ),
   command: {
-    examples: Object.values<readonly (readonly [KvCommand, string])[]>(EXAMPLES)
+    examples: Object.values<readonly (readonly [StoreCommand, string])[]>(EXAMPLES)
       .flat()
       .map(([command]) => [command.type, encodeCommand(command)]),
     decode: (bytes) => decodeCommand(bytes, FORMAT_VERSION),

@@ -14,7 +14,7 @@ import { MemberClient } from "../../src/raft/client/member-client.ts";
 import { encode } from "../../src/raft/codec/msgpack.ts";
 import { storeIn } from "../../src/store/embed/member.ts";
 import type { AppliedCommand } from "../../src/raft/interfaces/state-machine.ts";
-import { KvClient } from "../../src/store/client/client.ts";
+import { Client } from "../../src/store/client/client.ts";
 import { encodeCommand } from "../../src/store/protocol/commands.ts";
 import type { MachineQuery } from "../../src/store/protocol/queries.ts";
 import { RaftNode } from "../../src/raft/node/node.ts";
@@ -101,7 +101,7 @@ async function runMember(
     ...store,
   });
   const link = new TcpClientLink({ secret: createToken(SECRET, "shop") });
-  const client = KvClient.connect({ endpoints: [address], link, clock, leaseTtlMs: 86_400_000 });
+  const client = Client.connect({ endpoints: [address], link, clock, leaseTtlMs: 86_400_000 });
   const propose: Propose = (command) =>
     new Promise((resolve, reject) => {
       const bytes = encodeSessionCommand({ type: "plain", payload: encodeCommand(command) });

@@ -11,7 +11,7 @@ import { storeIn } from "../../src/store/embed/member.ts";
 import type { Tables } from "../../src/raft/interfaces/tables.ts";
 import { TO_MEMBER } from "../../src/raft/interfaces/transport.ts";
 import type { ClientLink } from "../../src/raft/interfaces/transport.ts";
-import { KvClient } from "../../src/store/client/client.ts";
+import { Client } from "../../src/store/client/client.ts";
 import { workflow } from "../../src/store/client/jobs/workflow.ts";
 import { commands } from "../../src/store/protocol/commands.ts";
 import { queries } from "../../src/store/protocol/queries.ts";
@@ -75,7 +75,7 @@ async function folderFrom(version: string, source: string): Promise<string> {
 }
 
 /** Starts a member one day after the recording. */
-async function startMember(folder: string): Promise<{ client: KvClient; link: ClientLink }> {
+async function startMember(folder: string): Promise<{ client: Client; link: ClientLink }> {
   const clock = clockAt(RECORDED_AT + 86_400_000);
   const network = new MemoryNetwork({ clock });
   const { id, address } = MEMBER;
@@ -88,7 +88,7 @@ async function startMember(folder: string): Promise<{ client: KvClient; link: Cl
     ...storeIn(folder, { clock, machines: [seats], commandTimeoutMs: 30_000 }),
   });
   const link = network.clientLink("client");
-  const client = KvClient.connect({ endpoints: [address], link, clock, timeoutMs: 30_000 });
+  const client = Client.connect({ endpoints: [address], link, clock, timeoutMs: 30_000 });
   onTestFinished(async () => {
     await client.close();
     await node.stop();

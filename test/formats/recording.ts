@@ -10,7 +10,7 @@ import type { Clock } from "../../src/raft/interfaces/clock.ts";
 import type { AppliedCommand, StateMachine } from "../../src/raft/interfaces/state-machine.ts";
 import type { ClientLink } from "../../src/raft/interfaces/transport.ts";
 import { decodeCommand, FORMAT_VERSION, STORE_NAME } from "../../src/store/protocol/commands.ts";
-import type { KvCommand } from "../../src/store/protocol/commands.ts";
+import type { StoreCommand } from "../../src/store/protocol/commands.ts";
 import { defineMachine, table } from "../../src/store/protocol/machines.ts";
 import { unpackQuery } from "../../src/store/protocol/queries.ts";
 import { kvStore } from "../../src/store/member/kv-store.ts";
@@ -96,7 +96,7 @@ export const hexOf = (bytes: Uint8Array): string => Buffer.from(bytes).toString(
 export const bytesOf = (hex: string): Uint8Array => Buffer.from(hex, "hex");
 
 /** Returns the command of the store in an entry of a history, or `undefined` if the entry opens or closes a session. */
-export function commandOf({ bytes }: { readonly bytes: string }): KvCommand | undefined {
+export function commandOf({ bytes }: { readonly bytes: string }): StoreCommand | undefined {
   const entry = decodeSessionCommand(bytesOf(bytes));
   return entry && "payload" in entry ? decodeCommand(entry.payload, FORMAT_VERSION) : undefined;
 }

@@ -2,10 +2,10 @@
 
 import assert from "node:assert/strict";
 import { setTimeout as delay } from "node:timers/promises";
-import type { KvClient } from "../../src/store/client/client.ts";
+import type { Client } from "../../src/store/client/client.ts";
 import { defineQueue } from "../../src/index.ts";
 import { workflow } from "../../src/store/client/jobs/workflow.ts";
-import type { KvCommand } from "../../src/store/protocol/commands.ts";
+import type { StoreCommand } from "../../src/store/protocol/commands.ts";
 import type { JobEnd } from "../../src/store/protocol/jobs.ts";
 import { FakeSource, hang, refuse } from "../store/support/fake-source.ts";
 import { RECORDED_AT, seats } from "./recording.ts";
@@ -13,14 +13,14 @@ import type { Recording } from "./recording.ts";
 import { twoPhase } from "../../src/store/two-phase/index.ts";
 
 /** Writes a command to the log without a client, and returns its index. */
-export type Propose = (command: KvCommand) => Promise<number>;
+export type Propose = (command: StoreCommand) => Promise<number>;
 
 const DAY_MS = 86_400_000;
 const YEAR_MS = 365 * DAY_MS;
 const HOLDER = { host: "recorder", process: 7 };
 
 /** Leaves a lease, two requests for a lock, a worker and a transaction of two phases unfinished. */
-export async function fillStore(client: KvClient, propose: Propose): Promise<Recording["ids"]> {
+export async function fillStore(client: Client, propose: Propose): Promise<Recording["ids"]> {
   await fireSchedule(client);
   await writeKeys(client);
   await client.use(seats).reserve("A1", "ann");
@@ -57,12 +57,12 @@ export async function fillStore(client: KvClient, propose: Propose): Promise<Rec
 }
 
 /** `addWaitingJobs` changes this schedule later. It keeps its last occurrence. */
-async function fireSchedule(client: KvClient): Promise<void> {
+async function fireSchedule(client: Client): Promise<void> {
   await client.schedule("rarely", { everyMs: 1000, queue: "reports", data: 7 });
   while ((await client.listSchedules())[0]?.last === undefined) await delay(10);
 }
 
-async function writeKeys(client: KvClient): Promise<void> {
+async function writeKeys(client: Client): Promise<void> {
   await Promise.all([
     client.put("text", "grüße"),
     client.put("number", -1.5),
@@ -81,7 +81,7 @@ async function writeKeys(client: KvClient): Promise<void> {
   await client.transaction(async (tx) => tx.put("copy", (await tx.get("counter")) ?? 0));
 }
 
-async function addWaitingJobs(client: KvClient): Promise<void> {
+async function addWaitingJobs(client: Client): Promise<void> {
   const mail = client.queue("mail");
   await mail.configure({ maxAttempts: 3, rateLimit: { max: 100, perMs: 1000 } });
   await mail.configure({ maxWaiting: 1000, maxDeadLetters: 10 });
@@ -110,7 +110,7 @@ async function addWaitingJobs(client: KvClient): Promise<void> {
   await client.unschedule("deleted");
 }
 
-async function endJobs(client: KvClient): Promise<void> {
+async function endJobs(client: Client): Promise<void> {
   for (const name of ["removed", "sums"]) {
     const queue = client.queue(name);
     const ending = new AbortController();
@@ -131,7 +131,7 @@ async function endJobs(client: KvClient): Promise<void> {
 
 /** Sends the commands that a client sends only at certain moments, or never. */
 /** Leaves an index, a count, and a unique index whose build has stopped. */
-async function buildIndexes(client: KvClient, propose: Propose): Promise<void> {
+async function buildIndexes(client: Client, propose: Propose): Promise<void> {
   const user = { email: "ann@example.com", city: "Oslo", since: new Date(0), age: 30, isNew: true };
   for (const id of ["ann", "bob"]) await client.put(`people/users/${id}`, user);
   const table = { machine: "people", table: "users", version: 0 };
@@ -198,7 +198,7 @@ async function sendRareCommands(propose: Propose): Promise<void> {
 }
 
 /** Lets attempts fail in several ways. The back-off is long, so that the last records still show it. */
-async function failJobs(client: KvClient, propose: Propose): Promise<void> {
+async function failJobs(client: Client, propose: Propose): Promise<void> {
   const queue = "failures";
   await client.queue(queue).configure({ backoff: { baseMs: 10 * DAY_MS, maxMs: 30 * DAY_MS } });
   const lease = await propose({ type: "grant-lease", ttlMs: 2000, ...HOLDER });
@@ -230,12 +230,12 @@ async function failJobs(client: KvClient, propose: Propose): Promise<void> {
   assert.deepEqual([delayed, waiting], [3, 1], "the leader has taken jobs back: run this again");
 }
 
-function jobOf(queue: string, id: string): KvCommand<"enqueue"> {
+function jobOf(queue: string, id: string): StoreCommand<"enqueue"> {
   return { type: "enqueue", queue, id, data: "0" };
 }
 
 /** Leaves a parent in its second round. One child has finished with a history, and the other one waits. */
-async function beginFamily(client: KvClient): Promise<void> {
+async function beginFamily(client: Client): Promise<void> {
   const [parents, children] = [defineQueue<number>("parents"), defineQueue<number>("children")];
   const parent = workflow<number, void>(async (round, flow) => {
     if (round === 1) return flow.restart(2);
@@ -256,7 +256,7 @@ async function beginFamily(client: KvClient): Promise<void> {
 }
 
 /** Returns the idempotency key of the step that never ends. */
-async function beginWorkflow(client: KvClient): Promise<string> {
+async function beginWorkflow(client: Client): Promise<string> {
   await beginFamily(client);
   const trips = client.queue("trips");
   await trips.configure({ backoff: { baseMs: 1, maxMs: 1 } });
@@ -274,7 +274,7 @@ async function beginWorkflow(client: KvClient): Promise<string> {
 }
 
 /** Returns the id of a transaction that is decided, and that one source has not committed. */
-async function beginTwoPhase(client: KvClient): Promise<string> {
+async function beginTwoPhase(client: Client): Promise<string> {
   const sources = { orders: new FakeSource(), stock: new FakeSource() };
   sources.stock.before.commit = refuse;
   const { id } = await twoPhase(client, "shop", sources).run(async (tx) => {

@@ -1,12 +1,12 @@
 /** The options of `simulate` for a service that uses the store. */
 
 import type { StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
-import type { KvClient } from "../../../src/store/client/client.ts";
-import type { KvJob } from "../../../src/store/client/jobs/attempt.ts";
-import type { KvDeadLetter } from "../../../src/store/client/jobs/queue.ts";
+import type { Client } from "../../../src/store/client/client.ts";
+import type { Job } from "../../../src/store/client/jobs/attempt.ts";
+import type { DeadLetter } from "../../../src/store/client/jobs/queue.ts";
 import type { JobWrites } from "../../../src/store/client/jobs/job-writes.ts";
 import type { Machine, TableDefinition } from "../../../src/store/protocol/machines.ts";
-import type { KvValue } from "../../../src/store/protocol/values.ts";
+import type { PlainValue } from "../../../src/store/protocol/values.ts";
 import type { SeededRandom, SimulateOptions } from "../options.ts";
 
 /**
@@ -57,7 +57,7 @@ export interface SimulateStoreOptions<Model = undefined> extends Omit<
 /** A process in simulated time, with a client of the store. */
 export interface SimulatedProcess<Model = undefined> {
   /** A client of the store. Its network delays and loses messages, and its leases last for two seconds. */
-  readonly db: KvClient;
+  readonly db: Client;
   readonly model: Model;
   /** Randomness of this call. It does not depend on other calls. */
   readonly random: SeededRandom;
@@ -65,16 +65,16 @@ export interface SimulatedProcess<Model = undefined> {
   readonly sleep: (ms: number) => Promise<void>;
 }
 
-/** A job handler like the one for `KvQueue.work`, with the simulated process as a third argument. The job's data can have any type. */
+/** A job handler like the one for `Queue.work`, with the simulated process as a third argument. The job's data can have any type. */
 export type SimulatedHandler<Model = undefined> = {
-  handle(job: KvJob, tx: JobWrites, process: SimulatedProcess<Model>): unknown;
+  handle(job: Job, tx: JobWrites, process: SimulatedProcess<Model>): unknown;
 }["handle"];
 
 /** The argument of `invariant`. */
 export interface StoreSeen<Model = undefined> {
   readonly model: Model;
   /** All keys of the store with their values. */
-  readonly keys: ReadonlyMap<string, KvValue>;
+  readonly keys: ReadonlyMap<string, PlainValue>;
   /** Returns the tables of a machine, each as a `Map`. */
   readonly tables: <Definition extends Machine>(machine: Definition) => TablesSeen<Definition>;
 }
@@ -96,7 +96,7 @@ export interface StoreEnd<Model = undefined> extends StoreSeen<Model> {
     readonly data: unknown;
   }[];
   /** The dead letters of all queues: jobs that have failed and will not be retried. */
-  readonly deadLetters: readonly (Omit<KvDeadLetter, "endedAt" | "stack"> & {
+  readonly deadLetters: readonly (Omit<DeadLetter, "endedAt" | "stack"> & {
     readonly queue: string;
   })[];
 }

@@ -1,17 +1,17 @@
 /**
- * A `KvClient` whose operations are recorded in a history, for the simulator and for tests with real processes. It
+ * A `Client` whose operations are recorded in a history, for the simulator and for tests with real processes. It
  * returns the same promises as the client.
  */
 
 import type { CallOptions, ReadOptions } from "../../../src/raft/client/options.ts";
 import { isRaftError } from "../../../src/raft/errors.ts";
-import type { KvClient } from "../../../src/store/client/client.ts";
-import type { KvRead } from "../../../src/store/client/calls.ts";
-import type { KvIncrement, KvWrite } from "../../../src/store/client/keys.ts";
-import type { KvRange } from "../../../src/store/client/ranges.ts";
+import type { Client } from "../../../src/store/client/client.ts";
+import type { GetResult } from "../../../src/store/client/calls.ts";
+import type { IncrementResult, WriteResult } from "../../../src/store/client/keys.ts";
+import type { RangeResult } from "../../../src/store/client/ranges.ts";
 import type { RangeOptions } from "../../../src/store/protocol/ranges.ts";
 import type { VersionedValue } from "../../../src/store/protocol/results.ts";
-import type { KvValue } from "../../../src/store/protocol/values.ts";
+import type { PlainValue } from "../../../src/store/protocol/values.ts";
 import { isWrite } from "./history.ts";
 import type {
   Call,
@@ -30,28 +30,28 @@ const PREVIOUS = { previous: true };
  * A client with its own name in the history. Values are strings and numbers, because histories cannot contain bytes.
  */
 export class RecordedClient {
-  readonly #client: KvClient;
+  readonly #client: Client;
   readonly #name: string;
   readonly #recorder: HistoryRecorder;
 
-  constructor(client: KvClient, name: string, recorder: HistoryRecorder) {
+  constructor(client: Client, name: string, recorder: HistoryRecorder) {
     this.#client = client;
     this.#name = name;
     this.#recorder = recorder;
   }
 
-  async get(key: string, options: ReadOptions = {}): Promise<KvRead> {
+  async get(key: string, options: ReadOptions = {}): Promise<GetResult> {
     const call: Call = { op: "get", key, consistency: consistencyOf(options) };
     return this.#record(call, () => this.#client.get(key, options), resultOfRead);
   }
 
-  async put(key: string, value: HistoryValue, options?: CallOptions): Promise<KvWrite> {
+  async put(key: string, value: HistoryValue, options?: CallOptions): Promise<WriteResult> {
     return this.#write({ op: "put", key, value }, () =>
       this.#client.put(key, value, { ...options, ...PREVIOUS }),
     );
   }
 
-  async delete(key: string, options?: CallOptions): Promise<KvWrite> {
+  async delete(key: string, options?: CallOptions): Promise<WriteResult> {
     return this.#write({ op: "delete", key }, () =>
       this.#client.delete(key, { ...options, ...PREVIOUS }),
     );
@@ -62,7 +62,7 @@ export class RecordedClient {
     expected: HistoryExpectation,
     value: HistoryValue | undefined,
     options?: CallOptions,
-  ): Promise<KvWrite> {
+  ): Promise<WriteResult> {
     const sent =
       expected.type === "index" ? { type: expected.type, modifiedIndex: expected.index } : expected;
     return this.#write({ op: "cas", key, expected, value }, () =>
@@ -70,13 +70,13 @@ export class RecordedClient {
     );
   }
 
-  async append(key: string, value: string, options?: CallOptions): Promise<KvWrite> {
+  async append(key: string, value: string, options?: CallOptions): Promise<WriteResult> {
     return this.#write({ op: "append", key, value }, () =>
       this.#client.append(key, value, { ...options, ...PREVIOUS }),
     );
   }
 
-  async increment(key: string, by: number, options?: CallOptions): Promise<KvIncrement> {
+  async increment(key: string, by: number, options?: CallOptions): Promise<IncrementResult> {
     return this.#write({ op: "increment", key, value: by }, () =>
       this.#client.increment(key, by, options),
     );
@@ -90,7 +90,7 @@ export class RecordedClient {
     keys: readonly string[],
     range: RangeOptions,
     options: ReadOptions = {},
-  ): Promise<KvRange> {
+  ): Promise<RangeResult> {
     const consistency = consistencyOf(options);
     const reads = keys.map((key) => ({
       key,
@@ -106,7 +106,7 @@ export class RecordedClient {
     }
   }
 
-  #write<Write extends KvWrite>(call: Call, run: () => Promise<Write>): Promise<Write> {
+  #write<Write extends WriteResult>(call: Call, run: () => Promise<Write>): Promise<Write> {
     return this.#record(call, run, ({ status, previous, index }) => ({
       status,
       previous: foundOf(previous),
@@ -138,7 +138,7 @@ export class RecordedClient {
 function completeFromRange(
   read: OpenOperation,
   key: string,
-  { index, entries, more }: KvRange,
+  { index, entries, more }: RangeResult,
   reverse: boolean | undefined,
 ): void {
   const entry = entries.find((candidate) => candidate.key === key);
@@ -148,16 +148,16 @@ function completeFromRange(
   if (!more || !isBeyond) read.complete({ status: "ok", previous: foundOf(entry), index });
 }
 
-function resultOfRead({ index, value, modifiedIndex }: KvRead): Result {
+function resultOfRead({ index, value, modifiedIndex }: GetResult): Result {
   const previous = { value: optionalValueOf(value), index: modifiedIndex };
   return { status: "ok", previous, index };
 }
 
-function foundOf(previous: VersionedValue<KvValue> | undefined): Found {
+function foundOf(previous: VersionedValue<PlainValue> | undefined): Found {
   return { value: optionalValueOf(previous?.value), index: previous?.modifiedIndex };
 }
 
-function optionalValueOf(value: KvValue | undefined): HistoryValue | undefined {
+function optionalValueOf(value: PlainValue | undefined): HistoryValue | undefined {
   if (value === undefined || typeof value === "string" || typeof value === "number") return value;
   throw new TypeError("histories can only contain strings and numbers");
 }

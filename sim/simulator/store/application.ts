@@ -10,18 +10,18 @@ import type { Application } from "../cluster/application.ts";
 import { isDeployed } from "../schedule/deployment.ts";
 import { allowsLeases } from "../schedule/leases.ts";
 import { limitsOf } from "../schedule/limits.ts";
-import { KvChecks } from "./checks/checks.ts";
+import { StoreChecks } from "./checks/checks.ts";
 import { ledgerOptions } from "./features/ledger/machine.ts";
 import { recordEntries } from "./features/indexes/index-checks.ts";
 import { hotelFor } from "./features/indexes/machine.ts";
 import { withDeliveries } from "./features/jobs/claim-checks.ts";
-import type { KvOperation } from "./clients/operation.ts";
+import type { KeyOperation } from "./clients/operation.ts";
 import { steadyClocksOf } from "./checks/wall-clocks.ts";
 import { checkWakeUps } from "./checks/wake-ups.ts";
-import { KvWorkload } from "./clients/workload.ts";
+import { StoreWorkload } from "./clients/workload.ts";
 import { FEATURES } from "./features/features.ts";
 
-export const kvApplication: Application<KvOperation> = {
+export const kvApplication: Application<KeyOperation> = {
   member: ({ schedule, scheduler, slot, clock, store, report }) => {
     // An upgraded cluster refuses to add a node with the old build.
     const isFounding = scheduler.nowUs === 0 && slot < (schedule.founders ?? schedule.nodes);
@@ -52,9 +52,9 @@ export const kvApplication: Application<KvOperation> = {
     });
     return { ...recorded, observe: (index) => [recorded.observe?.(index), takeEntries()] };
   },
-  workload: (world) => new KvWorkload(world),
+  workload: (world) => new StoreWorkload(world),
   checks: (ghost, schedule) =>
-    new KvChecks(
+    new StoreChecks(
       ghost,
       allowsLeases(schedule),
       steadyClocksOf(schedule)?.wrong?.untilUs,

@@ -3,7 +3,7 @@
 import type { Outcome, SimulationHooks } from "../cluster/outcome.ts";
 import { Simulation } from "../cluster/simulation.ts";
 import type { Schedule } from "../schedule/schedule.ts";
-import type { KvOperation } from "./clients/operation.ts";
+import type { KeyOperation } from "./clients/operation.ts";
 import { kvApplication } from "./application.ts";
 import { runApplication } from "../cluster/run.ts";
 import { runStopwatch } from "./drills/stopwatch.ts";
@@ -12,7 +12,7 @@ import { runStopwatch } from "./drills/stopwatch.ts";
 export async function runSchedule(
   schedule: Schedule,
   hooks: SimulationHooks = {},
-): Promise<Outcome<KvOperation>> {
+): Promise<Outcome<KeyOperation>> {
   if (schedule.drills !== undefined)
     return new Simulation(kvApplication, schedule, hooks).run(runStopwatch);
   return runApplication(kvApplication, schedule, hooks);

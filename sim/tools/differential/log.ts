@@ -3,7 +3,7 @@
 import type { LogIndex } from "../../../src/raft/core/types.ts";
 import type { AppliedCommand } from "../../../src/raft/interfaces/state-machine.ts";
 import { attributed, encodeCommand, stamped } from "../../../src/store/protocol/commands.ts";
-import type { KvCommand } from "../../../src/store/protocol/commands.ts";
+import type { StoreCommand } from "../../../src/store/protocol/commands.ts";
 import type { TransactionOperation } from "../../../src/store/protocol/transactions.ts";
 import { MAX_VALUE_LENGTH } from "../../../src/store/protocol/values.ts";
 import { encodeSessionCommand } from "../../../src/raft/protocol/sessions.ts";
@@ -24,7 +24,7 @@ export function* oddLog(seed: number, length: number): Generator<AppliedCommand>
   const rng = new Rng(seed, "differential log");
   let sessions: { readonly sessionId: LogIndex; sequence: number }[] = [];
   let leases: readonly LogIndex[] = [1];
-  let planned: KvCommand[] = [];
+  let planned: StoreCommand[] = [];
   let [term, time, burstAt] = [1, 0, Math.min(BURST_EVERY, 0.8 * length)];
   const commandAt = (index: LogIndex): Uint8Array => {
     const lease = leases.at(-1) ?? 1;
@@ -79,7 +79,7 @@ function plain(payload: Uint8Array): Uint8Array {
 }
 
 /** Returns commands that grant a lease, and give it a worker. */
-function beginning(rng: Rng, lease: LogIndex): KvCommand[] {
+function beginning(rng: Rng, lease: LogIndex): StoreCommand[] {
   return [
     { type: "grant-lease", ttlMs: 3000, host: "h", process: 1 },
     { type: "work", lease, request: 21, queue: rng.pick(["a", "b"]), concurrency: 10 },
@@ -88,8 +88,8 @@ function beginning(rng: Rng, lease: LogIndex): KvCommand[] {
 }
 
 /** Returns commands that touch more than a member keeps in memory, or than a transaction may. Their keys expire together. */
-function burst(rng: Rng, lease: LogIndex): readonly KvCommand[] {
-  const all = (length: number, make: (key: string) => TransactionOperation): KvCommand => {
+function burst(rng: Rng, lease: LogIndex): readonly StoreCommand[] {
+  const all = (length: number, make: (key: string) => TransactionOperation): StoreCommand => {
     const operations = Array.from({ length }, (_, at) => make(`burst/${at}`));
     // This operation fails, so that the others are undone.
     const last = { type: "put", key: "a", value: 1, lease: { id: 2 ** 32 } } as const;

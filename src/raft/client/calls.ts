@@ -1,5 +1,5 @@
 /**
- * The calls of a client, with checks of their arguments. `RaftClient` and `KvClient` both use this class, with different forms
+ * The calls of a client, with checks of their arguments. `RaftClient` and `Client` both use this class, with different forms
  * of commands, queries and answers.
  */
 

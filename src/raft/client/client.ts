@@ -90,7 +90,7 @@ export class RaftClient<Machine extends StateMachine = StateMachine> implements 
   }
 
   /**
-   * Use `connect` instead. The constructor is for clients that have methods of their own, such as `KvClient`.
+   * Use `connect` instead. The constructor is for clients that have methods of their own, such as `Client`.
    *
    * @hidden
    */

@@ -6,7 +6,7 @@ export { TcpClientLink } from "../transport/tcp-client.ts";
 export type { TcpClientLinkOptions } from "../transport/tcp-client.ts";
 export type { MemberClientOptions } from "./member-client.ts";
 export type { CapturedState } from "../interfaces/state-machine.ts";
-export type { CallOptions, ClientOptions, ReadOptions } from "./options.ts";
+export type { CallOptions, RaftClientOptions, ReadOptions } from "./options.ts";
 export type { RemoteStatus, Traffic } from "../protocol/status.ts";
 export type * from "../interfaces/members.ts";
 export type {

@@ -20,13 +20,13 @@ import { Calls } from "./calls.ts";
 import { connectOnce } from "./member-connection.ts";
 import type { MemberConnection } from "./member-connection.ts";
 import { clientSettingsOf } from "./options.ts";
-import type { ClientOptions } from "./options.ts";
+import type { RaftClientOptions } from "./options.ts";
 
 /** Time in milliseconds between two attempts to reach a member through another one. */
 const RETRY_MS = 200;
 
 /** Options for `MemberClient.connect`. */
-export type MemberClientOptions = Pick<ClientOptions, "link" | "clock" | "timeoutMs">;
+export type MemberClientOptions = Pick<RaftClientOptions, "link" | "clock" | "timeoutMs">;
 
 /**
  * A client for the member at one address. It works with any state machine. Unlike `RaftClient`, it never switches to another member,

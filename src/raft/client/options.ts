@@ -23,7 +23,7 @@ import type { ClientLink } from "../interfaces/transport.ts";
 import { TcpClientLink } from "../transport/tcp-client.ts";
 
 /** Options for `RaftClient.connect`, and for `connect` of the store. */
-export interface ClientOptions {
+export interface RaftClientOptions {
   /**
    * Addresses of members as `host:port`, without duplicates, in a list or separated by commas. One is enough, but with several
    * addresses the client also finds the cluster while some of these members are down.
@@ -127,14 +127,14 @@ export interface ReadOptions extends CallOptions {
 }
 
 /** One address `host:port`, several addresses in a list or separated by commas, or all options. */
-export type ConnectOptions = string | readonly string[] | ClientOptions;
+export type ConnectOptions = string | readonly string[] | RaftClientOptions;
 
 /** The options of a client after the defaults have been filled in. */
 export type ClientSettings = {
   readonly [
-    Name in Exclude<keyof ClientOptions, "stateMachine" | "leaderAfter" | "endpoints">
-  ]-?: Exclude<ClientOptions[Name], undefined>;
-} & Pick<ClientOptions, "stateMachine"> & {
+    Name in Exclude<keyof RaftClientOptions, "stateMachine" | "leaderAfter" | "endpoints">
+  ]-?: Exclude<RaftClientOptions[Name], undefined>;
+} & Pick<RaftClientOptions, "stateMachine"> & {
     readonly leaderAfter: LeaderAfter | undefined;
     readonly endpoints: readonly string[];
   };
@@ -148,7 +148,7 @@ const addressesRule = listOf(
   ),
 );
 
-const rules: Rules<keyof ClientOptions> = {
+const rules: Rules<keyof RaftClientOptions> = {
   endpoints: (name, value) => addressesRule(name, listIn(value)),
   // With an invalid link, every call would wait for its deadline and then report that no node answers.
   link: hasMethods("connect", "close"),
@@ -188,7 +188,7 @@ export function clientSettingsOf(
   moreRules: Rules,
   fixedName?: string,
 ): ClientSettings {
-  const options: ClientOptions =
+  const options: RaftClientOptions =
     typeof given === "string" || isList(given) ? { endpoints: given } : given;
   const nameRule = fixedName === undefined ? {} : { stateMachine: oneOf(fixedName) };
   checkOptions(options, { ...rules, ...nameRule, ...moreRules }, ["endpoints"]);

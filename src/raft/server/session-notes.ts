@@ -3,7 +3,7 @@
 import { compareText } from "../codec/text.ts";
 import type { LogIndex } from "../core/types.ts";
 import type { Note, NoteChange } from "../interfaces/state-machine.ts";
-import type { Table, Tables, ValueCodec } from "../interfaces/tables.ts";
+import type { StateTable, Tables, ValueCodec } from "../interfaces/tables.ts";
 import { encodeSnapshot } from "../tables/records.ts";
 
 /** The names of the tables of sessions begin with this text, and no other note does. */
@@ -18,7 +18,7 @@ export class SessionNotes {
   /** Returns a view of `tables` that records all changes. */
   watch(tables: Tables): Pick<Tables, "table"> {
     return {
-      table: <Value>(name: string, codec: ValueCodec<Value>): Table<Value> => {
+      table: <Value>(name: string, codec: ValueCodec<Value>): StateTable<Value> => {
         const table = tables.table(name, codec);
         return {
           get: (key) => table.get(key),

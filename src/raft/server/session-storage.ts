@@ -11,7 +11,7 @@ import { ByteReader, ByteWriter } from "../codec/bytes.ts";
 import { arrayFrom, decode, detached, encode, malformed, naturalFrom } from "../codec/msgpack.ts";
 import type { LogIndex } from "../core/types.ts";
 import { RaftError } from "../errors.ts";
-import type { Table, Tables, ValueCodec } from "../interfaces/tables.ts";
+import type { StateTable, Tables, ValueCodec } from "../interfaces/tables.ts";
 import { roughSizeOf } from "../protocol/responses.ts";
 import { limitsFrom, numbersOf } from "../protocol/sessions.ts";
 import type { AppliedResult, Refused, SessionLimits } from "../protocol/sessions.ts";
@@ -88,14 +88,16 @@ export type SavedItem<Result> =
   | { readonly type: "total"; readonly bytes: number; readonly limits: SessionLimits | undefined };
 
 /** Returns the table in which `SessionTable` saves its content. */
-export function savedSessionsIn<Result>(tables: Pick<Tables, "table">): Table<SavedItem<Result>> {
+export function savedSessionsIn<Result>(
+  tables: Pick<Tables, "table">,
+): StateTable<SavedItem<Result>> {
   return tables.table("sessions", savedItemCodec<Result>());
 }
 
 export class SessionTable<Result> {
   /** The last limits in the log. */
   limits: SessionLimits | undefined;
-  readonly #saved: Table<SavedItem<Result>>;
+  readonly #saved: StateTable<SavedItem<Result>>;
   readonly #sessions = new Map<LogIndex, Session<Result>>();
   readonly #large: LargeResults<Result>;
   /**
@@ -112,7 +114,7 @@ export class SessionTable<Result> {
   /** All sessions, the least recently used first. */
   readonly #byUse = new LinkedQueue<Session<Result>>();
 
-  constructor(saved: Table<SavedItem<Result>>, bounds: Bounds, largeBytes: number = 0) {
+  constructor(saved: StateTable<SavedItem<Result>>, bounds: Bounds, largeBytes: number = 0) {
     this.#bounds = bounds;
     this.#saved = saved;
     this.#large = new LargeResults(largeBytes, bounds.keptResultBytes, (start) =>
@@ -122,7 +124,7 @@ export class SessionTable<Result> {
 
   /** Reads the sessions that were saved. */
   static async load<Result>(
-    saved: Table<SavedItem<Result>>,
+    saved: StateTable<SavedItem<Result>>,
     bounds: Bounds,
   ): Promise<SessionTable<Result>> {
     const total = saved.get("total");

@@ -10,7 +10,7 @@
 import { crc32 } from "node:zlib";
 import type { LogIndex, Term } from "../core/types.ts";
 import type { AppliedCommand } from "../interfaces/state-machine.ts";
-import type { Table, Tables } from "../interfaces/tables.ts";
+import type { StateTable, Tables } from "../interfaces/tables.ts";
 import { arrayFrom, decode, encode, naturalFrom } from "../codec/msgpack.ts";
 import { MAX_MARKS } from "../protocol/responses.ts";
 import type { Mark } from "../protocol/responses.ts";
@@ -27,7 +27,7 @@ interface SavedMark extends Mark {
   readonly term: Term;
 }
 
-export type SavedMarks = Table<readonly SavedMark[]>;
+export type SavedMarks = StateTable<readonly SavedMark[]>;
 
 /** Returns the table in which `Timeline` saves its marks. */
 export function savedMarksIn(tables: Pick<Tables, "table">): SavedMarks {

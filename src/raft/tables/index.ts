@@ -2,4 +2,4 @@
 
 export { levelTables } from "./level.ts";
 export { memoryTables } from "./memory.ts";
-export type { KeyRange, Table, Tables, ValueCodec } from "../interfaces/tables.ts";
+export type { KeyRange, StateTable, Tables, ValueCodec } from "../interfaces/tables.ts";

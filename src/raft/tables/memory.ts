@@ -1,6 +1,6 @@
 /** Tables in memory. The node restores them from snapshots and the log. */
 
-import type { KeyRange, Table, Tables, ValueCodec } from "../interfaces/tables.ts";
+import type { KeyRange, StateTable, Tables, ValueCodec } from "../interfaces/tables.ts";
 import type { StateRecord } from "../interfaces/verification.ts";
 import { readingSnapshot } from "../codec/blocks.ts";
 import {
@@ -31,7 +31,7 @@ export function memoryTables(): Tables {
 class MemoryTables implements Tables {
   readonly #tables = new Map<string, MemoryTable<unknown>>();
 
-  table<Value>(name: string, codec: ValueCodec<Value>): Table<Value> {
+  table<Value>(name: string, codec: ValueCodec<Value>): StateTable<Value> {
     checkTableName(name, this.#tables);
     const table = new MemoryTable(codec);
     this.#tables.set(name, table);
@@ -71,7 +71,7 @@ class MemoryTables implements Tables {
   }
 }
 
-class MemoryTable<Value> implements Table<Value> {
+class MemoryTable<Value> implements StateTable<Value> {
   readonly codec: ValueCodec<Value>;
   layer: Layer<Value> = newLayer();
 

@@ -4,7 +4,7 @@ import type { CallOptions } from "../../raft/client/options.ts";
 import { systemClock } from "../../raft/interfaces/clock.ts";
 import { checkOptions } from "../../raft/util/check-options.ts";
 import { partsOf } from "../client/client.ts";
-import type { KvClient } from "../client/client.ts";
+import type { Client } from "../client/client.ts";
 import { DAY_MS, keyFor, nameRule, ttlOf, ttlRule } from "./keys.ts";
 import { Order } from "./order.ts";
 
@@ -24,7 +24,7 @@ export interface KeyvStoreOptions {
 
 /**
  * The main methods that Keyv calls. Calls for the same key take effect in their order. They reject with the same errors as the reads and
- * writes of `KvClient`.
+ * writes of `Client`.
  */
 export interface KeyvStore {
   readonly opts: { readonly dialect: string };
@@ -58,7 +58,7 @@ interface Entry {
  * const cache = new Keyv({ store: keyvStore(db) });
  * ```
  */
-export function keyvStore(db: KvClient, options: KeyvStoreOptions = {}): KeyvStore {
+export function keyvStore(db: Client, options: KeyvStoreOptions = {}): KeyvStore {
   const order = new Order(partsOf(db).calls.settings);
   checkOptions(options, { name: nameRule, ttlMs: ttlRule });
   const { name = "default", ttlMs = DAY_MS } = options;

@@ -9,11 +9,11 @@ import {
   throwIfInvalid,
 } from "../../raft/util/check-options.ts";
 import { partsOf } from "../client/client.ts";
-import type { KvClient } from "../client/client.ts";
+import type { Client } from "../client/client.ts";
 import { numberIn } from "../client/keys.ts";
 import type { Transaction } from "../client/keys.ts";
-import type { KvOperationResult } from "../protocol/results.ts";
-import type { KvValue } from "../protocol/values.ts";
+import type { KeyOperationResult } from "../protocol/results.ts";
+import type { PlainValue } from "../protocol/values.ts";
 import { keyFor, nameRule, ttlOf } from "./keys.ts";
 
 /** Maximum number of blocked keys, and of windows, that a store remembers. */
@@ -42,7 +42,7 @@ interface Hits {
   resetTime: Date;
 }
 
-/** The methods that express-rate-limit calls. They reject with the same errors as the reads and writes of `KvClient`. */
+/** The methods that express-rate-limit calls. They reject with the same errors as the reads and writes of `Client`. */
 export interface RateLimitStore {
   readonly prefix: string;
   init(options: { readonly windowMs: number; readonly limit?: unknown }): void;
@@ -74,7 +74,7 @@ interface Blocked {
  * ```
  */
 export function rateLimitStore(
-  db: KvClient,
+  db: Client,
   name: string,
   options: RateLimitStoreOptions = {},
 ): RateLimitStore {
@@ -146,7 +146,7 @@ export function rateLimitStore(
 }
 
 /** Counts a request. The first one of a window also writes a second key, whose log index then identifies the `window`. */
-async function count(db: KvClient, key: string, ttlMs: number, timeoutMs: number) {
+async function count(db: Client, key: string, ttlMs: number, timeoutMs: number) {
   const increment = { type: "increment", key, by: 1, ttlMs } as const;
   const when = [{ key, expected: { type: "absent" } }] as const;
   const then = [increment, { type: "put", key: markOf(key), value: "", ttlMs }] as const;
@@ -154,7 +154,7 @@ async function count(db: KvClient, key: string, ttlMs: number, timeoutMs: number
   const answer = await db.transaction({ when, then, else: otherwise }, { timeoutMs });
   if (answer.status === "aborted")
     throw rejection("RAFT_INVALID_COMMAND", `another program has written the key ${key}`);
-  const [counter, mark] = answer.results as KvOperationResult<KvValue>[];
+  const [counter, mark] = answer.results as KeyOperationResult<PlainValue>[];
   const window = mark?.previous?.modifiedIndex ?? answer.index;
   return { hits: numberIn(counter?.previous) + 1, restMs: counter?.expiresInMs ?? ttlMs, window };
 }

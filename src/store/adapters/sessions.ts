@@ -4,7 +4,7 @@ import { systemClock } from "../../raft/interfaces/clock.ts";
 import type { Clock } from "../../raft/interfaces/clock.ts";
 import { checkOptions, integer, isObject } from "../../raft/util/check-options.ts";
 import { partsOf } from "../client/client.ts";
-import type { KvClient } from "../client/client.ts";
+import type { Client } from "../client/client.ts";
 import { DAY_MS, keyFor, nameRule, ttlOf, ttlRule } from "./keys.ts";
 import { Order } from "./order.ts";
 
@@ -48,13 +48,13 @@ export interface SessionStore {
  * ```
  */
 export function sessionStore<Base>(
-  db: KvClient,
+  db: Client,
   library: { readonly Store: abstract new () => Base },
   options?: SessionStoreOptions,
 ): Base & SessionStore;
 /** Returns a store for @fastify/session. Throws `RAFT_INVALID_OPTION`. */
-export function sessionStore(db: KvClient, options?: SessionStoreOptions): SessionStore;
-export function sessionStore(db: KvClient, second?: object, third?: object): SessionStore {
+export function sessionStore(db: Client, options?: SessionStoreOptions): SessionStore;
+export function sessionStore(db: Client, second?: object, third?: object): SessionStore {
   const { Store } = Object(second) as { Store?: new () => object };
   const sessions = new Sessions(db, (Store === undefined ? second : third) ?? {});
   const methods: SessionStore = {
@@ -120,7 +120,7 @@ class Loaded {
 }
 
 class Sessions {
-  readonly #db: KvClient;
+  readonly #db: Client;
   readonly #clock: Clock;
   readonly #order: Order;
   readonly #prefix: string;
@@ -131,7 +131,7 @@ class Sessions {
   /** The id under which each new session was stored. Its request can save it again after a logout. */
   readonly #created = new WeakMap<Session, string>();
 
-  constructor(db: KvClient, options: SessionStoreOptions) {
+  constructor(db: Client, options: SessionStoreOptions) {
     checkOptions(options, { name: nameRule, ttlMs: ttlRule, touchAfterMs: integer(0) });
     this.#db = db;
     this.#clock = partsOf(db).calls.settings.clock;

@@ -14,10 +14,10 @@ import {
 } from "../../raft/util/check-options.ts";
 import { warningEvery } from "../../raft/util/logging.ts";
 import { pause } from "../../raft/util/scope.ts";
-import type { KvChannel } from "../client/channels.ts";
+import type { Channel } from "../client/channels.ts";
 import type { Tracing } from "../client/calls.ts";
 import { partsOf } from "../client/client.ts";
-import type { ClientParts, KvClient } from "../client/client.ts";
+import type { ClientParts, Client } from "../client/client.ts";
 import { keyFor, nameRule } from "./keys.ts";
 
 /** Maximum size of one part of a packet. Even in Base64, a part stays below the size limit of a message. */
@@ -104,7 +104,7 @@ interface Part {
  * sent. The adapter does not support connection state recovery.
  */
 export function socketIoAdapter<Adapter>(
-  db: KvClient,
+  db: Client,
   base: { readonly prototype: Adapter },
   options: SocketIoAdapterOptions = {},
 ): (namespace: unknown) => Adapter {
@@ -163,7 +163,7 @@ export function socketIoAdapter<Adapter>(
 
 /** Connects the adapters of one process to the channel. Stays subscribed as long as there is at least one adapter. */
 class Hub {
-  readonly #channel: KvChannel<Part>;
+  readonly #channel: Channel<Part>;
   readonly #calls: ClientParts["calls"];
   readonly #tracing: Tracing;
   readonly #gapReason: string;
@@ -179,7 +179,7 @@ class Hub {
   #hasLoss = false;
   #lastSent: Promise<void> = Promise.resolve();
 
-  constructor(channel: KvChannel<Part>, { calls, leases }: ClientParts, gapReason: string) {
+  constructor(channel: Channel<Part>, { calls, leases }: ClientParts, gapReason: string) {
     this.#channel = channel;
     this.#calls = calls;
     this.#tracing = leases.calls.tracing;

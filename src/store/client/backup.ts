@@ -1,4 +1,4 @@
-/** Implements `KvClient.backup`. */
+/** Implements `Client.backup`. */
 
 import { Readable } from "node:stream";
 import type { Calls } from "../../raft/client/calls.ts";

@@ -15,8 +15,8 @@ import {
   throwIfInvalid,
 } from "../../raft/util/check-options.ts";
 import { prefixRule } from "../protocol/changes.ts";
-import type { KvChange } from "../protocol/changes.ts";
-import type { KvValue } from "../protocol/values.ts";
+import type { KeyChange } from "../protocol/changes.ts";
+import type { PlainValue } from "../protocol/values.ts";
 import { callScope } from "./calls.ts";
 import { ChangeReader } from "./watch.ts";
 import type { Position, Step } from "./watch.ts";
@@ -37,12 +37,12 @@ export async function loadCache<Value>(
   logger: Logger | undefined,
   options: CacheOptions,
   base: string = "",
-): Promise<KvCache<Value>> {
+): Promise<Cache<Value>> {
   checkOptions(options, { ...callRules, prefix: prefixRule }, ["prefix"]);
   const { prefix, signal, timeoutMs = calls.settings.timeoutMs } = options;
   const reader = new ChangeReader(calls, { isPrefix: true, text: prefix }, base);
   const state = await reader.state({ signal, timeoutMs });
-  return new KvCache(calls, reader, state, (problem) =>
+  return new Cache(calls, reader, state, (problem) =>
     logger?.warn(`the cache of ${format(base + prefix)} keeps its last values: ${problem}`),
   );
 }
@@ -50,12 +50,12 @@ export async function loadCache<Value>(
 /**
  * A read-only `Map` of all keys with a prefix. It follows the store, and all changes of one command appear together. No caller can change
  * what another one reads: arrays and objects are frozen, and each read copies dates and bytes. Keys include the `prefix`. In a cache from
- * `KvTable.cache`, they omit the name of the table.
+ * `Table.cache`, they omit the name of the table.
  *
  * While the cluster is unavailable or cannot be reached, the cache keeps the last values that it has received. Then it continues by
  * itself. If the cluster was replaced or rolled back, the cache loads all keys again.
  */
-export class KvCache<Value = KvValue> implements ReadonlyMap<string, Value>, Disposable {
+export class Cache<Value = PlainValue> implements ReadonlyMap<string, Value>, Disposable {
   readonly #calls: Calls;
   readonly #reader: ChangeReader;
   readonly #ending = new AbortController();
@@ -63,7 +63,7 @@ export class KvCache<Value = KvValue> implements ReadonlyMap<string, Value>, Dis
   #position: Position;
 
   /**
-   * Use `KvClient.cache` instead.
+   * Use `Client.cache` instead.
    *
    * @hidden
    */
@@ -196,7 +196,7 @@ export class KvCache<Value = KvValue> implements ReadonlyMap<string, Value>, Dis
     this.#position = position;
   }
 
-  #change(changes: readonly KvChange<KvValue>[]): void {
+  #change(changes: readonly KeyChange<PlainValue>[]): void {
     for (const { type, key, value } of changes) {
       if (type === "put") this.#values.set(key, frozen(value) as Value);
       else this.#values.delete(key);

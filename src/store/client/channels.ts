@@ -15,7 +15,7 @@ import { randomHex } from "../../raft/util/random.ts";
 import { channelName } from "../protocol/broadcasts.ts";
 import { textOf, valueFromJson } from "../protocol/plain-data.ts";
 import { orInvalid } from "../protocol/values.ts";
-import type { KvValue } from "../protocol/values.ts";
+import type { PlainValue } from "../protocol/values.ts";
 import type { Broadcaster } from "./broadcasts.ts";
 import type { StoreCalls, Tracing } from "./calls.ts";
 import { Events } from "./events.ts";
@@ -43,13 +43,13 @@ export interface ChannelOptions {
 }
 
 /** A message, or the notice that this subscriber may have missed an unknown number of messages. */
-export type ChannelEvent<Data = KvValue> =
+export type ChannelEvent<Data = PlainValue> =
   { readonly type: "message"; readonly data: Data } | { readonly type: "gap" };
 
 const GAP = Object.freeze({ type: "gap" } as const);
 
 /** Sends messages to all processes that have subscribed. Messages are not kept for later subscribers. */
-export interface KvChannel<Data = KvValue> {
+export interface Channel<Data = PlainValue> {
   /**
    * Sends plain data of at most 262,144 characters as JSON text, and resolves when a majority has stored it. The messages of one client
    * arrive in the order of the calls, which need not await each other. A message can arrive out of order only if its call rejects with the
@@ -123,7 +123,7 @@ export class Channels {
   }
 
   /** Returns the channel with this name. Throws `RAFT_INVALID_OPTION`. */
-  open<Data>(name: string, kind: ChannelOptions): KvChannel<Data> {
+  open<Data>(name: string, kind: ChannelOptions): Channel<Data> {
     throwIfInvalid(channelName("the name of a channel", name));
     checkOptions(kind, { durable: trueOrFalse });
     const route = kind.durable === false ? this.#throughMemory(name) : this.#throughLog(name);

@@ -3,7 +3,7 @@
 import type { Readable } from "node:stream";
 import { Calls } from "../../raft/client/calls.ts";
 import { RaftClient } from "../../raft/client/client.ts";
-import type { CallOptions, ClientOptions, ReadOptions } from "../../raft/client/options.ts";
+import type { CallOptions, RaftClientOptions, ReadOptions } from "../../raft/client/options.ts";
 import type { LogIndex } from "../../raft/core/types.ts";
 import type { Logger } from "../../raft/interfaces/logger.ts";
 import type { MemberChange, MembersChanged } from "../../raft/interfaces/members.ts";
@@ -16,32 +16,32 @@ import { escaping } from "../../raft/util/logging.ts";
 import { orReject } from "../../raft/util/promises.ts";
 import { STORE_NAME } from "../protocol/commands.ts";
 import type { ClientIndexes } from "../protocol/index-types.ts";
-import type { KvListedIndex } from "../protocol/indexes.ts";
+import type { IndexInfo } from "../protocol/indexes.ts";
 import type { Subscription } from "../protocol/jobs.ts";
-import type { KvListedLease } from "../protocol/leases.ts";
-import type { Expectation, KvOperation } from "../protocol/keys.ts";
+import type { LeaseInfo } from "../protocol/leases.ts";
+import type { Expectation, KeyOperation } from "../protocol/keys.ts";
 import type { RangeOptions, ScanOptions } from "../protocol/ranges.ts";
 import { leaseTtlRule } from "../protocol/leases.ts";
 import { fromStored } from "../protocol/values.ts";
-import type { KvValue, Plain, PlainResult, Writable } from "../protocol/values.ts";
+import type { PlainValue, Plain, PlainResult, Writable } from "../protocol/values.ts";
 import type { IndexesIn, InputIn, Machine, MachineClient, ValueIn } from "../protocol/machines.ts";
 import { parserOf } from "../protocol/schemas.ts";
 import type { StandardSchema } from "../protocol/schemas.ts";
 import { streamBackup } from "./backup.ts";
 import { loadCache } from "./cache.ts";
-import type { CacheOptions, KvCache } from "./cache.ts";
+import type { CacheOptions, Cache } from "./cache.ts";
 import { plainPuts, storeCalls } from "./calls.ts";
-import type { KvRead, StoreCalls } from "./calls.ts";
+import type { GetResult, StoreCalls } from "./calls.ts";
 import { Broadcaster } from "./broadcasts.ts";
 import { Channels } from "./channels.ts";
-import type { ChannelOptions, KvChannel } from "./channels.ts";
-import { KvElection } from "./election.ts";
+import type { ChannelOptions, Channel } from "./channels.ts";
+import { Election } from "./election.ts";
 import type { ElectionOptions } from "./election.ts";
 import { CronJobs } from "./jobs/cron.ts";
 import type { CronHandler, CronOptions, CronTimes } from "./jobs/cron.ts";
 import { JobIds } from "../protocol/new-jobs.ts";
 import type { AnySignals, Named, QueueDefinition } from "../protocol/new-jobs.ts";
-import { KvQueue, KvTopic } from "./jobs/queue.ts";
+import { Queue, Topic } from "./jobs/queue.ts";
 import { deleteSchedule, setSchedule } from "./jobs/schedules.ts";
 import type { ScheduleOptions } from "./jobs/schedules.ts";
 import {
@@ -58,42 +58,36 @@ import {
 } from "./keys.ts";
 import type {
   IncrementOptions,
-  KvExpire,
-  KvIncrement,
-  KvTransactionResult,
-  KvWrite,
+  ExpireResult,
+  IncrementResult,
+  TransactionResult,
+  WriteResult,
   PutOptions,
   Transaction,
   WriteOptions,
 } from "./keys.ts";
 import { ClientLeases, DEFAULT_TTL_MS } from "./leases.ts";
-import type { GrantLeaseOptions, KvLease } from "./leases.ts";
+import type { GrantLeaseOptions, Lease } from "./leases.ts";
 import { listLeases, listLocks, listQueues, listSchedules, listSubscriptions } from "./lists.ts";
-import type {
-  KvListedLock,
-  KvListedQueue,
-  KvListedSchedule,
-  ListLocksOptions,
-  ListOptions,
-} from "./lists.ts";
-import { KvLock, lockFrom, LockRequests, semaphoreFrom } from "./locks.ts";
+import type { LockInfo, QueueInfo, ScheduleInfo, ListLocksOptions, ListOptions } from "./lists.ts";
+import { Lock, lockFrom, LockRequests, semaphoreFrom } from "./locks.ts";
 import type { LockOptions, SemaphoreOptions } from "./locks.ts";
 import { machineClient, waitForVersion } from "./machines.ts";
 import type { Shortcuts } from "./machines.ts";
 import { deletePrefix, readRange, scanRange } from "./ranges.ts";
-import type { KvRange } from "./ranges.ts";
-import { KvService, prefixOf, register } from "./registry.ts";
-import type { KvRegistration, RegisterOptions } from "./registry.ts";
-import { clientIndex, KvTable, nameIn } from "./table.ts";
+import type { RangeResult } from "./ranges.ts";
+import { Service, prefixOf, register } from "./registry.ts";
+import type { Registration, RegisterOptions } from "./registry.ts";
+import { clientIndex, Table, nameIn } from "./table.ts";
 import { TransactionCall } from "./transactions.ts";
 import type { TransactionClient } from "./transactions.ts";
 import { Turns } from "./turns.ts";
 import { watch } from "./watch.ts";
-import type { KvEvent, WatchOptions } from "./watch.ts";
-import type { KvEntry } from "../protocol/results.ts";
+import type { WatchEvent, WatchOptions } from "./watch.ts";
+import type { KeyEntry } from "../protocol/results.ts";
 
 /** Options of a client of the store. */
-export interface KvClientOptions extends Omit<ClientOptions, "stateMachine"> {
+export interface ClientOptions extends Omit<RaftClientOptions, "stateMachine"> {
   /**
    * TTL in milliseconds of this client's lease, from 2,000 up to 24 days. Default 15,000. The locks, elections and registrations
    * of the client belong to this lease. If the process dies, the lease ends after this time. The client also loses the lease if the cluster
@@ -116,10 +110,10 @@ export interface ClientParts {
   readonly leases: ClientLeases;
 }
 
-const allParts = new WeakMap<KvClient, ClientParts>();
+const allParts = new WeakMap<Client, ClientParts>();
 
-/** Returns the internal parts of a client. Throws `RAFT_INVALID_OPTION` if `client` is not a `KvClient`. */
-export function partsOf(client: KvClient): ClientParts {
+/** Returns the internal parts of a client. Throws `RAFT_INVALID_OPTION` if `client` is not a `Client`. */
+export function partsOf(client: Client): ClientParts {
   const parts = allParts.get(client);
   if (parts === undefined) throwIfInvalid(["the client must be a result of connect or embed"]);
   return parts as ClientParts;
@@ -139,7 +133,7 @@ export function partsOf(client: KvClient): ClientParts {
  * `RaftClient`, and with `RAFT_INVALID_COMMAND` if a key, a value or another argument is invalid. `RaftClient` also describes what happens
  * when the members change. If the members run a state machine other than the store, all calls reject with `RAFT_WRONG_CLUSTER`.
  */
-export class KvClient implements AsyncDisposable {
+export class Client implements AsyncDisposable {
   readonly #calls: Calls;
   readonly #store: StoreCalls;
   readonly #putPlain: ReturnType<typeof plainPuts>;
@@ -157,11 +151,11 @@ export class KvClient implements AsyncDisposable {
    *
    * @internal
    */
-  static connect(options: string | readonly string[] | KvClientOptions): KvClient {
+  static connect(options: string | readonly string[] | ClientOptions): Client {
     const calls = new Calls(options, clientRules, STORE_NAME);
-    const { leaseTtlMs = DEFAULT_TTL_MS, logger = console } = options as Partial<KvClientOptions>;
+    const { leaseTtlMs = DEFAULT_TTL_MS, logger = console } = options as Partial<ClientOptions>;
     const settings = { ...calls.settings, leaseTtlMs, logger: escaping(logger) };
-    return new KvClient(calls, new ClientLeases(storeCalls(calls), settings));
+    return new Client(calls, new ClientLeases(storeCalls(calls), settings));
   }
 
   /** @internal */
@@ -191,7 +185,7 @@ export class KvClient implements AsyncDisposable {
   }
 
   /** Returns the value of a key, which is `undefined` if the key does not exist. A key has 1 to 1,024 UTF-16 code units. */
-  get(key: string, options?: ReadOptions): Promise<KvRead> {
+  get(key: string, options?: ReadOptions): Promise<GetResult> {
     const own = this.#own;
     if (own === undefined) return this.#store.get(key, fromStored, options);
     const { tracer } = this.#store.tracing;
@@ -205,7 +199,7 @@ export class KvClient implements AsyncDisposable {
    * const { entries, next } = await db.range({ prefix: "order/", after: cursor, limit: 20 });
    * ```
    */
-  range(range: RangeOptions = {}, options?: ReadOptions): Promise<KvRange> {
+  range(range: RangeOptions = {}, options?: ReadOptions): Promise<RangeResult> {
     return readRange(this.#store, "", range, options);
   }
 
@@ -217,7 +211,10 @@ export class KvClient implements AsyncDisposable {
    * for await (const { key, value } of db.scan({ prefix: "order/" })) console.log(key, value);
    * ```
    */
-  scan(range: ScanOptions = {}, options?: ReadOptions): AsyncIterableIterator<KvEntry<KvValue>> {
+  scan(
+    range: ScanOptions = {},
+    options?: ReadOptions,
+  ): AsyncIterableIterator<KeyEntry<PlainValue>> {
     return scanRange(this.#store, "", range, options);
   }
 
@@ -232,20 +229,20 @@ export class KvClient implements AsyncDisposable {
 
   /**
    * Sets the value of a key, whether it exists or not. A key with `ttlMs` or `lease` is deleted when it expires. Rejects with
-   * `RAFT_LOST` if the lease has ended. The value is plain data of at most 1 MiB (see `KvValue`).
+   * `RAFT_LOST` if the lease has ended. The value is plain data of at most 1 MiB (see `PlainValue`).
    */
   put<Value extends Writable<Value>>(
     key: string,
     value: Value,
     options?: PutOptions,
-  ): Promise<KvWrite> {
+  ): Promise<WriteResult> {
     if (options === undefined && this.#store.tracing.tracer === undefined)
       return orReject(() => this.#putPlain(key, stored(value)));
     return this.#write({ type: "put", key, value, ...changeFrom(options) }, options, putRules);
   }
 
   /** Deletes a key. The `status` is `"ok"` even if the key did not exist. */
-  delete(key: string, options?: WriteOptions): Promise<KvWrite> {
+  delete(key: string, options?: WriteOptions): Promise<WriteResult> {
     return this.#write({ type: "delete", key, previous: options?.previous }, options);
   }
 
@@ -258,7 +255,7 @@ export class KvClient implements AsyncDisposable {
     expected: Expectation<Expected>,
     value: Value | undefined,
     options?: PutOptions,
-  ): Promise<KvWrite> {
+  ): Promise<WriteResult> {
     const operation = { key, expected, value, ...changeFrom(options) };
     return this.#write({ type: "compare-and-set", ...operation }, options, putRules);
   }
@@ -267,7 +264,7 @@ export class KvClient implements AsyncDisposable {
    * Appends to a string or to bytes. If the key does not exist, `value` becomes its value. The `status` is
    * `"wrong-type"` if the current value has another type, and `"too-large"` if the new value would be longer than 1 MiB.
    */
-  append(key: string, value: string | Uint8Array, options?: WriteOptions): Promise<KvWrite> {
+  append(key: string, value: string | Uint8Array, options?: WriteOptions): Promise<WriteResult> {
     return this.#write({ type: "append", key, value, previous: options?.previous }, options);
   }
 
@@ -282,7 +279,11 @@ export class KvClient implements AsyncDisposable {
    * if (value > 100) throw new Error(`too many requests: try again in ${expiresInMs} ms`);
    * ```
    */
-  async increment(key: string, by: number = 1, options?: IncrementOptions): Promise<KvIncrement> {
+  async increment(
+    key: string,
+    by: number = 1,
+    options?: IncrementOptions,
+  ): Promise<IncrementResult> {
     const operation = { type: "increment", key, by, ttlMs: options?.ttlMs } as const;
     const write = await this.#write(operation, options, incrementRules);
     if (write.status !== "ok") {
@@ -299,7 +300,7 @@ export class KvClient implements AsyncDisposable {
    * Makes a key expire in `ttlMs` milliseconds (from 1 ms to 100 years), replacing its previous lifetime or lease. The value and
    * `modifiedIndex` do not change, and watches get no event. The call never creates a key, so it cannot restore a deleted or expired key.
    */
-  async expire(key: string, ttlMs: number, options?: CallOptions): Promise<KvExpire> {
+  async expire(key: string, ttlMs: number, options?: CallOptions): Promise<ExpireResult> {
     const { index, result } = await this.#store.call({ type: "expire", key, ttlMs }, options);
     return { index, status: result.expiresInMs === undefined ? "not-found" : "ok" };
   }
@@ -313,29 +314,29 @@ export class KvClient implements AsyncDisposable {
    * await db.transaction(async (tx) => (await tx.table(users).get("7"))?.name);
    * ```
    */
-  table<Value extends Plain<Value> = KvValue>(name: string): KvTable<Value>;
+  table<Value extends Plain<Value> = PlainValue>(name: string): Table<Value>;
   /** Returns a table that validates its writes with a schema, as `table(schema)` does in a machine. */
   table<Value extends Plain<Value>, Input = Value>(
     name: string,
     schema: StandardSchema<Input, Value>,
-  ): KvTable<Value, Input>;
+  ): Table<Value, Input>;
   /** Returns a table of a machine, with the type, the schema and the indexes of its definition. Writes to it bypass the commands of the machine. */
   table<Definition extends Machine, Name extends keyof Definition["tables"] & string>(
     machine: Definition,
     name: Name,
-  ): KvTable<ValueIn<Definition["tables"][Name]>, InputIn<Definition["tables"][Name]>> &
+  ): Table<ValueIn<Definition["tables"][Name]>, InputIn<Definition["tables"][Name]>> &
     ClientIndexes<
       ValueIn<Definition["tables"][Name]>,
       IndexesIn<Definition["tables"][Name]>,
       ReadOptions
     >;
-  table(owner: string | Machine, second?: string | StandardSchema): KvTable<unknown> {
+  table(owner: string | Machine, second?: string | StandardSchema): Table<unknown> {
     const [name, parse] =
       typeof second === "string"
         ? [nameIn(owner, second), (owner as Machine).tables[second]?.parse]
         : [owner as string, parserOf(second)];
     const { logger } = this.#leases.settings;
-    const view = new KvTable(this, this.#calls, this.#store, logger, { name, parse });
+    const view = new Table(this, this.#calls, this.#store, logger, { name, parse });
     if (typeof second !== "string") return view;
     const { name: machine, tables } = owner as Machine;
     for (const index of tables[second]?.indexes ?? [])
@@ -357,7 +358,7 @@ export class KvClient implements AsyncDisposable {
    * The `status` is `"committed"` if all conditions held. It is `"conflict"` if a condition failed and `else` was executed. It is
    * `"aborted"` if an operation failed; then nothing has changed. If an index refuses the writes, the call rejects. A transaction has at most 1,024 conditions and operations.
    */
-  transaction(transaction: Transaction, options?: CallOptions): Promise<KvTransactionResult>;
+  transaction(transaction: Transaction, options?: CallOptions): Promise<TransactionResult>;
   /**
    * Calls a function that reads and writes keys, and resolves with its result after the writes have taken effect together.
    *
@@ -445,7 +446,7 @@ export class KvClient implements AsyncDisposable {
    * fails like a read if all members refuse the client or no member has ever answered. It throws `RAFT_OVERLOADED` if the store keeps
    * changing faster than the client can read the state. If a client has more than 1,000 watches and caches, changes can be 10 seconds late.
    */
-  watch(options: WatchOptions): AsyncIterableIterator<KvEvent> {
+  watch(options: WatchOptions): AsyncIterableIterator<WatchEvent> {
     return watch(this.#calls, options);
   }
 
@@ -453,7 +454,7 @@ export class KvClient implements AsyncDisposable {
    * Resolves with a read-only `Map` of all keys with a prefix, which follows every change like a watch. While the cluster is
    * unavailable, the cache keeps its last values. Rejects like a read.
    */
-  cache(options: CacheOptions): Promise<KvCache> {
+  cache(options: CacheOptions): Promise<Cache> {
     return loadCache(this.#calls, this.#leases.settings.logger, options);
   }
 
@@ -461,7 +462,7 @@ export class KvClient implements AsyncDisposable {
    * Creates a lease, which the client renews until it is released. Pass the lease to `put` or `compareAndSet` to have the key deleted when
    * the lease ends. Rejects like a write.
    */
-  grantLease(options: GrantLeaseOptions = {}): Promise<KvLease> {
+  grantLease(options: GrantLeaseOptions = {}): Promise<Lease> {
     return this.#leases.grant(options);
   }
 
@@ -474,16 +475,16 @@ export class KvClient implements AsyncDisposable {
    * });
    * ```
    */
-  lock(name: string, options: LockOptions = {}): KvLock {
-    return new KvLock(this.#locks, lockFrom(name, options));
+  lock(name: string, options: LockOptions = {}): Lock {
+    return new Lock(this.#locks, lockFrom(name, options));
   }
 
   /**
    * Returns a semaphore. Request a permit like a lock. An exclusive lock with the same name waits until all permits are released. Throws
    * `RAFT_INVALID_OPTION`.
    */
-  semaphore(name: string, options: SemaphoreOptions): KvLock {
-    return new KvLock(this.#locks, semaphoreFrom(name, options));
+  semaphore(name: string, options: SemaphoreOptions): Lock {
+    return new Lock(this.#locks, semaphoreFrom(name, options));
   }
 
   /**
@@ -495,8 +496,8 @@ export class KvClient implements AsyncDisposable {
    * }, { signal: shutdown });
    * ```
    */
-  election(name: string, options: ElectionOptions = {}): KvElection {
-    return new KvElection(
+  election(name: string, options: ElectionOptions = {}): Election {
+    return new Election(
       this.#locks,
       this.#leases,
       (selection) => this.watch(selection),
@@ -509,15 +510,15 @@ export class KvClient implements AsyncDisposable {
    * Registers this process as an instance of a service. If the lease is lost, for example because the process was blocked, the client
    * registers the instance again. Resolves when the instance is registered. Rejects like a write.
    */
-  register(service: string, options: RegisterOptions): Promise<KvRegistration> {
+  register(service: string, options: RegisterOptions): Promise<Registration> {
     return register(this.#leases, service, options);
   }
 
   /** Resolves with a view of a service's instances, which stays up to date like a `cache`. Rejects like a read. */
-  async service(name: string, options?: CallOptions): Promise<KvService> {
+  async service(name: string, options?: CallOptions): Promise<Service> {
     const prefix = prefixOf(name);
     const cache = await this.cache({ ...options, prefix });
-    return new KvService(cache, prefix, this.#calls.settings.random);
+    return new Service(cache, prefix, this.#calls.settings.random);
   }
 
   /**
@@ -528,7 +529,7 @@ export class KvClient implements AsyncDisposable {
    * await db.queue("mail").work(async (job) => send(job.data), { signal: shutdown });
    * ```
    */
-  queue(name: string): KvQueue;
+  queue(name: string): Queue;
   /** Returns a typed queue. The job type comes from the `defineQueue` definition or from the type argument. */
   queue<
     Data extends Plain<Data>,
@@ -537,24 +538,24 @@ export class KvClient implements AsyncDisposable {
     Signals = AnySignals,
   >(
     queue: QueueDefinition<Data, Result, Output, Signals> | string,
-  ): KvQueue<Data, Result, Output, Signals>;
-  queue(queue: Named): KvQueue {
-    return new KvQueue(this.#leases, this.#ids, queue);
+  ): Queue<Data, Result, Output, Signals>;
+  queue(queue: Named): Queue {
+    return new Queue(this.#leases, this.#ids, queue);
   }
 
   /** Returns a topic, which copies each message to all queues that are subscribed. Throws `RAFT_INVALID_OPTION`. */
-  topic(name: string): KvTopic;
+  topic(name: string): Topic;
   /** Returns a topic whose messages have a type. */
-  topic<Data extends Plain<Data>>(name: string): KvTopic<Data>;
-  topic(name: string): KvTopic {
-    return new KvTopic(this.#store, this.#ids, name);
+  topic<Data extends Plain<Data>>(name: string): Topic<Data>;
+  topic(name: string): Topic {
+    return new Topic(this.#store, this.#ids, name);
   }
 
   /** Returns a channel, which sends messages to all processes. Its name has 1 to 256 characters. Throws `RAFT_INVALID_OPTION`. */
-  channel<Data extends Plain<Data> = KvValue>(
+  channel<Data extends Plain<Data> = PlainValue>(
     name: string,
     options: ChannelOptions = {},
-  ): KvChannel<Data> {
+  ): Channel<Data> {
     return this.#channels.open(name, options);
   }
 
@@ -607,7 +608,7 @@ export class KvClient implements AsyncDisposable {
   }
 
   /** Returns the queues with their settings and job counts, sorted by name. Rejects like a read. */
-  listQueues(options: ListOptions = {}): Promise<readonly KvListedQueue[]> {
+  listQueues(options: ListOptions = {}): Promise<readonly QueueInfo[]> {
     return listQueues(this.#store, options);
   }
 
@@ -617,12 +618,12 @@ export class KvClient implements AsyncDisposable {
   }
 
   /** Returns the indexes of all tables with the progress of their builds, oldest first. Rejects like a read. */
-  async listIndexes(options?: ReadOptions): Promise<readonly KvListedIndex[]> {
+  async listIndexes(options?: ReadOptions): Promise<readonly IndexInfo[]> {
     return (await this.#store.ask({ type: "indexes" }, options)).answer.indexes;
   }
 
   /** Returns the schedules in order of their names. Rejects like a read. */
-  listSchedules(options: ListOptions = {}): Promise<readonly KvListedSchedule[]> {
+  listSchedules(options: ListOptions = {}): Promise<readonly ScheduleInfo[]> {
     return listSchedules(this.#store, options);
   }
 
@@ -630,7 +631,7 @@ export class KvClient implements AsyncDisposable {
    * Returns the requests that hold or wait for a lock, sorted by lock name and then by arrival. The list includes semaphores, and elections
    * as `_election/NAME`. If `limit` is reached, any of the requests for the last lock can be missing. Rejects like a read.
    */
-  listLocks(options: ListLocksOptions = {}): Promise<readonly KvListedLock[]> {
+  listLocks(options: ListLocksOptions = {}): Promise<readonly LockInfo[]> {
     return listLocks(this.#store, options);
   }
 
@@ -638,7 +639,7 @@ export class KvClient implements AsyncDisposable {
    * Returns all leases, oldest first. This includes leases from `grantLease` and the leases that clients use for their locks and workers.
    * If `limit` is reached, the omitted leases are not necessarily the newest. Rejects like a read.
    */
-  listLeases(options: ListOptions = {}): Promise<readonly KvListedLease[]> {
+  listLeases(options: ListOptions = {}): Promise<readonly LeaseInfo[]> {
     return listLeases(this.#store, options);
   }
 
@@ -722,10 +723,10 @@ export class KvClient implements AsyncDisposable {
   }
 
   #write(
-    operation: KvOperation<unknown>,
+    operation: KeyOperation<unknown>,
     options: CallOptions | undefined,
     rules: Rules = writeRules,
-  ): Promise<KvWrite> {
+  ): Promise<WriteResult> {
     return orReject(() =>
       this.#store
         .call(storedOperation(operation), options, rules)

@@ -10,18 +10,18 @@ import {
   throwIfInvalid,
 } from "../../raft/util/check-options.ts";
 import { nameAfter, toStored, valueToJson } from "../protocol/values.ts";
-import type { KvValue, StoredValue } from "../protocol/values.ts";
+import type { PlainValue, StoredValue } from "../protocol/values.ts";
 import { Events } from "./events.ts";
 import { LeasedKey } from "./leases.ts";
 import type { ClientLeases } from "./leases.ts";
 import type { LockHandle, LockOfClient, LockRequests } from "./locks.ts";
-import type { KvEvent, WatchOptions } from "./watch.ts";
+import type { WatchEvent, WatchOptions } from "./watch.ts";
 import { Scope } from "../../raft/util/scope.ts";
 
 /** Options for `election`. */
 export interface ElectionOptions {
   /** The value that `watch` returns while this client leads, for example its address. Default: the name of the host. */
-  readonly value?: KvValue | undefined;
+  readonly value?: PlainValue | undefined;
 }
 
 /** Options for `run` and `watch`. */
@@ -38,15 +38,15 @@ export interface Leader {
   readonly signal: AbortSignal;
 }
 
-/** The signature of `KvClient.watch`. */
-type Watch = (options: WatchOptions) => AsyncIterable<KvEvent>;
+/** The signature of `Client.watch`. */
+type Watch = (options: WatchOptions) => AsyncIterable<WatchEvent>;
 
 const PREFIX = "_election/";
 
 const valueRule = ruleOf(toStored);
 
 /** An election, in which several clients are candidates and one of them leads. */
-export class KvElection {
+export class Election {
   readonly #requests: LockRequests;
   readonly #leases: ClientLeases;
   readonly #watch: Watch;
@@ -54,7 +54,7 @@ export class KvElection {
   readonly #value: StoredValue;
 
   /**
-   * Use `KvClient.election` instead. Throws `RAFT_INVALID_OPTION`.
+   * Use `Client.election` instead. Throws `RAFT_INVALID_OPTION`.
    *
    * @hidden
    */
@@ -101,9 +101,9 @@ export class KvElection {
 
   /**
    * Delivers the value of the current leader, and then the value of each new leader. The value is `undefined` while there is no leader.
-   * After a fault, the same leader can appear twice in a row. Ends and fails like `KvClient.watch`.
+   * After a fault, the same leader can appear twice in a row. Ends and fails like `Client.watch`.
    */
-  watch(options: ElectionCallOptions = {}): AsyncIterableIterator<KvValue | undefined> {
+  watch(options: ElectionCallOptions = {}): AsyncIterableIterator<PlainValue | undefined> {
     checkOptions(options, { signal: abortSignal });
     return new Events(this.#leases.closing, options.signal, (signal) =>
       valuesIn(this.#watch({ key: this.#lock.name, signal })),
@@ -144,8 +144,8 @@ export class KvElection {
 
 /** Delivers the value of a key whenever it was set or deleted. */
 async function* valuesIn(
-  events: AsyncIterable<KvEvent>,
-): AsyncGenerator<KvValue | undefined, undefined> {
+  events: AsyncIterable<WatchEvent>,
+): AsyncGenerator<PlainValue | undefined, undefined> {
   /** Identifies the write that was delivered last. It includes the value, because a new cluster can use the same log index again. */
   let last: string | undefined;
   for await (const { type, changes } of events) {

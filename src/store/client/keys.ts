@@ -15,21 +15,21 @@ import {
 import type { Rules } from "../../raft/util/check-options.ts";
 import { isJobOperation } from "../protocol/job-operations.ts";
 import { expiryIn, keyOperations } from "../protocol/keys.ts";
-import type { Change, Condition, Expectation, Expiry, KvOperation } from "../protocol/keys.ts";
+import type { Change, Condition, Expectation, Expiry, KeyOperation } from "../protocol/keys.ts";
 import type {
-  KvOperationResult,
+  KeyOperationResult,
   Lifetime,
   OperationResult,
-  TransactionResult,
+  TransactionOutcome,
   VersionedValue,
 } from "../protocol/results.ts";
 import type { TransactionCommand } from "../protocol/transactions.ts";
 import { fromStored, isTextOrBytes, orInvalid, toStored } from "../protocol/values.ts";
-import type { KvValue, StoredValue } from "../protocol/values.ts";
+import type { PlainValue, StoredValue } from "../protocol/values.ts";
 import { isRefusal, refusalError, withLifetime } from "./calls.ts";
 import type { Refusal } from "./calls.ts";
 import { jobOperation, jobRules, messageRules } from "../protocol/new-jobs.ts";
-import type { JobIds, KvJobOperation } from "../protocol/new-jobs.ts";
+import type { JobIds, JobWrite } from "../protocol/new-jobs.ts";
 
 /** Options for a single write. */
 export interface WriteOptions extends CallOptions {
@@ -50,22 +50,25 @@ export interface IncrementOptions extends Omit<WriteOptions, "previous"> {
 }
 
 /** The result of a write. */
-export interface KvWrite<Value = KvValue> extends Pick<KvOperationResult<Value>, "previous"> {
+export interface WriteResult<Value = PlainValue> extends Pick<
+  KeyOperationResult<Value>,
+  "previous"
+> {
   /** Log index of the write. Concurrent puts of other keys by the same client can share this index. */
   readonly index: LogIndex;
   /** `"ok"`, or the reason why the write has changed nothing. */
-  readonly status: Exclude<KvOperationResult["status"], Refusal>;
+  readonly status: Exclude<KeyOperationResult["status"], Refusal>;
 }
 
 /** The result of `increment`. */
-export interface KvIncrement extends KvWrite, Lifetime {
+export interface IncrementResult extends WriteResult, Lifetime {
   readonly status: "ok";
   /** The new number. */
   readonly value: number;
 }
 
 /** The result of `expire`. */
-export interface KvExpire {
+export interface ExpireResult {
   /** Log index of the change. */
   readonly index: LogIndex;
   /** `"not-found"` if the key does not exist. Then nothing has changed. */
@@ -75,15 +78,15 @@ export interface KvExpire {
 /** Several operations that take effect together or not at all. */
 export interface Transaction {
   /** Conditions for `then`. All of them see the state before the transaction. Default: none. */
-  readonly when?: readonly Condition<KvValue>[] | undefined;
+  readonly when?: readonly Condition<PlainValue>[] | undefined;
   /** Operations that run in order if all conditions hold. Each operation sees the effects of the earlier operations. */
-  readonly then: readonly (KvOperation<KvValue> | KvJobOperation)[];
+  readonly then: readonly (KeyOperation<PlainValue> | JobWrite)[];
   /** Operations that run instead of `then` if a condition does not hold. Default: none. */
-  readonly else?: readonly (KvOperation<KvValue> | KvJobOperation)[] | undefined;
+  readonly else?: readonly (KeyOperation<PlainValue> | JobWrite)[] | undefined;
 }
 
 /** The result of `transaction`, if it was called with lists of operations. */
-export type KvTransactionResult = TransactionResult<KvValue> & {
+export type TransactionResult = TransactionOutcome<PlainValue> & {
   /** Log index of the transaction. */
   readonly index: LogIndex;
 };
@@ -105,26 +108,23 @@ export function changeFrom(options: PutOptions | undefined): Change & Expiry {
 
 /** Converts the result of an operation. Throws if the members have refused it. */
 export function writeFrom(
-  { index, result }: Applied<KvOperationResult>,
-  operation: KvOperation<unknown>,
-): KvWrite & Lifetime {
+  { index, result }: Applied<KeyOperationResult>,
+  operation: KeyOperation<unknown>,
+): WriteResult & Lifetime {
   const { status, previous, expiresInMs } = result;
   if (isRefusal(status)) throw refusalError(status, operation);
   return withLifetime({ index, status, previous: previous && decoded(previous) }, expiresInMs);
 }
 
 /** Converts the result of a transaction. */
-export function transactionFrom({
-  index,
-  result,
-}: Applied<TransactionResult>): KvTransactionResult {
+export function transactionFrom({ index, result }: Applied<TransactionOutcome>): TransactionResult {
   if (result.status === "aborted") return { index, ...result, cause: resultFrom(result.cause) };
   const results = result.results.map(resultFrom);
   if (result.status === "committed") return { index, ...result, results };
   return { index, ...result, results, current: result.current && decoded(result.current) };
 }
 
-function resultFrom(result: OperationResult): OperationResult<KvValue> {
+function resultFrom(result: OperationResult): OperationResult<PlainValue> {
   if (result.previous === undefined) return { ...result, previous: undefined };
   return { ...result, previous: decoded(result.previous) };
 }
@@ -132,7 +132,7 @@ function resultFrom(result: OperationResult): OperationResult<KvValue> {
 /** Converts the value of an entry, a change or a result to the data of the application. */
 export function decoded<Item extends Pick<VersionedValue, "value">>(
   item: Item,
-): Omit<Item, "value"> & { readonly value: KvValue } {
+): Omit<Item, "value"> & { readonly value: PlainValue } {
   return { ...item, value: fromStored(item.value) };
 }
 
@@ -147,7 +147,7 @@ export function stored(data: unknown): StoredValue {
 export const leasesOfHandles: WeakMap<object, { readonly isReplaced: boolean }> = new WeakMap();
 
 /** Converts the values in an operation. Throws `RAFT_LOST` for a lease of a former cluster. `encodeCommand` rejects malformed operations. */
-export function storedOperation(operation: KvOperation<unknown>): KvOperation {
+export function storedOperation(operation: KeyOperation<unknown>): KeyOperation {
   if (!isObject(operation)) return operation as never;
   // In another timeline, the same id can belong to the lease of another client.
   const { lease } = operation as Expiry;
@@ -164,7 +164,7 @@ function storedExpectation(expected: Expectation<unknown>): Expectation {
   return { type: "value", value: stored(expected.value) };
 }
 
-export function numberIn(previous: VersionedValue<KvValue> | undefined): number {
+export function numberIn(previous: VersionedValue<PlainValue> | undefined): number {
   return typeof previous?.value === "number" ? previous.value : 0;
 }
 
@@ -214,7 +214,7 @@ function problemsOfOptions(operation: unknown): readonly string[] {
   return rules === undefined ? [] : validateOptions(String(type), operation, rules);
 }
 
-function isForJobs(operation: KvOperation<KvValue> | KvJobOperation): operation is KvJobOperation {
+function isForJobs(operation: KeyOperation<PlainValue> | JobWrite): operation is JobWrite {
   // `encodeCommand` refuses items that are not objects.
   return isObject(operation) && isJobOperation(operation);
 }

@@ -10,7 +10,7 @@ import type { Logger } from "../../raft/interfaces/logger.ts";
 import type { Applied } from "../../raft/interfaces/results.ts";
 import { checkOptions } from "../../raft/util/check-options.ts";
 import type { Rules } from "../../raft/util/check-options.ts";
-import type { KvCommand, ResultOf } from "../protocol/commands.ts";
+import type { StoreCommand, ResultOf } from "../protocol/commands.ts";
 import { leaseTtlRule } from "../protocol/leases.ts";
 import type { StoredValue } from "../protocol/values.ts";
 import type { RaftErrorCode } from "../../raft/errors.ts";
@@ -21,7 +21,7 @@ import { leasesOfHandles, writeFrom } from "./keys.ts";
 import { pause, Scope } from "../../raft/util/scope.ts";
 
 /** A lease that the client renews until it is released. */
-export interface KvLease extends AsyncDisposable {
+export interface Lease extends AsyncDisposable {
   /** Log index of the grant. It identifies the lease. */
   readonly id: LogIndex;
   /**
@@ -158,7 +158,7 @@ export class ClientLeases {
   }
 
   /** Creates a lease for the caller. */
-  async grant(options: GrantLeaseOptions): Promise<KvLease> {
+  async grant(options: GrantLeaseOptions): Promise<Lease> {
     checkOptions(options, { ...callRules, ttlMs: leaseTtlRule });
     const lease = await this.#grant(options.ttlMs ?? DEFAULT_TTL_MS, options);
     return new LeaseHandle(lease, () => this.#release(lease));
@@ -217,7 +217,7 @@ export class ClientLeases {
   }
 }
 
-class LeaseHandle implements KvLease {
+class LeaseHandle implements Lease {
   readonly id: LogIndex;
   readonly signal: AbortSignal;
   readonly #use: LeaseUse;
@@ -321,7 +321,7 @@ export class ClientLease {
   }
 
   /** Sends a command that depends on the lease. Rejects with `RAFT_LOST` instead of sending it into another timeline. */
-  call<Command extends KvCommand>(
+  call<Command extends StoreCommand>(
     command: Command,
     options?: CallOptions,
     rules?: Rules,

@@ -4,8 +4,8 @@ import { readRules } from "../../raft/client/calls.ts";
 import type { ReadOptions } from "../../raft/client/options.ts";
 import { compareText } from "../../raft/codec/text.ts";
 import { checkOptions, integer } from "../../raft/util/check-options.ts";
-import type { QueueSettings, QueueStatus, Subscription } from "../protocol/jobs.ts";
-import type { KvListedLease } from "../protocol/leases.ts";
+import type { QueueSettings, QueueReport, Subscription } from "../protocol/jobs.ts";
+import type { LeaseInfo } from "../protocol/leases.ts";
 import { nameRule } from "../protocol/locks.ts";
 import type { LockEntry, RequestId } from "../protocol/locks.ts";
 import type { ScheduleStatus, SkipReason } from "../protocol/schedules.ts";
@@ -23,8 +23,8 @@ export interface ListLocksOptions extends ListOptions {
   readonly name?: string | undefined;
 }
 
-/** A queue with its job counts. Its settings have the same names and meanings as in `KvQueue.configure`. */
-export interface KvListedQueue extends Omit<QueueStatus, keyof QueueSettings> {
+/** A queue with its job counts. Its settings have the same names and meanings as in `Queue.configure`. */
+export interface QueueInfo extends Omit<QueueReport, keyof QueueSettings> {
   readonly maxAttempts: number;
   readonly backoff: { readonly baseMs: number; readonly maxMs: number };
   readonly maxRunning: number;
@@ -36,7 +36,7 @@ export interface KvListedQueue extends Omit<QueueStatus, keyof QueueSettings> {
 }
 
 /** A schedule, without the data of its jobs. */
-export interface KvListedSchedule extends Omit<ScheduleStatus, "last" | "next" | "lastSkipped"> {
+export interface ScheduleInfo extends Omit<ScheduleStatus, "last" | "next" | "lastSkipped"> {
   /** The last occurrence that has added a job. */
   readonly last: Date | undefined;
   /** The next occurrence, or `undefined` until the leader has computed it. Just after a change, it can still reflect the old settings. */
@@ -46,17 +46,14 @@ export interface KvListedSchedule extends Omit<ScheduleStatus, "last" | "next" |
 }
 
 /** A request that holds a lock or waits for it. */
-export interface KvListedLock extends Omit<LockEntry, "since"> {
+export interface LockInfo extends Omit<LockEntry, "since"> {
   /** Time in milliseconds for which the request has been holding the lock or waiting for it. */
   readonly durationMs: number;
 }
 
 const listRules = { ...readRules, limit: integer(1) };
 
-export function listQueues(
-  calls: StoreCalls,
-  options: ListOptions,
-): Promise<readonly KvListedQueue[]> {
+export function listQueues(calls: StoreCalls, options: ListOptions): Promise<readonly QueueInfo[]> {
   return readPages(calls, options, async (after: string | undefined, limit, rest) => {
     const { queues } = (await calls.ask({ type: "queues", after, limit }, rest)).answer;
     return [queues.map(listedQueue), queues[limit - 1]?.name];
@@ -66,7 +63,7 @@ export function listQueues(
 export function listSchedules(
   calls: StoreCalls,
   options: ListOptions,
-): Promise<readonly KvListedSchedule[]> {
+): Promise<readonly ScheduleInfo[]> {
   return readPages(calls, options, async (after: string | undefined, limit, rest) => {
     const { schedules } = (await calls.ask({ type: "schedules", after, limit }, rest)).answer;
     return [schedules.map(listedSchedule), schedules[limit - 1]?.name];
@@ -86,7 +83,7 @@ export function listSubscriptions(
 export async function listLocks(
   calls: StoreCalls,
   options: ListLocksOptions,
-): Promise<readonly KvListedLock[]> {
+): Promise<readonly LockInfo[]> {
   checkOptions(options, { ...listRules, name: nameRule });
   const { name, ...others } = options;
   const locks = await readPages(
@@ -106,7 +103,7 @@ export async function listLocks(
 export async function listLeases(
   calls: StoreCalls,
   options: ListOptions,
-): Promise<readonly KvListedLease[]> {
+): Promise<readonly LeaseInfo[]> {
   const all = await readPages(calls, options, async (after: number | undefined, limit, rest) => {
     const { leases } = (await calls.ask({ type: "leases", after, limit }, rest)).answer;
     return [leases, leases.at(-1)?.id];
@@ -142,19 +139,19 @@ export async function readPages<Item, Position>(
   return items.slice(0, limit);
 }
 
-export function listedQueue(queue: QueueStatus): KvListedQueue {
+export function listedQueue(queue: QueueReport): QueueInfo {
   const { baseMs, maxMs, rateLimit, timeoutMs, keepJobs, keepBytes, keepMs, ...others } = queue;
   const keep = { jobs: keepJobs, bytes: keepBytes, ageMs: keepMs };
   const settings = { backoff: { baseMs, maxMs }, rateLimit, attemptTimeoutMs: timeoutMs, keep };
   return { ...others, ...settings };
 }
 
-/** Converts a lock entry to a `KvListedLock`. `now` is the cluster time in milliseconds. */
-function listedLock({ since, ...entry }: LockEntry, now: number): KvListedLock {
+/** Converts a lock entry to a `LockInfo`. `now` is the cluster time in milliseconds. */
+function listedLock({ since, ...entry }: LockEntry, now: number): LockInfo {
   return { ...entry, durationMs: Math.max(0, now - since) };
 }
 
-function listedSchedule(schedule: ScheduleStatus): KvListedSchedule {
+function listedSchedule(schedule: ScheduleStatus): ScheduleInfo {
   const { last, next, lastSkipped: skip } = schedule;
   const lastSkipped = skip && { at: new Date(skip.at), reason: skip.reason };
   return { ...schedule, last: dateOf(last), next: dateOf(next), lastSkipped };

@@ -29,14 +29,14 @@ export interface SemaphoreOptions {
   readonly permits: number;
 }
 
-/** Checks the arguments of `KvClient.lock`. Throws `RAFT_INVALID_OPTION`. */
+/** Checks the arguments of `Client.lock`. Throws `RAFT_INVALID_OPTION`. */
 export function lockFrom(name: string, options: LockOptions): LockOfClient {
   throwIfInvalid(nameRule("the name of a lock", name));
   checkOptions(options, { mode: oneOf("read", "write") });
   return { name, mode: options.mode ?? "write", permits: undefined };
 }
 
-/** Checks the arguments of `KvClient.semaphore`. Throws `RAFT_INVALID_OPTION`. */
+/** Checks the arguments of `Client.semaphore`. Throws `RAFT_INVALID_OPTION`. */
 export function semaphoreFrom(name: string, options: SemaphoreOptions): LockOfClient {
   throwIfInvalid(nameRule("the name of a semaphore", name));
   checkOptions(options, { permits: integer(1) }, ["permits"]);
@@ -44,12 +44,12 @@ export function semaphoreFrom(name: string, options: SemaphoreOptions): LockOfCl
 }
 
 /** A lock or a semaphore that all clients share. Each call makes a new request for it. */
-export class KvLock {
+export class Lock {
   readonly #requests: LockRequests;
   readonly #lock: LockOfClient;
 
   /**
-   * Use `KvClient.lock` or `KvClient.semaphore` instead.
+   * Use `Client.lock` or `Client.semaphore` instead.
    *
    * @hidden
    */

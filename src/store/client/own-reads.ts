@@ -22,9 +22,9 @@ import { keyIn, prefixOfTable } from "../protocol/machines.ts";
 import type { Machine, QueryTable } from "../protocol/machines.ts";
 import { fromStored, isKey, lengthOf, toStored } from "../protocol/values.ts";
 import type { StoredValue } from "../protocol/values.ts";
-import type { KvRead, StoreCalls } from "./calls.ts";
+import type { GetResult, StoreCalls } from "./calls.ts";
 import { partsOf } from "./client.ts";
-import type { KvClient } from "./client.ts";
+import type { Client } from "./client.ts";
 import { loopOf } from "./event-loop.ts";
 import type { Call, Shortcuts } from "./machines.ts";
 import { OwnMember } from "./own-member.ts";
@@ -65,7 +65,7 @@ export class OwnReads implements Shortcuts {
   #inForce = { text: "", versions: versionsIn("") };
 
   /** Takes over the reads of this client. */
-  constructor(client: KvClient) {
+  constructor(client: Client) {
     const { calls, leases } = partsOf(client);
     this.#calls = calls;
     this.#store = leases.calls;
@@ -89,7 +89,7 @@ export class OwnReads implements Shortcuts {
     return this.#member?.witness();
   }
 
-  get(key: string, options: ReadOptions = NO_OPTIONS): Promise<KvRead> {
+  get(key: string, options: ReadOptions = NO_OPTIONS): Promise<GetResult> {
     const isValid = options === NO_OPTIONS || validateOptions("", options, readRules).length === 0;
     const member = isValid ? this.#memberFor(options) : undefined;
     const consistency = member && (options.consistency ?? this.#calls.settings.consistency);
@@ -159,7 +159,7 @@ export class OwnReads implements Shortcuts {
     witness: Witness,
     options: ReadOptions,
     deadline: number,
-  ): Promise<KvRead> {
+  ): Promise<GetResult> {
     const brief = { ...options, timeoutMs: Math.ceil(this.#patienceMs) };
     return this.#store
       .get(key, (value) => fromStored(this.#weigh(value)), brief, witness)
@@ -176,7 +176,7 @@ export class OwnReads implements Shortcuts {
     isLease: boolean,
     options: ReadOptions,
     deadline: number,
-  ): Promise<KvRead> {
+  ): Promise<GetResult> {
     let found = isLease ? await this.#load(member, key, deadline, options) : undefined;
     if (found === undefined) {
       found = await member.ask(key, isLease ? "lease" : "linearizable", deadline, options.signal);
@@ -286,13 +286,13 @@ export class OwnReads implements Shortcuts {
   }
 }
 
-function readFrom(found: Found, unchangedUpTo: LogIndex, ageMs: number): KvRead {
+function readFrom(found: Found, unchangedUpTo: LogIndex, ageMs: number): GetResult {
   const { index, value, modifiedIndex, expiresInMs } = found;
   const read = { index: Math.max(index, unchangedUpTo), value: dataOf(value), modifiedIndex };
   return withLifetime(read, expiresInMs && Math.ceil(expiresInMs - ageMs));
 }
 
-function dataOf(value: StoredValue | undefined): KvRead["value"] {
+function dataOf(value: StoredValue | undefined): GetResult["value"] {
   return value === undefined ? undefined : fromStored(value);
 }
 

@@ -7,14 +7,14 @@ import { rejection } from "../../raft/errors.ts";
 import { checkOptions, format } from "../../raft/util/check-options.ts";
 import { allPages, pageOf, rangeQuery } from "../protocol/ranges.ts";
 import type { RangeOptions, RangePage, ScanOptions } from "../protocol/ranges.ts";
-import type { KvEntry } from "../protocol/results.ts";
-import type { KvValue } from "../protocol/values.ts";
+import type { KeyEntry } from "../protocol/results.ts";
+import type { PlainValue } from "../protocol/values.ts";
 import { partialFailure } from "./calls.ts";
 import type { StoreCalls } from "./calls.ts";
 import { decoded } from "./keys.ts";
 
 /** The result of `range`. A page has fewer keys than its `limit` if it would exceed about 256 KiB. */
-export interface KvRange<Value = KvValue> extends RangePage<KvEntry<Value>> {
+export interface RangeResult<Value = PlainValue> extends RangePage<KeyEntry<Value>> {
   /** The page reflects all writes up to this log index. */
   readonly index: LogIndex;
 }
@@ -24,7 +24,7 @@ export async function readRange(
   base: string,
   range: RangeOptions,
   options: ReadOptions | undefined,
-): Promise<KvRange> {
+): Promise<RangeResult> {
   const { index, answer } = await store.ask(rangeQuery(range, base), options);
   return { index, ...pageOf(answer.entries.map(decoded), answer.more, base) };
 }
@@ -34,7 +34,7 @@ export function scanRange(
   base: string,
   range: ScanOptions,
   options: ReadOptions | undefined,
-): AsyncIterableIterator<KvEntry<KvValue>> {
+): AsyncIterableIterator<KeyEntry<PlainValue>> {
   return allPages(range, store.bounds.itemsPerPart, (page) =>
     readRange(store, base, page, options),
   );

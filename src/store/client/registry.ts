@@ -11,7 +11,7 @@ import {
 } from "../../raft/util/check-options.ts";
 import type { Rule, Rules } from "../../raft/util/check-options.ts";
 import { nameAfter } from "../protocol/values.ts";
-import type { KvValue } from "../protocol/values.ts";
+import type { PlainValue } from "../protocol/values.ts";
 import { LeasedKey } from "./leases.ts";
 import type { ClientLease, ClientLeases, LeaseUse } from "./leases.ts";
 import type { Scope } from "../../raft/util/scope.ts";
@@ -29,7 +29,7 @@ export interface RegisterOptions {
 }
 
 /** The registration of an instance. It lasts until it is released or the client is closed. */
-export interface KvRegistration extends AsyncDisposable {
+export interface Registration extends AsyncDisposable {
   /** Removes the instance from the registry. Can be called more than once, and never rejects. */
   release(): Promise<void>;
 }
@@ -49,12 +49,12 @@ export async function register(
   leases: ClientLeases,
   service: string,
   options: RegisterOptions,
-): Promise<KvRegistration> {
+): Promise<Registration> {
   checkOptions(options, rules, ["address"]);
   const { address, load = () => 0 } = options;
   const key = `${prefixOf(service, address)}${address}`;
   const { timeoutMs } = leases.settings;
-  const registration = new Registration(leases, key, load);
+  const registration = new OwnRegistration(leases, key, load);
   const limit = leases.scopeOf({ timeoutMs }, `did not register ${address}`);
   try {
     // The registration ignores errors and tries again. This call reports them to the caller.
@@ -69,7 +69,7 @@ export async function register(
   }
 }
 
-class Registration implements KvRegistration {
+class OwnRegistration implements Registration {
   /** Resolves when the instance has been registered once. */
   readonly registered: Promise<void>;
   readonly #leases: ClientLeases;
@@ -176,7 +176,7 @@ export interface PickOptions {
 }
 
 /** The keys of a service, as a cache follows them. */
-type Cache = ReadonlyMap<string, KvValue> & { close(): void };
+type Instances = ReadonlyMap<string, PlainValue> & { close(): void };
 
 const PREFIX = "_service/";
 
@@ -186,18 +186,18 @@ export function prefixOf(service: string, address: string = ""): string {
   return `${PREFIX}${service}/`;
 }
 
-/** A view of a service's instances that stays up to date. `KvClient.service` creates it. */
-export class KvService implements Disposable {
-  readonly #cache: Cache;
+/** A view of a service's instances that stays up to date. `Client.service` creates it. */
+export class Service implements Disposable {
+  readonly #cache: Instances;
   readonly #prefix: string;
   readonly #random: () => number;
 
   /**
-   * Use `KvClient.service` instead.
+   * Use `Client.service` instead.
    *
    * @hidden
    */
-  constructor(cache: Cache, prefix: string, random: () => number) {
+  constructor(cache: Instances, prefix: string, random: () => number) {
     this.#cache = cache;
     this.#prefix = prefix;
     this.#random = random;

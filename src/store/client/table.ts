@@ -10,23 +10,23 @@ import { equalTo, rangesOf, rowFrom } from "../protocol/indexes.ts";
 import type { IndexTarget } from "../protocol/indexes.ts";
 import type { Expectation, Expiry } from "../protocol/keys.ts";
 import type { RangeOptions, ScanOptions } from "../protocol/ranges.ts";
-import type { KvEntry } from "../protocol/results.ts";
+import type { KeyEntry } from "../protocol/results.ts";
 import { keyIn, outputFor, prefixOfTable } from "../protocol/machines.ts";
 import type { Machine } from "../protocol/machines.ts";
 import { isPlainObject } from "../protocol/plain-data.ts";
 import type { Parse } from "../protocol/schemas.ts";
 import { isKey } from "../protocol/values.ts";
-import type { KvValue } from "../protocol/values.ts";
+import type { PlainValue } from "../protocol/values.ts";
 import { loadCache } from "./cache.ts";
-import type { KvCache } from "./cache.ts";
-import type { KvRead, StoreCalls } from "./calls.ts";
-import type { KvExpire, KvWrite, PutOptions, WriteOptions } from "./keys.ts";
+import type { Cache } from "./cache.ts";
+import type { GetResult, StoreCalls } from "./calls.ts";
+import type { ExpireResult, WriteResult, PutOptions, WriteOptions } from "./keys.ts";
 import { deletePrefix, readRange, scanRange } from "./ranges.ts";
-import type { KvRange } from "./ranges.ts";
+import type { RangeResult } from "./ranges.ts";
 import { watch } from "./watch.ts";
-import type { KvEvent } from "./watch.ts";
+import type { WatchEvent } from "./watch.ts";
 
-/** Options for `KvTable.watch`. Without `key` and `prefix`, it watches the whole table. */
+/** Options for `Table.watch`. Without `key` and `prefix`, it watches the whole table. */
 export interface TableWatchOptions {
   /** The only key to watch. Cannot be combined with `prefix`. */
   readonly key?: string | undefined;
@@ -54,28 +54,28 @@ export interface TableInTransaction<Value, Input = Value> extends TableWrites<In
   get(key: string): Promise<Value | undefined>;
 }
 
-/** The calls of a `KvClient` for keys. */
+/** The calls of a `Client` for keys. */
 interface KeyCalls {
-  get(key: string, options?: ReadOptions): Promise<KvRead<unknown>>;
-  put(key: string, value: KvValue, options?: PutOptions): Promise<KvWrite<unknown>>;
-  delete(key: string, options?: WriteOptions): Promise<KvWrite<unknown>>;
-  expire(key: string, ttlMs: number, options?: CallOptions): Promise<KvExpire>;
+  get(key: string, options?: ReadOptions): Promise<GetResult<unknown>>;
+  put(key: string, value: PlainValue, options?: PutOptions): Promise<WriteResult<unknown>>;
+  delete(key: string, options?: WriteOptions): Promise<WriteResult<unknown>>;
+  expire(key: string, ttlMs: number, options?: CallOptions): Promise<ExpireResult>;
   compareAndSet(
     key: string,
-    expected: Expectation<KvValue>,
-    value: KvValue | undefined,
+    expected: Expectation<PlainValue>,
+    value: PlainValue | undefined,
     options?: PutOptions,
-  ): Promise<KvWrite<unknown>>;
+  ): Promise<WriteResult<unknown>>;
 }
 
 const nameRule = must("a text of 1 to 512 characters", (name) => isKey(name) && name.length <= 512);
 
 /**
- * A typed view of the keys that begin with `NAME/`. The methods work as in `KvClient`, but keys in arguments and results omit this prefix.
+ * A typed view of the keys that begin with `NAME/`. The methods work as in `Client`, but keys in arguments and results omit this prefix.
  * If the table has a schema, a write stores the schema's output, and an invalid write rejects with `RAFT_INVALID_COMMAND` and `issues`.
  * `Input` is the type that the schema accepts. Reads are not validated, and other programs can write values of other types.
  */
-export class KvTable<Value, Input = Value> {
+export class Table<Value, Input = Value> {
   readonly name: string;
   /** @internal */
   readonly parse: Parse | undefined;
@@ -86,7 +86,7 @@ export class KvTable<Value, Input = Value> {
   readonly #logger: Logger | undefined;
 
   /**
-   * Use `KvClient.table` instead. Throws `RAFT_INVALID_OPTION`.
+   * Use `Client.table` instead. Throws `RAFT_INVALID_OPTION`.
    *
    * @hidden
    */
@@ -107,66 +107,66 @@ export class KvTable<Value, Input = Value> {
     this.#logger = logger;
   }
 
-  /** Returns the value of a key, like `KvClient.get`. */
-  async get(key: string, options?: ReadOptions): Promise<KvRead<Value>> {
-    return (await this.#keys.get(keyIn(this.#prefix, key), options)) as KvRead<Value>;
+  /** Returns the value of a key, like `Client.get`. */
+  async get(key: string, options?: ReadOptions): Promise<GetResult<Value>> {
+    return (await this.#keys.get(keyIn(this.#prefix, key), options)) as GetResult<Value>;
   }
 
-  /** Returns a page of the table, like `KvClient.range`. */
-  range(range: RangeOptions = {}, options?: ReadOptions): Promise<KvRange<Value>> {
-    return readRange(this.#store, this.#prefix, range, options) as Promise<KvRange<Value>>;
+  /** Returns a page of the table, like `Client.range`. */
+  range(range: RangeOptions = {}, options?: ReadOptions): Promise<RangeResult<Value>> {
+    return readRange(this.#store, this.#prefix, range, options) as Promise<RangeResult<Value>>;
   }
 
-  /** Delivers the entries of all pages, like `KvClient.scan`. */
-  scan(range: ScanOptions = {}, options?: ReadOptions): AsyncIterableIterator<KvEntry<Value>> {
+  /** Delivers the entries of all pages, like `Client.scan`. */
+  scan(range: ScanOptions = {}, options?: ReadOptions): AsyncIterableIterator<KeyEntry<Value>> {
     const entries = scanRange(this.#store, this.#prefix, range, options);
-    return entries as AsyncIterableIterator<KvEntry<Value>>;
+    return entries as AsyncIterableIterator<KeyEntry<Value>>;
   }
 
-  /** Deletes keys in parts, like `KvClient.deletePrefix`. The empty prefix selects the whole table. */
+  /** Deletes keys in parts, like `Client.deletePrefix`. The empty prefix selects the whole table. */
   deletePrefix(prefix: string, options?: CallOptions): Promise<number> {
     return deletePrefix(this.#store, this.#prefix, prefix, options);
   }
 
-  /** Sets the value of a key, like `KvClient.put`. */
-  async put(key: string, value: Input, options?: PutOptions): Promise<KvWrite<Value>> {
+  /** Sets the value of a key, like `Client.put`. */
+  async put(key: string, value: Input, options?: PutOptions): Promise<WriteResult<Value>> {
     const full = keyIn(this.#prefix, key);
-    const output = outputFor(this, full, value) as KvValue;
-    return (await this.#keys.put(full, output, options)) as KvWrite<Value>;
+    const output = outputFor(this, full, value) as PlainValue;
+    return (await this.#keys.put(full, output, options)) as WriteResult<Value>;
   }
 
-  /** Deletes a key, like `KvClient.delete`. */
-  async delete(key: string, options?: WriteOptions): Promise<KvWrite<Value>> {
-    return (await this.#keys.delete(keyIn(this.#prefix, key), options)) as KvWrite<Value>;
+  /** Deletes a key, like `Client.delete`. */
+  async delete(key: string, options?: WriteOptions): Promise<WriteResult<Value>> {
+    return (await this.#keys.delete(keyIn(this.#prefix, key), options)) as WriteResult<Value>;
   }
 
-  /** Changes the lifetime of a key, like `KvClient.expire`. */
-  async expire(key: string, ttlMs: number, options?: CallOptions): Promise<KvExpire> {
+  /** Changes the lifetime of a key, like `Client.expire`. */
+  async expire(key: string, ttlMs: number, options?: CallOptions): Promise<ExpireResult> {
     return await this.#keys.expire(keyIn(this.#prefix, key), ttlMs, options);
   }
 
-  /** Sets or deletes a key if its state matches `expected`, like `KvClient.compareAndSet`. */
+  /** Sets or deletes a key if its state matches `expected`, like `Client.compareAndSet`. */
   async compareAndSet(
     key: string,
     expected: Expectation<Value>,
     value: Input | undefined,
     options?: PutOptions,
-  ): Promise<KvWrite<Value>> {
-    const [full, before] = [keyIn(this.#prefix, key), expected as Expectation<KvValue>];
-    const after = value === undefined ? undefined : (outputFor(this, full, value) as KvValue);
-    return (await this.#keys.compareAndSet(full, before, after, options)) as KvWrite<Value>;
+  ): Promise<WriteResult<Value>> {
+    const [full, before] = [keyIn(this.#prefix, key), expected as Expectation<PlainValue>];
+    const after = value === undefined ? undefined : (outputFor(this, full, value) as PlainValue);
+    return (await this.#keys.compareAndSet(full, before, after, options)) as WriteResult<Value>;
   }
 
-  /** Delivers the state of keys of the table, and then every change, like `KvClient.watch`. */
-  watch(options: TableWatchOptions = {}): AsyncIterableIterator<KvEvent<Value>> {
+  /** Delivers the state of keys of the table, and then every change, like `Client.watch`. */
+  watch(options: TableWatchOptions = {}): AsyncIterableIterator<WatchEvent<Value>> {
     const all = options.key === undefined ? { ...options, prefix: options.prefix ?? "" } : options;
-    return watch(this.#calls, all, this.#prefix) as AsyncIterableIterator<KvEvent<Value>>;
+    return watch(this.#calls, all, this.#prefix) as AsyncIterableIterator<WatchEvent<Value>>;
   }
 
-  /** Resolves with a `Map` that follows the table, like `KvClient.cache`. Without `prefix`, it has the whole table. */
+  /** Resolves with a `Map` that follows the table, like `Client.cache`. Without `prefix`, it has the whole table. */
   cache(
     options: CallOptions & { readonly prefix?: string | undefined } = {},
-  ): Promise<KvCache<Value>> {
+  ): Promise<Cache<Value>> {
     const all = { ...options, prefix: options.prefix ?? "" };
     return loadCache(this.#calls, this.#logger, all, this.#prefix);
   }

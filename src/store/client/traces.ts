@@ -3,7 +3,7 @@
  * and `quorate/opentelemetry` implements them.
  */
 
-import type { KvCommand } from "../protocol/commands.ts";
+import type { StoreCommand } from "../protocol/commands.ts";
 import { isJobOperation, traceRule } from "../protocol/job-operations.ts";
 import type { EnqueueOperation } from "../protocol/job-operations.ts";
 import type { ClaimedJob, JobEnd } from "../protocol/jobs.ts";
@@ -11,7 +11,7 @@ import type { NewEntry, SignalEntry } from "../protocol/journals.ts";
 import type { MachineQuery } from "../protocol/queries.ts";
 import type { TransactionOperation } from "../protocol/transactions.ts";
 
-export type Request = KvCommand | MachineQuery;
+export type Request = StoreCommand | MachineQuery;
 
 export interface Tracer {
   /** Runs `send` in the span of a call. A command that can add jobs or send signals gets the context of this span. */
@@ -67,7 +67,7 @@ export function partsOfTrace(trace: string) {
 /** Returns a copy of a request in which all new jobs and signals have a context. Returns the request itself if it cannot have any. */
 export function withTrace<Given extends Request | JobEnd>(given: Given, trace?: string): Given {
   const request: Request | JobEnd = given;
-  const all = <Part extends KvCommand | JobEnd>(parts: readonly Part[]) =>
+  const all = <Part extends StoreCommand | JobEnd>(parts: readonly Part[]) =>
     parts.map((part) => withTrace(part, trace));
   if (trace === undefined) return given;
   if (isJobOperation(request) || isCommandCall(request)) return { ...given, trace };

@@ -16,16 +16,16 @@ import type { Rules } from "../../raft/util/check-options.ts";
 import { decodeCommand, encodeCommand, FORMAT_VERSION } from "../protocol/commands.ts";
 import type { ResultOf } from "../protocol/commands.ts";
 import { isJobOperation, noReceiverText, TOO_MANY_COPIES } from "../protocol/job-operations.ts";
-import type { Condition, Expiry, KvOperation } from "../protocol/keys.ts";
+import type { Condition, Expiry, KeyOperation } from "../protocol/keys.ts";
 import { keyIn, outputFor } from "../protocol/machines.ts";
 import { changeBy } from "../protocol/new-value.ts";
 import type { OperationResult } from "../protocol/results.ts";
 import { checkSize } from "../protocol/transactions.ts";
 import type { TransactionCommand, TransactionOperation } from "../protocol/transactions.ts";
 import { fromStored } from "../protocol/values.ts";
-import type { KvValue, StoredValue, Writable } from "../protocol/values.ts";
+import type { PlainValue, StoredValue, Writable } from "../protocol/values.ts";
 import { refusedJobError, isRefusal, refusalError } from "./calls.ts";
-import type { KvRead, StoreCalls } from "./calls.ts";
+import type { GetResult, StoreCalls } from "./calls.ts";
 import { loopOf } from "./event-loop.ts";
 import {
   enqueueOperation,
@@ -44,7 +44,7 @@ import type {
   SendOptions,
 } from "../protocol/new-jobs.ts";
 import { storedOperation } from "./keys.ts";
-import type { KvTable, TableInTransaction, TableWrites } from "./table.ts";
+import type { Table, TableInTransaction, TableWrites } from "./table.ts";
 import type { Place, Seen, Turns } from "./turns.ts";
 import { pause } from "../../raft/util/scope.ts";
 import { expiryIn } from "../protocol/keys.ts";
@@ -63,7 +63,7 @@ export interface TransactionWrites {
   /** Adds `by`, a safe integer, to the value of a key. A missing key counts as 0. `ttlMs` applies only if this call creates the key. */
   increment(key: string, by?: number, expiry?: Pick<Expiry, "ttlMs">): void;
   /**
-   * Adds a job to a queue, like `KvQueue.enqueue`. A repeat adds nothing, and the other writes take effect. If the id belongs to another job,
+   * Adds a job to a queue, like `Queue.enqueue`. A repeat adds nothing, and the other writes take effect. If the id belongs to another job,
    * all writes fail with `RAFT_ID_IN_USE`. Returns the job's id, which stays unused if the job replaces another one.
    */
   enqueue<Data extends Writable<Data>>(
@@ -71,20 +71,20 @@ export interface TransactionWrites {
     data: Data,
     options?: JobOptions,
   ): string;
-  /** Sends a message to all queues that are subscribed to a topic, like `KvTopic.publish`. Returns the id of the jobs. */
+  /** Sends a message to all queues that are subscribed to a topic, like `Topic.publish`. Returns the id of the jobs. */
   publish<Data extends Writable<Data>>(
-    topic: Topic<Data> | string,
+    topic: NamedTopic<Data> | string,
     data: Data,
     options?: MessageOptions,
   ): string;
-  /** Sends a signal, like `KvQueue.send`. If that would return false, all writes fail with `RAFT_UNKNOWN_JOB`, unless `ifExists` is set. */
+  /** Sends a signal, like `Queue.send`. If that would return false, all writes fail with `RAFT_UNKNOWN_JOB`, unless `ifExists` is set. */
   readonly send: SendSignal;
   /** Returns typed `put` and `delete` methods that write to `table` as part of this transaction. */
-  table<Value, Input>(table: KvTable<Value, Input>): TableWrites<Input>;
+  table<Value, Input>(table: Table<Value, Input>): TableWrites<Input>;
 }
 
-/** A `KvTopic`. */
-interface Topic<Data> {
+/** A `Topic`. */
+interface NamedTopic<Data> {
   readonly name: string;
   readonly publish: (data: Data) => unknown;
 }
@@ -140,7 +140,7 @@ export class CollectedWrites implements TransactionWrites {
     this.#add(sendOperation(queue, job, name, data, options));
   }
 
-  table<Value, Input>(table: KvTable<Value, Input>): TableWrites<Input> {
+  table<Value, Input>(table: Table<Value, Input>): TableWrites<Input> {
     return {
       put: (key, value, expiry) => {
         const full = keyIn(`${table.name}/`, key);
@@ -185,12 +185,12 @@ export interface TransactionClient extends TransactionWrites {
    * Returns the value of a key, or `undefined` if it does not exist. Only keys that the function reads can cause a conflict. `append` and
    * `increment` do not count as reads.
    */
-  get(key: string): Promise<KvValue | undefined>;
+  get(key: string): Promise<PlainValue | undefined>;
   /** Returns typed `get`, `put` and `delete` methods that access `table` as part of this transaction. */
-  table<Value, Input>(table: KvTable<Value, Input>): TableInTransaction<Value, Input>;
+  table<Value, Input>(table: Table<Value, Input>): TableInTransaction<Value, Input>;
 }
 
-type KeyChange = Exclude<KvOperation, { readonly type: "get" }>;
+type KeyWrite = Exclude<KeyOperation, { readonly type: "get" }>;
 
 const ABSENT = { type: "absent" } as const;
 
@@ -202,7 +202,7 @@ interface Shared {
   readonly settings: ClientSettings;
 }
 
-/** One call of `KvClient.transaction` with a function. */
+/** One call of `Client.transaction` with a function. */
 export class TransactionCall {
   readonly #shared: Shared;
   /** Position among the transactions of the client, starting at 1. */
@@ -359,7 +359,7 @@ class Attempt {
   /** The argument of the function. */
   readonly tx: TransactionClient;
   readonly #writes: CollectedWrites;
-  readonly #load: (key: string) => Promise<KvRead<StoredValue>>;
+  readonly #load: (key: string) => Promise<GetResult<StoredValue>>;
   /** The first read of each key. Later ones return the same value. */
   readonly #reads = new Map<string, Promise<StoredValue | undefined>>();
   /** The conditions that the values of all finished reads are still current. */
@@ -368,13 +368,13 @@ class Attempt {
   #since: LogIndex = 0;
   #until: LogIndex = Infinity;
 
-  constructor(load: (key: string) => Promise<KvRead<StoredValue>>, ids: JobIds) {
+  constructor(load: (key: string) => Promise<GetResult<StoredValue>>, ids: JobIds) {
     this.#load = load;
     this.#writes = new CollectedWrites(ids);
     const writesTo = this.#writes.table.bind(this.#writes);
     this.tx = Object.assign(this.#writes, {
       get: async (key: string) => this.#get(key),
-      table: <Value, Input>(table: KvTable<Value, Input>): TableInTransaction<Value, Input> => ({
+      table: <Value, Input>(table: Table<Value, Input>): TableInTransaction<Value, Input> => ({
         ...writesTo(table),
         get: async (key) => (await this.#get(keyIn(`${table.name}/`, key))) as Value | undefined,
       }),
@@ -392,7 +392,7 @@ class Attempt {
     return { type: "transaction", when: [...this.#conditions], then: writes, else: [] };
   }
 
-  async #get(key: string): Promise<KvValue | undefined> {
+  async #get(key: string): Promise<PlainValue | undefined> {
     this.#writes.checkNotEnded();
     const writes = this.#writes.operations.filter(isChange).filter((write) => write.key === key);
     const replacedAt = writes.findLastIndex(({ type }) => type === "put" || type === "delete");
@@ -420,12 +420,12 @@ class Attempt {
 }
 
 /** Returns whether the operation changes a key. */
-function isChange(operation: TransactionOperation): operation is KeyChange {
+function isChange(operation: TransactionOperation): operation is KeyWrite {
   return !isJobOperation(operation) && operation.type !== "get";
 }
 
 /** Returns the value of a key after a write, as the members will compute it. Throws an error if they will refuse the write. */
-function valueAfter(write: KeyChange, value: StoredValue | undefined): StoredValue | undefined {
+function valueAfter(write: KeyWrite, value: StoredValue | undefined): StoredValue | undefined {
   const change = changeBy(write, value === undefined ? undefined : { value, modifiedIndex: 0 });
   if (change.status === "ok") return change.value;
   throw failureOf(write, change.status);

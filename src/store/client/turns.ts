@@ -6,14 +6,14 @@
 import type { Clock } from "../../raft/interfaces/clock.ts";
 import { Scope } from "../../raft/util/scope.ts";
 import type { StoredValue } from "../protocol/values.ts";
-import type { KvRead } from "./calls.ts";
+import type { GetResult } from "./calls.ts";
 
 /** Maximum duration of a turn in milliseconds. A function can be slow, or wait for another transaction that is behind it in the line. */
 const MAX_TURN_MS = 1000;
 
 /** The state of a key, as a request has found or left it. */
 export interface Seen {
-  readonly read: KvRead<StoredValue>;
+  readonly read: GetResult<StoredValue>;
   readonly timeline: string;
   /**
    * The value of `Turns.started` when the request was sent. The key had this state at some point after that many transactions had started.

@@ -17,10 +17,10 @@ import {
 import type { Rules } from "../../raft/util/check-options.ts";
 import { Scope } from "../../raft/util/scope.ts";
 import { changesFrom, prefixRule, sizeOfChange } from "../protocol/changes.ts";
-import type { ChangesAnswer, KvChange, Selection } from "../protocol/changes.ts";
-import type { KvEntry, KvRangeAnswer } from "../protocol/results.ts";
+import type { ChangesAnswer, KeyChange, Selection } from "../protocol/changes.ts";
+import type { KeyEntry, RangeAnswer } from "../protocol/results.ts";
 import { endOfPrefix, isKey, MAX_KEY_LENGTH } from "../protocol/values.ts";
-import type { KvValue } from "../protocol/values.ts";
+import type { PlainValue } from "../protocol/values.ts";
 import { loopOf } from "./event-loop.ts";
 import { Events } from "./events.ts";
 import { decoded } from "./keys.ts";
@@ -64,7 +64,7 @@ export function watch(
   options: Partial<Record<"key" | "prefix", string | undefined>> &
     Pick<WatchOptions, "after" | "state" | "signal">,
   base: string = "",
-): AsyncIterableIterator<KvEvent> {
+): AsyncIterableIterator<WatchEvent> {
   checkOptions(options, rules);
   const { key, prefix, after, signal } = options;
   if ((key === undefined) === (prefix === undefined))
@@ -79,7 +79,7 @@ async function* eventsOf(
   reader: ChangeReader,
   after: LogIndex | undefined,
   signal: AbortSignal,
-): AsyncGenerator<KvEvent, undefined> {
+): AsyncGenerator<WatchEvent, undefined> {
   let position: Position | undefined =
     after === undefined ? undefined : { index: after, timeline: undefined };
   for (;;) {
@@ -101,7 +101,7 @@ const PAGE_KEYS = 1000;
 const PAUSES_MS = [0, 100, 200, 400, 800, 1600, 3200, 6400];
 
 /** The state of some keys, or their changes since the last event. */
-export interface KvEvent<Value = KvValue> {
+export interface WatchEvent<Value = PlainValue> {
   readonly type: "state" | "changes";
   /** The event covers everything up to this log index. To continue from here, pass it to `watch` as `after`. */
   readonly index: LogIndex;
@@ -109,7 +109,7 @@ export interface KvEvent<Value = KvValue> {
    * For a `"state"` event: a `put` for each existing key, in key order. For a `"changes"` event: the changes in log order. The list is
    * empty if only unwatched keys have changed.
    */
-  readonly changes: readonly KvChange<Value>[];
+  readonly changes: readonly KeyChange<Value>[];
 }
 
 /** A log index together with its timeline. The index has no meaning in another timeline. */
@@ -121,12 +121,12 @@ export interface Position {
 
 /** An event, and the position after it. */
 export interface Step {
-  readonly event: KvEvent;
+  readonly event: WatchEvent;
   readonly position: Position;
 }
 
 interface Page {
-  readonly entries: readonly KvEntry[];
+  readonly entries: readonly KeyEntry[];
   /** First key of the next page, or `undefined` after the last page. */
   readonly next: string | undefined;
   readonly position: Position;
@@ -185,7 +185,7 @@ export class ChangeReader {
 
   /** Makes one attempt to read the state. Returns `undefined` if changes were missed during the read. */
   async #tryState(options: CallOptions, maxBytes: number): Promise<Step | undefined> {
-    const found = new Map<string, KvChange<KvValue>>();
+    const found = new Map<string, KeyChange<PlainValue>>();
     let page = await this.#page(this.#selection.text, options);
     let { position } = page;
     for (let bytes = 0; ;) {
@@ -224,7 +224,7 @@ export class ChangeReader {
     const end = this.#hasState ? last : start;
     const query = { type: "range", start, end, limit: PAGE_KEYS, reverse: false } as const;
     const accept = (index: LogIndex, value: unknown): Page => {
-      const { entries, more } = detached(value as KvRangeAnswer);
+      const { entries, more } = detached(value as RangeAnswer);
       const next = more ? `${entries.at(-1)?.key}\0` : undefined;
       return { entries, next, position: this.#at(index) };
     };
@@ -257,7 +257,7 @@ export class ChangeReader {
   }
 
   /** Converts a change to the form that the application gets. */
-  #delivered(change: KvChange): KvChange<KvValue> {
+  #delivered(change: KeyChange): KeyChange<PlainValue> {
     const key = change.key.slice(this.#base.length);
     return change.type === "put" ? { ...decoded(change), key } : { ...change, key };
   }

@@ -25,7 +25,7 @@ import type { OwnChannel } from "./own-channel.ts";
 import { serveOwnClient } from "../member/own-client.ts";
 import { systemClock } from "../../raft/interfaces/clock.ts";
 import { levelTables } from "../../raft/tables/index.ts";
-import type { KvStore, KvStoreOptions } from "../member/index.ts";
+import type { StoreParts, StoreOptions } from "../member/index.ts";
 
 /** Machines, or the URL of a module that exports them. */
 export type Machines = string | readonly Machine[];
@@ -66,7 +66,7 @@ export interface MemberHost {
 }
 
 /** Returns the key-value store of a member. */
-export function storeIn(folder: string, options: KvStoreOptions = {}): KvStore {
+export function storeIn(folder: string, options: StoreOptions = {}): StoreParts {
   return kvStore({ ...options, tables: levelTables(join(folder, STATE)) });
 }
 

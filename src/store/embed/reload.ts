@@ -5,15 +5,15 @@
 
 import { isDeepStrictEqual } from "node:util";
 import type { Logger } from "../../raft/interfaces/logger.ts";
-import type { KvClient } from "../client/client.ts";
+import type { Client } from "../client/client.ts";
 import type { OwnReads } from "../client/own-reads.ts";
 import type { Machine } from "../protocol/machines.ts";
 import type { EmbedOptions, Settings } from "./options.ts";
 import type { Supervisor } from "./supervisor.ts";
 
 /** The client and its parts, as created by the first call of `embed`. */
-export interface Started<Client extends KvClient> {
-  readonly db: Client;
+export interface Started<Db extends Client> {
+  readonly db: Db;
   readonly reads: OwnReads;
   readonly supervisor: Supervisor;
   readonly logger: Logger;
@@ -26,15 +26,15 @@ type Calls = Record<string, (...all: unknown[]) => unknown>;
 const CLIENTS = Symbol.for("quorate.reload");
 
 /** Reloads the code of the folder's open client, or calls `start` if this process has no such client. Calls run one at a time. */
-export function reloading<Client extends KvClient>(
+export function reloading<Db extends Client>(
   options: EmbedOptions,
   settings: Settings,
-  start: () => Promise<Started<Client>>,
-): Promise<Client> {
-  const shared = globalThis as { [CLIENTS]?: Map<unknown, Promise<Reloader<Client> | undefined>> };
+  start: () => Promise<Started<Db>>,
+): Promise<Db> {
+  const shared = globalThis as { [CLIENTS]?: Map<unknown, Promise<Reloader<Db> | undefined>> };
   const clients = (shared[CLIENTS] ??= new Map());
-  let reloader: Reloader<Client> | undefined;
-  const takeTurn = async (): Promise<Client> => {
+  let reloader: Reloader<Db> | undefined;
+  const takeTurn = async (): Promise<Db> => {
     reloader = await clients.get(settings.data);
     if (reloader !== undefined && reloader.closed === undefined)
       return reloader.reload(options, settings);
@@ -50,8 +50,8 @@ export function reloading<Client extends KvClient>(
   return result;
 }
 
-class Reloader<Client extends KvClient> {
-  readonly db: Client;
+class Reloader<Db extends Client> {
+  readonly db: Db;
   closed: Promise<void> | undefined;
   readonly #reads: OwnReads;
   readonly #supervisor: Supervisor;
@@ -67,7 +67,7 @@ class Reloader<Client extends KvClient> {
   #restarting: Promise<void> | undefined;
 
   constructor(
-    { db, reads, supervisor, logger }: Started<Client>,
+    { db, reads, supervisor, logger }: Started<Db>,
     options: EmbedOptions,
     { machines }: Settings,
   ) {
@@ -80,7 +80,7 @@ class Reloader<Client extends KvClient> {
     this.#intercept(db);
   }
 
-  async reload(options: EmbedOptions, { machines }: Settings): Promise<Client> {
+  async reload(options: EmbedOptions, { machines }: Settings): Promise<Db> {
     if (!isDeepStrictEqual(fixedPartOf(options), fixedPartOf(this.#options)))
       this.#logger.warn(
         "a reload replaces only the machines: restart the process to change other options of embed",
@@ -103,7 +103,7 @@ class Reloader<Client extends KvClient> {
   }
 
   /** Wraps the client's methods to handle reloads. A module that calls them can be reloaded without the module that calls `embed`. */
-  #intercept(db: KvClient): void {
+  #intercept(db: Client): void {
     const [queue, cron, election] = [db.queue.bind(db), db.cron.bind(db), db.election.bind(db)];
     const [use, close] = [db.use.bind(db), db.close.bind(db)];
     db.queue = (name: string) => {

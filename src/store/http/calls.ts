@@ -1,11 +1,11 @@
-/** Implements the HTTP calls that cannot simply use a `KvClient` method, because they wait or because that method keeps state. */
+/** Implements the HTTP calls that cannot simply use a `Client` method, because they wait or because that method keeps state. */
 
 import type { ReadOptions } from "../../raft/client/options.ts";
 import { isRaftError, rejection } from "../../raft/errors.ts";
 import type { RaftErrorCode } from "../../raft/errors.ts";
 import { refusalError } from "../client/calls.ts";
 import type { StoreCalls } from "../client/calls.ts";
-import type { ClientParts, KvClient } from "../client/client.ts";
+import type { ClientParts, Client } from "../client/client.ts";
 import { uuidOf } from "../client/jobs/attempt.ts";
 import { infoOf } from "../client/jobs/lookups.ts";
 import {
@@ -15,18 +15,18 @@ import {
   transactionFrom,
   writeFrom,
 } from "../client/keys.ts";
-import type { KvWrite, Transaction } from "../client/keys.ts";
+import type { WriteResult, Transaction } from "../client/keys.ts";
 import { partsOfTrace } from "../client/traces.ts";
 import { ChangeReader } from "../client/watch.ts";
 import type { Step } from "../client/watch.ts";
 import type { Selection } from "../protocol/changes.ts";
 import type { WorkerId } from "../protocol/jobs.ts";
-import type { KvOperation } from "../protocol/keys.ts";
+import type { KeyOperation } from "../protocol/keys.ts";
 import type { AcquireCommand } from "../protocol/locks.ts";
 import type { CallOutcome } from "../protocol/machine-calls.ts";
 import { dataIn, isDataText } from "../protocol/plain-data.ts";
 import { fromStored } from "../protocol/values.ts";
-import type { KvValue } from "../protocol/values.ts";
+import type { PlainValue } from "../protocol/values.ts";
 import { format, isObject } from "../../raft/util/check-options.ts";
 import type { Scope } from "../../raft/util/scope.ts";
 import { MAX_BODY_BYTES } from "../util/web.ts";
@@ -36,7 +36,7 @@ import type { Place } from "./shapes.ts";
 /** Everything that a call can use. */
 export interface Context extends ClientParts {
   /** The server's client. It may have the operator role, so it must not be used for commands that involve a lease. */
-  readonly client: KvClient;
+  readonly client: Client;
   /** Sends commands with the rights of an application. */
   readonly store: StoreCalls;
   /** The address of the caller. */
@@ -53,7 +53,7 @@ export function clusterOf(timeline: string = ""): string {
 }
 
 /** Resolves when a leader has confirmed that the client's member is up to date. Rejects like a read. */
-export function confirm(client: KvClient, timeoutMs?: number): Promise<unknown> {
+export function confirm(client: Client, timeoutMs?: number): Promise<unknown> {
   return client.get("_ready", { timeoutMs });
 }
 
@@ -67,7 +67,10 @@ export async function isOwnCluster({ client, calls }: Context, cluster: string):
 }
 
 /** Executes an operation that can give its key a lease. */
-export async function write(context: Context, operation: KvOperation<unknown>): Promise<KvWrite> {
+export async function write(
+  context: Context,
+  operation: KeyOperation<unknown>,
+): Promise<WriteResult> {
   return writeFrom(await context.store.call(storedOperation(operation)), operation);
 }
 
@@ -193,7 +196,7 @@ export async function resultOfJob({ client, startPoll }: Context, queue: string,
   const poll = startPoll();
   try {
     const result = await client.queue(queue).result(id, { signal: poll.signal });
-    return { status: "done", result: result as KvValue | undefined } as const;
+    return { status: "done", result: result as PlainValue | undefined } as const;
   } catch (error) {
     if (poll.hasEnded || isRaftError(error, "RAFT_LOST")) return { status: "waiting" } as const;
     const status = isRaftError(error) ? WITHOUT_RESULT[error.code] : undefined;
@@ -210,7 +213,7 @@ export async function callMachine(
   { store, ids }: Context,
   machine: string,
   name: string,
-  given: readonly KvValue[],
+  given: readonly PlainValue[],
 ) {
   const call = { type: "call", machine, name, arguments: given.map(stored) } as const;
   // For a command, this attempt fails, which must not appear as an error in a trace.
@@ -236,7 +239,7 @@ export async function callMachine(
       );
 }
 
-function valueOf(outcome: CallOutcome): KvValue | undefined {
+function valueOf(outcome: CallOutcome): PlainValue | undefined {
   if (outcome.type === "returned")
     return outcome.value === undefined ? undefined : fromStored(outcome.value);
   const { name, message } = outcome;

@@ -8,7 +8,7 @@ import type { Clock } from "../../raft/interfaces/clock.ts";
 import { storeCalls } from "../client/calls.ts";
 import type { StoreCalls } from "../client/calls.ts";
 import { partsOf } from "../client/client.ts";
-import type { ClientParts, KvClient } from "../client/client.ts";
+import type { ClientParts, Client } from "../client/client.ts";
 import { traceOf, withTrace } from "../client/traces.ts";
 import { encodeAsApplication } from "../member/command-roles.ts";
 import { checkOptions, format, listOf, must, NO_PROBLEMS } from "../../raft/util/check-options.ts";
@@ -99,7 +99,7 @@ const PATHS = new Map(Object.entries(ROUTES).map(([name, route]) => [`/v1/${name
  * createServer({ keepAliveTimeout: 75_000 }, handler).listen(7180, "127.0.0.1");
  * ```
  */
-export function httpHandler(client: KvClient, options: HttpOptions = {}): HttpHandler {
+export function httpHandler(client: Client, options: HttpOptions = {}): HttpHandler {
   checkOptions(options, httpRules);
   const front = new Front(client, options);
   return Object.assign(front.handle, { close: () => front.close() });
@@ -115,7 +115,7 @@ interface Held {
 export class Front {
   /** Called for each request whose caller is allowed to use the store. */
   onAdmitted: (socket: Socket) => void = () => undefined;
-  readonly #client: KvClient;
+  readonly #client: Client;
   readonly #parts: ClientParts;
   readonly #store: StoreCalls;
   readonly #clock: Clock;
@@ -132,7 +132,7 @@ export class Front {
   /** The pending read for `/readyz`. All callers share it, because anyone can call `/readyz` without a token. */
   #ready: Promise<unknown> | undefined;
 
-  constructor(client: KvClient, { token, allowedHosts = [] }: HttpOptions) {
+  constructor(client: Client, { token, allowedHosts = [] }: HttpOptions) {
     this.#client = client;
     this.#parts = partsOf(client);
     const { calls, leases } = this.#parts;

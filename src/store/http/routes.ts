@@ -2,10 +2,10 @@
 
 import { anyText, natural } from "../../raft/codec/rules.ts";
 import { refusalError } from "../client/calls.ts";
-import { KvQueue, KvTopic } from "../client/jobs/queue.ts";
+import { Queue, Topic } from "../client/jobs/queue.ts";
 import { reasonFrom } from "../client/jobs/attempt.ts";
-import type { KvStepInfo } from "../client/jobs/history.ts";
-import type { KvJobInfo } from "../client/jobs/lookups.ts";
+import type { StepInfo } from "../client/jobs/history.ts";
+import type { JobInfo } from "../client/jobs/lookups.ts";
 import { transactionCommand } from "../client/keys.ts";
 import type { Transaction } from "../client/keys.ts";
 import { DEFAULT_TTL_MS } from "../client/leases.ts";
@@ -20,7 +20,7 @@ import { nameRule } from "../protocol/locks.ts";
 import { jsonFrom } from "../protocol/new-jobs.ts";
 import type { JobIds } from "../protocol/new-jobs.ts";
 import { MAX_TRANSACTION_ITEMS } from "../protocol/transactions.ts";
-import type { KvValue } from "../protocol/values.ts";
+import type { PlainValue } from "../protocol/values.ts";
 import { integer } from "../../raft/util/check-options.ts";
 import { acquire, callMachine, claimedJobs, clusterOf, ended } from "./calls.ts";
 import { nextEvent, readJob, resultOfJob, transact, write } from "./calls.ts";
@@ -130,7 +130,7 @@ const stepInfo = {
   startedAt: date,
   endedAt: maybe(date),
   dueAt: maybe(date),
-} satisfies Record<keyof KvStepInfo, Shape>;
+} satisfies Record<keyof StepInfo, Shape>;
 
 const jobInfo = {
   id,
@@ -156,7 +156,7 @@ const jobInfo = {
   process: maybe(count),
   waitingFor: list(object({ kind: stepInfo.kind, name: string, since: date }, "Wait")),
   steps: maybe(list(object(stepInfo, "Step"))),
-} satisfies Record<keyof KvJobInfo, Shape>;
+} satisfies Record<keyof JobInfo, Shape>;
 
 const claimedJob = {
   claim,
@@ -342,13 +342,13 @@ export const ROUTES: Readonly<Record<string, Route>> = {
       state: maybe(choice(...JOB_STATES)),
     },
     run: ({ queue: name, data: job, ...options }, { leases, ids, store }) =>
-      new KvQueue(leases, ids, name, store).enqueue(job, options),
+      new Queue(leases, ids, name, store).enqueue(job, options),
   }),
   "jobs/send": route("unsafe", "Sends a signal to a workflow, once for each signalId.", {
     request: { queue, id, name: text(commands.send.fields.name), data, signalId: maybe(id) },
     answer: { status: choice("ok", "not-found") },
     async run({ id: job, name, signalId, ...given }, { leases, ids, store }) {
-      const target = new KvQueue(leases, ids, given.queue, store);
+      const target = new Queue(leases, ids, given.queue, store);
       const isSent = await target.send(job, name, given.data, { id: signalId });
       return { status: isSent ? "ok" : "not-found" } as const;
     },
@@ -357,7 +357,7 @@ export const ROUTES: Readonly<Record<string, Route>> = {
     request: writes.publish,
     answer: { id, index, status: choice("added", "exists") },
     run: ({ topic, data: message, ...options }, { store, ids }) =>
-      new KvTopic(store, ids, topic).publish(message, options),
+      new Topic(store, ids, topic).publish(message, options),
   }),
   "queues/status": route("read", "Returns how many jobs a queue has.", {
     request: { queue, consistency },
@@ -392,7 +392,7 @@ export const ROUTES: Readonly<Record<string, Route>> = {
     request: {
       machine: text(commands.call.fields.machine),
       name: text(commands.call.fields.name),
-      arguments: maybe(list<KvValue>(data)),
+      arguments: maybe(list<PlainValue>(data)),
     },
     answer: { index, value: maybe(data) },
     run: (given, context) => callMachine(context, given.machine, given.name, given.arguments ?? []),

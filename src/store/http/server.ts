@@ -7,7 +7,7 @@ import type { AddressInfo, Socket } from "node:net";
 import { createSecureContext } from "node:tls";
 import { messageOf, rejection } from "../../raft/errors.ts";
 import { systemClock } from "../../raft/interfaces/clock.ts";
-import type { KvClient } from "../client/client.ts";
+import type { Client } from "../client/client.ts";
 import { formatAddress, isLoopback, parseAddress } from "../../raft/util/address.ts";
 import { anything, checkOptions, hostAndPort, trueOrFalse } from "../../raft/util/check-options.ts";
 import { BACKLOG, cannotListen, connectionLimits, WaitingRoom } from "../../raft/util/ports.ts";
@@ -59,7 +59,7 @@ const TIMEOUTS = {
 const rules = { ...httpRules, listen: hostAndPort, tls: anything, insecure: trueOrFalse };
 
 /** Starts the server of `quorate http`. Rejects with `RAFT_INVALID_OPTION` or `RAFT_ADDRESS_IN_USE`. */
-export async function serveHttp(client: KvClient, options: HttpServerOptions): Promise<HttpServer> {
+export async function serveHttp(client: Client, options: HttpServerOptions): Promise<HttpServer> {
   checkOptions(options, rules, ["listen"]);
   const { listen, tls, token, insecure = false } = options;
   const address = parseAddress(listen);

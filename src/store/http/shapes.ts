@@ -6,7 +6,7 @@ import { messageOf, rejection } from "../../raft/errors.ts";
 import type { RaftError } from "../../raft/errors.ts";
 import { dateFor, dateIn, textOf } from "../protocol/plain-data.ts";
 import { orInvalid } from "../protocol/values.ts";
-import type { KvValue } from "../protocol/values.ts";
+import type { PlainValue } from "../protocol/values.ts";
 import { format, isObject, oneOf } from "../../raft/util/check-options.ts";
 import type { Rule } from "../../raft/util/check-options.ts";
 
@@ -161,12 +161,12 @@ export function variants<Table extends Readonly<Record<string, Shapes>>>(
 const AS_GIVEN = { isSorted: false, maxLength: Infinity };
 
 /** The shape of any value that the store can hold. */
-export const data: Shape<KvValue> = {
+export const data: Shape<PlainValue> = {
   schema: {
     description:
       'Any JSON. Bytes within it are {"$bytes": "BASE64"}, and a date is {"$date": "2030-01-31T12:00:00Z", "$bytes": null}.',
   },
-  read: (name, json) => dataFrom(name, json, 0) as KvValue,
+  read: (name, json) => dataFrom(name, json, 0) as PlainValue,
   write: (value): unknown =>
     isObject(value) ? JSON.parse(textOf("the value", value, AS_GIVEN) ?? "") : value,
 };

@@ -15,7 +15,7 @@ import type { ClientCommand, ClientHost, Rewriter } from "../../raft/server/serv
 import type { StoreBounds } from "../protocol/bounds.ts";
 import type { BroadcastsAnswer, Cursor } from "../protocol/broadcasts.ts";
 import { decodeCommand, FORMAT_VERSION, typeIn } from "../protocol/commands.ts";
-import type { KvCommand } from "../protocol/commands.ts";
+import type { StoreCommand } from "../protocol/commands.ts";
 import type { MachineQuery } from "../protocol/queries.ts";
 import type { StoreQuery } from "./state-machine.ts";
 import { atLimit } from "../../raft/util/bounds.ts";
@@ -133,7 +133,7 @@ class Stream {
   }
 
   /** Adds a broadcast unless it is a retry. Returns false if an earlier attempt could be in another stream, or be forgotten. */
-  add(id: string, { channel, lines, after }: KvCommand<"broadcast">): boolean {
+  add(id: string, { channel, lines, after }: StoreCommand<"broadcast">): boolean {
     if (this.#ids.has(id)) return true;
     if (!this.#remembers(after)) return false;
     // Waiting subscribers have missed nothing up to here, however old their cursors are.

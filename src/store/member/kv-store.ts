@@ -19,15 +19,15 @@ import {
 } from "../../raft/util/check-options.ts";
 import type { StoreBounds } from "../protocol/bounds.ts";
 import { STORE_BOUNDS } from "../protocol/bounds.ts";
-import { KvMachine } from "./state-machine.ts";
+import { StoreMachine } from "./state-machine.ts";
 import { canWait, encodeCommand, FORMAT_VERSION, resultAt } from "../protocol/commands.ts";
-import type { KvResult } from "../protocol/commands.ts";
-import type { KvQuery } from "../protocol/keys.ts";
+import type { StoreResult } from "../protocol/commands.ts";
+import type { KeyQuery } from "../protocol/keys.ts";
 import { AGAIN } from "../protocol/machine-calls.ts";
 import { machineRule } from "../protocol/machines.ts";
 import type { Machine } from "../protocol/machines.ts";
 import { unpackQuery } from "../protocol/queries.ts";
-import type { KvAnswer } from "../protocol/results.ts";
+import type { KeyAnswer } from "../protocol/results.ts";
 import { TOUCHES_TOO_MUCH } from "../protocol/transactions.ts";
 import { Broadcasts, notLeading } from "./broadcasts.ts";
 import { storeRights } from "./command-roles.ts";
@@ -40,7 +40,7 @@ import type { RunCommands } from "./machines/time-limit.ts";
 import { describeFormat } from "./raise-format-version.ts";
 
 /** Options for `kvStore`. */
-export interface KvStoreOptions extends ServerOptions {
+export interface StoreOptions extends ServerOptions {
   /**
    * The storage for the data: in memory by default, or on disk with `levelTables(folder)` from `quorate/tables`. Members of one cluster can
    * use different kinds of tables.
@@ -77,7 +77,7 @@ const rules = {
 };
 
 /** The options `stateMachine`, `onClient` and `whileLeading` of `RaftNode.start`. */
-export interface KvStore extends MachineWithClients<KvResult, KvQuery, KvAnswer> {
+export interface StoreParts extends MachineWithClients<StoreResult, KeyQuery, KeyAnswer> {
   readonly whileLeading: LeaderTask;
 }
 
@@ -88,16 +88,16 @@ export interface KvStore extends MachineWithClients<KvResult, KvQuery, KvAnswer>
  * const node = await RaftNode.start({ ...options, ...kvStore() });
  * ```
  */
-export function kvStore(options: KvStoreOptions = {}): KvStore {
+export function kvStore(options: StoreOptions = {}): StoreParts {
   return storeOfBuild(FORMAT_VERSION, options);
 }
 
 /** Like `kvStore`, but with a given maximum format version and given limits. Tests use it to simulate other builds. */
 export function storeOfBuild(
   formatVersion: number,
-  options: KvStoreOptions = {},
+  options: StoreOptions = {},
   limits: StoreBounds = STORE_BOUNDS,
-): KvStore {
+): StoreParts {
   checkOptions(options, rules);
   const {
     machines = [],
@@ -112,7 +112,7 @@ export function storeOfBuild(
   const names = [...new Set(machines)].map(({ name }) => name);
   throwIfInvalid(duplicatesIn("machines", names));
   const timeLimit = new TimeLimit(clock, commandTimeoutMs, runCommands);
-  const machine = new KvMachine(tables, { formatVersion, clock, bounds });
+  const machine = new StoreMachine(tables, { formatVersion, clock, bounds });
   const deployment = new Deployment(machines, machine);
   const indexes = new IndexSteps([...byName.values()], machine);
   machine.handshakeLabel = (deployment.label ?? "") + indexes.label || undefined;
@@ -152,9 +152,9 @@ export function storeOfBuild(
       },
     },
   );
-  return spreadGroup<KvStore>("kvStore", {
+  return spreadGroup<StoreParts>("kvStore", {
     // `quorate/kv` only exports the queries for keys.
-    stateMachine: stateMachine as KvStore["stateMachine"],
+    stateMachine: stateMachine as StoreParts["stateMachine"],
     onClient,
     whileLeading: (cluster) => {
       machine.onLeading(cluster.term);
@@ -166,6 +166,6 @@ export function storeOfBuild(
 }
 
 function errorIn(result: unknown): RaftError | undefined {
-  const isExcessive = (result as KvResult).status === "excessive";
+  const isExcessive = (result as StoreResult).status === "excessive";
   return isExcessive ? rejection("RAFT_TOO_LARGE", TOUCHES_TOO_MUCH) : undefined;
 }

@@ -3,7 +3,7 @@
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { getHeapStatistics } from "node:v8";
 import { version } from "../../raft/util/version.ts";
-import type { KvJobEvent } from "../client/jobs/attempt.ts";
+import type { JobEvent } from "../client/jobs/attempt.ts";
 import type { MonitoringEvents } from "../../raft/util/channels.ts";
 import { Histogram, Metric } from "./prometheus.ts";
 import type { Labels } from "./prometheus.ts";
@@ -17,7 +17,7 @@ type Listeners = {
 };
 
 /** The events of all channels. Workers report the start and the end of each attempt of a job. */
-type AllEvents = MonitoringEvents & { readonly "quorate:job": KvJobEvent };
+type AllEvents = MonitoringEvents & { readonly "quorate:job": JobEvent };
 
 /**
  * Subscribes to a channel like `subscribe` of `node:diagnostics_channel`, but knows the type of its events. Returns a function that

@@ -1,13 +1,13 @@
 /** The metrics of queues and of two-phase commit, which are not made from events, but read from the store. */
 
 import { STORE_BOUNDS } from "../protocol/bounds.ts";
-import type { QueueStatus } from "../protocol/jobs.ts";
+import type { QueueReport } from "../protocol/jobs.ts";
 import type { RaftNode } from "../../raft/node/node.ts";
 import { Metric } from "./prometheus.ts";
 import type { StoreCalls } from "../client/calls.ts";
 import { readDecided } from "../two-phase/records.ts";
 import type { RangeQuery } from "../protocol/keys.ts";
-import type { KvGetAnswer, KvRangeAnswer } from "../protocol/results.ts";
+import type { GetAnswer, RangeAnswer } from "../protocol/results.ts";
 import { lengthOf } from "../protocol/values.ts";
 import { systemClock } from "../../raft/interfaces/clock.ts";
 import { sharedWork } from "../util/shared-work.ts";
@@ -29,7 +29,7 @@ export const queueMetrics: MetricsReader = sharedAtLeader(readQueueMetrics);
 export async function readQueueMetrics(member: StoreMember): Promise<string> {
   const query = { type: "queues", after: undefined, limit: MAX_QUEUES } as const;
   const { answer } = await member.read(query, { consistency: "local" });
-  const { queues } = answer as { readonly queues: readonly QueueStatus[] };
+  const { queues } = answer as { readonly queues: readonly QueueReport[] };
   const jobs = new Metric("gauge", "quorate_jobs", "Jobs of a queue that have not finished.");
   const finished = new Metric(
     "counter",
@@ -54,7 +54,7 @@ export async function readQueueMetrics(member: StoreMember): Promise<string> {
 /** Returns the metric for the time of the last backup, which `quorate backup` and `db.backup` record in the store. The value is 0 if there was none. */
 export async function readBackupMetric(member: StoreMember): Promise<string> {
   const { answer } = await member.read({ type: "get", key: "_backup" }, { consistency: "local" });
-  const { value } = (answer as KvGetAnswer).found ?? {};
+  const { value } = (answer as GetAnswer).found ?? {};
   const help = "Time of the last backup, in seconds since 1970. 0 if there was none.";
   const time = new Metric("gauge", "quorate_backup_timestamp_seconds", help);
   time.set({}, typeof value === "number" ? value / 1000 : 0);
@@ -90,7 +90,7 @@ export async function readTwoPhaseMetrics(member: StoreMember): Promise<string> 
   let bytes = 0;
   const ask = async (query: RangeQuery) => {
     const { answer } = await member.read(query, { consistency: "local" });
-    const { entries, more } = answer as KvRangeAnswer;
+    const { entries, more } = answer as RangeAnswer;
     // Only a page with a single entry can be larger.
     bytes += Math.max(STORE_BOUNDS.rangeBytes, lengthOf(entries[0]?.value ?? ""));
     return { answer: { entries, more: more && bytes < MAX_BYTES } };

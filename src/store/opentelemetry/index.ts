@@ -10,7 +10,7 @@ import type { Attributes, Context, Span, SpanOptions } from "@opentelemetry/api"
 import { isObject } from "../../raft/util/check-options.ts";
 import { version } from "../../raft/util/version.ts";
 import { partsOf } from "../client/client.ts";
-import type { KvClient } from "../client/client.ts";
+import type { Client } from "../client/client.ts";
 import { givenNameOf } from "../client/jobs/journal.ts";
 import { isCommandCall, partsOfTrace, traceOf, withTrace } from "../client/traces.ts";
 import type { AttemptSpan, Request, Tracer, Writes } from "../client/traces.ts";
@@ -48,7 +48,7 @@ const FAILURE = /^(?:thrown|aborted|full|taken|overloaded|violation|lost|failed|
  * instrument(db);
  * ```
  */
-export function instrument(client: KvClient): void {
+export function instrument(client: Client): void {
   const { calls, leases } = partsOf(client);
   if (leases.calls.tracing.tracer !== undefined) return;
   leases.calls.tracing.tracer = tracer;

@@ -28,7 +28,7 @@ import type { StoredValue } from "./values.ts";
 import { atLimit } from "../../raft/util/bounds.ts";
 
 /** A change of a key. */
-export type KvChange<Value = StoredValue> =
+export type KeyChange<Value = StoredValue> =
   | {
       readonly type: "put";
       readonly key: string;
@@ -48,7 +48,7 @@ export type KvChange<Value = StoredValue> =
 export interface Changes {
   readonly index: LogIndex;
   /** In log order. A key appears at most once per log index. */
-  readonly changes: readonly KvChange[];
+  readonly changes: readonly KeyChange[];
 }
 
 /** A single key, or all keys that begin with a prefix. */
@@ -113,17 +113,17 @@ export const MAX_ANSWER_BYTES: number = TARGET_ANSWER_BYTES + MAX_INDEX_BYTES;
 export const LOST: ChangesAnswer = { type: "changes", encoded: new Uint8Array() };
 
 /** Returns the size of the change when it is encoded, in bytes. */
-export function sizeOfChange({ key, value }: KvChange): number {
+export function sizeOfChange({ key, value }: KeyChange): number {
   return KEY_AT + Buffer.byteLength(key) + sizeOfValue(value, (text) => Buffer.byteLength(text));
 }
 
 /** Returns an upper bound for the size of the encoded change. This is much faster than `sizeOfChange`. */
-export function maxSizeOfChange({ key, value }: KvChange): number {
+export function maxSizeOfChange({ key, value }: KeyChange): number {
   return KEY_AT + maxBytesOf(key) + sizeOfValue(value, maxBytesOf);
 }
 
 /** Writes a change at a position. Returns the position after it. The caller checks that there is room. */
-export function writeChange(bytes: Buffer, at: number, change: KvChange): number {
+export function writeChange(bytes: Buffer, at: number, change: KeyChange): number {
   const { key, value, index } = change;
   const keyEnd = writeText(bytes, at + KEY_AT, key);
   let end = keyEnd;
@@ -205,12 +205,12 @@ export function changesFrom(value: unknown): Changes | undefined {
   if (value.length === 0) return undefined;
   const reader = new ByteReader(value);
   const index = reader.integer();
-  const changes: KvChange[] = [];
+  const changes: KeyChange[] = [];
   while (!reader.isAtEnd) changes.push(readChange(reader));
   return { index, changes: lastOfEach(changes) };
 }
 
-function readChange(reader: ByteReader): KvChange {
+function readChange(reader: ByteReader): KeyChange {
   const size = reader.uint32();
   const index = reader.integer();
   const code = reader.byte();
@@ -237,9 +237,9 @@ function readChange(reader: ByteReader): KvChange {
 }
 
 /** Keeps only the last change of each key at each log index. */
-function lastOfEach(changes: readonly KvChange[]): readonly KvChange[] {
+function lastOfEach(changes: readonly KeyChange[]): readonly KeyChange[] {
   const later = new Set<string>();
-  const last: KvChange[] = [];
+  const last: KeyChange[] = [];
   for (const change of changes.toReversed()) {
     if (change.index !== last.at(-1)?.index) later.clear();
     if (!later.has(change.key)) last.push(change);
@@ -248,7 +248,7 @@ function lastOfEach(changes: readonly KvChange[]): readonly KvChange[] {
   return last.toReversed();
 }
 
-function codeOf({ type, value }: KvChange): number {
+function codeOf({ type, value }: KeyChange): number {
   if (type === "delete") return DELETE;
   if (type === "expire") return EXPIRE;
   if (isStoredText(value)) return JSON_TEXT;

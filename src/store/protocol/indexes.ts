@@ -90,10 +90,10 @@ export interface RowPage {
 
 export type AnswerOfIndexes =
   | (RowPage & { readonly type: "index"; readonly count?: number; readonly outcome?: object })
-  | { readonly type: "indexes"; readonly indexes: readonly KvListedIndex[] };
+  | { readonly type: "indexes"; readonly indexes: readonly IndexInfo[] };
 
 /** An index that the cluster has, with the progress of its build. */
-export interface KvListedIndex {
+export interface IndexInfo {
   readonly machine: string;
   readonly table: string;
   /** The name under which the index was last declared. */
@@ -113,7 +113,7 @@ export interface KvListedIndex {
 }
 
 /** The result of a command whose writes an index has refused. Nothing has changed. The client gets an error instead. */
-export interface Violation extends Pick<KvListedIndex, "name" | "fields" | "isUnused"> {
+export interface Violation extends Pick<IndexInfo, "name" | "fields" | "isUnused"> {
   readonly status: "violation";
   readonly problem: "duplicate" | "too-long";
   /** The key of the store that was written. */
@@ -224,7 +224,7 @@ export function violationError(violation: Violation): RaftError {
 }
 
 /** Describes an index for an operator. Returns `undefined` if the index is ready and in use. */
-export function describeIndex(index: KvListedIndex): string | undefined {
+export function describeIndex(index: IndexInfo): string | undefined {
   const subject = `the index ${labelOf(index)}`;
   const keys = index.obstacles.map((key) => JSON.stringify(key)).join(" and ");
   if (index.state === "dropping") return `${subject} is being dropped`;

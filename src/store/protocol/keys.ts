@@ -6,7 +6,7 @@ import { integer, must, optional, trueOrFalse } from "../../raft/util/check-opti
 import type { Rule } from "../../raft/util/check-options.ts";
 import { fields, ruleOf, variants } from "../../raft/codec/rules.ts";
 import { command, resultOf } from "./declarations.ts";
-import type { KvOperationResult } from "./results.ts";
+import type { KeyOperationResult } from "./results.ts";
 import { appendableFrom, isWellFormed, keyFrom, lengthOf, valueFrom } from "./values.ts";
 import type { StoredValue } from "./values.ts";
 
@@ -112,7 +112,7 @@ interface ExpireOperation {
 }
 
 /** An operation on a single key. */
-export type KvOperation<Value = StoredValue> =
+export type KeyOperation<Value = StoredValue> =
   | GetOperation
   | PutOperation<Value>
   | DeleteOperation
@@ -138,7 +138,7 @@ const expiry = {
 /** The rules of a `Condition`. */
 export const condition = { key, expected };
 
-const result = resultOf<KvOperationResult>();
+const result = resultOf<KeyOperationResult>();
 
 /**
  * Maximum length of a leased value that may still be written to the reserve of a full disk. An example is the registration of a service.
@@ -223,7 +223,7 @@ export interface RangeQuery {
 }
 
 /** A query for a key or a range, for `RaftNode.read` on a member that runs `kvStore`. */
-export type KvQuery = GetQuery | RangeQuery;
+export type KeyQuery = GetQuery | RangeQuery;
 
 /** The rule for the start or end of a range. A bound need not be a valid key: it can be empty, or longer than a key. */
 const bound = optional(must<string>("a string without a lone surrogate", isWellFormed));

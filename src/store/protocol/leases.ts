@@ -79,7 +79,7 @@ export const leaseQueries = {
 export type LeaseQuery = Variant<typeof leaseQueries>;
 
 /** A lease that has not ended. */
-export interface KvListedLease {
+export interface LeaseInfo {
   /** The id, for `revokeLease`. */
   readonly id: LogIndex;
   /** Host name of the process that holds the lease. */
@@ -98,5 +98,5 @@ export interface KvListedLease {
 
 export interface AnswerOfLeases {
   readonly type: "leases";
-  readonly leases: readonly KvListedLease[];
+  readonly leases: readonly LeaseInfo[];
 }

@@ -1,6 +1,6 @@
 /** Computes the value of a key after an operation. */
 
-import type { Expectation, KvOperation } from "./keys.ts";
+import type { Expectation, KeyOperation } from "./keys.ts";
 import type { VersionedValue } from "./results.ts";
 import { copyOf, lengthOf, MAX_VALUE_LENGTH, sameValue } from "./values.ts";
 import type { StoredValue } from "./values.ts";
@@ -11,7 +11,7 @@ type ValueChange =
   | { readonly status: "mismatch" | "wrong-type" | "too-large" };
 
 export function changeBy(
-  operation: Exclude<KvOperation, { readonly type: "get" }>,
+  operation: Exclude<KeyOperation, { readonly type: "get" }>,
   previous: VersionedValue | undefined,
 ): ValueChange {
   switch (operation.type) {

@@ -4,17 +4,17 @@
  * A value of the store: a string, a finite number, a boolean, `null`, bytes, a valid `Date`, or an array or plain object of such values. A
  * field that is `undefined` is absent. The empty string and `null` are values, so they differ from a key that does not exist.
  */
-export type KvValue =
+export type PlainValue =
   | Primitive
   | Uint8Array
   | Date
-  | readonly KvValue[]
-  | { readonly [field: string]: KvValue | undefined };
+  | readonly PlainValue[]
+  | { readonly [field: string]: PlainValue | undefined };
 
 type Primitive = string | number | boolean | null;
 
 /**
- * A constraint for type parameters: `Data extends Plain<Data>` accepts the types that come back from the store as they are. Unlike `KvValue`,
+ * A constraint for type parameters: `Data extends Plain<Data>` accepts the types that come back from the store as they are. Unlike `PlainValue`,
  * it accepts interfaces. It refuses `undefined` in an array, subclasses such as `Buffer`, classes such as `Map`, functions and `bigint`.
  * The type `unknown`, and classes that have only public fields, are checked at run time.
  */

@@ -22,7 +22,7 @@ import { lockQueries } from "./locks.ts";
 import type { AnswerOfLocks } from "./locks.ts";
 import { machineQueries } from "./machine-calls.ts";
 import type { CallAnswer, VersionAnswer } from "./machine-calls.ts";
-import type { KvAnswer } from "./results.ts";
+import type { KeyAnswer } from "./results.ts";
 import { copyOf } from "./values.ts";
 import type { StoredValue } from "./values.ts";
 
@@ -43,7 +43,7 @@ export type MachineQuery = Variant<typeof queries>;
 
 /** An answer. It has the `type` of its query. */
 export type MachineAnswer =
-  | KvAnswer
+  | KeyAnswer
   | AnswerOfLeases
   | AnswerOfLocks
   | AnswerOfJobs
@@ -73,7 +73,7 @@ export interface OwnGet {
   readonly isOwn: true;
 }
 
-export type OwnGetAnswer = Extract<KvAnswer, { readonly type: "get" }> & {
+export type OwnGetAnswer = Extract<KeyAnswer, { readonly type: "get" }> & {
   /** See `OwnValue`. */
   readonly safeUntil: number;
 };

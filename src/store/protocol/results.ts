@@ -39,7 +39,7 @@ export const JOB_STATES = [
   "cancelled",
 ] as const;
 
-/** The state of a job; see `KvJobInfo.state`. */
+/** The state of a job; see `JobInfo.state`. */
 export type JobState = (typeof JOB_STATES)[number];
 
 /** The other statuses of operations and commands for jobs. */
@@ -67,7 +67,7 @@ export interface Lifetime {
 }
 
 /** The result of an operation on a single key. For `get`, `increment` and `expire`, it includes the key's remaining lifetime. */
-export interface KvOperationResult<Value = StoredValue> extends Lifetime {
+export interface KeyOperationResult<Value = StoredValue> extends Lifetime {
   readonly status: KeyStatus;
   /**
    * The value before the operation, or `undefined` if the key did not exist. `get` and `increment` always return it. Other successful
@@ -77,7 +77,7 @@ export interface KvOperationResult<Value = StoredValue> extends Lifetime {
 }
 
 /** The result of a job command whose status is not a `KeyStatus`. */
-interface KvJobResult {
+interface JobWriteResult {
   readonly status: StatusForJobs;
   readonly previous: undefined;
   /** The state of the job that has the id, if `enqueue` has the status "exists". */
@@ -104,7 +104,8 @@ export interface Taken {
 }
 
 /** The result of an operation, which can be a part of a transaction. */
-export type OperationResult<Value = StoredValue> = KvOperationResult<Value> | KvJobResult | Taken;
+export type OperationResult<Value = StoredValue> =
+  KeyOperationResult<Value> | JobWriteResult | Taken;
 
 /** Returns whether an operation has succeeded. Otherwise, it has changed nothing. */
 export function hasSucceeded({ status }: OperationResult): boolean {
@@ -134,14 +135,14 @@ export const REFUSED = bare("refused");
 export const NOT_FOUND = bare("not-found");
 
 /** All conditions held, and the operations of `then` took effect. */
-interface KvCommitted<Value = StoredValue> {
+interface Committed<Value = StoredValue> {
   readonly status: "committed";
   /** The result of each operation, in order. */
   readonly results: readonly OperationResult<Value>[];
 }
 
 /** A condition did not hold, and the operations of `else` took effect. */
-export interface KvConflict<Value = StoredValue> {
+export interface Conflicted<Value = StoredValue> {
   readonly status: "conflict";
   /** Position of the first condition in `when` that did not hold, starting at 0. */
   readonly failedAt: number;
@@ -152,7 +153,7 @@ export interface KvConflict<Value = StoredValue> {
 }
 
 /** An operation failed. Nothing has changed. */
-interface KvAborted<Value = StoredValue> {
+interface Aborted<Value = StoredValue> {
   readonly status: "aborted";
   /** The list that contains the failed operation. */
   readonly branch: "then" | "else";
@@ -163,28 +164,28 @@ interface KvAborted<Value = StoredValue> {
 }
 
 /** The result of a transaction. */
-export type TransactionResult<Value = StoredValue> =
-  KvCommitted<Value> | KvConflict<Value> | KvAborted<Value>;
+export type TransactionOutcome<Value = StoredValue> =
+  Committed<Value> | Conflicted<Value> | Aborted<Value>;
 
 /** A key with its value. */
-export interface KvEntry<Value = StoredValue> extends VersionedValue<Value>, Lifetime {
+export interface KeyEntry<Value = StoredValue> extends VersionedValue<Value>, Lifetime {
   readonly key: string;
 }
 
 /** The answer to a `GetQuery`. */
-export interface KvGetAnswer extends Lifetime {
+export interface GetAnswer extends Lifetime {
   readonly type: "get";
   /** `undefined` if the key does not exist. */
   readonly found: VersionedValue | undefined;
 }
 
 /** The answer to a `RangeQuery`. */
-export interface KvRangeAnswer {
+export interface RangeAnswer {
   readonly type: "range";
-  readonly entries: readonly KvEntry[];
+  readonly entries: readonly KeyEntry[];
   /** Whether the range contains further entries, which exceed the maximum number or size of an answer. */
   readonly more: boolean;
 }
 
-/** The answer to a `KvQuery`. */
-export type KvAnswer = KvGetAnswer | KvRangeAnswer;
+/** The answer to a `KeyQuery`. */
+export type KeyAnswer = GetAnswer | RangeAnswer;

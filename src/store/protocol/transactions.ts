@@ -7,7 +7,7 @@ import { adviceIn, command, commandIn, resultOf } from "./declarations.ts";
 import type { CommandIn } from "./declarations.ts";
 import { jobOperations } from "./job-operations.ts";
 import { condition, keyOperations } from "./keys.ts";
-import type { TransactionResult } from "./results.ts";
+import type { TransactionOutcome } from "./results.ts";
 
 /** Maximum number of conditions and operations of a transaction, together. */
 export const MAX_TRANSACTION_ITEMS = 1024;
@@ -41,7 +41,7 @@ export const transactionCommands = {
   transaction: command({
     fields: branches,
     problem: (lists) => excessOf(lists.when.length + lists.then.length + lists.else.length),
-    result: resultOf<TransactionResult>(),
+    result: resultOf<TransactionOutcome>(),
     whenDiskIsFull: (lists) => adviceForAll([...lists.then, ...lists.else]),
   }),
 };

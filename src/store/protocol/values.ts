@@ -4,9 +4,9 @@ import { messageOf, rejection } from "../../raft/errors.ts";
 import { format, isObject, must } from "../../raft/util/check-options.ts";
 import type { Rule } from "../../raft/util/check-options.ts";
 import { dataIn, textOf } from "./plain-data.ts";
-import type { KvValue } from "./plain-types.ts";
+import type { PlainValue } from "./plain-types.ts";
 
-export type { KvValue, Plain, PlainResult, Writable } from "./plain-types.ts";
+export type { PlainValue, Plain, PlainResult, Writable } from "./plain-types.ts";
 
 /**
  * A value in the form that commands, tables and results use. Strings, numbers and bytes are kept unchanged. All other data is encoded as a
@@ -15,7 +15,7 @@ export type { KvValue, Plain, PlainResult, Writable } from "./plain-types.ts";
 export type StoredValue = string | number | Uint8Array | StoredText;
 
 /**
- * An array, an object, a date, a boolean or `null`, encoded as text. As an interface, this type cannot be mistaken for a `KvValue` by the
+ * An array, an object, a date, a boolean or `null`, encoded as text. As an interface, this type cannot be mistaken for a `PlainValue` by the
  * compiler.
  */
 interface StoredText {
@@ -61,7 +61,7 @@ export function toStored(data: unknown, name: string = "value"): StoredValue {
 }
 
 /** Reverses `toStored`. Each call returns a new copy, which the caller may change. */
-export function fromStored(stored: StoredValue): KvValue {
+export function fromStored(stored: StoredValue): PlainValue {
   if (typeof stored !== "object") return stored;
   return stored instanceof Uint8Array ? new Uint8Array(stored) : dataIn(stored.json);
 }
@@ -70,7 +70,7 @@ export function fromStored(stored: StoredValue): KvValue {
  * Returns the JSON text of a value, in which bytes are `{"$bytes":"BASE64"}` and a date is `{"$date":"2030-01-31T12:00:00.000Z","$bytes":null}`.
  * Throws a `TypeError` if it is not plain data.
  */
-export function valueToJson(value: KvValue): string {
+export function valueToJson(value: PlainValue): string {
   return textOf("value", value, { isSorted: true, maxLength: Infinity }) ?? "";
 }
 

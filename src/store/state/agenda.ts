@@ -1,6 +1,6 @@
 /** The names of the queues or locks that a command must process before it ends. Names that do not fit into memory go to a table. */
 
-import type { Table } from "../../raft/interfaces/tables.ts";
+import type { StateTable } from "../../raft/interfaces/tables.ts";
 import type { Steps } from "../../raft/util/promises.ts";
 import { atLimit } from "../../raft/util/bounds.ts";
 
@@ -8,11 +8,11 @@ import { atLimit } from "../../raft/util/bounds.ts";
 export class Agenda {
   readonly #names = new Set<string>();
   readonly #maxInMemory: number;
-  readonly #others: Table<true>;
+  readonly #others: StateTable<true>;
   /** A lower bound for the names in the table. `undefined` if the table is empty. */
   #first: string | undefined;
 
-  constructor(others: Table<true>, maxInMemory: number) {
+  constructor(others: StateTable<true>, maxInMemory: number) {
     this.#maxInMemory = maxInMemory;
     this.#others = others;
   }

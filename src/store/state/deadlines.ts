@@ -1,6 +1,6 @@
 /** The moments at which something expires, in order of time. They are replicated state. */
 
-import type { Table, Tables } from "../../raft/interfaces/tables.ts";
+import type { StateTable, Tables } from "../../raft/interfaces/tables.ts";
 import { keyOnlyCodec } from "./record-codecs.ts";
 
 /** Something that expires. */
@@ -18,7 +18,7 @@ export interface Deadline {
 const TIME_DIGITS = 16;
 
 export class Deadlines {
-  readonly #table: Table<true>;
+  readonly #table: StateTable<true>;
   /** A lower bound for the next deadline. It need not be exact, so `delete` need not search, and changes of the table can be undone. */
   #next = Infinity;
 

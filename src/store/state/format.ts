@@ -7,7 +7,7 @@
  */
 
 import { RaftError } from "../../raft/errors.ts";
-import type { Table, Tables } from "../../raft/interfaces/tables.ts";
+import type { StateTable, Tables } from "../../raft/interfaces/tables.ts";
 import { decode, encode, naturalFrom } from "../../raft/codec/msgpack.ts";
 
 /** Key of the only record. Without a record, the version is 1. */
@@ -17,7 +17,7 @@ export class Format {
   /** The current version, at least 1. */
   version = 1;
   readonly #highest: number;
-  readonly #table: Table<number>;
+  readonly #table: StateTable<number>;
 
   /** `highest`: the highest version that this build supports. */
   constructor(tables: Tables, highest: number) {

@@ -11,10 +11,10 @@
  * time. So it cannot race with writes, and any leader can continue it.
  */
 
-import type { Table } from "../../raft/interfaces/tables.ts";
+import type { StateTable } from "../../raft/interfaces/tables.ts";
 import { atLimit } from "../../raft/util/bounds.ts";
 import type { Steps } from "../../raft/util/promises.ts";
-import type { KvCommand } from "../protocol/commands.ts";
+import type { StoreCommand } from "../protocol/commands.ts";
 import {
   describeIndex,
   isSameIndex,
@@ -23,7 +23,7 @@ import {
   partOf,
   UNREADY,
 } from "../protocol/indexes.ts";
-import type { IndexTarget, KvListedIndex, Violation } from "../protocol/indexes.ts";
+import type { IndexTarget, IndexInfo, Violation } from "../protocol/indexes.ts";
 import { isCurrent } from "../protocol/machine-calls.ts";
 import type { Read } from "../protocol/machine-calls.ts";
 import { dataIn, isPlainObject } from "../protocol/plain-data.ts";
@@ -34,7 +34,7 @@ import type { VersionsInForce } from "./machine-versions.ts";
 import { plainCodec, versionedValueCodec } from "./record-codecs.ts";
 import type { UndoableTables } from "./undoable-tables.ts";
 
-export interface Index extends KvListedIndex {
+export interface Index extends IndexInfo {
   /** The prefix of the entries. No other index ever gets it. */
   readonly id: string;
   /** The prefix of the rows. */
@@ -73,11 +73,11 @@ export class Indexes {
   /** All indexes, oldest first. Each change replaces the list. */
   all: readonly Index[] = NONE;
   /** Reads both rows and entries. The name of a table begins with a letter, so the key says which of them is meant. */
-  readonly withRows: Pick<Table<VersionedValue>, "get" | "range">;
+  readonly withRows: Pick<StateTable<VersionedValue>, "get" | "range">;
   readonly #tables: UndoableTables;
-  readonly #definitions: Table<readonly [created: number, all: readonly Index[]]>;
-  readonly #entries: Table<VersionedValue>;
-  readonly #rows: Table<VersionedValue>;
+  readonly #definitions: StateTable<readonly [created: number, all: readonly Index[]]>;
+  readonly #entries: StateTable<VersionedValue>;
+  readonly #rows: StateTable<VersionedValue>;
   readonly #beforeChange: (entry: string) => void;
   /** The indexes that writes maintain, by the prefix of their table. */
   #byTable = new Map<string, readonly Index[]>();
@@ -87,7 +87,7 @@ export class Indexes {
 
   constructor(
     tables: UndoableTables,
-    rows: Table<VersionedValue>,
+    rows: StateTable<VersionedValue>,
     beforeChange: (entry: string) => void,
   ) {
     this.#tables = tables;
@@ -157,7 +157,7 @@ export class Indexes {
 
   /** Adds the indexes that are new. Ignores outdated code, which would otherwise build again what newer code has dropped. */
   async declare(
-    { own, others }: KvCommand<"declare-indexes">,
+    { own, others }: StoreCommand<"declare-indexes">,
     versions: VersionsInForce,
   ): Promise<void> {
     const all = [...this.all];

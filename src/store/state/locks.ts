@@ -4,7 +4,7 @@
  */
 
 import type { LogIndex } from "../../raft/core/types.ts";
-import type { Table } from "../../raft/interfaces/tables.ts";
+import type { StateTable } from "../../raft/interfaces/tables.ts";
 import { runSteps } from "../../raft/util/promises.ts";
 import type { Steps } from "../../raft/util/promises.ts";
 import type {
@@ -50,8 +50,8 @@ const FLOOR = "floor";
 type LeasesOfLocks = Pick<Leases, "attachNew" | "detach" | "get" | "useNumber">;
 
 export class Locks {
-  readonly #locks: Table<Lock>;
-  readonly #requests: Table<LockRequest>;
+  readonly #locks: StateTable<Lock>;
+  readonly #requests: StateTable<LockRequest>;
   readonly #leases: LeasesOfLocks;
   readonly #onChange: (request: RequestId) => void;
   /** Names of the locks that lost a request in `removeReference` and still have waiting requests. */
@@ -59,7 +59,7 @@ export class Locks {
   readonly #tables: UndoableTables;
   /** The number that all later tokens exceed, in the only record of `#floors`. It is 0 until `raiseTokens` is called. */
   #floor = 0;
-  readonly #floors: Table<number>;
+  readonly #floors: StateTable<number>;
   /** Log index of the last grant. All grants of one entry get the same token, so their order does not matter. */
   #countedAt = 0;
 

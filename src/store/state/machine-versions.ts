@@ -1,7 +1,7 @@
 /** The versions of machines that are in force. Versions only increase. `member/machines/deployment.ts` decides when to raise them. */
 
-import type { Table, Tables } from "../../raft/interfaces/tables.ts";
-import type { KvCommand } from "../protocol/commands.ts";
+import type { StateTable, Tables } from "../../raft/interfaces/tables.ts";
+import type { StoreCommand } from "../protocol/commands.ts";
 import { textOfVersions, versionsIn } from "../protocol/machine-versions.ts";
 import type { Versions } from "../protocol/machine-versions.ts";
 import { plainCodec } from "./record-codecs.ts";
@@ -12,7 +12,7 @@ const KEY = "all";
 export class VersionsInForce {
   /** The versions, in the order in which they came into force. Each change replaces the map. */
   all: Versions = new Map();
-  readonly #table: Table<string>;
+  readonly #table: StateTable<string>;
 
   constructor(tables: Tables) {
     this.#table = tables.table("machine-versions", plainCodec<string>());
@@ -39,7 +39,7 @@ export class VersionsInForce {
   }
 
   /** Returns whether the code that has computed these effects is in force. */
-  allow({ by }: Pick<KvCommand<"effects">, "by">): boolean {
+  allow({ by }: Pick<StoreCommand<"effects">, "by">): boolean {
     if (by === undefined) return this.all.size === 0;
     return by.version === this.of(by.machine);
   }

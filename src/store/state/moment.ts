@@ -1,7 +1,7 @@
 /** The position and the time of a command, and the functions that execute commands. */
 
 import type { LogIndex } from "../../raft/core/types.ts";
-import type { CommandType, KvCommand, ResultOf } from "../protocol/commands.ts";
+import type { CommandType, StoreCommand, ResultOf } from "../protocol/commands.ts";
 import type { Violation } from "../protocol/indexes.ts";
 
 /** The log index and the time of a command. Both are the same on every member. */
@@ -14,7 +14,7 @@ export interface Moment {
 /** A function for each type of command. It returns a promise only if it must search the tables. */
 export type Handlers<Types extends CommandType = CommandType> = {
   readonly [Type in Types]: (
-    command: KvCommand<Type>,
+    command: StoreCommand<Type>,
     moment: Moment,
   ) => ResultOf<Type> | Violation | Promise<ResultOf<Type> | Violation>;
 };

@@ -7,16 +7,16 @@ import { rejection } from "../../raft/errors.ts";
 import { systemClock } from "../../raft/interfaces/clock.ts";
 import { storeCalls } from "../client/calls.ts";
 import type { StoreCalls } from "../client/calls.ts";
-import { KvClient } from "../client/client.ts";
+import { Client } from "../client/client.ts";
 import { ClientLeases } from "../client/leases.ts";
-import type { GrantLeaseOptions, KvLease } from "../client/leases.ts";
+import type { GrantLeaseOptions, Lease } from "../client/leases.ts";
 import { STORE_NAME } from "../protocol/commands.ts";
-import type { KvCommand } from "../protocol/commands.ts";
+import type { StoreCommand } from "../protocol/commands.ts";
 import { leaseTtlRule, MAX_LEASE_TTL_MS } from "../protocol/leases.ts";
 import type { MachineAnswer, MachineQuery } from "../protocol/queries.ts";
 import type { Machine } from "../protocol/machines.ts";
 import { runWithTimeLimit } from "../member/machines/time-limit.ts";
-import type { KvStoreOptions } from "../member/kv-store.ts";
+import type { StoreOptions } from "../member/kv-store.ts";
 import {
   anything,
   checkOptions,
@@ -30,7 +30,7 @@ import { resolvesWithin, TestClock, TestLoop } from "./test-clock.ts";
 import { MEMBERS, TestMembers } from "./test-members.ts";
 
 /** Options for `testCluster`. */
-export interface TestClusterOptions extends Pick<KvStoreOptions, "commandTimeoutMs"> {
+export interface TestClusterOptions extends Pick<StoreOptions, "commandTimeoutMs"> {
   /**
    * The machines that the members run. While a command runs, `Date` shows the time of the cluster, and `Math.random` returns the same numbers in
    * each run of the test.
@@ -46,7 +46,7 @@ export interface TestClusterOptions extends Pick<KvStoreOptions, "commandTimeout
 }
 
 /** A client of a test cluster, with the controls of that cluster. `close` ends the cluster and all of its clients. */
-export interface TestCluster extends KvClient {
+export interface TestCluster extends Client {
   /** Returns the time of the cluster in milliseconds since 1970. */
   now(): number;
   /**
@@ -71,7 +71,7 @@ export interface TestCluster extends KvClient {
 }
 
 /** Another instance of a service in a test cluster. */
-export interface TestInstance extends KvClient {
+export interface TestInstance extends Client {
   /**
    * Simulates a crash of this client's process: the client releases nothing, and its running job attempts fail. Its signals abort, and its
    * calls reject with `RAFT_STOPPED`. Resolves when the cluster has ended the client's leases; you do not need to call `advance` for that.
@@ -208,7 +208,7 @@ class World {
  * A client whose leases have the maximum TTL. Otherwise `advance` would have to stop every few seconds for a renewal. This changes nothing else,
  * because a lease that is in use ends only if its client dies.
  */
-class Instance extends KvClient implements TestInstance {
+class Instance extends Client implements TestInstance {
   readonly clock: TestClock;
   readonly #world: World;
   readonly #calls: Calls;
@@ -237,7 +237,7 @@ class Instance extends KvClient implements TestInstance {
     world.clients.add(this);
   }
 
-  override async grantLease(options: GrantLeaseOptions = {}): Promise<KvLease> {
+  override async grantLease(options: GrantLeaseOptions = {}): Promise<Lease> {
     const isValid =
       options.ttlMs === undefined || leaseTtlRule("ttlMs", options.ttlMs).length === 0;
     return super.grantLease(isValid ? { ...options, ttlMs: MAX_LEASE_TTL_MS } : options);
@@ -309,7 +309,7 @@ class Controls extends Instance implements TestCluster {
 function observed(calls: StoreCalls, world: World, leases: Set<number>): StoreCalls {
   const own: Pick<StoreCalls, "call" | "wait"> = {
     async call(command, options, commandRules, timeline) {
-      const sent: KvCommand = command;
+      const sent: StoreCommand = command;
       if (sent.type === "finish" || sent.type === "finish-call")
         for (const { type, claim } of "ends" in sent ? sent.ends : [sent.end])
           if (type !== "record") world.onEnded(`${sent.lease}/${sent.request}/${claim}/`);

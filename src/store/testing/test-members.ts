@@ -1,12 +1,12 @@
 /** The three members of a test cluster. */
 
 import { RaftError } from "../../raft/errors.ts";
-import type { Table, Tables, ValueCodec } from "../../raft/interfaces/tables.ts";
+import type { StateTable, Tables, ValueCodec } from "../../raft/interfaces/tables.ts";
 import { Deadlines } from "../state/deadlines.ts";
 import type { Index } from "../state/indexes.ts";
 import type { ScheduleStatus } from "../protocol/schedules.ts";
 import { kvStore } from "../member/kv-store.ts";
-import type { KvStoreOptions } from "../member/kv-store.ts";
+import type { StoreOptions } from "../member/kv-store.ts";
 import { RaftNode } from "../../raft/node/node.ts";
 import { MemoryDisk, memoryStorage } from "../../raft/storage/memory.ts";
 import { memoryTables } from "../../raft/tables/memory.ts";
@@ -43,14 +43,14 @@ export class TestMembers {
   readonly network: MemoryNetwork;
   readonly #loop: TestLoop;
   readonly #random: () => number;
-  readonly #store: KvStoreOptions;
+  readonly #store: StoreOptions;
   /** The machines of the members that `deploy` has restarted. */
-  readonly #deployed = new Map<string, KvStoreOptions["machines"]>();
+  readonly #deployed = new Map<string, StoreOptions["machines"]>();
   readonly #running = new Set<Member>();
   /** The last commit index for which the leader was asked to send heartbeats. */
   #announced = 0;
 
-  constructor(loop: TestLoop, random: () => number, store: KvStoreOptions) {
+  constructor(loop: TestLoop, random: () => number, store: StoreOptions) {
     this.network = new MemoryNetwork({ clock: new TestClock(loop, false) });
     this.#loop = loop;
     this.#random = random;
@@ -71,7 +71,7 @@ export class TestMembers {
     await this.#restart(this.#leader ?? (await this.#elect()));
   }
 
-  async deploy(machines: KvStoreOptions["machines"], count: number): Promise<void> {
+  async deploy(machines: StoreOptions["machines"], count: number): Promise<void> {
     // Invalid machines must stop no member.
     kvStore({ machines });
     for (const { id } of MEMBERS.slice(0, count)) {
@@ -179,14 +179,14 @@ export class TestMembers {
 
 /** Reads a store's tables to find out when its next deadline or schedule is due. */
 class Agenda {
-  readonly #opened = new Map<string, Table<unknown>>();
+  readonly #opened = new Map<string, StateTable<unknown>>();
   readonly #memory = memoryTables();
   /** The tables for the store. A table can be opened more than once. */
   readonly tables: Tables = {
     table: <Value>(name: string, codec: ValueCodec<Value>) => {
       const table = this.#opened.get(name) ?? this.#memory.table(name, codec);
       this.#opened.set(name, table);
-      return table as Table<Value>;
+      return table as StateTable<Value>;
     },
     snapshot: () => this.#memory.snapshot(),
     restore: (chunks) => this.#memory.restore(chunks),

@@ -28,7 +28,7 @@ import { Recovery } from "./recovery.ts";
 import type { RecoverOptions } from "./recovery.ts";
 import type { TwoPhaseSource, TwoPhaseSources } from "./source.ts";
 import { partsOf } from "../client/client.ts";
-import type { KvClient } from "../client/client.ts";
+import type { Client } from "../client/client.ts";
 
 type ConnectionOf<Source> = Source extends TwoPhaseSource<infer Connection> ? Connection : never;
 
@@ -91,10 +91,10 @@ interface Shared {
  * All names have 1 to 64 characters. Processes with the same `name` finish each other's transactions. Throws `RAFT_INVALID_OPTION`.
  */
 export function twoPhase<Sources extends TwoPhaseSources>(
-  db: KvClient,
+  db: Client,
   name: string,
   sources: Sources,
-): KvTwoPhase<Sources> {
+): TwoPhase<Sources> {
   const { calls, ids, leases } = partsOf(db);
   throwIfInvalid(identifier("the name of a two-phase commit", name));
   const entries = isObject(sources) && !Array.isArray(sources) ? Object.entries(sources) : [];
@@ -107,11 +107,11 @@ export function twoPhase<Sources extends TwoPhaseSources>(
     throwIfInvalid(sourceRule(`the source ${format(key)}`, source));
   }
   const records = new Records(leases.calls, calls, name);
-  return new KvTwoPhase({ leases, ids, records, sources: new Map(Object.entries(sources)) });
+  return new TwoPhase({ leases, ids, records, sources: new Map(Object.entries(sources)) });
 }
 
 /** Runs transactions that change several databases together or not at all. Create an instance with `twoPhase`. */
-export class KvTwoPhase<Sources extends TwoPhaseSources = TwoPhaseSources> {
+export class TwoPhase<Sources extends TwoPhaseSources = TwoPhaseSources> {
   readonly #shared: Shared;
 
   /** @internal */

@@ -2,8 +2,8 @@
 
 export { twoPhase } from "./coordinator.ts";
 export { listTwoPhase } from "./records.ts";
-export type { KvTwoPhase, TwoPhaseResult, TwoPhaseTransaction } from "./coordinator.ts";
-export type { KvListedTwoPhase } from "./records.ts";
+export type { TwoPhase, TwoPhaseResult, TwoPhaseTransaction } from "./coordinator.ts";
+export type { TwoPhaseInfo } from "./records.ts";
 export type { RecoverOptions } from "./recovery.ts";
 export type { TwoPhaseSource, TwoPhaseSources } from "./source.ts";
 export { postgresSource } from "./postgres.ts";

@@ -28,10 +28,10 @@ import { readPages } from "../client/lists.ts";
 import type { ListOptions } from "../client/lists.ts";
 import { abortError } from "../client/transactions.ts";
 import { partsOf } from "../client/client.ts";
-import type { KvClient } from "../client/client.ts";
+import type { Client } from "../client/client.ts";
 
 /** A transaction of `twoPhase` that is decided, but not yet committed in all of its sources. */
-export interface KvListedTwoPhase {
+export interface TwoPhaseInfo {
   /** The id of the transaction, under which the sources have prepared their changes. */
   readonly id: string;
   /** The name that was passed to `twoPhase`. */
@@ -55,7 +55,7 @@ export interface Begun {
 
 /** A record that says "committed", with the log index of its last change. */
 export interface Decided {
-  readonly decision: Omit<KvListedTwoPhase, "decidedAt" | "ageMs"> & {
+  readonly decision: Omit<TwoPhaseInfo, "decidedAt" | "ageMs"> & {
     readonly state: "committed";
     /** Milliseconds since 1970. */
     readonly decidedAt: number;
@@ -82,9 +82,9 @@ export function keyOf(id: string): string {
  * subset. Rejects like a read.
  */
 export async function listTwoPhase(
-  db: KvClient,
+  db: Client,
   options: ListOptions = {},
-): Promise<readonly KvListedTwoPhase[]> {
+): Promise<readonly TwoPhaseInfo[]> {
   const { leases } = partsOf(db);
   const all = await readDecided(leases.calls, options);
   const now = leases.settings.clock.wallTime();

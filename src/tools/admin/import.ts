@@ -15,7 +15,7 @@ import {
 } from "../../raft/util/check-options.ts";
 import { partialFailure } from "../../store/client/calls.ts";
 import { partsOf } from "../../store/client/client.ts";
-import type { KvClient } from "../../store/client/client.ts";
+import type { Client } from "../../store/client/client.ts";
 import { scheduleCommand } from "../../store/client/jobs/schedules.ts";
 import type { ScheduleOptions } from "../../store/client/jobs/schedules.ts";
 import type { TransactionClient } from "../../store/client/transactions.ts";
@@ -25,7 +25,7 @@ import { defineMachine } from "../../store/protocol/machines.ts";
 import { enqueueOperation } from "../../store/protocol/new-jobs.ts";
 import type { JobOptions } from "../../store/protocol/new-jobs.ts";
 import { keyFrom, toStored } from "../../store/protocol/values.ts";
-import type { KvValue } from "../../store/protocol/values.ts";
+import type { PlainValue } from "../../store/protocol/values.ts";
 import { badLine, dateOfField, EXPORT_FORMAT, hashOf, linesIn, OWN_KEYS } from "./lines.ts";
 import type { Line } from "./lines.ts";
 
@@ -57,7 +57,7 @@ interface Item {
   readonly number: number;
   readonly kind: "keys" | "jobs" | "deadLetters";
   /** `ids` collects the queues and ids of the jobs in the batch, because a file can have an id twice. */
-  readonly exists: (db: KvClient, tx: TransactionClient, ids: Set<string>) => Promise<boolean>;
+  readonly exists: (db: Client, tx: TransactionClient, ids: Set<string>) => Promise<boolean>;
   /** Adds the item to the transaction. Returns false and adds nothing if the item has expired or is no data. */
   readonly add: (tx: TransactionClient) => boolean;
 }
@@ -69,7 +69,7 @@ interface Item {
  * needs the operator role.
  */
 export async function importFile(
-  db: KvClient,
+  db: Client,
   path: string,
   { overwrite = false, redrive = false, onProgress }: ImportOptions = {},
 ): Promise<ImportCounts> {
@@ -157,7 +157,7 @@ function checkHeader({ type, fields }: Line): void {
 }
 
 /** Rejects if the file has a newer version of a machine than the cluster, because old code could misread the newer data. */
-async function checkVersions(db: KvClient, machines: object): Promise<void> {
+async function checkVersions(db: Client, machines: object): Promise<void> {
   for (const [name, version] of Object.entries(machines)) {
     const inForce = await db.waitForVersion(defineMachine(name, {}));
     if (inForce >= Number(version)) continue;
@@ -169,7 +169,7 @@ async function checkVersions(db: KvClient, machines: object): Promise<void> {
 }
 
 /** Makes the fencing tokens higher than those of the file's cluster, also those from after the export, in the same way as a restore. */
-async function raiseTokens(db: KvClient, header: Line["fields"]): Promise<void> {
+async function raiseTokens(db: Client, header: Line["fields"]): Promise<void> {
   const { clusterUid, index, lastToken = index } = header;
   if (lastToken === undefined || clusterUid === (await db.status()).clusterUid) return;
   const { leases, calls } = partsOf(db);
@@ -182,7 +182,7 @@ async function raiseTokens(db: KvClient, header: Line["fields"]): Promise<void> 
 function itemOf({ number, type, fields }: Line): Item | undefined {
   if (type === "key") {
     checkOptions(fields, { key: anything, value: anything, expiresAt: anything });
-    const [key, value] = [keyFrom(fields["key"]), fields["value"] as KvValue];
+    const [key, value] = [keyFrom(fields["key"]), fields["value"] as PlainValue];
     const end = dateOfField("expiresAt", fields["expiresAt"])?.getTime();
     toStored(value);
     const add = (tx: TransactionClient): boolean => {
@@ -205,7 +205,7 @@ function itemOf({ number, type, fields }: Line): Item | undefined {
   return {
     number,
     kind: type === "job" ? "jobs" : "deadLetters",
-    add: (tx) => tx.enqueue(queue, data as KvValue, options) !== "",
+    add: (tx) => tx.enqueue(queue, data as PlainValue, options) !== "",
     async exists(db, _tx, ids) {
       if (options.id === undefined) return false;
       if (ids.has(`${queue}\0${options.id}`)) return true;
@@ -225,7 +225,7 @@ function scheduleIn({ fields: { name, ...options } }: Line): [string, ScheduleOp
 }
 
 interface Import {
-  readonly db: KvClient;
+  readonly db: Client;
   readonly overwrite: boolean;
   readonly counts: ImportCounts;
   /** The prefix of the keys that store the progress of this import. */

@@ -5,7 +5,7 @@ import { createReadStream } from "node:fs";
 import { messageOf, rejection, storageFailure } from "../../raft/errors.ts";
 import { format, isObject } from "../../raft/util/check-options.ts";
 import { dateIn, fieldsFromJson } from "../../store/protocol/plain-data.ts";
-import type { KvValue } from "../../store/protocol/values.ts";
+import type { PlainValue } from "../../store/protocol/values.ts";
 
 export const EXPORT_FORMAT = 1;
 
@@ -31,7 +31,7 @@ export interface Line {
   readonly number: number;
   readonly bytes: Buffer;
   readonly type: unknown;
-  readonly fields: Readonly<Record<string, KvValue | undefined>>;
+  readonly fields: Readonly<Record<string, PlainValue | undefined>>;
 }
 
 /** Yields the non-empty lines of a file. Throws `RAFT_INVALID_COMMAND` with the line number if a line is not a JSON object. */

@@ -5,7 +5,7 @@ import { createSecureContext } from "node:tls";
 import { Option } from "commander";
 import type { Command } from "commander";
 import { valueFromJson } from "../../index.ts";
-import type { KvValue } from "../../index.ts";
+import type { PlainValue } from "../../index.ts";
 import { codeOf, messageOf, RaftError } from "../../raft/errors.ts";
 import type { Credentials, TlsOptions } from "../../raft/index.ts";
 import { addressFrom } from "../../raft/util/address.ts";
@@ -222,7 +222,7 @@ function pemFrom(option: "tls-cert" | "tls-key" | "tls-ca", path: string): Buffe
 }
 
 /** Parses a value. `what` names it in the error. */
-export function dataFrom(what: string, text: string): KvValue {
+export function dataFrom(what: string, text: string): PlainValue {
   try {
     return valueFromJson(text);
   } catch (error) {

@@ -64,7 +64,7 @@ export interface Page<Item> {
 /** Number of items in a full page. */
 export const PAGE_SIZE = 50;
 
-/** A queue as the page shows it. The fields mean the same as in `KvListedQueue`. */
+/** A queue as the page shows it. The fields mean the same as in `QueueInfo`. */
 export interface Queue {
   readonly name: string;
   readonly isPaused: boolean;
@@ -101,7 +101,7 @@ export interface JobLine {
   readonly moreWaits: number;
 }
 
-/** A job as the page shows it. The fields mean the same as in `KvJobInfo`. `data`, `progress` and `result` are JSON from `valueToJson`. */
+/** A job as the page shows it. The fields mean the same as in `JobInfo`. `data`, `progress` and `result` are JSON from `valueToJson`. */
 export interface Job {
   readonly state: string;
   readonly data: string;
@@ -130,7 +130,7 @@ export type JobAddress = Readonly<Record<"queue" | "id", string>>;
 /** Number of steps in a full page. */
 export const SHOWN_STEPS = 100;
 
-/** A step or a wait of a workflow. The fields mean the same as in `KvStepInfo`, but long texts are cut. */
+/** A step or a wait of a workflow. The fields mean the same as in `StepInfo`, but long texts are cut. */
 export interface Step {
   readonly kind: string;
   readonly name: string;
@@ -151,7 +151,7 @@ export interface Step {
   readonly dueAt: number | undefined;
 }
 
-/** A schedule as the page shows it. The fields mean the same as in `KvListedSchedule`. */
+/** A schedule as the page shows it. The fields mean the same as in `ScheduleInfo`. */
 export interface Schedule {
   readonly name: string;
   readonly queue: string;
@@ -173,7 +173,7 @@ interface TableList {
   readonly isPartial: boolean;
 }
 
-/** An index of a table. The fields mean the same as in `KvListedIndex`. */
+/** An index of a table. The fields mean the same as in `IndexInfo`. */
 export interface Index {
   /** The prefix of the rows. */
   readonly table: string;

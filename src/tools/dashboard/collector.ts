@@ -4,7 +4,7 @@
  */
 
 import type { ClientLink, Clock, Connection, Timer } from "../../raft/index.ts";
-import type { KvClient, MemberStatus } from "../../index.ts";
+import type { Client, MemberStatus } from "../../index.ts";
 import { STORE_NAME } from "../../index.ts";
 import { partsOf } from "../../store/client/client.ts";
 import { readLocks, readTwoPhase } from "./lists.ts";
@@ -25,7 +25,7 @@ const STORE_INTERVAL_MS = 2000;
 const OPEN_MS = 2500;
 
 export class Collector {
-  readonly #client: KvClient;
+  readonly #client: Client;
   readonly #playground: Playground | undefined;
   readonly #clock: Clock;
   readonly #endpoints: readonly string[];
@@ -48,7 +48,7 @@ export class Collector {
   readonly #firstState = new Promise<void>((resolve) => (this.#onFirstState = resolve));
 
   /** Starts to ask the members, with the endpoints and the credentials of the client. `playground` is only for a cluster on this machine. */
-  constructor(client: KvClient, playground?: Playground) {
+  constructor(client: Client, playground?: Playground) {
     const { clock, endpoints, link } = partsOf(client).calls.settings;
     this.#client = client;
     this.#playground = playground;

@@ -6,7 +6,7 @@
 import { readdirSync, readFileSync } from "node:fs";
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { extname } from "node:path";
-import type { KvClient } from "../../index.ts";
+import type { Client } from "../../index.ts";
 import { RaftError } from "../../raft/errors.ts";
 import { systemClock } from "../../raft/index.ts";
 import type { Timer } from "../../raft/index.ts";
@@ -64,10 +64,7 @@ const rules: Rules<keyof DashboardOptions> = {
  *
  * Throws `RAFT_INVALID_OPTION`, and `RAFT_UNSUPPORTED` if a bundler has separated the code from the files of the page.
  */
-export function dashboardHandler(
-  client: KvClient,
-  options: DashboardOptions = {},
-): DashboardHandler {
+export function dashboardHandler(client: Client, options: DashboardOptions = {}): DashboardHandler {
   checkOptions(options, rules);
   const { allowChanges = false, views = ["queues", "schedules", "tables", "cluster"] } = options;
   const context = { client, allowsChanges: allowChanges, views: [...new Set(views)] };
@@ -75,7 +72,7 @@ export function dashboardHandler(
 }
 
 /** Returns a function that gets the cluster state. Polling starts with the first call and stops a few minutes after the last call. */
-function stateOnDemand(client: KvClient): Context["state"] {
+function stateOnDemand(client: Client): Context["state"] {
   const { closing, settings } = partsOf(client).calls;
   let collector: Collector | undefined;
   let timer: Timer | undefined;

@@ -1,14 +1,7 @@
 /** Reads and changes queues, jobs and schedules for the page. */
 
 import { valueFromJson } from "../../index.ts";
-import type {
-  JobPriority,
-  JobState,
-  KvClient,
-  KvJobInfo,
-  KvStepInfo,
-  KvValue,
-} from "../../index.ts";
+import type { JobPriority, JobState, Client, JobInfo, StepInfo, PlainValue } from "../../index.ts";
 import { systemClock } from "../../raft/index.ts";
 import { partsOf } from "../../store/client/client.ts";
 import { JobLookups } from "../../store/client/jobs/lookups.ts";
@@ -31,11 +24,11 @@ const SHOWN = { attempts: 30, waits: 3 };
 
 const MOVED_ON = "the state of the job has changed in the meantime";
 
-export function listQueues(client: KvClient, fields: Fields): Promise<Answers["queues"]> {
+export function listQueues(client: Client, fields: Fields): Promise<Answers["queues"]> {
   return listByName(fields, (after, limit) => readQueues(client, { after, limit }));
 }
 
-export function listSchedules(client: KvClient, fields: Fields): Promise<Answers["schedules"]> {
+export function listSchedules(client: Client, fields: Fields): Promise<Answers["schedules"]> {
   return listByName(fields, async (after, limit) => {
     return (await callsOf(client).ask({ type: "schedules", after, limit }, CALL)).answer.schedules;
   });
@@ -44,9 +37,9 @@ export function listSchedules(client: KvClient, fields: Fields): Promise<Answers
 /**
  * Returns a page of the jobs in a state, or in all states. `search` selects the jobs whose id, key, group, data or error contains the
  * search text. A job whose id equals the text always comes first, regardless of its state and the length of the queue.
- * `waitingFor` and `minWaitMs` select workflows as in `KvQueue.list`.
+ * `waitingFor` and `minWaitMs` select workflows as in `Queue.list`.
  */
-export async function listJobs(client: KvClient, fields: Fields): Promise<Answers["jobs"]> {
+export async function listJobs(client: Client, fields: Fields): Promise<Answers["jobs"]> {
   const name = fields.text("queue");
   const [state, search = "", after] = ["state", "search", "after"].map(fields.optional);
   const minWaitMs = Number(fields.optional("minWaitMs") ?? 0) || undefined;
@@ -59,7 +52,7 @@ export async function listJobs(client: KvClient, fields: Fields): Promise<Answer
   let unseen = state === "running" || state === "delayed" ? (queue?.[state] ?? 0) : Infinity;
 
   // A position is the number of a list, followed by the position in this list.
-  const read = async (position = "0", limit: number): Promise<Page<KvJobInfo>> => {
+  const read = async (position = "0", limit: number): Promise<Page<JobInfo>> => {
     const at = Number(position[0]);
     const selection = { state: lists[at], ...waits, after: position.slice(1) || undefined, limit };
     const { jobs, next } = await lookups.part(selection, CALL);
@@ -69,7 +62,7 @@ export async function listJobs(client: KvClient, fields: Fields): Promise<Answer
   };
   const contains = matcherOf(search);
   const first = exact !== undefined && after === undefined ? [exact] : [];
-  const matches = (job: KvJobInfo): boolean =>
+  const matches = (job: JobInfo): boolean =>
     [job.id, job.key, job.group, job.error, jsonOf(job.data)].some(contains);
   const mayRead = budget(first.length === 0 ? undefined : AFTER_EXACT_MS);
   const from = after?.replace(/^!/, "");
@@ -81,10 +74,7 @@ export async function listJobs(client: KvClient, fields: Fields): Promise<Answer
   return { queue, items: lines, next: next && ahead && !twin ? `!${next}` : next };
 }
 
-export async function readJob(
-  client: KvClient,
-  { text, optional }: Fields,
-): Promise<Answers["job"]> {
+export async function readJob(client: Client, { text, optional }: Fields): Promise<Answers["job"]> {
   const job = await client.queue(text("queue")).get(text("id"), CALL);
   if (job === undefined) return { job };
   const { state, resultProblem, error, stack, attempts, key, group, priority, host } = job;
@@ -110,20 +100,20 @@ export async function readJob(
   return { job: { ...facts, ...values, ...steps, attempts, error, stack, failures } };
 }
 
-export async function retryDeadLetters(client: KvClient, { text }: Fields): Promise<string> {
+export async function retryDeadLetters(client: Client, { text }: Fields): Promise<string> {
   const count = await client.queue(text("queue")).redrive(CALL);
   if (count === 0) throw new Unchanged("there is no dead letter");
   return `${deadLetters(count)} will run again.`;
 }
 
-export async function deleteDeadLetters(client: KvClient, { text }: Fields): Promise<string> {
+export async function deleteDeadLetters(client: Client, { text }: Fields): Promise<string> {
   const { deleted, kept } = await client.queue(text("queue")).deleteDeadLetters(CALL);
   const rest =
     kept === 0 ? "" : ` Kept ${deadLetters(kept)} of workflows whose steps were not undone.`;
   return `Deleted ${deadLetters(deleted)}.${rest}`;
 }
 
-export async function addJob(client: KvClient, { text, optional }: Fields): Promise<string> {
+export async function addJob(client: Client, { text, optional }: Fields): Promise<string> {
   const priority = optional("priority") as JobPriority | undefined;
   const options = { ...CALL, key: optional("key"), group: optional("group"), priority };
   const { id } = await client.queue(text("queue")).enqueue(valueFromJson(text("data")), options);
@@ -131,7 +121,7 @@ export async function addJob(client: KvClient, { text, optional }: Fields): Prom
 }
 
 /** Runs a dead letter or a delayed job now. */
-export async function retryJob(client: KvClient, { text }: Fields): Promise<string> {
+export async function retryJob(client: Client, { text }: Fields): Promise<string> {
   const [queue, id] = [client.queue(text("queue")), text("id")];
   if (text("state") !== "dead") {
     if (await queue.reschedule(id, { ...CALL, delayMs: 0 })) return "The job is due now.";
@@ -141,19 +131,19 @@ export async function retryJob(client: KvClient, { text }: Fields): Promise<stri
   throw new Unchanged("the job is no longer a dead letter");
 }
 
-export async function sendSignal(client: KvClient, { text }: Fields): Promise<string> {
+export async function sendSignal(client: Client, { text }: Fields): Promise<string> {
   const [queue, data] = [client.queue(text("queue")), valueFromJson(text("data"))];
   if (await queue.send(text("id"), text("name"), data, CALL)) return "The signal is sent.";
   throw new Unchanged("the job has ended, or is being undone");
 }
 
-export async function cancelJob(client: KvClient, { text }: Fields): Promise<string> {
+export async function cancelJob(client: Client, { text }: Fields): Promise<string> {
   if (await client.queue(text("queue")).cancel(text("id"), CALL)) return "The job is cancelled.";
   throw new Unchanged(MOVED_ON);
 }
 
 /** Deletes a job if it still has the state that the user has seen. The check and the deletion are not atomic. */
-export async function deleteJob(client: KvClient, { text }: Fields): Promise<string> {
+export async function deleteJob(client: Client, { text }: Fields): Promise<string> {
   const [queue, id] = [client.queue(text("queue")), text("id")];
   const isSame = (await queue.get(id, CALL))?.state === text("state");
   if (isSame && (await queue.delete(id, CALL))) return "The job is deleted.";
@@ -161,7 +151,7 @@ export async function deleteJob(client: KvClient, { text }: Fields): Promise<str
 }
 
 /** Adds a job with the data of a schedule. Its id has the form of an occurrence, so a cron job gets the present time as `scheduledAt`. */
-export async function runSchedule(client: KvClient, { text }: Fields): Promise<string> {
+export async function runSchedule(client: Client, { text }: Fields): Promise<string> {
   const name = text("name");
   const query = { type: "schedules", after: undefined, limit: 1, name } as const;
   const { schedules, data } = (await callsOf(client).ask(query, CALL)).answer;
@@ -173,11 +163,11 @@ export async function runSchedule(client: KvClient, { text }: Fields): Promise<s
   return `Added the job ${id}.`;
 }
 
-function callsOf(client: KvClient) {
+function callsOf(client: Client) {
   return partsOf(client).leases.calls;
 }
 
-async function readQueues(client: KvClient, selection: Omit<QueryForJobs<"queues">, "type">) {
+async function readQueues(client: Client, selection: Omit<QueryForJobs<"queues">, "type">) {
   const { answer } = await callsOf(client).ask({ type: "queues", ...selection }, CALL);
   return answer.queues.map(listedQueue);
 }
@@ -203,7 +193,7 @@ function matcherOf(search: string): (text: string | undefined) => boolean {
   return (text) => text?.toLowerCase().includes(wanted) === true;
 }
 
-function lineOf(job: KvJobInfo): JobLine {
+function lineOf(job: JobInfo): JobLine {
   const { id, state, attempts } = job;
   const at = Number(job.endedAt ?? job.startedAt ?? job.dueAt);
   const error = job.error === undefined || state === "done" ? undefined : shortened(job.error);
@@ -216,7 +206,7 @@ function lineOf(job: KvJobInfo): JobLine {
     state,
     at,
     attempts,
-    data: cellOf(job.data as KvValue).text,
+    data: cellOf(job.data as PlainValue).text,
     error,
     waits,
     moreWaits,
@@ -225,7 +215,7 @@ function lineOf(job: KvJobInfo): JobLine {
 
 /** Returns the page that ends with the step number `until`. */
 function stepsOf(
-  { steps }: KvJobInfo,
+  { steps }: JobInfo,
   until: number,
 ): Pick<Job, "steps" | "earlierSteps" | "stepCount"> {
   const all = steps?.slice(0, until) ?? [];
@@ -235,10 +225,10 @@ function stepsOf(
   return { steps: shown.map(stepOf), earlierSteps: earlier.length, stepCount: steps?.length };
 }
 
-function stepOf({ result, attempts, startedAt, endedAt, dueAt, ...step }: KvStepInfo): Step {
+function stepOf({ result, attempts, startedAt, endedAt, dueAt, ...step }: StepInfo): Step {
   return {
     ...step,
-    result: result === undefined ? undefined : cellOf(result as KvValue).text,
+    result: result === undefined ? undefined : cellOf(result as PlainValue).text,
     attempts: attempts.slice(-SHOWN.attempts).map((each) => ({
       startedAt: Number(each.startedAt),
       endedAt: Number(each.endedAt),

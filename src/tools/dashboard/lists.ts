@@ -1,7 +1,7 @@
 /** Lists the locks and the unfinished transactions for the page. */
 
 import type { CallOptions } from "../../raft/client/index.ts";
-import type { KvClient, KvListedLock } from "../../index.ts";
+import type { Client, LockInfo } from "../../index.ts";
 import { holderOf } from "../../store/util/holders.ts";
 import type { LockHolder, LockList, LockState, TwoPhaseList } from "./state.ts";
 import { listTwoPhase } from "../../store/two-phase/index.ts";
@@ -12,9 +12,9 @@ const MAX_LOCKS = 100;
 /** Maximum number of items shown in each list: the holders of a lock, its waiting processes, and the transactions. */
 const MAX_SHOWN = 10;
 
-export async function readLocks(client: KvClient, options: CallOptions): Promise<LockList> {
+export async function readLocks(client: Client, options: CallOptions): Promise<LockList> {
   const entries = await client.listLocks({ ...options, limit: MAX_ENTRIES });
-  const byName = new Map<string, KvListedLock[]>();
+  const byName = new Map<string, LockInfo[]>();
   for (const entry of entries) {
     const requests = byName.get(entry.name);
     if (requests === undefined) byName.set(entry.name, [entry]);
@@ -27,7 +27,7 @@ export async function readLocks(client: KvClient, options: CallOptions): Promise
   };
 }
 
-function lockFrom(name: string, requests: readonly KvListedLock[]): LockState {
+function lockFrom(name: string, requests: readonly LockInfo[]): LockState {
   const holders = requests.filter(({ token }) => token !== undefined);
   const waiters = requests.filter(({ token }) => token === undefined);
   return {
@@ -39,7 +39,7 @@ function lockFrom(name: string, requests: readonly KvListedLock[]): LockState {
   };
 }
 
-function shown(entries: readonly KvListedLock[]): readonly LockHolder[] {
+function shown(entries: readonly LockInfo[]): readonly LockHolder[] {
   return entries
     .slice(0, MAX_SHOWN)
     .map(({ host, process, durationMs }) => ({ process: holderOf(host, process), durationMs }));
@@ -48,7 +48,7 @@ function shown(entries: readonly KvListedLock[]): readonly LockHolder[] {
 /** Age in milliseconds from which a decided transaction is shown. Younger ones are normal, and would make the page flicker. */
 const LATE_MS = 5000;
 
-export async function readTwoPhase(client: KvClient, options: CallOptions): Promise<TwoPhaseList> {
+export async function readTwoPhase(client: Client, options: CallOptions): Promise<TwoPhaseList> {
   const all = await listTwoPhase(client, { ...options, limit: MAX_ENTRIES });
   const late = all.filter(({ ageMs }) => ageMs >= LATE_MS);
   return {

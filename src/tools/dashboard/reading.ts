@@ -1,7 +1,7 @@
 /** The parts that the requests for jobs and for tables share: their limits, the search through a list, and short forms of values. */
 
 import { valueToJson } from "../../index.ts";
-import type { KvValue } from "../../index.ts";
+import type { PlainValue } from "../../index.ts";
 import { systemClock } from "../../raft/index.ts";
 import { PAGE_SIZE } from "./api.ts";
 import type { Cell, Page } from "./api.ts";
@@ -63,7 +63,7 @@ export async function fillPage<Item>(
   return { items, next };
 }
 
-export function cellOf(value: KvValue): Cell {
+export function cellOf(value: PlainValue): Cell {
   if (typeof value === "string") return { type: "text", text: shortened(value) };
   if (typeof value === "number") return { type: "number", text: String(value) };
   if (typeof value === "boolean" || value === null) return { type: "word", text: String(value) };
@@ -76,11 +76,11 @@ export function shortened(text: string): string {
 }
 
 export function jsonOf(value: unknown): string {
-  return valueToJson(value as KvValue);
+  return valueToJson(value as PlainValue);
 }
 
 /** Returns a value in one line. It leaves out what follows after `room` characters. */
-function lineOf(value: KvValue | undefined, room: number = MAX_PREVIEW): string {
+function lineOf(value: PlainValue | undefined, room: number = MAX_PREVIEW): string {
   if (value instanceof Uint8Array) return `${value.length.toLocaleString("en-US")} bytes`;
   if (value instanceof Date) return value.toJSON();
   if (typeof value === "string") return JSON.stringify(value.slice(0, Math.max(0, room)));
@@ -90,7 +90,7 @@ function lineOf(value: KvValue | undefined, room: number = MAX_PREVIEW): string 
   for (const [name, item] of isList ? value.entries() : Object.entries(value)) {
     if (text.length > room) break;
     text += `${text === "" ? "" : ", "}${isList ? "" : `${name}: `}`;
-    text += lineOf(item as KvValue, room - text.length);
+    text += lineOf(item as PlainValue, room - text.length);
   }
   return isList ? `[${text}]` : `{${text}}`;
 }

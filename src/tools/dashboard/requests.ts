@@ -1,6 +1,6 @@
 /** Answers the questions and the changes of the page. The page can send anything, so everything is checked. */
 
-import type { KvClient } from "../../index.ts";
+import type { Client } from "../../index.ts";
 import { isRaftError, messageOf, rejection } from "../../raft/errors.ts";
 import { isObject } from "../../raft/util/check-options.ts";
 import type { Answers, Change, Outcome, PageSettings, View } from "./api.ts";
@@ -12,7 +12,7 @@ import type { DashboardState, Playground } from "./state.ts";
 import * as tables from "./tables.ts";
 
 export interface Context extends PageSettings {
-  readonly client: KvClient;
+  readonly client: Client;
   /** Returns the state of the cluster, or `undefined` if the client is closed. */
   readonly state: () => Promise<DashboardState | undefined>;
   /** Controls the member processes. Only set for a cluster on this machine. */
@@ -27,7 +27,7 @@ export interface Answer {
 /** The view that a request belongs to, and the function that answers it. */
 type Route<Result> = readonly [
   view: View,
-  run: (client: KvClient, fields: Fields, context: Context) => Promise<Result> | Result,
+  run: (client: Client, fields: Fields, context: Context) => Promise<Result> | Result,
 ];
 
 const QUESTIONS: { readonly [Name in keyof Answers]: Route<Answers[Name]> } = {
@@ -139,7 +139,7 @@ function actOnMember({ text }: Fields, playground: Playground | undefined): stri
   throw new Unchanged(`the state of ${text("id")} does not allow this`);
 }
 
-async function setPaused(client: KvClient, { text }: Fields, isPaused: boolean): Promise<string> {
+async function setPaused(client: Client, { text }: Fields, isPaused: boolean): Promise<string> {
   await client.queue(text("queue"))[isPaused ? "pause" : "resume"](CALL);
   return isPaused ? "The queue is paused. Running jobs go on." : "The queue is no longer paused.";
 }

@@ -11,7 +11,7 @@ import type { AddressInfo, Socket } from "node:net";
 import { messageOf, RaftError } from "../../raft/errors.ts";
 import { systemClock } from "../../raft/index.ts";
 import { connect } from "../../index.ts";
-import type { Credentials, KvClient } from "../../index.ts";
+import type { Credentials, Client } from "../../index.ts";
 import { BACKLOG, connectionLimits, WaitingRoom } from "../../raft/util/ports.ts";
 import { fromNode } from "../../store/util/exchange.ts";
 import { hasOwnHost, limitToOneRequest, matcherOf } from "../../store/util/web.ts";
@@ -40,7 +40,7 @@ export class Dashboard {
   readonly #server: Server;
   readonly #token = randomBytes(24).toString("base64url");
   readonly #isToken = matcherOf(this.#token);
-  readonly #client: KvClient;
+  readonly #client: Client;
   readonly #collector: Collector;
 
   /** Starts the server. Rejects with `RAFT_ADDRESS_IN_USE` if the port is taken. */

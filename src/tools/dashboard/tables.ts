@@ -4,7 +4,7 @@
  */
 
 import { valueFromJson } from "../../index.ts";
-import type { Expectation, KvClient, KvEntry, KvListedIndex, KvValue } from "../../index.ts";
+import type { Expectation, Client, KeyEntry, IndexInfo, PlainValue } from "../../index.ts";
 import { rejection } from "../../raft/errors.ts";
 import { partsOf } from "../../store/client/client.ts";
 import { clientIndex } from "../../store/client/table.ts";
@@ -28,7 +28,7 @@ const PROBE = 200;
 
 const MAX_COLUMNS = 12;
 
-export async function listTables(client: KvClient): Promise<Answers["tables"]> {
+export async function listTables(client: Client): Promise<Answers["tables"]> {
   const mayRead = budget();
   const names = new Set<string>();
   const plain = new Set<string>();
@@ -58,16 +58,16 @@ export async function listTables(client: KvClient): Promise<Answers["tables"]> {
 }
 
 interface Probed {
-  readonly entries: readonly KvEntry[];
+  readonly entries: readonly KeyEntry[];
   readonly next: string | undefined;
 }
 
-function hasSlash({ key }: KvEntry): boolean {
+function hasSlash({ key }: KeyEntry): boolean {
   return key.includes("/");
 }
 
 /** Returns the tables of a machine, or none if the keys do not look like those of a machine. */
-async function tablesOf(client: KvClient, name: string, mayRead: () => boolean) {
+async function tablesOf(client: Client, name: string, mayRead: () => boolean) {
   const prefix = `${name}/`;
   const tables = new Set<string>();
   for (let start = prefix; tables.size <= MAX_TABLES && mayRead();) {
@@ -83,7 +83,7 @@ async function tablesOf(client: KvClient, name: string, mayRead: () => boolean) 
   return [];
 }
 
-export async function listIndexes(client: KvClient): Promise<Answers["indexes"]> {
+export async function listIndexes(client: Client): Promise<Answers["indexes"]> {
   const indexes = (await client.listIndexes(CALL)).map((index) => {
     const { name, fields, obstacles } = index;
     const [table, remark] = [prefixOf(index), describeIndex(index)];
@@ -92,13 +92,12 @@ export async function listIndexes(client: KvClient): Promise<Answers["indexes"]>
   return { indexes };
 }
 
-const prefixOf = ({ machine, table }: KvListedIndex): string => `${machine}/${table}/`;
+const prefixOf = ({ machine, table }: IndexInfo): string => `${machine}/${table}/`;
 
-const listsRows = ({ kind, state }: KvListedIndex): boolean =>
-  kind !== "count" && state === "ready";
+const listsRows = ({ kind, state }: IndexInfo): boolean => kind !== "count" && state === "ready";
 
 /** Returns the methods of the newest index with this name. During a deployment, an older one with other fields can have the same name. */
-async function indexOf(client: KvClient, prefix: string, name: string) {
+async function indexOf(client: Client, prefix: string, name: string) {
   const index = (await client.listIndexes(CALL)).findLast(
     (each) => prefixOf(each) === prefix && each.name === name && listsRows(each),
   );
@@ -125,14 +124,14 @@ function valuesIn(search: string): IndexValue[] {
  * Returns a page of the keys with a prefix. With `index`, returns the rows of a table whose first fields in this index have the values in
  * `equal`. The most frequent fields of the values become columns.
  */
-export async function listRows(client: KvClient, { optional }: Fields): Promise<Answers["rows"]> {
+export async function listRows(client: Client, { optional }: Fields): Promise<Answers["rows"]> {
   const [prefix = "", reverse] = [optional("prefix"), optional("order") === "descending"];
   const [name, equal] = [optional("index"), valuesIn(optional("equal") ?? "")];
   const index = name === undefined ? undefined : await indexOf(client, prefix, name);
   const { items, next } = await fillPage(optional("after"), async (position, limit) => {
     if (index?.range !== undefined) {
       const page = await index.range({ equal, after: position, limit, reverse }, CALL);
-      const rows = page.entries.map((row) => ({ ...row, key: prefix + row.key }) as KvEntry);
+      const rows = page.entries.map((row) => ({ ...row, key: prefix + row.key }) as KeyEntry);
       return { items: rows.map(summaryOf), next: page.next };
     }
     // A position leaves out the prefix, so that the URL stays short.
@@ -159,30 +158,30 @@ export async function listRows(client: KvClient, { optional }: Fields): Promise<
  * Summarizes an entry with shortened values, because a value can have a megabyte. An object with very many fields is not split into
  * columns.
  */
-function summaryOf({ key, value, expiresInMs }: KvEntry) {
+function summaryOf({ key, value, expiresInMs }: KeyEntry) {
   const all = isPlainObject(value) && !Array.isArray(value) ? Object.entries(value) : [];
   const named = all.length > 10 * MAX_COLUMNS ? [] : all;
-  const fields = new Map(named.map(([name, field]) => [name, cellOf(field as KvValue)]));
+  const fields = new Map(named.map(([name, field]) => [name, cellOf(field as PlainValue)]));
   return { key, expiresInMs, fields, value: cellOf(value) };
 }
 
-export async function readKey(client: KvClient, { text }: Fields): Promise<Answers["key"]> {
+export async function readKey(client: Client, { text }: Fields): Promise<Answers["key"]> {
   const { value, modifiedIndex: index, expiresInMs } = await client.get(text("key"), CALL);
   return { found: index === undefined ? undefined : { json: jsonOf(value), index, expiresInMs } };
 }
 
-export async function saveKey(client: KvClient, fields: Fields): Promise<string> {
+export async function saveKey(client: Client, fields: Fields): Promise<string> {
   await write(client, fields, valueFromJson(fields.text("json")));
   return "The key is saved.";
 }
 
-export async function deleteKey(client: KvClient, fields: Fields): Promise<string> {
+export async function deleteKey(client: Client, fields: Fields): Promise<string> {
   await write(client, fields, undefined);
   return "The key is deleted.";
 }
 
 /** Writes a key if its last write is still the one at `index`. Without an index, the key must not exist. */
-async function write(client: KvClient, fields: Fields, value: KvValue | undefined): Promise<void> {
+async function write(client: Client, fields: Fields, value: PlainValue | undefined): Promise<void> {
   const index = fields.optional("index");
   const isNew = index === undefined;
   const expected: Expectation = isNew

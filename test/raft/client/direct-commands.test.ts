@@ -132,7 +132,7 @@ describe("commands of the member's own process", () => {
     const refusal = {
       code: "RAFT_INVALID_COMMAND",
       outcome: "rejected",
-      message: "the key-value store accepts only commands of a KvClient",
+      message: "the key-value store accepts only commands of a Client",
     };
 
     expect(await failure(clock, node.propose(Uint8Array.of(0)))).toMatchObject(refusal);

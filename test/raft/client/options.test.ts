@@ -5,12 +5,12 @@
 
 import { describe, expect, test } from "vitest";
 import { connect } from "../../../src/index.ts";
-import type { KvClient } from "../../../src/index.ts";
-import type { ClientOptions } from "../../../src/raft/client/options.ts";
+import type { Client } from "../../../src/index.ts";
+import type { RaftClientOptions } from "../../../src/raft/client/options.ts";
 import { FakeCluster } from "../../store/support/fake-cluster.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 
-function connectWith(changes: object): { client: KvClient; cluster: FakeCluster } {
+function connectWith(changes: object): { client: Client; cluster: FakeCluster } {
   const clock = new ManualClock();
   const cluster = new FakeCluster(clock);
   const endpoints = ["n1:1", "n2:1", "n3:1"];
@@ -65,7 +65,7 @@ describe("invalid options of connect", () => {
 
   test("connect throws if the options are missing, empty or no address", () => {
     for (const options of [undefined, null, "n1", "", [], {}, 7000]) {
-      const call = (): unknown => connect(options as ClientOptions);
+      const call = (): unknown => connect(options as RaftClientOptions);
       expect(call).toThrow(expect.objectContaining({ code: "RAFT_INVALID_OPTION" }));
     }
   });
@@ -78,7 +78,7 @@ describe("invalid options of connect", () => {
 });
 
 /** The client without type checks, as a program in plain JavaScript uses it. */
-type Untyped = Record<keyof KvClient & string, (...args: unknown[]) => Promise<unknown>>;
+type Untyped = Record<keyof Client & string, (...args: unknown[]) => Promise<unknown>>;
 
 type Call = (client: Untyped) => Promise<unknown>;
 

@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { RaftClient } from "../../../src/raft/client/client.ts";
-import type { CallOptions, ClientOptions } from "../../../src/raft/client/options.ts";
+import type { CallOptions, RaftClientOptions } from "../../../src/raft/client/options.ts";
 import { encodeSessionCommand } from "../../../src/raft/protocol/sessions.ts";
 import { withClients } from "../../../src/raft/server/with-clients.ts";
 import type { WithClientsOptions } from "../../../src/raft/server/with-clients.ts";
@@ -15,8 +15,8 @@ import type {
   DurableState,
   StateMachine,
 } from "../../../src/raft/interfaces/state-machine.ts";
-import type { Table, Tables } from "../../../src/raft/interfaces/tables.ts";
-import type { KvStore } from "../../../src/store/member/kv-store.ts";
+import type { StateTable, Tables } from "../../../src/raft/interfaces/tables.ts";
+import type { StoreParts } from "../../../src/store/member/kv-store.ts";
 import { RaftNode } from "../../../src/raft/node/node.ts";
 import { MemoryDisk, memoryStorage } from "../../../src/raft/storage/memory.ts";
 import { durableTables } from "../../../src/raft/tables/durable.ts";
@@ -92,11 +92,11 @@ interface Setup<Machine extends StateMachine> {
 
 function setUp<Machine extends StateMachine>(
   machine: Machine,
-  options: Partial<ClientOptions> = {},
+  options: Partial<RaftClientOptions> = {},
 ): Setup<Machine> {
   const clock = new ManualClock();
   const cluster = new FakeCluster(clock);
-  cluster.store = withClients(machine, { clock }) as unknown as KvStore;
+  cluster.store = withClients(machine, { clock }) as unknown as StoreParts;
   const endpoints = ["n1:1", "n2:1", "n3:1"];
   const all = { endpoints, link: cluster, clock, random: () => 0, ...options };
   return { clock, cluster, client: RaftClient.connect<Machine>(all) };
@@ -313,7 +313,7 @@ test("a member with a damaged session closes its state, which counts as missing 
 class Tally implements StateMachine<number, string, number> {
   readonly durable: DurableState | undefined;
   readonly #tables: Tables;
-  readonly #counts: Table<number>;
+  readonly #counts: StateTable<number>;
 
   constructor(tables: Tables) {
     this.#tables = tables;

@@ -42,7 +42,7 @@ const kvHistory = {
 
 describe("the key-value store on disk", () => {
   const cases = [
-    // The tests of `KvMachine` try more histories.
+    // The tests of `StoreMachine` try more histories.
     ...quickConformance(
       {
         ...kvHistory,

@@ -6,7 +6,7 @@
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { Caller } from "../../../src/raft/interfaces/transport.ts";
-import { KvClient } from "../../../src/store/client/client.ts";
+import { Client } from "../../../src/store/client/client.ts";
 import {
   attributed,
   commands,
@@ -15,7 +15,7 @@ import {
   FORMAT_VERSION,
   stamped,
 } from "../../../src/store/protocol/commands.ts";
-import type { CommandType, KvCommand } from "../../../src/store/protocol/commands.ts";
+import type { CommandType, StoreCommand } from "../../../src/store/protocol/commands.ts";
 import { defineMachine, table } from "../../../src/store/protocol/machines.ts";
 import { queries } from "../../../src/store/protocol/queries.ts";
 import type { MachineQuery } from "../../../src/store/protocol/queries.ts";
@@ -96,9 +96,9 @@ class World {
     return this.#node?.status().lastIndex;
   }
 
-  client({ role, name }: Caller): KvClient {
+  client({ role, name }: Caller): Client {
     const link = this.#network.clientLink(`${role}.${name}`);
-    return KvClient.connect({ endpoints: ["n1:1"], link, clock: this.clock });
+    return Client.connect({ endpoints: ["n1:1"], link, clock: this.clock });
   }
 
   /** Sends a request on a new connection. Returns its response, or `undefined` if it waits. */
@@ -116,7 +116,7 @@ class World {
   }
 
   /** Sends a command in a new session. Returns the error code, or the status of the result. */
-  async command(caller: Caller, command: KvCommand | Uint8Array): Promise<unknown> {
+  async command(caller: Caller, command: StoreCommand | Uint8Array): Promise<unknown> {
     const opened = await this.send(caller, propose({ type: "open", sessionKey: 7n }));
     const payload = command instanceof Uint8Array ? command : encodeCommand(command);
     const sessionId = opened?.type === "done" ? opened.index : 0;
@@ -208,7 +208,7 @@ function all<Type extends string>(row: string, ...types: Type[]): Record<Type, s
   return Object.fromEntries(types.map((type) => [type, row])) as Record<Type, string>;
 }
 
-const examples = Object.values<readonly (readonly [KvCommand, string])[]>(EXAMPLES)
+const examples = Object.values<readonly (readonly [StoreCommand, string])[]>(EXAMPLES)
   .flat()
   .map(([command]) => command);
 
@@ -360,7 +360,7 @@ describe("the lease of an application", () => {
       async (_, holder, sender, encode) => {
         for (const place of commandsWithLease(1, 1).keys()) {
           const { world, leases, foreign, own } = await start(holder, sender);
-          const command = commandsWithLease(foreign, own).get(place) as KvCommand;
+          const command = commandsWithLease(foreign, own).get(place) as StoreCommand;
           // The server for HTTP sends no commands of operators and members.
           if (sender === ann && COMMAND_ROWS[command.type] !== STORE) continue;
           const before = await leases();
@@ -380,7 +380,7 @@ describe("the lease of an application", () => {
         if (!place.endsWith(".id") || /^(shared-)?effects/.test(place)) continue;
         const { world, leases, own } = await start(shop, blog);
 
-        await world.command(blog, commandsWithLease(own, own).get(place) as KvCommand);
+        await world.command(blog, commandsWithLease(own, own).get(place) as StoreCommand);
 
         expect(await leases(), place).toContainEqual(expect.objectContaining({ id: own, keys: 1 }));
       }
@@ -458,7 +458,7 @@ describe("an operator that sends the commands of a holder", () => {
     async (type, holder) => {
       const { world, id } = await holding(holder);
       const example = examples.find((each) => each.type === type);
-      expect(await world.command(ann, { ...example, ...id } as KvCommand)).toBe("ok");
+      expect(await world.command(ann, { ...example, ...id } as StoreCommand)).toBe("ok");
       expect(world.log).toEqual([
         `the operator "ann" at 10.0.0.9:4711 has forced a release with the lease of another client: lease ${id.lease}`,
       ]);

@@ -6,8 +6,8 @@ import { sessionDefaults, withSessions } from "../../../src/raft/server/sessions
 import type { LoggedResult, SessionOptions } from "../../../src/raft/server/sessions.ts";
 import type { AppliedCommand, StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
 import { encodeCommand } from "../../../src/store/protocol/commands.ts";
-import type { KvResult } from "../../../src/store/protocol/commands.ts";
-import { KvMachine } from "../../../src/store/member/state-machine.ts";
+import type { StoreResult } from "../../../src/store/protocol/commands.ts";
+import { StoreMachine } from "../../../src/store/member/state-machine.ts";
 import { kvStore } from "../../../src/store/member/kv-store.ts";
 import { command, range, sample, withoutLifetimes } from "../../store/support/histories.ts";
 import { quickConformance } from "../../support/conformance.ts";
@@ -153,14 +153,14 @@ describe("a state machine whose snapshot is an asynchronous generator", () => {
 
 const EXPIRED = { type: "refused", reason: "session-expired" };
 
-describe("KvMachine with sessions", () => {
-  const options: SessionOptions<KvResult> = {
+describe("StoreMachine with sessions", () => {
+  const options: SessionOptions<StoreResult> = {
     maxSessions: 2,
     maxResultsPerSession: 8,
     sessionTimeoutMs: 100,
   };
   const cases = quickConformance({
-    create: () => withSessions(withoutLifetimes(new KvMachine()), options),
+    create: () => withSessions(withoutLifetimes(new StoreMachine()), options),
     commands: (seed) => [
       encodeSessionCommand({ type: "open", sessionKey: KEY }),
       ...sample(command, seed, 80).map((what, n) => mixed(encodeCommand(what), n)),
@@ -171,7 +171,7 @@ describe("KvMachine with sessions", () => {
     ],
   });
   for (const { name, run } of cases)
-    test(`conformance of KvMachine with sessions: ${name}`, () =>
+    test(`conformance of StoreMachine with sessions: ${name}`, () =>
       expect(run()).resolves.toBeUndefined());
 });
 
@@ -561,8 +561,8 @@ describe("snapshots", () => {
   });
 
   test("restoring a snapshot without sessions rejects with RAFT_CORRUPT", async () => {
-    const restored = withSessions(new KvMachine());
-    await expect(restored.restore(new KvMachine().snapshot())).rejects.toMatchObject({
+    const restored = withSessions(new StoreMachine());
+    await expect(restored.restore(new StoreMachine().snapshot())).rejects.toMatchObject({
       code: "RAFT_CORRUPT",
     });
   });

@@ -16,7 +16,7 @@ import { join } from "node:path";
 import { crc32 } from "node:zlib";
 import { afterEach, expect, test } from "vitest";
 import { systemClock } from "../../../src/raft/interfaces/clock.ts";
-import type { Table, Tables, ValueCodec } from "../../../src/raft/interfaces/tables.ts";
+import type { StateTable, Tables, ValueCodec } from "../../../src/raft/interfaces/tables.ts";
 import { fileStorage } from "../../../src/raft/storage/file-storage.ts";
 import { durableTables } from "../../../src/raft/tables/durable.ts";
 import { levelTables, LevelTableStore } from "../../../src/raft/tables/level.ts";
@@ -27,8 +27,8 @@ import { numberCodec, TestDisk } from "./support.ts";
 
 interface Opened {
   readonly tables: Tables;
-  readonly left: Table<number>;
-  readonly right: Table<number>;
+  readonly left: StateTable<number>;
+  readonly right: StateTable<number>;
   /** Log index of the state that was found. */
   readonly index: number | undefined;
 }

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { systemClock } from "../../../src/raft/interfaces/clock.ts";
-import type { Table, Tables } from "../../../src/raft/interfaces/tables.ts";
+import type { StateTable, Tables } from "../../../src/raft/interfaces/tables.ts";
 import { durableTables } from "../../../src/raft/tables/durable.ts";
 import { loadWhenOpen } from "../../../src/raft/tables/load-when-open.ts";
 import { memoryTables } from "../../../src/raft/tables/memory.ts";
@@ -40,7 +40,7 @@ const steps = fc.array<Step>(fc.oneof(write, write, other), { maxLength: 50, siz
 
 class Member {
   readonly all: Tables;
-  readonly tables: Record<Name, Table<number>>;
+  readonly tables: Record<Name, StateTable<number>>;
 
   constructor(all: Tables) {
     this.all = all;

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { systemClock } from "../../../src/raft/interfaces/clock.ts";
-import type { KeyRange, Table, Tables } from "../../../src/raft/interfaces/tables.ts";
+import type { KeyRange, StateTable, Tables } from "../../../src/raft/interfaces/tables.ts";
 import { durableTables } from "../../../src/raft/tables/durable.ts";
 import { levelTables } from "../../../src/raft/tables/level.ts";
 import { memoryTables } from "../../../src/raft/tables/memory.ts";
@@ -37,7 +37,7 @@ type State = ReadonlyMap<string, ReadonlyMap<string, number>>;
 
 interface Opened {
   readonly tables: Tables;
-  readonly each: ReadonlyMap<string, Table<number>>;
+  readonly each: ReadonlyMap<string, StateTable<number>>;
 }
 
 function opened(tables: Tables): Opened {

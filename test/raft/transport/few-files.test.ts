@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { expect, onTestFinished, test } from "vitest";
-import { KvClient } from "../../../src/store/client/client.ts";
+import { Client } from "../../../src/store/client/client.ts";
 import { TcpClientLink } from "../../../src/raft/transport/tcp-client.ts";
 
 const SCRIPT = fileURLToPath(new URL("few-files-process.mjs", import.meta.url));
@@ -33,7 +33,7 @@ async function startMember(): Promise<string> {
 
 test("idle clients are refused before they use up the file descriptors that a member needs for its storage (only Linux: needs ulimit)", async () => {
   const address = await startMember();
-  const client = KvClient.connect({ endpoints: [address], link: new TcpClientLink() });
+  const client = Client.connect({ endpoints: [address], link: new TcpClientLink() });
   await client.put("key", "before");
   const idle = new TcpClientLink();
   onTestFinished(() => idle.close());

@@ -4,7 +4,7 @@
 import { expect, test } from "vitest";
 import { simulate, SimulationError } from "../../../sim/simulate/index.ts";
 import type { StoreEnd, SimulateStoreOptions } from "../../../sim/simulate/index.ts";
-import type { KvJob } from "../../../src/store/client/jobs/attempt.ts";
+import type { Job } from "../../../src/store/client/jobs/attempt.ts";
 import { workflow } from "../../../src/store/client/jobs/workflow.ts";
 
 interface Order {
@@ -49,7 +49,7 @@ test("all writes of a handler take effect once and each workflow is complete or 
     seed: 1,
     model: () => new Set<string>(),
     jobs: {
-      invoice(job: KvJob<Order>, tx) {
+      invoice(job: Job<Order>, tx) {
         tx.increment("invoices");
         tx.enqueue("trip", job.data, { id: `trip-${job.data.order}` });
       },
@@ -63,7 +63,7 @@ test("all writes of a handler take effect once and each workflow is complete or 
             await flow.step(name, book, { undo: ({ id }) => booked.delete(id) });
           }
         });
-        return trip(job as KvJob<Order>, tx);
+        return trip(job as Job<Order>, tx);
       },
     },
     workload: async ({ db, random }) => {
@@ -137,7 +137,7 @@ test("a handler that records a charge before it charges the card is found, becau
 
 test("a workload that saves an order and adds its job in two calls is found, because its process dies in between", async () => {
   const { message } = await violationOf({
-    jobs: { mail: (job: KvJob<Order>, tx) => tx.put(`mailed/${job.data.order}`, 1) },
+    jobs: { mail: (job: Job<Order>, tx) => tx.put(`mailed/${job.data.order}`, 1) },
     workload: async ({ db, random }) => {
       const order = random.below(1_000_000);
       await db.put(`order/${order}`, 1);

@@ -5,7 +5,7 @@ import { expect, expectTypeOf, test } from "vitest";
 import { simulate, SimulationError } from "../../../sim/simulate/index.ts";
 import type { SimulateStoreOptions, StoreSeen } from "../../../sim/simulate/index.ts";
 import { defineMachine, defineQueue, table } from "../../../src/index.ts";
-import type { KvJob } from "../../../src/index.ts";
+import type { Job } from "../../../src/index.ts";
 import { newBilling, oldBilling } from "../../store/support/billing.ts";
 
 const SHORT = { members: 3, durationMs: 1000, callsPerSecond: 50, shrinkRuns: 0, seed: 1 };
@@ -138,7 +138,7 @@ test("the same check inside the command passes, with a handler that calls a comm
     invariant,
     workload: ({ db }) => db.use(shop).buy(),
     jobs: {
-      expiry: ({ data }: KvJob<{ ticket: string }>, _, { db }) => db.use(shop).expire(data.ticket),
+      expiry: ({ data }: Job<{ ticket: string }>, _, { db }) => db.use(shop).expire(data.ticket),
     },
     atEnd({ tables }) {
       expectTypeOf(tables(shop).counts).toEqualTypeOf<ReadonlyMap<string, number>>();

@@ -6,7 +6,7 @@ import { Keyv } from "keyv";
 import { Keyv as Keyv6 } from "keyv6";
 import * as vitest from "vitest";
 import { afterAll, describe, expect, onTestFinished, test, vi } from "vitest";
-import type { KvClient } from "../../../src/index.ts";
+import type { Client } from "../../../src/index.ts";
 import { keyvStore } from "../../../src/store/adapters/index.ts";
 import { testCluster } from "../../../src/store/testing/index.ts";
 import { Gate, HOUR_MS, ODD_KEYS } from "./support.ts";
@@ -33,12 +33,12 @@ describe("the same suite with Keyv 6", async () => {
 describe.each([
   {
     version: 5,
-    open: (db: KvClient, namespace?: string) =>
+    open: (db: Client, namespace?: string) =>
       new Keyv(keyvStore(db), namespace === undefined ? {} : { namespace }),
   },
   {
     version: 6,
-    open: (db: KvClient, namespace?: string) =>
+    open: (db: Client, namespace?: string) =>
       new Keyv6(keyvStore(db), namespace === undefined ? {} : { namespace }) as never as Keyv,
   },
 ])("Keyv $version", ({ version, open }) => {

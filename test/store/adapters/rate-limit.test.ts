@@ -1,7 +1,7 @@
 /** Tests the store for express-rate-limit. */
 
 import { expect, onTestFinished, test, vi } from "vitest";
-import type { KvClient } from "../../../src/index.ts";
+import type { Client } from "../../../src/index.ts";
 import { rateLimitStore } from "../../../src/store/adapters/index.ts";
 import type { RateLimitStoreOptions } from "../../../src/store/adapters/index.ts";
 import { testCluster } from "../../../src/store/testing/index.ts";
@@ -9,7 +9,7 @@ import { Gate, HOUR_MS, limitedApp, ODD_KEYS } from "./support.ts";
 
 const windowMs = 60_000;
 
-function storeOn(db: KvClient, options?: RateLimitStoreOptions) {
+function storeOn(db: Client, options?: RateLimitStoreOptions) {
   const store = rateLimitStore(db, "login", options);
   store.init({ windowMs });
   return store;
@@ -37,10 +37,7 @@ test("store rule 184: a window starts again, and Retry-After is right with a wro
 });
 
 /** Lets `around` delay, change or replace each write of the stores on this client. */
-function intercept(
-  db: KvClient,
-  around: (write: () => Promise<unknown>) => Promise<unknown>,
-): void {
+function intercept(db: Client, around: (write: () => Promise<unknown>) => Promise<unknown>): void {
   const transaction = db.transaction.bind(db) as (...all: unknown[]) => Promise<unknown>;
   db.transaction = ((...all: unknown[]) => around(() => transaction(...all))) as never;
 }

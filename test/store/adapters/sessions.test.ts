@@ -3,13 +3,13 @@
 import { inspect, promisify } from "node:util";
 import session from "express-session";
 import { describe, expect, test } from "vitest";
-import type { KvClient } from "../../../src/index.ts";
+import type { Client } from "../../../src/index.ts";
 import { sessionStore } from "../../../src/store/adapters/index.ts";
 import type { SessionStoreOptions } from "../../../src/store/adapters/index.ts";
 import { testCluster } from "../../../src/store/testing/index.ts";
 import { Gate, HOUR_MS, logIn, ODD_KEYS, SESSION_APPS } from "./support.ts";
 
-const lastIndex = async (db: KvClient): Promise<number> => (await db.get("none")).index;
+const lastIndex = async (db: Client): Promise<number> => (await db.get("none")).index;
 
 describe.each(Object.entries(SESSION_APPS))("store rule 183: %s", (_, startApp) => {
   test("a login and a change hold at another instance, until the logout", async () => {
@@ -85,7 +85,7 @@ describe.each(Object.entries(SESSION_APPS))("store rule 183: %s", (_, startApp) 
   });
 });
 
-function promisesOf(db: KvClient, options?: SessionStoreOptions) {
+function promisesOf(db: Client, options?: SessionStoreOptions) {
   const store = sessionStore(db, session, options) as ReturnType<typeof sessionStore>;
   return {
     get: promisify<string, Record<string, unknown> | null | undefined>((id, end) =>

@@ -6,7 +6,7 @@ import { deserialize, serialize } from "node:v8";
 import { Server } from "socket.io";
 import { ClusterAdapterWithHeartbeat } from "socket.io-adapter";
 import { expect, onTestFinished, test, vi } from "vitest";
-import type { KvValue } from "../../../src/index.ts";
+import type { PlainValue } from "../../../src/index.ts";
 import { socketIoAdapter } from "../../../src/store/adapters/index.ts";
 import { testCluster } from "../../../src/store/testing/index.ts";
 import { chats, Gate, untilEnd } from "./support.ts";
@@ -179,7 +179,7 @@ test("store rule 186: the beginning of one packet and the end of another one are
   const received = untilEnd(await b.join());
   const channel = db.channel("socket.io/default");
   const events = await channel.subscribe();
-  const [parts, unseen] = [[] as KvValue[], a.io.of("/unseen")];
+  const [parts, unseen] = [[] as PlainValue[], a.io.of("/unseen")];
   for (const fill of [1, 2]) unseen.emit("file", Buffer.alloc(200_000, fill));
   for await (const event of events)
     if (event.type === "message" && (event.data as { bytes: Uint8Array }).bytes.length > 1000)

@@ -16,7 +16,7 @@ import { ClusterAdapterWithHeartbeat } from "socket.io-adapter";
 import { io as connectTo } from "socket.io-client";
 import type { Socket } from "socket.io-client";
 import { onTestFinished } from "vitest";
-import type { KvClient } from "../../../src/index.ts";
+import type { Client } from "../../../src/index.ts";
 import { sessionStore, socketIoAdapter } from "../../../src/store/adapters/index.ts";
 import type { RateLimitStore } from "../../../src/store/adapters/index.ts";
 
@@ -81,7 +81,7 @@ async function handle(url: string, data: Data, gate: Gate): Promise<string> {
 
 /** Each returns the URL of an application with sessions of an hour. Only the first one does not save each request. */
 export const SESSION_APPS = {
-  "express-session": (db: KvClient, gate = new Gate(), resave = false): Promise<string> => {
+  "express-session": (db: Client, gate = new Gate(), resave = false): Promise<string> => {
     const [store, cookie] = [sessionStore(db, session), { maxAge: HOUR_MS }];
     const app = express().use(
       session({ store, secret: SECRET, cookie, resave, saveUninitialized: false }),
@@ -94,9 +94,9 @@ export const SESSION_APPS = {
     });
     return serve(app);
   },
-  "express-session with resave": (db: KvClient, gate?: Gate): Promise<string> =>
+  "express-session with resave": (db: Client, gate?: Gate): Promise<string> =>
     SESSION_APPS["express-session"](db, gate, true),
-  "@fastify/session": async (db: KvClient, gate = new Gate()): Promise<string> => {
+  "@fastify/session": async (db: Client, gate = new Gate()): Promise<string> => {
     const [store, cookie] = [sessionStore(db), { maxAge: HOUR_MS, secure: false }];
     const app = Fastify({ forceCloseConnections: true });
     onTestFinished(() => app.close());
@@ -131,7 +131,7 @@ export interface Chat {
 
 /** Starts a server of socket.io for each client, and resolves when they know each other in both namespaces. */
 export async function chats(
-  clients: readonly KvClient[],
+  clients: readonly Client[],
   parser?: unknown,
   durable = true,
 ): Promise<Chat[]> {
@@ -142,7 +142,7 @@ export async function chats(
   return all;
 }
 
-async function chatOn(db: KvClient, parser: unknown, durable: boolean): Promise<Chat> {
+async function chatOn(db: Client, parser: unknown, durable: boolean): Promise<Chat> {
   const server = createServer();
   const io = new Server(server, { maxHttpBufferSize: 2 ** 24, parser });
   io.adapter(socketIoAdapter(db, ClusterAdapterWithHeartbeat, { durable }));

@@ -4,15 +4,15 @@ import { hostname } from "node:os";
 import { expect, test } from "vitest";
 import { transactionFrom } from "../../../src/store/client/keys.ts";
 import { RaftClient } from "../../../src/raft/client/client.ts";
-import { KvClient } from "../../../src/store/client/client.ts";
+import { Client } from "../../../src/store/client/client.ts";
 import { STORE_NAME } from "../../../src/store/protocol/commands.ts";
 import { SoloMember } from "../support/solo-member.ts";
 
 async function start() {
   const member = await SoloMember.start();
   const { clock, node } = member;
-  const a = KvClient.connect(member.clientOptions());
-  const b = KvClient.connect(member.clientOptions());
+  const a = Client.connect(member.clientOptions());
+  const b = Client.connect(member.clientOptions());
   const stop = async (): Promise<void> => {
     await clock.settle(Promise.all([a.close(), b.close()]));
     await clock.settle(node.stop());
@@ -136,7 +136,7 @@ test("the lists of a queue say when its jobs are due, and have dead letters of m
 test("a RaftClient can read the store like any other state machine, which refuses invalid queries", async () => {
   const member = await SoloMember.start();
   const { clock, node } = member;
-  const client = KvClient.connect(member.clientOptions());
+  const client = Client.connect(member.clientOptions());
   const plain = RaftClient.connect({ ...member.clientOptions(), stateMachine: STORE_NAME });
   await clock.settle(client.put("k", Uint8Array.of(7)));
 
@@ -152,7 +152,7 @@ test("a RaftClient can read the store like any other state machine, which refuse
 test("clients that wait for changes and locks take no places of other reads", async () => {
   const member = await SoloMember.start({ limits: { maxReads: 1 } });
   const { clock, node } = member;
-  const [a, b] = [0, 1].map(() => KvClient.connect(member.clientOptions()));
+  const [a, b] = [0, 1].map(() => Client.connect(member.clientOptions()));
   if (a === undefined || b === undefined) throw new Error("two clients are needed");
   const lock = await clock.settle(a.lock("l").acquire());
   const events = a.watch({ key: "k" });

@@ -1,7 +1,7 @@
 /** Tests channels, which send messages to all clients. */
 
 import { expect, onTestFinished, test } from "vitest";
-import type { KvValue } from "../../../src/index.ts";
+import type { PlainValue } from "../../../src/index.ts";
 import { testCluster } from "../../../src/store/testing/index.ts";
 import { take } from "../support/channels.ts";
 import { World } from "../support/world.ts";
@@ -39,7 +39,7 @@ test.each(KINDS)(
     await using db = await testCluster();
     const channel = db.channel("odd", kind);
     const events = await channel.subscribe();
-    const deep = JSON.parse("[".repeat(100) + "]".repeat(100)) as KvValue;
+    const deep = JSON.parse("[".repeat(100) + "]".repeat(100)) as PlainValue;
     const messages = ["", "a\nb", null, deep, { z: new Date(5), a: Uint8Array.of(10), $bytes: 1 }];
     const changing = { n: 1 };
 

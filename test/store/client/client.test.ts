@@ -3,7 +3,7 @@ import { describe, expect, test } from "vitest";
 import { RaftError, rejection } from "../../../src/raft/errors.ts";
 import { encodeCommand } from "../../../src/store/protocol/commands.ts";
 import { encodeSessionCommand } from "../../../src/raft/protocol/sessions.ts";
-import { KvClient, partsOf } from "../../../src/store/client/client.ts";
+import { Client, partsOf } from "../../../src/store/client/client.ts";
 import { ASKS_NOBODY, failure, outcome, setUp, setUpBehindForwarding } from "../support/client.ts";
 import { FakeCluster } from "../support/fake-cluster.ts";
 import { seededRandom } from "../../support/random.ts";
@@ -15,12 +15,12 @@ import type { ClientLink } from "../../../src/raft/interfaces/transport.ts";
 async function setUpThree(): Promise<{
   readonly clock: ManualClock;
   readonly cluster: FakeCluster;
-  readonly clients: readonly [KvClient, KvClient, KvClient];
+  readonly clients: readonly [Client, Client, Client];
 }> {
   const clock = new ManualClock();
   const cluster = new FakeCluster(clock);
-  const connect = (seed: number): KvClient =>
-    KvClient.connect({ endpoints: ["n1:1"], link: cluster, clock, random: seededRandom(seed) });
+  const connect = (seed: number): Client =>
+    Client.connect({ endpoints: ["n1:1"], link: cluster, clock, random: seededRandom(seed) });
   const clients = [connect(1), connect(2), connect(3)] as const;
   for (const client of clients) await outcome(clock, client.put("seed", 1));
   return { clock, cluster, clients };
@@ -130,7 +130,7 @@ describe("calls", () => {
   test("a local read is answered by a node that is not the leader", async () => {
     const { clock, cluster, client } = setUp({ endpoints: ["n2:1"] });
     await outcome(clock, client.put("k", "v"));
-    const other = KvClient.connect({ endpoints: ["n3:1"], link: cluster, clock });
+    const other = Client.connect({ endpoints: ["n3:1"], link: cluster, clock });
     cluster.dialled.length = 0;
     cluster.leader = undefined;
 
@@ -578,7 +578,7 @@ describe("the outcome of failed calls (rule 60)", () => {
       },
       close: () => cluster.close(),
     };
-    const client = KvClient.connect({ endpoints: ["n1:1"], link, clock: own, random: () => 0 });
+    const client = Client.connect({ endpoints: ["n1:1"], link, clock: own, random: () => 0 });
     await outcome(clock, client.put("k", 1));
     cluster.script.push("hold");
     const call = client.put("k", 2, { timeoutMs: 100 });
@@ -768,7 +768,7 @@ describe("sessions", () => {
 
   test("a client gets a new session if its old one was evicted", async () => {
     const { clock, cluster, client } = setUp({}, { maxSessions: 1 });
-    const other = KvClient.connect({ endpoints: ["n1:1"], link: cluster, clock, random: () => 0 });
+    const other = Client.connect({ endpoints: ["n1:1"], link: cluster, clock, random: () => 0 });
     for (let round = 0; round < 3; round++) {
       await outcome(clock, client.increment("n"));
       await outcome(clock, other.increment("n"));
@@ -815,7 +815,7 @@ describe("sessions", () => {
     cluster.down.add("n1");
     const failed = failure(clock, client.put("k", value, { previous: true }));
     await clock.settle();
-    const other = KvClient.connect({ endpoints: ["n2:1"], link: cluster, clock, random: () => 0 });
+    const other = Client.connect({ endpoints: ["n2:1"], link: cluster, clock, random: () => 0 });
     cluster.leader = "n2";
     for (let n = 0; n < 4; n += 1) {
       await outcome(clock, other.put("k", value, { previous: true }));

@@ -1,7 +1,7 @@
 /** Tests of locks, elections and services with a cluster of real members. */
 
 import { expect, test } from "vitest";
-import { KvClient } from "../../../src/store/client/client.ts";
+import { Client } from "../../../src/store/client/client.ts";
 import type { HeldLock } from "../../../src/store/client/locks.ts";
 import { onAbort } from "../../../src/raft/util/scope.ts";
 import { World } from "../support/world.ts";
@@ -82,7 +82,7 @@ test("store rule 25: after 30 seconds without a majority, one client leads, and 
       ),
   );
   const values: unknown[] = [];
-  const follow = async (client: KvClient): Promise<void> => {
+  const follow = async (client: Client): Promise<void> => {
     for await (const value of client.election("cron").watch()) values.push(value);
   };
   void follow(world.client("n3"));
@@ -139,7 +139,7 @@ test("a key that belongs to a lease is deleted when the lease is released", asyn
 
 test("a client refuses an invalid TTL of its lease", () => {
   const options = { endpoints: ["n1:1"], leaseTtlMs: 1_000 };
-  expect(() => KvClient.connect(options)).toThrow(
+  expect(() => Client.connect(options)).toThrow(
     "leaseTtlMs must be a whole number from 2000 to 2073600000, not 1000",
   );
 });

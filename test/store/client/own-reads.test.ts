@@ -4,9 +4,9 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { randomCommand } from "../../../sim/simulator/store/clients/random-command.ts";
 import { Rng } from "../../../sim/simulator/util/random.ts";
-import type { KvClientOptions } from "../../../src/store/client/client.ts";
+import type { ClientOptions } from "../../../src/store/client/client.ts";
 import { OwnReads } from "../../../src/store/client/own-reads.ts";
-import type { KvStoreOptions } from "../../../src/store/member/kv-store.ts";
+import type { StoreOptions } from "../../../src/store/member/kv-store.ts";
 import { serveOwnClient } from "../../../src/store/member/own-client.ts";
 import { Board, BOARD_BYTES, MAX_OWN_LENGTH } from "../../../src/store/protocol/board.ts";
 import type { Port } from "../../../src/store/protocol/board.ts";
@@ -61,8 +61,8 @@ const shop = defineMachine("shop", {
 
 /** Starts a cluster, and a client in the process of a follower. */
 async function setUp(
-  options: Partial<KvClientOptions> = { consistency: "lease" },
-  store: (id: string) => KvStoreOptions = () => ({ machines: [shop] }),
+  options: Partial<ClientOptions> = { consistency: "lease" },
+  store: (id: string) => StoreOptions = () => ({ machines: [shop] }),
 ) {
   const world = await World.start({ policy: () => [DELAY_MS] }, store);
   const { cluster } = world;

@@ -1,7 +1,7 @@
 /** Tests of calls that share a log entry. */
 
 import { expect, test } from "vitest";
-import type { KvClient } from "../../../src/store/client/client.ts";
+import type { Client } from "../../../src/store/client/client.ts";
 import { encodeCommand, encodeJobPack, encodePack } from "../../../src/store/protocol/commands.ts";
 import { MAX_WAITING } from "../../../src/store/protocol/job-operations.ts";
 import { encodeSessionCommand } from "../../../src/raft/protocol/sessions.ts";
@@ -46,16 +46,16 @@ test("store rule 91: plain puts of all types share an entry, also through tables
   expect((await outcome(clock, client.status())).traffic.writes).toBe(6);
 });
 
-test.each<
-  [what: string, write: (client: KvClient) => Promise<{ index: number }>, indexes: number[]]
->([
-  ["a second put of a key", (client) => client.put("a", 2), [3, 3, 4, 4]],
-  ["another kind of write", (client) => client.delete("c"), [3, 3, 4, 5]],
-  ["a put with previous", (client) => client.put("x", 1, { previous: true }), [3, 3, 4, 5]],
-  ["a put with keepTtl", (client) => client.put("x", 1, { keepTtl: true }), [3, 3, 4, 5]],
-  ["a large put", (client) => client.put("x", "v".repeat(70_000)), [3, 3, 4, 5]],
-  ["a job", (client) => client.queue("q").enqueue(1), [3, 3, 4, 5]],
-])(
+test.each<[what: string, write: (client: Client) => Promise<{ index: number }>, indexes: number[]]>(
+  [
+    ["a second put of a key", (client) => client.put("a", 2), [3, 3, 4, 4]],
+    ["another kind of write", (client) => client.delete("c"), [3, 3, 4, 5]],
+    ["a put with previous", (client) => client.put("x", 1, { previous: true }), [3, 3, 4, 5]],
+    ["a put with keepTtl", (client) => client.put("x", 1, { keepTtl: true }), [3, 3, 4, 5]],
+    ["a large put", (client) => client.put("x", "v".repeat(70_000)), [3, 3, 4, 5]],
+    ["a job", (client) => client.queue("q").enqueue(1), [3, 3, 4, 5]],
+  ],
+)(
   "store rule 91: %s ends a pack, and the writes stay in their order",
   async (_, write, indexes) => {
     const setup = await connected();

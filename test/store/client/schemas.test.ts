@@ -6,7 +6,7 @@ import { assertType, describe, expect, expectTypeOf, test } from "vitest";
 import { z } from "zod";
 import { z as z3 } from "zod/v3";
 import { defineMachine, defineQueue, table } from "../../../src/index.ts";
-import type { KvClient, StandardSchema } from "../../../src/index.ts";
+import type { Client, StandardSchema } from "../../../src/index.ts";
 import { testCluster } from "../../../src/store/testing/index.ts";
 
 interface Input {
@@ -59,7 +59,7 @@ describe.each<[string, StandardSchema<Input, Output>]>([
       send: ({ enqueue }, order: Input) => enqueue(orders, order),
     },
   });
-  const toTable: Record<string, (db: KvClient, order: Input) => Promise<unknown>> = {
+  const toTable: Record<string, (db: Client, order: Input) => Promise<unknown>> = {
     set: (db, order) => db.use(shop).save(order),
     put: (db, order) => db.table(shop, "orders").put("k", order),
     "put without a machine": (db, order) => db.table("shop/orders", schema).put("k", order),
@@ -172,7 +172,7 @@ test("store rule 175: the types follow from the schema", () => {
     tables: { a: table(ofZod), b: table(ofValibot), c: table(ofArk) },
   });
   const links = z.object({ url: z.string().transform((text) => new URL(text)) });
-  assertType<(db: KvClient) => unknown>(async (db) => {
+  assertType<(db: Client) => unknown>(async (db) => {
     expectTypeOf((await db.table(shop, "a").get("k")).value).toEqualTypeOf<Output | undefined>();
     expectTypeOf((await db.table(shop, "b").get("k")).value).toEqualTypeOf<Output | undefined>();
     expectTypeOf((await db.table(shop, "c").get("k")).value).toEqualTypeOf<Output | undefined>();

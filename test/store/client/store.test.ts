@@ -1,7 +1,7 @@
 /** Tests the whole key-value store: a client and three nodes, with a network and disks in memory. */
 
 import { expect, test } from "vitest";
-import { KvClient } from "../../../src/store/client/client.ts";
+import { Client } from "../../../src/store/client/client.ts";
 import { kvStore } from "../../../src/store/member/kv-store.ts";
 import { RaftNode } from "../../../src/raft/node/node.ts";
 import { MemoryDisk, memoryStorage } from "../../../src/raft/storage/memory.ts";
@@ -33,7 +33,7 @@ test("a replicated store survives a crash of its leader and applies each write o
   const running = new Map((await Promise.all(nodes)).map((node) => [node.id, node]));
   const endpoints = members.map(({ address }) => address);
   const link = network.clientLink("client");
-  const client = KvClient.connect({ endpoints, link, clock, random: () => 0.5 });
+  const client = Client.connect({ endpoints, link, clock, random: () => 0.5 });
 
   const leader = await during(clock, client.waitForLeader());
   const before = Array.from({ length: 100 }, () => client.increment("n"));

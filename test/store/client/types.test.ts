@@ -3,9 +3,9 @@
 import { assertType, expect, expectTypeOf, test } from "vitest";
 import { defineMachine, defineQueue, workflow, table as tableOf } from "../../../src/index.ts";
 import { MemoryNetwork, memoryStorage, RaftNode } from "../../../src/raft/index.ts";
-import { KvClient } from "../../../src/store/client/client.ts";
+import { Client } from "../../../src/store/client/client.ts";
 import { kvStore } from "../../../src/store/member/index.ts";
-import type { KvValue, Plain } from "../../../src/index.ts";
+import type { PlainValue, Plain } from "../../../src/index.ts";
 import { outcome, setUp } from "../support/client.ts";
 
 interface Mail {
@@ -20,7 +20,7 @@ const cron = "0 7 * * *";
 const plain = <Data extends Plain<Data>>(data?: Data): Data | undefined => data;
 
 /** Calls that are only compiled. */
-type Calls = (client: KvClient) => unknown;
+type Calls = (client: Client) => unknown;
 
 type Json = string | number | Json[] | { [field: string]: Json };
 type Tree = { readonly at: Date; readonly children: readonly Tree[] };
@@ -34,7 +34,7 @@ class Account {
 // oxlint-disable-next-line vitest/expect-expect -- The compiler checks this test.
 test("store rule 172: a type compiles only if it comes back as it is", () => {
   plain<Mail[] | null>();
-  plain<KvValue>();
+  plain<PlainValue>();
   plain<Json>();
   plain<Tree>();
   plain<Record<string, Date | undefined>>();
@@ -209,7 +209,7 @@ test("a defined queue works wherever its name does, and its jobs can contain byt
     transport: network.transport("n1:1"),
     ...kvStore(),
   });
-  await using client = KvClient.connect({ endpoints: ["n1:1"], link: network.clientLink("c1") });
+  await using client = Client.connect({ endpoints: ["n1:1"], link: network.clientLink("c1") });
   await node.waitForLeader();
   const received: Mail[] = [];
   const news = client.topic<Mail>("news");

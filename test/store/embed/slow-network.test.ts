@@ -2,8 +2,8 @@
 
 import { expect, onTestFinished, test, vi } from "vitest";
 import { embed } from "../../../src/store/embed/embed.ts";
-import { KvClient } from "../../../src/store/client/client.ts";
-import type { KvClientOptions } from "../../../src/store/client/client.ts";
+import { Client } from "../../../src/store/client/client.ts";
+import type { ClientOptions } from "../../../src/store/client/client.ts";
 import { temporaryFolder } from "../../tools/cli/support.ts";
 
 const logger = { info() {}, warn() {}, error() {} };
@@ -14,7 +14,7 @@ test.each([
 ])(
   "with an electionTimeoutMs of %s, the client has an attemptTimeoutMs of %s",
   async (electionTimeoutMs, attemptTimeoutMs) => {
-    const connect = vi.spyOn(KvClient, "connect");
+    const connect = vi.spyOn(Client, "connect");
     onTestFinished(() => connect.mockRestore());
     const data = await temporaryFolder();
 
@@ -26,11 +26,11 @@ test.each([
 );
 
 test("store rule 140: the client of embed learns of a new leader from its own member", async () => {
-  const connect = vi.spyOn(KvClient, "connect");
+  const connect = vi.spyOn(Client, "connect");
   onTestFinished(() => connect.mockRestore());
   const db = await embed({ data: await temporaryFolder(), thread: false, logger });
   onTestFinished(() => db.close());
-  const { leaderAfter } = (connect.mock.calls[0]?.[0] ?? {}) as KvClientOptions;
+  const { leaderAfter } = (connect.mock.calls[0]?.[0] ?? {}) as ClientOptions;
   const stop = new AbortController();
 
   const first = await leaderAfter?.(0, stop.signal);

@@ -2,14 +2,14 @@
 
 import { expect, test } from "vitest";
 import { connect, embed } from "../../../src/store/embed/embed.ts";
-import type { KvClient } from "../../../src/store/client/client.ts";
+import type { Client } from "../../../src/store/client/client.ts";
 import { freePorts, PATIENCE_MS, startMember, temporaryFolder } from "../../tools/cli/support.ts";
 
 const MIB = 2 ** 20;
 const logger = { info() {}, warn() {}, error() {} };
 
 /** Returns the type of the first event of a watch that is 2 MiB behind. With the default history, it is "changes". */
-async function lateEvent(client: KvClient): Promise<string | undefined> {
+async function lateEvent(client: Client): Promise<string | undefined> {
   const { index: after } = await client.put("first", 1);
   for (const key of ["1", "2", "3", "4"]) await client.put(key, "x".repeat(MIB / 2));
   for await (const { type } of client.watch({ key: "first", after })) return type;

@@ -1,4 +1,4 @@
-/** Tests each call over HTTP against a `KvClient` of the same cluster. */
+/** Tests each call over HTTP against a `Client` of the same cluster. */
 
 import { expect, onTestFinished, test, vi } from "vitest";
 import { workflow } from "../../../src/index.ts";
@@ -8,7 +8,7 @@ import { Members, PATIENCE, seats, start } from "./support.ts";
 
 const index = expect.any(Number) as number;
 
-test("the calls for keys have the results of KvClient, and a missing key or a mismatch has the status 200 (http rule 4)", async () => {
+test("the calls for keys have the results of Client, and a missing key or a mismatch has the status 200 (http rule 4)", async () => {
   const { front } = await start();
 
   expect(await front.call("keys/get", { key: "a" })).toEqual({ index });
@@ -147,7 +147,7 @@ test("a watch continues at another server with the position of its last event (h
   expect((await next)["changes"]).toEqual([{ type: "delete", key: "c/a", index: deletion.index }]);
 });
 
-test("a lock is requested, awaited and released through different servers, in turn with a KvClient (http rule 1)", async () => {
+test("a lock is requested, awaited and released through different servers, in turn with a Client (http rule 1)", async () => {
   const { members, front, client } = await start();
   const other = await members.front();
   const { lease } = await front.call("leases/grant", { holder: "backup.sh" });
@@ -182,7 +182,7 @@ test("a semaphore has as many holders as permits", async () => {
   expect(statuses).toEqual(["granted", "granted", "taken"]);
 });
 
-test("a worker gets the jobs of a KvClient with JSON data, and ends each one in its own way", async () => {
+test("a worker gets the jobs of a Client with JSON data, and ends each one in its own way", async () => {
   const { front, client } = await start();
   const queue = client.queue("q");
   await queue.configure({ attemptTimeoutMs: 60_000 });

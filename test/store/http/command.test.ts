@@ -10,7 +10,7 @@ import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { ROUTES } from "../../../src/store/http/routes.ts";
-import { KvClient } from "../../../src/store/client/client.ts";
+import { Client } from "../../../src/store/client/client.ts";
 import { kvStore } from "../../../src/store/member/kv-store.ts";
 import { RaftNode } from "../../../src/raft/node/node.ts";
 import { memoryStorage } from "../../../src/raft/storage/memory.ts";
@@ -47,7 +47,7 @@ async function startStore(secret?: string) {
     ...kvStore({ machines: [seats], commandTimeoutMs: 60_000 }),
   });
   onTestFinished(() => node.stop());
-  const client = KvClient.connect({ endpoints: [address], link: new TcpClientLink({ secret }) });
+  const client = Client.connect({ endpoints: [address], link: new TcpClientLink({ secret }) });
   onTestFinished(() => client.close());
   await client.delete("none");
   return { address, client, transport: parts.transport };

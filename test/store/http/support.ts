@@ -11,8 +11,8 @@ import { POLL_MS } from "../../../src/store/http/handler.ts";
 import { httpHandler, serveHttp } from "../../../src/store/http/index.ts";
 import type { HttpServer, HttpServerOptions } from "../../../src/store/http/index.ts";
 import type { Clock } from "../../../src/raft/interfaces/clock.ts";
-import { KvClient } from "../../../src/store/client/client.ts";
-import type { KvClientOptions } from "../../../src/store/client/client.ts";
+import { Client } from "../../../src/store/client/client.ts";
+import type { ClientOptions } from "../../../src/store/client/client.ts";
 import { defineMachine, table } from "../../../src/store/protocol/machines.ts";
 import { kvStore } from "../../../src/store/member/kv-store.ts";
 import { RaftNode } from "../../../src/raft/node/node.ts";
@@ -106,12 +106,12 @@ export class Members {
     }
   }
 
-  client(options: Partial<KvClientOptions> = {}): KvClient {
+  client(options: Partial<ClientOptions> = {}): Client {
     const endpoints = MEMBERS.map(({ address }) => address);
     const link = this.network.clientLink("client");
     // The timers of a client must be shorter than those that `Front` recognizes by their delay.
     const settings = { endpoints, link, clock: this.clock, timeoutMs: 9000 };
-    const client = KvClient.connect({ ...settings, ...options });
+    const client = Client.connect({ ...settings, ...options });
     onTestFinished(() => client.close());
     return client;
   }
@@ -119,7 +119,7 @@ export class Members {
   /** Starts a server with a client of its own. */
   async front(
     options: Partial<HttpServerOptions> = {},
-    clientOptions: Partial<KvClientOptions> = {},
+    clientOptions: Partial<ClientOptions> = {},
   ): Promise<Front> {
     const timers: Timers = new Map();
     const client = this.client({ ...clientOptions, clock: clockWith(this.clock, timers) });
@@ -140,7 +140,7 @@ export class Members {
   }
 }
 
-/** Starts a cluster with a leader, a server and a `KvClient`. */
+/** Starts a cluster with a leader, a server and a `Client`. */
 export async function start(options: Partial<HttpServerOptions> = {}) {
   const members = await Members.start();
   const client = members.client();

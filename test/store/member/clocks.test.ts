@@ -2,7 +2,7 @@
 
 import { expect, onTestFinished, test } from "vitest";
 import type { Clock } from "../../../src/raft/interfaces/clock.ts";
-import { KvClient } from "../../../src/store/client/client.ts";
+import { Client } from "../../../src/store/client/client.ts";
 import { STORE_BOUNDS } from "../../../src/store/protocol/bounds.ts";
 import { defineMachine, table } from "../../../src/store/protocol/machines.ts";
 import { kvStore } from "../../../src/store/member/kv-store.ts";
@@ -42,11 +42,11 @@ async function start(size: number) {
     },
   });
   const { clock } = cluster;
-  const clients: KvClient[] = [];
-  const connect = (...ids: string[]): KvClient => {
+  const clients: Client[] = [];
+  const connect = (...ids: string[]): Client => {
     const link = cluster.network.clientLink(`client ${clients.length}`);
     const endpoints = ids.map((id) => `${id}:1`);
-    const client = KvClient.connect({ endpoints, link, clock, random: cluster.random });
+    const client = Client.connect({ endpoints, link, clock, random: cluster.random });
     clients.push(client);
     return client;
   };
@@ -153,7 +153,7 @@ test.each([1, 3])(
 );
 
 /** Each of them returns whether it sees the key. */
-const OBSERVERS: Record<string, (db: KvClient) => Promise<boolean>> = {
+const OBSERVERS: Record<string, (db: Client) => Promise<boolean>> = {
   get: async (db) => (await db.get("codes/all/a")).value !== undefined,
   range: async (db) => (await db.range()).entries.length > 0,
   query: (db) => db.use(codes).has("a"),
@@ -297,7 +297,7 @@ test("store rule 130: the dates of jobs stay the same after outages, also if the
     soon: (callback: () => void) => clock.soon(callback),
   };
   const link = cluster.network.clientLink("reader");
-  const reader = KvClient.connect({ endpoints: ["n1:1"], link, clock: wrong });
+  const reader = Client.connect({ endpoints: ["n1:1"], link, clock: wrong });
 
   for (const [id, time] of addedAt) {
     const job = await clock.settle(reader.queue("q").get(id));

@@ -4,12 +4,12 @@ import { expect, test } from "vitest";
 import type { RaftError } from "../../../src/raft/errors.ts";
 import type { AppliedCommand } from "../../../src/raft/interfaces/state-machine.ts";
 import type { Tables } from "../../../src/raft/interfaces/tables.ts";
-import { KvClient } from "../../../src/store/client/client.ts";
+import { Client } from "../../../src/store/client/client.ts";
 import { decodeCommand, encodeCommand } from "../../../src/store/protocol/commands.ts";
-import type { KvCommand } from "../../../src/store/protocol/commands.ts";
-import { KvMachine } from "../../../src/store/member/state-machine.ts";
+import type { StoreCommand } from "../../../src/store/protocol/commands.ts";
+import { StoreMachine } from "../../../src/store/member/state-machine.ts";
 import { storeOfBuild } from "../../../src/store/member/kv-store.ts";
-import type { KvStore } from "../../../src/store/member/kv-store.ts";
+import type { StoreParts } from "../../../src/store/member/kv-store.ts";
 import { RaftNode } from "../../../src/raft/node/node.ts";
 import type { NodeOptions } from "../../../src/raft/node/node.ts";
 import { MemoryDisk, memoryStorage } from "../../../src/raft/storage/memory.ts";
@@ -24,7 +24,7 @@ const IDS = ["n1", "n2", "n3"];
 
 interface Member {
   readonly node: RaftNode;
-  readonly store: KvStore;
+  readonly store: StoreParts;
 }
 
 type StartOptions = Partial<Pick<NodeOptions, "snapshot" | "join" | "address" | "members">>;
@@ -42,7 +42,7 @@ class Builds {
   readonly members = new Map<string, Member>();
   /** The disks of the states. Without one, a state is in memory. */
   readonly states = new Map<string, TestDisk>();
-  readonly client: KvClient;
+  readonly client: Client;
   readonly log: string[] = [];
   readonly #logs = new Map<string, MemoryDisk>();
   readonly #random = seededRandom(1);
@@ -50,7 +50,7 @@ class Builds {
   constructor() {
     const endpoints = IDS.map((id) => `${id}:1`);
     const link = this.network.clientLink("client");
-    this.client = KvClient.connect({ endpoints, link, clock: this.clock, random: this.#random });
+    this.client = Client.connect({ endpoints, link, clock: this.clock, random: this.#random });
   }
 
   /** Starts all members with this build, and waits until they have a leader. */
@@ -129,14 +129,14 @@ class Builds {
 }
 
 /** Asks the store which version it would raise if all members supported every version. */
-function versionOf({ whileLeading }: KvStore): number {
+function versionOf({ whileLeading }: StoreParts): number {
   const payload = whileLeading({ term: 1, time: 0, formatVersion: Infinity });
   const command = payload && decodeCommand(payload, 1);
   if (command?.type !== "format") throw new Error("the store returned another command");
   return command.version - 1;
 }
 
-function entry(index: number, command: KvCommand): AppliedCommand {
+function entry(index: number, command: StoreCommand): AppliedCommand {
   return { index, term: 1, time: index, payload: encodeCommand(command) };
 }
 
@@ -148,7 +148,7 @@ const REFUSAL = {
 };
 
 test("the format version rises one step at a time, and other steps are invalid commands", async () => {
-  const machine = new KvMachine(memoryTables(), { formatVersion: 3 });
+  const machine = new StoreMachine(memoryTables(), { formatVersion: 3 });
   const raise = async (version: number): Promise<unknown> =>
     (await machine.apply([entry(1, { type: "format", version })]))[0];
   const invalid = { status: "invalid-command", previous: undefined };
@@ -162,8 +162,8 @@ test("the format version rises one step at a time, and other steps are invalid c
 });
 
 test("a build refuses the command that raises the format version above its own, and a snapshot of such a store", async () => {
-  const newer = new KvMachine(memoryTables(), { formatVersion: 2 });
-  const older = new KvMachine(memoryTables(), { formatVersion: 1 });
+  const newer = new StoreMachine(memoryTables(), { formatVersion: 2 });
+  const older = new StoreMachine(memoryTables(), { formatVersion: 1 });
   const raise = entry(2, { type: "format", version: 2 });
   await newer.apply([entry(1, { type: "put", key: "k", value: "new" }), raise]);
   await older.apply([entry(1, { type: "put", key: "k", value: "old" })]);

@@ -4,10 +4,10 @@ import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { encodeCommand } from "../../../src/store/protocol/commands.ts";
 import { encodeSessionCommand } from "../../../src/raft/protocol/sessions.ts";
-import { KvMachine } from "../../../src/store/member/state-machine.ts";
+import { StoreMachine } from "../../../src/store/member/state-machine.ts";
 import { withSessions } from "../../../src/raft/server/sessions.ts";
 import type { LoggedResult } from "../../../src/raft/server/sessions.ts";
-import type { KvCommand } from "../../../src/store/protocol/commands.ts";
+import type { StoreCommand } from "../../../src/store/protocol/commands.ts";
 import type { SessionResult } from "../../../src/raft/protocol/sessions.ts";
 import type { AppliedCommand, StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
 
@@ -69,10 +69,10 @@ function numbered(
 }
 
 test("a snapshot contains only the last large results if fifty clients have crashed after receiving one", async () => {
-  const machine = withSessions(new KvMachine());
+  const machine = withSessions(new StoreMachine());
   const clients = Array.from({ length: 50 }, (_, at) => at + 1);
   const put = encodeCommand({ type: "put", key: "k", value: "x".repeat(MIB) });
-  const swap: KvCommand = {
+  const swap: StoreCommand = {
     type: "compare-and-set",
     key: "k",
     expected: { type: "absent" },

@@ -1,7 +1,7 @@
 /** Tests of the queries for locks, and of those that wait. */
 
 import { expect, test } from "vitest";
-import { KvMachine } from "../../../src/store/member/state-machine.ts";
+import { StoreMachine } from "../../../src/store/member/state-machine.ts";
 import type { LockQuery, RequestId } from "../../../src/store/protocol/locks.ts";
 import { answerOf } from "../../support/waits.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
@@ -9,7 +9,7 @@ import { TestStore } from "../support/test-store.ts";
 
 class Locked {
   readonly clock = new ManualClock();
-  readonly store = new TestStore(new KvMachine());
+  readonly store = new TestStore(new StoreMachine());
   holder: RequestId = { name: "l", lease: 0, request: 1 };
   waiting: RequestId = { name: "l", lease: 0, request: 2 };
 

@@ -2,7 +2,7 @@
 
 import * as fc from "fast-check";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
-import { KvClient } from "../../../src/store/client/client.ts";
+import { Client } from "../../../src/store/client/client.ts";
 import { valueFromJson, valueToJson } from "../../../src/index.ts";
 import { Cron } from "../../../src/store/protocol/cron.ts";
 import { dataIn, isDataText } from "../../../src/store/protocol/plain-data.ts";
@@ -143,7 +143,7 @@ test("store rule 107: if changes cannot be decoded, a watch fails, and a cache w
   const { clock, cluster } = setUp();
   const warnings: string[] = [];
   const logger = loggerFor(warnings);
-  const client = KvClient.connect({ endpoints: ["n1:1"], link: cluster, clock, logger });
+  const client = Client.connect({ endpoints: ["n1:1"], link: cluster, clock, logger });
   const { index: after } = await outcome(clock, client.put("k", 1));
   const query = vi.spyOn(cluster.store.stateMachine, "query");
   const loading = client.cache({ prefix: "k" }).finally(() => {

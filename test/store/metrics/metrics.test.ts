@@ -12,7 +12,7 @@ import {
 import { Counter } from "prom-client";
 import { expect, onTestFinished, test } from "vitest";
 import { freeBasePort } from "../../../src/tools/cli/local-cluster/cluster.ts";
-import { KvClient } from "../../../src/store/client/client.ts";
+import { Client } from "../../../src/store/client/client.ts";
 import { kvStore } from "../../../src/store/member/kv-store.ts";
 import { Metrics } from "../../../src/store/metrics/index.ts";
 import { Histogram, Metric } from "../../../src/store/metrics/prometheus.ts";
@@ -146,7 +146,7 @@ test("the documented programs for prom-client and OpenTelemetry get the metrics 
       }),
     ),
   );
-  const client = KvClient.connect({ endpoints: members.map(({ address }) => address) });
+  const client = Client.connect({ endpoints: members.map(({ address }) => address) });
   await Promise.all(Array.from({ length: 100 }, (_, n) => client.put(`key ${n}`, "value")));
   const leader = nodes.find((node) => node.status().role === "leader");
   await leader?.stop();

@@ -6,7 +6,7 @@ import type { NodeTracerConfig, ReadableSpan } from "@opentelemetry/sdk-trace-no
 import * as conventions from "@opentelemetry/semantic-conventions/incubating";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { defineMachine, table, workflow } from "../../../src/index.ts";
-import type { KvClient } from "../../../src/index.ts";
+import type { Client } from "../../../src/index.ts";
 import { partsOf } from "../../../src/store/client/client.ts";
 import { httpHandler } from "../../../src/store/http/index.ts";
 import { instrument } from "../../../src/store/opentelemetry/index.ts";
@@ -78,7 +78,7 @@ const traceIdOf = (span: ReadableSpan | undefined) => span?.spanContext().traceI
 const linksOf = (span: ReadableSpan | undefined) => span?.links.map((link) => link.context.spanId);
 
 describe("the context", () => {
-  const ways: Record<string, (db: KvClient) => Promise<unknown>> = {
+  const ways: Record<string, (db: Client) => Promise<unknown>> = {
     "send q": (db) => db.queue("q").enqueue(1),
     "publish news": (db) => db.topic("news").publish(1),
     "command shop.order": (db) => db.use(shop).order("7"),
@@ -521,11 +521,11 @@ describe("a span", () => {
     const { id } = await db.queue("q").enqueue(1);
 
     expect(await db.queue("q").result(id)).toBe(1);
-    expect(() => instrument({} as KvClient)).toThrow("connect or embed");
+    expect(() => instrument({} as Client)).toThrow("connect or embed");
   });
 });
 
-function poster(client: KvClient, more: Record<string, string>) {
+function poster(client: Client, more: Record<string, string>) {
   const { fetch } = httpHandler(client);
   const headers = { "content-type": "application/json", ...more };
   return async (name: string, fields: object) => {

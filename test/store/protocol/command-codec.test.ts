@@ -9,8 +9,8 @@ import {
   FORMAT_VERSION,
   versionIn,
 } from "../../../src/store/protocol/commands.ts";
-import type { KvCommand } from "../../../src/store/protocol/commands.ts";
-import { KvMachine } from "../../../src/store/member/state-machine.ts";
+import type { StoreCommand } from "../../../src/store/protocol/commands.ts";
+import { StoreMachine } from "../../../src/store/member/state-machine.ts";
 import { machineQueryFrom } from "../../../src/store/protocol/queries.ts";
 import { encode } from "../../../src/raft/codec/msgpack.ts";
 import {
@@ -30,7 +30,7 @@ import { command } from "../support/histories.ts";
 const from = (hex: string): Uint8Array =>
   new Uint8Array(Buffer.from(hex.replaceAll(" ", ""), "hex"));
 
-const examples = Object.values<readonly (readonly [KvCommand, string])[]>(EXAMPLES).flat();
+const examples = Object.values<readonly (readonly [StoreCommand, string])[]>(EXAMPLES).flat();
 
 test.each(examples)("the encoding of a command never changes: %j", (example, bytes) => {
   expect(new Uint8Array(encodeCommand(example))).toEqual(from(bytes));
@@ -140,7 +140,7 @@ const entryOf = (given: object): Uint8Array =>
   Buffer.concat([Uint8Array.of(0), encode(packed(given))]);
 
 async function resultOf(payload: Uint8Array): Promise<string | undefined> {
-  const [result] = await new KvMachine().apply([{ index: 1, term: 1, time: 1, payload }]);
+  const [result] = await new StoreMachine().apply([{ index: 1, term: 1, time: 1, payload }]);
   return result?.status;
 }
 
@@ -225,7 +225,7 @@ test.each<[problem: string, command: object]>([
   ["ends must have at most 1000 items", { ...finish, ends: Array<unknown>(1_001).fill(done(0)) }],
   ["at most 1024 conditions and operations, not 1025", { ...finish, ends: [done(1_024), done(1)] }],
 ])("clients and members refuse the invalid command %#: %s", async (problem, given) => {
-  expect(() => encodeCommand(given as KvCommand)).toThrow(
+  expect(() => encodeCommand(given as StoreCommand)).toThrow(
     expect.objectContaining({
       code: "RAFT_INVALID_COMMAND",
       outcome: "rejected",
@@ -266,7 +266,7 @@ test("a command is invalid before its format version", () => {
 
 test("a new operation needs its format version, also in a transaction and at the end of a job", () => {
   const next = { ...commands, touch: { ...commands.get, since: 2 } };
-  const versionOf = (given: object): number => versionIn(next, given as KvCommand);
+  const versionOf = (given: object): number => versionIn(next, given as StoreCommand);
   const touch = { type: "touch", key: "k" };
   expect(versionOf({ ...transaction, then: [get] })).toBe(1);
   expect(versionOf(touch)).toBe(2);

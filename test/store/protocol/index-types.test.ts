@@ -3,7 +3,7 @@
 import { assertType, expectTypeOf, test } from "vitest";
 import { z } from "zod";
 import { defineMachine, table } from "../../../src/index.ts";
-import type { KvClient, KvValue, Machine, Row } from "../../../src/index.ts";
+import type { Client, PlainValue, Machine, Row } from "../../../src/index.ts";
 
 interface Ticket {
   readonly tenant: string;
@@ -24,7 +24,7 @@ const tables = {
     .count("total"),
   users: table(schema).index("byAge", "age"),
   events: table<{ type: "a"; at: number } | { type: "b" } | number>().index("byTime", "at"),
-  loose: table<KvValue>().unique("byId", "id"),
+  loose: table<PlainValue>().unique("byId", "id"),
 };
 
 test("the compiler checks the names of fields", () => {
@@ -87,7 +87,7 @@ test("the compiler checks the values in commands and queries", () => {
 
 test("the compiler checks the values in the table of a client", () => {
   const desk = defineMachine("desk", { tables });
-  assertType(async (db: KvClient) => {
+  assertType(async (db: Client) => {
     const tickets = db.table(desk, "tickets");
     const row = await tickets.byNumber.get("t", 1, { consistency: "lease" });
     expectTypeOf(row).toEqualTypeOf<Row<Ticket> | undefined>();

@@ -2,13 +2,13 @@
 
 import { describe, expect, test } from "vitest";
 import { isStackOverflow } from "../../../src/raft/errors.ts";
-import { KvMachine } from "../../../src/store/member/state-machine.ts";
+import { StoreMachine } from "../../../src/store/member/state-machine.ts";
 import {
   decodeCommand,
   encodeCommand,
   FORMAT_VERSION,
 } from "../../../src/store/protocol/commands.ts";
-import type { KvCommand } from "../../../src/store/protocol/commands.ts";
+import type { StoreCommand } from "../../../src/store/protocol/commands.ts";
 import { copyOf } from "../../../src/store/protocol/values.ts";
 import { decodeResult, encodeResult } from "../../../src/raft/protocol/encoded-result.ts";
 import { EXAMPLES, finish, put } from "../support/example-commands.ts";
@@ -16,12 +16,12 @@ import { PLAIN_VALUES, putOf, REFUSED_VALUES } from "../support/odd-commands.ts"
 import { ODD_TEXTS } from "../support/odd-texts.ts";
 
 function valueIn(payload: Uint8Array): unknown {
-  const command = decodeCommand(payload, FORMAT_VERSION) as KvCommand<"put"> | undefined;
+  const command = decodeCommand(payload, FORMAT_VERSION) as StoreCommand<"put"> | undefined;
   return command && copyOf(command.value);
 }
 
 function check(payload: Uint8Array): void {
-  new KvMachine().checkCommand(payload);
+  new StoreMachine().checkCommand(payload);
 }
 
 const REFUSED = expect.objectContaining({ code: "RAFT_INVALID_COMMAND" }) as Error;
@@ -90,7 +90,7 @@ describe("the result of a user's state machine", () => {
 });
 
 test("store rule 112: the leader accepts each command of a client, and one that it does not know yet", () => {
-  const examples = Object.values<readonly (readonly [KvCommand, string])[]>(EXAMPLES).flat();
+  const examples = Object.values<readonly (readonly [StoreCommand, string])[]>(EXAMPLES).flat();
   for (const [command] of examples) expect(() => check(encodeCommand(command))).not.toThrow();
   expect(() => check(Uint8Array.of(0, 0x91, 0xa1, 0x78))).not.toThrow();
 });
@@ -100,7 +100,7 @@ test.each(ODD_TEXTS)(
   (_, json) => {
     const odd = { ...put, value: { json } };
     const expected = { type: "value", value: { json } } as const;
-    const commands: readonly KvCommand[] = [
+    const commands: readonly StoreCommand[] = [
       odd,
       { ...odd, ttlMs: 1 },
       { type: "pack", puts: [put, odd] },

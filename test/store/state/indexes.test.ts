@@ -5,10 +5,10 @@ import { describe, expect, test } from "vitest";
 import { memoryTables } from "../../../src/raft/tables/memory.ts";
 import { clientIndex } from "../../../src/store/client/table.ts";
 import type { StoreCalls } from "../../../src/store/client/calls.ts";
-import { KvMachine } from "../../../src/store/member/state-machine.ts";
+import { StoreMachine } from "../../../src/store/member/state-machine.ts";
 import { STORE_BOUNDS } from "../../../src/store/protocol/bounds.ts";
 import { adviceFor } from "../../../src/store/protocol/commands.ts";
-import type { KvCommand } from "../../../src/store/protocol/commands.ts";
+import type { StoreCommand } from "../../../src/store/protocol/commands.ts";
 import type { IndexRanges, IndexValue } from "../../../src/store/protocol/index-types.ts";
 import { partOf } from "../../../src/store/protocol/indexes.ts";
 import type { IndexDeclaration } from "../../../src/store/protocol/indexes.ts";
@@ -42,7 +42,7 @@ type Data = Readonly<Record<string, unknown>>;
 
 function newStore() {
   const bounds = { ...STORE_BOUNDS, indexRows: 2, rangeBytes: 60 };
-  const store = new TestStore(new KvMachine(memoryTables(), { bounds }));
+  const store = new TestStore(new StoreMachine(memoryTables(), { bounds }));
   const ask = async (query: unknown) => ({
     answer: await store.machine.query(machineQueryFrom(query) as never),
   });
@@ -61,7 +61,7 @@ function newStore() {
   return { store, read, declare, step };
 }
 
-function operationOf([row, data]: readonly [string, Data | undefined]): KvCommand<
+function operationOf([row, data]: readonly [string, Data | undefined]): StoreCommand<
   "put" | "delete"
 > {
   const key = `m/t/${row}`;

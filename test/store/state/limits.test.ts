@@ -7,10 +7,10 @@ import type { AppliedCommand } from "../../../src/raft/interfaces/state-machine.
 import type { TableMemory, Tables } from "../../../src/raft/interfaces/tables.ts";
 import { BOUNDS } from "../../../src/raft/util/bounds.ts";
 import { MAX_WORKERS } from "../../../src/store/member/jobs/attendance.ts";
-import { KvMachine } from "../../../src/store/member/state-machine.ts";
+import { StoreMachine } from "../../../src/store/member/state-machine.ts";
 import { STORE_BOUNDS } from "../../../src/store/protocol/bounds.ts";
 import { encodeCommand } from "../../../src/store/protocol/commands.ts";
-import type { KvCommand } from "../../../src/store/protocol/commands.ts";
+import type { StoreCommand } from "../../../src/store/protocol/commands.ts";
 import type { JobEnd } from "../../../src/store/protocol/jobs.ts";
 import { TOUCHES_TOO_MUCH } from "../../../src/store/protocol/transactions.ts";
 import type { TransactionOperation } from "../../../src/store/protocol/transactions.ts";
@@ -30,7 +30,7 @@ function times<Item>(count: number, itemFor: (n: number) => Item): Item[] {
   return Array.from({ length: count }, (_, n) => itemFor(n));
 }
 
-function transaction(then: readonly TransactionOperation[]): KvCommand<"transaction"> {
+function transaction(then: readonly TransactionOperation[]): StoreCommand<"transaction"> {
   return { type: "transaction", when: [], then, else: [] };
 }
 
@@ -50,7 +50,7 @@ async function storeWith(length: number) {
 const last = { type: "get", key: "last" } as const;
 const outcome = { type: "returned" } as const;
 
-describe.each<readonly [string, KvCommand]>([
+describe.each<readonly [string, StoreCommand]>([
   ["an operation", transaction([...deletes, last])],
   ["a put", transaction([...deletes, { type: "put", key: "last", value: 1 }])],
   ["the other branch", { ...transaction(deletes), else: [last] }],
@@ -153,7 +153,7 @@ async function bytesOf(machine: Pick<Tables, "snapshot">): Promise<string> {
   return Buffer.concat(chunks).toString("latin1");
 }
 
-function entriesOf(commands: readonly KvCommand[], stepMs: number): AppliedCommand[] {
+function entriesOf(commands: readonly StoreCommand[], stepMs: number): AppliedCommand[] {
   return commands.map((command, at) => {
     return { index: at + 1, term: 1, time: stepMs * at, payload: encodeCommand(command) };
   });
@@ -193,7 +193,7 @@ describe("a member whose memory is always full", () => {
   });
   const lock = { lease, name: id, request: fc.integer({ min: 3, max: 20 }) };
   const mode = fc.constantFrom("read" as const, "write" as const);
-  const command = fc.oneof<fc.WeightedArbitrary<KvCommand>[]>(
+  const command = fc.oneof<fc.WeightedArbitrary<StoreCommand>[]>(
     { weight: 6, arbitrary: fc.oneof(keyCommand, enqueue, publish, leased) },
     { weight: 4, arbitrary: operations.map(transaction) },
     {
@@ -214,10 +214,10 @@ describe("a member whose memory is always full", () => {
       ),
     },
   );
-  const setup: readonly KvCommand[] = [
+  const setup: readonly StoreCommand[] = [
     grant,
     grant,
-    ...["q", "r"].flatMap((name, at): KvCommand[] => [
+    ...["q", "r"].flatMap((name, at): StoreCommand[] => [
       { type: "subscribe", topic: "t", queue: name, isSubscribed: true },
       { type: "work", lease: 1, request: at + 1, queue: name, concurrency: 2 },
       { type: "work", lease: 2, request: at + 1, queue: name, concurrency: 3 },
@@ -230,12 +230,12 @@ describe("a member whose memory is always full", () => {
     const memory = fc.constantFrom(1, 500);
     const property = fc.asyncProperty(commands, restarts, memory, async (history, steps, bytes) => {
       const entries = entriesOf([...setup, ...history], 40);
-      const expected = new KvMachine();
+      const expected = new StoreMachine();
       const results = await expected.apply(entries);
       const disk = new TestDisk();
       let state = "";
       for (const [flushed, lost] of [...steps, [entries.length, 0] as const]) {
-        const machine = new KvMachine(smallTables(bytes, disk).tables);
+        const machine = new StoreMachine(smallTables(bytes, disk).tables);
         const start = (await machine.durable?.open("log")) ?? 0;
         const stop = Math.min(entries.length, start + flushed);
         expect(await machine.apply(entries.slice(start, stop))).toEqual(results.slice(start, stop));
@@ -263,14 +263,14 @@ describe("a command that changes very many records", () => {
   const endLease = { type: "end-lease", lease: 1 } as const;
   const tick = { type: "tick" } as const;
   const failure = { type: "put", key: "k", value: 1, lease: { id: 99_999 } } as const;
-  const running: readonly KvCommand[] = [
+  const running: readonly StoreCommand[] = [
     { type: "configure-queue", queue: "q", maxRunning: 1000 },
     { type: "work", ...worker, queue: "q", concurrency: 1000 },
     ...times(1000, job),
   ];
   const ends = times(1000, (n): JobEnd => ({ type: "failed", claim: n + 1, reason: "r" }));
 
-  test.each<readonly [string, readonly KvCommand[], KvCommand]>([
+  test.each<readonly [string, readonly StoreCommand[], StoreCommand]>([
     ["keys expire", times(COUNT, (n) => ({ ...put(n), ttlMs: 15_000 })), tick],
     ["a lease with keys ends", times(COUNT, (n) => ({ ...put(n), lease: { id: 1 } })), endLease],
     ["a transaction commits", [], transaction(times(1000, put))],
@@ -283,7 +283,7 @@ describe("a command that changes very many records", () => {
     ["jobs become due", times(COUNT, (n) => ({ ...job(n), delayMs: 15_000 })), tick],
     [
       "jobs of many queues become due",
-      times(COUNT, (n): KvCommand[] => [
+      times(COUNT, (n): StoreCommand[] => [
         { type: "work", lease: 1, request: n + 1, queue: `${n}`, concurrency: 1 },
         { ...job(n), queue: `${n}`, delayMs: 15_000 },
       ]).flat(),
@@ -303,9 +303,9 @@ describe("a command that changes very many records", () => {
       const entries = entriesOf(all, 0).map((entry, at) =>
         at === all.length - 1 || all[at] === tick ? { ...entry, time: 20_000 } : entry,
       );
-      const expected = new KvMachine();
+      const expected = new StoreMachine();
       const { tables, changed } = smallTables(2000);
-      const machine = new KvMachine(tables, { bounds: { ...STORE_BOUNDS, draftBytes: 50_000 } });
+      const machine = new StoreMachine(tables, { bounds: { ...STORE_BOUNDS, draftBytes: 50_000 } });
       await machine.durable?.open("log");
       await expected.apply(entries.slice(0, -1));
       await machine.restore(expected.snapshot());
@@ -324,7 +324,7 @@ describe("a command that changes very many records", () => {
 test("store rule 114: a member keeps few workers in memory while workers with many jobs go away", async () => {
   const queue = "q".repeat(1000);
   const workers = times(10, (n) => ({ lease: 1, request: n + 1 }));
-  const before: readonly KvCommand[] = [
+  const before: readonly StoreCommand[] = [
     { ...grant, ttlMs: 86_400_000 },
     { type: "configure-queue", queue, maxRunning: 5000 },
     ...workers.map((worker) => ({ type: "work", ...worker, queue, concurrency: 500 }) as const),
@@ -332,10 +332,10 @@ test("store rule 114: a member keeps few workers in memory while workers with ma
   ];
   const away = workers.map((worker) => ({ ...worker, awayAfter: 500 }));
   const entries = entriesOf([...before, { type: "attendance", workers: away }], 4);
-  const former = new KvMachine();
+  const former = new StoreMachine();
   await former.apply(entries.slice(0, -1));
   const { tables, changed } = smallTables(2000);
-  const machine = new KvMachine(tables);
+  const machine = new StoreMachine(tables);
   await machine.durable?.open("log");
   await machine.restore(former.snapshot());
 
@@ -388,7 +388,7 @@ test("store rule 124: the leader refuses a new worker if there are 100,000, but 
   const queues = new QueueStore();
   const { store } = queues;
   await store.applyAll(times(6, () => [0, grant]));
-  const check = (command: KvCommand) => () => store.machine.checkCommand(encodeCommand(command));
+  const check = (command: StoreCommand) => () => store.machine.checkCommand(encodeCommand(command));
   const refusal = expect.objectContaining({ code: "RAFT_OVERLOADED" }) as Error;
   await store.applyAll(times(MAX_WORKERS - 1, (n) => [0, work(n)]));
   expect(check(work(MAX_WORKERS))).not.toThrow();

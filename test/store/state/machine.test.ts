@@ -3,10 +3,10 @@ import { answerOf } from "../../support/waits.ts";
 import { describe, expect, test } from "vitest";
 import type { AppliedCommand } from "../../../src/raft/interfaces/state-machine.ts";
 import { encodeCommand } from "../../../src/store/protocol/commands.ts";
-import type { KvCommand, KvResult } from "../../../src/store/protocol/commands.ts";
-import type { KvRangeAnswer } from "../../../src/store/protocol/results.ts";
+import type { StoreCommand, StoreResult } from "../../../src/store/protocol/commands.ts";
+import type { RangeAnswer } from "../../../src/store/protocol/results.ts";
 import { MAX_VALUE_LENGTH } from "../../../src/store/protocol/values.ts";
-import { KvMachine } from "../../../src/store/member/state-machine.ts";
+import { StoreMachine } from "../../../src/store/member/state-machine.ts";
 import { encodeBlocks } from "../../../src/raft/codec/blocks.ts";
 import { encode } from "../../../src/raft/codec/msgpack.ts";
 import { isPromise } from "../../../src/raft/util/promises.ts";
@@ -19,7 +19,7 @@ function entry(index: number, payload: Uint8Array): AppliedCommand {
   return { index, term: 1, time: index, payload };
 }
 
-function apply(machine: KvMachine, index: number, what: KvCommand): KvResult | undefined {
+function apply(machine: StoreMachine, index: number, what: StoreCommand): StoreResult | undefined {
   const results = machine.apply([entry(index, encodeCommand(what))]);
   if (isPromise(results)) throw new TypeError("apply must be synchronous if nothing expires");
   return results[0];
@@ -34,11 +34,11 @@ const everything = {
 } as const;
 
 /** Returns the number of keys. */
-async function sizeOf(machine: KvMachine): Promise<number> {
+async function sizeOf(machine: StoreMachine): Promise<number> {
   let size = 0;
   for (let last: string | undefined, more = true; more;) {
     const start = last === undefined ? undefined : `${last}\0`;
-    const answer = (await machine.query({ ...everything, start })) as KvRangeAnswer;
+    const answer = (await machine.query({ ...everything, start })) as RangeAnswer;
     size += answer.entries.length;
     ({ more } = answer);
     last = answer.entries.at(-1)?.key;
@@ -61,10 +61,10 @@ function blocks(...values: readonly unknown[]): AsyncGenerator<Uint8Array> {
   return encodeBlocks(values.map((value) => (value instanceof Uint8Array ? value : encode(value))));
 }
 
-describe("conformance of KvMachine", () => {
+describe("conformance of StoreMachine", () => {
   const malformed = Uint8Array.of(0xc1);
   const cases = quickConformance({
-    create: () => withoutLifetimes(new KvMachine()),
+    create: () => withoutLifetimes(new StoreMachine()),
     commands: (seed) => [...sample(command, seed, 60).map(encodeCommand), malformed],
     queries: (seed) => [
       { type: "range", start: undefined, end: undefined, limit: 1000, reverse: false } as const,
@@ -72,10 +72,10 @@ describe("conformance of KvMachine", () => {
     ],
   });
   for (const { name, run } of cases)
-    test(`conformance of KvMachine: ${name}`, () => expect(run()).resolves.toBeUndefined());
+    test(`conformance of StoreMachine: ${name}`, () => expect(run()).resolves.toBeUndefined());
 });
 
-test("KvMachine returns the same results as a naive store, including ranges and transactions", async () => {
+test("StoreMachine returns the same results as a naive store, including ranges and transactions", async () => {
   const history = fc.array(fc.oneof(command, range), { maxLength: 60 });
   await fc.assert(
     fc.asyncProperty(history, async (steps) => {
@@ -109,7 +109,7 @@ test("rule 63: any bytes get a result instead of an exception, and the same one 
   await fc.assert(
     fc.asyncProperty(fc.array(bytes, { maxLength: 10 }), async (payloads) => {
       const entries = payloads.map((payload, at) => entry(at + 1, payload));
-      const [left, right] = [new KvMachine(), new KvMachine()];
+      const [left, right] = [new StoreMachine(), new StoreMachine()];
       const copies = entries.map((each) => ({ ...each }));
       expect(await left.apply(entries)).toEqual(await right.apply(copies));
     }),
@@ -118,7 +118,7 @@ test("rule 63: any bytes get a result instead of an exception, and the same one 
 });
 
 test("a key that does not exist differs from a key with an empty string", () => {
-  const machine = new KvMachine();
+  const machine = new StoreMachine();
   apply(machine, 1, { type: "put", key: "k", value: "" });
   expect(machine.query({ type: "get", key: "k" })).toEqual({
     type: "get",
@@ -131,7 +131,7 @@ test("a key that does not exist differs from a key with an empty string", () => 
 });
 
 test("an append fails if the value would become too large, and a transaction if its result would", async () => {
-  const machine = new KvMachine();
+  const machine = new StoreMachine();
   const big = "x".repeat(MAX_VALUE_LENGTH);
   for (let n = 1; n <= 5; n++) apply(machine, n, { type: "put", key: `k${n}`, value: big });
 
@@ -155,7 +155,7 @@ test("an append fails if the value would become too large, and a transaction if 
 });
 
 test("a result contains the previous value only if the command asks for it or changes nothing", () => {
-  const machine = new KvMachine();
+  const machine = new StoreMachine();
   const put = (index: number, previous?: boolean): unknown =>
     apply(machine, index, { type: "put", key: "k", value: `v${index}`, previous });
 
@@ -175,7 +175,7 @@ test("a result contains the previous value only if the command asks for it or ch
 });
 
 test("a range of more than 256 KiB is incomplete, says so, and can be continued", async () => {
-  const machine = new KvMachine();
+  const machine = new StoreMachine();
   const value = "x".repeat(100 * 1024);
   for (let n = 0; n < 5; n++) apply(machine, n + 1, { type: "put", key: `k${n}`, value });
   const keys: string[] = [];
@@ -201,7 +201,7 @@ test("a range of more than 256 KiB is incomplete, says so, and can be continued"
 
 describe("snapshots", () => {
   test("a large snapshot has many chunks, and the same state gives the same bytes", async () => {
-    const [left, right] = [new KvMachine(), new KvMachine()];
+    const [left, right] = [new StoreMachine(), new StoreMachine()];
     const values = Array.from({ length: 3000 }, (_, n) => "v".repeat(n % 500));
     values[7] = "w".repeat(MAX_VALUE_LENGTH);
     for (const n of values.keys()) {
@@ -221,7 +221,7 @@ describe("snapshots", () => {
   });
 
   test("rule 56: restoring a snapshot of another version or state machine fails and changes nothing", async () => {
-    const machine = new KvMachine();
+    const machine = new StoreMachine();
     apply(machine, 1, { type: "put", key: "k", value: "v" });
     const other = machine.restore(blocks(["quorate-tables", 3]));
     await expect(other).rejects.toMatchObject({
@@ -239,10 +239,10 @@ describe("snapshots", () => {
   });
 
   test("restoring a truncated, extended or altered snapshot fails and changes nothing", async () => {
-    const source = new KvMachine();
+    const source = new StoreMachine();
     for (let n = 1; n < 20; n++) apply(source, n, { type: "put", key: `k${n}`, value: n });
     const bytes = Buffer.concat(await collect(source.snapshot()));
-    const machine = new KvMachine();
+    const machine = new StoreMachine();
     apply(machine, 1, { type: "put", key: "k", value: "v" });
     const header = ["quorate-tables", 2];
     const one = encode([1, 1]);
@@ -271,7 +271,7 @@ describe("snapshots", () => {
 test("stored values do not change if the caller overwrites the bytes of the command", async () => {
   await fc.assert(
     fc.asyncProperty(command, async (what) => {
-      const machine = new KvMachine();
+      const machine = new StoreMachine();
       const bytes = encodeCommand(what);
       await machine.apply([entry(1, bytes)]);
       const before = await machine.query({

@@ -1,22 +1,22 @@
 /** Creates clients of a `FakeCluster` and waits for their calls. */
 
 import type { RaftError } from "../../../src/raft/errors.ts";
-import type { ClientOptions } from "../../../src/raft/client/options.ts";
-import { KvClient } from "../../../src/store/client/client.ts";
-import type { KvStoreOptions } from "../../../src/store/member/kv-store.ts";
+import type { RaftClientOptions } from "../../../src/raft/client/options.ts";
+import { Client } from "../../../src/store/client/client.ts";
+import type { StoreOptions } from "../../../src/store/member/kv-store.ts";
 import { FakeCluster } from "./fake-cluster.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 
 export interface Setup {
   readonly clock: ManualClock;
   readonly cluster: FakeCluster;
-  readonly client: KvClient;
+  readonly client: Client;
 }
 
-export function setUp(options: Partial<ClientOptions> = {}, store: KvStoreOptions = {}): Setup {
+export function setUp(options: Partial<RaftClientOptions> = {}, store: StoreOptions = {}): Setup {
   const clock = new ManualClock();
   const cluster = new FakeCluster(clock, store);
-  const client = KvClient.connect({
+  const client = Client.connect({
     endpoints: ["n1:1", "n2:1", "n3:1"],
     link: cluster,
     clock,
@@ -27,7 +27,7 @@ export function setUp(options: Partial<ClientOptions> = {}, store: KvStoreOption
 }
 
 /** Creates a client that cannot reach the addresses which the members use for each other, as with port forwarding. */
-export function setUpBehindForwarding(options: Partial<ClientOptions> = {}): Setup {
+export function setUpBehindForwarding(options: Partial<RaftClientOptions> = {}): Setup {
   const setup = setUp(options);
   setup.cluster.advertised = (node) => `inner-${node}:1`;
   for (const node of ["n1", "n2", "n3"]) setup.cluster.deaf.add(`inner-${node}`);

@@ -14,7 +14,7 @@ import { Locks } from "../../../src/store/state/locks.ts";
 import type { Moment } from "../../../src/store/state/moment.ts";
 import { executeForJob } from "../../../src/store/state/transactions.ts";
 import { UndoableTables } from "../../../src/store/state/undoable-tables.ts";
-import type { KvCommand, KvResult } from "../../../src/store/protocol/commands.ts";
+import type { StoreCommand, StoreResult } from "../../../src/store/protocol/commands.ts";
 import type { JobCommand } from "../../../src/store/protocol/jobs.ts";
 import type { AcquireCommand, RequestId, RequestState } from "../../../src/store/protocol/locks.ts";
 import { LOST, OK } from "../../../src/store/protocol/results.ts";
@@ -110,7 +110,7 @@ export class Coordination {
   }
 
   /** Executes a command of a client. */
-  async execute(command: KvCommand, moment: Moment): Promise<KvResult> {
+  async execute(command: StoreCommand, moment: Moment): Promise<StoreResult> {
     switch (command.type) {
       case "grant-lease":
         this.leases.grant({ ...command }, moment);
@@ -135,7 +135,7 @@ export class Coordination {
   }
 
   /** Executes a command for queues or workers. */
-  async executeForJobs(command: JobCommand, moment: Moment): Promise<KvResult> {
+  async executeForJobs(command: JobCommand, moment: Moment): Promise<StoreResult> {
     const { keys, jobs } = this;
     const state = { keys, jobs, tables: this.#tables };
     const handlers = jobs.handlers((operations) => executeForJob(operations, moment, state));

@@ -1,6 +1,6 @@
 /** Tables in memory that count how often a record is read or written. */
 
-import type { Table, Tables } from "../../../src/raft/interfaces/tables.ts";
+import type { StateTable, Tables } from "../../../src/raft/interfaces/tables.ts";
 import { memoryTables } from "../../../src/raft/tables/memory.ts";
 
 interface CountingTables {
@@ -20,7 +20,7 @@ export function countingTables(): CountingTables {
       snapshot: () => inner.snapshot(),
       restore: (chunks) => inner.restore(chunks),
       records: () => inner.records(),
-      table<Value>(...args: Parameters<typeof inner.table<Value>>): Table<Value> {
+      table<Value>(...args: Parameters<typeof inner.table<Value>>): StateTable<Value> {
         const table = inner.table(...args);
         return {
           get: (key) => count(table.get(key)),

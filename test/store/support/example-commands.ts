@@ -1,6 +1,6 @@
 /** Examples of each command of the store, with their bytes. */
 
-import type { CommandType, KvCommand } from "../../../src/store/protocol/commands.ts";
+import type { CommandType, StoreCommand } from "../../../src/store/protocol/commands.ts";
 
 export const put = { type: "put", key: "k", value: "v" } as const;
 export const get = { type: "get", key: "k" } as const;
@@ -41,7 +41,7 @@ const schedule = {
 
 /** The compiler asks for an example of each new type of command. */
 export const EXAMPLES: {
-  readonly [Type in CommandType]: readonly (readonly [KvCommand<Type>, bytes: string])[];
+  readonly [Type in CommandType]: readonly (readonly [StoreCommand<Type>, bytes: string])[];
 } = {
   format: [[{ type: "format", version: 2 }, "00 92 a6666f726d6174 02"]],
   get: [[get, "00 92 a3676574 a16b"]],

@@ -14,9 +14,9 @@ import type {
   Connection,
   ConnectionHandler,
 } from "../../../src/raft/interfaces/transport.ts";
-import type { KvQuery } from "../../../src/store/protocol/keys.ts";
+import type { KeyQuery } from "../../../src/store/protocol/keys.ts";
 import { kvStore } from "../../../src/store/member/kv-store.ts";
-import type { KvStore, KvStoreOptions } from "../../../src/store/member/kv-store.ts";
+import type { StoreParts, StoreOptions } from "../../../src/store/member/kv-store.ts";
 import { Reads } from "../../../src/raft/node/reads.ts";
 import type { ManualClock } from "../../support/manual-clock.ts";
 
@@ -43,7 +43,7 @@ interface Held {
 
 export class FakeCluster implements ClientLink {
   readonly clock: ManualClock;
-  store: KvStore;
+  store: StoreParts;
   leader: string | undefined;
   /** Whether the other nodes name the leader. */
   hints = true;
@@ -62,7 +62,7 @@ export class FakeCluster implements ClientLink {
   /** Reactions to the next reads. */
   readonly readScript: Fate[] = [];
   readonly held: Held[] = [];
-  readonly #reads: Reads<KvQuery, unknown> = new Reads(
+  readonly #reads: Reads<KeyQuery, unknown> = new Reads(
     { query: (query, index) => this.store.stateMachine.query(query, index) },
     Infinity,
     {
@@ -94,7 +94,7 @@ export class FakeCluster implements ClientLink {
   readonly #open = new Map<FakeConnection, string>();
   readonly #listeners: (() => void)[] = [];
 
-  constructor(clock: ManualClock, options: KvStoreOptions = {}) {
+  constructor(clock: ManualClock, options: StoreOptions = {}) {
     this.clock = clock;
     this.store = kvStore({ clock, ...options });
     this.leader = "n1";
@@ -178,7 +178,7 @@ export class FakeCluster implements ClientLink {
     return results[0];
   }
 
-  #host(node: string, disconnect: () => void): ClientHost<KvQuery> {
+  #host(node: string, disconnect: () => void): ClientHost<KeyQuery> {
     let hangs = false;
     const isLeader = (): boolean => this.leader === node;
     return {

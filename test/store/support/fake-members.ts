@@ -1,6 +1,6 @@
 /**
  * Members that execute the calls of clients for leases, locks and jobs, without a network. The test decides which calls fail, and how. Each
- * call settles as that of a `KvClient` does: within its time limit, and at once when its signal aborts.
+ * call settles as that of a `Client` does: within its time limit, and at once when its signal aborts.
  */
 
 import type { CallOptions } from "../../../src/raft/client/options.ts";
@@ -10,13 +10,13 @@ import type { Timer } from "../../../src/raft/interfaces/clock.ts";
 import type { Answered } from "../../../src/raft/interfaces/results.ts";
 import { Tracing } from "../../../src/store/client/calls.ts";
 import type { StoreCalls } from "../../../src/store/client/calls.ts";
-import { KvElection } from "../../../src/store/client/election.ts";
+import { Election } from "../../../src/store/client/election.ts";
 import { ClientLeases } from "../../../src/store/client/leases.ts";
-import { KvLock, lockFrom, LockRequests, semaphoreFrom } from "../../../src/store/client/locks.ts";
+import { Lock, lockFrom, LockRequests, semaphoreFrom } from "../../../src/store/client/locks.ts";
 import type { LockOptions } from "../../../src/store/client/locks.ts";
 import { register } from "../../../src/store/client/registry.ts";
-import type { KvRegistration, RegisterOptions } from "../../../src/store/client/registry.ts";
-import type { KvEvent } from "../../../src/store/client/watch.ts";
+import type { Registration, RegisterOptions } from "../../../src/store/client/registry.ts";
+import type { WatchEvent } from "../../../src/store/client/watch.ts";
 import { STORE_BOUNDS } from "../../../src/store/protocol/bounds.ts";
 import type { Moment } from "../../../src/store/state/moment.ts";
 import { encodeCommand } from "../../../src/store/protocol/commands.ts";
@@ -155,7 +155,7 @@ export class TestClient implements StoreCalls {
   answerMs = LATENCY_MS;
   readonly #members: FakeMembers;
   /** The events of each watch. */
-  events: readonly KvEvent[] = [];
+  events: readonly WatchEvent[] = [];
   /** Ends the calls that have not settled. */
   readonly #pending = new Set<(code: RaftErrorCode) => void>();
   #isClosed = false;
@@ -171,23 +171,23 @@ export class TestClient implements StoreCalls {
     this.requests = new LockRequests(this.leases);
   }
 
-  election(name: string, value: string): KvElection {
-    return new KvElection(this.requests, this.leases, () => this.watch(), name, { value });
+  election(name: string, value: string): Election {
+    return new Election(this.requests, this.leases, () => this.watch(), name, { value });
   }
 
-  register(service: string, options: RegisterOptions): Promise<KvRegistration> {
+  register(service: string, options: RegisterOptions): Promise<Registration> {
     return register(this.leases, service, options);
   }
 
-  lock(name: string = "l", options: LockOptions = {}): KvLock {
-    return new KvLock(this.requests, lockFrom(name, options));
+  lock(name: string = "l", options: LockOptions = {}): Lock {
+    return new Lock(this.requests, lockFrom(name, options));
   }
 
-  semaphore(name: string, permits: number): KvLock {
-    return new KvLock(this.requests, semaphoreFrom(name, { permits }));
+  semaphore(name: string, permits: number): Lock {
+    return new Lock(this.requests, semaphoreFrom(name, { permits }));
   }
 
-  /** Closes the client in the same order as a `KvClient`. */
+  /** Closes the client in the same order as a `Client`. */
   async close(): Promise<void> {
     await this.leases.close();
     this.#isClosed = true;
@@ -225,7 +225,7 @@ export class TestClient implements StoreCalls {
     timeline: this.timeline,
   });
 
-  async *watch(): AsyncGenerator<KvEvent> {
+  async *watch(): AsyncGenerator<WatchEvent> {
     yield* this.events;
   }
 

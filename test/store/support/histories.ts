@@ -2,8 +2,8 @@
 
 import * as fc from "fast-check";
 import type { StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
-import type { KvRangeAnswer } from "../../../src/store/protocol/results.ts";
-import type { Expectation, KvOperation, KvQuery } from "../../../src/store/protocol/keys.ts";
+import type { RangeAnswer } from "../../../src/store/protocol/results.ts";
+import type { Expectation, KeyOperation, KeyQuery } from "../../../src/store/protocol/keys.ts";
 import type { TransactionCommand } from "../../../src/store/protocol/transactions.ts";
 import { toStored } from "../../../src/store/protocol/values.ts";
 import type { StoredValue } from "../../../src/store/protocol/values.ts";
@@ -38,7 +38,7 @@ const previous: fc.Arbitrary<true | undefined> = fc.constantFrom(true, undefined
 
 const ttlMs: fc.Arbitrary<number | undefined> = fc.constantFrom(undefined, undefined, 1, 30, 300);
 
-export const operation: fc.Arbitrary<KvOperation> = fc.oneof(
+export const operation: fc.Arbitrary<KeyOperation> = fc.oneof(
   fc.record({ type: fc.constant("get" as const), key }),
   fc.record({ type: fc.constant("put" as const), key, value, previous, ttlMs }),
   fc.record({ type: fc.constant("delete" as const), key, previous }),
@@ -71,7 +71,7 @@ export const operation: fc.Arbitrary<KvOperation> = fc.oneof(
 );
 
 /** A command for keys. */
-export type KeyCommand = KvOperation | TransactionCommand;
+export type KeyCommand = KeyOperation | TransactionCommand;
 
 export const command: fc.Arbitrary<KeyCommand> = fc.oneof(
   { weight: 4, arbitrary: operation },
@@ -90,7 +90,7 @@ const bound = fc.option(fc.oneof(key, fc.constantFrom("", "b\0", "\u{10ffff}")),
   nil: undefined,
 });
 
-export const range: fc.Arbitrary<Extract<KvQuery, { type: "range" }>> = fc.record({
+export const range: fc.Arbitrary<Extract<KeyQuery, { type: "range" }>> = fc.record({
   type: fc.constant("range" as const),
   start: bound,
   end: bound,
@@ -113,7 +113,7 @@ export function withoutLifetimes<Machine extends Pick<StateMachine<unknown, neve
 ): Machine {
   const query = machine.query.bind(machine);
   machine.query = async (...given) => {
-    const { entries, ...rest } = (await query(...given)) as KvRangeAnswer;
+    const { entries, ...rest } = (await query(...given)) as RangeAnswer;
     return { ...rest, entries: entries.map((entry) => ({ ...entry, expiresInMs: undefined })) };
   };
   return machine;

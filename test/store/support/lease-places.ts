@@ -1,7 +1,7 @@
 /** Finds each field of each command and each nested operation in the declarations, and makes commands that name a lease there. */
 
 import { commands } from "../../../src/store/protocol/commands.ts";
-import type { KvCommand } from "../../../src/store/protocol/commands.ts";
+import type { StoreCommand } from "../../../src/store/protocol/commands.ts";
 import { commandIn } from "../../../src/store/protocol/declarations.ts";
 import type { Rule, Rules } from "../../../src/raft/util/check-options.ts";
 
@@ -20,18 +20,18 @@ export function allPlaces(): readonly Place[] {
 }
 
 /** Returns a command for each place at which a lease can be named. It has `lease` there, and `own` wherever else it needs one. */
-export function commandsWithLease(lease: number, own: number): ReadonlyMap<string, KvCommand> {
+export function commandsWithLease(lease: number, own: number): ReadonlyMap<string, StoreCommand> {
   const places = allPlaces().filter(({ path }) =>
     path.slice(1).some((name) => /lease/i.test(name)),
   );
   return new Map(
     places.map(({ path, fill }) => {
-      const command = fill(lease, own) as KvCommand;
+      const command = fill(lease, own) as StoreCommand;
       // A transaction only executes this branch if a condition fails.
       const when = [{ key: "k", expected: { type: "index", modifiedIndex: 1 } }];
       return [path.join("."), path[1] === "else" ? { ...command, when } : command] as const;
     }),
-  ) as ReadonlyMap<string, KvCommand>;
+  ) as ReadonlyMap<string, StoreCommand>;
 }
 
 function placesIn({ parts }: Rule): readonly Place[] {

@@ -1,11 +1,11 @@
 /** A simple but slow model of the store: maps, which are copied for each transaction. */
 
 import type { Moment } from "../../../src/store/state/moment.ts";
-import type { KvResult } from "../../../src/store/protocol/commands.ts";
-import type { Expectation, KvOperation, KvQuery } from "../../../src/store/protocol/keys.ts";
+import type { StoreResult } from "../../../src/store/protocol/commands.ts";
+import type { Expectation, KeyOperation, KeyQuery } from "../../../src/store/protocol/keys.ts";
 import type {
-  KvAnswer,
-  KvOperationResult,
+  KeyAnswer,
+  KeyOperationResult,
   VersionedValue,
 } from "../../../src/store/protocol/results.ts";
 import type { StoredValue } from "../../../src/store/protocol/values.ts";
@@ -16,7 +16,7 @@ export class NaiveStore {
   /** Cluster time in milliseconds up to which a key exists. */
   ends = new Map<string, number>();
 
-  apply(command: KeyCommand, moment: Moment): KvResult {
+  apply(command: KeyCommand, moment: Moment): StoreResult {
     for (const [key, end] of this.ends) if (moment.time > end) this.#delete(key);
     if (command.type !== "transaction")
       return this.#resultFor(command, this.operate(command, moment), moment);
@@ -26,9 +26,9 @@ export class NaiveStore {
     );
     const current = this.state.get(command.when[failedCondition]?.key ?? "");
     const branch = failedCondition === -1 ? "then" : "else";
-    const results: KvOperationResult[] = [];
+    const results: KeyOperationResult[] = [];
     // The histories have no jobs.
-    const operations = command[branch] as readonly KvOperation[];
+    const operations = command[branch] as readonly KeyOperation[];
     for (const [failedAt, operation] of operations.entries()) {
       const cause = this.operate(operation, moment);
       if (cause.status !== "ok") {
@@ -41,7 +41,7 @@ export class NaiveStore {
     return { status: "conflict", failedAt: failedCondition, current, results };
   }
 
-  query(query: KvQuery): KvAnswer {
+  query(query: KeyQuery): KeyAnswer {
     if (query.type === "get") return { type: "get", found: this.state.get(query.key) };
     const { start, end, limit, reverse } = query;
     const all = [...this.state]
@@ -53,7 +53,7 @@ export class NaiveStore {
     return { type: "range", entries: all.slice(0, limit), more: all.length > limit };
   }
 
-  operate(operation: KvOperation, { index, time }: Moment): KvOperationResult {
+  operate(operation: KeyOperation, { index, time }: Moment): KeyOperationResult {
     const { key } = operation;
     const previous = this.state.get(key);
     const next = effectOf(operation, previous);
@@ -78,10 +78,10 @@ export class NaiveStore {
 
   /** Removes the previous value from a successful result, unless the operation returns it. Adds the lifetime of a key that was read. */
   #resultFor(
-    operation: KvOperation,
-    result: KvOperationResult,
+    operation: KeyOperation,
+    result: KeyOperationResult,
     { time }: Moment,
-  ): KvOperationResult {
+  ): KeyOperationResult {
     if (result.status !== "ok") return result;
     if (operation.type === "get" || operation.type === "increment") {
       const end = this.ends.get(operation.key);
@@ -98,7 +98,7 @@ type Effect =
   | { readonly value: StoredValue | undefined }
   | { readonly failure: "mismatch" | "wrong-type" | "too-large" };
 
-function effectOf(operation: KvOperation, previous: VersionedValue | undefined): Effect {
+function effectOf(operation: KeyOperation, previous: VersionedValue | undefined): Effect {
   const old = previous?.value;
   switch (operation.type) {
     case "get":

@@ -1,7 +1,7 @@
 /** Stored texts that no client writes. The leader refuses them in a value, but the data of a job is not checked. */
 
 import { encodeCommand } from "../../../src/store/protocol/commands.ts";
-import type { KvCommand } from "../../../src/store/protocol/commands.ts";
+import type { StoreCommand } from "../../../src/store/protocol/commands.ts";
 import { encodeSessionCommand } from "../../../src/raft/protocol/sessions.ts";
 
 export function nested(depth: number, inner: string = ""): string {
@@ -18,6 +18,6 @@ export const ODD_TEXTS: readonly (readonly [name: string, text: string])[] = [
 ];
 
 /** Returns the payload of a log entry. No leader checks a command that a test applies in this form. */
-export function entryOf(command: KvCommand): Uint8Array {
+export function entryOf(command: StoreCommand): Uint8Array {
   return encodeSessionCommand({ type: "plain", payload: encodeCommand(command) });
 }

@@ -2,8 +2,8 @@
 
 import type { Clock } from "../../../src/raft/interfaces/clock.ts";
 import type { Tables } from "../../../src/raft/interfaces/tables.ts";
-import { KvMachine } from "../../../src/store/member/state-machine.ts";
-import type { KvResult } from "../../../src/store/protocol/commands.ts";
+import { StoreMachine } from "../../../src/store/member/state-machine.ts";
+import type { StoreResult } from "../../../src/store/protocol/commands.ts";
 import type { EnqueueOperation } from "../../../src/store/protocol/job-operations.ts";
 import { DEFAULT_SETTINGS } from "../../../src/store/protocol/jobs.ts";
 import type {
@@ -14,7 +14,7 @@ import type {
   JobStatus,
   QueryForJobs,
   QueueSettings,
-  QueueStatus,
+  QueueReport,
   WorkerId,
 } from "../../../src/store/protocol/jobs.ts";
 import { STORE_BOUNDS } from "../../../src/store/protocol/bounds.ts";
@@ -54,7 +54,7 @@ export class QueueStore {
   constructor(tables?: Tables, bounds: StoreBounds = STORE_BOUNDS) {
     // With this wall clock, the dates in answers are the same numbers as the cluster times.
     const clock = { ...methodsOf(this.clock), wallTime: () => this.time };
-    this.store = new TestStore(new KvMachine(tables, { clock, bounds }));
+    this.store = new TestStore(new StoreMachine(tables, { clock, bounds }));
     this.store.machine.onLeading(1);
   }
 
@@ -95,7 +95,7 @@ export class QueueStore {
     return worker;
   }
 
-  async enqueue(id: string, options: EnqueueOptions = {}): Promise<KvResult["status"]> {
+  async enqueue(id: string, options: EnqueueOptions = {}): Promise<StoreResult["status"]> {
     const operation = {
       type: "enqueue",
       queue: "q",
@@ -160,7 +160,7 @@ export class QueueStore {
     return (await this.query({ type: "jobs", queue, state, after: undefined, limit: 1_000 })).jobs;
   }
 
-  async status(queue: string = "q"): Promise<QueueStatus | undefined> {
+  async status(queue: string = "q"): Promise<QueueReport | undefined> {
     const { queues } = await this.query({ type: "queues", after: undefined, limit: 1_000 });
     return queues.find(({ name }) => name === queue);
   }

@@ -1,6 +1,6 @@
 /** A cluster of one real member with the key-value store. */
 
-import type { ClientOptions } from "../../../src/raft/client/options.ts";
+import type { RaftClientOptions } from "../../../src/raft/client/options.ts";
 import { kvStore } from "../../../src/store/member/kv-store.ts";
 import { RaftNode } from "../../../src/raft/node/node.ts";
 import type { NodeOptions } from "../../../src/raft/node/node.ts";
@@ -38,7 +38,7 @@ export class SoloMember {
   }
 
   /** Returns the options for a new client. */
-  clientOptions(): ClientOptions {
+  clientOptions(): RaftClientOptions {
     const link = this.#network.clientLink("client");
     return { endpoints: ["n1:1"], link, clock: this.clock, random: () => 0.5 };
   }

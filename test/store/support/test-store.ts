@@ -1,9 +1,9 @@
 /** A state machine with the commands of a log that the test writes. */
 
 import { encodeCommand, stamped } from "../../../src/store/protocol/commands.ts";
-import type { KvCommand, KvResult } from "../../../src/store/protocol/commands.ts";
+import type { StoreCommand, StoreResult } from "../../../src/store/protocol/commands.ts";
 import type { VersionedValue } from "../../../src/store/protocol/results.ts";
-import { KvMachine } from "../../../src/store/member/state-machine.ts";
+import { StoreMachine } from "../../../src/store/member/state-machine.ts";
 
 /** Returns how often the event loop handles other events until the promise resolves. */
 export async function turnsUntil(applied: Promise<unknown>): Promise<number> {
@@ -25,15 +25,15 @@ export class TestStore {
   time = 0;
   /** The stamp of the next commands. See `wall-time.ts`. */
   stamp: { readonly origin: number | undefined } | undefined;
-  readonly machine: KvMachine;
+  readonly machine: StoreMachine;
 
   /** `machine` must be empty. */
-  constructor(machine: KvMachine = new KvMachine()) {
+  constructor(machine: StoreMachine = new StoreMachine()) {
     this.machine = machine;
   }
 
   /** Applies a command. */
-  async apply(command: KvCommand): Promise<KvResult> {
+  async apply(command: StoreCommand): Promise<StoreResult> {
     const [result] = await this.applyAll([[this.time, command]]);
     if (result === undefined) throw new RangeError("the command has no result");
     return result;
@@ -41,8 +41,8 @@ export class TestStore {
 
   /** Applies commands as one batch. Each has a cluster time. */
   async applyAll(
-    commands: readonly (readonly [time: number, command: KvCommand])[],
-  ): Promise<readonly KvResult[]> {
+    commands: readonly (readonly [time: number, command: StoreCommand])[],
+  ): Promise<readonly StoreResult[]> {
     const entries = commands.map(([time, command]) => {
       this.index += 1;
       const bytes = encodeCommand(command);

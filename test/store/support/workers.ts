@@ -1,7 +1,7 @@
 /** Workers of several clients, whose members have no network. */
 
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
-import type { JobHandler, KvJobEvent } from "../../../src/store/client/jobs/attempt.ts";
+import type { JobHandler, JobEvent } from "../../../src/store/client/jobs/attempt.ts";
 import { JobIds } from "../../../src/store/protocol/new-jobs.ts";
 import { Worker } from "../../../src/store/client/jobs/worker.ts";
 import type { WorkerSettings } from "../../../src/store/client/jobs/worker.ts";
@@ -27,7 +27,7 @@ export class WorkerWorld {
   /** Messages of the diagnostics channel, as "type id attempt", and the value or reason if there is one. */
   readonly events: string[] = [];
   readonly #onEvent = (message: unknown): void => {
-    const { type, id, attempt, value, reason } = message as KvJobEvent;
+    const { type, id, attempt, value, reason } = message as JobEvent;
     const rest = [value, reason].filter((each) => each !== undefined).map(String);
     this.events.push([type, id, attempt, ...rest].join(" "));
   };

@@ -1,16 +1,16 @@
 /** A cluster of three real members with the key-value store, and its clients. Disks, network and time are simulated. */
 
-import { KvClient } from "../../../src/store/client/client.ts";
-import type { KvClientOptions } from "../../../src/store/client/client.ts";
+import { Client } from "../../../src/store/client/client.ts";
+import type { ClientOptions } from "../../../src/store/client/client.ts";
 import { kvStore } from "../../../src/store/member/kv-store.ts";
-import type { KvStoreOptions } from "../../../src/store/member/kv-store.ts";
+import type { StoreOptions } from "../../../src/store/member/kv-store.ts";
 import { Cluster } from "../../support/cluster.ts";
 import type { ClusterOptions, JournalOptions } from "../../support/cluster.ts";
 import { seededRandom } from "../../support/random.ts";
 
 export class World {
   readonly cluster: Cluster;
-  readonly clients: KvClient[] = [];
+  readonly clients: Client[] = [];
 
   private constructor(cluster: Cluster) {
     this.cluster = cluster;
@@ -23,7 +23,7 @@ export class World {
         "electionTimeoutMs" | "heartbeatIntervalMs" | "snapshot"
       >;
     } = {},
-    store: (id: string, clock: Cluster["clock"]) => KvStoreOptions = () => ({}),
+    store: (id: string, clock: Cluster["clock"]) => StoreOptions = () => ({}),
   ): Promise<World> {
     const cluster: Cluster = Cluster.prepare({
       ...options,
@@ -41,11 +41,11 @@ export class World {
   }
 
   /** Creates a client that first connects to this member. */
-  client(id: string, options: Partial<KvClientOptions> = {}): KvClient {
+  client(id: string, options: Partial<ClientOptions> = {}): Client {
     const { network, clock } = this.cluster;
     const name = `client ${this.clients.length}`;
     const random = seededRandom(this.clients.length);
-    const client = KvClient.connect({
+    const client = Client.connect({
       endpoints: [`${id}:1`],
       link: network.clientLink(name),
       clock,
@@ -57,7 +57,7 @@ export class World {
   }
 
   /** Cuts a client off from all members, as if its process had been killed. */
-  kill(client: KvClient): void {
+  kill(client: Client): void {
     const name = `client ${this.clients.indexOf(client)}`;
     for (const id of this.cluster.ids) {
       this.cluster.network.cut(name, id);

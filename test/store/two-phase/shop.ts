@@ -3,8 +3,8 @@
 import assert from "node:assert/strict";
 import { onTestFinished } from "vitest";
 import type { Logger } from "../../../src/raft/interfaces/logger.ts";
-import type { KvClient } from "../../../src/store/client/client.ts";
-import type { KvTwoPhase, TwoPhaseTransaction } from "../../../src/store/two-phase/index.ts";
+import type { Client } from "../../../src/store/client/client.ts";
+import type { TwoPhase, TwoPhaseTransaction } from "../../../src/store/two-phase/index.ts";
 import { onEvent } from "../../../src/store/metrics/index.ts";
 import type { MonitoringEvents } from "../../../src/raft/util/channels.ts";
 import type { ManualClock } from "../../support/manual-clock.ts";
@@ -49,7 +49,7 @@ export class Shop {
     return shop;
   }
 
-  process(): { readonly client: KvClient; readonly orders: KvTwoPhase<Sources> } {
+  process(): { readonly client: Client; readonly orders: TwoPhase<Sources> } {
     const logger = loggerFor(this.warnings);
     const client = this.world.client("n1", { endpoints: ["n1:1", "n2:1", "n3:1"], logger });
     return { client, orders: twoPhase(client, "orders", { a: this.a, b: this.b }) };

@@ -10,7 +10,7 @@ import { promisify } from "node:util";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { connect, defineMachine, table } from "../../../src/index.ts";
 import { MemberClient } from "../../../src/raft/client/index.ts";
-import type { KvClient } from "../../../src/store/client/client.ts";
+import type { Client } from "../../../src/store/client/client.ts";
 import { freePorts, PATIENCE_MS, temporaryFolder } from "../../tools/cli/support.ts";
 import { ask, IDS, memberEnvironment, Project } from "../../support/example.ts";
 import type { Environment, Running } from "../../support/example.ts";
@@ -60,7 +60,7 @@ class Service {
   }
 
   /** Returns a client that first connects to this member. */
-  client(at: number): KvClient {
+  client(at: number): Client {
     const client = connect(this.addressOf(at));
     onTestFinished(() => client.close());
     return client;
@@ -90,7 +90,7 @@ class Service {
   }
 }
 
-async function localKeys(client: KvClient): Promise<readonly unknown[]> {
+async function localKeys(client: Client): Promise<readonly unknown[]> {
   const all: { readonly key: string }[] = [];
   for (let more = true; more;) {
     const range = { start: `${all.at(-1)?.key ?? "seats/"}\0`, end: "seats0", limit: 1000 };

@@ -8,7 +8,7 @@ import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { connect, defineMachine, isRaftError, table } from "../../../src/index.ts";
-import type { KvClient } from "../../../src/index.ts";
+import type { Client } from "../../../src/index.ts";
 import { IDS, memberEnvironment } from "../../support/example.ts";
 import { seededRandom } from "../../support/random.ts";
 import {
@@ -82,7 +82,7 @@ async function services(release: number, folder?: string, ids: readonly string[]
   };
 }
 
-async function fill(db: KvClient, rows: number): Promise<void> {
+async function fill(db: Client, rows: number): Promise<void> {
   for (let first = 0; first < rows; first += 500) {
     const numbers = Array.from({ length: 500 }, (_, at) => first + at);
     await db.transaction({
@@ -100,7 +100,7 @@ async function all<Item>(items: AsyncIterable<Item>): Promise<Item[]> {
 const compare = (a: string | number, b: string | number): number => (a < b ? -1 : Number(a > b));
 
 /** Checks that each index equals a scan of the table, and returns the number of rows. No row may change meanwhile. */
-async function audit(db: KvClient): Promise<number> {
+async function audit(db: Client): Promise<number> {
   const users = db.table(people, "users");
   const rows = (await all(users.scan())).map(({ key, value }) => ({ key, value }));
   expect(await all(users.byEmail.scan())).toEqual(
@@ -116,7 +116,7 @@ async function audit(db: KvClient): Promise<number> {
   return rows.length;
 }
 
-const statesIn = async (db: KvClient) =>
+const statesIn = async (db: Client) =>
   Object.fromEntries((await db.listIndexes()).map(({ name, state }) => [name, state]));
 const READY = { byEmail: "ready", perCity: "ready", byCity: "ready" };
 

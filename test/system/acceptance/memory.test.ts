@@ -15,7 +15,7 @@ import { decode } from "../../../src/raft/codec/msgpack.ts";
 import { encodeCommand, STORE_NAME } from "../../../src/store/protocol/commands.ts";
 import type { WorkerNews } from "../../../src/store/protocol/jobs.ts";
 import { unpackNews } from "../../../src/store/protocol/packed-claims.ts";
-import type { KvCommand } from "../../../src/store/protocol/commands.ts";
+import type { StoreCommand } from "../../../src/store/protocol/commands.ts";
 import type { JobEnd } from "../../../src/store/protocol/jobs.ts";
 import type { MachineQuery } from "../../../src/store/protocol/queries.ts";
 import type { TransactionOperation } from "../../../src/store/protocol/transactions.ts";
@@ -469,7 +469,7 @@ describe("all at once", () => {
 const target = (name: string, ...all: number[]) =>
   ({ type: "call", machine: "greedy", name, arguments: all }) as const;
 
-const call = (name: string, ...all: number[]): KvCommand => ({
+const call = (name: string, ...all: number[]): StoreCommand => ({
   ...target(name, ...all),
   id: "i",
 });
@@ -533,7 +533,7 @@ async function writeMassExpiry({ folder, address }: SmallMember): Promise<void> 
       restore: () => Promise.resolve(),
     },
   });
-  const propose = (command: KvCommand) =>
+  const propose = (command: StoreCommand) =>
     node.propose(encodeSessionCommand({ type: "plain", payload: encodeCommand(command) }));
   await node.waitForLeader();
   await forEach(

@@ -9,9 +9,9 @@ import { randomInt } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { systemClock } from "../../../src/raft/interfaces/clock.ts";
-import { KvClient } from "../../../src/store/client/client.ts";
-import type { KvJob } from "../../../src/store/client/jobs/attempt.ts";
-import type { KvCache } from "../../../src/store/client/cache.ts";
+import { Client } from "../../../src/store/client/client.ts";
+import type { Job } from "../../../src/store/client/jobs/attempt.ts";
+import type { Cache } from "../../../src/store/client/cache.ts";
 import { runningCluster, temporaryFolder, TIMING } from "../../tools/cli/support.ts";
 import { seededRandom } from "../../support/random.ts";
 import { Applications } from "./applications.ts";
@@ -52,7 +52,7 @@ interface Message {
 }
 
 class OrderService {
-  readonly client: KvClient;
+  readonly client: Client;
   readonly services: ExternalServices;
   readonly workers: Applications;
   /** Number of orders so far. */
@@ -63,9 +63,9 @@ class OrderService {
   deleted = 0;
   redriven = 0;
   /** The effects of the orders. */
-  readonly #done: KvCache;
+  readonly #done: Cache;
 
-  constructor(client: KvClient, services: ExternalServices, workers: Applications, done: KvCache) {
+  constructor(client: Client, services: ExternalServices, workers: Applications, done: Cache) {
     this.client = client;
     this.services = services;
     this.workers = workers;
@@ -76,7 +76,7 @@ class OrderService {
     const cluster = await runningCluster(await temporaryFolder(), TIMING);
     onTestFinished(() => cluster.stop());
     const { endpoints } = cluster;
-    const client = KvClient.connect({ endpoints, timeoutMs: PATIENCE_MS });
+    const client = Client.connect({ endpoints, timeoutMs: PATIENCE_MS });
     onTestFinished(() => client.close());
     for (const name of SERVICES) {
       const settings = { maxAttempts: MAX_ATTEMPTS, backoff: BACKOFF, maxRunning: MAX_RUNNING };
@@ -224,7 +224,7 @@ async function failTogether({ client }: OrderService): Promise<void> {
   let started = 0;
   let failedAt = 0;
   const returnedAfter: number[] = [];
-  const send = async ({ attempt }: KvJob): Promise<void> => {
+  const send = async ({ attempt }: Job): Promise<void> => {
     if (attempt > 1) return void returnedAfter.push(systemClock.now() - failedAt);
     started += 1;
     if (started === NEWSLETTERS) {

@@ -1,18 +1,18 @@
 /** Commands and sequences of requests that need much memory. */
 
 import { encodeCommand } from "../../../src/store/protocol/commands.ts";
-import type { KvCommand } from "../../../src/store/protocol/commands.ts";
+import type { StoreCommand } from "../../../src/store/protocol/commands.ts";
 import type { TransactionOperation } from "../../../src/store/protocol/transactions.ts";
 import { flatList, nestedArrays, putOf, withField } from "../../store/support/odd-commands.ts";
 import { forEach, long, MIB, proposal, times } from "./small-heap.ts";
 import type { Clients } from "./small-heap.ts";
 
-export function transaction(then: readonly TransactionOperation[]): KvCommand<"transaction"> {
+export function transaction(then: readonly TransactionOperation[]): StoreCommand<"transaction"> {
   return { type: "transaction", when: [], then, else: [] };
 }
 
 /** Leaves room in the value for a few appends. */
-export function largePut(key: string, character: string): KvCommand<"put"> {
+export function largePut(key: string, character: string): StoreCommand<"put"> {
   return { type: "put", key, value: character.repeat(MIB - 10) };
 }
 
@@ -44,7 +44,7 @@ function appendToAll(value: string): TransactionOperation[] {
   return LARGE_KEYS.map((key) => ({ type: "append", key, value }));
 }
 
-export function largeValues(): readonly KvCommand[] {
+export function largeValues(): readonly StoreCommand[] {
   return LARGE_KEYS.map((key, n) => ({ type: "put", key, value: long(n, MIB - 10) }));
 }
 

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { connect } from "../../../src/index.ts";
 import type { Connected, ConnectOptions } from "../../../src/index.ts";
-import type { KvClient } from "../../../src/store/client/client.ts";
+import type { Client } from "../../../src/store/client/client.ts";
 import { createSecret, createToken } from "../../../src/raft/transport/tokens.ts";
 import {
   clusterArguments,
@@ -29,7 +29,7 @@ function client(options: ConnectOptions): Connected {
 }
 
 /** Increments a key in several loops. The result stops them, and checks that each call has succeeded and has counted once. */
-function load(db: KvClient, key: string): () => Promise<void> {
+function load(db: Client, key: string): () => Promise<void> {
   const state = { isRunning: true, count: 0 };
   const loops = Promise.allSettled(
     Array.from({ length: 8 }, async () => {
@@ -70,7 +70,7 @@ async function processes(filesOf: (id: string) => Record<string, string | Buffer
     folder,
     endpoints: endpointsFrom(port).split(","),
     /** Changes the files of one member after the other, with a write after each. Resolves when all have reacted. */
-    async reload(of: typeof filesOf, db: KvClient): Promise<void> {
+    async reload(of: typeof filesOf, db: Client): Promise<void> {
       reloads += 1;
       for (const [at, member] of members.entries()) {
         write(at, of);

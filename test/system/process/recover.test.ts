@@ -4,7 +4,7 @@
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { freeBasePort, MEMBER_IDS } from "../../../src/tools/cli/local-cluster/cluster.ts";
-import { KvClient } from "../../../src/store/client/client.ts";
+import { Client } from "../../../src/store/client/client.ts";
 import {
   PATIENCE_MS,
   Program,
@@ -17,8 +17,8 @@ import { Machines } from "./machines.ts";
 
 const DISTANCE = 2 ** 32;
 
-function connect(...endpoints: readonly string[]): KvClient {
-  const client = KvClient.connect({ endpoints, timeoutMs: PATIENCE_MS, retryMaxMs: 50 });
+function connect(...endpoints: readonly string[]): Client {
+  const client = Client.connect({ endpoints, timeoutMs: PATIENCE_MS, retryMaxMs: 50 });
   onTestFinished(() => client.close());
   return client;
 }

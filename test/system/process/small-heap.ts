@@ -10,9 +10,9 @@ import { fileURLToPath } from "node:url";
 import { onTestFinished } from "vitest";
 import { RaftClient } from "../../../src/raft/client/client.ts";
 import type { Connection } from "../../../src/raft/interfaces/transport.ts";
-import { KvClient } from "../../../src/store/client/client.ts";
+import { Client } from "../../../src/store/client/client.ts";
 import { encodeCommand, STORE_NAME } from "../../../src/store/protocol/commands.ts";
-import type { KvCommand, KvResult } from "../../../src/store/protocol/commands.ts";
+import type { StoreCommand, StoreResult } from "../../../src/store/protocol/commands.ts";
 import type { ClientRequest } from "../../../src/raft/protocol/requests.ts";
 import { decodeResponses, TARGET_FRAME_BYTES } from "../../../src/raft/protocol/responses.ts";
 import type { ClientResponse } from "../../../src/raft/protocol/responses.ts";
@@ -129,7 +129,7 @@ export type Request = ClientRequest extends infer Each
 
 /** The clients of a test. They are closed at its end. */
 export class Clients {
-  readonly kv: KvClient;
+  readonly kv: Client;
   readonly raw: RaftClient;
   readonly #endpoints: readonly string[];
   readonly #link = new TcpClientLink();
@@ -139,7 +139,7 @@ export class Clients {
     this.#endpoints = members.map(({ address }) => address);
     // A client that gives up on a slow member sends its commands again, and large results are only sent once.
     const limits = { timeoutMs: TIMEOUT_MS, attemptTimeoutMs: 60_000 };
-    this.kv = KvClient.connect({ endpoints: this.#endpoints, ...limits });
+    this.kv = Client.connect({ endpoints: this.#endpoints, ...limits });
     this.raw = RaftClient.connect({
       endpoints: this.#endpoints,
       stateMachine: STORE_NAME,
@@ -150,12 +150,12 @@ export class Clients {
     });
   }
 
-  async send(command: KvCommand): Promise<KvResult> {
-    return (await this.raw.propose(encodeCommand(command))).result as KvResult;
+  async send(command: StoreCommand): Promise<StoreResult> {
+    return (await this.raw.propose(encodeCommand(command))).result as StoreResult;
   }
 
   /** Sends a command for each number below `count`. */
-  sendEach(count: number, commandFor: (n: number) => KvCommand, atOnce = 256): Promise<void> {
+  sendEach(count: number, commandFor: (n: number) => StoreCommand, atOnce = 256): Promise<void> {
     return forEach(count, (n) => this.send(commandFor(n)), atOnce);
   }
 
@@ -264,7 +264,7 @@ export function proposal(command: SessionCommand): Request {
 }
 
 /** Returns a command without a session. Without credentials, each client may send those. */
-export function plain(command: KvCommand): Request {
+export function plain(command: StoreCommand): Request {
   return proposal({ type: "plain", payload: encodeCommand(command) });
 }
 

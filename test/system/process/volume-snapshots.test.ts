@@ -5,7 +5,7 @@ import { cpSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { MEMBER_IDS } from "../../../src/tools/cli/local-cluster/cluster.ts";
-import { KvClient } from "../../../src/store/client/client.ts";
+import { Client } from "../../../src/store/client/client.ts";
 import { PATIENCE_MS, quorate, temporaryFolder } from "../../tools/cli/support.ts";
 import { Machines } from "./machines.ts";
 
@@ -15,7 +15,7 @@ test("store rule 77: clients refuse a cluster that was started from copies, and 
   const snapshots = await temporaryFolder();
   const machines = await Machines.cluster(MEMBER_IDS, { killable: MEMBER_IDS });
   const endpoints = MEMBER_IDS.map((id) => machines.address(id));
-  const client = KvClient.connect({ endpoints, timeoutMs: PATIENCE_MS, retryMaxMs: 50 });
+  const client = Client.connect({ endpoints, timeoutMs: PATIENCE_MS, retryMaxMs: 50 });
   onTestFinished(() => client.close());
   const nextToken = (): Promise<number> => client.lock("l").run(({ token }) => token);
   const putCopiesBack = async (): Promise<void> => {

@@ -6,7 +6,7 @@
 import { setTimeout as delay } from "node:timers/promises";
 import type { LogIndex } from "../../../src/raft/core/types.ts";
 import { isRaftError, RaftError } from "../../../src/raft/errors.ts";
-import { KvClient } from "../../../src/store/client/client.ts";
+import { Client } from "../../../src/store/client/client.ts";
 import { systemClock } from "../../../src/raft/interfaces/clock.ts";
 import { TcpClientLink } from "../../../src/raft/transport/tcp-client.ts";
 import { Ledger, tokenText } from "./ledger.ts";
@@ -36,7 +36,7 @@ export interface WorkloadOptions {
 export class Workload {
   readonly ledger: Ledger;
   readonly #options: WorkloadOptions;
-  readonly #clients: readonly KvClient[];
+  readonly #clients: readonly Client[];
   readonly #writers: Promise<void>[] = [];
   /** Number of writers of all earlier clients, so that each writer has keys of its own. */
   readonly #formerWriters: number;
@@ -107,7 +107,7 @@ export class Workload {
     }
   }
 
-  async #untilApplied(client: KvClient, index: LogIndex, timeoutMs: number): Promise<void> {
+  async #untilApplied(client: Client, index: LogIndex, timeoutMs: number): Promise<void> {
     const deadline = systemClock.now() + timeoutMs;
     for (;;) {
       const { id, lastApplied } = await client.status();
@@ -120,7 +120,7 @@ export class Workload {
     }
   }
 
-  async #write(client: KvClient, writer: number): Promise<void> {
+  async #write(client: Client, writer: number): Promise<void> {
     const { seed } = this.#options;
     const next = generator(seed + writer);
     for (let number = 1; !this.#stopping; number += 1) {
@@ -153,8 +153,8 @@ export class Workload {
   }
 }
 
-export function connect(endpoints: readonly string[], timeoutMs: number): KvClient {
-  return KvClient.connect({
+export function connect(endpoints: readonly string[], timeoutMs: number): Client {
+  return Client.connect({
     endpoints,
     link: new TcpClientLink({ clock: systemClock }),
     timeoutMs,
@@ -163,7 +163,7 @@ export function connect(endpoints: readonly string[], timeoutMs: number): KvClie
   });
 }
 
-async function readAll(client: KvClient): Promise<ReadonlyMap<string, string>> {
+async function readAll(client: Client): Promise<ReadonlyMap<string, string>> {
   const state = new Map<string, string>();
   for (let start = ""; ;) {
     const options = { consistency: "local" } as const;

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { connect } from "../../../src/index.ts";
-import type { KvClient } from "../../../src/index.ts";
+import type { Client } from "../../../src/index.ts";
 import { endpointsFrom, freePorts, Program } from "../../tools/cli/support.ts";
 import { APP, PATIENTLY, setUp, taskkill, tearDown, WindowsNode } from "./wine.ts";
 
@@ -22,14 +22,14 @@ const service = (options: object): WindowsNode =>
 const peersFrom = (port: number): string =>
   [0, 1, 2].map((at) => `n${at + 1}=127.0.0.1:${port + at}`).join();
 
-function clientOf(endpoints: string): KvClient {
+function clientOf(endpoints: string): Client {
   const client = connect({ endpoints: endpoints.split(","), timeoutMs: PATIENTLY.timeout });
   onTestFinished(() => client.close());
   return client;
 }
 
 /** Increments a key until the returned function is called, which checks that each increment has counted once. */
-function keepCounting(client: KvClient): () => Promise<void> {
+function keepCounting(client: Client): () => Promise<void> {
   const stop = new AbortController();
   const counting = (async () => {
     for (let count = 1; !stop.signal.aborted; count += 1)

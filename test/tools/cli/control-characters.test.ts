@@ -2,7 +2,7 @@
 
 import { expect, onTestFinished, test, vi } from "vitest";
 import { systemClock } from "../../../src/raft/index.ts";
-import { KvClient } from "../../../src/store/client/client.ts";
+import { Client } from "../../../src/store/client/client.ts";
 import { lineLogger } from "../../../src/raft/util/logging.ts";
 import { FakeSource, refuse } from "../../store/support/fake-source.ts";
 import { freePorts, Program, quorate, startMember, temporaryFolder, untilLed } from "./support.ts";
@@ -21,7 +21,7 @@ async function startStore() {
   const [address, data] = [`127.0.0.1:${await freePorts()}`, await temporaryFolder()];
   const member = startMember("node", "--id", "n1", "--peers", `n1=${address}`, "--data", data);
   await untilLed([member]);
-  const client = KvClient.connect({ endpoints: [address], timeoutMs: 60_000 });
+  const client = Client.connect({ endpoints: [address], timeoutMs: 60_000 });
   onTestFinished(() => client.close());
   await client.put(EVIL, EVIL);
   const run = (...args: readonly string[]) => quorate(...args, "--endpoints", address);

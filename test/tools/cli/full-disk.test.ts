@@ -4,7 +4,7 @@
 import { randomBytes } from "node:crypto";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { KvClient } from "../../../src/store/client/client.ts";
+import { Client } from "../../../src/store/client/client.ts";
 import { TcpClientLink } from "../../../src/raft/transport/tcp-client.ts";
 import { failureOf } from "../../raft/node/support/outcome.ts";
 import { freePorts, PATIENCE_MS, quorate, startMember, temporaryFolder } from "./support.ts";
@@ -16,7 +16,7 @@ test("a full member refuses new data and says so, restarts, and accepts data aga
   const start = () => startMember("node", ...place, "--quota-mib", "16");
   const first = start();
   const link = new TcpClientLink();
-  const client = KvClient.connect({ endpoints: [address], link, timeoutMs: PATIENCE_MS });
+  const client = Client.connect({ endpoints: [address], link, timeoutMs: PATIENCE_MS });
   onTestFinished(() => client.close());
   let count = 0;
   const fill = async (): Promise<void> => {

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { Collector } from "../../../src/tools/dashboard/collector.ts";
 import { RaftError } from "../../../src/raft/errors.ts";
-import { KvClient } from "../../../src/store/client/client.ts";
+import { Client } from "../../../src/store/client/client.ts";
 import { TcpClientLink } from "../../../src/raft/transport/tcp-client.ts";
 import { onAbort } from "../../../src/raft/util/scope.ts";
 import { TcpProxy } from "../../support/proxy.ts";
@@ -43,7 +43,7 @@ test("the command line and a client work through a balancer that leads only to f
   const members = clusterArguments(folder, basePort).map((args) => startMember(...args));
   await untilLed(members);
   const addresses = endpointsFrom(basePort).split(",");
-  await using direct = KvClient.connect(addresses);
+  await using direct = Client.connect(addresses);
   const leader = await direct.waitForLeader();
   const [first = "", second] = addresses.filter((address) => address !== leader.address);
   const balancer = await TcpProxy.start(first);
@@ -55,7 +55,7 @@ test("the command line and a client work through a balancer that leads only to f
   expect((await run("members")).stdout).toMatch(/:\d+ +leader/);
   expect(await run("backup", join(folder, "backup"))).toMatchObject({ code: 0 });
 
-  await using client = KvClient.connect(balancer.address);
+  await using client = Client.connect(balancer.address);
   await client.increment("n");
   balancer.target = second;
   const writes = Promise.all(Array.from({ length: 500 }, () => client.increment("n")));
@@ -120,7 +120,7 @@ test("quorate status and quorate report describe every member behind a balancer"
 test("the dashboard shows every member behind a balancer, and notices when one stops and returns", async () => {
   const { commandLines, members, balancer } = await behindBalancer();
   const endpoints = [balancer.address];
-  await using client = KvClient.connect(endpoints);
+  await using client = Client.connect(endpoints);
   const collector = new Collector(client);
   onTestFinished(() => collector.close());
   const answering = () =>

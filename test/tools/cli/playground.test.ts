@@ -1,14 +1,14 @@
 /** Tests the clients that give the page of `quorate start` something to show. */
 
 import { expect, onTestFinished, test, vi } from "vitest";
-import { KvClient } from "../../../src/store/client/client.ts";
+import { Client } from "../../../src/store/client/client.ts";
 import { LocalCluster } from "../../../src/tools/cli/local-cluster/cluster.ts";
 import { LocalPlayground } from "../../../src/tools/cli/local-cluster/playground.ts";
 
 test("a page that is opened while the members stop starts no work", async () => {
   const cluster = new LocalCluster({ folder: "unused", basePort: 1 });
   const playground = new LocalPlayground(cluster);
-  const calls = [vi.spyOn(KvClient.prototype, "increment"), vi.spyOn(KvClient.prototype, "lock")];
+  const calls = [vi.spyOn(Client.prototype, "increment"), vi.spyOn(Client.prototype, "lock")];
   onTestFinished(() => void vi.restoreAllMocks());
   await playground.close();
 

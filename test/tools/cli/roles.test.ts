@@ -4,7 +4,7 @@ import { existsSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { KvClient } from "../../../src/store/client/client.ts";
+import { Client } from "../../../src/store/client/client.ts";
 import { createSecret, createToken } from "../../../src/raft/transport/tokens.ts";
 import { TcpClientLink } from "../../../src/raft/transport/tcp-client.ts";
 import {
@@ -35,7 +35,7 @@ test("an application uses the store but cannot run the cluster, and the log name
   const [endpoint = ""] = endpointsFrom(basePort).split(",");
   const run = (name: string, ...command: string[]) =>
     quorate(...command, ...as(name), "--endpoints", endpoint);
-  await using client = KvClient.connect({
+  await using client = Client.connect({
     endpoints: [endpoint],
     link: new TcpClientLink({ secret: secrets.shop }),
   });

@@ -12,7 +12,7 @@ import {
   RaftNode,
 } from "../../../src/raft/index.ts";
 import type { NodeOptions, StateMachine } from "../../../src/raft/index.ts";
-import { KvClient } from "../../../src/store/client/client.ts";
+import { Client } from "../../../src/store/client/client.ts";
 import { kvStore } from "../../../src/store/member/index.ts";
 import { TcpTransport } from "../../../src/raft/transport/tcp.ts";
 import { clusterArguments, freePorts, quorate, startMember, temporaryFolder } from "./support.ts";
@@ -57,12 +57,12 @@ function served(name: string | undefined): Pick<NodeOptions, "stateMachine" | "o
 }
 
 test.each(["counter", undefined])(
-  "a KvClient writes nothing to a state machine with the name %s",
+  "a Client writes nothing to a state machine with the name %s",
   async (name) => {
     const { node, address } = await start(await freePorts(), served(name));
     await node.ready();
     const { lastIndex } = node.status();
-    await using client = KvClient.connect(address);
+    await using client = Client.connect(address);
 
     await expect(client.put("a", "b")).rejects.toMatchObject({
       ...WRONG,

@@ -5,7 +5,7 @@ import { cp, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { freeBasePort } from "../../../src/tools/cli/local-cluster/cluster.ts";
-import { KvClient } from "../../../src/store/client/client.ts";
+import { Client } from "../../../src/store/client/client.ts";
 import {
   endpointsFrom,
   PATIENCE_MS,
@@ -46,7 +46,7 @@ async function cluster() {
   const members = (...args: string[]) => quorate("members", ...args, ...endpoints);
   /** Returns the name of a member that does not lead. */
   const follower = async (): Promise<string> => {
-    await using client = KvClient.connect(endpointsFrom(port));
+    await using client = Client.connect(endpointsFrom(port));
     return (await client.waitForLeader()).id === "n1" ? "n2" : "n1";
   };
   const write = async (): Promise<void> =>

@@ -9,7 +9,7 @@ import express from "express";
 import { fastify } from "fastify";
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { connect, defineMachine, table, workflow } from "../../../src/index.ts";
-import type { KvClient } from "../../../src/index.ts";
+import type { Client } from "../../../src/index.ts";
 import { TcpClientLink } from "../../../src/raft/client/index.ts";
 import { RaftError, rejection } from "../../../src/raft/errors.ts";
 import { memoryStorage, RaftNode, TcpTransport } from "../../../src/raft/index.ts";
@@ -32,7 +32,7 @@ const desk = defineMachine("desk", {
 
 let node: Pick<RaftNode, "waitForLeader" | typeof Symbol.asyncDispose>;
 let address: string;
-let db: KvClient;
+let db: Client;
 
 beforeAll(async () => {
   address = `127.0.0.1:${await freePorts()}`;

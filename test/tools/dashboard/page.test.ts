@@ -7,7 +7,7 @@ import { chromium } from "playwright-core";
 import { expect, onTestFinished, test } from "vitest";
 import { withClients } from "../../../src/raft/client/index.ts";
 import { jsonState, memoryStorage, RaftNode } from "../../../src/raft/index.ts";
-import { KvClient } from "../../../src/store/client/client.ts";
+import { Client } from "../../../src/store/client/client.ts";
 import { kvStore } from "../../../src/store/member/index.ts";
 import { TcpTransport } from "../../../src/raft/transport/tcp.ts";
 import {
@@ -149,7 +149,7 @@ test("the page shows a job with its data, progress, error and result, and retrie
     ...kvStore(),
   });
   await node.waitForLeader();
-  await using client = KvClient.connect([address]);
+  await using client = Client.connect([address]);
   const queue = client.queue("mail");
   let calls = 0;
   void queue.work((job) => {

@@ -1,7 +1,7 @@
 /** Fills a store like that of a large shop: 100,000 keys, 10,000 dead letters, schedules, and the oddest values and names. */
 
 import { vi } from "vitest";
-import type { KvClient, KvValue } from "../../../src/index.ts";
+import type { Client, PlainValue } from "../../../src/index.ts";
 
 export const HTML = "<img src=x onerror=document.title='attack'>";
 export const LONG = `${"長".repeat(1000)}-end`;
@@ -12,8 +12,8 @@ const PATIENCE = { timeout: 120_000 };
 export const idOf = (number: number): string => `order-${String(number).padStart(5, "0")}`;
 const mailOf = (number: number): string => `${PEOPLE[number % 7]}${number}@example.com`;
 
-export async function fillKeys(db: KvClient): Promise<void> {
-  const fill = async (length: number, entryAt: (at: number) => readonly [string, KvValue]) => {
+export async function fillKeys(db: Client): Promise<void> {
+  const fill = async (length: number, entryAt: (at: number) => readonly [string, PlainValue]) => {
     for (let start = 0; start < length; start += 1000) {
       const entries = Array.from({ length: 1000 }, (_, at) => entryAt(start + at));
       await db.transaction({ then: entries.map(([key, value]) => ({ type: "put", key, value })) });
@@ -33,7 +33,7 @@ export async function fillKeys(db: KvClient): Promise<void> {
   await fill(9000, (at) => [`users/${at}`, { mail: mailOf(at), name: PEOPLE[at % 7] }]);
   await fill(20_000, (at) => [`sess:${at}`, "token"]);
   await db.put("seats/holds/A1", { user: "ann" }, { ttlMs: 600_000 });
-  const odd: Readonly<Record<string, KvValue>> = {
+  const odd: Readonly<Record<string, PlainValue>> = {
     [HTML]: { [HTML]: `</script>${HTML}` },
     [LONG]: true,
     "a&b=c#d?e+f %41": "",
@@ -48,7 +48,7 @@ export async function fillKeys(db: KvClient): Promise<void> {
 }
 
 /** Adds jobs, and lets each of them fail once or twice. */
-export async function addDeadLetters(db: KvClient, name: string, length: number): Promise<void> {
+export async function addDeadLetters(db: Client, name: string, length: number): Promise<void> {
   const [queue, stop] = [db.queue<{ to: string; order: number }>(name), new AbortController()];
   const limits = { maxDeadLetters: 20_000, maxRunning: 1000, backoff: { baseMs: 1 } };
   await queue.configure({ ...limits, maxAttempts: 1 });
@@ -70,7 +70,7 @@ export async function addDeadLetters(db: KvClient, name: string, length: number)
   await working;
 }
 
-export async function fillQueues(db: KvClient): Promise<void> {
+export async function fillQueues(db: Client): Promise<void> {
   await addDeadLetters(db, "mail", 10_000);
   const exports = db.queue("exports");
   await exports.enqueueMany(PEOPLE.map((user) => ({ id: `export-${user}`, data: { user } })));

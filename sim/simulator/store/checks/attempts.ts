@@ -5,7 +5,7 @@
  */
 
 import { Calls } from "../../../../src/raft/client/calls.ts";
-import type { ClientOptions } from "../../../../src/raft/client/options.ts";
+import type { RaftClientOptions } from "../../../../src/raft/client/options.ts";
 import { isRaftError } from "../../../../src/raft/errors.ts";
 import type { ClientLink } from "../../../../src/raft/interfaces/transport.ts";
 import { decodeRequests } from "../../../../src/raft/protocol/requests.ts";
@@ -70,7 +70,11 @@ export class ObservedCalls extends Calls {
   readonly #attempts: Attempts;
   readonly #sendings: Map<string, Sending>;
 
-  constructor(options: ClientOptions & { link: ClientLink }, bounds: Bounds, attempts: Attempts) {
+  constructor(
+    options: RaftClientOptions & { link: ClientLink },
+    bounds: Bounds,
+    attempts: Attempts,
+  ) {
     const sendings = new Map<string, Sending>();
     const link = observed(options.link, sendings, attempts);
     super({ ...options, link }, {}, STORE_NAME, bounds);

@@ -9,13 +9,13 @@ import { checkWitness } from "../../history/witness.ts";
 import { ClientChecks } from "./client-checks.ts";
 import { LeaseChecks } from "./lease-checks.ts";
 import { MachineChecks } from "./machine-checks.ts";
-import type { KvOperation } from "../clients/operation.ts";
+import type { KeyOperation } from "../clients/operation.ts";
 import { problemOfWrongClock } from "./wall-clocks.ts";
 import type { Scene } from "../clients/process.ts";
 import type { FeatureChecks } from "../features/feature.ts";
 import { FEATURES } from "../features/features.ts";
 
-export class KvChecks implements ApplicationChecks<KvOperation> {
+export class StoreChecks implements ApplicationChecks<KeyOperation> {
   readonly #ghost: Ghost;
   readonly #machines: MachineChecks;
   readonly #clients: ClientChecks;
@@ -72,12 +72,12 @@ export class KvChecks implements ApplicationChecks<KvOperation> {
     return this.#machines.checkSnapshot(view, index, chunks);
   }
 
-  onInvoke(operation: KvOperation): void {
+  onInvoke(operation: KeyOperation): void {
     this.#clients.onInvoke(operation);
     for (const checks of this.#features) checks.onInvoke?.(operation);
   }
 
-  onReturn(operation: KvOperation): void {
+  onReturn(operation: KeyOperation): void {
     this.#clients.onReturn(operation);
     this.#leases.onReturn(operation);
     const { step, error } = operation;
@@ -90,7 +90,7 @@ export class KvChecks implements ApplicationChecks<KvOperation> {
   }
 
   /** Checks that the whole history is linearizable, and that nothing has outlived its lease, and that all jobs have ended. */
-  checkEnd(history: readonly KvOperation[], settled: readonly number[]): void {
+  checkEnd(history: readonly KeyOperation[], settled: readonly number[]): void {
     const isAtRest = settled.length > 0 && history.every(({ outcome }) => outcome !== undefined);
     if (isAtRest) {
       this.#leases.checkRest(this.#machines.model.store);
@@ -105,7 +105,7 @@ export class KvChecks implements ApplicationChecks<KvOperation> {
     this.#ghost.report("LIN", `the history is not linearizable: ${text}`, undefined);
   }
 
-  #sceneOf(operation: KvOperation): Scene {
+  #sceneOf(operation: KeyOperation): Scene {
     const { cluster } = operation;
     this.#machines.follow();
     return {
@@ -121,7 +121,7 @@ export class KvChecks implements ApplicationChecks<KvOperation> {
     };
   }
 
-  #report({ client, type }: KvOperation, property: string, text: string | undefined): void {
+  #report({ client, type }: KeyOperation, property: string, text: string | undefined): void {
     if (text !== undefined)
       this.#ghost.report(property, `client ${client + 1} (${type}) ${text}`, undefined);
   }

@@ -10,7 +10,7 @@ import { deepEqual } from "../../util/deep-equal.ts";
 import type { MachineChecks } from "./machine-checks.ts";
 import { indexIn } from "./exactly-once.ts";
 import { CELL_PREFIX, CELLS, labelOf, VERSION_CELL } from "../features/ledger/machine.ts";
-import type { KvOperation, OwnRead } from "../clients/operation.ts";
+import type { KeyOperation, OwnRead } from "../clients/operation.ts";
 import { textsWrittenBy } from "../model/decoded-commands.ts";
 
 export class ClientChecks {
@@ -30,12 +30,12 @@ export class ClientChecks {
     this.#machines = machines;
   }
 
-  onInvoke(operation: KvOperation): void {
+  onInvoke(operation: KeyOperation): void {
     const committed = this.#ghost.golden.lastIndex;
     this.#atStart.set(operation.id, { acknowledged: this.#acknowledged, committed });
   }
 
-  onReturn(operation: KvOperation): void {
+  onReturn(operation: KeyOperation): void {
     const { index, outcome, type } = operation;
     const { acknowledged: floor = 0, committed = 0 } = this.#atStart.get(operation.id) ?? {};
     this.#atStart.delete(operation.id);
@@ -88,7 +88,7 @@ export class ClientChecks {
     }
   }
 
-  #onRejected(operation: KvOperation): void {
+  #onRejected(operation: KeyOperation): void {
     const { value, type } = operation;
     if (typeof value !== "string" || type === "get" || type === "local-get") return;
     this.onCommit();
@@ -97,7 +97,7 @@ export class ClientChecks {
     this.#ghost.onChecked("honest");
   }
 
-  #checkRead(operation: KvOperation, index: LogIndex): void {
+  #checkRead(operation: KeyOperation, index: LogIndex): void {
     const { key, found, foundIndex } = operation;
     const expected = this.#machines.model.store.at(key, index);
     if (expected?.value === found && expected?.modifiedIndex === foundIndex) return;
@@ -108,7 +108,7 @@ export class ClientChecks {
     );
   }
 
-  #checkOwnRead(operation: KvOperation, read: OwnRead, committed: LogIndex): void {
+  #checkOwnRead(operation: KeyOperation, read: OwnRead, committed: LogIndex): void {
     this.#machines.follow();
     const { store } = this.#machines.model;
     const { lastIndex } = this.#ghost.golden;
@@ -131,7 +131,7 @@ export class ClientChecks {
     this.#ghost.report(hasValues ? "S61" : "S58", text, undefined);
   }
 
-  #checkWrite(operation: KvOperation, index: LogIndex): void {
+  #checkWrite(operation: KeyOperation, index: LogIndex): void {
     this.#machines.once.onReply(operation, index);
     const texts = textsWrittenBy(this.#machines.readings.at(index)?.command);
     if (typeof operation.value === "string" && !texts.includes(operation.value)) {
@@ -148,7 +148,7 @@ export class ClientChecks {
     this.#checkResult(operation, index, { status: operation.status, previous });
   }
 
-  #checkResult(operation: KvOperation, index: LogIndex, result: unknown): void {
+  #checkResult(operation: KeyOperation, index: LogIndex, result: unknown): void {
     const told = { type: "applied", index, result };
     const expected = this.#machines.resultAt(index);
     if (!deepEqual(told, expected)) {
@@ -160,7 +160,7 @@ export class ClientChecks {
     }
   }
 
-  #report(property: string, { client, type, key, id }: KvOperation, text: string): void {
+  #report(property: string, { client, type, key, id }: KeyOperation, text: string): void {
     const who = `operation ${id} (${type} ${key} of client ${client + 1})`;
     this.#ghost.report(property, `${who} ${text}`, undefined);
   }

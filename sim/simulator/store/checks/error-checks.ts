@@ -5,7 +5,7 @@ import { isRaftError } from "../../../../src/raft/errors.ts";
 import type { RaftError, RaftErrorCode } from "../../../../src/raft/errors.ts";
 import { isObject } from "../../../../src/raft/util/check-options.ts";
 import { partsOf } from "../../../../src/store/client/client.ts";
-import type { KvClient } from "../../../../src/store/client/client.ts";
+import type { Client } from "../../../../src/store/client/client.ts";
 import type { WorkloadWorld } from "../../cluster/application.ts";
 import { limitsOf, losesSessions, measuresDisks, shrinks } from "../../schedule/limits.ts";
 import type { Schedule } from "../../schedule/schedule.ts";
@@ -88,9 +88,9 @@ const checkedErrors = new WeakSet<object>();
 
 /** Checks the errors of all methods of a client, and of the objects that they return. */
 export function checkErrors(
-  client: KvClient,
+  client: Client,
   world: Pick<WorkloadWorld<never>, "schedule" | "ghost">,
-): KvClient {
+): Client {
   const { settings, closing } = partsOf(client).calls;
   return withChecks(client, "", {}, ({ method, options }) => {
     const startedAt = settings.clock.now();

@@ -9,7 +9,7 @@ import type { AppliedCommand } from "../../../../src/raft/interfaces/state-machi
 import type { Ghost, NodeView } from "../../safety/ghost.ts";
 import { deepEqual } from "../../util/deep-equal.ts";
 import { readingOf, textsWrittenBy } from "../model/decoded-commands.ts";
-import type { KvOperation } from "../clients/operation.ts";
+import type { KeyOperation } from "../clients/operation.ts";
 
 /** A decoded command in the log. */
 interface Copy {
@@ -69,7 +69,7 @@ export class OnceChecks {
   }
 
   /** Checks the index of a write that was reported to a client. */
-  onReply({ id, client }: KvOperation, index: LogIndex): void {
+  onReply({ id, client }: KeyOperation, index: LogIndex): void {
     const name = this.#copies[index]?.name;
     const first = name === undefined ? undefined : this.#executed.get(name);
     if (first === undefined || first.index === index) return;

@@ -8,7 +8,7 @@ import type { LogIndex } from "../../../../src/raft/core/types.ts";
 import type { Ghost } from "../../safety/ghost.ts";
 import { MAX_LEASE_DRIFT_PPM } from "../../schedule/leases.ts";
 import { MILLION } from "../../util/random.ts";
-import type { KvOperation } from "../clients/operation.ts";
+import type { KeyOperation } from "../clients/operation.ts";
 import type { StoreModel } from "../model/store-model.ts";
 
 /** Hostile clients also choose lifetimes of more than this many milliseconds, which no run outlasts. */
@@ -42,7 +42,7 @@ export class LeaseChecks {
   }
 
   /** Remembers when a client has sent a write, which has got its cluster time later. */
-  onReturn({ status, result, index, startUs }: KvOperation): void {
+  onReturn({ status, result, index, startUs }: KeyOperation): void {
     const isWrite = status !== undefined || result !== undefined;
     const time = this.#ghost.golden.at(index ?? 0)?.entry.time;
     if (!isWrite || time === undefined) return;

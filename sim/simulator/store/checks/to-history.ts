@@ -2,12 +2,12 @@
 
 import type { LogIndex } from "../../../../src/raft/core/types.ts";
 import type { StoredValue } from "../../../../src/store/protocol/values.ts";
-import type { KvCommand } from "../../../../src/store/protocol/commands.ts";
+import type { StoreCommand } from "../../../../src/store/protocol/commands.ts";
 import type { GoldenCommand } from "../../history/golden-log.ts";
 import type { Call, HistoryValue, Operation, Result, ResultStatus } from "../../history/history.ts";
 import { GUEST_PREFIX } from "../features/indexes/machine.ts";
 import { LEDGER_PREFIX } from "../features/ledger/machine.ts";
-import type { KvOperation } from "../clients/operation.ts";
+import type { KeyOperation } from "../clients/operation.ts";
 import { isForRandomCommands } from "../clients/random-command.ts";
 import { isCall } from "../../schedule/schedule.ts";
 
@@ -15,7 +15,7 @@ import { isCall } from "../../schedule/schedule.ts";
  * Converts operations, which must be in the order of their start. An unfinished operation has an unknown outcome. Random commands and
  * programs are left out, because they use keys of their own.
  */
-export function historyOf(operations: readonly KvOperation[]): readonly Operation[] {
+export function historyOf(operations: readonly KeyOperation[]): readonly Operation[] {
   const nameOf = clientNames();
   return operations.flatMap((operation) => {
     const client = nameOf(operation);
@@ -28,7 +28,7 @@ export function historyOf(operations: readonly KvOperation[]): readonly Operatio
 }
 
 /** Returns client names like those of `HistoryRecorder`: "c1", and "c1/2" after the client has given up a call. */
-function clientNames(): (operation: KvOperation) => string {
+function clientNames(): (operation: KeyOperation) => string {
   const clients = new Map<number, { name: number; givenUpAt: number }>();
   return ({ client, outcome, startStep, endStep }) => {
     const known = clients.get(client) ?? { name: 1, givenUpAt: Infinity };
@@ -46,7 +46,7 @@ function clientNames(): (operation: KvOperation) => string {
 /** Converts an executed command. Returns `undefined` if it is not a write of a client. */
 export function goldenCommand(
   index: LogIndex,
-  command: KvCommand | undefined,
+  command: StoreCommand | undefined,
 ): GoldenCommand | undefined {
   const key = command !== undefined && "key" in command ? command.key : undefined;
   // The keys of elections, services and two-phase commit begin with an underscore.
@@ -58,7 +58,7 @@ export function goldenCommand(
   return call === undefined ? undefined : { index, call };
 }
 
-function callOf({ type, key, value, expected }: KvOperation): Call | undefined {
+function callOf({ type, key, value, expected }: KeyOperation): Call | undefined {
   if (!isCall(type)) return undefined;
   switch (type) {
     case "command":
@@ -85,7 +85,7 @@ function callOf({ type, key, value, expected }: KvOperation): Call | undefined {
   }
 }
 
-function callIn(command: KvCommand): Call | undefined {
+function callIn(command: StoreCommand): Call | undefined {
   switch (command.type) {
     case "put":
       return { op: "put", key: command.key, value: plainValue(command.value) };
@@ -114,7 +114,7 @@ function callIn(command: KvCommand): Call | undefined {
   }
 }
 
-function resultOf(operation: KvOperation): Result | undefined {
+function resultOf(operation: KeyOperation): Result | undefined {
   const { outcome, status, found, foundIndex, index, isPlain } = operation;
   if (outcome === "rejected") return { status: "rejected", previous: undefined, index: undefined };
   if (outcome !== "ok") return undefined;

@@ -2,7 +2,7 @@
 
 import type { Clock } from "../../../../src/raft/interfaces/clock.ts";
 import { Wait } from "../../../../src/raft/interfaces/waiting.ts";
-import type { KvStore } from "../../../../src/store/member/kv-store.ts";
+import type { StoreParts } from "../../../../src/store/member/kv-store.ts";
 import type { MachineAnswer } from "../../../../src/store/protocol/queries.ts";
 import { shrinks } from "../../schedule/limits.ts";
 import type { Schedule } from "../../schedule/schedule.ts";
@@ -13,7 +13,7 @@ const REPEAT_EVERY_MS = 100;
 
 /** Repeats the sleeping queries of a member before it applies commands. Each must wait again, and none may be older than a restore. */
 export function checkWakeUps(
-  machine: KvStore["stateMachine"],
+  machine: StoreParts["stateMachine"],
   clock: Clock,
   schedule: Schedule,
   report: (property: string, text: string) => void,

@@ -4,7 +4,7 @@
  */
 
 import type { LogIndex } from "../../../../src/raft/core/types.ts";
-import type { KvClient } from "../../../../src/store/client/client.ts";
+import type { Client } from "../../../../src/store/client/client.ts";
 import { correctMs } from "../../engine/wall-clock.ts";
 import type { SteadyClocks } from "../../engine/wall-clock.ts";
 import type { ActionType } from "../../schedule/action.ts";
@@ -41,7 +41,7 @@ export function steadyClocksOf(schedule: Schedule): SteadyClocks | undefined {
 }
 
 /** Reads a key whose lifetime is over. `index` is that of its write. */
-export async function readEnded(kv: KvClient, key: string, index: LogIndex): Promise<Step> {
+export async function readEnded(kv: Client, key: string, index: LogIndex): Promise<Step> {
   const options = { timeoutMs: 3000 };
   const found =
     index % 2 === 0

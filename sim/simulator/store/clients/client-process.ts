@@ -9,10 +9,10 @@ import { Scope } from "../../../../src/raft/util/scope.ts";
 import { silentLogger } from "../../../../src/raft/util/logging.ts";
 import type { Caller, ClientLink } from "../../../../src/raft/interfaces/transport.ts";
 import { storeCalls } from "../../../../src/store/client/calls.ts";
-import { KvClient } from "../../../../src/store/client/client.ts";
+import { Client } from "../../../../src/store/client/client.ts";
 import { ClientLeases } from "../../../../src/store/client/leases.ts";
 import type { StoreBounds } from "../../../../src/store/protocol/bounds.ts";
-import type { KvCommand, ResultOf } from "../../../../src/store/protocol/commands.ts";
+import type { StoreCommand, ResultOf } from "../../../../src/store/protocol/commands.ts";
 import { encodeCommand } from "../../../../src/store/protocol/commands.ts";
 import type { WorkloadWorld } from "../../cluster/application.ts";
 import { Oscillator, SimClock } from "../../engine/clock.ts";
@@ -34,8 +34,8 @@ export interface ClientProcess extends Handles {
   readonly number: number;
   readonly actor: Actor;
   readonly clock: SimClock;
-  readonly kv: KvClient;
-  /** For random commands, most of which a `KvClient` only sends as a part of other calls. */
+  readonly kv: Client;
+  /** For random commands, most of which a `Client` only sends as a part of other calls. */
   readonly calls: AwkwardCalls;
 }
 
@@ -47,19 +47,19 @@ export interface ClientWorld extends Pick<
   readonly attempts?: Attempts;
 }
 
-/** Like `KvClient.connect`, with these limits. The name and the process of this machine must not influence the run. */
+/** Like `Client.connect`, with these limits. The name and the process of this machine must not influence the run. */
 export function clientOf(
   calls: Calls,
   bounds: StoreBounds,
   leaseTtlMs: number = LEASE_TTL_MS,
-): KvClient {
+): Client {
   const process = Math.floor(calls.settings.random() * 2 ** 30) + 1;
-  const encode = (command: KvCommand): Uint8Array =>
+  const encode = (command: StoreCommand): Uint8Array =>
     encodeCommand(
       command.type === "grant-lease" ? { ...command, host: "simulated", process } : command,
     );
   const settings = { ...calls.settings, leaseTtlMs, logger: silentLogger };
-  return new KvClient(calls, new ClientLeases(storeCalls(calls, encode, bounds), settings));
+  return new Client(calls, new ClientLeases(storeCalls(calls, encode, bounds), settings));
 }
 
 /** Connects a new process. The renewals of its lease, and their answers, take up to one of `delaysMs`. */
@@ -144,7 +144,7 @@ function handlesOf(
   /** When the last successful request for each lease was sent. */
   const renewedAt = new Map<LogIndex, number>();
   const own = storeCalls(calls);
-  async function call<Command extends KvCommand>(
+  async function call<Command extends StoreCommand>(
     command: Command,
     options?: CallOptions,
     rules?: Rules,
@@ -169,7 +169,7 @@ function handlesOf(
     ...calls.settings,
     leaseTtlMs: LEASE_TTL_MS,
   });
-  const store = new KvClient(calls, leases);
+  const store = new Client(calls, leases);
   return {
     store,
     onlyCluster: () => calls.onlyCluster(),

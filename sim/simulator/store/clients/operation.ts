@@ -1,13 +1,13 @@
 /** Calls of the store's clients and their results. */
 
 import type { LogIndex } from "../../../../src/raft/core/types.ts";
-import type { KvCommand, KvResult } from "../../../../src/store/protocol/commands.ts";
+import type { StoreCommand, StoreResult } from "../../../../src/store/protocol/commands.ts";
 import type { ClientOperation } from "../../engine/trace.ts";
 import type { OperationType } from "../../schedule/schedule.ts";
 import type { Labels } from "../features/ledger/machine.ts";
 import type { Step } from "./process.ts";
 
-export interface KvOperation extends ClientOperation {
+export interface KeyOperation extends ClientOperation {
   readonly type: OperationType;
   readonly key: string;
   /** The value to write, or the amount of an increment. */
@@ -23,9 +23,9 @@ export interface KvOperation extends ClientOperation {
   /** With the outcome `"ok"`: log index of the write that set `found`. */
   foundIndex: LogIndex | undefined;
   /** Only for the type `"command"`. It has no key and no value. */
-  readonly command?: KvCommand | undefined;
+  readonly command?: StoreCommand | undefined;
   /** With the outcome `"ok"`: the result of `command`. */
-  result?: KvResult | undefined;
+  result?: StoreResult | undefined;
   /** Only for programs, with the outcome `"ok"`. */
   step?: Step | undefined;
   /** Only for programs: the id of the cluster, if the client has used no other one. */
@@ -48,19 +48,19 @@ export function callText({
   key,
   value,
   expected,
-}: Pick<KvOperation, "type" | "key" | "value" | "expected">): string {
+}: Pick<KeyOperation, "type" | "key" | "value" | "expected">): string {
   const what = value === undefined ? "" : ` ${inShort(value)}`;
   const instead = type === "cas" ? ` for ${inShort(expected)}` : "";
   return `${type} ${key}${what}${instead}`;
 }
 
 /** Describes a random command. */
-export function commandText({ type, ...fields }: KvCommand): string {
+export function commandText({ type, ...fields }: StoreCommand): string {
   return `${type} ${JSON.stringify(fields)}`;
 }
 
 /** Describes the result of a successful call. */
-export function answerText({ status, found, result }: KvOperation): string {
+export function answerText({ status, found, result }: KeyOperation): string {
   if (result !== undefined) return `returns ${JSON.stringify(result)}`;
   return status === undefined ? `finds ${inShort(found)}` : `is acknowledged (${status})`;
 }

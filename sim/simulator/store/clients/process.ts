@@ -5,7 +5,7 @@ import { isRaftError } from "../../../../src/raft/errors.ts";
 import type { Clock } from "../../../../src/raft/interfaces/clock.ts";
 import type { Caller, ClientLink } from "../../../../src/raft/interfaces/transport.ts";
 import { pause } from "../../../../src/raft/util/scope.ts";
-import type { KvClient } from "../../../../src/store/client/client.ts";
+import type { Client } from "../../../../src/store/client/client.ts";
 import { reasonFrom } from "../../../../src/store/client/jobs/attempt.ts";
 import type { JobHandler } from "../../../../src/store/client/jobs/attempt.ts";
 import type { Scheduler } from "../../engine/scheduler.ts";
@@ -48,7 +48,7 @@ export interface Process extends Handles {
   readonly number: number;
   /** A number that programs share if they are meant to compete. */
   readonly variant: number;
-  readonly kv: KvClient;
+  readonly kv: Client;
   readonly calls: AwkwardCalls;
   readonly clock: Clock;
   readonly rng: Rng;
@@ -63,7 +63,7 @@ export interface Process extends Handles {
   /** Returns a link on which the process has another role. Every address leads to the leader. */
   readonly linkAs: (caller: Caller) => ClientLink;
   /** Returns the client of a service that embeds a member, if the run has any. It is closed when the faults end. */
-  readonly embedded: () => KvClient | undefined;
+  readonly embedded: () => Client | undefined;
   /** Closes all connections of the process, so that answers are lost and calls are repeated. */
   readonly disconnect: () => void;
   readonly kill: () => void;
@@ -84,7 +84,7 @@ export interface Process extends Handles {
 
 /** A client of the store, and what it knows about its cluster and its leases. */
 export interface Handles {
-  readonly store: KvClient;
+  readonly store: Client;
   /** Returns the id of the cluster if `store` has used no other one. */
   readonly onlyCluster: () => string | undefined;
   /** Returns the ids of the leases on which `store` may still rely, according to its own clock. */

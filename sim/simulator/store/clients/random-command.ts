@@ -4,11 +4,11 @@
  */
 
 import type { LogIndex } from "../../../../src/raft/core/types.ts";
-import type { KvCommand } from "../../../../src/store/protocol/commands.ts";
+import type { StoreCommand } from "../../../../src/store/protocol/commands.ts";
 import type { JobEnd, WorkerId } from "../../../../src/store/protocol/jobs.ts";
 import { PRIORITIES } from "../../../../src/store/protocol/job-operations.ts";
 import type { JobOperation } from "../../../../src/store/protocol/job-operations.ts";
-import type { Expectation, KvOperation } from "../../../../src/store/protocol/keys.ts";
+import type { Expectation, KeyOperation } from "../../../../src/store/protocol/keys.ts";
 import type { TransactionOperation } from "../../../../src/store/protocol/transactions.ts";
 import { toStored } from "../../../../src/store/protocol/values.ts";
 import { EARLIEST_MS } from "../../engine/wall-clock.ts";
@@ -100,7 +100,7 @@ export function randomCommand(
   rng: Rng,
   leases: readonly LogIndex[],
   workers: readonly WorkerId[],
-): KvCommand {
+): StoreCommand {
   const lease = leases.length === 0 ? 1 : rng.pick(leases);
   const id = { name: rng.pick(["a", "a", "b"]), lease, request: rng.between(1, 20) };
   switch (rng.pick(KINDS)) {
@@ -132,7 +132,7 @@ export function randomCommand(
 }
 
 /** A schedule that no random command changes. A wall clock that jumps by up to an hour passes its occurrences again and again. */
-export const HOURLY_SCHEDULE: KvCommand = {
+export const HOURLY_SCHEDULE: StoreCommand = {
   type: "set-schedule",
   name: "hourly",
   cron: "0 * * * *",
@@ -144,17 +144,17 @@ export const HOURLY_SCHEDULE: KvCommand = {
 };
 
 /** Draws the write of a key that expires, and that nothing overwrites. */
-export function oneTimeCode(rng: Rng, id: number): KvCommand {
+export function oneTimeCode(rng: Rng, id: number): StoreCommand {
   const ttlMs = rng.pick([50, 500, MAX_TTL_MS]);
   return { type: "put", key: `${PREFIX}code${id}`, value: 1, ttlMs };
 }
 
 /** Other keys can get a longer lifetime without a new write, from `expire` or `keepTtl`. */
-export function isOneTimeCode(command: KvCommand): command is KvCommand<"put"> {
+export function isOneTimeCode(command: StoreCommand): command is StoreCommand<"put"> {
   return command.type === "put" && command.key.startsWith(`${PREFIX}code`);
 }
 
-function randomOperation(rng: Rng, lease: LogIndex): KvOperation {
+function randomOperation(rng: Rng, lease: LogIndex): KeyOperation {
   const key = randomKey(rng);
   const value = rng.pick(VALUES);
   const previous = rng.chance(500_000) ? true : undefined;
@@ -182,7 +182,7 @@ function randomOperation(rng: Rng, lease: LogIndex): KvOperation {
   }
 }
 
-function randomJobCommand(rng: Rng, lease: LogIndex, workers: readonly WorkerId[]): KvCommand {
+function randomJobCommand(rng: Rng, lease: LogIndex, workers: readonly WorkerId[]): StoreCommand {
   // Random requests for locks do not use this number.
   const own = { lease, request: 21 };
   const worker = workers.length === 0 ? own : rng.pick(workers);
@@ -253,7 +253,7 @@ function randomJobCommand(rng: Rng, lease: LogIndex, workers: readonly WorkerId[
   }
 }
 
-function randomScheduleCommand(rng: Rng): KvCommand {
+function randomScheduleCommand(rng: Rng): StoreCommand {
   // Each schedule has its own queue, so that its previous job is always found.
   const queue = randomQueue(rng);
   const name = `schedule of ${queue}`;

@@ -5,7 +5,7 @@
 
 import { Calls } from "../../../../src/raft/client/calls.ts";
 import type { Witness } from "../../../../src/raft/core/types.ts";
-import type { KvClient } from "../../../../src/store/client/client.ts";
+import type { Client } from "../../../../src/store/client/client.ts";
 import { OwnReads } from "../../../../src/store/client/own-reads.ts";
 import { serveOwnClient } from "../../../../src/store/member/own-client.ts";
 import { Board } from "../../../../src/store/protocol/board.ts";
@@ -23,10 +23,10 @@ import { limitsOf } from "../../schedule/limits.ts";
 import { addressOf } from "../../schedule/schedule.ts";
 import { Rng } from "../../util/random.ts";
 import { clientOf } from "./client-process.ts";
-import type { KvChecks } from "../checks/checks.ts";
+import type { StoreChecks } from "../checks/checks.ts";
 import { checkErrors } from "../checks/error-checks.ts";
 import { CELL_PREFIX, DEPLOYED, ledgerOf } from "../features/ledger/machine.ts";
-import type { KvOperation, OwnRead } from "./operation.ts";
+import type { KeyOperation, OwnRead } from "./operation.ts";
 
 /** The services read the keys that were written last. */
 const MAX_KEYS = 12;
@@ -43,7 +43,7 @@ interface Service {
   readonly slot: number;
   readonly actor: Actor;
   readonly clock: SimClock;
-  readonly kv: KvClient;
+  readonly kv: Client;
   readonly reads: OwnReads;
   detach: (() => void) | undefined;
   /** It reads nothing before this time in microseconds, so that its member gives up the lease. */
@@ -51,13 +51,13 @@ interface Service {
 }
 
 export class Services {
-  readonly #world: WorkloadWorld<KvOperation>;
+  readonly #world: WorkloadWorld<KeyOperation>;
   readonly #rng: Rng;
   readonly #services = new Map<number, Service>();
   #keys: readonly string[] = [];
   #lastId = FIRST_ID;
 
-  constructor(world: WorkloadWorld<KvOperation>) {
+  constructor(world: WorkloadWorld<KeyOperation>) {
     this.#world = world;
     this.#rng = new Rng(world.schedule.seed, "services");
   }
@@ -81,7 +81,7 @@ export class Services {
   }
 
   /** Returns the client of a random service, if there is any. */
-  pick(): KvClient | undefined {
+  pick(): Client | undefined {
     return this.#services.size === 0 ? undefined : this.#rng.pick([...this.#services.values()]).kv;
   }
 
@@ -149,7 +149,7 @@ export class Services {
   /** Reads what jobs, steps, commands and expiries have changed. A key always has the same reader, which so has its former value. */
   #followChanges(): void {
     const all = [...this.#services.values()];
-    for (const key of new Set((this.#world.checks() as KvChecks).takeChangedKeys()))
+    for (const key of new Set((this.#world.checks() as StoreChecks).takeChangedKeys()))
       if (!/^(count-)?k\d/.test(key)) this.#get(all[key.length % all.length] as Service, key);
   }
 
@@ -206,7 +206,7 @@ export class Services {
     const { nowUs } = scheduler;
     if (nowUs < service.restsUntilUs || nowUs >= 1000 * schedule.durationMs) return;
     const client = FIRST_CLIENT + service.slot;
-    const operation: KvOperation = {
+    const operation: KeyOperation = {
       type: "watch",
       key: "",
       value: undefined,

@@ -1,20 +1,20 @@
 /**
- * The clients of the key-value store: real `KvClient` instances, each with its own plan. Each text is written only
+ * The clients of the key-value store: real `Client` instances, each with its own plan. Each text is written only
  * once, so that a read shows which operation wrote it.
  */
 
 import { detached } from "../../../../src/raft/codec/msgpack.ts";
 import type { LogIndex } from "../../../../src/raft/core/types.ts";
 import { isRaftError } from "../../../../src/raft/errors.ts";
-import type { KvClient } from "../../../../src/store/client/client.ts";
-import type { KvRead } from "../../../../src/store/client/calls.ts";
-import type { KvWrite } from "../../../../src/store/client/keys.ts";
+import type { Client } from "../../../../src/store/client/client.ts";
+import type { GetResult } from "../../../../src/store/client/calls.ts";
+import type { WriteResult } from "../../../../src/store/client/keys.ts";
 import { encodeCommand, keysWrittenBy } from "../../../../src/store/protocol/commands.ts";
 import type { WorkerId, WorkerNews } from "../../../../src/store/protocol/jobs.ts";
 import { unpackNews } from "../../../../src/store/protocol/packed-claims.ts";
 import type { MachineQuery } from "../../../../src/store/protocol/queries.ts";
-import type { KvCommand } from "../../../../src/store/protocol/commands.ts";
-import type { KvValue } from "../../../../src/store/protocol/values.ts";
+import type { StoreCommand } from "../../../../src/store/protocol/commands.ts";
+import type { PlainValue } from "../../../../src/store/protocol/values.ts";
 import type { StartedMember, Workload, WorkloadWorld } from "../../cluster/application.ts";
 import { onTime } from "../../engine/timetable.ts";
 import { KIND } from "../../engine/scheduler.ts";
@@ -29,7 +29,7 @@ import { connect, linkToLeader } from "./client-process.ts";
 import type { ClientProcess } from "./client-process.ts";
 import { checkErrors } from "../checks/error-checks.ts";
 import { answerText, callText, commandText } from "./operation.ts";
-import type { KvOperation } from "./operation.ts";
+import type { KeyOperation } from "./operation.ts";
 import { FINISH_MS, LAST_RENEWAL_MS, LEASE_TTL_MS } from "./process.ts";
 import type { Process, Step } from "./process.ts";
 import {
@@ -51,9 +51,9 @@ import { bears } from "../../schedule/limits.ts";
 /** The type of an operation on a single key. */
 type KeyOperationType = Exclude<CallType, "command">;
 
-interface Client extends ClientProcess {
+interface SimulatedClient extends ClientProcess {
   /** The last known value of each key, which a compare-and-set of this client expects. */
-  readonly seen: Map<string, KvValue | undefined>;
+  readonly seen: Map<string, PlainValue | undefined>;
 }
 
 type PlannedProgram = Pick<PlannedOperation, "id" | "type" | "key" | "deadlineMs">;
@@ -78,11 +78,11 @@ const WALL_LEAD_MS = 3 * 3_600_000;
 /** First id of the operations that are not in the schedule. */
 const FIRST_UNPLANNED = 1_000_000;
 
-export class KvWorkload implements Workload<KvOperation> {
-  readonly history: KvOperation[] = [];
+export class StoreWorkload implements Workload<KeyOperation> {
+  readonly history: KeyOperation[] = [];
   readonly finishMs: number = FINISH_MS;
-  readonly #world: WorkloadWorld<KvOperation>;
-  readonly #clients: Client[] = [];
+  readonly #world: WorkloadWorld<KeyOperation>;
+  readonly #clients: SimulatedClient[] = [];
   /** The objects that programs share, by their class. */
   readonly #shared = new Map<unknown, unknown>();
   readonly #services: Services;
@@ -98,7 +98,7 @@ export class KvWorkload implements Workload<KvOperation> {
   /** The latest workers that random commands have registered. */
   #workers: readonly WorkerId[] = [];
 
-  constructor(world: WorkloadWorld<KvOperation>) {
+  constructor(world: WorkloadWorld<KeyOperation>) {
     this.#world = world;
     this.#attempts = new Attempts(world.ghost);
     this.#probes = new Probes(world);
@@ -147,7 +147,7 @@ export class KvWorkload implements Workload<KvOperation> {
    * Makes a write and a linearizable read from each client that follows redirects. The returned operations are updated
    * when they end.
    */
-  callByAll(deadlineMs: number): readonly KvOperation[] {
+  callByAll(deadlineMs: number): readonly KeyOperation[] {
     const free = this.#clients.filter(({ number }) => {
       const plan = this.#world.schedule.clients[number];
       return plan !== undefined && plan.stuckTo === undefined;
@@ -161,14 +161,14 @@ export class KvWorkload implements Workload<KvOperation> {
   }
 
   /** Stops all programs, and runs their endings. */
-  finish(timeoutMs: number): readonly KvOperation[] {
+  finish(timeoutMs: number): readonly KeyOperation[] {
     this.#ending.abort();
     this.#world.scheduler.wallLeadMs = WALL_LEAD_MS;
     const endings = new Set([...FEATURES.flatMap(({ ending }) => ending ?? []), END_SCHEDULES]);
     return [...endings].flatMap((ending) => this.#runEnding(ending, timeoutMs) ?? []);
   }
 
-  #runEnding(ending: Ending, timeoutMs: number): KvOperation | undefined {
+  #runEnding(ending: Ending, timeoutMs: number): KeyOperation | undefined {
     const { type, call, program } = ending;
     const programs = this.#programs.filter(({ feature }) => feature.ending === ending);
     const others = programs.map(({ ended }) => ended);
@@ -192,7 +192,7 @@ export class KvWorkload implements Workload<KvOperation> {
   }
 
   /** Runs a program. The clock of a new process is as slow as leases allow, so it notices late that it has lost a lock. */
-  #startProgram(named: Client, planned: PlannedProgram): void {
+  #startProgram(named: SimulatedClient, planned: PlannedProgram): void {
     const feature = featureOf(planned.type);
     const delaysMs = feature.isPunctual === true ? [0] : RENEWAL_DELAYS_MS;
     const client =
@@ -202,7 +202,7 @@ export class KvWorkload implements Workload<KvOperation> {
     this.#programs.push({ feature, ended: this.#run(client, feature, planned) });
   }
 
-  #connect(plan: ClientPlan, driftPpm?: number, delaysMs?: readonly number[]): Client {
+  #connect(plan: ClientPlan, driftPpm?: number, delaysMs?: readonly number[]): SimulatedClient {
     const world = { ...this.#world, attempts: this.#attempts };
     const process = connect(world, this.#clients.length, plan, driftPpm, delaysMs);
     for (const each of [process.kv, process.store]) checkErrors(each, world);
@@ -212,13 +212,13 @@ export class KvWorkload implements Workload<KvOperation> {
   }
 
   #call(
-    client: Client,
+    client: SimulatedClient,
     id: number,
     type: KeyOperationType,
     key: string,
     deadlineMs: number,
     { bytes = 0, lease = false, isPlain = false } = {},
-  ): KvOperation {
+  ): KeyOperation {
     const ofKey = type === "increment" ? `count-${key}` : key;
     const seen = client.seen.get(ofKey);
     const asked = {
@@ -237,7 +237,7 @@ export class KvWorkload implements Workload<KvOperation> {
   }
 
   /** Sends a random command. Never rejects. */
-  #command(client: Client, id: number, timeoutMs: number): Promise<void> {
+  #command(client: SimulatedClient, id: number, timeoutMs: number): Promise<void> {
     const rng = new Rng(this.#world.schedule.seed, `command ${id}`);
     const command = randomCommand(rng, this.#leases, this.#workers);
     if (this.#hasCorrectClocks && rng.chance(300_000))
@@ -257,9 +257,9 @@ export class KvWorkload implements Workload<KvOperation> {
   }
 
   #send(
-    client: Client,
+    client: SimulatedClient,
     id: number,
-    command: KvCommand,
+    command: StoreCommand,
     timeoutMs: number,
     rng: Rng,
   ): Promise<void> {
@@ -267,7 +267,7 @@ export class KvWorkload implements Workload<KvOperation> {
     const operation = this.#begin(client, id, { type: "command", ...NO_KEY, call, command });
     const accept = (index: LogIndex, value: unknown): void => {
       operation.index = index;
-      operation.result = detached(value as KvOperation["result"]);
+      operation.result = detached(value as KeyOperation["result"]);
     };
     return client.calls.propose(encodeCommand(command), accept, { timeoutMs }).then(
       () => {
@@ -288,7 +288,7 @@ export class KvWorkload implements Workload<KvOperation> {
   }
 
   /** Reads a key just after its lifetime, if all wall clocks are correct. */
-  #readAfter(client: Client, key: string, index: LogIndex, ttlMs: number): void {
+  #readAfter(client: SimulatedClient, key: string, index: LogIndex, ttlMs: number): void {
     const { scheduler } = this.#world;
     if (!this.#hasCorrectClocks) return;
     // Members round their clocks.
@@ -304,7 +304,7 @@ export class KvWorkload implements Workload<KvOperation> {
   }
 
   /** Notes the worker of a random command. It usually asks for its jobs for a while, because the leader takes them back otherwise. */
-  #onWorker({ calls }: Client, { lease, request }: WorkerId, rng: Rng): void {
+  #onWorker({ calls }: SimulatedClient, { lease, request }: WorkerId, rng: Rng): void {
     this.#workers = [...this.#workers.slice(1 - MAX_LEASES), { lease, request }];
     const limit = { timeoutMs: MAX_TTL_MS };
     const ask = async (): Promise<void> => {
@@ -322,7 +322,11 @@ export class KvWorkload implements Workload<KvOperation> {
   }
 
   /** Runs a program. Each of its steps is an operation. */
-  async #run(client: Client, { program }: Feature, planned: PlannedProgram): Promise<void> {
+  async #run(
+    client: SimulatedClient,
+    { program }: Feature,
+    planned: PlannedProgram,
+  ): Promise<void> {
     const { id, type } = planned;
     const steps = program(this.#processOf(client, planned));
     for (let next = id, isOver = false; !isOver; next = this.#unplanned++) {
@@ -337,7 +341,10 @@ export class KvWorkload implements Workload<KvOperation> {
     }
   }
 
-  #processOf(client: Client, { id, type, key, deadlineMs: timeoutMs }: PlannedProgram): Process {
+  #processOf(
+    client: SimulatedClient,
+    { id, type, key, deadlineMs: timeoutMs }: PlannedProgram,
+  ): Process {
     const { schedule, scheduler } = this.#world;
     return {
       ...client,
@@ -371,7 +378,7 @@ export class KvWorkload implements Workload<KvOperation> {
     };
   }
 
-  #endStep(operation: KvOperation, step: Step): void {
+  #endStep(operation: KeyOperation, step: Step): void {
     operation.outcome = "ok";
     operation.step = step;
     operation.cluster = this.#clients[operation.client]?.onlyCluster();
@@ -381,15 +388,15 @@ export class KvWorkload implements Workload<KvOperation> {
   }
 
   #begin(
-    client: Client,
+    client: SimulatedClient,
     id: number,
     asked: Pick<
-      KvOperation,
+      KeyOperation,
       "type" | "key" | "value" | "expected" | "call" | "command" | "isPlain"
     >,
-  ): KvOperation {
+  ): KeyOperation {
     const { scheduler, onInvoke } = this.#world;
-    const operation: KvOperation = {
+    const operation: KeyOperation = {
       status: undefined,
       found: undefined,
       foundIndex: undefined,
@@ -402,7 +409,7 @@ export class KvWorkload implements Workload<KvOperation> {
     return operation;
   }
 
-  #end(client: Client, operation: KvOperation, done: KvRead | KvWrite): void {
+  #end(client: SimulatedClient, operation: KeyOperation, done: GetResult | WriteResult): void {
     operation.outcome = "ok";
     operation.index = done.index;
     if ("status" in done) {
@@ -420,14 +427,14 @@ export class KvWorkload implements Workload<KvOperation> {
     this.#return(operation);
   }
 
-  #fail(operation: KvOperation, error: unknown): void {
+  #fail(operation: KeyOperation, error: unknown): void {
     // The loss of a lock has no outcome.
     operation.outcome = isRaftError(error) ? (error.outcome ?? "rejected") : "unknown";
     operation.error = isRaftError(error) ? error.code : String(error);
     this.#return(operation);
   }
 
-  #return(operation: KvOperation): void {
+  #return(operation: KeyOperation): void {
     operation.endStep = this.#world.scheduler.steps;
     this.#world.onReturn(operation);
   }
@@ -445,11 +452,11 @@ function maxTtlOf(type: string): number {
 }
 
 function run(
-  kv: KvClient,
-  operation: Omit<KvOperation, "type"> & { readonly type: KeyOperationType },
+  kv: Client,
+  operation: Omit<KeyOperation, "type"> & { readonly type: KeyOperationType },
   timeoutMs: number,
   lease: boolean,
-): Promise<KvRead | KvWrite> {
+): Promise<GetResult | WriteResult> {
   const { type, key, value, expected } = operation;
   const limits = { timeoutMs };
   // The previous value makes the checks stricter.
@@ -493,7 +500,7 @@ function valueOf(type: KeyOperationType, id: number, bytes: number): string | nu
   }
 }
 
-function plain(value: KvValue | undefined): string | number | undefined {
+function plain(value: PlainValue | undefined): string | number | undefined {
   if (value === undefined || typeof value === "string" || typeof value === "number") return value;
   return value instanceof Uint8Array ? Buffer.from(value).toString("hex") : JSON.stringify(value);
 }

@@ -3,7 +3,7 @@
 import { Calls } from "../../../../src/raft/client/calls.ts";
 import { MemberClient } from "../../../../src/raft/client/member-client.ts";
 import { pause } from "../../../../src/raft/util/scope.ts";
-import type { KvClient } from "../../../../src/store/client/client.ts";
+import type { Client } from "../../../../src/store/client/client.ts";
 import { OwnReads } from "../../../../src/store/client/own-reads.ts";
 import { STORE_BOUNDS } from "../../../../src/store/protocol/bounds.ts";
 import { STORE_NAME } from "../../../../src/store/protocol/commands.ts";
@@ -25,7 +25,7 @@ const REST_MS = 1200;
 
 /** A client in a process of its own. */
 export interface LabClient {
-  readonly db: KvClient;
+  readonly db: Client;
   readonly actor: Actor;
   /** Ends the process. Its connections close. */
   readonly kill: () => void;

@@ -4,10 +4,10 @@
  */
 
 import { isRaftError, messageOf } from "../../../../src/raft/errors.ts";
-import type { KvChannel } from "../../../../src/store/client/channels.ts";
-import type { KvClient } from "../../../../src/store/client/client.ts";
+import type { Channel } from "../../../../src/store/client/channels.ts";
+import type { Client } from "../../../../src/store/client/client.ts";
 import type { JobHandler } from "../../../../src/store/client/jobs/attempt.ts";
-import type { KvQueue } from "../../../../src/store/client/jobs/queue.ts";
+import type { Queue } from "../../../../src/store/client/jobs/queue.ts";
 import type { SimProcess } from "../../cluster/process.ts";
 import type { Simulation } from "../../cluster/simulation.ts";
 import type { DrillName } from "../../schedule/schedule.ts";
@@ -30,7 +30,7 @@ interface Drill {
 }
 
 /** Makes a fault. `db` is the client that is measured afterwards. */
-type Fail = (lab: Lab, db: KvClient) => unknown;
+type Fail = (lab: Lab, db: Client) => unknown;
 
 /** A message or a disk sync takes up to a millisecond in these runs. */
 const WORK_MS = 20;
@@ -97,7 +97,7 @@ const DRILLS: Readonly<Record<DrillName, Drill>> = {
       await channel.publish("old");
       const [current, late] = [writer, await lab.client()].map((each) =>
         each.db.channel(key, { durable: false }),
-      ) as [KvChannel, KvChannel];
+      ) as [Channel, Channel];
       lab.isolate(lab.leader);
       await writer.db.put(key, "new");
       await current.publish("old");
@@ -429,7 +429,7 @@ function failover(cause: string, waitMs: number, fail: Fail, reads = false): Dri
 /** Measures the time from the death of a process until another one has what `hold` requests. */
 function takeover(
   subject: string,
-  hold: (db: KvClient, name: string, use: () => unknown) => Promise<unknown>,
+  hold: (db: Client, name: string, use: () => unknown) => Promise<unknown>,
 ): Drill {
   return {
     subject: `the time until the ${subject} of a dead process is free`,
@@ -571,7 +571,7 @@ function lastStart(
   minMs: number,
   maxMs: number,
   count: number,
-  add: (queue: KvQueue) => Promise<unknown>,
+  add: (queue: Queue) => Promise<unknown>,
 ): Drill {
   return {
     subject: `the time until the start of ${job}`,

@@ -5,7 +5,7 @@
 
 import { isRaftError } from "../../../../src/raft/errors.ts";
 import { pause, Scope } from "../../../../src/raft/util/scope.ts";
-import type { KvClient } from "../../../../src/store/client/client.ts";
+import type { Client } from "../../../../src/store/client/client.ts";
 import type { PlannedOperation, Schedule } from "../../schedule/schedule.ts";
 import { Rng } from "../../util/random.ts";
 import { broken, says } from "../clients/process.ts";
@@ -26,7 +26,7 @@ const PATIENCE_MS = 8000;
 /** A message, whose data is its index in `Talk.messages`. Its moments come from `Talk.now`. */
 interface Message {
   readonly variant: number;
-  readonly publisher: KvClient;
+  readonly publisher: Client;
   readonly calledAt: number;
   acknowledgedAt: number;
   isRejected: boolean;
@@ -135,7 +135,7 @@ async function subscribe({ kv, clock, rng, ending, variant, shared, note }: Proc
 }
 
 /** Publishes a new message, and returns its id whatever the outcome is. */
-async function publish({ shared, variant }: Process, publisher: KvClient): Promise<number> {
+async function publish({ shared, variant }: Process, publisher: Client): Promise<number> {
   const { name, durable } = CHANNELS[variant] ?? CHANNELS[0];
   const all = shared(Talk);
   const call = { variant, publisher, calledAt: all.now() };

@@ -5,7 +5,7 @@ import type { AppliedBatch } from "../../safety/application-checks.ts";
 import type { Ghost } from "../../safety/ghost.ts";
 import type { Schedule } from "../../schedule/schedule.ts";
 import type { MachineChecks } from "../checks/machine-checks.ts";
-import type { KvOperation } from "../clients/operation.ts";
+import type { KeyOperation } from "../clients/operation.ts";
 import type { Process, Step } from "../clients/process.ts";
 
 export interface Feature {
@@ -39,7 +39,7 @@ interface Groups {
 }
 
 /** A last program after the faults. It runs once, when the programs of all features with this ending have ended, if there were any. */
-export interface Ending extends Pick<KvOperation, "type" | "call"> {
+export interface Ending extends Pick<KeyOperation, "type" | "call"> {
   readonly program: (process: Process) => Promise<Step>;
 }
 
@@ -48,7 +48,7 @@ export interface FeatureChecks {
   onCommit?(): void;
   /** Called with each record that `observe` of a member returns after a batch of commands. */
   onObserved?(observed: unknown, commands: AppliedBatch["commands"]): void;
-  onInvoke?(operation: KvOperation): void;
+  onInvoke?(operation: KeyOperation): void;
   /** Called at the end of a run if all calls have ended, and the cluster is at rest. */
   checkRest?(): void;
 }

@@ -3,7 +3,7 @@
 import type { LogIndex } from "../../../../src/raft/core/types.ts";
 import { isRaftError } from "../../../../src/raft/errors.ts";
 import { LockHandle } from "../../../../src/store/client/locks.ts";
-import type { HeldLock, KvLock } from "../../../../src/store/client/locks.ts";
+import type { HeldLock, Lock } from "../../../../src/store/client/locks.ts";
 import { pause, Scope } from "../../../../src/raft/util/scope.ts";
 import { broken, isNotAborted, LEASE_TTL_MS, says } from "../clients/process.ts";
 import type { Process, Step } from "../clients/process.ts";
@@ -143,7 +143,7 @@ async function takeTurn(process: Process, claim: Claim): Promise<"killed" | unde
   }
 }
 
-function lockOf({ store }: Process, claim: Claim): KvLock {
+function lockOf({ store }: Process, claim: Claim): Lock {
   if (claim === PERMIT) return store.semaphore(claim.name, { permits: claim.maxHolders });
   return store.lock(claim.name, { mode: claim === READER ? "read" : "write" });
 }

@@ -4,12 +4,12 @@
  */
 
 import type { LogIndex } from "../../../../src/raft/core/types.ts";
-import type { KvValue, StoredValue } from "../../../../src/store/protocol/values.ts";
+import type { PlainValue, StoredValue } from "../../../../src/store/protocol/values.ts";
 import { inModel } from "../clients/process.ts";
 import type { StepCheck } from "../clients/process.ts";
 import { isDataOf } from "../model/store-model.ts";
 
-type Keys = ReadonlyMap<string, KvValue>;
+type Keys = ReadonlyMap<string, PlainValue>;
 
 /** Checks that the store had these keys at one log index between `from` and `until`, by default the last one. */
 export type View = (keys: Keys, from?: LogIndex, until?: LogIndex) => StepCheck;

@@ -2,9 +2,9 @@
 
 import { isRaftError } from "../../../../src/raft/errors.ts";
 import type { LogIndex } from "../../../../src/raft/core/types.ts";
-import type { KvValue } from "../../../../src/store/protocol/values.ts";
-import type { KvService } from "../../../../src/store/client/registry.ts";
-import type { KvEvent } from "../../../../src/store/client/watch.ts";
+import type { PlainValue } from "../../../../src/store/protocol/values.ts";
+import type { Service } from "../../../../src/store/client/registry.ts";
+import type { WatchEvent } from "../../../../src/store/client/watch.ts";
 import { LAST_TURNS, settle } from "./locks.ts";
 import { pause, Scope } from "../../../../src/raft/util/scope.ts";
 import { broken, ignoreFault, LEASE_TTL_MS, says } from "../clients/process.ts";
@@ -48,9 +48,9 @@ export const registry: Feature = {
 /** Rebuilds the store from a watch of all keys. Halfway, another client continues the watch, and later repeats it from earlier indexes. */
 async function* watch(process: Process): AsyncGenerator<Step, Step> {
   const { kv, store, clock, rng, timeoutMs, ending, note } = process;
-  let copy = new Map<string, KvValue>();
+  let copy = new Map<string, PlainValue>();
   let after: LogIndex | undefined;
-  const apply = ({ type, index, changes }: KvEvent): void => {
+  const apply = ({ type, index, changes }: WatchEvent): void => {
     if (type === "state") copy.clear();
     else if (changes.some((change) => change.index <= (after ?? 0)))
       note(broken("S33", `receives a change up to index ${after} again`));
@@ -139,7 +139,7 @@ async function* register(process: Process): AsyncGenerator<Step, Step> {
   const registration = await store.register(SERVICE, { address, load });
   note(says("is registered", owns(key, process.liveLeases())));
   const sees = viewOf(SERVICE_KEYS);
-  let service: KvService | undefined;
+  let service: Service | undefined;
   try {
     service = await store.service(SERVICE, { timeoutMs });
     const endAt = isStaying ? Infinity : clock.now() + rng.below(2 * LEASE_TTL_MS);
@@ -164,7 +164,7 @@ async function* register(process: Process): AsyncGenerator<Step, Step> {
   return settle(process, isKept());
 }
 
-function lookAt(service: KvService, sees: View, ownKey: string): Step {
+function lookAt(service: Service, sees: View, ownKey: string): Step {
   const { instances } = service;
   const [except] = instances.values();
   const picked = service.pick({ except });

@@ -7,7 +7,7 @@ import {
   senderOf,
   stampOf,
 } from "../../../../src/store/protocol/commands.ts";
-import type { KvCommand, Sender } from "../../../../src/store/protocol/commands.ts";
+import type { StoreCommand, Sender } from "../../../../src/store/protocol/commands.ts";
 import type { Caller } from "../../../../src/raft/interfaces/transport.ts";
 import { decodeSessionCommand } from "../../../../src/raft/protocol/sessions.ts";
 import type { SessionCommand } from "../../../../src/raft/protocol/sessions.ts";
@@ -23,7 +23,7 @@ export const HOSTILE_CALLERS: readonly Caller[] = [
 export interface Reading {
   readonly sessionCommand: SessionCommand | undefined;
   /** The command of the state machine in it, if any. */
-  readonly command: KvCommand | undefined;
+  readonly command: StoreCommand | undefined;
   readonly stamp?: ReturnType<typeof stampOf>;
   /** The name that the leader has put in front of the command. */
   readonly sender?: Sender | undefined;
@@ -46,14 +46,14 @@ export function readingOf(payload: Uint8Array): Reading {
 }
 
 /** Returns the commands in a pack, or the command itself. */
-export function partsOf(command: KvCommand | undefined): readonly KvCommand[] {
+export function partsOf(command: StoreCommand | undefined): readonly StoreCommand[] {
   if (command?.type === "pack") return command.puts;
   if (command?.type === "job-pack") return command.jobs.filter((job) => job !== undefined);
   return command === undefined ? [] : [command];
 }
 
 /** The texts that a command writes. Each text is written by only one operation, except in the keys of the library itself. */
-export function textsWrittenBy(command: KvCommand | undefined): readonly string[] {
+export function textsWrittenBy(command: StoreCommand | undefined): readonly string[] {
   return partsOf(command).flatMap((part) =>
     "value" in part && typeof part.value === "string" && !part.key.startsWith("_")
       ? part.value

@@ -3,19 +3,15 @@
 import { isDate } from "node:util/types";
 import { isObject } from "../../../../src/raft/util/check-options.ts";
 import type { StoreBounds } from "../../../../src/store/protocol/bounds.ts";
-import type { KvCommand } from "../../../../src/store/protocol/commands.ts";
+import type { StoreCommand } from "../../../../src/store/protocol/commands.ts";
 import type { IndexValue } from "../../../../src/store/protocol/index-types.ts";
 import { partOf } from "../../../../src/store/protocol/indexes.ts";
-import type {
-  IndexTarget,
-  KvListedIndex,
-  Violation,
-} from "../../../../src/store/protocol/indexes.ts";
+import type { IndexTarget, IndexInfo, Violation } from "../../../../src/store/protocol/indexes.ts";
 import { fromStored, lengthOf } from "../../../../src/store/protocol/values.ts";
 import type { StoredValue } from "../../../../src/store/protocol/values.ts";
 import { deepEqual } from "../../util/deep-equal.ts";
 
-interface NaiveIndex extends KvListedIndex {
+interface NaiveIndex extends IndexInfo {
   readonly id: string;
   /** The first row that a build does not cover. */
   readonly border: string;
@@ -40,7 +36,7 @@ export class NaiveIndexes {
   }
 
   declare(
-    { own, others }: KvCommand<"declare-indexes">,
+    { own, others }: StoreCommand<"declare-indexes">,
     inForce: (machine: string) => number,
   ): void {
     for (const declared of [...others, ...own]) {
@@ -150,7 +146,7 @@ export class NaiveIndexes {
 }
 
 /** Returns the fields of an index that `listIndexes` shows. */
-export function listingOf(index: KvListedIndex): KvListedIndex {
+export function listingOf(index: IndexInfo): IndexInfo {
   const { machine, table, name, kind, fields, version, state, rows, obstacles, isUnused } = index;
   return { machine, table, name, kind, fields, version, state, rows, obstacles, isUnused };
 }

@@ -5,7 +5,7 @@
 
 import { isDeepStrictEqual } from "node:util";
 import type { LogIndex } from "../../../../src/raft/core/types.ts";
-import type { KvCommand } from "../../../../src/store/protocol/commands.ts";
+import type { StoreCommand } from "../../../../src/store/protocol/commands.ts";
 import { DEFAULT_SETTINGS } from "../../../../src/store/protocol/jobs.ts";
 import type {
   EndResult,
@@ -190,7 +190,7 @@ export class NaiveJobs {
     return queue;
   }
 
-  configure(command: KvCommand<"configure-queue">, moment: Moment): void {
+  configure(command: StoreCommand<"configure-queue">, moment: Moment): void {
     const { type: _, queue: name, ...changes } = command;
     const queue = this.queue(name, moment);
     const given = Object.entries(changes)
@@ -332,7 +332,7 @@ export class NaiveJobs {
       .some(({ order }) => job.isFirst || (job.state === "blocked" && order > job.order));
   }
 
-  reschedule(command: KvCommand<"reschedule">, moment: Moment): "ok" | "not-found" {
+  reschedule(command: StoreCommand<"reschedule">, moment: Moment): "ok" | "not-found" {
     const job = this.jobs.find(({ queue, id }) => queue === command.queue && id === command.id);
     if (job === undefined || job.state === "running" || job.state === "dead") return "not-found";
     this.#change(job, { ...job, ...dueOf(command, moment) }, moment);
@@ -361,7 +361,7 @@ export class NaiveJobs {
     else Object.assign(job, { since: job.dueAt, order: (this.#order += 1) });
   }
 
-  subscribe({ topic, queue, isSubscribed }: KvCommand<"subscribe">, max: number): boolean {
+  subscribe({ topic, queue, isSubscribed }: StoreCommand<"subscribe">, max: number): boolean {
     const rest = this.subscriptions.filter((each) => each.topic !== topic || each.queue !== queue);
     if (isSubscribed && rest.filter((each) => each.topic === topic).length >= max) return false;
     this.subscriptions = isSubscribed ? [...rest, { topic, queue }] : rest;
@@ -369,7 +369,7 @@ export class NaiveJobs {
   }
 
   /** Adds a worker, or changes its concurrency. */
-  register({ lease, request, queue, concurrency }: KvCommand<"work">, process: string): void {
+  register({ lease, request, queue, concurrency }: StoreCommand<"work">, process: string): void {
     let worker = this.worker({ lease, request });
     if (worker === undefined) {
       worker = { lease, request, queue, process, concurrency: 0, claims: 0, turn: 0 };
@@ -437,7 +437,7 @@ export class NaiveJobs {
     for (const job of this.#dismiss(id)) this.#return(job, moment);
   }
 
-  attend({ workers }: KvCommand<"attendance">, moment: Moment): void {
+  attend({ workers }: StoreCommand<"attendance">, moment: Moment): void {
     for (const { awayAfter, ...id } of workers) {
       const worker = this.worker(id);
       if (worker === undefined) continue;
@@ -533,7 +533,7 @@ export class NaiveJobs {
 
   /** Deletes all jobs at once, because the model never has 1,000. */
   empty(
-    { queue, withBegun, after = "", until }: KvCommand<"empty-queue">,
+    { queue, withBegun, after = "", until }: StoreCommand<"empty-queue">,
     moment: Moment,
   ): Record<"count" | "kept", number> {
     const found = this.jobs

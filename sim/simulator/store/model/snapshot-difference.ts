@@ -3,7 +3,7 @@
 import { arrayFrom, decode, encode } from "../../../../src/raft/codec/msgpack.ts";
 import { compareText } from "../../../../src/raft/codec/text.ts";
 import type { LogIndex } from "../../../../src/raft/core/types.ts";
-import type { Table } from "../../../../src/raft/interfaces/tables.ts";
+import type { StateTable } from "../../../../src/raft/interfaces/tables.ts";
 import { Format } from "../../../../src/store/state/format.ts";
 import type { Index } from "../../../../src/store/state/indexes.ts";
 import { pageCodec } from "../../../../src/store/state/jobs/finished.ts";
@@ -13,7 +13,7 @@ import { JobRecords } from "../../../../src/store/state/jobs/records.ts";
 import { VersionsInForce } from "../../../../src/store/state/machine-versions.ts";
 import { plainCodec, versionedValueCodec } from "../../../../src/store/state/record-codecs.ts";
 import { UndoableTables } from "../../../../src/store/state/undoable-tables.ts";
-import type { KvResult } from "../../../../src/store/protocol/commands.ts";
+import type { StoreResult } from "../../../../src/store/protocol/commands.ts";
 import { savedSessionsIn, SessionTable } from "../../../../src/raft/server/session-storage.ts";
 import { memoryTables } from "../../../../src/raft/tables/memory.ts";
 import { deepEqual } from "../../util/deep-equal.ts";
@@ -53,7 +53,7 @@ export async function differenceFrom(
   chunks: readonly Uint8Array[],
 ): Promise<string | undefined> {
   const tables = memoryTables();
-  const saved = savedSessionsIn<KvResult>(tables);
+  const saved = savedSessionsIn<StoreResult>(tables);
   const format = new Format(tables, Infinity);
   const versions = new VersionsInForce(tables);
   const { queues, jobs, workers } = new JobRecords(
@@ -121,7 +121,10 @@ export async function differenceFrom(
 }
 
 /** Numbers the finished jobs in the order of their queues and their ends, because the model has no pages. */
-async function copyJobs(pages: Table<FinishedJob[]>, target: Table<object>): Promise<void> {
+async function copyJobs(
+  pages: StateTable<FinishedJob[]>,
+  target: StateTable<object>,
+): Promise<void> {
   const all: (FinishedJob & { readonly queue: string })[] = [];
   for await (const [key, jobs] of pages.range())
     all.push(...jobs.map((job) => ({ ...job, queue: key.slice(0, key.indexOf("\0")) })));
@@ -166,7 +169,7 @@ function recordsOf(store: StoreModel, index: LogIndex) {
 
 /** Returns the first key at which a table differs from the expected records. */
 async function differingKey(
-  table: Pick<Table<object>, "get" | "range">,
+  table: Pick<StateTable<object>, "get" | "range">,
   expected: ReadonlyMap<string, object>,
 ): Promise<string | undefined> {
   let found = 0;
@@ -188,7 +191,7 @@ function withoutLayout(value: unknown): unknown {
   return head;
 }
 
-function sessionDifference(model: Model, table: SessionTable<KvResult>): string | undefined {
+function sessionDifference(model: Model, table: SessionTable<StoreResult>): string | undefined {
   if (table.size !== model.sessions.size)
     return `has ${table.size} sessions, expected ${model.sessions.size}`;
   for (const [id, session] of model.sessions) {

@@ -6,7 +6,7 @@
 import type { LogIndex } from "../../../../src/raft/core/types.ts";
 import { STORE_BOUNDS } from "../../../../src/store/protocol/bounds.ts";
 import type { StoreBounds } from "../../../../src/store/protocol/bounds.ts";
-import type { KvCommand, KvResult, Sender } from "../../../../src/store/protocol/commands.ts";
+import type { StoreCommand, StoreResult, Sender } from "../../../../src/store/protocol/commands.ts";
 import type {
   EndResult,
   JobCommand,
@@ -17,15 +17,15 @@ import { OWN_ID } from "../../../../src/store/protocol/job-operations.ts";
 import { isViolation, violationText } from "../../../../src/store/protocol/indexes.ts";
 import type { Violation } from "../../../../src/store/protocol/indexes.ts";
 import { JOURNAL_IS_FULL, markOf } from "../../../../src/store/protocol/journals.ts";
-import type { Expectation, KvOperation } from "../../../../src/store/protocol/keys.ts";
+import type { Expectation, KeyOperation } from "../../../../src/store/protocol/keys.ts";
 import { readOf } from "../../../../src/store/protocol/machine-calls.ts";
 import type { CallResult } from "../../../../src/store/protocol/machine-calls.ts";
 import { versionsIn } from "../../../../src/store/protocol/machine-versions.ts";
 import type {
-  KvOperationResult,
+  KeyOperationResult,
   Lifetime,
   OperationResult,
-  TransactionResult,
+  TransactionOutcome,
   VersionedValue,
 } from "../../../../src/store/protocol/results.ts";
 import type {
@@ -34,7 +34,7 @@ import type {
 } from "../../../../src/store/protocol/transactions.ts";
 import { refusalOf } from "../../../../src/store/state/transactions.ts";
 import { fromStored, lengthOf, MAX_VALUE_LENGTH } from "../../../../src/store/protocol/values.ts";
-import type { KvValue, StoredValue } from "../../../../src/store/protocol/values.ts";
+import type { PlainValue, StoredValue } from "../../../../src/store/protocol/values.ts";
 import type { Moment } from "../../../../src/store/state/moment.ts";
 import { isObject } from "../../../../src/raft/util/check-options.ts";
 import { deepEqual } from "../../util/deep-equal.ts";
@@ -60,12 +60,12 @@ interface Version {
 /** The last cluster time and the last wall time at which a key exists, or the lease to which it belongs. */
 type End = { readonly time: number; readonly wallTime?: number } | { readonly lease: LogIndex };
 
-const OK: KvOperationResult = { status: "ok", previous: undefined };
-const INVALID: KvOperationResult = { status: "invalid-command", previous: undefined };
-const TOO_LARGE: KvOperationResult = { status: "too-large", previous: undefined };
+const OK: KeyOperationResult = { status: "ok", previous: undefined };
+const INVALID: KeyOperationResult = { status: "invalid-command", previous: undefined };
+const TOO_LARGE: KeyOperationResult = { status: "too-large", previous: undefined };
 const OVERLOADED = { status: "overloaded", previous: undefined } as const;
 const FULL = { status: "full", previous: undefined } as const;
-const LOST: KvOperationResult = { status: "lost", previous: undefined };
+const LOST: KeyOperationResult = { status: "lost", previous: undefined };
 
 const REPORTED = { report: "report", "report-stacks": "stack" };
 
@@ -135,7 +135,7 @@ export class StoreModel {
   }
 
   /** Like `at`, but returns only the value, as a client gets it. */
-  dataAt(key: string, index: LogIndex): KvValue | undefined {
+  dataAt(key: string, index: LogIndex): PlainValue | undefined {
     const found = this.at(key, index);
     return found && fromStored(found.value);
   }
@@ -163,10 +163,10 @@ export class StoreModel {
 
   /** Returns the expected result of a command, or of an invalid one. */
   apply(
-    command: KvCommand | undefined,
+    command: StoreCommand | undefined,
     moment: Moment,
     { stamp, sender }: Pick<Reading, "stamp" | "sender"> = {},
-  ): KvResult {
+  ): StoreResult {
     this.#sender = sender;
     this.locks.bounds = this.bounds;
     this.jobs.promptEntries = this.bounds.promptEntries;
@@ -184,14 +184,14 @@ export class StoreModel {
     return answer;
   }
 
-  #executeIfAllowed(command: KvCommand, moment: Moment): KvResult {
+  #executeIfAllowed(command: StoreCommand, moment: Moment): StoreResult {
     if (command.type === "shared-effects") {
-      const execute = (part: object): KvResult => {
-        const result = this.#executeIfAllowed({ ...part, type: "effects" } as KvCommand, moment);
+      const execute = (part: object): StoreResult => {
+        const result = this.#executeIfAllowed({ ...part, type: "effects" } as StoreCommand, moment);
         assignJobs(this.jobs, moment);
         return result;
       };
-      return { status: "shared", results: command.parts.map(execute) } as KvResult;
+      return { status: "shared", results: command.parts.map(execute) } as StoreResult;
     }
     const job = command.type === "effects" ? command.job : undefined;
     const endsJobs = command.type === "finish" || job !== undefined;
@@ -218,14 +218,17 @@ export class StoreModel {
     );
   }
 
-  #raiseVersions(versions: string, moment: Moment): KvResult {
+  #raiseVersions(versions: string, moment: Moment): StoreResult {
     for (const [machine, version] of versionsIn(versions))
       if (version > this.versionAt(machine, moment.index))
         this.raised = [...this.raised, { machine, version, index: moment.index }];
     return OK;
   }
 
-  #execute(command: Exclude<KvCommand, { type: "shared-effects" }>, moment: Moment): KvResult {
+  #execute(
+    command: Exclude<StoreCommand, { type: "shared-effects" }>,
+    moment: Moment,
+  ): StoreResult {
     switch (command.type) {
       case "format":
         if (command.version !== this.formatVersion + 1) return INVALID;
@@ -296,9 +299,9 @@ export class StoreModel {
   }
 
   #executeForIndexes(
-    command: KvCommand<"declare-indexes" | "build-index" | "drop-index"> | JobCommand,
+    command: StoreCommand<"declare-indexes" | "build-index" | "drop-index"> | JobCommand,
     moment: Moment,
-  ): KvResult {
+  ): StoreResult {
     if (command.type === "declare-indexes")
       this.indexes.declare(command, (machine) => this.versionAt(machine, moment.index));
     else if (command.type === "build-index") this.indexes.build(command.id, this.bounds);
@@ -307,21 +310,21 @@ export class StoreModel {
     return OK;
   }
 
-  #putAll({ puts }: KvCommand<"pack">, moment: Moment): KvResult {
+  #putAll({ puts }: StoreCommand<"pack">, moment: Moment): StoreResult {
     const violations = puts.map((put) => this.#operate(put, moment)).filter(isViolation);
     return violations.length === 0 ? OK : { status: "refused-puts", violations };
   }
 
-  #addJobs({ jobs }: KvCommand<"job-pack">, moment: Moment): KvResult {
+  #addJobs({ jobs }: StoreCommand<"job-pack">, moment: Moment): StoreResult {
     const all = jobs.map((job, at) => {
       if (job && refusalBy(this.jobs, job.queue)) assignJobs(this.jobs, moment);
       return [at, job && this.#operate(job, moment)] as const;
     });
     const others = all.filter(([, result]) => result !== undefined && result.status !== "added");
-    return { status: "packed", others } as KvResult;
+    return { status: "packed", others } as StoreResult;
   }
 
-  #executeForJobs(command: JobCommand, moment: Moment): KvResult {
+  #executeForJobs(command: JobCommand, moment: Moment): StoreResult {
     const { jobs, locks } = this;
     switch (command.type) {
       case "configure-queue":
@@ -379,7 +382,7 @@ export class StoreModel {
     }
   }
 
-  #empty(command: KvCommand<"empty-queue">, moment: Moment): KvResult {
+  #empty(command: StoreCommand<"empty-queue">, moment: Moment): StoreResult {
     const { queue: name, after = "" } = command;
     const { queues, jobs } = this.jobs;
     const { until = queues.find((queue) => queue.name === name)?.highestId ?? "" } = command;
@@ -410,7 +413,7 @@ export class StoreModel {
     return numbers.length > jobsPerCommand ? (numbers[jobsPerCommand - 1] ?? until) : until;
   }
 
-  #redrive({ queue, id, after = 0, until }: KvCommand<"redrive">, moment: Moment): KvResult {
+  #redrive({ queue, id, after = 0, until }: StoreCommand<"redrive">, moment: Moment): StoreResult {
     const end = until ?? this.jobs.queues.find(({ name }) => name === queue)?.deaths ?? 0;
     const last = this.#endOfPart(queue, after, end, id);
     const count = this.jobs.redrive(queue, id, moment, { after, until: last });
@@ -420,7 +423,7 @@ export class StoreModel {
   #deleteDeadLetters(
     { queue, withProgress, after, until }: Extract<JobCommand, { type: "delete-dead-letters" }>,
     moment: Moment,
-  ): KvResult {
+  ): StoreResult {
     const { jobs } = this;
     const end = until ?? jobs.queues.find(({ name }) => name === queue)?.deaths ?? 0;
     const last = this.#endOfPart(queue, after, end);
@@ -483,7 +486,7 @@ export class StoreModel {
     return refused && cause && refusalOf(refused, cause);
   }
 
-  #transaction(command: TransactionCommand, moment: Moment): TransactionResult | Violation {
+  #transaction(command: TransactionCommand, moment: Moment): TransactionOutcome | Violation {
     const before = command.when.map(({ key }) => this.at(key, moment.index));
     const failedAt = command.when.findIndex(({ expected }, at) => !meets(expected, before[at]));
     const branch = failedAt === -1 ? "then" : "else";
@@ -494,7 +497,7 @@ export class StoreModel {
     return { status: "conflict", failedAt, current: before[failedAt], results };
   }
 
-  #effects(command: KvCommand<"effects">, moment: Moment): CallResult | EndResult | Violation {
+  #effects(command: StoreCommand<"effects">, moment: Moment): CallResult | EndResult | Violation {
     const { reads, entries = [], operations, outcome, job, by } = command;
     const isInForce =
       by === undefined
@@ -580,7 +583,7 @@ export class StoreModel {
     return this.jobs.operate(operation, moment);
   }
 
-  #operateOnKey(operation: KvOperation, { index, time }: Moment): KvOperationResult | Violation {
+  #operateOnKey(operation: KeyOperation, { index, time }: Moment): KeyOperationResult | Violation {
     const { key } = operation;
     const before = this.at(key, index);
     const { status, value } = outcomeOf(operation, before);
@@ -666,15 +669,15 @@ export function isDataOf(stored: StoredValue | undefined, data: unknown): boolea
   return typeof stored === "object" ? deepEqual(fromStored(stored), data) : stored === data;
 }
 
-function isWrite(operation: TransactionOperation): operation is KvOperation {
+function isWrite(operation: TransactionOperation): operation is KeyOperation {
   return ["put", "delete", "append", "increment", "compare-and-set"].includes(operation.type);
 }
 
 /** Returns the status of an operation and the new value of its key. */
 function outcomeOf(
-  operation: KvOperation,
+  operation: KeyOperation,
   before: VersionedValue | undefined,
-): Pick<KvOperationResult, "status"> & Pick<Version, "value"> {
+): Pick<KeyOperationResult, "status"> & Pick<Version, "value"> {
   switch (operation.type) {
     case "get":
     case "expire":

@@ -18,9 +18,9 @@ import { queueRule } from "../../protocol/job-operations.ts";
 import type { ClientLeases } from "../leases.ts";
 import { listSchedules } from "../lists.ts";
 import type { JobWrites } from "./job-writes.ts";
-import type { KvJob } from "./attempt.ts";
+import type { Job } from "./attempt.ts";
 import type { JobIds } from "../../protocol/new-jobs.ts";
-import { KvQueue, queueRules, workRules } from "./queue.ts";
+import { Queue, queueRules, workRules } from "./queue.ts";
 import type { QueueOptions, WorkOptions } from "./queue.ts";
 import { checkName, checkZoneOfInterval, scheduleRules, setSchedule } from "./schedules.ts";
 import type { ScheduleOptions } from "./schedules.ts";
@@ -37,7 +37,7 @@ export interface CronOptions
 export type CronTimes = string | { readonly everyMs: number };
 
 /** One occurrence of a cron job, as its handler sees it. */
-export interface CronJob extends Omit<KvJob, "data"> {
+export interface CronJob extends Omit<Job, "data"> {
   /** The moment of the occurrence. It is the same in all attempts, and does not change if the job starts late. */
   readonly scheduledAt: Date;
 }
@@ -92,7 +92,7 @@ export class CronJobs {
     this.#leases.closing.throwIfAborted();
     const scope = this.#leases.scopeOf({ signal: options.signal });
     this.#running.set(name, scope);
-    const queue = new KvQueue(this.#leases, this.#ids, `cron/${name}`);
+    const queue = new Queue(this.#leases, this.#ids, `cron/${name}`);
     const job = new RunningCron(this.#leases, scope, queue, { ...options, name, cron, handler });
     return job.run().finally(() => {
       scope.end();
@@ -111,10 +111,10 @@ interface Definition extends CronOptions {
 class RunningCron {
   readonly #leases: ClientLeases;
   readonly #scope: Scope;
-  readonly #queue: KvQueue;
+  readonly #queue: Queue;
   readonly #definition: Definition;
 
-  constructor(leases: ClientLeases, scope: Scope, queue: KvQueue, definition: Definition) {
+  constructor(leases: ClientLeases, scope: Scope, queue: Queue, definition: Definition) {
     this.#leases = leases;
     this.#scope = scope;
     this.#queue = queue;
@@ -174,7 +174,7 @@ class RunningCron {
     return found?.overlap === "skip" ? null : undefined;
   }
 
-  async #handle(job: KvJob, tx: JobWrites): Promise<unknown> {
+  async #handle(job: Job, tx: JobWrites): Promise<unknown> {
     const { name, handler } = this.#definition;
     const { id, idempotencyKey, attempt } = job;
     // If this fails, the next occurrence tries again.

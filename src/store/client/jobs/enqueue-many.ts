@@ -20,7 +20,7 @@ export interface NewJob<Data = unknown> extends JobOptions {
 }
 
 /** The result of `enqueue`. */
-export interface KvEnqueued {
+export interface EnqueueResult {
   /** The job's id: the `id` option if it was given, or else a generated unique id. A job that was replaced keeps its id. */
   readonly id: string;
   /** Log index at which the queue has accepted the job. */
@@ -32,7 +32,7 @@ export interface KvEnqueued {
 }
 
 /** Converts the result of an `enqueue` with this id that has succeeded. */
-export function enqueuedOf(id: string, index: LogIndex, result: OperationResult): KvEnqueued {
+export function enqueuedOf(id: string, index: LogIndex, result: OperationResult): EnqueueResult {
   if (result.status === "exists")
     return { id, index, status: "exists", state: result.state as JobState };
   if (result.status === "replaced") return { id: result.id as string, index, status: "replaced" };
@@ -41,7 +41,7 @@ export function enqueuedOf(id: string, index: LogIndex, result: OperationResult)
 
 const newJobRules = { data: anything, ...jobRules };
 
-/** See `KvQueue.enqueueMany`. */
+/** See `Queue.enqueueMany`. */
 export async function enqueueMany(
   {
     calls,
@@ -50,10 +50,10 @@ export async function enqueueMany(
   }: { readonly calls: StoreCalls; readonly ids: JobIds; readonly queue: Named },
   jobs: readonly NewJob[],
   options: CallOptions,
-): Promise<readonly KvEnqueued[]> {
+): Promise<readonly EnqueueResult[]> {
   throwIfInvalid(must("an array", Array.isArray)("the jobs", jobs));
   checkOptions(options, callRules);
-  const added: KvEnqueued[] = [];
+  const added: EnqueueResult[] = [];
   try {
     for (const then of partsOf(queue, jobs, ids, calls.bounds)) {
       const command = { type: "transaction", when: [], then, else: [] } as const;

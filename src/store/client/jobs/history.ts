@@ -4,8 +4,8 @@ import type { JournalEntry } from "../../protocol/journals.ts";
 import { dueTimeOf, isEnd, Journal, keyOf, stateOf, valueOf } from "./journal.ts";
 import type { History, Label } from "./journal.ts";
 
-/** A step, an undo or a wait of a workflow, as `KvQueue.get` returns it. */
-export interface KvStepInfo {
+/** A step, an undo or a wait of a workflow, as `Queue.get` returns it. */
+export interface StepInfo {
   /** `"revert"` stands for the `revertWrites` of a step. */
   readonly kind: Label["kind"];
   /** The name of the step, the sleep or the signal. A repeated name ends with `#2`, `#3` and so on. */
@@ -75,7 +75,7 @@ export class StepList {
   }
 
   /** Lists all steps and waits. `origin` is the present wall time minus the cluster time. */
-  describe(origin: number, phase: "running" | "undoing" | "finished"): readonly KvStepInfo[] {
+  describe(origin: number, phase: "running" | "undoing" | "finished"): readonly StepInfo[] {
     return [...this.#steps.values()].map(({ kind, name, startedAt, lastAt, attempts }) => {
       const {
         last,

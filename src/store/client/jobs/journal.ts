@@ -1,4 +1,4 @@
-/** Reads the entries of a journal, and says what they mean for each step and wait. Workers and `KvQueue.get` share this. */
+/** Reads the entries of a journal, and says what they mean for each step and wait. Workers and `Queue.get` share this. */
 
 import { bytesOfEntry, isCounted, MAX_SIGNAL_NAMES } from "../../protocol/journals.ts";
 import type {

@@ -11,7 +11,7 @@ import {
 } from "../../../raft/util/check-options.ts";
 import type { Rules } from "../../../raft/util/check-options.ts";
 import { cronRule, timeZoneRule } from "../../protocol/cron.ts";
-import type { KvValue } from "../../protocol/values.ts";
+import type { PlainValue } from "../../protocol/values.ts";
 import { problemOfTimes, scheduleCommands } from "../../protocol/schedules.ts";
 import type { SetScheduleCommand } from "../../protocol/schedules.ts";
 import type { StoreCalls } from "../calls.ts";
@@ -22,7 +22,7 @@ import type { Named, QueueOf } from "../../protocol/new-jobs.ts";
  * A schedule, which adds a job to a queue at each occurrence. `data` is the data of each job: plain data of at most 16 KiB. `data` defaults
  * to `{}` if `queue` is a string.
  */
-export type ScheduleOptions<Data = KvValue> = ScheduleTimes &
+export type ScheduleOptions<Data = PlainValue> = ScheduleTimes &
   (
     | { readonly queue: QueueOf<Data>; readonly data: Data }
     | { readonly queue: string; readonly data?: Data | undefined }

@@ -26,7 +26,7 @@ export interface StepContext {
   readonly idempotencyKey: string;
   /**
    * Aborts if the attempt ends while the step is still running. What the step returns, writes or chooses is then ignored, exactly as for
-   * `KvJob.signal`, which lists the reasons. A full journal gives `RAFT_ABORTED`.
+   * `Job.signal`, which lists the reasons. A full journal gives `RAFT_ABORTED`.
    */
   readonly signal: AbortSignal;
   /** Number of this attempt, starting at 1. An attempt that was interrupted, for example by a crash, is repeated with the same number. */
@@ -36,7 +36,7 @@ export interface StepContext {
    * `RAFT_COMMAND_FAILED`.
    */
   readonly tx: JobWrites;
-  /** Like `KvJob.retryAfter`: the function is called again later, and its return value and its writes are ignored. */
+  /** Like `Job.retryAfter`: the function is called again later, and its return value and its writes are ignored. */
   readonly retryAfter: (delayMs: number) => void;
   /**
    * Makes the step fail without further attempts when its function has returned or thrown. Unless the error is caught, the workflow is

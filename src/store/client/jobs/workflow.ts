@@ -70,7 +70,7 @@ export interface Flow<Signals = AnySignals, Input = unknown> {
    */
   sleep(name: string, time: number | { readonly at: Date }): Promise<void>;
   /**
-   * Resolves with the oldest unread signal of this name; see `KvQueue.send`. A call that has lost a `Promise.race` stays open and can take
+   * Resolves with the oldest unread signal of this name; see `Queue.send`. A call that has lost a `Promise.race` stays open and can take
    * a later signal, so use a list of names or a time limit instead of a race.
    */
   receive<Name extends keyof Signals & string>(name: Name): Promise<Signals[Name]>;
@@ -93,11 +93,11 @@ export interface Flow<Signals = AnySignals, Input = unknown> {
   ): Promise<NamedSignal<Signals, Name> | undefined>;
   /**
    * Adds a job exactly once, and resolves with its result. The job can be a workflow. The call waits while the queue is full, and while the
-   * child is a dead letter. Children and steps share their names. Throws like `KvQueue.enqueue` if the data or an option is invalid.
+   * child is a dead letter. Children and steps share their names. Throws like `Queue.enqueue` if the data or an option is invalid.
    *
    * Rejects with `RAFT_JOB_FAILED` if the child is undone, cancelled or deleted, and with `RAFT_ID_IN_USE` if any other job has its `id`.
    * Rejects with `RAFT_INVALID_COMMAND` if the child has more than 100 ancestors, or one of them holds its `key`. If the function throws such an
-   * error, the workflow is undone. Rejects with `RAFT_NO_RESULT` like `KvQueue.result`.
+   * error, the workflow is undone. Rejects with `RAFT_NO_RESULT` like `Queue.result`.
    *
    * A workflow that is undone first cancels its children, and waits for their end. If it returns, restarts or is deleted, they go on.
    */
@@ -109,10 +109,10 @@ export interface Flow<Signals = AnySignals, Input = unknown> {
   ): Promise<Result>;
   /**
    * Begins the next round of the workflow, with this data and an empty journal. Return or await the result, which ends the function and never
-   * settles. So no `catch` runs, and `finally` runs only after `return`. Throws like `KvQueue.enqueue` if the data is invalid.
+   * settles. So no `catch` runs, and `finally` runs only after `return`. Throws like `Queue.enqueue` if the data is invalid.
    *
    * The job keeps its id, its `key`, its parent, its unread signals, and the ids of its last 1,000 signals. Steps get new idempotency keys,
-   * and children new ids. Earlier steps can no longer be undone. `KvQueue.result` waits for the last round.
+   * and children new ids. Earlier steps can no longer be undone. `Queue.result` waits for the last round.
    */
   restart(data: Input): PromiseLike<never>;
   /**
@@ -144,7 +144,7 @@ const namesRule = must(
 const handlers = new WeakSet<object>();
 
 /**
- * Returns a handler for `KvQueue.work` that runs an async function as a workflow. Throws `RAFT_INVALID_OPTION`.
+ * Returns a handler for `Queue.work` that runs an async function as a workflow. Throws `RAFT_INVALID_OPTION`.
  *
  * ```ts
  * await db.queue(orders).work(workflow(async (order, flow) => {

@@ -12,7 +12,7 @@ import { encodeSessionCommand } from "../../../raft/protocol/sessions.ts";
 import type { ClientHost, Rewriter } from "../../../raft/server/server.ts";
 import { throwIfInvalid } from "../../../raft/util/check-options.ts";
 import { encodeCommand } from "../../protocol/commands.ts";
-import type { KvCommand } from "../../protocol/commands.ts";
+import type { StoreCommand } from "../../protocol/commands.ts";
 import { attempt } from "../../protocol/error-fields.ts";
 import { declarationsRule, describeIndex, isSameIndex, labelOf } from "../../protocol/indexes.ts";
 import type { IndexDeclaration } from "../../protocol/indexes.ts";
@@ -60,14 +60,14 @@ export class IndexSteps {
   }
 
   /** Returns the next command for indexes, or the `other` one that is due. They take turns, because either kind can be due each time. */
-  commandDue(cluster: LedCluster, other: KvCommand | undefined): KvCommand | undefined {
+  commandDue(cluster: LedCluster, other: StoreCommand | undefined): StoreCommand | undefined {
     const mustYield = this.#hadTurn && other !== undefined;
     const own = mustYield ? undefined : (this.#declarationDue(cluster) ?? this.#stepDue(cluster));
     this.#hadTurn = own !== undefined;
     return own ?? other;
   }
 
-  #declarationDue({ voters, logger }: LedCluster): KvCommand | undefined {
+  #declarationDue({ voters, logger }: LedCluster): StoreCommand | undefined {
     const { indexes, versions } = this.#state;
     const isNew = (declared: IndexDeclaration): boolean =>
       declared.version >= versions.of(declared.machine) &&
@@ -86,9 +86,9 @@ export class IndexSteps {
   }
 
   /** Returns the next step of a build or a drop, if there is one. The indexes take turns. */
-  #stepDue({ voters }: LedCluster): KvCommand | undefined {
+  #stepDue({ voters }: LedCluster): StoreCommand | undefined {
     const isAlone = voters?.memberLabels.length === 1;
-    const steps = this.#state.indexes.all.flatMap((index): KvCommand[] => {
+    const steps = this.#state.indexes.all.flatMap((index): StoreCommand[] => {
       if (this.#mustDrop(index, isAlone)) return [{ type: "drop-index", id: index.id }];
       return index.state === "building" ? [{ type: "build-index", id: index.id }] : [];
     });

@@ -6,12 +6,12 @@
 import { isNextInSession } from "../../../raft/protocol/sessions.ts";
 import { atLimit } from "../../../raft/util/bounds.ts";
 import type { Bounds } from "../../../raft/util/bounds.ts";
-import type { KvCommand } from "../../protocol/commands.ts";
+import type { StoreCommand } from "../../protocol/commands.ts";
 import { isJobOperation } from "../../protocol/job-operations.ts";
 
 interface Candidate {
   readonly call: { readonly from: { readonly bytes: Uint8Array }; readonly isAlone: boolean };
-  readonly effects: KvCommand<"effects">;
+  readonly effects: StoreCommand<"effects">;
   /** Approximate size of the effects in bytes. */
   readonly size: number;
 }

@@ -18,7 +18,7 @@ import {
   sizeOfChange,
   writeChange,
 } from "../../protocol/changes.ts";
-import type { EncodedChange, KvChange, Selection } from "../../protocol/changes.ts";
+import type { EncodedChange, KeyChange, Selection } from "../../protocol/changes.ts";
 import { atLimit } from "../../../raft/util/bounds.ts";
 
 /** Consecutive changes. */
@@ -67,7 +67,7 @@ export class RecentChanges {
     return 2 * (this.#totalBytes - mark) > this.#bounds.historyBytes;
   }
 
-  add(change: KvChange): void {
+  add(change: KeyChange): void {
     this.#start ??= change.index - 1;
     const block = this.#blockFor(change);
     const start = block.end;
@@ -158,7 +158,7 @@ export class RecentChanges {
    * Returns a block that has room for the change. Discards the oldest blocks if necessary, and reuses their memory, because allocating is
    * much slower.
    */
-  #blockFor(change: KvChange): Block {
+  #blockFor(change: KeyChange): Block {
     const current = this.#blocks.at(-1);
     const room = current === undefined ? 0 : current.bytes.length - current.end;
     if (current !== undefined && maxSizeOfChange(change) <= room) return current;

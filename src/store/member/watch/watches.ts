@@ -13,7 +13,7 @@ import { Pace } from "../../../raft/util/pace.ts";
 import type { StoreBounds } from "../../protocol/bounds.ts";
 import { STORE_BOUNDS } from "../../protocol/bounds.ts";
 import { answerWith, LOST } from "../../protocol/changes.ts";
-import type { ChangesAnswer, ChangesQuery, KvChange } from "../../protocol/changes.ts";
+import type { ChangesAnswer, ChangesQuery, KeyChange } from "../../protocol/changes.ts";
 import { RecentChanges } from "./recent-changes.ts";
 import { WaitingPolls } from "./waiting-polls.ts";
 
@@ -34,7 +34,7 @@ export class Watches {
   }
 
   /** Reports changes of a command that is being applied. If a command changes a key several times, clients only see the last change. */
-  onChanges(changes: Iterable<KvChange>): void {
+  onChanges(changes: Iterable<KeyChange>): void {
     for (const change of changes) {
       this.#recent.add(change);
       this.#waiting.onChange(change.key);

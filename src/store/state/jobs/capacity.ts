@@ -1,6 +1,6 @@
 /** The limits for the waiting jobs and the dead letters of queues. A group that has too many dead letters stops only itself. */
 
-import type { KvCommand } from "../../protocol/commands.ts";
+import type { StoreCommand } from "../../protocol/commands.ts";
 import type { QueueCapacity } from "../../protocol/jobs.ts";
 import { FULL } from "../../protocol/results.ts";
 import type { UndoableTables } from "../undoable-tables.ts";
@@ -8,7 +8,7 @@ import { ReadyJobs } from "./ready.ts";
 import { capacityOf, keyOfJob } from "./records.ts";
 import type { JobRecords, Queue } from "./records.ts";
 
-type Changes = Pick<KvCommand<"configure-queue">, keyof QueueCapacity>;
+type Changes = Pick<StoreCommand<"configure-queue">, keyof QueueCapacity>;
 
 /** The changes that select all defaults. */
 export const DEFAULT_CAPACITY: Changes = {

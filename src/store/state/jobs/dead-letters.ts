@@ -1,8 +1,8 @@
 /** The dead letters of all queues, in the order in which the jobs died. They are numbered within their queue. */
 
-import type { Table } from "../../../raft/interfaces/tables.ts";
+import type { StateTable } from "../../../raft/interfaces/tables.ts";
 import { roughSizeOf } from "../../../raft/protocol/responses.ts";
-import type { DeadLetter, QueryForJobs } from "../../protocol/jobs.ts";
+import type { StoredDeadLetter, QueryForJobs } from "../../protocol/jobs.ts";
 import { plainCodec } from "../record-codecs.ts";
 import type { UndoableTables } from "../undoable-tables.ts";
 import type { Capacities } from "./capacity.ts";
@@ -28,12 +28,12 @@ interface Part {
 }
 
 /** A dead letter as it is stored. `time` is the cluster time at which the job has died. */
-export type Letter = Omit<DeadLetter, "diedAt"> & { readonly time: number };
+export type Letter = Omit<StoredDeadLetter, "diedAt"> & { readonly time: number };
 
 export class DeadLetters {
-  readonly #letters: Table<Letter>;
+  readonly #letters: StateTable<Letter>;
   /** The position of each dead letter, by the key of its job. */
-  readonly #ids: Table<number>;
+  readonly #ids: StateTable<number>;
   readonly #tables: UndoableTables;
   readonly #capacities: Capacities;
 
@@ -137,7 +137,7 @@ export function lengthOfJob({
   group = "",
   trace = "",
   journal,
-}: Pick<DeadLetter, "id" | "data" | "key" | "group" | "trace" | "journal">): number {
+}: Pick<StoredDeadLetter, "id" | "data" | "key" | "group" | "trace" | "journal">): number {
   const { bytes = 0, unread = 0, signalIds: ids } = journal ?? {};
   const signals = unread + (ids === undefined ? 0 : ids.next - ids.first);
   return id.length + data.length + key.length + group.length + trace.length + bytes + signals * 32;

@@ -1,6 +1,6 @@
 /** The records of queues, jobs and workers. */
 
-import type { Table } from "../../../raft/interfaces/tables.ts";
+import type { StateTable } from "../../../raft/interfaces/tables.ts";
 import { roughSizeOf } from "../../../raft/protocol/responses.ts";
 import { MAX_WAITING, PRIORITIES } from "../../protocol/job-operations.ts";
 import type { EnqueueOperation, JobLimits, JobPriority } from "../../protocol/job-operations.ts";
@@ -9,7 +9,7 @@ import type {
   JobFailure,
   QueueCapacity,
   QueueSettings,
-  QueueStatus,
+  QueueReport,
   SettingsChanges,
   WorkerId,
 } from "../../protocol/jobs.ts";
@@ -31,11 +31,11 @@ const NO_RECORDS: Readonly<LinkedList> = { first: undefined, last: undefined };
 /** The default `maxTotalDeadLetters` of a queue is this multiple of its `maxDeadLetters`. */
 const GROUPS_IN_TOTAL = 10;
 
-/** The fields of `QueueStatus` that are computed from the record of a queue instead of being copied. */
+/** The fields of `QueueReport` that are computed from the record of a queue instead of being copied. */
 type Derived = "freeWorkers" | "stoppedGroups" | keyof QueueCapacity;
 
 /** A queue. It exists from the first command that names it, until it is removed. */
-export interface Queue extends Mutable<Omit<QueueStatus, Derived>>, Pace {
+export interface Queue extends Mutable<Omit<QueueReport, Derived>>, Pace {
   /** For each priority, the jobs that can start now. */
   readonly ready: readonly Level[];
   /** Keys of the workers that can run further jobs. They take turns, beginning with the first one. */
@@ -275,11 +275,11 @@ export class JobRecords {
   /** For each key that a job holds, the list of jobs that wait for this key. */
   readonly keys: Drafts<LinkedList>;
   /** For each key, the id of the newest job that was added with `replace`, until this job ends. */
-  readonly replaceable: Table<string>;
+  readonly replaceable: StateTable<string>;
   /** The lanes of the groups that have jobs which can start. */
   readonly groups: Drafts<Lane & Links>;
   /** The groups that have dead letters. The jobs without a group have the name "". */
-  readonly deadGroups: Table<DeadGroup>;
+  readonly deadGroups: StateTable<DeadGroup>;
 
   constructor(tables: UndoableTables) {
     this.bounds = tables.bounds;

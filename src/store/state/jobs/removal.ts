@@ -1,7 +1,7 @@
 /** Empties and removes queues, in commands of bounded size. */
 
-import type { Table } from "../../../raft/interfaces/tables.ts";
-import type { KvCommand, ResultOf } from "../../protocol/commands.ts";
+import type { StateTable } from "../../../raft/interfaces/tables.ts";
+import type { StoreCommand, ResultOf } from "../../protocol/commands.ts";
 import { DEFAULT_SETTINGS } from "../../protocol/jobs.ts";
 import { NOT_FOUND, OK } from "../../protocol/results.ts";
 import { plainCodec } from "../record-codecs.ts";
@@ -19,7 +19,7 @@ const DEATHS = "deaths";
 export class QueueRemoval {
   readonly #records: JobRecords;
   readonly #tables: UndoableTables;
-  readonly #marks: Table<number>;
+  readonly #marks: StateTable<number>;
 
   constructor(tables: UndoableTables, records: JobRecords) {
     this.#records = records;
@@ -35,7 +35,10 @@ export class QueueRemoval {
     return this.#marks.get(DEATHS) ?? 0;
   }
 
-  async empty(command: KvCommand<"empty-queue">, remove: Delete): Promise<ResultOf<"empty-queue">> {
+  async empty(
+    command: StoreCommand<"empty-queue">,
+    remove: Delete,
+  ): Promise<ResultOf<"empty-queue">> {
     const { queue: name, withBegun, after } = command;
     const { jobs, queues } = this.#records;
     const until = command.until ?? queues.get(name)?.highestId ?? "";

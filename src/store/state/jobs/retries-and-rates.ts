@@ -1,6 +1,6 @@
 /** Decides when a queue may start its next job. All times are cluster time. */
 
-import type { QueueStatus } from "../../protocol/jobs.ts";
+import type { QueueReport } from "../../protocol/jobs.ts";
 
 /** Maximum number of running jobs when a queue begins to ramp up. The limit doubles every second. */
 const FIRST_LIMIT = 8;
@@ -43,7 +43,7 @@ export interface Pace {
  */
 export type SavedStart = "own" | number | undefined;
 
-type PacedQueue = Pace & Pick<QueueStatus, "isPaused" | "running" | "maxRunning" | "rateLimit">;
+type PacedQueue = Pace & Pick<QueueReport, "isPaused" | "running" | "maxRunning" | "rateLimit">;
 
 /**
  * Returns the earliest time at which a queue with ready jobs and free workers may start another job. The result is at most `time` if a job

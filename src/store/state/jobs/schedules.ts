@@ -6,7 +6,7 @@
  */
 
 import type { LogIndex } from "../../../raft/core/types.ts";
-import type { Table } from "../../../raft/interfaces/tables.ts";
+import type { StateTable } from "../../../raft/interfaces/tables.ts";
 import type { ResultOf } from "../../protocol/commands.ts";
 import type { QueryForJobs } from "../../protocol/jobs.ts";
 import type { AnswerTo } from "../../protocol/queries.ts";
@@ -37,7 +37,7 @@ export interface Schedule extends ScheduleStatus, ScheduleSettings {
 }
 
 export class Schedules {
-  readonly #table: Table<Schedule>;
+  readonly #table: StateTable<Schedule>;
   readonly #jobs: Jobs;
   readonly #max: number;
   readonly #onChange: (name: string, checkAt: number | undefined) => void;

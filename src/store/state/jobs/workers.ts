@@ -1,7 +1,7 @@
 /** The workers of all queues, and the jobs that they run. */
 
 import type { LogIndex } from "../../../raft/core/types.ts";
-import type { KvCommand, ResultOf } from "../../protocol/commands.ts";
+import type { StoreCommand, ResultOf } from "../../protocol/commands.ts";
 import type { WorkerId } from "../../protocol/jobs.ts";
 import { LOST, OK, OVERLOADED, REFUSED } from "../../protocol/results.ts";
 import type { Agenda } from "../agenda.ts";
@@ -51,7 +51,7 @@ export class Workers {
   }
 
   /** Registers a worker, or changes its concurrency. Its queue must exist. */
-  register(command: KvCommand<"work">): ResultOf<"work"> {
+  register(command: StoreCommand<"work">): ResultOf<"work"> {
     const { lease, request, queue, concurrency } = command;
     const { leases } = this.#context;
     const workerKey = keyOfWorker(command);

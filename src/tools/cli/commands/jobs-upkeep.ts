@@ -1,7 +1,7 @@
 /** The actions of `quorate jobs` that delete jobs, queues and subscriptions. */
 
 import type { Command } from "commander";
-import type { KvClient } from "../../../index.ts";
+import type { Client } from "../../../index.ts";
 import type { Answer } from "../call.ts";
 import { counted, tableWithHeadings } from "../terminal.ts";
 
@@ -10,7 +10,7 @@ type Output = Answer & { readonly isEmpty?: boolean };
 
 export function addUpkeep(
   parent: Pick<Command, "command">,
-  run: (queue: string, work: (client: KvClient) => Promise<Output>) => Promise<void>,
+  run: (queue: string, work: (client: Client) => Promise<Output>) => Promise<void>,
 ): void {
   parent
     .command("empty <QUEUE>")
@@ -30,14 +30,14 @@ export function addUpkeep(
     .action((topic, queue) => run(queue, (client) => unsubscribe(client, topic, queue)));
 }
 
-async function empty(client: KvClient, queue: string): Promise<Output> {
+async function empty(client: Client, queue: string): Promise<Output> {
   const { deleted, kept } = await client.queue(queue).empty();
   const workflows = kept === 0 ? "" : ` Workflows that remain, because they have started: ${kept}.`;
   const text = `Deleted ${counted(deleted, "job")} of the queue ${JSON.stringify(queue)}.${workflows}`;
   return { text, json: { deleted, kept }, isEmpty: deleted + kept === 0 };
 }
 
-async function destroy(client: KvClient, queue: string): Promise<Output> {
+async function destroy(client: Client, queue: string): Promise<Output> {
   const destroyed = await client.queue(queue).destroy();
   const isUsed = (await client.listQueues()).some(({ name }) => name === queue);
   const note = isUsed ? " A program still uses it, so it exists again, with default settings." : "";
@@ -45,14 +45,14 @@ async function destroy(client: KvClient, queue: string): Promise<Output> {
   return { text, json: { destroyed }, isEmpty: !destroyed };
 }
 
-async function listSubscriptions(client: KvClient): Promise<Output> {
+async function listSubscriptions(client: Client): Promise<Output> {
   const json = await client.listSubscriptions();
   if (json.length === 0) return { json, text: "There are no subscriptions." };
   const rows = json.map(({ topic, queue }) => [topic, queue]);
   return { json, text: tableWithHeadings(["TOPIC", "QUEUE"], rows) };
 }
 
-async function unsubscribe(client: KvClient, topic: string, queue: string): Promise<Output> {
+async function unsubscribe(client: Client, topic: string, queue: string): Promise<Output> {
   const all = await client.listSubscriptions();
   const names = `the queue ${JSON.stringify(queue)} to the topic ${JSON.stringify(topic)}`;
   if (!all.some((each) => each.topic === topic && each.queue === queue))

@@ -4,8 +4,8 @@ import type { Command } from "commander";
 import { isRaftError } from "../../../raft/errors.ts";
 import { systemClock } from "../../../raft/index.ts";
 import { connect, valueToJson } from "../../../index.ts";
-import type { JobState, KvClient, KvJobInfo, KvListedQueue } from "../../../index.ts";
-import type { KvStepInfo, KvValue } from "../../../index.ts";
+import type { JobState, Client, JobInfo, QueueInfo } from "../../../index.ts";
+import type { StepInfo, PlainValue } from "../../../index.ts";
 import { holderOf } from "../../../store/util/holders.ts";
 import { visible } from "../../../raft/util/logging.ts";
 import { asClient, dataFrom } from "../arguments.ts";
@@ -30,7 +30,7 @@ export function jobs(command: Command): void {
     .description(`Shows queues and their jobs, runs dead letters again or deletes them, and pauses queues.
 
 The exit code is 1 if the queue does not exist, or has no job or dead letter with this ID.`);
-  const run = (queue: string, work: (client: KvClient) => Promise<Output>): Promise<void> =>
+  const run = (queue: string, work: (client: Client) => Promise<Output>): Promise<void> =>
     call(parent.opts(), connect, async (client) => {
       const { isEmpty = false, ...output } = await work(client);
       const problem = (isEmpty ? await absenceOf(client, queue) : undefined) ?? output.problem;
@@ -92,7 +92,7 @@ The exit code is 1 if the queue does not exist, or has no job or dead letter wit
   addUpkeep(parent, run);
 }
 
-async function list(client: KvClient, queue: string): Promise<Output> {
+async function list(client: Client, queue: string): Promise<Output> {
   if (queue !== "") return outputOfJobs(queue, await allJobs(client, queue));
   const queues = await client.listQueues();
   const rows = queues.map((each) => {
@@ -121,7 +121,7 @@ const QUEUE_HEADINGS = [
 ];
 
 /** Returns the STATE column of a queue: "active", or the reason why jobs are held back. */
-function stateOf(queue: KvListedQueue): string {
+function stateOf(queue: QueueInfo): string {
   const { isPaused, dead: deadLetters, running, freeWorkers, waiting, rateLimit } = queue;
   if (isPaused) return "paused";
   if (deadLetters >= queue.maxTotalDeadLetters) return "too many dead letters";
@@ -132,8 +132,8 @@ function stateOf(queue: KvListedQueue): string {
   return `limited to ${rateLimit.max} per ${rateLimit.perMs / 1000} s`;
 }
 
-async function allJobs(client: KvClient, queue: string, state?: JobState): Promise<KvJobInfo[]> {
-  const all: KvJobInfo[] = [];
+async function allJobs(client: Client, queue: string, state?: JobState): Promise<JobInfo[]> {
+  const all: JobInfo[] = [];
   let after: string | undefined;
   do {
     const page = await client.queue(queue).list({ state, after, limit: 1_000 });
@@ -144,17 +144,17 @@ async function allJobs(client: KvClient, queue: string, state?: JobState): Promi
 }
 
 /** Converts a job or a step to JSON, with `null` for missing fields. Its data, progress and result are encoded like the value of a key. */
-function jsonOf(job: KvJobInfo | KvStepInfo): object {
+function jsonOf(job: JobInfo | StepInfo): object {
   const json: Record<string, unknown> = Object.fromEntries(
     Object.entries(job).map(([name, value]) => [name, value ?? null]),
   );
   for (const name of ["data", "progress", "result"])
-    if (name in json) json[name] = JSON.parse(valueToJson(json[name] as KvValue));
+    if (name in json) json[name] = JSON.parse(valueToJson(json[name] as PlainValue));
   if ("steps" in job) json["steps"] = job.steps.map(jsonOf);
   return json;
 }
 
-async function show(client: KvClient, queue: string, id: string): Promise<Output> {
+async function show(client: Client, queue: string, id: string): Promise<Output> {
   const job = await client.queue(queue).get(id);
   if (job === undefined) {
     const problem = `the job ${JSON.stringify(id)} does not exist, or has finished and is not kept any more`;
@@ -179,7 +179,7 @@ function outputOfSend(id: string, sent: boolean): Output {
   return { text: `Sent the signal to ${job}.`, problem, json: { sent }, isEmpty: !sent };
 }
 
-function outputOfJobs(queue: string, all: readonly KvJobInfo[]): Output {
+function outputOfJobs(queue: string, all: readonly JobInfo[]): Output {
   const rows = all.map((job) => {
     const { id, attempts, key, host, process } = job;
     const owner = process === undefined ? "-" : holderOf(host, process);
@@ -193,7 +193,7 @@ function outputOfJobs(queue: string, all: readonly KvJobInfo[]): Output {
 
 const JOB_HEADINGS = ["JOB", "STATE", "ATTEMPTS", "PROCESS", "KEY"];
 
-function momentOf({ state, waitingFor, startedAt, dueAt = startedAt }: KvJobInfo): string {
+function momentOf({ state, waitingFor, startedAt, dueAt = startedAt }: JobInfo): string {
   const now = systemClock.wallTime();
   const ageOf = (date: Date | undefined): string => durationOf(Math.max(0, now - Number(date)));
   if (state !== "delayed") return `${state} for ${ageOf(dueAt)}`;
@@ -206,7 +206,7 @@ function momentOf({ state, waitingFor, startedAt, dueAt = startedAt }: KvJobInfo
   return cause === undefined ? due : `${cause}, ${due}`;
 }
 
-async function dead(client: KvClient, queue: string): Promise<Output> {
+async function dead(client: Client, queue: string): Promise<Output> {
   const letters = await allJobs(client, queue, "dead");
   const rows = letters.map(({ id, attempts, endedAt, error = "" }) => [
     id,
@@ -224,7 +224,7 @@ async function dead(client: KvClient, queue: string): Promise<Output> {
   };
 }
 
-async function redrive(client: KvClient, queue: string, id: string | undefined): Promise<Output> {
+async function redrive(client: Client, queue: string, id: string | undefined): Promise<Output> {
   const count = await client.queue(queue).redrive({ id });
   const text = `The queue ${JSON.stringify(queue)} runs ${counted(count, "dead letter")} again.`;
   const json = { redriven: count };
@@ -233,14 +233,14 @@ async function redrive(client: KvClient, queue: string, id: string | undefined):
   return { problem: `there is no dead letter ${JSON.stringify(id)}`, json, isEmpty };
 }
 
-async function remove(client: KvClient, queue: string, id: string): Promise<Output> {
+async function remove(client: Client, queue: string, id: string): Promise<Output> {
   const isMissing = !(await client.queue(queue).delete(id));
   const job = `the job ${JSON.stringify(id)}`;
   const problem = isMissing ? `${job} does not exist` : undefined;
   return { text: `Deleted ${job}.`, problem, json: { deleted: !isMissing }, isEmpty: isMissing };
 }
 
-async function removeDead(client: KvClient, queue: string, workflows: boolean): Promise<Output> {
+async function removeDead(client: Client, queue: string, workflows: boolean): Promise<Output> {
   const { deleted, kept } = await client.queue(queue).deleteDeadLetters({ workflows });
   const text = `Deleted ${counted(deleted, "dead letter")} of the queue ${JSON.stringify(queue)}.`;
   const reason = `Not deleted: ${counted(kept, "dead letter")} of workflows, because some of their steps were not undone.`;
@@ -253,7 +253,7 @@ async function removeDead(client: KvClient, queue: string, workflows: boolean): 
   };
 }
 
-async function pause(client: KvClient, queue: string, isPaused: boolean): Promise<Output> {
+async function pause(client: Client, queue: string, isPaused: boolean): Promise<Output> {
   try {
     await (isPaused ? client.queue(queue).pause() : client.queue(queue).resume());
   } catch (error) {
@@ -270,7 +270,7 @@ async function pause(client: KvClient, queue: string, isPaused: boolean): Promis
 }
 
 /** If a queue does not exist, returns a text that says so and names those that exist. */
-async function absenceOf(client: KvClient, queue: string): Promise<string | undefined> {
+async function absenceOf(client: Client, queue: string): Promise<string | undefined> {
   const names = (await client.listQueues()).map(({ name }) => name);
   if (names.includes(queue)) return undefined;
   const known = visible(names.slice(0, MAX_NAMES).join(", "));
@@ -298,7 +298,7 @@ unavailable (late), or the queue was full.`,
     .action((name) => call(parent.opts(), connect, (client) => unschedule(client, name)));
 }
 
-async function unschedule(client: KvClient, name: string): Promise<Answer> {
+async function unschedule(client: Client, name: string): Promise<Answer> {
   const schedule = `schedule ${JSON.stringify(name)}`;
   if (!(await client.listSchedules()).some((each) => each.name === name))
     return { problem: `there is no ${schedule}`, json: { deleted: false } };
@@ -306,7 +306,7 @@ async function unschedule(client: KvClient, name: string): Promise<Answer> {
   return { text: `Deleted the ${schedule}.`, json: { deleted: true } };
 }
 
-async function listSchedules(client: KvClient): Promise<Answer> {
+async function listSchedules(client: Client): Promise<Answer> {
   const all = await client.listSchedules();
   const json = all.map(({ cron, everyMs, last, next, lastSkipped, ...schedule }) => ({
     ...schedule,
@@ -340,7 +340,7 @@ function textOf(moment: Date | undefined): string | null {
 }
 
 /** Returns the name and the text of each field that a job has. */
-function fieldsOfJob(job: KvJobInfo): readonly (readonly [name: string, text: string])[] {
+function fieldsOfJob(job: JobInfo): readonly (readonly [name: string, text: string])[] {
   const fields = {
     State: job.state,
     Data: textOfData(job.data),
@@ -365,7 +365,7 @@ function fieldsOfJob(job: KvJobInfo): readonly (readonly [name: string, text: st
   return Object.entries(fields).flatMap(([name, text]) => (text ? [[name, text] as const] : []));
 }
 
-function textOfStep(step: KvStepInfo): string {
+function textOfStep(step: StepInfo): string {
   const { kind, name, signals, state, result, error, failures, startedAt, endedAt, dueAt } = step;
   const isLate = kind === "receive" && state === "done" && result === undefined;
   const parts = [
@@ -385,5 +385,5 @@ function nameOfJob({ queue, id }: Readonly<Record<"queue" | "id", string>>): str
 }
 
 function textOfData(value: unknown): string | undefined {
-  return value === undefined ? undefined : valueToJson(value as KvValue);
+  return value === undefined ? undefined : valueToJson(value as PlainValue);
 }

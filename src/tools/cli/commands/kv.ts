@@ -4,10 +4,10 @@ import type { Command } from "commander";
 import { connect, MAX_KEY_TTL_MS, valueToJson } from "../../../index.ts";
 import type {
   Expectation,
-  KvClient,
-  KvEvent,
-  KvValue,
-  KvWrite,
+  Client,
+  WatchEvent,
+  PlainValue,
+  WriteResult,
   PutOptions,
   VersionedValue,
 } from "../../../index.ts";
@@ -28,7 +28,7 @@ interface WriteFlags {
   readonly expectIndex?: number;
 }
 
-type Run = (work: (client: KvClient) => Promise<Answer | undefined>) => Promise<void>;
+type Run = (work: (client: Client) => Promise<Answer | undefined>) => Promise<void>;
 
 const LOCAL = "read what the responding member has applied, which may be out of date";
 const JSON_VALUE = "the value is JSON: a number, an object, an array, true, false or null";
@@ -112,7 +112,7 @@ function addRangeAndWatch(parent: ReturnType<typeof asClient>, run: Run): void {
 /** Requests the previous value, because the user sees the result. */
 const PREVIOUS = { previous: true };
 
-async function get(client: KvClient, key: string, isLocal = false): Promise<Answer> {
+async function get(client: Client, key: string, isLocal = false): Promise<Answer> {
   const read = await client.get(key, consistencyOf(isLocal));
   const { index, value, modifiedIndex = null, expiresInMs } = read;
   if (value === undefined) {
@@ -123,20 +123,20 @@ async function get(client: KvClient, key: string, isLocal = false): Promise<Answ
   return { text: textOf(value), isValue: true, json };
 }
 
-async function remove(client: KvClient, key: string): Promise<Answer> {
+async function remove(client: Client, key: string): Promise<Answer> {
   const write = await client.delete(key, PREVIOUS);
   const answer = written(key, write);
   const wasThere = write.previous !== undefined;
   return wasThere ? answer : { ...answer, text: `${answer.text}; the key did not exist` };
 }
 
-async function removeAll(client: KvClient, prefix: string): Promise<Answer> {
+async function removeAll(client: Client, prefix: string): Promise<Answer> {
   const count = await client.deletePrefix(prefix);
   return { text: `removed keys: ${count}`, json: { prefix, count } };
 }
 
 async function compareAndSet(
-  client: KvClient,
+  client: Client,
   key: string,
   text: string | undefined,
   flags: WriteFlags,
@@ -149,8 +149,8 @@ async function compareAndSet(
 }
 
 async function range(
-  client: KvClient,
-  keys: Parameters<KvClient["range"]>[0],
+  client: Client,
+  keys: Parameters<Client["range"]>[0],
   isLocal = false,
 ): Promise<Answer> {
   const page = { ...keys, after: keyIn(keys?.after) };
@@ -184,7 +184,7 @@ function keyIn(argument: string | undefined): string | undefined {
 
 /** Prints events until Ctrl-C. */
 async function watch(
-  client: KvClient,
+  client: Client,
   prefix = "",
   after?: number,
   isJson = false,
@@ -198,14 +198,14 @@ async function watch(
   }
 }
 
-function eventJson({ changes, ...event }: KvEvent): object {
+function eventJson({ changes, ...event }: WatchEvent): object {
   const values = changes.map((change) =>
     change.type === "put" ? { ...change, value: jsonOf(change.value) } : change,
   );
   return { ...event, changes: values };
 }
 
-function linesOf({ type, index, changes }: KvEvent): readonly string[] {
+function linesOf({ type, index, changes }: WatchEvent): readonly string[] {
   const lines = changes.map((change) => {
     const fields = [String(change.index), change.type, change.key];
     return tabbed(...fields, ...(change.type === "put" ? [textOf(change.value)] : []));
@@ -213,7 +213,7 @@ function linesOf({ type, index, changes }: KvEvent): readonly string[] {
   return type === "state" ? [`keys at log index ${index}: ${lines.length}`, ...lines] : lines;
 }
 
-function written(key: string, { index, status, previous }: KvWrite): Answer {
+function written(key: string, { index, status, previous }: WriteResult): Answer {
   const json = { key, status, index, previous: versionedJson(previous) };
   if (status === "ok") return { text: `ok, at log index ${index}`, json };
   const found =
@@ -243,7 +243,7 @@ function expectationFrom(options: WriteFlags): Expectation {
   );
 }
 
-function valueFrom(text: string, options: WriteFlags): KvValue {
+function valueFrom(text: string, options: WriteFlags): PlainValue {
   if (options.jsonValue !== true) return text;
   const value = dataFrom("with --json-value, the value", text);
   if (typeof value === "number" && !/[.e]/i.test(text) && !Number.isSafeInteger(value))
@@ -255,13 +255,13 @@ function consistencyOf(isLocal: boolean): { readonly consistency: "linearizable"
   return { consistency: isLocal ? "local" : "linearizable" };
 }
 
-function textOf(value: KvValue): string {
+function textOf(value: PlainValue): string {
   if (value instanceof Uint8Array) return Buffer.from(value).toString("base64");
   return typeof value === "string" ? value : valueToJson(value);
 }
 
 /** Converts a value to JSON. Bytes and dates get the form that `--json-value` accepts. */
-function jsonOf(value: KvValue): unknown {
+function jsonOf(value: PlainValue): unknown {
   return JSON.parse(valueToJson(value));
 }
 

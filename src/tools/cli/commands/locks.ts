@@ -2,7 +2,7 @@
 
 import type { Command } from "commander";
 import { connect } from "../../../index.ts";
-import type { KvClient, KvListedLock } from "../../../index.ts";
+import type { Client, LockInfo } from "../../../index.ts";
 import { holderOf } from "../../../store/util/holders.ts";
 import { visible } from "../../../raft/util/logging.ts";
 import { asClient } from "../arguments.ts";
@@ -13,7 +13,7 @@ import { durationOf, tableWithHeadings } from "../terminal.ts";
 
 export function locks(command: Command): void {
   const parent = asClient(command);
-  const run = (work: (client: KvClient) => Promise<Answer>): Promise<void> =>
+  const run = (work: (client: Client) => Promise<Answer>): Promise<void> =>
     call(parent.opts(), connect, work);
   parent
     .description(
@@ -46,7 +46,7 @@ function tokenFrom(text: string): number {
   throw new UsageError(`the token must be a whole number, got ${JSON.stringify(text)}`);
 }
 
-async function list(client: KvClient, name: string | undefined): Promise<Answer> {
+async function list(client: Client, name: string | undefined): Promise<Answer> {
   const entries = await client.listLocks({ name });
   const json = entries.map((entry) => ({ ...jsonOf(entry), durationMs: entry.durationMs }));
   const none =
@@ -73,7 +73,7 @@ interface Holder {
  * Ends the lease of the holder. If only its lock was released, the client of the holder would never notice, because a client trusts its
  * lease.
  */
-async function release(client: KvClient, { name, token, owner }: Holder): Promise<Answer> {
+async function release(client: Client, { name, token, owner }: Holder): Promise<Answer> {
   const entries = await client.listLocks({ name });
   const held = entries.filter(
     (entry) =>
@@ -94,10 +94,10 @@ async function release(client: KvClient, { name, token, owner }: Holder): Promis
   return { json, problem: `${subject} ${lock}` };
 }
 
-function processOf({ host, process }: KvListedLock): string {
+function processOf({ host, process }: LockInfo): string {
   return holderOf(host, process);
 }
 
-function jsonOf({ name, mode, token, host, process }: KvListedLock): object {
+function jsonOf({ name, mode, token, host, process }: LockInfo): object {
   return { name, mode, token: token ?? null, host, process };
 }

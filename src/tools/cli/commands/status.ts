@@ -10,7 +10,7 @@ import type { MemberStatus, RemoteStatus } from "../../../raft/client/index.ts";
 import { isRaftError, storageFailure } from "../../../raft/errors.ts";
 import type { RaftError } from "../../../raft/errors.ts";
 import { connect, STORE_NAME } from "../../../index.ts";
-import type { KvListedTwoPhase } from "../../../store/two-phase/index.ts";
+import type { TwoPhaseInfo } from "../../../store/two-phase/index.ts";
 import type { Credentials } from "../../../raft/index.ts";
 import { PRIVATE_FILE } from "../../../raft/util/folders.ts";
 import { formatAddress, parseAddress } from "../../../raft/util/address.ts";
@@ -262,7 +262,7 @@ function memberAt(
 async function lateTransactions(
   reports: readonly Report[],
   { endpoints, timeoutMs, credentials }: ClientSettings,
-): Promise<readonly KvListedTwoPhase[]> {
+): Promise<readonly TwoPhaseInfo[]> {
   const [latest] = reports
     .filter((reply) => "status" in reply)
     .filter((reply) => endpoints.includes(reply.endpoint))
@@ -285,7 +285,7 @@ async function lateTransactions(
   }
 }
 
-function lateText(late: readonly KvListedTwoPhase[]): string {
+function lateText(late: readonly TwoPhaseInfo[]): string {
   const sources = visible([...new Set(late.flatMap(({ pending }) => pending))].join(", "));
   const age = durationOf(late[0]?.ageMs ?? 0);
   const text =

@@ -2,14 +2,14 @@
 
 import type { Command } from "commander";
 import { connect } from "../../../index.ts";
-import type { KvListedTwoPhase } from "../../../store/two-phase/index.ts";
+import type { TwoPhaseInfo } from "../../../store/two-phase/index.ts";
 import { asClient } from "../arguments.ts";
 import type { ClientFlags } from "../arguments.ts";
 import { call } from "../call.ts";
 import type { Answer } from "../call.ts";
 import { durationOf, tableWithHeadings } from "../terminal.ts";
 import { listTwoPhase } from "../../../store/two-phase/index.ts";
-import type { KvClient } from "../../../index.ts";
+import type { Client } from "../../../index.ts";
 
 export function twoPhase(command: Command): void {
   asClient(command)
@@ -26,13 +26,13 @@ such a change by hand, because other sources may have committed it.`,
 
 const HEADINGS = ["NAME", "AGE", "WAITS FOR", "COMMITTED", "ID"];
 
-async function list(client: KvClient): Promise<Answer> {
+async function list(client: Client): Promise<Answer> {
   const json = await listTwoPhase(client);
   if (json.length === 0) return { json, text: "All decided transactions are finished." };
   return { json, text: tableWithHeadings(HEADINGS, json.map(rowOf)) };
 }
 
-function rowOf({ id, name, sources, pending, ageMs }: KvListedTwoPhase): readonly string[] {
+function rowOf({ id, name, sources, pending, ageMs }: TwoPhaseInfo): readonly string[] {
   const committed = sources.filter((source) => !pending.includes(source));
   return [name, durationOf(ageMs), pending.join(",") || "-", committed.join(",") || "-", id];
 }

@@ -6,7 +6,7 @@ import type { StateMachine } from "../../../../src/raft/interfaces/state-machine
 import type { Application } from "../../../../sim/simulator/cluster/application.ts";
 import { generate } from "../../../../sim/simulator/profiles/generate.ts";
 import { kvApplication } from "../../../../sim/simulator/store/application.ts";
-import type { KvOperation } from "../../../../sim/simulator/store/clients/operation.ts";
+import type { KeyOperation } from "../../../../sim/simulator/store/clients/operation.ts";
 import { randomCommand } from "../../../../sim/simulator/store/clients/random-command.ts";
 import { runSchedule } from "../../../../sim/simulator/store/run.ts";
 import { Rng } from "../../../../sim/simulator/util/random.ts";
@@ -19,7 +19,7 @@ const SCHEDULE = {
 
 function withMachine(
   change: (machine: StateMachine) => Partial<StateMachine>,
-): Application<KvOperation> {
+): Application<KeyOperation> {
   return {
     ...kvApplication,
     member: (place) => {
@@ -74,7 +74,7 @@ test("the last jobs have a minute to end, even if the election timeout is short 
 
 test("a leader that ignores schedules after a restart violates L13", async () => {
   const started = new Set<number>();
-  const forgetful: Application<KvOperation> = {
+  const forgetful: Application<KeyOperation> = {
     ...kvApplication,
     member: (place) => {
       const member = kvApplication.member(place);

@@ -10,7 +10,7 @@ import {
 import { HistoryRecorder } from "../../../../sim/simulator/history/history.ts";
 import { historyOf } from "../../../../sim/simulator/store/checks/to-history.ts";
 import type { Call, OpenOperation, Result } from "../../../../sim/simulator/history/history.ts";
-import type { KvOperation } from "../../../../sim/simulator/store/clients/operation.ts";
+import type { KeyOperation } from "../../../../sim/simulator/store/clients/operation.ts";
 import { answered, nothing, someBrokenHistory, unanswered } from "../../support/histories.ts";
 
 const key = "k";
@@ -85,7 +85,7 @@ describe("historyOf", () => {
   ] as const;
 
   test("historyOf names clients like the recorder after an unknown outcome", () => {
-    const operations = calls.map((call, id): KvOperation => ({
+    const operations = calls.map((call, id): KeyOperation => ({
       id,
       ...call,
       type: "put",

@@ -5,17 +5,17 @@ import { HistoryRecorder } from "../../../../sim/simulator/history/history.ts";
 import type { Operation } from "../../../../sim/simulator/history/history.ts";
 import { RecordedClient } from "../../../../sim/simulator/history/recorded-client.ts";
 import { RaftError } from "../../../../src/raft/errors.ts";
-import type { KvClient } from "../../../../src/store/client/client.ts";
+import type { Client } from "../../../../src/store/client/client.ts";
 
 const key = "k";
 
 /** Records the calls of `use` on a client with the given results. */
 async function recorded(
-  answers: Partial<Record<keyof KvClient, () => Promise<unknown>>>,
+  answers: Partial<Record<keyof Client, () => Promise<unknown>>>,
   use: (client: RecordedClient) => Promise<unknown>,
 ): Promise<readonly Operation[]> {
   const recorder = new HistoryRecorder();
-  await use(new RecordedClient(answers as unknown as KvClient, "c1", recorder)).catch(() => {});
+  await use(new RecordedClient(answers as unknown as Client, "c1", recorder)).catch(() => {});
   return recorder.operations;
 }
 

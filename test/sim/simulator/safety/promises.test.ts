@@ -7,8 +7,8 @@ import { problemIn } from "../../../../sim/simulator/schedule/schedule-file.ts";
 import type { PlannedOperation, Schedule } from "../../../../sim/simulator/schedule/schedule.ts";
 import { Operation } from "../../../../src/raft/client/operation.ts";
 import { RaftError } from "../../../../src/raft/errors.ts";
-import { KvClient } from "../../../../src/store/client/client.ts";
-import { KvTable } from "../../../../src/store/client/table.ts";
+import { Client } from "../../../../src/store/client/client.ts";
+import { Table } from "../../../../src/store/client/table.ts";
 
 afterEach(() => vi.restoreAllMocks());
 
@@ -34,7 +34,7 @@ test("all tours reach their end in a calm cluster with small parts and caches @s
 });
 
 test("a tour notices a wrong result (S64)", async () => {
-  vi.spyOn(KvTable.prototype, "deletePrefix").mockResolvedValue(3);
+  vi.spyOn(Table.prototype, "deletePrefix").mockResolvedValue(3);
 
   const { violation } = await runSchedule(calm({ type: "tour", key: 1 }));
 
@@ -46,7 +46,7 @@ test.each([
   ["a timeout before the time limit", new RaftError("RAFT_TIMEOUT", "", { outcome: "rejected" })],
   ["a full disk without a quota", new RaftError("RAFT_NO_SPACE", "", { outcome: "rejected" })],
 ])("%s violates S63", async (_, error) => {
-  vi.spyOn(KvClient.prototype, "put").mockRejectedValue(error);
+  vi.spyOn(Client.prototype, "put").mockRejectedValue(error);
 
   const { violation } = await runSchedule(calm({}));
 

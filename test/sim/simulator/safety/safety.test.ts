@@ -21,7 +21,7 @@ import type { Change } from "../../../../src/raft/storage/log/format.ts";
 import { encodeEntries } from "../../../../src/raft/codec/log-entries.ts";
 import { kvStore } from "../../../../src/store/member/kv-store.ts";
 import { DurableState } from "../../../../sim/simulator/disk/durable-state.ts";
-import { KvChecks } from "../../../../sim/simulator/store/checks/checks.ts";
+import { StoreChecks } from "../../../../sim/simulator/store/checks/checks.ts";
 import { ClientChecks } from "../../../../sim/simulator/store/checks/client-checks.ts";
 import { LeaseChecks } from "../../../../sim/simulator/store/checks/lease-checks.ts";
 import { StoreModel } from "../../../../sim/simulator/store/model/store-model.ts";
@@ -38,7 +38,7 @@ import { checkWritten } from "../../../../sim/simulator/safety/log-checks.ts";
 import { MachineChecks } from "../../../../sim/simulator/store/checks/machine-checks.ts";
 import { MessageChecks } from "../../../../sim/simulator/safety/messages.ts";
 import { NodeObserver } from "../../../../sim/simulator/safety/observer.ts";
-import type { KvOperation } from "../../../../sim/simulator/store/clients/operation.ts";
+import type { KeyOperation } from "../../../../sim/simulator/store/clients/operation.ts";
 import { says } from "../../../../sim/simulator/store/clients/process.ts";
 import { hasWritten } from "../../../../sim/simulator/store/features/lock-checks.ts";
 import { findsTotal } from "../../../../sim/simulator/store/features/transfers.ts";
@@ -698,7 +698,7 @@ describe("checks of the state of a node", () => {
 
   test("a match index beyond the peer's disk violates S11, unless the peer is in a newer term", () => {
     const state = openState();
-    const observer = new NodeObserver(ghost, new KvChecks(ghost), viewOf(0), state, silent);
+    const observer = new NodeObserver(ghost, new StoreChecks(ghost), viewOf(0), state, silent);
     state.currentTerm = 2;
     appendTo(state.log, put(1, 2, "a"));
     appendTo(state.log, put(2, 2, "b"));
@@ -717,7 +717,7 @@ describe("checks of the state of a node", () => {
 
   test("an append in flight beyond nextIndex violates S24, and compaction beyond the snapshot S6", () => {
     const state = openState();
-    const observer = new NodeObserver(ghost, new KvChecks(ghost), viewOf(0), state, silent);
+    const observer = new NodeObserver(ghost, new StoreChecks(ghost), viewOf(0), state, silent);
     state.leadership = leadershipOver("n2");
     const progress = state.leadership.progress.get("n2");
     if (progress === undefined) return expect.fail();
@@ -826,7 +826,7 @@ describe("checks of results", () => {
 
   test("a copy of the store that lacks a change violates S33, and a copy older than an acknowledged write S19", () => {
     commit(opening, copy(2, "a"), copy(3, "b", 2));
-    const checks = new KvChecks(ghost);
+    const checks = new StoreChecks(ghost);
     const watch = (id: number, index: number, value: string, isRead: boolean): void => {
       const step = { ...says("", hasCopy(new Map([["k", value]]), index)), index, isRead };
       const event = operation(id, "watch", { index, step });
@@ -843,7 +843,7 @@ describe("checks of results", () => {
   });
 
   test("accounts with another total than 0 violate S34", () => {
-    const checks = new KvChecks(ghost);
+    const checks = new StoreChecks(ghost);
     checks.onReturn(operation(1, "transfer", { step: says("", findsTotal(0)) }));
     expect(properties()).toEqual([]);
     checks.onReturn(operation(2, "transfer", { step: says("", findsTotal(1)) }));
@@ -851,7 +851,7 @@ describe("checks of results", () => {
   });
 
   test("a write that the resource accepts from an earlier holder of its lock violates S32", () => {
-    const checks = new KvChecks(ghost);
+    const checks = new StoreChecks(ghost);
     checks.onReturn(operation(1, "lock", { step: says("", hasWritten(false)) }));
     expect(properties()).toEqual([]);
     checks.onReturn(operation(2, "lock", { step: says("", hasWritten(true)) }));
@@ -885,7 +885,11 @@ describe("checks of results", () => {
   });
 });
 
-function operation(id: number, type: KvOperation["type"], rest: Partial<KvOperation>): KvOperation {
+function operation(
+  id: number,
+  type: KeyOperation["type"],
+  rest: Partial<KeyOperation>,
+): KeyOperation {
   return {
     id,
     client: 0,

@@ -11,7 +11,7 @@ import { counterOf, orderOf, QUEUE } from "../../../../sim/simulator/store/featu
 import { Ghost } from "../../../../sim/simulator/safety/ghost.ts";
 import { encodeSessionCommand } from "../../../../src/raft/protocol/sessions.ts";
 import { encodeCommand } from "../../../../src/store/protocol/commands.ts";
-import type { KvCommand } from "../../../../src/store/protocol/commands.ts";
+import type { StoreCommand } from "../../../../src/store/protocol/commands.ts";
 import { DEFAULT_SETTINGS } from "../../../../src/store/protocol/jobs.ts";
 import type { QueueSettings } from "../../../../src/store/protocol/jobs.ts";
 import type { TransactionOperation } from "../../../../src/store/protocol/transactions.ts";
@@ -42,7 +42,7 @@ function push(payload: Uint8Array): number {
 }
 
 /** Commits a command of a client. Returns its index. */
-function commit(command: KvCommand): number {
+function commit(command: StoreCommand): number {
   const sequence = ghost.golden.lastIndex;
   const session = { sessionKey: 7n, sessionId: 1, sequence, lowestOutstanding: 1 };
   return push(

@@ -10,10 +10,10 @@ import {
 } from "../../../../sim/simulator/store/features/ledger/machine.ts";
 import type { Run } from "../../../../sim/simulator/store/features/ledger/machine.ts";
 import { MachineChecks } from "../../../../sim/simulator/store/checks/machine-checks.ts";
-import type { KvOperation } from "../../../../sim/simulator/store/clients/operation.ts";
+import type { KeyOperation } from "../../../../sim/simulator/store/clients/operation.ts";
 import { Ghost } from "../../../../sim/simulator/safety/ghost.ts";
 import { encodeCommand } from "../../../../src/store/protocol/commands.ts";
-import type { KvCommand } from "../../../../src/store/protocol/commands.ts";
+import type { StoreCommand } from "../../../../src/store/protocol/commands.ts";
 import type { TransactionOperation } from "../../../../src/store/protocol/transactions.ts";
 import { toStored } from "../../../../src/store/protocol/values.ts";
 import { encodeSessionCommand } from "../../../../src/raft/protocol/sessions.ts";
@@ -37,7 +37,7 @@ beforeEach(() => {
   checks = new LedgerChecks(ghost, new MachineChecks(ghost));
 });
 
-function commit(command: KvCommand): void {
+function commit(command: StoreCommand): void {
   const index = ghost.golden.lastIndex + 1;
   const payload = encodeSessionCommand({ type: "plain", payload: encodeCommand(command) });
   const entry = { kind: "command", index, term: 1, time: 0, payload, encoded: undefined } as const;
@@ -67,7 +67,7 @@ function commitRun(run: Run, without?: "write" | "job" | "receipt"): void {
 
 /** Begins a call. Returns the function that ends it. */
 function begin(): (ledger: LedgerAnswer) => void {
-  const operation = { id: 1, client: 0, type: "ledger" } as KvOperation;
+  const operation = { id: 1, client: 0, type: "ledger" } as KeyOperation;
   checks.onInvoke(operation);
   return (ledger) => checks.onAnswer(ledger, { operation, isPresent: true } as unknown as Scene);
 }

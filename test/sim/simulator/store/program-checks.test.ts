@@ -1,12 +1,12 @@
 /** Tests that each check of what programs see reports a violation of its property. */
 
 import { beforeEach, expect, test } from "vitest";
-import type { KvOperation } from "../../../../sim/simulator/store/clients/operation.ts";
+import type { KeyOperation } from "../../../../sim/simulator/store/clients/operation.ts";
 import { Ghost } from "../../../../sim/simulator/safety/ghost.ts";
 import { encodeSessionCommand } from "../../../../src/raft/protocol/sessions.ts";
 import { encodeCommand } from "../../../../src/store/protocol/commands.ts";
-import type { KvCommand } from "../../../../src/store/protocol/commands.ts";
-import { KvChecks } from "../../../../sim/simulator/store/checks/checks.ts";
+import type { StoreCommand } from "../../../../src/store/protocol/commands.ts";
+import { StoreChecks } from "../../../../sim/simulator/store/checks/checks.ts";
 import { says } from "../../../../sim/simulator/store/clients/process.ts";
 import type { StepCheck } from "../../../../sim/simulator/store/clients/process.ts";
 import {
@@ -22,7 +22,7 @@ const LOCK = "resource";
 
 let properties: string[] = [];
 let ghost: Ghost;
-let checks: KvChecks;
+let checks: StoreChecks;
 
 beforeEach(() => {
   ghost = new Ghost(
@@ -30,11 +30,11 @@ beforeEach(() => {
     () => 0,
   );
   ghost.golden.configuration = { clusterUid: "uid", voters: [], votersOutgoing: [], learners: [] };
-  checks = new KvChecks(ghost, true);
+  checks = new StoreChecks(ghost, true);
 });
 
 /** Commits a command. Returns its index. */
-function commit(command: KvCommand): number {
+function commit(command: StoreCommand): number {
   const index = ghost.golden.lastIndex + 1;
   const payload = encodeSessionCommand({ type: "plain", payload: encodeCommand(command) });
   const entry = { kind: "command", index, term: 1, time: 0, payload, encoded: undefined } as const;
@@ -68,7 +68,7 @@ function violatedBy(check: StepCheck, cluster: string = "uid"): readonly string[
     type: "lock",
     step: says("", check),
     cluster,
-  } as KvOperation);
+  } as KeyOperation);
   return properties;
 }
 
@@ -81,7 +81,7 @@ test("a client that still believes to hold a lock that it has lost violates S32,
 
   expect(violatedBy(holds(held))).toEqual(["S32"]);
   expect(violatedBy(holds(held), "former")).toEqual([]);
-  checks = new KvChecks(ghost, false);
+  checks = new StoreChecks(ghost, false);
   expect(violatedBy(holds(held))).toEqual([]);
   expect(violatedBy(holds({ ...held, leases: [] }))).toEqual(["S32"]);
 });

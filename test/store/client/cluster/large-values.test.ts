@@ -5,7 +5,7 @@
 
 import { expect, onTestFinished, test } from "vitest";
 import { RaftNode } from "../../../../src/raft/index.ts";
-import { KvClient } from "../../../../src/store/client/client.ts";
+import { Client } from "../../../../src/store/client/client.ts";
 import { kvStore } from "../../../../src/store/member/kv-store.ts";
 import { MAX_VALUE_LENGTH } from "../../../../src/store/protocol/values.ts";
 import { TcpClientLink } from "../../../../src/raft/transport/tcp-client.ts";
@@ -23,7 +23,7 @@ test("64 values of 1 MiB are written, replaced and read concurrently @nightly", 
   });
   onTestFinished(() => node.stop());
   await node.waitForLeader();
-  const client = KvClient.connect({
+  const client = Client.connect({
     endpoints: [transport.address ?? ""],
     link: new TcpClientLink(),
     timeoutMs: 60_000,

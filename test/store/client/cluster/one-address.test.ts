@@ -3,7 +3,7 @@
 import { expect, test } from "vitest";
 import { RaftError } from "../../../../src/raft/errors.ts";
 import type { ClientLink, Connection } from "../../../../src/raft/interfaces/transport.ts";
-import type { KvClient } from "../../../../src/store/client/client.ts";
+import type { Client } from "../../../../src/store/client/client.ts";
 import { onAbort } from "../../../../src/raft/util/scope.ts";
 import { World } from "../../support/world.ts";
 
@@ -59,7 +59,7 @@ async function setUp() {
   await clock.advance(1500);
   const { id: leader } = await cluster.leader();
   const [first = "", second = ""] = cluster.ids.filter((id) => id !== leader);
-  const behind = (routes: Firewall["routes"]): { client: KvClient; link: Firewall } => {
+  const behind = (routes: Firewall["routes"]): { client: Client; link: Firewall } => {
     const link = new Firewall(
       cluster.network.clientLink(`outside ${world.clients.length}`),
       routes,

@@ -3,7 +3,7 @@
 import { describe, expect, test } from "vitest";
 import { RaftClient } from "../../../../src/raft/client/client.ts";
 import { withClients } from "../../../../src/raft/server/with-clients.ts";
-import type { KvClient } from "../../../../src/store/client/client.ts";
+import type { Client } from "../../../../src/store/client/client.ts";
 import { Cluster } from "../../../support/cluster.ts";
 import type { JournalOptions } from "../../../support/cluster.ts";
 import { Journal } from "../../../support/journal.ts";
@@ -13,12 +13,12 @@ import { World } from "../../support/world.ts";
 const ROLLED_BACK = { code: "RAFT_ROLLED_BACK", outcome: "rejected" };
 
 /** Cuts a client off. Returns a function that connects it again. */
-function hide(world: World, client: KvClient): () => void {
+function hide(world: World, client: Client): () => void {
   world.kill(client);
   return () => world.cluster.network.healAll();
 }
 
-async function write(world: World, client: KvClient, count: number): Promise<void> {
+async function write(world: World, client: Client, count: number): Promise<void> {
   for (let n = 0; n < count; n += 1) await world.cluster.clock.settle(client.increment("count"));
 }
 
@@ -52,7 +52,7 @@ describe.each([
     return other;
   }
 
-  test.each<[string, (client: KvClient) => Promise<unknown>]>([
+  test.each<[string, (client: Client) => Promise<unknown>]>([
     ["write", (client) => client.put("a/late", 1)],
     ["read", (client) => client.get("count")],
     ["lease read", (client) => client.get("count", { consistency: "lease" })],

@@ -2,7 +2,7 @@
 
 import { expect, onTestFinished, test } from "vitest";
 import type { ClientLink } from "../../../../src/raft/interfaces/transport.ts";
-import type { KvClientOptions } from "../../../../src/store/client/client.ts";
+import type { ClientOptions } from "../../../../src/store/client/client.ts";
 import { World } from "../../support/world.ts";
 
 /** Starts a cluster. Its clients get no frames from the leader between `mute` and `unmute`. */
@@ -17,7 +17,7 @@ async function setUp() {
   const dials: { readonly address: string; readonly at: number }[] = [];
   let held: (() => void)[] | undefined;
 
-  const connect = async (options: Partial<KvClientOptions> = {}, resolve = (to: string) => to) => {
+  const connect = async (options: Partial<ClientOptions> = {}, resolve = (to: string) => to) => {
     const inner = network.clientLink(`app ${world.clients.length}`);
     const link: ClientLink = {
       connect(given, handler, ...rest) {

@@ -7,7 +7,7 @@ import type { AddressInfo, Server } from "node:net";
 import { afterEach, describe, expect, onTestFinished, test } from "vitest";
 import type { RaftError } from "../../../../src/raft/errors.ts";
 import { RaftNode } from "../../../../src/raft/index.ts";
-import { KvClient } from "../../../../src/store/client/client.ts";
+import { Client } from "../../../../src/store/client/client.ts";
 import { MemoryDisk, memoryStorage } from "../../../../src/raft/storage/memory.ts";
 import { frameOf } from "../../../../src/raft/transport/frame.ts";
 import { TcpClientLink } from "../../../../src/raft/transport/tcp-client.ts";
@@ -26,7 +26,7 @@ async function failedWrite(
   { timeoutMs = 60_000, ...options }: TcpClientLinkOptions & { timeoutMs?: number } = {},
 ): Promise<RaftError> {
   const link = new TcpClientLink(options);
-  const client = KvClient.connect({ endpoints: [address], link, timeoutMs });
+  const client = Client.connect({ endpoints: [address], link, timeoutMs });
   onTestFinished(() => client.close());
   return client.put("k", "v").then(
     () => Promise.reject(new Error("the write succeeded")),

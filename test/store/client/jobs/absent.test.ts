@@ -2,22 +2,22 @@
 
 import { expect, test } from "vitest";
 import type { Wait } from "../../../../src/raft/interfaces/waiting.ts";
-import type { KvClient } from "../../../../src/store/client/client.ts";
+import type { Client } from "../../../../src/store/client/client.ts";
 import { encodeCommand } from "../../../../src/store/protocol/commands.ts";
-import type { KvCommand } from "../../../../src/store/protocol/commands.ts";
+import type { StoreCommand } from "../../../../src/store/protocol/commands.ts";
 import { TestClient } from "../../support/fake-members.ts";
 import { QueueStore } from "../../support/queue-store.ts";
 import { abortOf, WorkerWorld } from "../../support/workers.ts";
 import { World } from "../../support/world.ts";
 
 /** Returns the commands with which the leader answers if no worker asks for a second. */
-function commandsDue({ store, time }: QueueStore): readonly KvCommand[] {
+function commandsDue({ store, time }: QueueStore): readonly StoreCommand[] {
   const dueAt = (later: number) =>
     store.machine.commandDue({ time: time + later, formatVersion: 1 });
   return [dueAt(0), dueAt(1_000)].filter((command) => command !== undefined);
 }
 
-async function enqueue(world: World, client: KvClient, count: number): Promise<void> {
+async function enqueue(world: World, client: Client, count: number): Promise<void> {
   for (let n = 0; n < count; n += 1) await world.cluster.clock.settle(client.queue("q").enqueue(n));
 }
 
@@ -76,7 +76,7 @@ test("store rule 36: the leader takes back only the claims that it has not sent,
   const commands = commandsDue(store);
   expect(commands).toEqual([{ type: "attendance", workers: [{ ...worker, awayAfter: 1 }] }]);
   expect(await store.running(worker)).toEqual([]);
-  await store.store.apply(commands[0] as KvCommand);
+  await store.store.apply(commands[0] as StoreCommand);
 
   expect(await store.jobs()).toMatchObject([
     { id: "sent", state: "running", attempt: 1 },
@@ -107,7 +107,7 @@ test("store rule 36: a worker that was away gets jobs again when it asks for the
 
   store.waits = true;
   const asked = store.running(worker);
-  await store.store.apply(commandsDue(store)[0] as KvCommand);
+  await store.store.apply(commandsDue(store)[0] as StoreCommand);
 
   expect(await asked).toEqual(["a"]);
 });

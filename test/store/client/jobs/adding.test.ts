@@ -2,17 +2,17 @@
 
 import { once } from "node:events";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import type { KvClient } from "../../../../src/store/client/client.ts";
-import type { KvJob } from "../../../../src/store/client/jobs/attempt.ts";
-import type { KvQueue } from "../../../../src/store/client/jobs/queue.ts";
+import type { Client } from "../../../../src/store/client/client.ts";
+import type { Job } from "../../../../src/store/client/jobs/attempt.ts";
+import type { Queue } from "../../../../src/store/client/jobs/queue.ts";
 import { workflow } from "../../../../src/store/client/jobs/workflow.ts";
 import { World } from "../../support/world.ts";
 
 const HOUR = 3_600_000;
 
 let world: World;
-let client: KvClient;
-let queue: KvQueue;
+let client: Client;
+let queue: Queue;
 
 const settle = <Value>(call: Promise<Value>): Promise<Value> => world.cluster.clock.settle(call);
 const pass = (durationMs: number = 1_000): Promise<void> => world.cluster.clock.advance(durationMs);
@@ -72,8 +72,8 @@ test("store rule 52: a cron job keeps the settings that it is not given, except 
 });
 
 /** Starts a worker. Returns the list of its attempts. */
-function record(handle: (job: KvJob) => unknown = () => undefined, name: string = "q"): KvJob[] {
-  const attempts: KvJob[] = [];
+function record(handle: (job: Job) => unknown = () => undefined, name: string = "q"): Job[] {
+  const attempts: Job[] = [];
   void client.queue(name).work((job) => {
     attempts.push(job);
     return handle(job);
@@ -81,10 +81,10 @@ function record(handle: (job: KvJob) => unknown = () => undefined, name: string 
   return attempts;
 }
 
-const dataOf = (jobs: readonly KvJob[]): readonly unknown[] => jobs.map(({ data }) => data);
-const keysOf = (jobs: readonly KvJob[]): number =>
+const dataOf = (jobs: readonly Job[]): readonly unknown[] => jobs.map(({ data }) => data);
+const keysOf = (jobs: readonly Job[]): number =>
   new Set(jobs.map(({ idempotencyKey }) => idempotencyKey)).size;
-const failOld = (job: KvJob): unknown => job.data === "old" && Promise.reject(new Error("no"));
+const failOld = (job: Job): unknown => job.data === "old" && Promise.reject(new Error("no"));
 const sleep = (durationMs: number): Promise<void> =>
   new Promise((resolve) => world.cluster.clock.setTimer(durationMs, resolve));
 

@@ -3,7 +3,7 @@
 import { afterEach, beforeEach, describe, expect, expectTypeOf, test, vi } from "vitest";
 import { z } from "zod";
 import { defineQueue, workflow } from "../../../../src/index.ts";
-import type { Flow, JobHandler, KvQueue } from "../../../../src/index.ts";
+import type { Flow, JobHandler, Queue } from "../../../../src/index.ts";
 import { codeOf } from "../../../../src/raft/errors.ts";
 import { testCluster } from "../../../../src/store/testing/index.ts";
 import type { TestCluster } from "../../../../src/store/testing/index.ts";
@@ -12,7 +12,7 @@ import { abortOf } from "../../support/workers.ts";
 const ONCE = { maxAttempts: 1 };
 
 let db: TestCluster;
-let [parents, kids]: [KvQueue, KvQueue] = [] as never;
+let [parents, kids]: [Queue, Queue] = [] as never;
 /** The effects of the steps. */
 let log: unknown[];
 let warnings: string[];

@@ -4,12 +4,12 @@ import * as fc from "fast-check";
 import { runInNewContext } from "node:vm";
 import { expect, test } from "vitest";
 import { JobIds, jobOperation, jsonFrom } from "../../../../src/store/protocol/new-jobs.ts";
-import type { KvEnqueue } from "../../../../src/store/protocol/new-jobs.ts";
+import type { EnqueueWrite } from "../../../../src/store/protocol/new-jobs.ts";
 import { encodeCommand } from "../../../../src/store/protocol/commands.ts";
 import { seededRandom } from "../../../support/random.ts";
 import { ManualClock } from "../../../support/manual-clock.ts";
 
-const enqueue = (options: Partial<KvEnqueue>): KvEnqueue => ({
+const enqueue = (options: Partial<EnqueueWrite>): EnqueueWrite => ({
   type: "enqueue",
   queue: "mail",
   data: {},

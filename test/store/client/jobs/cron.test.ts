@@ -1,7 +1,7 @@
 /** Tests of `cron` with three members and several clients, in simulated time. */
 
 import { expect, onTestFinished, test } from "vitest";
-import { KvClient } from "../../../../src/store/client/client.ts";
+import { Client } from "../../../../src/store/client/client.ts";
 import type { CronJob, CronOptions } from "../../../../src/store/client/jobs/cron.ts";
 import { kvStore } from "../../../../src/store/member/kv-store.ts";
 import { pause } from "../../../../src/raft/util/scope.ts";
@@ -30,7 +30,7 @@ class Service {
     this.clock.wallStart = Date.parse(`2030-01-01T${time}Z`) - this.clock.now();
   }
 
-  instance(): KvClient {
+  instance(): Client {
     return this.world.client("n1", { logger: loggerFor(this.warnings) });
   }
 
@@ -211,7 +211,7 @@ test("cron and work wait while no member answers and while the cluster is not fo
   const { clock, ids, network } = cluster;
   const [warnings, ran]: [string[], string[]] = [[], []];
   const options = { endpoints: ["n1:1"], link: network.clientLink("client"), clock };
-  const db = KvClient.connect({ ...options, random: () => 0.5, logger: loggerFor(warnings) });
+  const db = Client.connect({ ...options, random: () => 0.5, logger: loggerFor(warnings) });
   const calls = [
     db.cron("report", EVERY_MINUTE, (_, tx) => tx.enqueue("mail", {})),
     db.queue("mail").work(() => ran.push("mail")),

@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 import { defineMachine, table } from "../../../../src/index.ts";
-import type { JobWrites, KvClient } from "../../../../src/index.ts";
+import type { JobWrites, Client } from "../../../../src/index.ts";
 import { testCluster } from "../../../../src/store/testing/index.ts";
 
 let runs = 0;
@@ -24,7 +24,7 @@ const billing = defineMachine("billing", {
 
 const TOTAL = "billing/totals/all";
 
-async function effectsIn(db: KvClient): Promise<unknown[]> {
+async function effectsIn(db: Client): Promise<unknown[]> {
   const { waiting } = await db.queue("receipts").status();
   return [(await db.get(TOTAL)).value, (await db.get("calls")).value, waiting];
 }

@@ -2,14 +2,14 @@
 
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { workflow } from "../../../../src/index.ts";
-import type { Flow, KvQueue, ListJobsOptions, StepContext } from "../../../../src/index.ts";
+import type { Flow, Queue, ListJobsOptions, StepContext } from "../../../../src/index.ts";
 import { testCluster } from "../../../../src/store/testing/index.ts";
 import type { TestCluster } from "../../../../src/store/testing/index.ts";
 
 const HOUR_MS = 3_600_000;
 
 let db: TestCluster;
-let queue: KvQueue;
+let queue: Queue;
 
 beforeEach(async () => {
   vi.spyOn(console, "warn").mockImplementation(() => undefined);

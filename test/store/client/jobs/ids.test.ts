@@ -2,7 +2,7 @@
 
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { defineMachine, table, workflow } from "../../../../src/index.ts";
-import type { KvJob, KvQueue } from "../../../../src/index.ts";
+import type { Job, Queue } from "../../../../src/index.ts";
 import { testCluster } from "../../../../src/store/testing/test-cluster.ts";
 
 const HOUR = 3_600_000;
@@ -23,7 +23,7 @@ const shop = defineMachine("shop", {
 });
 
 let db: Awaited<ReturnType<typeof testCluster>>;
-let queue: KvQueue;
+let queue: Queue;
 /** Ends the handlers that hang. */
 let release: () => void;
 let released: Promise<void>;
@@ -40,8 +40,8 @@ afterEach(async () => {
 });
 
 /** Starts a worker. Returns the list of its attempts. */
-function record(handle: (job: KvJob) => unknown = () => undefined): KvJob[] {
-  const attempts: KvJob[] = [];
+function record(handle: (job: Job) => unknown = () => undefined): Job[] {
+  const attempts: Job[] = [];
   void queue.work((job) => {
     attempts.push(job);
     return handle(job);
@@ -49,7 +49,7 @@ function record(handle: (job: KvJob) => unknown = () => undefined): KvJob[] {
   return attempts;
 }
 
-const dataOf = (jobs: readonly KvJob[]): readonly unknown[] => jobs.map(({ data }) => data);
+const dataOf = (jobs: readonly Job[]): readonly unknown[] => jobs.map(({ data }) => data);
 
 const failing = workflow(async (_, flow) => {
   await flow.step("charge", () => 1, { undo: () => undefined });
@@ -92,7 +92,7 @@ describe.each(Object.keys(STATES))("an id whose job is %s", (state) => {
   });
 
   test("store rule 50: other data is refused, with all other writes", async () => {
-    const both = (tx: Parameters<Parameters<KvQueue["work"]>[0]>[1]): void => {
+    const both = (tx: Parameters<Parameters<Queue["work"]>[0]>[1]): void => {
       tx.increment("shop/calls/all");
       tx.enqueue("q", OTHER, ID);
     };
@@ -170,7 +170,7 @@ test("store rule 50: a message is a repeat only if it comes from the same topic"
     expect(await db.queue(name).status()).toMatchObject({ waiting: 1 });
 });
 
-test.each<[string, Parameters<KvQueue["work"]>[0]]>([
+test.each<[string, Parameters<Queue["work"]>[0]]>([
   ["enqueue", (_, tx) => void tx.enqueue("q", ORDER, ID)],
   ["publish", (_, tx) => void tx.publish("t", ORDER, ID)],
   ["a command", (_, tx) => tx.use(shop).order(ORDER)],
@@ -250,7 +250,7 @@ describe("replace", () => {
     expect(dataOf(attempts)).toEqual([3]);
   });
 
-  test.each<[string, (job: KvJob) => unknown, readonly number[]]>([
+  test.each<[string, (job: Job) => unknown, readonly number[]]>([
     ["runs", () => released, [1, 3]],
     [
       "waits for a retry",

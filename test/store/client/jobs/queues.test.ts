@@ -6,9 +6,9 @@ import { expect, test } from "vitest";
 import { queueMetrics } from "../../../../src/store/metrics/index.ts";
 import { Calls } from "../../../../src/raft/client/calls.ts";
 import type { RaftError } from "../../../../src/raft/errors.ts";
-import { KvClient } from "../../../../src/store/client/client.ts";
-import type { KvJobEvent } from "../../../../src/store/client/jobs/attempt.ts";
-import type { KvDeadLetter, KvQueue } from "../../../../src/store/client/jobs/queue.ts";
+import { Client } from "../../../../src/store/client/client.ts";
+import type { JobEvent } from "../../../../src/store/client/jobs/attempt.ts";
+import type { DeadLetter, Queue } from "../../../../src/store/client/jobs/queue.ts";
 import { workflow } from "../../../../src/store/client/jobs/workflow.ts";
 import { STORE_NAME } from "../../../../src/store/protocol/commands.ts";
 import { kvStore } from "../../../../src/store/member/kv-store.ts";
@@ -58,7 +58,7 @@ test("store rule 31: a job whose end was replicated counts as done once, even if
   const world = await start();
   const { clock, cluster } = world;
   const events: string[] = [];
-  const onEvent = (message: unknown): void => void events.push((message as KvJobEvent).type);
+  const onEvent = (message: unknown): void => void events.push((message as JobEvent).type);
   subscribe("quorate:job", onEvent);
   const [client, other] = [world.client("n1"), world.client("n2")];
   void client.queue("q").work((_, tx) => tx.increment("n"));
@@ -121,8 +121,8 @@ test("store rule 58: the jobs of a client that is closed run elsewhere at once, 
 });
 
 /** Collects the dead letters of a queue until the iteration ends. */
-function collect(queue: KvQueue, signal?: AbortSignal): KvDeadLetter[] & { ended?: boolean } {
-  const found: KvDeadLetter[] & { ended?: boolean } = [];
+function collect(queue: Queue, signal?: AbortSignal): DeadLetter[] & { ended?: boolean } {
+  const found: DeadLetter[] & { ended?: boolean } = [];
   void (async () => {
     for await (const letter of queue.deadLetters({ signal })) found.push(letter);
     found.ended = true;
@@ -280,7 +280,7 @@ test("a client reads how many jobs a queue has, and cannot pause a queue that do
 });
 
 /** Calls that wait as long as the cluster is unavailable. */
-function callsOf(client: KvClient): readonly (() => Promise<unknown>)[] {
+function callsOf(client: Client): readonly (() => Promise<unknown>)[] {
   return [
     () => client.queue("q").work(() => 1),
     () => client.election("e").run(() => 1),
@@ -312,7 +312,7 @@ test("calls without a time limit wait if a member answers, although the cluster 
   const [first = "", ...others] = ids;
   await cluster.boot(first);
   const options = { endpoints: [`${first}:1`], link: network.clientLink("client"), clock };
-  const client = KvClient.connect({ ...options, random: () => 0.5, timeoutMs: 3_000 });
+  const client = Client.connect({ ...options, random: () => 0.5, timeoutMs: 3_000 });
   const ended: unknown[] = [];
   const ran: unknown[] = [];
   const calls = [...callsOf(client), () => client.queue("r").work(({ data }) => ran.push(data))];

@@ -2,7 +2,7 @@
 
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { afterEach, expect, test } from "vitest";
-import type { KvJobEvent } from "../../../../src/store/client/jobs/attempt.ts";
+import type { JobEvent } from "../../../../src/store/client/jobs/attempt.ts";
 import { TestClient } from "../../support/fake-members.ts";
 import { abortOf, finishesOf, WorkerWorld } from "../../support/workers.ts";
 
@@ -255,7 +255,7 @@ test("the reason of a failed job has the causes of its error, and the event has 
     nothing: undefined,
   };
   const found: unknown[] = [];
-  const onEvent = (event: unknown): void => void found.push((event as KvJobEvent).error);
+  const onEvent = (event: unknown): void => void found.push((event as JobEvent).error);
   subscribe("quorate:job", onEvent);
   await world.configure({ maxAttempts: 1 });
   world.work((job) => {

@@ -4,7 +4,7 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import { once } from "node:events";
 import { afterEach, beforeEach, describe, expect, expectTypeOf, test, vi } from "vitest";
 import { defineQueue, workflow } from "../../../../src/index.ts";
-import type { Flow, KvQueue, StepContext, StepOptions } from "../../../../src/index.ts";
+import type { Flow, Queue, StepContext, StepOptions } from "../../../../src/index.ts";
 import { testCluster } from "../../../../src/store/testing/index.ts";
 import type { TestCluster } from "../../../../src/store/testing/index.ts";
 
@@ -12,7 +12,7 @@ const MINUTE_MS = 60_000;
 const ONCE = { maxAttempts: 1 };
 
 let db: TestCluster;
-let queue: KvQueue;
+let queue: Queue;
 /** What the steps have done. */
 let log: unknown[];
 let warnings: string[];

@@ -4,7 +4,7 @@ import { spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { afterEach, beforeEach, describe, expect, expectTypeOf, test, vi } from "vitest";
 import { defineMachine, defineQueue, table, workflow } from "../../../../src/index.ts";
-import type { Flow, KvQueue, StepContext } from "../../../../src/index.ts";
+import type { Flow, Queue, StepContext } from "../../../../src/index.ts";
 import { testCluster } from "../../../../src/store/testing/index.ts";
 import type { TestCluster } from "../../../../src/store/testing/index.ts";
 
@@ -28,7 +28,7 @@ const shop = defineMachine("shop", {
 });
 
 let db: TestCluster;
-let queue: KvQueue;
+let queue: Queue;
 /** What the steps have done. */
 let log: unknown[];
 let warnings: unknown[];

@@ -1,16 +1,16 @@
 /** Tests of the options with which a client writes keys that expire. */
 
 import { expect, onTestFinished, test, vi } from "vitest";
-import { KvClient } from "../../../../src/store/client/client.ts";
+import { Client } from "../../../../src/store/client/client.ts";
 import { failure, outcome, setUp } from "../../support/client.ts";
 import { SoloMember } from "../../support/solo-member.ts";
 import { INVALID } from "../../../../src/store/protocol/results.ts";
-import { KvMachine } from "../../../../src/store/member/state-machine.ts";
+import { StoreMachine } from "../../../../src/store/member/state-machine.ts";
 
 test("store rules 2 and 7: a key expires in an idle cluster, which then writes nothing @slow", async () => {
   const member = await SoloMember.start();
   const { clock, node } = member;
-  const client = KvClient.connect(member.clientOptions());
+  const client = Client.connect(member.clientOptions());
   await clock.settle(client.waitForLeader());
   // The leader raises the format version first.
   await clock.advance(1_000);
@@ -30,7 +30,7 @@ test("store rules 2 and 7: a key expires in an idle cluster, which then writes n
 test("a new cluster accepts a key with a TTL as its first command", async () => {
   const member = await SoloMember.start();
   const { clock, node } = member;
-  const client = KvClient.connect(member.clientOptions());
+  const client = Client.connect(member.clientOptions());
   expect(await clock.settle(client.put("k", "v", { ttlMs: 1_000 }))).toMatchObject({
     status: "ok",
   });
@@ -42,7 +42,7 @@ test("a new cluster accepts a key with a TTL as its first command", async () => 
 /** Makes the members treat all commands like those of a later format version, until the function that it returns is called. */
 function refuseAll(): () => void {
   const apply = vi
-    .spyOn(KvMachine.prototype, "applyEach")
+    .spyOn(StoreMachine.prototype, "applyEach")
     .mockImplementation((next) => (next() === undefined ? [] : [INVALID]));
   onTestFinished(() => apply.mockRestore());
   return () => apply.mockRestore();

@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 import { defineMachine, table } from "../../../../src/index.ts";
-import type { KvClient } from "../../../../src/index.ts";
+import type { Client } from "../../../../src/index.ts";
 import { testCluster } from "../../../../src/store/testing/index.ts";
 
 const MINUTE = 60_000;
@@ -22,7 +22,7 @@ const codes = defineMachine("codes", {
 });
 
 /** A call can take a few milliseconds of the cluster's time. */
-async function minutesLeft(db: KvClient, key: string): Promise<number | undefined> {
+async function minutesLeft(db: Client, key: string): Promise<number | undefined> {
   const { expiresInMs } = await db.get(key);
   return expiresInMs && Math.round(expiresInMs / MINUTE);
 }

@@ -3,7 +3,7 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { defineMachine, table } from "../../../../src/index.ts";
-import type { KvClient, RangeOptions, RangePage, ScanOptions } from "../../../../src/index.ts";
+import type { Client, RangeOptions, RangePage, ScanOptions } from "../../../../src/index.ts";
 import { testCluster } from "../../../../src/store/testing/index.ts";
 
 const shop = defineMachine("shop", {
@@ -27,7 +27,7 @@ const text = fc.string({
   maxLength: 3,
 });
 
-async function fill(db: KvClient, keys: readonly string[], value = ""): Promise<void> {
+async function fill(db: Client, keys: readonly string[], value = ""): Promise<void> {
   await Promise.all(keys.map((key) => db.put(key, value)));
 }
 

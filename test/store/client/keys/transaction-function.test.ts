@@ -4,13 +4,13 @@ import { getEventListeners } from "node:events";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { encodeSessionCommand } from "../../../../src/raft/protocol/sessions.ts";
-import { KvClient } from "../../../../src/store/client/client.ts";
+import { Client } from "../../../../src/store/client/client.ts";
 import { encodeCommand } from "../../../../src/store/protocol/commands.ts";
-import type { KvCommand } from "../../../../src/store/protocol/commands.ts";
-import type { KvOperation } from "../../../../src/store/protocol/keys.ts";
+import type { StoreCommand } from "../../../../src/store/protocol/commands.ts";
+import type { KeyOperation } from "../../../../src/store/protocol/keys.ts";
 import type { TransactionClient } from "../../../../src/store/client/transactions.ts";
 import { fromStored } from "../../../../src/store/protocol/values.ts";
-import type { KvValue } from "../../../../src/store/protocol/values.ts";
+import type { PlainValue } from "../../../../src/store/protocol/values.ts";
 import { kvStore } from "../../../../src/store/member/kv-store.ts";
 import { RaftNode } from "../../../../src/raft/node/node.ts";
 import { memoryStorage } from "../../../../src/raft/storage/memory.ts";
@@ -23,7 +23,7 @@ import type { FakeCluster } from "../../support/fake-cluster.ts";
 import { operation } from "../../support/histories.ts";
 
 /** Applies a command of another client at once. */
-function write(cluster: FakeCluster, command: KvCommand): void {
+function write(cluster: FakeCluster, command: StoreCommand): void {
   cluster.apply(encodeSessionCommand({ type: "plain", payload: encodeCommand(command) }));
 }
 
@@ -44,7 +44,7 @@ async function setUpAccounts(): Promise<Setup> {
   return setup;
 }
 
-async function valueOf({ clock, client }: Setup, key: string): Promise<KvValue | undefined> {
+async function valueOf({ clock, client }: Setup, key: string): Promise<PlainValue | undefined> {
   return (await outcome(clock, client.get(key))).value;
 }
 
@@ -232,8 +232,8 @@ test("a read sees the writes before it and not those after it, also if calls do 
 /** Calls the method of the operation. Returns the result of a `get`. */
 async function perform(
   tx: TransactionClient,
-  what: KvOperation<KvValue>,
-): Promise<KvValue | undefined> {
+  what: KeyOperation<PlainValue>,
+): Promise<PlainValue | undefined> {
   if (what.type === "get") return tx.get(what.key);
   if (what.type === "put") tx.put(what.key, what.value, { ttlMs: what.ttlMs });
   if (what.type === "append") tx.append(what.key, what.value);
@@ -249,7 +249,7 @@ test("a function reads and writes the same values as a list of the same operatio
     fc.asyncProperty(lists, lists, async (before, stored) => {
       const operations = stored.map((each) =>
         each.type === "put" ? { ...each, value: fromStored(each.value) } : each,
-      ) as KvOperation<KvValue>[];
+      ) as KeyOperation<PlainValue>[];
       const [one, other] = [setUp(), setUp()];
       for (const { cluster } of [one, other]) {
         for (const each of before) write(cluster, each);
@@ -508,7 +508,7 @@ test.each([1, 2, 3])(
       nodes.push((await clock.settle(starting)) as RaftNode);
     }
     const clients = ["c1", "c2", "c3", "c4"].map((name) =>
-      KvClient.connect({
+      Client.connect({
         endpoints: IDS.map((id) => `${id}:1`),
         link: network.clientLink(name),
         clock,
@@ -516,14 +516,14 @@ test.each([1, 2, 3])(
         timeoutMs: 60_000,
       }),
     );
-    const [first] = clients as [KvClient];
+    const [first] = clients as [Client];
     const leader = (await clock.settle(first.waitForLeader())).id;
     await clock.advance(1_000);
     const then = ACCOUNTS.map((key) => ({ type: "put", key, value: 100 }) as const);
     await clock.settle(first.transaction({ then }));
 
     const expected = new Map(ACCOUNTS.map((key) => [key, 100]));
-    const transfer = async (client: KvClient): Promise<void> => {
+    const transfer = async (client: Client): Promise<void> => {
       const [from = "", to = ""] = ACCOUNTS.toSorted(() => random() - 0.5);
       await client.transaction(async (tx) => {
         const [left, right] = [Number(await tx.get(from)), Number(await tx.get(to))];

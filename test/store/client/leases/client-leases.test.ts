@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import type { KvLease } from "../../../../src/store/client/leases.ts";
+import type { Lease } from "../../../../src/store/client/leases.ts";
 import { FakeMembers, TestClient } from "../../support/fake-members.ts";
 import { ManualClock } from "../../../support/manual-clock.ts";
 import { Scope } from "../../../../src/raft/util/scope.ts";
@@ -8,7 +8,7 @@ interface Setup {
   readonly clock: ManualClock;
   readonly members: FakeMembers;
   readonly client: TestClient;
-  readonly lease: KvLease;
+  readonly lease: Lease;
 }
 
 /** Returns a client with a lease for 15 seconds. */

@@ -1,14 +1,14 @@
 /** Tests of clients whose cluster is replaced by a new one. There, the same log index can belong to another lease or value. */
 
 import { expect, test } from "vitest";
-import { KvClient } from "../../../../src/store/client/client.ts";
-import type { KvLease } from "../../../../src/store/client/leases.ts";
+import { Client } from "../../../../src/store/client/client.ts";
+import type { Lease } from "../../../../src/store/client/leases.ts";
 import { failure, outcome, setUp } from "../../support/client.ts";
 import type { Setup } from "../../support/client.ts";
 import { FakeCluster } from "../../support/fake-cluster.ts";
 
 interface Replaced extends Setup {
-  readonly other: KvClient;
+  readonly other: Client;
 }
 
 /** Returns a client, and another one that will send the same commands to a new cluster. */
@@ -17,9 +17,9 @@ function start(): Replaced {
   return { ...setup, other: connect(setup.cluster, 0.5) };
 }
 
-function connect(link: FakeCluster, random: number): KvClient {
+function connect(link: FakeCluster, random: number): Client {
   const endpoints = ["n1:1", "n2:1", "n3:1"];
-  return KvClient.connect({ endpoints, link, clock: link.clock, random: () => random });
+  return Client.connect({ endpoints, link, clock: link.clock, random: () => random });
 }
 
 const lead = (): Promise<never> => new Promise(() => undefined);
@@ -75,7 +75,7 @@ test("a release that is repeated in a new cluster does not release the lock of a
   expect(await outcome(clock, client.lock("l").tryAcquire())).toBeUndefined();
 });
 
-test.each<[string, (client: KvClient, lease: KvLease) => Promise<unknown>]>([
+test.each<[string, (client: Client, lease: Lease) => Promise<unknown>]>([
   ["put", (client, lease) => client.put("k", 1, { lease })],
   ["compareAndSet", (client, lease) => client.compareAndSet("k", { type: "absent" }, 1, { lease })],
   ["a table", (client, lease) => client.table("t").put("k", 1, { lease })],

@@ -1,18 +1,18 @@
 import { expect, test } from "vitest";
 import { RaftError } from "../../../../src/raft/errors.ts";
 import type { Leader } from "../../../../src/store/client/election.ts";
-import type { KvChange } from "../../../../src/index.ts";
+import type { KeyChange } from "../../../../src/index.ts";
 import { onAbort } from "../../../../src/raft/util/scope.ts";
 import { FakeMembers, TestClient } from "../../support/fake-members.ts";
 import { ManualClock } from "../../../support/manual-clock.ts";
 
 const KEY = "_election/cron";
 
-function put(value: string, index: number): KvChange {
+function put(value: string, index: number): KeyChange {
   return { type: "put", key: KEY, value, index };
 }
 
-function gone(index: number): KvChange {
+function gone(index: number): KeyChange {
   return { type: "expire", key: KEY, value: undefined, index };
 }
 

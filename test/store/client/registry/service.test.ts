@@ -1,11 +1,11 @@
 import { expect, test } from "vitest";
-import { KvService, prefixOf } from "../../../../src/store/client/registry.ts";
+import { Service, prefixOf } from "../../../../src/store/client/registry.ts";
 
 /** Returns a service with these loads by key. `random` returns the given numbers again and again. */
-function serviceWith(loads: Readonly<Record<string, number>>, ...random: number[]): KvService {
+function serviceWith(loads: Readonly<Record<string, number>>, ...random: number[]): Service {
   const cache = Object.assign(new Map(Object.entries(loads)), { close: () => undefined });
   let at = 0;
-  return new KvService(cache, prefixOf("s"), () => random[at++ % random.length] ?? 0);
+  return new Service(cache, prefixOf("s"), () => random[at++ % random.length] ?? 0);
 }
 
 const LOADS = { "_service/s/a:1": 5, "_service/s/b:1": 2, "_service/s/c:1": 9 };

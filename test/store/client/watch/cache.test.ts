@@ -3,7 +3,7 @@
 import { expect, test } from "vitest";
 import { Calls } from "../../../../src/raft/client/calls.ts";
 import { RaftError } from "../../../../src/raft/errors.ts";
-import { KvCache } from "../../../../src/store/client/cache.ts";
+import { Cache } from "../../../../src/store/client/cache.ts";
 import type { ChangeReader, Step } from "../../../../src/store/client/watch.ts";
 import { failure, outcome, setUp } from "../../support/client.ts";
 
@@ -82,12 +82,7 @@ test("store rule 28: a late answer does not replace newer values", async () => {
   const calls = new Calls("n1:1");
   const answers: ((step: Step) => void)[] = [];
   const next = (): Promise<Step> => new Promise((resolve) => answers.push(resolve));
-  const cache = new KvCache(
-    calls,
-    { next } as unknown as ChangeReader,
-    stateAt(1),
-    () => undefined,
-  );
+  const cache = new Cache(calls, { next } as unknown as ChangeReader, stateAt(1), () => undefined);
 
   const reached = cache.reached(3);
   answers[1]?.(stateAt(3));
@@ -173,7 +168,7 @@ test("no reader of a cache can change what another one reads", async () => {
   const task = { due: [new Date(5)], file: Uint8Array.of(1), tags: ["a"] };
   await outcome(clock, client.put("a", task));
   await outcome(clock, client.put("b", Uint8Array.of(1)));
-  const cache = (await outcome(clock, client.cache({ prefix: "" }))) as KvCache<unknown>;
+  const cache = (await outcome(clock, client.cache({ prefix: "" }))) as Cache<unknown>;
 
   const read = [cache.get("a"), cache.get("b"), ...cache.values(), ...new Map(cache).values()];
   cache.forEach((value) => read.push(value));

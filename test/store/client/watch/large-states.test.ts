@@ -3,16 +3,16 @@
 import { expect, test } from "vitest";
 import { encodeSessionCommand } from "../../../../src/raft/protocol/sessions.ts";
 import { encodeCommand } from "../../../../src/store/protocol/commands.ts";
-import type { KvOperation } from "../../../../src/store/protocol/keys.ts";
+import type { KeyOperation } from "../../../../src/store/protocol/keys.ts";
 import { fromStored } from "../../../../src/store/protocol/values.ts";
-import type { KvValue } from "../../../../src/store/protocol/values.ts";
-import type { KvEvent } from "../../../../src/store/client/watch.ts";
+import type { PlainValue } from "../../../../src/store/protocol/values.ts";
+import type { WatchEvent } from "../../../../src/store/client/watch.ts";
 import { compareText } from "../../../../src/raft/codec/text.ts";
 import { seededRandom } from "../../../support/random.ts";
 import { failure, outcome, setUp } from "../../support/client.ts";
 import type { FakeCluster } from "../../support/fake-cluster.ts";
 
-type Content = Map<string, KvValue>;
+type Content = Map<string, PlainValue>;
 
 /** Number of keys. A page has at most 1,000. */
 const KEYS = 4500;
@@ -25,7 +25,7 @@ class Writer {
   bursts = 0;
   readonly #cluster: FakeCluster;
   readonly #random: () => number;
-  readonly #history: [index: number, operation: KvOperation][] = [];
+  readonly #history: [index: number, operation: KeyOperation][] = [];
 
   constructor(cluster: FakeCluster, seed: number) {
     this.#cluster = cluster;
@@ -75,7 +75,7 @@ class Writer {
     for (let n = 0; n < 3; n += 1) this.#apply({ type: "put", key: "other", value: LARGE });
   }
 
-  #apply(operation: KvOperation): void {
+  #apply(operation: KeyOperation): void {
     this.#cluster.apply(encodeSessionCommand({ type: "plain", payload: encodeCommand(operation) }));
     this.#history.push([this.#cluster.index, operation]);
   }
@@ -93,7 +93,7 @@ test.each([1, 2, 3])(
     const events = client.watch({ prefix: "k/" });
     const content: Content = new Map();
     for (let count = 0; count < 10; count += 1) {
-      const event = (await outcome(clock, events.next())).value as KvEvent;
+      const event = (await outcome(clock, events.next())).value as WatchEvent;
       const keys = event.changes.map(({ key }) => key);
       expect(event.type).toBe(count === 0 ? "state" : "changes");
       if (event.type === "state") expect(keys).toEqual(keys.toSorted(compareText));
@@ -136,8 +136,8 @@ test("store rule 104: a watch delivers the state after a burst of writes has end
   expect(writer.bursts).toBeGreaterThan(50);
   writer.bursts = 0;
 
-  const { index, changes } = (await outcome(clock, loading)).value as KvEvent;
-  const expected = sorted(writer.contentAt(index)) as [string, KvValue][];
+  const { index, changes } = (await outcome(clock, loading)).value as WatchEvent;
+  const expected = sorted(writer.contentAt(index)) as [string, PlainValue][];
   expect(changes.map(({ key, value }) => [key, value])).toEqual(
     expected.filter(([key]) => key !== "other"),
   );

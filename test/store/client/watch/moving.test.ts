@@ -2,8 +2,8 @@
 
 import { expect, test } from "vitest";
 import { durableTables } from "../../../../src/raft/tables/durable.ts";
-import type { KvClient } from "../../../../src/store/client/client.ts";
-import type { KvEvent } from "../../../../src/store/client/watch.ts";
+import type { Client } from "../../../../src/store/client/client.ts";
+import type { WatchEvent } from "../../../../src/store/client/watch.ts";
 import { TestDisk } from "../../../raft/tables/support.ts";
 import { World } from "../../support/world.ts";
 
@@ -14,15 +14,15 @@ class Counter {
   states = 0;
   last = 0;
 
-  constructor(client: KvClient) {
+  constructor(client: Client) {
     void this.#follow(client);
   }
 
-  async #follow(client: KvClient): Promise<void> {
+  async #follow(client: Client): Promise<void> {
     for await (const event of client.watch({ key: "n" })) this.#receive(event);
   }
 
-  #receive({ type, changes }: KvEvent): void {
+  #receive({ type, changes }: WatchEvent): void {
     if (type === "state") this.states += 1;
     for (const { value } of changes) {
       this.values.push(Number(value));
@@ -109,7 +109,7 @@ test("store rule 8: the state includes an acknowledged write, although the first
     cluster.cutOff(id);
     const { value } = await cluster.clock.settle(writer.increment("n"));
     const events = world.client(id).watch({ key: "n" });
-    const state = (await cluster.clock.settle(events.next())).value as KvEvent;
+    const state = (await cluster.clock.settle(events.next())).value as WatchEvent;
     expect(state.changes).toMatchObject([{ value }]);
     cluster.network.healAll();
     await cluster.clock.advance(2000);

@@ -4,16 +4,16 @@ import { describe, expect, test } from "vitest";
 import { encodeSessionCommand } from "../../../../src/raft/protocol/sessions.ts";
 import { RaftError } from "../../../../src/raft/errors.ts";
 import { encodeCommand } from "../../../../src/store/protocol/commands.ts";
-import type { KvOperation } from "../../../../src/store/protocol/keys.ts";
+import type { KeyOperation } from "../../../../src/store/protocol/keys.ts";
 import { kvStore } from "../../../../src/store/member/kv-store.ts";
-import type { KvEvent } from "../../../../src/store/client/watch.ts";
+import type { WatchEvent } from "../../../../src/store/client/watch.ts";
 import { failure, outcome, setUp } from "../../support/client.ts";
 import type { Setup } from "../../support/client.ts";
 
-type Events = AsyncIterator<KvEvent>;
+type Events = AsyncIterator<WatchEvent>;
 
 /** Applies an operation at the next log index, without a client. */
-function apply({ cluster }: Setup, operation: KvOperation): void {
+function apply({ cluster }: Setup, operation: KeyOperation): void {
   const payload = encodeCommand(operation);
   cluster.apply(encodeSessionCommand({ type: "plain", payload }));
 }
@@ -26,13 +26,13 @@ async function restart({ clock, cluster }: Setup): Promise<void> {
   for (const member of cluster.members) cluster.cut(member);
 }
 
-async function nextOf({ clock }: Setup, events: Events): Promise<KvEvent | undefined> {
+async function nextOf({ clock }: Setup, events: Events): Promise<WatchEvent | undefined> {
   const { value, done } = await outcome(clock, events.next());
   return done === true ? undefined : value;
 }
 
 /** Returns the type, the log index and the changes of an event in a short form. */
-function short(event: KvEvent | undefined): readonly unknown[] | undefined {
+function short(event: WatchEvent | undefined): readonly unknown[] | undefined {
   const changes = event?.changes.map(({ type, key, value }) =>
     type === "put"
       ? `${key}=${typeof value === "string" ? value : JSON.stringify(value)}`
@@ -296,7 +296,7 @@ describe("the end of a watch", () => {
   test("a watch ends at once when the loop is left, or when return is called during next", async () => {
     const world = setUp();
     const { clock, client } = world;
-    const loop = async (): Promise<KvEvent | undefined> => {
+    const loop = async (): Promise<WatchEvent | undefined> => {
       for await (const event of client.watch({ prefix: "" })) return event;
       return undefined;
     };

@@ -4,7 +4,7 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import { defineMachine, table } from "../../../../src/index.ts";
 import type { Machine } from "../../../../src/index.ts";
 import { MemoryDisk } from "../../../../src/raft/storage/memory.ts";
-import { KvClient } from "../../../../src/store/client/client.ts";
+import { Client } from "../../../../src/store/client/client.ts";
 import { storeOfBuild } from "../../../../src/store/member/kv-store.ts";
 import { STORE_BOUNDS } from "../../../../src/store/protocol/bounds.ts";
 import { FORMAT_VERSION } from "../../../../src/store/protocol/commands.ts";
@@ -116,7 +116,7 @@ async function start(machines: readonly Machine[], size = 3) {
     storeOfBuild(FORMAT_VERSION, { clock, machines: own }, bounds) as unknown as JournalOptions;
   for (const id of cluster.ids) await cluster.boot(id, undefined, optionsOf(machines));
   const link = network.clientLink("client");
-  const db = KvClient.connect({ endpoints: ["n1:1"], link, clock, random: seededRandom(1) });
+  const db = Client.connect({ endpoints: ["n1:1"], link, clock, random: seededRandom(1) });
   onTestFinished(async () => {
     await clock.settle(db.close());
     await cluster.stop();

@@ -6,7 +6,7 @@ import type { Machine } from "../../../../src/index.ts";
 import { MemoryDisk } from "../../../../src/raft/storage/memory.ts";
 import { memoryTables } from "../../../../src/raft/tables/memory.ts";
 import { pause } from "../../../../src/raft/util/scope.ts";
-import { KvClient } from "../../../../src/store/client/client.ts";
+import { Client } from "../../../../src/store/client/client.ts";
 import { kvStore } from "../../../../src/store/member/kv-store.ts";
 import { plainCodec } from "../../../../src/store/state/record-codecs.ts";
 import { Cluster } from "../../../support/cluster.ts";
@@ -30,10 +30,10 @@ async function start(machines: readonly Machine[], { size = 3 } = {}) {
   const optionsOf = (own: readonly Machine[]) =>
     kvStore({ clock, machines: own }) as unknown as JournalOptions;
   for (const id of cluster.ids) await cluster.boot(id, undefined, optionsOf(machines));
-  const clients: KvClient[] = [];
-  const connect = (id: string): KvClient => {
+  const clients: Client[] = [];
+  const connect = (id: string): Client => {
     const link = network.clientLink(`client ${clients.length}`);
-    const client = KvClient.connect({
+    const client = Client.connect({
       endpoints: [`${id}:1`],
       link,
       clock,

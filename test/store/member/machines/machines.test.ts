@@ -4,8 +4,8 @@ import { afterEach, describe, expect, test } from "vitest";
 import { defineMachine, defineQueue, table } from "../../../../src/index.ts";
 import type { Machine, QueryTable } from "../../../../src/index.ts";
 import { partsOf } from "../../../../src/store/client/client.ts";
-import type { KvClient } from "../../../../src/store/client/client.ts";
-import type { KvStoreOptions } from "../../../../src/store/member/index.ts";
+import type { Client } from "../../../../src/store/client/client.ts";
+import type { StoreOptions } from "../../../../src/store/member/index.ts";
 import { encodeCommand } from "../../../../src/store/protocol/commands.ts";
 import type { CommandJobs } from "../../../../src/store/protocol/machines.ts";
 import { World } from "../../support/world.ts";
@@ -75,8 +75,8 @@ let world: World;
 afterEach(async () => void (await world.stop()));
 
 async function start(
-  store: (id: string) => KvStoreOptions = () => ({ machines: [shop] }),
-): Promise<KvClient> {
+  store: (id: string) => StoreOptions = () => ({ machines: [shop] }),
+): Promise<Client> {
   runs = 0;
   world = await World.start({}, store);
   const client = world.client("n1");
@@ -97,7 +97,7 @@ function untyped(commands: Machine["commands"]): Machine {
   return defineMachine("odd", { commands: commands as never });
 }
 
-function call(client: KvClient, machine: Machine, name: string): Promise<unknown> {
+function call(client: Client, machine: Machine, name: string): Promise<unknown> {
   return (client.use(machine)[name] as () => Promise<unknown>)();
 }
 
@@ -115,7 +115,7 @@ describe("commands", () => {
     const client = await start();
     let writes = 0;
     const stop = new AbortController();
-    const write = async (writer: KvClient): Promise<void> => {
+    const write = async (writer: Client): Promise<void> => {
       for (; !stop.signal.aborted; writes += 1) await writer.increment("shop/counts/n");
     };
     const writers = ["n1", "n2", "n3"].map((id) => write(world.client(id)));

@@ -2,7 +2,7 @@
 
 import { afterEach, expect, test } from "vitest";
 import { defineMachine, table } from "../../../../src/index.ts";
-import type { KvClient } from "../../../../src/store/client/client.ts";
+import type { Client } from "../../../../src/store/client/client.ts";
 import { Disks, FULL } from "../../../support/disks.ts";
 import { World } from "../../support/world.ts";
 
@@ -48,7 +48,7 @@ const shop = defineMachine("shop", {
 let world: World;
 afterEach(async () => void (await world.stop()));
 
-async function start(options: Parameters<typeof World.start>[0] = {}): Promise<KvClient> {
+async function start(options: Parameters<typeof World.start>[0] = {}): Promise<Client> {
   world = await World.start(options, () => ({ machines: [shop] }));
   const client = world.client("n1");
   await done(client.waitForVersion(shop));
@@ -67,7 +67,7 @@ function outcomesOf(calls: readonly Promise<unknown>[]): Promise<unknown[]> {
 }
 
 /** Returns the log index of the last write of each count, relative to the first one. */
-async function indexesOf(client: KvClient, ...keys: string[]): Promise<(number | undefined)[]> {
+async function indexesOf(client: Client, ...keys: string[]): Promise<(number | undefined)[]> {
   const found = await done(Promise.all(keys.map((key) => client.get(`shop/counts/${key}`))));
   const first = found[0]?.modifiedIndex ?? 0;
   return found.map(({ modifiedIndex }) => modifiedIndex && modifiedIndex - first);

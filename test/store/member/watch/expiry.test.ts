@@ -1,14 +1,14 @@
 /** Tests of the changes that a state machine reports to watches when keys expire, and when a transaction fails. */
 
 import { expect, test } from "vitest";
-import type { KvCommand } from "../../../../src/store/protocol/commands.ts";
+import type { StoreCommand } from "../../../../src/store/protocol/commands.ts";
 import { changesFrom } from "../../../../src/store/protocol/changes.ts";
 import { TestStore } from "../../support/test-store.ts";
 
 /** Applies commands as one batch, each at its cluster time. Returns the changes, with their log index relative to the batch. */
 async function changesOf(
   store: TestStore,
-  commands: readonly (readonly [time: number, command: KvCommand])[],
+  commands: readonly (readonly [time: number, command: StoreCommand])[],
 ): Promise<unknown> {
   const after = store.index;
   await store.applyAll(commands);

@@ -5,7 +5,7 @@ import { describe, expect, test } from "vitest";
 import { STORE_BOUNDS } from "../../../../src/store/protocol/bounds.ts";
 import type { StoredValue } from "../../../../src/store/protocol/values.ts";
 import { answerWith, changesFrom, sizeOfChange } from "../../../../src/store/protocol/changes.ts";
-import type { Changes, KvChange, Selection } from "../../../../src/store/protocol/changes.ts";
+import type { Changes, KeyChange, Selection } from "../../../../src/store/protocol/changes.ts";
 import { RecentChanges } from "../../../../src/store/member/watch/recent-changes.ts";
 import { readInteger } from "../../../../src/raft/codec/bytes.ts";
 import { value as anyValue } from "../../support/histories.ts";
@@ -17,7 +17,7 @@ function read(recent: RecentChanges, after: number, selection: Selection): Chang
   return found && changesFrom(answerWith(found.changes, found.end).encoded);
 }
 
-function put(key: string, value: StoredValue, index: number): KvChange {
+function put(key: string, value: StoredValue, index: number): KeyChange {
   return { type: "put", key, value, index };
 }
 
@@ -26,7 +26,7 @@ const BLOCK_BYTES = 60;
 
 /** A simple model, which never forgets changes unless the state is replaced. */
 class NaiveChanges {
-  #changes: KvChange[] = [];
+  #changes: KeyChange[] = [];
   /** Log index of the state when it was last replaced. */
   #restoredAt = 0;
   /** Log index at which the member has learned its position since then. */
@@ -38,13 +38,13 @@ class NaiveChanges {
     this.#start = undefined;
   }
 
-  add(changes: readonly KvChange[], index: number): void {
+  add(changes: readonly KeyChange[], index: number): void {
     this.#start ??= index;
     this.#changes.push(...changes);
   }
 
   /** Returns what the member must find, or, if it has found nothing, whether it may have forgotten the changes. */
-  check(after: number, { isPrefix, text }: Selection, hasFound: boolean): KvChange[] | boolean {
+  check(after: number, { isPrefix, text }: Selection, hasFound: boolean): KeyChange[] | boolean {
     const later = this.#changes.filter(({ index }) => index > after);
     if (!hasFound) {
       const bytes = later.reduce((sum, change) => sum + sizeOfChange(change), 0);
@@ -100,7 +100,7 @@ test("store rules 9, 10 and 12: a member finds the same changes as a naive model
         continue;
       }
       const changes = ("changes" in each ? each.changes : []).map(
-        ({ key: name, value }): KvChange =>
+        ({ key: name, value }): KeyChange =>
           value === undefined
             ? { type: "expire", key: name, value, index: end }
             : put(name, value === 0 ? 0 : value, end),

@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 import { silentLogger } from "../../../../src/raft/util/logging.ts";
-import type { KvCommand } from "../../../../src/store/protocol/commands.ts";
+import type { StoreCommand } from "../../../../src/store/protocol/commands.ts";
 import { QueueStore } from "../../support/queue-store.ts";
 
 const CONFIGURE = { type: "configure-queue", queue: "q" } as const;
@@ -42,7 +42,7 @@ test.each([
   },
 );
 
-test.each<KvCommand>([
+test.each<StoreCommand>([
   { type: "delete-job", queue: "q", id: "a-1" },
   { type: "redrive", queue: "q", id: "a-1" },
   { type: "delete-dead-letters", queue: "q", withProgress: false, after: 0 },

@@ -5,10 +5,10 @@ import { describe, expect, test } from "vitest";
 import { systemClock } from "../../../../src/raft/interfaces/clock.ts";
 import type { AppliedCommand } from "../../../../src/raft/interfaces/state-machine.ts";
 import { encodeCommand, stamped } from "../../../../src/store/protocol/commands.ts";
-import type { KvCommand } from "../../../../src/store/protocol/commands.ts";
+import type { StoreCommand } from "../../../../src/store/protocol/commands.ts";
 import { DEFAULT_SETTINGS } from "../../../../src/store/protocol/jobs.ts";
 import type { JobEnd } from "../../../../src/store/protocol/jobs.ts";
-import { KvMachine } from "../../../../src/store/member/state-machine.ts";
+import { StoreMachine } from "../../../../src/store/member/state-machine.ts";
 import { durableTables } from "../../../../src/raft/tables/durable.ts";
 import { withoutWait } from "../../../support/waits.ts";
 import { TestDisk } from "../../../raft/tables/support.ts";
@@ -17,7 +17,7 @@ import { quickConformance } from "../../../support/conformance.ts";
 
 /** The first commands create a lease with two workers. */
 const LEASE = 1;
-const SETUP: readonly KvCommand[] = [
+const SETUP: readonly StoreCommand[] = [
   { type: "grant-lease", ttlMs: 2_000, host: "host", process: 1 },
   { type: "work", lease: LEASE, request: 1, queue: "q", concurrency: 2 },
   { type: "work", lease: LEASE, request: 2, queue: "q", concurrency: 3 },
@@ -50,7 +50,7 @@ const end: fc.Arbitrary<JobEnd> = fc.record({
   reason: fc.constant("r"),
   isFinal: fc.boolean(),
 });
-const command: fc.Arbitrary<KvCommand> = fc.oneof(
+const command: fc.Arbitrary<StoreCommand> = fc.oneof(
   { weight: 5, arbitrary: enqueue },
   {
     weight: 2,
@@ -102,7 +102,7 @@ const queries = [
   { type: "queues", after: undefined, limit: 1_000 },
 ] as const;
 
-function payloadsOf(commands: readonly KvCommand[]): readonly Uint8Array[] {
+function payloadsOf(commands: readonly StoreCommand[]): readonly Uint8Array[] {
   // Without a stamp, the dates in answers would depend on the clock.
   return [...SETUP, ...commands].map((each) => stamped(encodeCommand(each), 0));
 }
@@ -110,7 +110,7 @@ function payloadsOf(commands: readonly KvCommand[]): readonly Uint8Array[] {
 describe("conformance of queues", () => {
   const cases = quickConformance({
     create() {
-      const machine = new KvMachine();
+      const machine = new StoreMachine();
       return {
         apply: (commands: readonly AppliedCommand[]) => machine.apply(commands),
         async query(query: (typeof queries)[number]) {
@@ -129,7 +129,7 @@ describe("conformance of queues", () => {
     test(`conformance of queues: ${name}`, () => expect(run()).resolves.toBeUndefined());
 });
 
-async function bytesOf(machine: KvMachine): Promise<Buffer> {
+async function bytesOf(machine: StoreMachine): Promise<Buffer> {
   const chunks: Uint8Array[] = [];
   for await (const chunk of machine.snapshot()) chunks.push(chunk);
   return Buffer.concat(chunks);
@@ -143,12 +143,12 @@ test("a member that restarts with its tables has the same queues as one that has
       const entries = payloadsOf(history).map((payload, at): AppliedCommand => {
         return { index: at + 1, term: 1, time: 20 * at, payload };
       });
-      const expected = new KvMachine();
+      const expected = new StoreMachine();
       await expected.apply(entries);
       const disk = new TestDisk();
       let last: Buffer = Buffer.alloc(0);
       for (const [flushed, lost] of [...restarts, [entries.length, 0] as const]) {
-        const machine = new KvMachine(durableTables(disk.store(), systemClock));
+        const machine = new StoreMachine(durableTables(disk.store(), systemClock));
         const start = (await machine.durable?.open("log")) ?? 0;
         const batch = entries.slice(start, start + flushed);
         await machine.apply(batch);

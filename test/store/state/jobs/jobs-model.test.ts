@@ -4,7 +4,7 @@ import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import type { NaiveJob } from "../../../../sim/simulator/store/model/naive-jobs.ts";
 import { StoreModel } from "../../../../sim/simulator/store/model/store-model.ts";
-import type { KvCommand } from "../../../../src/store/protocol/commands.ts";
+import type { StoreCommand } from "../../../../src/store/protocol/commands.ts";
 import { PRIORITIES } from "../../../../src/store/protocol/job-operations.ts";
 import { DEFAULT_SETTINGS } from "../../../../src/store/protocol/jobs.ts";
 import type { JobOperation } from "../../../../src/store/protocol/job-operations.ts";
@@ -256,7 +256,7 @@ class Run {
     return this.step({ type: "pass", ms: 3_000 });
   }
 
-  async #apply(command: KvCommand): Promise<Compared> {
+  async #apply(command: StoreCommand): Promise<Compared> {
     const { store } = this.actual;
     const expected = this.model.apply(command, {
       index: store.index + 1,
@@ -265,7 +265,7 @@ class Run {
     return [await store.apply(command), expected];
   }
 
-  #commandOf(step: Exclude<Action, { type: "restart" }>): KvCommand {
+  #commandOf(step: Exclude<Action, { type: "restart" }>): StoreCommand {
     switch (step.type) {
       case "burst":
         return { type: "transaction", when: [], then: this.#burst(step), else: [] };
@@ -316,7 +316,7 @@ class Run {
     });
   }
 
-  #work(step: Extract<Action, { type: "work" }>): KvCommand {
+  #work(step: Extract<Action, { type: "work" }>): StoreCommand {
     const known = this.workers.at(-1 - step.at);
     const lease = this.model.locks.leases.at(-1)?.id ?? 1;
     const isNew = step.at === 3 || known === undefined;
@@ -325,7 +325,7 @@ class Run {
     return { type: "work", ...worker, queue: step.queue, concurrency: step.concurrency };
   }
 
-  #finish(step: Extract<Action, { type: "finish" }>): KvCommand {
+  #finish(step: Extract<Action, { type: "finish" }>): StoreCommand {
     const worker = this.#workerAt(step.at);
     const { jobs } = this.model;
     const claimed = jobs.jobsOf(jobs.worker(worker));

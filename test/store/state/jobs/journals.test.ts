@@ -2,7 +2,7 @@
 
 import { buffer } from "node:stream/consumers";
 import { expect, test } from "vitest";
-import type { KvCommand } from "../../../../src/store/protocol/commands.ts";
+import type { StoreCommand } from "../../../../src/store/protocol/commands.ts";
 import type { JobEnd } from "../../../../src/store/protocol/jobs.ts";
 import { JOURNAL_IS_FULL } from "../../../../src/store/protocol/journals.ts";
 import type { JournalHead } from "../../../../src/store/protocol/journals.ts";
@@ -64,7 +64,7 @@ const DEAD = { type: "dead", claim: 1, reason: "r", isFinal: true } as const;
 const DONE = { type: "done", claim: 1, operations: [] } as const;
 const WAITS = { type: "suspended", claim: 1, seen: 2 } as const;
 
-test.each<[string, JobEnd, KvCommand]>([
+test.each<[string, JobEnd, StoreCommand]>([
   ["is deleted when it is done", DONE, { type: "delete-job", queue: "q", id: "a" }],
   [
     "is undone in a queue that is removed",

@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 import { STORE_BOUNDS } from "../../../../src/store/protocol/bounds.ts";
-import type { KvCommand } from "../../../../src/store/protocol/commands.ts";
+import type { StoreCommand } from "../../../../src/store/protocol/commands.ts";
 import { MAX_WAITING } from "../../../../src/store/protocol/job-operations.ts";
 import type { SetScheduleCommand } from "../../../../src/store/protocol/schedules.ts";
 import { memoryTables } from "../../../../src/raft/tables/memory.ts";
@@ -14,7 +14,7 @@ const HOUR = 3_600_000;
 
 class ScheduledStore extends QueueStore {
   /** Returns the command that a leader proposes at a time, such as "2030-01-01 02:30". */
-  commandAt(time: string): KvCommand | undefined {
+  commandAt(time: string): StoreCommand | undefined {
     this.clock.wallStart = Date.parse(`${time}Z`) - this.clock.now();
     const cluster = {
       time: this.time,

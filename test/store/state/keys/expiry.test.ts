@@ -2,16 +2,16 @@
 
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import type { KvCommand } from "../../../../src/store/protocol/commands.ts";
-import type { KvOperation } from "../../../../src/store/protocol/keys.ts";
+import type { StoreCommand } from "../../../../src/store/protocol/commands.ts";
+import type { KeyOperation } from "../../../../src/store/protocol/keys.ts";
 import { systemClock } from "../../../../src/raft/interfaces/clock.ts";
-import { KvMachine } from "../../../../src/store/member/state-machine.ts";
+import { StoreMachine } from "../../../../src/store/member/state-machine.ts";
 import { durableTables } from "../../../../src/raft/tables/durable.ts";
 import { memoryTables } from "../../../../src/raft/tables/memory.ts";
 import { TestDisk } from "../../../raft/tables/support.ts";
 import { TestStore, turnsUntil } from "../../support/test-store.ts";
 
-const put = (key: string, ttlMs?: number): KvOperation => ({ type: "put", key, value: 1, ttlMs });
+const put = (key: string, ttlMs?: number): KeyOperation => ({ type: "put", key, value: 1, ttlMs });
 
 test("store rule 1: a key exists for its TTL, although cluster time is rounded down", async () => {
   const store = new TestStore();
@@ -34,7 +34,7 @@ test("store rule 3: a key that is due no longer exists for the command at the sa
   expect(store.get("k")).toEqual({ value: 2, modifiedIndex: store.index - 1 });
 });
 
-test.each<[string, KvOperation]>([
+test.each<[string, KeyOperation]>([
   ["put without a TTL", put("k")],
   [
     "compare-and-set without a TTL",
@@ -76,7 +76,7 @@ test("a transaction that is aborted does not change the expiry of a key", async 
   const store = new TestStore();
   await store.apply(put("permanent"));
   await store.apply(put("expiring", 100));
-  const failing: KvOperation = { type: "append", key: "permanent", value: "x" };
+  const failing: KeyOperation = { type: "append", key: "permanent", value: "x" };
   const then = [put("permanent", 100), put("expiring"), failing];
   const result = await store.apply({ type: "transaction", when: [], then, else: [] });
   expect(result).toMatchObject({ status: "aborted" });
@@ -85,14 +85,14 @@ test("a transaction that is aborted does not change the expiry of a key", async 
   expect([store.get("permanent")?.value, store.get("expiring")]).toEqual([1, undefined]);
 });
 
-const transaction = (...then: KvOperation[]): KvCommand => ({
+const transaction = (...then: KeyOperation[]): StoreCommand => ({
   type: "transaction",
   when: [],
   then,
   else: [],
 });
 
-test.each<[string, KvCommand, string[]]>([
+test.each<[string, StoreCommand, string[]]>([
   ["put", put("k", 100), ["key-expiries", "keys"]],
   ["expire", { type: "expire", key: "k", ttlMs: 100 }, ["key-expiries"]],
   ["a transaction", transaction(put("k", 100)), ["key-expiries", "keys"]],
@@ -109,7 +109,7 @@ test.each<[string, KvCommand, string[]]>([
     };
     return table;
   };
-  const store = new TestStore(new KvMachine(tables));
+  const store = new TestStore(new StoreMachine(tables));
   store.stamp = { origin: 5_000 };
   await store.apply(put("k", 100));
   written.length = 0;
@@ -151,7 +151,7 @@ test("store rules 1, 88 and 161: only the last lifetime of a key counts, with an
       if (action === "keep forever") last = { time: Infinity, wallTime: Infinity };
 
       if (action === "restore") await store.machine.restore(store.machine.snapshot());
-      const commands: Record<string, KvCommand> = {
+      const commands: Record<string, StoreCommand> = {
         put: put("k", ttlMs),
         expire: { type: "expire", key: "k", ttlMs },
         "keep forever": put("k"),
@@ -183,7 +183,7 @@ test("a batch of commands that covers minutes expires each key at the first comm
 
 test("a store on disk reports that much has changed if many keys expire at once", async () => {
   const tables = durableTables(new TestDisk().store(), systemClock);
-  const machine = new KvMachine(tables);
+  const machine = new StoreMachine(tables);
   await machine.durable?.open("log");
   const store = new TestStore(machine);
   for (let n = 0; n < 1_000; n += 1) await store.apply(put(`k${n}`, 100));
@@ -196,7 +196,7 @@ test("a store on disk reports that much has changed if many keys expire at once"
 });
 
 test("a tick takes the same time after 10,000 keys have expired in a store on disk", async () => {
-  const machine = new KvMachine(durableTables(new TestDisk().store(), systemClock));
+  const machine = new StoreMachine(durableTables(new TestDisk().store(), systemClock));
   await machine.durable?.open("log");
   const store = new TestStore(machine);
   await store.apply(put("later", 1_000));

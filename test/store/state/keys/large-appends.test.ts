@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 import { MAX_VALUE_LENGTH } from "../../../../src/store/protocol/values.ts";
-import type { KvCommand } from "../../../../src/store/protocol/commands.ts";
+import type { StoreCommand } from "../../../../src/store/protocol/commands.ts";
 import { answerOf } from "../../../support/waits.ts";
 import { TestStore } from "../../support/test-store.ts";
 
@@ -11,7 +11,7 @@ const APPENDS = 1000;
 
 const append = { type: "append", key: "log", value: Uint8Array.of(1) } as const;
 const appends = Array.from({ length: APPENDS }, () => append);
-const cases: readonly (readonly [string, readonly KvCommand[]])[] = [
+const cases: readonly (readonly [string, readonly StoreCommand[]])[] = [
   ["a transaction", [{ type: "transaction", when: [], then: appends, else: [] }]],
   ["a batch of commands", appends],
 ];

@@ -1,7 +1,7 @@
 /** Tests of transactions. `machine.test.ts` also compares them with a naive store. */
 
 import { expect, test } from "vitest";
-import type { KvResult } from "../../../../src/store/protocol/commands.ts";
+import type { StoreResult } from "../../../../src/store/protocol/commands.ts";
 import { JobIds } from "../../../../src/store/protocol/new-jobs.ts";
 import { transactionCommand } from "../../../../src/store/client/keys.ts";
 import type { Transaction } from "../../../../src/store/client/keys.ts";
@@ -11,7 +11,7 @@ import { TestStore } from "../../support/test-store.ts";
 
 const IDS = new JobIds({ clock: new ManualClock(), random: () => 0 });
 
-const run = (store: TestStore, transaction: Transaction): Promise<KvResult> =>
+const run = (store: TestStore, transaction: Transaction): Promise<StoreResult> =>
   store.apply(transactionCommand(transaction, IDS));
 
 async function snapshotOf({ machine }: TestStore): Promise<Buffer> {

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { systemClock } from "../../../../src/raft/interfaces/clock.ts";
-import { KvMachine } from "../../../../src/store/member/state-machine.ts";
+import { StoreMachine } from "../../../../src/store/member/state-machine.ts";
 import { durableTables } from "../../../../src/raft/tables/durable.ts";
 import { STORE_BOUNDS } from "../../../../src/store/protocol/bounds.ts";
 import { TestDisk } from "../../../raft/tables/support.ts";
@@ -247,7 +247,7 @@ test("a client that leaks locks is refused further ones, and loses them all with
 test("locks that are released before the next flush of a state on disk leave nothing to write", async () => {
   const tables = durableTables(new TestDisk().store(), systemClock);
   await tables.durable?.open("log");
-  const store = new TestStore(new KvMachine(tables));
+  const store = new TestStore(new StoreMachine(tables));
   const holder = { host: "host", process: 1 };
   await store.apply({ type: "grant-lease", ttlMs: 15_000, ...holder });
   const lease = store.index;

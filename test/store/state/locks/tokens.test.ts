@@ -1,13 +1,13 @@
 /** Fencing tokens after an import has raised them. */
 
 import { expect, test } from "vitest";
-import { KvMachine } from "../../../../src/store/member/state-machine.ts";
+import { StoreMachine } from "../../../../src/store/member/state-machine.ts";
 import { encodeCommand } from "../../../../src/store/protocol/commands.ts";
-import type { KvCommand } from "../../../../src/store/protocol/commands.ts";
+import type { StoreCommand } from "../../../../src/store/protocol/commands.ts";
 
 test("store rule 17: raised tokens outlast a snapshot, never fall, and follow the log index when it has passed them", async () => {
-  let machine = new KvMachine();
-  const apply = async (index: number, command: KvCommand) =>
+  let machine = new StoreMachine();
+  const apply = async (index: number, command: StoreCommand) =>
     (await machine.apply([{ index, term: 1, time: 0, payload: encodeCommand(command) }]))[0];
   const acquire = (index: number) =>
     apply(index, {
@@ -23,7 +23,7 @@ test("store rule 17: raised tokens outlast a snapshot, never fall, and follow th
   await apply(2, { type: "raise-tokens", above: 100 });
   expect(await acquire(3)).toMatchObject({ state: { token: 101 } });
   const snapshot = machine.snapshot();
-  machine = new KvMachine();
+  machine = new StoreMachine();
   await machine.restore(snapshot);
   await apply(4, { type: "raise-tokens", above: 50 });
 

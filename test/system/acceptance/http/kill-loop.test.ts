@@ -8,7 +8,7 @@ import { EventEmitter, once } from "node:events";
 import { setTimeout as delay } from "node:timers/promises";
 import { isDeepStrictEqual } from "node:util";
 import { expect, onTestFinished, test, vi } from "vitest";
-import type { KvClient } from "../../../../src/store/client/client.ts";
+import type { Client } from "../../../../src/store/client/client.ts";
 import { seededRandom } from "../../../support/random.ts";
 import { Applications } from "../applications.ts";
 import { FileServer } from "../file-server.ts";
@@ -73,7 +73,7 @@ class Producer {
   #isStopping = false;
   readonly #ended: Promise<void>;
 
-  constructor(client: KvClient) {
+  constructor(client: Client) {
     this.#ended = this.#run(client);
     // `stop` reports the error.
     this.#ended.catch(() => undefined);
@@ -90,7 +90,7 @@ class Producer {
     return isDeepStrictEqual(this.history.findLast((each) => each.index <= index)?.copy, copy);
   }
 
-  async #run(client: KvClient): Promise<void> {
+  async #run(client: Client): Promise<void> {
     const random = seededRandom(seed);
     const anyKey = (): string => `copy/${Math.floor(random() * 20)}`;
     const mail = client.queue("mail");
@@ -204,7 +204,7 @@ async function disturb(
 }
 
 /** Returns the counters of all jobs, after the last one has ended. */
-async function countersOf(client: KvClient): Promise<readonly unknown[]> {
+async function countersOf(client: Client): Promise<readonly unknown[]> {
   await vi.waitFor(async () => {
     const status = await client.queue("mail").status();
     expect(status).toMatchObject({ waiting: 0, delayed: 0, running: 0, dead: 0 });

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { onTestFinished, vi } from "vitest";
 import { freeBasePort } from "../../../../src/tools/cli/local-cluster/cluster.ts";
 import type { LocalCluster } from "../../../../src/tools/cli/local-cluster/cluster.ts";
-import { KvClient } from "../../../../src/store/client/client.ts";
+import { Client } from "../../../../src/store/client/client.ts";
 import {
   PATIENCE_MS,
   Program,
@@ -52,7 +52,7 @@ class Server {
 export interface Store {
   readonly folder: string;
   readonly cluster: LocalCluster;
-  readonly client: KvClient;
+  readonly client: Client;
   readonly servers: readonly Server[];
   /** The ports of the servers. */
   readonly ports: readonly number[];
@@ -63,7 +63,7 @@ export async function startStore(count: number, { hasToken = true } = {}): Promi
   const folder = await temporaryFolder();
   const cluster = await runningCluster(folder, TIMING);
   onTestFinished(() => cluster.stop());
-  const client = KvClient.connect({ endpoints: cluster.endpoints, timeoutMs: 3 * PATIENCE_MS });
+  const client = Client.connect({ endpoints: cluster.endpoints, timeoutMs: 3 * PATIENCE_MS });
   onTestFinished(() => client.close());
   const file = join(folder, "token");
   writeFileSync(file, TOKEN, { mode: 0o600 });

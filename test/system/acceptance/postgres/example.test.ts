@@ -5,7 +5,7 @@ import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { expect, onTestFinished, test } from "vitest";
-import { KvClient } from "../../../../src/store/client/client.ts";
+import { Client } from "../../../../src/store/client/client.ts";
 import { postgresSource, twoPhase } from "../../../../src/store/two-phase/index.ts";
 import {
   freePorts,
@@ -56,7 +56,7 @@ test("the example moves money in both databases or in neither, and finishes the 
   expect(await balances()).toEqual([400, 600]);
 
   // Another process loses its connection to the second database after the decision.
-  await using client = KvClient.connect({ endpoints: [address], timeoutMs: PATIENCE_MS });
+  await using client = Client.connect({ endpoints: [address], timeoutMs: PATIENCE_MS });
   const lost = { ...postgresSource(west.pool()), commit: () => Promise.reject(new Error("lost")) };
   await twoPhase(client, "transfers", { east: postgresSource(east.pool()), west: lost }).run(
     async (tx) => {

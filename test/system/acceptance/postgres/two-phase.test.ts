@@ -11,7 +11,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { expect, onTestFinished, test, vi } from "vitest";
 import type { LocalCluster } from "../../../../src/tools/cli/local-cluster/cluster.ts";
-import { KvClient } from "../../../../src/store/client/client.ts";
+import { Client } from "../../../../src/store/client/client.ts";
 import { postgresSource, twoPhase } from "../../../../src/store/two-phase/index.ts";
 import {
   freePorts,
@@ -123,7 +123,7 @@ class Coordinator {
 class Bank {
   readonly cluster: LocalCluster;
   readonly servers: readonly [PostgresServer, PostgresServer];
-  readonly client: KvClient;
+  readonly client: Client;
   /** The ids of the transfers whose `run` has settled. */
   readonly outcomes: Record<Outcome, string[]> = { resolved: [], rejected: [], unknown: [] };
   readonly problems: string[] = [];
@@ -131,7 +131,7 @@ class Bank {
   constructor(cluster: LocalCluster, servers: Bank["servers"]) {
     this.cluster = cluster;
     this.servers = servers;
-    this.client = KvClient.connect({ endpoints: cluster.endpoints, timeoutMs: PATIENCE_MS });
+    this.client = Client.connect({ endpoints: cluster.endpoints, timeoutMs: PATIENCE_MS });
     onTestFinished(() => this.client.close());
   }
 
@@ -297,7 +297,7 @@ test("after a backup is restored, recovery leaves a change of the old cluster pr
   );
   const warnings: string[] = [];
   const log = (line: string): void => void warnings.push(line);
-  const client = KvClient.connect({
+  const client = Client.connect({
     endpoints: [address],
     logger: { info: log, warn: log, error: log },
   });

@@ -7,10 +7,10 @@ import assert from "node:assert/strict";
 import { cp, readFile, symlink, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
-import type { KvClient } from "../../../../src/index.ts";
-import type * as Client from "../../../../src/store/client/client.ts";
+import type { Client } from "../../../../src/index.ts";
+import type * as Clients from "../../../../src/store/client/client.ts";
 import { FORMAT_VERSION } from "../../../../src/store/protocol/commands.ts";
-import type { KvCommand } from "../../../../src/store/protocol/commands.ts";
+import type { StoreCommand } from "../../../../src/store/protocol/commands.ts";
 import { ROOT } from "../../../support/example.ts";
 
 const NEXT = FORMAT_VERSION + 1;
@@ -54,14 +54,14 @@ export async function writeNextBuild(folder: string): Promise<void> {
 /** Returns two calls that need the next format: one subtracts 1 from a key, and one adds 10. `client` must be of the build in `folder`. */
 export async function newCalls(
   folder: string,
-  client: KvClient,
+  client: Client,
   key: string,
 ): Promise<readonly (() => Promise<unknown>)[]> {
   const url = pathToFileURL(join(folder, "dist/src/store/client/client.js"));
-  const { calls } = ((await import(url.href)) as typeof Client).partsOf(client).leases;
+  const { calls } = ((await import(url.href)) as typeof Clients).partsOf(client).leases;
   const commands = [
     { type: "decrement", key },
     { type: "increment", key, by: 2, times: 5 },
   ];
-  return commands.map((command) => () => calls.call(command as KvCommand));
+  return commands.map((command) => () => calls.call(command as StoreCommand));
 }

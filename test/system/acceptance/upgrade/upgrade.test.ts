@@ -12,7 +12,7 @@ import { HistoryRecorder } from "../../../../sim/simulator/history/history.ts";
 import type { HistoryValue } from "../../../../sim/simulator/history/history.ts";
 import { checkLinearizability } from "../../../../sim/simulator/history/linearizability.ts";
 import { defineMachine, table } from "../../../../src/index.ts";
-import type { KvClient } from "../../../../src/index.ts";
+import type { Client } from "../../../../src/index.ts";
 import { ROOT } from "../../../support/example.ts";
 import { Deployment, IDS } from "./deployment.ts";
 import type { Version } from "./deployment.ts";
@@ -35,14 +35,14 @@ const builds = { old: ROOT, new: mkdtempSync(join(tmpdir(), "quorate-test-")) };
 beforeAll(() => writeNextBuild(builds.new));
 afterAll(() => rmSync(builds.new, { recursive: true }));
 
-async function clientOf(version: Version, endpoints: readonly string[]): Promise<KvClient> {
+async function clientOf(version: Version, endpoints: readonly string[]): Promise<Client> {
   const options = { endpoints, timeoutMs: PATIENT.timeout, leaseTtlMs: 20_000, logger: SILENT };
   const client = (await clientsOf(builds[version]))(options);
   onTestFinished(() => client.close());
   return client;
 }
 
-async function fill(client: KvClient): Promise<void> {
+async function fill(client: Client): Promise<void> {
   await client.put("kept", { text: "tea", bytes: Uint8Array.of(0, 255) });
   await client.use(bank).deposit("ann");
   await client.queue("later").enqueue("now", { id: "waiting" });
@@ -50,7 +50,7 @@ async function fill(client: KvClient): Promise<void> {
 }
 
 /** Checks that the data of `fill` is there, and that its job runs. */
-async function checkData(client: KvClient): Promise<void> {
+async function checkData(client: Client): Promise<void> {
   expect((await client.get("kept")).value).toEqual({ text: "tea", bytes: Uint8Array.of(0, 255) });
   expect(await client.use(bank).balance("ann")).toBe(1);
   expect(await client.listSchedules()).toMatchObject([{ name: "tick" }]);
@@ -65,7 +65,7 @@ class Load {
   readonly #users: Repeated[] = [];
   #token = 0;
 
-  add(name: Version, client: KvClient): void {
+  add(name: Version, client: Client): void {
     void client.queue("orders").work((job, tx) => tx.increment(`done/${job.id}`));
     const reader = new Repeated(async () => {
       const operation = this.history.start(`${name} reader`, { op: "get", key: "shared" });
@@ -102,7 +102,7 @@ class Load {
 }
 
 /** Returns how often each job of the queue `orders` has taken effect. */
-async function effectsOf(client: KvClient): Promise<Map<string, unknown>> {
+async function effectsOf(client: Client): Promise<Map<string, unknown>> {
   const effects = new Map<string, unknown>();
   for await (const { key, value } of client.scan({ prefix: "done/" }))
     effects.set(key.slice("done/".length), value);
@@ -110,7 +110,7 @@ async function effectsOf(client: KvClient): Promise<Map<string, unknown>> {
 }
 
 /** Checks that each job takes effect once, and that the schedule goes on. */
-async function checkJobs(client: KvClient, ids: readonly string[]): Promise<void> {
+async function checkJobs(client: Client, ids: readonly string[]): Promise<void> {
   const done = async () => [...(await effectsOf(client)).keys()];
   const ticks = async () => (await done()).filter((id) => id.startsWith("tick/")).length;
   await expect.poll(ticks, PATIENT).toBeGreaterThan(await ticks());
@@ -119,7 +119,7 @@ async function checkJobs(client: KvClient, ids: readonly string[]): Promise<void
 }
 
 /** Starts the old build on the data of an upgraded member that was killed, and of one that was stopped. */
-async function checkRefusals(deployment: Deployment, client: KvClient): Promise<void> {
+async function checkRefusals(deployment: Deployment, client: Client): Promise<void> {
   const results = async () => (await client.verify()).members.map(({ result }) => result);
   for (const [id, signal] of [
     ["n2", "SIGKILL"],

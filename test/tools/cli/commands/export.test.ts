@@ -11,7 +11,7 @@ import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { expect, onTestFinished, test } from "vitest";
 import { connect, workflow } from "../../../../src/index.ts";
-import type { KvClient } from "../../../../src/index.ts";
+import type { Client } from "../../../../src/index.ts";
 import { partsOf } from "../../../../src/store/client/client.ts";
 import { scheduleCommand } from "../../../../src/store/client/jobs/schedules.ts";
 import { exportBackup, importFile } from "../../../../src/tools/admin/index.ts";
@@ -25,7 +25,7 @@ import {
 } from "../support.ts";
 
 interface Store {
-  readonly db: KvClient;
+  readonly db: Client;
   readonly folder: string;
   /** The options of a command. */
   readonly at: readonly string[];

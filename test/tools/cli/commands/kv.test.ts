@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
 import { Calls } from "../../../../src/raft/client/calls.ts";
 import { storeCalls } from "../../../../src/store/client/calls.ts";
-import { KvClient } from "../../../../src/store/client/client.ts";
+import { Client } from "../../../../src/store/client/client.ts";
 import { workflow } from "../../../../src/store/client/jobs/workflow.ts";
 import { STORE_NAME } from "../../../../src/store/protocol/commands.ts";
 import type { LockMode } from "../../../../src/store/protocol/locks.ts";
@@ -48,7 +48,7 @@ async function json(...args: readonly string[]): Promise<unknown> {
 }
 
 test("store rule 170: the output for a date can be written again, and jobs show the same form", async () => {
-  await using client = KvClient.connect(endpoints);
+  await using client = Client.connect(endpoints);
   const [value, text] = [
     { at: new Date(0) },
     '{"at":{"$date":"1970-01-01T00:00:00.000Z","$bytes":null}}',
@@ -149,7 +149,7 @@ test("kv range prints the keys between its bounds in order", async () => {
 });
 
 test("kv range continues after any key, and a shell runs no part of its hint", async () => {
-  await using client = KvClient.connect(endpoints);
+  await using client = Client.connect(endpoints);
   for (const key of ["odd/$(id)'\0a", "odd/$(id)'\0b"]) await client.put(key, 1);
   const after = String.raw`"odd/$(id)\u0027\u0000a"`;
 
@@ -284,9 +284,9 @@ function fail(): never {
 }
 
 describe("quorate jobs", () => {
-  let client: KvClient;
+  let client: Client;
   beforeAll(() => {
-    client = KvClient.connect(endpoints.split(","));
+    client = Client.connect(endpoints.split(","));
   });
   afterAll(() => client.close());
 
@@ -483,7 +483,7 @@ Steps:    DATE step "reserve": done after TIME {"$bytes":"AQ=="}
 });
 
 test("the command line lists and ends subscriptions, and empties and removes a queue", async () => {
-  const client = KvClient.connect(endpoints.split(","));
+  const client = Client.connect(endpoints.split(","));
   await client.topic("news").subscribe("old");
   await client.topic("news").publish({});
   await client.close();
@@ -502,7 +502,7 @@ function schedules(...args: readonly string[]): ReturnType<typeof quorate> {
 describe("quorate schedules", () => {
   test("the list shows the next occurrence of each schedule, which the leader has computed", async () => {
     expect(await schedules()).toEqual({ code: 0, stdout: "There are no schedules.\n", stderr: "" });
-    const client = KvClient.connect(endpoints.split(","));
+    const client = Client.connect(endpoints.split(","));
     await client.schedule("yearly", { cron: "0 12 24 12 *", timeZone: "Asia/Tokyo", queue: "q" });
     await vi.waitFor(async () => {
       expect((await schedules()).stdout).toMatch(/ \d{4}-12-24T03:00Z +-\n$/);

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { beforeEach, expect, test } from "vitest";
 import { encodeSessionCommand } from "../../../../src/raft/protocol/sessions.ts";
 import { encodeCommand } from "../../../../src/store/protocol/commands.ts";
-import type { KvCommand } from "../../../../src/store/protocol/commands.ts";
+import type { StoreCommand } from "../../../../src/store/protocol/commands.ts";
 import { fileStorage } from "../../../../src/raft/storage/file-storage.ts";
 import type { Storage } from "../../../../src/raft/interfaces/storage.ts";
 import {
@@ -21,7 +21,7 @@ import { quorate, temporaryFolder } from "../support.ts";
 
 let folder: string;
 
-function stored(index: number, content: KvCommand) {
+function stored(index: number, content: StoreCommand) {
   const payload = encodeSessionCommand({ type: "plain", payload: encodeCommand(content) });
   return { ...command(index, 2), payload };
 }

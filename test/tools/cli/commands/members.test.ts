@@ -10,7 +10,7 @@ import type { RemoteStatus } from "../../../../src/raft/protocol/status.ts";
 import type { MemberStatus } from "../../../../src/raft/interfaces/members.ts";
 import { systemClock } from "../../../../src/raft/interfaces/clock.ts";
 import { kvStore } from "../../../../src/store/member/kv-store.ts";
-import type { KvQuery } from "../../../../src/store/protocol/keys.ts";
+import type { KeyQuery } from "../../../../src/store/protocol/keys.ts";
 import { TcpTransport } from "../../../../src/raft/transport/tcp.ts";
 import {
   clusterArguments,
@@ -104,7 +104,7 @@ async function answering(
     waitingFor: undefined,
     ...status,
   };
-  const host: ClientHost<KvQuery> = {
+  const host: ClientHost<KeyQuery> = {
     logger: silentLogger,
     state: { currentTerm: 1 },
     isLeader: full.role === "leader",

@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { freeBasePort } from "../../../../src/tools/cli/local-cluster/cluster.ts";
-import { KvClient } from "../../../../src/store/client/client.ts";
+import { Client } from "../../../../src/store/client/client.ts";
 import { kvStore } from "../../../../src/store/member/kv-store.ts";
 import { RaftNode } from "../../../../src/raft/node/node.ts";
 import { memoryStorage } from "../../../../src/raft/storage/memory.ts";
@@ -22,7 +22,7 @@ test("quorate report writes what all members say about themselves, without keys 
     transport: new TcpTransport(),
   });
   onTestFinished(() => node.stop());
-  const client = KvClient.connect(address);
+  const client = Client.connect(address);
   await client.put("hidden-key", "hidden-value");
   const lock = await client.lock("hidden-lock").acquire();
   const path = join(await temporaryFolder(), "report.json");

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { chromium } from "playwright-core";
 import { expect, onTestFinished, test } from "vitest";
 import { systemClock } from "../../../../src/raft/index.ts";
-import { KvClient } from "../../../../src/store/client/client.ts";
+import { Client } from "../../../../src/store/client/client.ts";
 import { FakeSource, Gate, refuse } from "../../../store/support/fake-source.ts";
 import { CHROMIUM, CHROMIUM_OPTIONS, WHY_NOT } from "../../../support/chromium.ts";
 import {
@@ -33,7 +33,7 @@ async function startShop() {
     soon: systemClock.soon.bind(systemClock),
     wallTime: () => systemClock.wallTime() - agoMs,
   };
-  const client = KvClient.connect({ endpoints: [address], clock, timeoutMs: 120_000 });
+  const client = Client.connect({ endpoints: [address], clock, timeoutMs: 120_000 });
   onTestFinished(() => client.close());
   const [accounts, stock] = [new FakeSource(), new FakeSource()];
   const orders = twoPhase(client, "orders", { accounts, stock });

@@ -8,7 +8,7 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import { LocalCluster } from "../../../../src/tools/cli/local-cluster/cluster.ts";
 import { remarksOnCheck } from "../../../../src/tools/cli/commands/verify.ts";
 import type { Verification } from "../../../../src/raft/interfaces/verification.ts";
-import { KvClient } from "../../../../src/store/client/client.ts";
+import { Client } from "../../../../src/store/client/client.ts";
 import { MemberClient } from "../../../../src/raft/client/index.ts";
 import { readBackup } from "../../../../src/raft/storage/backup-file.ts";
 import { freePorts, PATIENCE_MS, PROGRAM, QUICK, quorate, temporaryFolder } from "../support.ts";
@@ -26,7 +26,7 @@ async function loadedCluster(...nodeArguments: readonly string[]) {
   });
   onTestFinished(() => cluster.stop());
   await cluster.start();
-  const client = KvClient.connect({ endpoints: cluster.endpoints, timeoutMs: PATIENCE_MS });
+  const client = Client.connect({ endpoints: cluster.endpoints, timeoutMs: PATIENCE_MS });
   onTestFinished(() => client.close());
   await Promise.all(KEYS.map((key) => client.put(key, key.length)));
   let [count, isLoaded] = [0, true];

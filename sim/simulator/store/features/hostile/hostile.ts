@@ -12,11 +12,11 @@ import {
   senderOf,
   stampOf,
 } from "../../../../../src/store/protocol/commands.ts";
-import type { KvCommand } from "../../../../../src/store/protocol/commands.ts";
+import type { StoreCommand } from "../../../../../src/store/protocol/commands.ts";
 import type { AnswerOfLeases } from "../../../../../src/store/protocol/leases.ts";
 import { defineMachine, table } from "../../../../../src/store/protocol/machines.ts";
 import type { Machine } from "../../../../../src/store/protocol/machines.ts";
-import type { KvValue } from "../../../../../src/store/protocol/values.ts";
+import type { PlainValue } from "../../../../../src/store/protocol/values.ts";
 import {
   decodeRequests,
   encodeMemberRequest,
@@ -43,8 +43,8 @@ type Send = (body: RequestBody) => Promise<Reply>;
 
 /** A machine with the names that odd requests often have. It does not check its arguments. */
 const NOTES: Machine = defineMachine("a", {
-  tables: { notes: table<KvValue>() },
-  commands: { a: ({ notes }, key: string, value: KvValue) => notes.set(key, value) },
+  tables: { notes: table<PlainValue>() },
+  commands: { a: ({ notes }, key: string, value: PlainValue) => notes.set(key, value) },
   queries: { b: ({ notes }, prefix: string) => notes.range({ prefix }) },
 });
 
@@ -155,7 +155,7 @@ async function* visit(
 
 /** Gets a lease with a worker that has jobs. Returns the id of the lease, or one that cannot exist. */
 async function settle(send: Send, session: Numbering): Promise<LogIndex> {
-  const propose = (command: KvCommand): Promise<Reply> =>
+  const propose = (command: StoreCommand): Promise<Reply> =>
     send(numbered(session, encodeCommand(command)));
   const holder = { host: HOST, process: 0 };
   const granted = await propose({ type: "grant-lease", ttlMs: MAX_TTL_MS, ...holder });

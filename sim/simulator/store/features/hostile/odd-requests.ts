@@ -13,7 +13,7 @@ import {
   encodeJobPack,
   stamped,
 } from "../../../../../src/store/protocol/commands.ts";
-import type { KvCommand } from "../../../../../src/store/protocol/commands.ts";
+import type { StoreCommand } from "../../../../../src/store/protocol/commands.ts";
 import { commandIn } from "../../../../../src/store/protocol/declarations.ts";
 import type { WorkerId } from "../../../../../src/store/protocol/jobs.ts";
 import { queries } from "../../../../../src/store/protocol/queries.ts";
@@ -62,7 +62,7 @@ export function oddCommand(material: Material): Uint8Array {
   if (rng.chance(200_000)) while (!JSON.stringify(command).includes('"lease":{')) command = draw();
   for (let changes = rng.below(4); changes > 0; changes -= 1)
     command = changed(material, commandRule, "", command);
-  let bytes = withInvalidText(rng, encoded(material, command as KvCommand));
+  let bytes = withInvalidText(rng, encoded(material, command as StoreCommand));
   if (rng.chance(60_000)) bytes = attributed(bytes, rng.pick(names), rng.chance(300_000));
   if (rng.chance(20_000)) bytes = stamped(bytes, rng.pick([undefined, ...ODD_NUMBERS]));
   return rng.chance(10_000) ? bytes.subarray(0, rng.below(bytes.length)) : bytes;
@@ -78,7 +78,7 @@ export function oddQuery(material: Material): Uint8Array {
   return withInvalidText(rng, encodeOddly(rng, query));
 }
 
-function encoded(material: Material, command: KvCommand): Uint8Array {
+function encoded(material: Material, command: StoreCommand): Uint8Array {
   const { rng, maxLength } = material;
   const hasOwnForm = command.type === "put" || command.type === "pack";
   if (hasOwnForm && accepts(commandRule, command) && rng.chance(500_000))

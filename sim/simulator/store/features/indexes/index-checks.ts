@@ -16,7 +16,7 @@ import type { AppliedBatch } from "../../../safety/application-checks.ts";
 import type { Ghost } from "../../../safety/ghost.ts";
 import { deepEqual } from "../../../util/deep-equal.ts";
 import type { MachineChecks } from "../../checks/machine-checks.ts";
-import type { KvOperation } from "../../clients/operation.ts";
+import type { KeyOperation } from "../../clients/operation.ts";
 import type { Scene } from "../../clients/process.ts";
 import { compareValues, valuesIn } from "../../model/naive-indexes.ts";
 import type { NaiveIndexes } from "../../model/naive-indexes.ts";
@@ -90,7 +90,7 @@ export class IndexChecks {
     });
   }
 
-  onInvoke({ id, type }: KvOperation): void {
+  onInvoke({ id, type }: KeyOperation): void {
     if (type === "index") this.#atStart.set(id, this.#ghost.golden.lastIndex);
   }
 

@@ -3,7 +3,7 @@
 import type { RaftError } from "../../../../../src/raft/errors.ts";
 import { pause } from "../../../../../src/raft/util/scope.ts";
 import type { IndexValue } from "../../../../../src/store/protocol/index-types.ts";
-import type { KvListedIndex } from "../../../../../src/store/protocol/indexes.ts";
+import type { IndexInfo } from "../../../../../src/store/protocol/indexes.ts";
 import { withDeployment } from "../../../schedule/deployment.ts";
 import type { Fault, Schedule } from "../../../schedule/schedule.ts";
 import { deepEqual } from "../../../util/deep-equal.ts";
@@ -261,7 +261,7 @@ async function look({ store, hotel, options }: Visit, way: "list" | "version"): 
 async function complete(process: Process): Promise<Step> {
   const { store, clock, timeoutMs } = process;
   const deadline = clock.now() + (2 * timeoutMs) / 3;
-  const advance = async (): Promise<readonly KvListedIndex[]> => {
+  const advance = async (): Promise<readonly IndexInfo[]> => {
     const inForce = await store.waitForVersion(hotelOf(clock, []));
     const all = await store.listIndexes();
     for (const key of all.flatMap(({ obstacles }) => obstacles.slice(-1)))

@@ -5,7 +5,7 @@
 
 import { unpackNews } from "../../../../../src/store/protocol/packed-claims.ts";
 import type { Entry, LogIndex } from "../../../../../src/raft/core/types.ts";
-import type { KvStore } from "../../../../../src/store/member/kv-store.ts";
+import type { StoreParts } from "../../../../../src/store/member/kv-store.ts";
 import type { MachineAnswer, MachineQuery } from "../../../../../src/store/protocol/queries.ts";
 import type { ApplicationMember } from "../../../cluster/application.ts";
 import type { Ghost } from "../../../safety/ghost.ts";
@@ -30,7 +30,7 @@ class Deliveries {
 }
 
 /** Records what a member sends to workers. The checks get the record with each batch of commands. */
-export function withDeliveries(store: KvStore): ApplicationMember {
+export function withDeliveries(store: StoreParts): ApplicationMember {
   const deliveries = new Deliveries();
   const { stateMachine, onClient } = store;
   const query = stateMachine.query.bind(stateMachine);
@@ -46,7 +46,7 @@ export function withDeliveries(store: KvStore): ApplicationMember {
     }
     return result;
   };
-  const whileLeading: KvStore["whileLeading"] = (cluster) => {
+  const whileLeading: StoreParts["whileLeading"] = (cluster) => {
     const command = store.whileLeading(cluster);
     const { term, time } = cluster;
     if (command === undefined) deliveries.idle.push({ term, time, applied: deliveries.applied });

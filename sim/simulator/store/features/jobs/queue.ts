@@ -1,6 +1,6 @@
 /** The queue that all programs with jobs share, and the effects of its jobs. */
 
-import type { KvQueue } from "../../../../../src/store/client/jobs/queue.ts";
+import type { Queue } from "../../../../../src/store/client/jobs/queue.ts";
 import type { Process } from "../../clients/process.ts";
 
 export const QUEUE = "work";
@@ -12,7 +12,7 @@ export interface JobData {
   readonly key: string | undefined;
 }
 
-export function queueOf({ store }: Process): KvQueue<JobData> {
+export function queueOf({ store }: Process): Queue<JobData> {
   return store.queue<JobData>(QUEUE);
 }
 

@@ -4,7 +4,7 @@
  */
 
 import type { JobHandler } from "../../../../../src/store/client/jobs/attempt.ts";
-import type { KvQueue } from "../../../../../src/store/client/jobs/queue.ts";
+import type { Queue } from "../../../../../src/store/client/jobs/queue.ts";
 import { pause } from "../../../../../src/raft/util/scope.ts";
 import { tally } from "./tally.ts";
 import { broken, LEASE_TTL_MS, says, withoutFrames } from "../../clients/process.ts";
@@ -47,7 +47,7 @@ export async function* workStubbornly(process: Process): AsyncGenerator<Step, St
   return says("ends");
 }
 
-function handlerOf(process: Process, queue: KvQueue<Data>): JobHandler<Data> {
+function handlerOf(process: Process, queue: Queue<Data>): JobHandler<Data> {
   const { store, clock, rng, note, liveLeases } = process;
   const block = blockerOf(process);
   const readsFirst = rng.chance(500_000);

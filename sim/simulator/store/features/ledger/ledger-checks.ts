@@ -23,7 +23,7 @@ import {
 } from "./machine.ts";
 import type { Labels, Run } from "./machine.ts";
 import type { MachineChecks } from "../../checks/machine-checks.ts";
-import type { KvOperation } from "../../clients/operation.ts";
+import type { KeyOperation } from "../../clients/operation.ts";
 import type { Scene } from "../../clients/process.ts";
 
 /** The answer to a call on the keys of the machine. It is empty if the outcome of the call is unknown. */
@@ -59,7 +59,7 @@ export class LedgerChecks {
     this.#machines = machines;
   }
 
-  onInvoke({ id, type }: KvOperation): void {
+  onInvoke({ id, type }: KeyOperation): void {
     if (type === "ledger") this.#atStart.set(id, this.#ghost.golden.lastIndex);
   }
 

@@ -14,7 +14,7 @@ import type {
   QueryContext,
   TableDefinition,
 } from "../../../../../src/store/protocol/machines.ts";
-import type { KvStoreOptions } from "../../../../../src/store/member/kv-store.ts";
+import type { StoreOptions } from "../../../../../src/store/member/kv-store.ts";
 import { pause } from "../../../../../src/raft/util/scope.ts";
 import { Rng } from "../../../util/random.ts";
 
@@ -104,7 +104,7 @@ export function ledgerOptions(
   slot: number,
   clock: Clock,
   isDeployed: boolean,
-): Pick<KvStoreOptions, "machines" | "runCommands"> {
+): Pick<StoreOptions, "machines" | "runCommands"> {
   // The clocks of the nodes begin at times that depend on the seed.
   const rng = new Rng(Math.floor(clock.now()), `machine of node ${slot}`);
   const machine = rng.chance(500_000)

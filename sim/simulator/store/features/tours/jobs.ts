@@ -2,7 +2,7 @@
 
 import { onAbort, pause } from "../../../../../src/raft/util/scope.ts";
 import type { JobHandler } from "../../../../../src/store/client/jobs/attempt.ts";
-import type { KvQueue } from "../../../../../src/store/client/jobs/queue.ts";
+import type { Queue } from "../../../../../src/store/client/jobs/queue.ts";
 import type { JobState } from "../../../../../src/store/protocol/results.ts";
 import { defineQueue } from "../../../../../src/store/protocol/new-jobs.ts";
 import { withoutFrames } from "../../clients/process.ts";
@@ -218,7 +218,7 @@ export const cronJobs: Tour = async ({ store, kv, clock, rng, hasCorrectClocks }
 };
 
 /** Reads a list in pages of two jobs. */
-async function idsOf(queue: Pick<KvQueue, "list">, state: JobState): Promise<readonly string[]> {
+async function idsOf(queue: Pick<Queue, "list">, state: JobState): Promise<readonly string[]> {
   const ids: string[] = [];
   let after: string | undefined;
   do {

@@ -2,7 +2,7 @@
 
 import { isRaftError } from "../../../../../src/raft/errors.ts";
 import type {
-  KvTwoPhase,
+  TwoPhase,
   TwoPhaseTransaction,
 } from "../../../../../src/store/two-phase/coordinator.ts";
 import { pause, Scope } from "../../../../../src/raft/util/scope.ts";
@@ -93,7 +93,7 @@ async function recoverOnly(process: Process): Promise<Step> {
 }
 
 /** Makes one transaction. Its function may throw an error, ignore a failed `prepare`, or not wait for one. */
-async function order(process: Process, orders: KvTwoPhase): Promise<Step> {
+async function order(process: Process, orders: TwoPhase): Promise<Step> {
   const { clock, rng, note } = process;
   const databases = process.shared(Databases);
   const sources = rng.shuffled(DATABASES).slice(0, rng.chance(100_000) ? 1 : 2);
@@ -133,7 +133,7 @@ function ordersOf(
   { store, shared, clock, rng, ending, note }: Process,
   names: readonly string[],
   survives: Caller["survives"] = () => true,
-): KvTwoPhase {
+): TwoPhase {
   const onChange = (changed: Order, text: string): void => note(about([changed], text));
   const onGivenUp = (left: Order): void => note(about([left], `gives up ${left.id}`, "given-up"));
   const caller = { clock, rng, ending, survives, onChange, onGivenUp };

@@ -1,6 +1,6 @@
 /** S88: a finished workflow has the steps that it has recorded, until newer ones need their bytes. Its job stays as long as without them. */
 
-import type { KvJobInfo } from "../../../../../src/store/client/jobs/lookups.ts";
+import type { JobInfo } from "../../../../../src/store/client/jobs/lookups.ts";
 import type { Scene } from "../../clients/process.ts";
 import { TRIPS } from "./trips.ts";
 import type { Trip } from "./trips.ts";
@@ -9,7 +9,7 @@ import type { Trip } from "./trips.ts";
 export function problemOfHistory(
   { model }: Scene,
   trip: Trip,
-  job: KvJobInfo | undefined,
+  job: JobInfo | undefined,
 ): string | undefined {
   const { id, seen } = trip;
   const end = model.store.jobs.finished.jobs.find((each) => each.queue === TRIPS && each.id === id);
