@@ -6,7 +6,6 @@
 import { atLimit } from "../../../raft/util/bounds.ts";
 import { format } from "../../../raft/util/check-options.ts";
 import type { Steps } from "../../../raft/util/promises.ts";
-import type { ResultOf } from "../../protocol/commands.ts";
 import { fullQueueText } from "../../protocol/job-operations.ts";
 import type { EnqueueOperation } from "../../protocol/job-operations.ts";
 import { recordedError } from "../../protocol/journals.ts";
@@ -15,9 +14,10 @@ import type { Moment } from "../moment.ts";
 import type { UndoableTables } from "../undoable-tables.ts";
 import type { DeadLetters } from "./dead-letters.ts";
 import type { Ending } from "./finished.ts";
+import type { Intake } from "./intake.ts";
 import type { Journals } from "./journals.ts";
 import { keyOfJob } from "./records.ts";
-import type { Job, JobRecords, JobSource } from "./records.ts";
+import type { Job, JobRecords } from "./records.ts";
 
 /** The parts of `Jobs` that children use. */
 interface Context {
@@ -25,12 +25,9 @@ interface Context {
   readonly records: JobRecords;
   readonly deadLetters: DeadLetters;
   readonly journals: Journals;
+  readonly intake: Intake;
   readonly wallTime: { at(time: number): number | undefined };
-  /** With `mayExceed`, a full queue takes the job all the same. */
-  readonly enqueue: (job: JobSource, moment: Moment, mayExceed: boolean) => ResultOf<"enqueue">;
   readonly cancel: (job: Name, moment: Moment) => unknown;
-  /** Tells the worker of a job about a new entry in a journal, or wakes the job within `delayMs`. */
-  readonly wake: (jobKey: string, journal: number, moment: Moment, delayMs: number) => void;
 }
 
 type Name = Pick<Job, "queue" | "id">;
@@ -75,7 +72,7 @@ export class Children {
     job: EnqueueOperation,
     moment: Moment,
   ): NewEntry {
-    const { tables, records, journals, enqueue } = this.#context;
+    const { tables, records, journals, intake } = this.#context;
     const refuse = (code: "RAFT_INVALID_COMMAND" | "RAFT_ID_IN_USE", why: string): NewEntry => {
       const error = recordedError(code, `the child ${format(name)} cannot start, because ${why}`);
       return { kind, name, type: "failed", error };
@@ -91,7 +88,7 @@ export class Children {
     const parent = { queue, id, name, journal: head.id, position: head.length };
     // A queue that is full of waiting parents would otherwise never have room again.
     const mayExceed = inQueue.length > 0 && !head.children;
-    const result = enqueue({ ...job, replace: undefined, parent }, moment, mayExceed);
+    const result = intake.enqueue({ ...job, replace: undefined, parent }, moment, mayExceed);
     if (result.status === "full") {
       const error = recordedError("RAFT_OVERLOADED", fullQueueText(job, result));
       return { kind, name, type: "retried", delayMs, error };
@@ -108,7 +105,7 @@ export class Children {
   /** Tells the parent of a job that this job has ended for good. `ending` is `undefined` if it was deleted. */
   onEnd({ parent: link, journal }: Relative, ending: Ending | undefined, moment: Moment): void {
     if (link === undefined || this.#parentOf(link) === undefined) return;
-    const { tables, records, deadLetters, journals, wallTime, wake } = this.#context;
+    const { tables, records, deadLetters, journals, wallTime, intake } = this.#context;
     const [jobKey, { time }] = [keyOfJob(link.queue, link.id), moment];
     const dead = deadLetters.open(link.queue, link.id);
     const ended = outcomeOf(link, ending, ending?.error ?? journal?.cause);
@@ -118,7 +115,7 @@ export class Children {
     // Otherwise a parent of thousands would replay its journal without a pause.
     const isLarge = atLimit("promptEntries", head.length > tables.bounds.promptEntries);
     const canWait = isLarge && ended.type === "done" && head.children !== 0;
-    wake(jobKey, link.journal, moment, canWait ? Math.ceil(head.length / 5) : 0);
+    intake.wake(jobKey, link.journal, moment, canWait ? Math.ceil(head.length / 5) : 0);
   }
 
   /** Lets the parent of a job show why this job is a dead letter or, without a `reason`, that it is no longer dead. */

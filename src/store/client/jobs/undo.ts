@@ -1,0 +1,78 @@
+/** Chooses what undoes the steps of a workflow, the last step first, and checks that the code of the workflow can do so safely. */
+
+import { format } from "../../../raft/util/check-options.ts";
+import { isJobOperation } from "../../protocol/job-operations.ts";
+import type { JobAttempt } from "./attempt.ts";
+import { valueOf } from "./journal.ts";
+import type { Journal, Label } from "./journal.ts";
+import type { StepAttempt, Task } from "./step.ts";
+
+/** All steps and children that the function has asked for, by name. */
+type Asked = ReadonlyMap<string, Pick<Task, "options">>;
+
+export class Undos {
+  readonly #job: JobAttempt;
+  readonly #journal: Journal;
+  readonly #steps: Asked;
+
+  constructor(job: JobAttempt, journal: Journal, steps: Asked) {
+    this.#job = job;
+    this.#journal = journal;
+    this.#steps = steps;
+  }
+
+  /** Returns the `revertWrites` or `undo` that must run next, if there is one. */
+  next(): Task | undefined {
+    const { undoable } = this.#journal;
+    for (let name = undoable.at(-1); name !== undefined; undoable.pop(), name = undoable.at(-1)) {
+      if (!this.#steps.has(name) && !this.#isUndone(name)) break;
+      const task = this.reversalOf(name);
+      if (task !== undefined) return task;
+    }
+    return undefined;
+  }
+
+  /** Returns what must run next to undo a step that has started. */
+  reversalOf(name: string): Task | undefined {
+    const { options = {} } = this.#steps.get(name) ?? {};
+    const end = this.#journal.endOf(name);
+    const mustRevert = options.revertWrites && end?.type === "done";
+    const kind = mustRevert && !this.#isUndone(name, "revert") ? "revert" : "undo";
+    const reverse = kind === "revert" ? options.revertWrites : options.undo;
+    if (!reverse || this.#isUndone(name)) return undefined;
+    return { kind, name, options, run: (context) => reverse(context, end && valueOf(end)) };
+  }
+
+  #isUndone(name: string, kind: "undo" | "revert" = "undo"): boolean {
+    return this.#journal.of({ kind, name })?.last.type === "done";
+  }
+
+  /** Makes the job a dead letter and returns false, if it has started a step with an `undo` that the function has not asked for. */
+  expectSteps(open: Iterable<Label>): boolean {
+    const missing = this.#journal.undoable.find(
+      (name) => !this.#steps.has(name) && !this.#isUndone(name),
+    );
+    if (missing === undefined) return true;
+    const problem = `the job has started the step ${format(missing)}, which the workflow does not have`;
+    // No step starts while the job is undone, so the function cannot get past a step that was added.
+    const [added] = this.#job.job.isUndoing ? open : [];
+    const other = added === undefined ? "" : `, or remove ${format(added.name)} before it`;
+    this.#job.deadLetter(`${problem}: add the step again${other}, then redrive the job`, true);
+    return false;
+  }
+
+  /**
+   * Makes the job a dead letter and returns false, if an `undo` may give back what its step has never taken. Jobs and signals are calls of
+   * other code, which must be able to cope with that anyway.
+   */
+  acceptsWrites({ kind, name, options }: Task, { tx }: StepAttempt): boolean {
+    if (kind !== "undo" || options.revertWrites !== undefined) return true;
+    if (tx.call === undefined && tx.operations.every(isJobOperation)) return true;
+    const problem = `the undo of the step ${format(name)} changes the store, and also runs if the writes of that step have not taken effect`;
+    const advice = `reverse these writes in the option revertWrites, or set it to false if the changes are right in both cases`;
+    const isHarmless = this.#journal.endOf(name)?.type === "done";
+    if (isHarmless) this.#job.warn(`can become a dead letter, because ${problem}: ${advice}`);
+    else this.#job.deadLetter(`${problem}: ${advice}, then redrive the job`, true);
+    return isHarmless;
+  }
+}
