@@ -1,4 +1,4 @@
-/** Tests that this build keeps the promises of docs/reference/versions.md to each recorded version. CONTRIBUTING.md says how to record one. */
+/** Tests that this build keeps the promises of docs/reference/versions.md to each recorded version. docs/contributing/releases.md says how to record one. */
 
 import { cpSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
