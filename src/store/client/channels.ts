@@ -37,7 +37,8 @@ const TTL_MS = 10_000;
 export interface ChannelOptions {
   /**
    * With `false`, messages pass through the leader's memory instead of the log. That is faster, but each change of the leader gives
-   * all subscribers a `gap`. The two kinds of a name are separate channels. Default `true`.
+   * all subscribers a `gap`. Until that `gap`, a deposed leader can still deliver messages to its own subscribers, even before a message
+   * that the new leader has acknowledged earlier. The two kinds of a name are separate channels. Default `true`.
    */
   readonly durable?: boolean | undefined;
 }
