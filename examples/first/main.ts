@@ -12,3 +12,4 @@ void db.queue(orders).work(workflow(async (user, flow) => {
 }));
 
 console.log("A1 belongs to", await db.use(seats).reserve("A1", process.argv[2] ?? "ann"));
+console.log((await db.table(seats, "owners").byUser.range({ equal: ["ann"] })).entries);

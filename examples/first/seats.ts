@@ -3,11 +3,11 @@ import { defineMachine, defineQueue, table } from "quorate";
 export const orders = defineQueue<string>("orders");
 
 export const seats = defineMachine("seats", {
-  tables: { owners: table<string>() },
+  tables: { owners: table<{ user: string }>().index("byUser", "user") },
   commands: {
     reserve({ owners, enqueue }, seat: string, user: string) {
-      if (owners.has(seat)) return owners.get(seat);
-      owners.set(seat, user);
+      if (owners.has(seat)) return owners.get(seat)?.user;
+      owners.set(seat, { user });
       enqueue(orders, user);
       return user;
     },

@@ -38,7 +38,8 @@ const exampleOf = (name: string): string => textOf(`examples/${name}.mjs`);
 const filesIn = (folder: string): readonly string[] =>
   readdirSync(join(root, folder), { withFileTypes: true }).flatMap((entry) => {
     // An example can have been installed and built.
-    if (/^(?:node_modules|build|dist|\.next|\.svelte-kit)$/.test(entry.name)) return [];
+    if (/^(?:node_modules|build|dist|\.next|\.react-router|\.svelte-kit)$/.test(entry.name))
+      return [];
     const path = `${folder}/${entry.name}`;
     return entry.isDirectory() ? [path, ...filesIn(path)] : [path];
   });

@@ -131,6 +131,19 @@ const FRAMEWORKS: Readonly<Record<string, Framework>> = {
         service.write(`server/routes/${path}.ts`, code);
     },
   },
+  "React Router": {
+    ...NEXT,
+    example: "react-router",
+    dev: "npm run dev -- --host 127.0.0.1 --port $PORT",
+    shop: "app/shop.ts",
+    workers: "app/db.server.ts",
+    deployed: ["build", "server.js", "node_modules", "package.json", "app/shop.ts"],
+    foundsCluster: false,
+    addHandlers: (service) => {
+      service.write("app/all.ts", `import { db } from "./db.server";${routeOf("React Router")}`);
+      service.edit("app/routes.ts", "[", '[route("*", "all.ts"), ');
+    },
+  },
   SvelteKit: {
     ...NEXT,
     example: "sveltekit",
@@ -392,6 +405,35 @@ describe.each(Object.entries(FRAMEWORKS))("%s", { timeout: 600_000 }, (_, framew
     await expectWorkingBuild(service, framework);
   });
 });
+
+test("React Router prerenders a page without starting workers, and finishes a request during its shutdown", async () => {
+  const service = await Service.install("react-router");
+  service.write("react-router.config.ts", 'export default { prerender: ["/about"] };');
+  service.write("app/about.tsx", "export default () => <p>about</p>;");
+  service.write(
+    "app/late.tsx",
+    `import { db } from "./db.server";
+    export async function loader() {
+      await new Promise((resolve) => (process.once("SIGTERM", resolve), console.log("loading")));
+      return (await db.put("late", 1)).status;
+    }
+    export default ({ loaderData }: { loaderData: string }) => <p>{loaderData}</p>;`,
+  );
+  service.edit("app/routes.ts", "[", '[route("about", "about.tsx"), route("late", "late.tsx"), ');
+  service.edit("app/db.server.ts", "void db.queue", 'console.log("working");\n$&');
+  const output = await service.sh("npm run build");
+  expect(output).toMatch(/Prerender/);
+  expect(output).not.toMatch(/working/);
+
+  const port = await freePorts();
+  const running = service.start("NODE_ENV=production node server.js", { PORT: `${port}` });
+  await answers(running, port, "ann", "A1 belongs to ann");
+  const page = fetch(`http://127.0.0.1:${port}/late`).then((response) => response.text());
+  await running.shows(/loading/g);
+
+  expect(await running.stop()).toBe(0);
+  expect(await page).toContain("<p>ok</p>");
+}, 600_000);
 
 test("the recipes of the guide share logins and rate limits between two processes", async () => {
   const service = await Service.install("hono");

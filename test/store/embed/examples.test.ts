@@ -3,8 +3,9 @@
 import { spawnSync } from "node:child_process";
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import { expect, test, vi } from "vitest";
-import { freePorts, PATIENCE_MS } from "../../tools/cli/support.ts";
+import { expect, onTestFinished, test, vi } from "vitest";
+import { createSecret } from "../../../src/index.ts";
+import { freePorts, PATIENCE_MS, quorate } from "../../tools/cli/support.ts";
 import { ask, IDS, memberEnvironment, Project, ROOT } from "../../support/example.ts";
 
 const textOf = (path: string): string => readFileSync(join(ROOT, path), "utf8");
@@ -32,9 +33,18 @@ test("the examples in TypeScript compile in strict mode, and have no casts @slow
 
 test("the guide to frameworks quotes whole files of its examples, which have the same machine", () => {
   const [, ...sections] = textOf("docs/guides/frameworks.md").split(/^##? /m);
-  const folders = ["express", "express", "hono", "nestjs", "nextjs", "nuxt", "sveltekit"];
+  const folders = [
+    "express",
+    "express",
+    "hono",
+    "nestjs",
+    "nextjs",
+    "nuxt",
+    "react-router",
+    "sveltekit",
+  ];
   const quotes = sections.slice(0, folders.length).flatMap((text, at) =>
-    [...text.matchAll(/```ts\n(?:\/\/ (.*)\n)?([^]*?)```/g)].map(([, file, code]) => ({
+    [...text.matchAll(/```[jt]s\n(?:\/\/ (.*)\n)?([^]*?)```/g)].map(([, file, code]) => ({
       path: `examples/${folders[at]}/${file}`,
       code,
     })),
@@ -44,6 +54,7 @@ test("the guide to frameworks quotes whole files of its examples, which have the
     "nestjs/src",
     "nextjs/lib",
     "nuxt/server/machines",
+    "react-router/app",
     "sveltekit/src/lib/server",
   ].map((folder) => textOf(`examples/${folder}/shop.ts`));
 
@@ -56,6 +67,7 @@ test("the first program runs its workflow alone, ends after Ctrl-C, and has its 
   for (const user of ["ann", "bob"]) {
     const program = project.run("main.ts", {}, user);
     expect(await program.shows(OWNER)).toEqual(["ann"]);
+    await program.shows(/\{ key: 'A1', value: \{ user: 'ann' \} \}/g);
     if (user === "ann") await program.shows(/charging ann\n[^]*ticket for ann\n/g);
     expect(await program.stop("SIGINT")).toBe(0);
   }
@@ -69,6 +81,30 @@ test("the first program runs unchanged as three processes, which agree on the ow
   const output = (): string => programs.map((program) => program.output).join("");
   await vi.waitFor(() => expect(output()).toContain(`ticket for ${owners[0]?.[0]}`), PATIENCE_MS);
   expect(await Promise.all(programs.map((program) => program.stop("SIGINT")))).toEqual([0, 0, 0]);
+});
+
+test("the README's commands make one cluster of three instances of the first program @slow", async () => {
+  const [project, port] = [await Project.of("first"), await freePorts()];
+  // On one machine, a list of addresses stands for the name, and each instance must be told its own.
+  const addresses = IDS.map((_, at) => `127.0.0.1:${port + at}`);
+  project.edit("main.ts", "embed({", "$& address: process.env.ADDRESS,");
+  const [, variables = "", file = "", command = ""] =
+    /^export (.*)\nnpx tsx (\S+).*\nnpx quorate (.*?) +#/m.exec(
+      textOf("README.md")
+        .replaceAll("shop.internal:7000", addresses.join())
+        .replace("SECRET=...", `SECRET=${createSecret()}`),
+    ) ?? [];
+  for (const [, name = "", value] of variables.matchAll(/(\w+)=(\S+)/g)) vi.stubEnv(name, value);
+  onTestFinished(() => void vi.unstubAllEnvs());
+
+  const programs = addresses.map((ADDRESS, at) =>
+    project.run(file, { ADDRESS, QUORATE_DATA: `data/${at}` }, `user${at}`),
+  );
+  await Promise.all(programs.map((program) => program.shows(/listens on/g)));
+  expect(await quorate(...command.split(" "))).toMatchObject({ code: 0 });
+
+  const owners = await Promise.all(programs.map((program) => program.shows(OWNER)));
+  expect(new Set(owners.flat()).size).toBe(1);
 });
 
 test("three instances of the Fastify example share their seats, their lock and their delayed jobs @slow", async () => {

@@ -1,0 +1,3 @@
+import { route } from "@react-router/dev/routes";
+
+export default [route("seats/:seat/:user", "routes/seat.ts")];
