@@ -20,7 +20,7 @@ const FOLDERS = ["src", "sim", "bench"];
 /** The playground contains some of these known bugs. */
 const MUTANTS = "test/mutants";
 /** Files of the pages for browsers, which the compiler does not copy. */
-const ASSETS = /\.(?:html|css|js)$/;
+const ASSETS = /\.(?:html|css)$/;
 const PROGRAM = "dist/bundles/src/tools/cli/main.js";
 const STAMP = "dist/build.sha256";
 

@@ -34,8 +34,9 @@ const PROGRAMS = [
 /** Entry points for operators and tests. They may load more than they import, so that they do not split the bundles of a service. */
 const TOOLS = /^(?:sim|bench)\/|\/(?:tools|testing)\//;
 const DASHBOARD = "src/tools/dashboard/page";
+const REPORT_PAGE = "sim/simulator/report/page";
 /** Files for browsers, which the bundles read. */
-const PAGES = [DASHBOARD, "sim/simulator/report/page"];
+const PAGES = [DASHBOARD, REPORT_PAGE];
 /** Matches code, but no comment, that finds a file by the URL of its own module. */
 const FINDS_FILES = /^(?!\s*(?:\*|\/[/*])).*new URL\(["`][^"`]+["`], import\.meta\.url\)/m;
 
@@ -88,7 +89,19 @@ function bundleDashboard() {
   });
 }
 
+/** Joins the scripts of the simulator's report to one file, which each report contains. */
+function bundleReport() {
+  buildSync({
+    entryPoints: [join(REPORT_PAGE, "script.ts")],
+    outfile: join("dist", REPORT_PAGE, "script.js"),
+    bundle: true,
+    format: "esm",
+    target: "es2023",
+  });
+}
+
 bundleDashboard();
+bundleReport();
 rmSync(FOLDER, { recursive: true, force: true });
 const { output } = await build({
   input: Object.fromEntries(entries.map((path) => [path, `./dist/${path}`])),

@@ -1,6 +1,7 @@
-/** The HTML page of a report. Its styles and its script are in `page/`. */
+/** The HTML page of a report. Its styles and the sources of its script are in `page/`. */
 
 import { readFileSync } from "node:fs";
+import type { Role } from "../../../src/raft/core/types.ts";
 import type { Violation } from "../engine/trace.ts";
 
 /** A period in which a node has the same role and term. */
@@ -8,25 +9,46 @@ export interface NodeSpan {
   readonly node: number;
   readonly fromUs: number;
   toUs: number;
-  readonly role: string;
+  readonly role: Role;
   readonly term: number;
 }
 
-export type MessageRow = [
-  from: number,
-  to: number,
-  sentUs: number,
-  /** Time at which the message arrived or was lost. 0 if it was still in flight at the end. */
-  endUs: number,
-  type: string,
-  text: string,
-  /** Reason for the loss, or an empty string. */
-  lost: string,
-  /** 1 if the message is a possible cause of the violation, otherwise 0. */
-  past: number,
-];
+/** A message between two nodes. */
+export interface Message {
+  readonly from: number;
+  readonly to: number;
+  readonly type: string;
+  readonly text: string;
+  readonly sentUs: number;
+  /** Time at which the message arrived or was lost. Missing if it was still in flight at the end. */
+  readonly endUs?: number;
+  /** Reason for the loss. */
+  readonly lost?: string;
+  /** Whether the message is a possible cause of the violation. */
+  readonly isCause?: boolean;
+}
 
-export type MarkRow = [node: number, timeUs: number, type: string, text: string, value: number];
+/** An event of one node. */
+export interface Mark {
+  readonly node: number;
+  readonly timeUs: number;
+  readonly type:
+    | "start"
+    | "crash"
+    | "stop"
+    | "append"
+    | "truncate"
+    | "durable"
+    | "commit"
+    | "apply"
+    | "snapshot";
+  readonly text: string;
+  /** The log index that the event has reached. */
+  readonly index: number | undefined;
+}
+
+/** The outcome of a call or a task. It is open if it has not ended. */
+export type CallOutcome = "ok" | "rejected" | "unknown" | "open";
 
 export interface FaultSpan {
   readonly fromUs: number;
@@ -41,7 +63,7 @@ export interface OperationSpan {
   readonly client: number;
   readonly fromUs: number;
   toUs: number;
-  outcome: string;
+  outcome: CallOutcome;
   text: string;
 }
 
@@ -51,14 +73,11 @@ export interface ServiceBar {
   readonly type: "task" | "call" | "lock" | "pause" | "death";
   readonly fromUs: number;
   toUs: number;
-  outcome: string;
+  outcome: CallOutcome;
   label: string;
 }
 
-/**
- * The data of a report. Times are in microseconds. Messages and marks are arrays to keep the page small, because a run
- * can have tens of thousands of messages.
- */
+/** The data of a report, which the script of the page reads. Times are in microseconds. */
 export interface ReportData {
   readonly title: string;
   readonly endUs: number;
@@ -69,8 +88,8 @@ export interface ReportData {
   /** The time at which the faults end and the liveness phase begins. */
   readonly calmUs: number | undefined;
   readonly spans: readonly NodeSpan[];
-  readonly messages: readonly MessageRow[];
-  readonly marks: readonly MarkRow[];
+  readonly messages: readonly Message[];
+  readonly marks: readonly Mark[];
   readonly faults: readonly FaultSpan[];
   readonly operations: readonly OperationSpan[];
   /** Only the run of a service has them. */
@@ -152,5 +171,7 @@ function escaped(text: string): string {
 
 /** The page is one file, so that it can be attached to a bug report. */
 function fileOfPage(name: string): string {
-  return readFileSync(new URL(`page/${name}`, import.meta.url), "utf8");
+  // Only the build has `script.js`, so tests that run the sources need a build, too.
+  const folder = import.meta.url.endsWith(".ts") ? "../../../dist/sim/simulator/report" : ".";
+  return readFileSync(new URL(`${folder}/page/${name}`, import.meta.url), "utf8");
 }

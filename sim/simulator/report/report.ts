@@ -2,13 +2,13 @@
  * A report of a run as a single HTML file without external resources. It shows nodes as lanes over time, messages as
  * arrows, terms and roles as colours, faults as shaded areas, and the violation.
  *
- * This file converts events to the data of the page. `report-page.ts` and `page/script.js` draw it.
+ * This file converts events to the data of the page. `report-page.ts` and `page/` draw it.
  */
 
 import type {
   FaultSpan,
-  MarkRow,
-  MessageRow,
+  Mark,
+  Message,
   NodeSpan,
   OperationSpan,
   ReportData,
@@ -90,15 +90,15 @@ function reportData(
 
 class Collector {
   readonly spans: NodeSpan[] = [];
-  readonly messages: MessageRow[] = [];
-  readonly marks: MarkRow[] = [];
+  readonly messages: Message[] = [];
+  readonly marks: Mark[] = [];
   readonly faults: FaultSpan[] = [];
   readonly operations = new Map<number, OperationSpan>();
   readonly #endUs: number;
   readonly #current: (NodeSpan | undefined)[];
   /** The terms on the disks. A node restarts with the term on its disk. */
   readonly #terms: number[];
-  readonly #packets = new Map<number, MessageRow>();
+  readonly #packets = new Map<number, Message>();
   readonly #lasting = new Map<number, FaultSpan[]>();
 
   constructor(nodes: number, endUs: number) {
@@ -156,9 +156,9 @@ class Collector {
       case "send":
         return this.#onSend(event);
       case "deliver":
-        return this.#onEnd(event.packet, timeUs, "", isPast);
+        return this.#onEnd(event.packet, { endUs: timeUs, isCause: isPast });
       case "lose":
-        return this.#onEnd(event.packet, timeUs, event.reason, false);
+        return this.#onEnd(event.packet, { endUs: timeUs, lost: event.reason });
       case "fault":
         return this.#onFault(event);
       case "damage":
@@ -178,7 +178,7 @@ class Collector {
     }
   }
 
-  #enter(node: number, timeUs: number, role: string, term: number): void {
+  #enter(node: number, timeUs: number, role: NodeSpan["role"], term: number): void {
     this.#leave(node, timeUs);
     const span: NodeSpan = { node, fromUs: timeUs, toUs: this.#endUs, role, term };
     this.#current[node] = span;
@@ -191,29 +191,24 @@ class Collector {
     this.#current[node] = undefined;
   }
 
-  #mark(node: number, timeUs: number, type: string, text: string, value: number = 0): void {
-    this.marks.push([node, timeUs, type, text, value]);
+  #mark(node: number, timeUs: number, type: Mark["type"], text: string, index?: number): void {
+    this.marks.push({ node, timeUs, type, text, index });
   }
 
   #onSend(event: Extract<TraceEvent, { type: "send" }>): void {
-    const { node, to, timeUs, packet, message, term, text } = event;
-    const row: MessageRow = [node, to, timeUs, 0, message, `term ${term}, ${text}`, "", 0];
-    this.#packets.set(packet, row);
-    this.messages.push(row);
+    const { node: from, to, timeUs: sentUs, packet, message: type, term, text } = event;
+    const message = { from, to, type, text: `term ${term}, ${text}`, sentUs };
+    this.#packets.set(packet, message);
+    this.messages.push(message);
   }
 
   /** Called for each arrival or loss. A duplicated message can arrive more than once. */
-  #onEnd(packet: number, timeUs: number, lost: string, isPast: boolean): void {
+  #onEnd(packet: number, end: Pick<Message, "endUs" | "lost" | "isCause">): void {
     const sent = this.#packets.get(packet);
     if (sent === undefined) return;
-    const [from, to, sentUs, endUs, type, text] = sent;
-    if (endUs === 0) {
-      sent[3] = timeUs;
-      sent[6] = lost;
-      sent[7] = isPast ? 1 : 0;
-    } else {
-      this.messages.push([from, to, sentUs, timeUs, type, `${text}, copy`, lost, isPast ? 1 : 0]);
-    }
+    const { from, to, type, text, sentUs, endUs } = sent;
+    if (endUs === undefined) Object.assign(sent, end);
+    else this.messages.push({ from, to, type, text: `${text}, copy`, sentUs, ...end });
   }
 
   #onFault(event: Extract<TraceEvent, { type: "fault" }>): void {
@@ -238,7 +233,7 @@ class Collector {
     if (known === undefined) {
       const { client, id, call } = operation;
       const text = `c${client + 1}: ${call}`;
-      const span = { client, fromUs: timeUs, toUs: this.#endUs, outcome: "open", text };
+      const span = { client, fromUs: timeUs, toUs: this.#endUs, outcome: "open", text } as const;
       this.operations.set(id, span);
     } else {
       known.toUs = timeUs;
