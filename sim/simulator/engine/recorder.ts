@@ -262,9 +262,9 @@ export function textOf(message: PeerMessage): string {
       return `request ${message.request}${message.lease ? ", lease" : ""}`;
     case "ReadIndexResponse":
       return `request ${message.request}, index ${message.index}, commit ${message.leaderCommit}`;
-    case "LeaseRequest":
+    case "ReadLeaseRequest":
       return `asked at ${message.askedAt}`;
-    case "LeaseGrant":
+    case "ReadLeaseGrant":
       return `${message.durationMs} ms from ${message.askedAt}`;
     case "ChecksumRequest":
       return `check ${message.number} at ${message.index}`;

@@ -125,7 +125,8 @@ export class MessageChecks {
     const { type, to } = message;
     if (type === "Heartbeat" || type === "HeartbeatResponse" || type === "SpaceReport") return;
     // A delayed read of a client.
-    if (["ReadIndex", "ReadIndexResponse", "LeaseRequest", "LeaseGrant"].includes(type)) return;
+    if (["ReadIndex", "ReadIndexResponse", "ReadLeaseRequest", "ReadLeaseGrant"].includes(type))
+      return;
     if (type === "AppendEntriesResponse" && message.success) return;
     const receiver = this.#ghost.view(to);
     if (receiver === undefined || !this.silent.includes(receiver.slot)) return;

@@ -20,8 +20,8 @@ export interface SafetyHooks {
   readonly onTrigger: (event: TriggerEvent, slot: number) => void;
   /** Whether a node has committed up to `index`. Called in the middle of a step. */
   readonly isCommittedAt: (slot: number, index: number) => boolean;
-  /** Returns the id of a leader of a lower term than `term` that holds a lease, if there is one. */
-  readonly leaseBefore: (term: number) => string | undefined;
+  /** Returns the id of a leader of a lower term than `term` that holds a leader lease, if there is one. */
+  readonly leaderLeaseBefore: (term: number) => string | undefined;
   /** Returns the id of a member that holds a read lease and has not stored the entry at `index`, if there is one. */
   readonly holderWithout?: (index: number, term: number) => string | undefined;
 }
@@ -154,9 +154,9 @@ export class Safety {
       },
       onCommit: (node, { commitIndex: index, currentTerm: term, role, configurations }, before) => {
         this.application.onCommit();
-        const holder = role === "leader" ? this.#hooks.leaseBefore(term) : undefined;
+        const holder = role === "leader" ? this.#hooks.leaderLeaseBefore(term) : undefined;
         if (holder !== undefined) {
-          const text = `${view.id} has committed entry ${index} in term ${term}, but ${holder} still holds a lease of an earlier term`;
+          const text = `${view.id} has committed entry ${index} in term ${term}, but ${holder} still holds a leader lease of an earlier term`;
           this.report("S20", text, node);
         }
         const reader = role === "leader" ? this.#hooks.holderWithout?.(index, term) : undefined;

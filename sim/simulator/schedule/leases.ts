@@ -1,8 +1,8 @@
-/** Which schedules allow reads with a lease: those whose clocks have similar speeds. */
+/** Which schedules allow lease reads: those whose clocks have similar speeds. */
 
 import type { Schedule } from "./schedule.ts";
 
-/** The fastest clock is then 10.5 % faster than the slowest one. Leases allow for 11.1 %. */
+/** The fastest clock is then 10.5 % faster than the slowest one. Lease reads allow for 11.1 %. */
 export const MAX_LEASE_DRIFT_PPM = 50_000;
 
 export function allowsLeases({ clocks, faults }: Pick<Schedule, "clocks" | "faults">): boolean {

@@ -30,7 +30,7 @@ export function commitOwnTerm(state: RaftState): void {
   const { leadership, log, now } = state;
   if (leadership === undefined) return;
   let index = quorumIndex(state);
-  // The leader applies only what it has stored, so its own lease delays no result.
+  // The leader applies only what it has stored, so its own read lease delays no result.
   for (const [id, holder] of leadership.holders)
     if (id !== state.options.id) timeHolder(state, leadership, holder, storedBy(state, id), index);
   for (const [id, { until }] of leadership.holders)

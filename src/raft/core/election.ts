@@ -262,7 +262,7 @@ export function onRequestVoteResponse(state: RaftState, message: RequestVoteResp
 
 /**
  * Whether to refuse a vote because a leader exists (thesis 4.2.3). That is the case if this server leads, or has heard from a leader within
- * the minimum election timeout. A new term or a restart does not shorten that time. `hurry` shortens it only if no lease relies on it. A
+ * the minimum election timeout. A new term or a restart does not shorten that time. `hurry` shortens it only if no leader lease relies on it. A
  * request from the last leader is not refused, because a leader that asks for votes has stepped down. Without CheckQuorum, only a promise
  * from before a restart counts.
  */

@@ -87,7 +87,7 @@ export interface Progress {
   /** The highest heartbeat round that the member has answered. */
   round: number;
   /**
-   * The heartbeat that the leader is timing for its lease. The promise in a response to this round or a later round counts from
+   * The heartbeat that the leader is timing for its leader lease. The promise in a response to this round or a later round counts from
    * `sentAt`.
    */
   timedHeartbeat: { readonly round: number; readonly sentAt: number } | undefined;

@@ -3,7 +3,7 @@
  *
  * For each read the leader remembers its commit index and sends a round of heartbeats. If a majority answers this
  * round, the server was still the leader after the read had arrived. The remembered index then includes every entry
- * that was committed before the read. A read that allows it skips the round while the leader holds a lease.
+ * that was committed before the read. A read that allows it skips the round while the leader lease lasts.
  *
  * A follower's request counts as that follower's confirmation, because it was sent after the read had arrived and has the current term. So
  * the read needs no round if the follower and the leader form a majority.
@@ -16,7 +16,7 @@
 import { commitFor } from "./commit.ts";
 import { send } from "./durability.ts";
 import { forwardRead } from "./forwarded-reads.ts";
-import { hasLease, wantLease } from "./lease.ts";
+import { hasLeaderLease, wantLeaderLease } from "./lease.ts";
 import { termAt } from "./log.ts";
 import type { ReadIndex } from "./message.ts";
 import { hasQuorum, quorumValue } from "./quorum.ts";
@@ -33,7 +33,7 @@ export function onRead(state: RaftState, input: Input & { type: "read" }): void 
   } else if (leadership.reads.length >= options.maxPendingReads) {
     outbox.reads.push({ batch, index: undefined, refusal: "overloaded" });
   } else {
-    if (lease) wantLease(state, leadership);
+    if (lease) wantLeaderLease(state, leadership);
     leadership.reads.push({ batch, peer: undefined, lease, index: undefined, round: Infinity });
   }
 }
@@ -45,7 +45,7 @@ export function onReadIndex(state: RaftState, { from: peer, request, lease }: Re
   if (leadership.reads.length >= options.maxPendingReads) {
     answerPeer(state, leadership, peer, request, 0);
   } else {
-    if (lease) wantLease(state, leadership);
+    if (lease) wantLeaderLease(state, leadership);
     leadership.reads.push({ request, peer, lease, index: undefined, round: Infinity });
   }
 }
@@ -60,7 +60,7 @@ export function startReads(state: RaftState, leadership: Leadership): void {
   // entries are committed (section 8).
   if (termAt(state.log, state.commitIndex) !== state.currentTerm) return;
 
-  const isLeaseEnough = hasLease(state, state.now);
+  const isLeaseEnough = hasLeaderLease(state, state.now);
   const { commitIndex } = state;
   leadership.reads = leadership.reads.filter((read) => {
     if (read.index !== undefined) return true;

@@ -41,7 +41,7 @@ export type Input =
   | { readonly type: "propose"; readonly commands: readonly Uint8Array[] }
   /**
    * Confirm an index at which queries return current data (thesis 6.4). A follower asks its leader for it. The core answers in
-   * `Ready.reads` with the same `batch`, possibly many turns later. If `lease` is true, the leader may rely on its lease instead of a
+   * `Ready.reads` with the same `batch`, possibly many turns later. If `lease` is true, the leader may rely on its leader lease instead of a
    * round of heartbeats (thesis 6.4.1).
    */
   | { readonly type: "read"; readonly batch: number; readonly lease: boolean }

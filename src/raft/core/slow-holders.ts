@@ -1,6 +1,6 @@
 /**
  * Finds the holders of read leases that delay most commits by much. The leader times one commit after the other: from when a majority has
- * stored it until the holder has. A slow holder gets no further lease. This never shortens a lease that was granted.
+ * stored it until the holder has. A slow holder gets no further read lease. This never shortens one that was granted.
  */
 
 import { clusterTimeNow } from "./cluster-time.ts";
@@ -15,7 +15,7 @@ const LATE_MS = 15;
 const PERIOD_MS = 2000;
 const PERIOD_COMMITS = 5;
 
-/** Time for which a slow holder gets no lease. The timing goes on meanwhile, so the pause lasts as long as the member stays slow. */
+/** Time for which a slow holder gets no read lease. The timing goes on meanwhile, so the pause lasts as long as the member stays slow. */
 const PAUSE_MS = 15_000;
 
 /** Times a holder that has stored the log up to `stored`, while a majority has stored it up to `quorum`. */

@@ -125,7 +125,7 @@ export interface HardState {
   readonly currentTerm: Term;
   readonly votedFor: NodeId | undefined;
   readonly commitIndex: LogIndex;
-  /** Time for which the server must not vote after a restart, because a lease may rely on its promise. In whole milliseconds. */
+  /** Time for which the server must not vote after a restart, because a leader lease may rely on its promise. In whole milliseconds. */
   readonly promiseMs: number;
 }
 

@@ -30,7 +30,7 @@ export interface NodeReadOptions extends NodeCallOptions {
    * `"linearizable"` (default): the answer reflects every command that was acknowledged before the read began. The leader
    * first asks a majority.
    *
-   * `"lease"`: the same, but faster, because the leader need not ask while it holds a lease. This is only safe if the clocks of the members
+   * `"lease"`: the same, but faster, because the leader need not ask while it holds a leader lease. This is only safe if the clocks of the members
    * differ in speed by less than 10 %. A virtual machine whose clock stops during a pause can exceed this limit. Without `checkQuorum`,
    * `"lease"` is the same as `"linearizable"`.
    *

@@ -1,6 +1,6 @@
 /**
  * Tracks each read until it is answered. A linearizable read (thesis 6.4) waits for the next turn, then until a majority has confirmed the
- * leader, then until the confirmed index is applied. A lease read needs no confirmation while the leader holds a lease. A local read only
+ * leader, then until the confirmed index is applied. A lease read needs no confirmation while the leader lease lasts. A local read only
  * waits until no `apply` is running. After that the state machine is asked.
  *
  * If the state machine returns a `Wait`, the query runs again when it is woken. It needs no second confirmation: the state only gets newer.
@@ -37,7 +37,7 @@ export interface Read<Query, Answer> {
 }
 
 /** A component that serves reads under this member's read lease (`core/lease.ts`). Its methods must not throw. */
-export interface LeaseHolder {
+export interface ReadLeaseHolder {
   /** Returns whether the holder wants a read lease at `now`. */
   isReading(now: number): boolean;
   /** Called in each turn, before its messages leave and `write` starts. At that point, no other member knows that this member has the entries in `write`. */

@@ -29,7 +29,7 @@ import type { Accepted } from "../codec/rules.ts";
 import { anything, optional, trueOrFalse } from "../util/check-options.ts";
 import type { Witness } from "../core/types.ts";
 
-/** The kinds of queries. A lease read relies on the leader's lease instead of a confirmation by a majority. */
+/** The kinds of queries. A lease read relies on the leader lease instead of a confirmation by a majority. */
 export type ReadType = "read" | "lease-read" | "local-read";
 
 interface ReadOf<Query> {

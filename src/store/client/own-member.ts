@@ -92,16 +92,16 @@ export class OwnMember {
     return id === undefined || term === undefined ? undefined : { id, term };
   }
 
-  /** Returns whether the member holds a read lease, and signals to the member that a lease is wanted. */
-  hasLease(now: number): boolean {
+  /** Returns whether the member holds a read lease, and signals to the member that one is wanted. */
+  hasReadLease(now: number): boolean {
     if (now >= this.#wantedAt + WANTED_MS / 10) {
       this.#wantedAt = now;
       this.board.want(now + WANTED_MS);
     }
-    return !this.#isClosed && this.board.hasLease(now);
+    return !this.#isClosed && this.board.hasReadLease(now);
   }
 
-  /** Returns whether the value was current when `hasLease` last returned true. */
+  /** Returns whether the value was current when `hasReadLease` last returned true. */
   isCurrent({ slot, index, safeUntil, askedAt, expiresInMs = 0 }: Found, now: number): boolean {
     if (!this.board.isUnchanged(slot, index)) return false;
     if (safeUntil === Infinity) return true;

@@ -96,21 +96,21 @@ export class OwnReads implements Shortcuts {
     if (member === undefined || consistency === "local" || key === VERSIONS_KEY)
       return this.#store.get(key, fromStored, options);
     const now = this.#clock.now();
-    const isLease = consistency === "lease";
-    if (isLease && member.hasLease(now)) {
+    const isLeaseRead = consistency === "lease";
+    if (isLeaseRead && member.hasReadLease(now)) {
       const { committed } = member.board;
       const kept = member.kept(key);
       if (kept !== undefined && member.isCurrent(kept, now))
         return this.#loop.pass(readFrom(kept, committed, now - kept.askedAt), now);
     }
     if (!isKey(key)) return this.#store.get(key, fromStored, options);
-    const isAlone = !isLease && member.isIdle && this.#calls.isIdle;
+    const isAlone = !isLeaseRead && member.isIdle && this.#calls.isIdle;
     const deadline = this.#deadlineOf(options, now);
     const mayTry = now >= this.#directPausedUntil && now + 3 * this.#patienceMs < deadline;
     const witness = isAlone && this.#wasLight && mayTry ? member.witness() : undefined;
     this.#wasLight = isAlone;
     if (witness !== undefined) return this.#askLeader(member, key, witness, options, deadline);
-    return this.#ask(member, key, isLease, options, deadline);
+    return this.#ask(member, key, isLeaseRead, options, deadline);
   }
 
   queryAtOnce(
@@ -173,14 +173,19 @@ export class OwnReads implements Shortcuts {
   async #ask(
     member: OwnMember,
     key: string,
-    isLease: boolean,
+    isLeaseRead: boolean,
     options: ReadOptions,
     deadline: number,
   ): Promise<GetResult> {
-    let found = isLease ? await this.#load(member, key, deadline, options) : undefined;
+    let found = isLeaseRead ? await this.#load(member, key, deadline, options) : undefined;
     if (found === undefined) {
-      found = await member.ask(key, isLease ? "lease" : "linearizable", deadline, options.signal);
-      if (isLease && found !== undefined) member.keep(key, found);
+      found = await member.ask(
+        key,
+        isLeaseRead ? "lease" : "linearizable",
+        deadline,
+        options.signal,
+      );
+      if (isLeaseRead && found !== undefined) member.keep(key, found);
     }
     if (found?.value !== undefined) this.#weigh(found.value);
     if (found !== undefined && this.#memberFor(options) === member)
@@ -206,19 +211,19 @@ export class OwnReads implements Shortcuts {
     const stillExpires =
       kept !== undefined && kept.safeUntil < Infinity && board.isUnchanged(slot, kept.index);
     const isLikely =
-      member.hasLease(this.#clock.now()) &&
+      member.hasReadLease(this.#clock.now()) &&
       !stillExpires &&
       board.isUnchanged(slot, board.committed);
     const found = isLikely ? await member.ask(key, "local", deadline, signal) : undefined;
     if (found === undefined) return undefined;
     member.keep(key, found);
     const now = this.#clock.now();
-    return member.hasLease(now) && member.isCurrent(found, now) ? found : undefined;
+    return member.hasReadLease(now) && member.isCurrent(found, now) ? found : undefined;
   }
 
   /**
-   * Runs a query in this thread, on cached values. All values were current at the moment of the lease check, because each key's change mark
-   * is checked after the lease and marks only increase.
+   * Runs a query in this thread, on cached values. All values were current at the moment of the check of the read lease, because each key's change mark
+   * is checked after it and marks only increase.
    */
   #run(machine: Machine, call: Call, options: ReadOptions, now: number): Run {
     const { consistency = this.#calls.settings.consistency } = options;
@@ -228,7 +233,7 @@ export class OwnReads implements Shortcuts {
     if (member === undefined || query === undefined || !areShort(call.arguments)) return undefined;
     // An interruption would reject each promise that the query has started, and one that it has not awaited yet would end the process.
     if (types.isAsyncFunction(query) || this.#asynchronous.has(query)) return undefined;
-    if (!member.hasLease(now)) return undefined;
+    if (!member.hasReadLease(now)) return undefined;
     const inForce = member.kept(VERSIONS_KEY);
     if (inForce === undefined || !member.isCurrent(inForce, now)) return VERSIONS_KEY;
     if (!this.#isIn(inForce.value as string, machine)) return undefined;

@@ -35,7 +35,7 @@ export async function withOwnChannel(
 
 /**
  * Returns this thread's view of the shared board. `systemClock` can have a different origin in each thread, so times are converted to
- * `hrtime`, which all threads share. If the thread pauses between the two clock readings, the error only shortens a lease.
+ * `hrtime`, which all threads share. If the thread pauses between the two clock readings, the error only shortens a read lease.
  */
 export function boardOf(memory: SharedArrayBuffer, side: "client" | "member"): Board {
   const before = systemClock.now();

@@ -13,7 +13,7 @@ import { decodeCommand, FORMAT_VERSION, keysWrittenBy, stampOf } from "../protoc
 import type { OwnGet, OwnGetAnswer } from "../protocol/queries.ts";
 import { copyOf, lengthOf } from "../protocol/values.ts";
 
-type OwnHost = Pick<RaftNode, "setLeaseHolder" | "state" | "submitRead">;
+type OwnHost = Pick<RaftNode, "setReadLeaseHolder" | "state" | "submitRead">;
 
 /** Answers the key reads that arrive on `port`, and keeps `board` up to date. `member` must run the key-value store. */
 export function serveOwnClient(
@@ -57,7 +57,7 @@ export function serveOwnClient(
 
 function keepBoard(member: OwnHost, board: Board): void {
   board.markAll(member.state.log.lastIndex);
-  member.setLeaseHolder({
+  member.setReadLeaseHolder({
     isReading: (now) => board.isWanted(now),
     onTurn({ commitIndex, lastApplied, log, now, readLease }, write) {
       board.postTerm(termAsWitness(member.state));

@@ -50,7 +50,7 @@ export interface OwnAnswers {
 export const MAX_OWN_LENGTH: number = 64 * 1024;
 
 // The positions of the words. The marks follow.
-const LEASE_END = 0;
+const READ_LEASE_END = 0;
 const WANTED_UNTIL = 1;
 const COMMITTED = 2;
 /** Position of the mark that applies to all keys. */
@@ -92,8 +92,8 @@ export class Board {
   /**
    * Returns whether the member's read lease is valid. Call it before `isUnchanged`, or an entry that is marked in between would be missed.
    */
-  hasLease(now: number): boolean {
-    return now + this.#shiftMs < this.#load(LEASE_END);
+  hasReadLease(now: number): boolean {
+    return now + this.#shiftMs < this.#load(READ_LEASE_END);
   }
 
   /** A log index that is committed. The keys of all entries up to this index are already marked. */
@@ -140,9 +140,9 @@ export class Board {
   }
 
   /** Publishes the commit index and the end of the read lease. Call it after marking the keys of the entries. */
-  post(committed: LogIndex, leaseEnd: number): void {
+  post(committed: LogIndex, readLeaseEnd: number): void {
     this.#raise(COMMITTED, committed);
-    this.#raise(LEASE_END, leaseEnd + this.#shiftMs);
+    this.#raise(READ_LEASE_END, readLeaseEnd + this.#shiftMs);
   }
 
   #load(at: number): number {

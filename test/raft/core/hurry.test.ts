@@ -1,7 +1,7 @@
 /** Elections after the news that the leader is gone, and the promises that keep leases safe if this news is wrong. */
 
 import { describe, expect, test } from "vitest";
-import { hasLease } from "../../../src/raft/core/lease.ts";
+import { hasLeaderLease } from "../../../src/raft/core/lease.ts";
 import { defaultRaftOptions, validateRaftOptions } from "../../../src/raft/core/options.ts";
 import { Network } from "./support/network.ts";
 import { from } from "./support/say.ts";
@@ -217,10 +217,10 @@ describe("rule 111: a follower keeps its promise if it is told that its leader i
       const network = new Network({ voters }).elect("a");
       const a = network.server("a").read(0, true);
       tellAll(network.settle().isolate("a"), voters.slice(1));
-      expect(hasLease(a.state, a.now)).toBe(true);
+      expect(hasLeaderLease(a.state, a.now)).toBe(true);
 
       expect(leaders(network.advance(0.4 * ELECTION_MS - 1))).not.toContain("b2");
-      expect(hasLease(a.state, a.now)).toBe(false);
+      expect(hasLeaderLease(a.state, a.now)).toBe(false);
       expect(leaders(network.advance(2))).toContain("b2");
     },
   );
@@ -331,7 +331,7 @@ describe("rule 112: a lease rests only on promises", () => {
   test("a leader without lease reads asks for no promises and has no lease", () => {
     const a = beat(leaderInAgreement().read(0).receive(from("b", 1).readIndex(1)));
     expect(promises(a)).toEqual([false]);
-    expect(hasLease(a.state, a.now)).toBe(false);
+    expect(hasLeaderLease(a.state, a.now)).toBe(false);
   });
 
   test.each<readonly [string, (a: Server) => Server]>([
@@ -353,14 +353,14 @@ describe("rule 112: a lease rests only on promises", () => {
     while (a.now < start + 2 * ELECTION_MS - HEARTBEAT_MS)
       a.advance(HEARTBEAT_MS).receive(from("b", 1).agrees(1));
     beat(a);
-    expect(hasLease(a.state, start + 1.4 * ELECTION_MS)).toBe(false);
+    expect(hasLeaderLease(a.state, start + 1.4 * ELECTION_MS)).toBe(false);
   });
 
   test("a late response to a heartbeat without a promise gives no lease", () => {
     const a = leaderInAgreement();
     const { round } = a.state.leadership ?? {};
     a.read(0, true).receive(from("b", 1).heartbeatResponse(round));
-    expect(hasLease(a.state, a.now)).toBe(false);
+    expect(hasLeaderLease(a.state, a.now)).toBe(false);
   });
 });
 

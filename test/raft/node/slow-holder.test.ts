@@ -23,7 +23,7 @@ async function start() {
   await clock.settle((await cluster.leader()).transferLeadership("n1"));
   const [leader, reader] = [cluster.node("n1"), cluster.node("n3")];
   for (const node of [leader, reader])
-    node.setLeaseHolder({ isReading: () => true, onTurn() {}, onInvalid() {} });
+    node.setReadLeaseHolder({ isReading: () => true, onTurn() {}, onInvalid() {} });
   await clock.advance(500);
   const holds = (): boolean => clock.now() < reader.state.readLease.until;
 

@@ -1,7 +1,7 @@
 /** Leases between members that have different options, as during a rolling restart. */
 
 import { describe, expect, test } from "vitest";
-import { hasLease } from "../../../../src/raft/core/lease.ts";
+import { hasLeaderLease } from "../../../../src/raft/core/lease.ts";
 import type { RaftOptions } from "../../../../src/raft/core/options.ts";
 import { Network } from "../support/network.ts";
 import { from } from "../support/say.ts";
@@ -26,7 +26,7 @@ function leased(leader: Options, followers: Options): Network {
 }
 
 function holds({ state, now }: Server): boolean {
-  return hasLease(state, now) || now < state.readLease.until;
+  return hasLeaderLease(state, now) || now < state.readLease.until;
 }
 
 /** Waits until a server leads in a later term than a does now. Returns the other servers that still hold a lease then. */

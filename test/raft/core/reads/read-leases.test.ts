@@ -117,9 +117,9 @@ describe("rule 115: a read lease ends within the lease of the leader", () => {
 
   test("a lease counts from the request, and is a tenth shorter than the leader says", () => {
     const b = new Network().elect("a").server("b").step({ type: "reading" });
-    const [request] = b.sentOf("LeaseRequest");
+    const [request] = b.sentOf("ReadLeaseRequest");
     const { run = 0, askedAt = 0, term = 0 } = request ?? {};
-    const grant = { type: "LeaseGrant", from: "a", to: "b", term, run, askedAt } as const;
+    const grant = { type: "ReadLeaseGrant", from: "a", to: "b", term, run, askedAt } as const;
 
     b.advance(5).receive({ ...grant, durationMs: 30 });
     expect(b.state.readLease.until).toBe(askedAt + 27);

@@ -229,7 +229,7 @@ function leadershipOver(id: string): NonNullable<RaftState["leadership"]> {
     idleApplyChecks: 0,
     round: 0,
     roundWanted: false,
-    leaseWantedUntil: -Infinity,
+    leaderLeaseWantedUntil: -Infinity,
     holders: new Map(),
     grantedUntil: -Infinity,
     noGrantsUntil: -Infinity,
