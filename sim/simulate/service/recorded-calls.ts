@@ -60,7 +60,7 @@ export class RecordedCalls {
     return this.watch(handle, `${path}.${name}(${names})`);
   }
 
-  #call(running: Running, { call, given, path, text, shown }: Call): unknown {
+  #call(running: Running, { call, given, path, text, shown }: RecordedCall): unknown {
     const { count, end } = this.#journal.begin(running.task, "call", text, `calls ${text}`);
     const fail = (error: unknown): never => {
       endWithError(end, `${text} throws`, error);
@@ -120,7 +120,7 @@ export class RecordedCalls {
   }
 }
 
-interface Call {
+interface RecordedCall {
   readonly call: Method;
   readonly given: readonly unknown[];
   /** The object, such as `db.lock('file')`. */

@@ -40,7 +40,7 @@ interface Client {
 }
 
 /** One call of the workload. */
-interface Call {
+interface WorkloadCall {
   readonly client: Client;
   readonly deadlineMs: number;
   /** Number of uses of `propose`, `read` and `sleep`. */
@@ -119,7 +119,7 @@ export class CustomWorkload implements Workload<CustomOperation> {
     deadlineMs: number,
   ): SimulatedClient<StateMachine, unknown> {
     const { model, world } = this.#parts;
-    const call: Call = { client, deadlineMs, actions: 0 };
+    const call: WorkloadCall = { client, deadlineMs, actions: 0 };
     return {
       client: client.number,
       model,
@@ -131,7 +131,7 @@ export class CustomWorkload implements Workload<CustomOperation> {
   }
 
   /** A loop that awaits its actions is stopped by a promise that never settles, and any other loop by an error. */
-  #bounded<Value>(call: Call, ask: () => Promise<Value>): Promise<Value> {
+  #bounded<Value>(call: WorkloadCall, ask: () => Promise<Value>): Promise<Value> {
     call.actions += 1;
     if (call.actions <= MAX_ACTIONS) return ask();
     const text = `a call of c${call.client.number + 1} ${ENDLESS}`;
@@ -140,7 +140,7 @@ export class CustomWorkload implements Workload<CustomOperation> {
     return new Promise(() => undefined);
   }
 
-  async #propose(call: Call, command: Uint8Array): Promise<Applied<unknown>> {
+  async #propose(call: WorkloadCall, command: Uint8Array): Promise<Applied<unknown>> {
     if (!(command instanceof Uint8Array)) {
       const text = `a command must be a Uint8Array, not ${typeof command}: encode it first`;
       throw new RaftError("RAFT_INVALID_COMMAND", text);
@@ -151,7 +151,7 @@ export class CustomWorkload implements Workload<CustomOperation> {
   }
 
   async #read(
-    call: Call,
+    call: WorkloadCall,
     query: unknown,
     { consistency = "linearizable" }: NodeReadOptions = {},
   ): Promise<Answered<unknown>> {
@@ -165,7 +165,7 @@ export class CustomWorkload implements Workload<CustomOperation> {
     return { index, answer };
   }
 
-  async #request({ client, deadlineMs }: Call, request: Request): Promise<Done> {
+  async #request({ client, deadlineMs }: WorkloadCall, request: Request): Promise<Done> {
     const { scheduler, onInvoke, onReturn } = this.#parts.world;
     const operation: CustomOperation = {
       ...newOperation(scheduler, this.history.length, client.number, requestText(request)),

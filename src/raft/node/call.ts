@@ -55,7 +55,7 @@ interface IndexedValue<Value> {
 }
 
 /** The promise of one call. An `AbortSignal` can end it early. */
-export class Call<Value> implements CompletionHandler<Value> {
+export class NodeCall<Value> implements CompletionHandler<Value> {
   readonly promise: Promise<IndexedValue<Value>>;
   /** Whether the signal had aborted before the call. Then the call must not start. */
   readonly isAborted: boolean;
@@ -110,7 +110,7 @@ export class Waiters {
     signal: AbortSignal | undefined,
     condition: () => Value | undefined,
   ): Promise<Value> {
-    const call = new Call<Value>(signal, () => this.#checks.delete(check));
+    const call = new NodeCall<Value>(signal, () => this.#checks.delete(check));
     const check = (): void => {
       try {
         if (this.#ended !== undefined) throw this.#ended;

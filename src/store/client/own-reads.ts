@@ -26,7 +26,7 @@ import type { GetResult, StoreCalls } from "./calls.ts";
 import { partsOf } from "./client.ts";
 import type { Client } from "./client.ts";
 import { loopOf } from "./event-loop.ts";
-import type { Call, Shortcuts } from "./machines.ts";
+import type { MachineCall, Shortcuts } from "./machines.ts";
 import { OwnMember } from "./own-member.ts";
 import type { Found } from "./own-member.ts";
 import { withLifetime } from "./calls.ts";
@@ -115,7 +115,7 @@ export class OwnReads implements Shortcuts {
 
   queryAtOnce(
     machine: Machine,
-    call: Call,
+    call: MachineCall,
     options: ReadOptions,
   ): Promise<CallOutcome> | undefined {
     const now = this.#clock.now();
@@ -125,7 +125,7 @@ export class OwnReads implements Shortcuts {
 
   async query(
     machine: Machine,
-    call: Call,
+    call: MachineCall,
     options: ReadOptions,
     send: (options: ReadOptions) => Promise<CallOutcome>,
   ): Promise<CallOutcome> {
@@ -225,7 +225,7 @@ export class OwnReads implements Shortcuts {
    * Runs a query in this thread, on cached values. All values were current at the moment of the check of the read lease, because each key's change mark
    * is checked after it and marks only increase.
    */
-  #run(machine: Machine, call: Call, options: ReadOptions, now: number): Run {
+  #run(machine: Machine, call: MachineCall, options: ReadOptions, now: number): Run {
     const { consistency = this.#calls.settings.consistency } = options;
     const member =
       consistency === "lease" && this.runsQueries ? this.#memberFor(options) : undefined;
@@ -301,7 +301,7 @@ function dataOf(value: StoredValue | undefined): GetResult["value"] {
   return value === undefined ? undefined : fromStored(value);
 }
 
-function areShort(values: Call["arguments"]): boolean {
+function areShort(values: MachineCall["arguments"]): boolean {
   let length = 0;
   for (const value of values) length += 8 + (value === undefined ? 0 : lengthOf(value));
   return length <= MAX_ARGUMENTS_LENGTH;

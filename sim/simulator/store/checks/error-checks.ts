@@ -11,14 +11,14 @@ import { limitsOf, losesSessions, measuresDisks, shrinks } from "../../schedule/
 import type { Schedule } from "../../schedule/schedule.ts";
 
 /** A call at its start. */
-interface Call {
+interface StartedCall {
   /** The method, such as `put` or `lock.acquire`. */
   readonly method: string;
   readonly options: CallOptions & { readonly lease?: unknown };
 }
 
 /** A call that has failed. */
-interface Failure extends Call {
+interface Failure extends StartedCall {
   readonly error: RaftError;
   readonly schedule: Schedule;
   readonly isLate: boolean;
@@ -112,7 +112,7 @@ export function checkErrors(
 }
 
 /** Is called at the start of a call. Returns a function that checks its error, and throws it again. */
-type Begin = (call: Call) => (error: unknown) => never;
+type Begin = (call: StartedCall) => (error: unknown) => never;
 
 /** Replaces the methods of an object. `shared` are the options of the call that has returned it. */
 function withChecks<Target extends object>(
@@ -145,7 +145,7 @@ function withChecks<Target extends object>(
 
 type Steps = AsyncIterator<unknown>;
 
-function withCheckedSteps(steps: Steps, call: Call, begin: Begin): Steps {
+function withCheckedSteps(steps: Steps, call: StartedCall, begin: Begin): Steps {
   const next = steps.next.bind(steps);
   return Object.assign(steps, { next: () => next().catch(begin(call)) });
 }
@@ -159,7 +159,7 @@ function isCertain({ method, error }: Failure): boolean {
   return error.outcome === "rejected" || IN_PARTS.test(method);
 }
 
-function hasLease({ method, options }: Call): boolean {
+function hasLease({ method, options }: StartedCall): boolean {
   return /^(lock\.|semaphore\.|election\.run|register)/.test(method) || "lease" in options;
 }
 

@@ -15,7 +15,7 @@ import { isRaftError, RaftError, rejection } from "../../errors.ts";
 import type { Voters } from "../../interfaces/state-machine.ts";
 import { QUARANTINE_STRIKES } from "../../interfaces/verification.ts";
 import { format } from "../../util/check-options.ts";
-import { Call, withUnknownOutcome } from "../call.ts";
+import { NodeCall, withUnknownOutcome } from "../call.ts";
 import type { Driver } from "../driver.ts";
 import type { Settings } from "../options.ts";
 import { NO_QUERY } from "../reads.ts";
@@ -172,7 +172,7 @@ export class Handover {
 
   /** Waits until the state machine has applied what a leader knows to be committed. Returns false if no leader answers. */
   async #isCurrent(signal: AbortSignal | undefined): Promise<boolean> {
-    const call = new Call<unknown>(signal, () => true);
+    const call = new NodeCall<unknown>(signal, () => true);
     const read = { query: NO_QUERY, handler: call, requestId: 0 } as const;
     if (!call.isAborted) this.#driver.submitRead(read, "linearizable");
     try {

@@ -5,7 +5,7 @@ import { throwIfInvalid } from "../../../raft/util/check-options.ts";
 import { machineRule } from "../../protocol/machines.ts";
 import type { Machine } from "../../protocol/machines.ts";
 import { callOf } from "../machines.ts";
-import type { Call } from "../machines.ts";
+import type { MachineCall } from "../machines.ts";
 import { CollectedWrites } from "../transactions.ts";
 import type { TransactionWrites } from "../transactions.ts";
 
@@ -33,7 +33,7 @@ type LaterCommands<All> = {
 };
 
 export class CollectedJobWrites extends CollectedWrites implements JobWrites {
-  call: Call | undefined;
+  call: MachineCall | undefined;
 
   use<Definition extends Machine>(machine: Definition): LaterCommands<Definition["commands"]> {
     throwIfInvalid(machineRule("the machine", machine));
@@ -44,7 +44,7 @@ export class CollectedJobWrites extends CollectedWrites implements JobWrites {
     return Object.fromEntries(methods) as LaterCommands<Definition["commands"]>;
   }
 
-  #setCall(call: Call): void {
+  #setCall(call: MachineCall): void {
     this.checkNotEnded();
     if (this.call !== undefined) {
       const text = `a job can end with only one command, and it has ${this.call.machine}.${this.call.name} already`;

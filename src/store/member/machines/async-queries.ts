@@ -17,7 +17,7 @@ const PLACE_MS = 200;
 /** The key under which the calls in the shared place are counted. */
 const SHARED = "";
 
-interface Call {
+interface RunningQuery {
   placeEndsAt: number;
   hasSeenStall: boolean;
   /** Whether the call has given up its place. */
@@ -28,7 +28,7 @@ export class AsyncQueries {
   readonly #clock: Clock;
   readonly #timeLimit: TimeLimit;
   readonly #onRoom: () => void;
-  readonly #running = new Map<Task, Call>();
+  readonly #running = new Map<Task, RunningQuery>();
   /**
    * Number of concurrent calls allowed per query label. The default is 1. 0 means that the query uses the shared place, and `Infinity` that
    * it is not `async`.

@@ -3,7 +3,7 @@
 import { describe, expect, test } from "vitest";
 import type { Configuration, EntryId, LogIndex, Term } from "../../../../src/raft/core/types.ts";
 import { emptySnapshot } from "../../../../src/raft/interfaces/storage.ts";
-import { Call } from "../../../../src/raft/node/call.ts";
+import { NodeCall } from "../../../../src/raft/node/call.ts";
 import { foundFrom, mostRecent, stateAtEnd } from "../../../../src/raft/node/members/recovery.ts";
 import type { Survivor } from "../../../../src/raft/node/members/recovery.ts";
 import { MemoryDisk, memoryStorage } from "../../../../src/raft/storage/memory.ts";
@@ -382,7 +382,7 @@ describe("a new cluster", () => {
     const node = await clock.settle(starting);
     await clock.until(() => node.status().role === "leader");
     const propose = async (session: SessionCommand): Promise<SessionResult<unknown>> => {
-      const call = new Call<unknown>(undefined, () => false);
+      const call = new NodeCall<unknown>(undefined, () => false);
       node.submitEncoded(encodeSessionCommand(session), call, 0);
       return (await clock.settle(call.promise)).value as SessionResult<unknown>;
     };

@@ -55,7 +55,7 @@ function withLedgers(schedule: Schedule): Schedule {
 }
 
 /** The step of one call. */
-interface Call extends Step {
+interface CallStep extends Step {
   readonly isAnswered?: boolean;
 }
 
@@ -95,7 +95,7 @@ async function contend(process: Process): Promise<Step> {
       await kv.put(CELL_PREFIX + cell, cellWith(`${number + 1}.steady.${(writes += 1)}`, "small"));
   });
   const plan = { reads: [cell], writes: [{ cell, change: "small" }], addsJob: false } as const;
-  const calls = async (): Promise<readonly Call[]> => [
+  const calls = async (): Promise<readonly CallStep[]> => [
     await change(process, { ...plan, id: `${number + 1}.1`, throws: "never" }, timeoutMs),
     await change(process, { ...plan, id: `${number + 1}.2`, throws: "always" }, timeoutMs),
     ...(await Promise.all([1, 2, 3].map(() => query(process, "", timeoutMs)))),
@@ -121,7 +121,7 @@ async function callSteadily(process: Process): Promise<Step> {
   return says("ends");
 }
 
-function command(process: Process, id: string, timeoutMs: number): Promise<Call> {
+function command(process: Process, id: string, timeoutMs: number): Promise<CallStep> {
   const { rng } = process;
   const writes = someCells(rng, [0, 1, 1, 2]).map((cell) => ({ cell, change: rng.pick(CHANGES) }));
   const plan: Plan = {
@@ -139,7 +139,7 @@ function change(
   plan: Plan,
   timeoutMs: number,
   name: "change" | "amend" = "change",
-): Promise<Call> {
+): Promise<CallStep> {
   const { store, clock } = process;
   const { id } = plan;
   return attempt(process, `${name} ${JSON.stringify(plan)}`, id, async () => {
@@ -158,7 +158,7 @@ function change(
   });
 }
 
-function query(process: Process, _id: string, timeoutMs: number): Promise<Call> {
+function query(process: Process, _id: string, timeoutMs: number): Promise<CallStep> {
   const { store, clock, rng } = process;
   const machine = store.use(ledgerOf(clock), { timeoutMs });
   const name = rng.pick(["look", "scan"] as const);
@@ -168,7 +168,7 @@ function query(process: Process, _id: string, timeoutMs: number): Promise<Call> 
   });
 }
 
-function plainWrite(process: Process, id: string, timeoutMs: number): Promise<Call> {
+function plainWrite(process: Process, id: string, timeoutMs: number): Promise<CallStep> {
   const { store, rng } = process;
   const [cell, kind] = [rng.pick(CELLS), rng.pick(CHANGES)];
   const key = CELL_PREFIX + cell;
@@ -180,7 +180,7 @@ function plainWrite(process: Process, id: string, timeoutMs: number): Promise<Ca
   });
 }
 
-function plainRead(process: Process, _id: string, timeoutMs: number): Promise<Call> {
+function plainRead(process: Process, _id: string, timeoutMs: number): Promise<CallStep> {
   const cell = process.rng.pick(CELLS);
   return attempt(process, `get ${CELL_PREFIX}${cell}`, undefined, async () => {
     const label = labelOf((await process.store.get(CELL_PREFIX + cell, { timeoutMs })).value);
@@ -193,8 +193,8 @@ function attempt(
   { track }: Process,
   text: string,
   id: string | undefined,
-  call: () => Promise<Call>,
-): Promise<Call> {
+  call: () => Promise<CallStep>,
+): Promise<CallStep> {
   return track(text, () =>
     call().catch((error: unknown) => {
       // The leader's refusal of a command that it does not know is a copy of its error, and no `RaftError`.
@@ -207,7 +207,7 @@ function attempt(
   );
 }
 
-function told(text: string, answer: LedgerAnswer): Call {
+function told(text: string, answer: LedgerAnswer): CallStep {
   const step = says(text, (scene) => scene.checksOf(LedgerChecks).onAnswer(answer, scene));
   return { ...step, isAnswered: answer.seen !== undefined };
 }
