@@ -161,23 +161,34 @@ test("the replicated state and the code that it loads reach no clock, logger, ti
   expect(wrong).toEqual([]);
 });
 
-test("the source code has no import cycles", () => {
-  const imports = new Map(
-    ["src", "sim", "bench"]
-      .flatMap(sourcesIn)
-      .map((source) => [source.path, importsOf(source).map(({ target }) => target)]),
-  );
-  // Files that import no remaining file, or that none imports, are in no cycle. Only files of cycles remain.
+/** Returns the units that are in a cycle of imports. `unitOf` returns the unit to which a file belongs. */
+function unitsInCycles(sources: readonly Source[], unitOf: (path: string) => string): string[] {
+  const imports = new Map<string, string[]>();
+  for (const source of sources) {
+    const unit = unitOf(source.path);
+    const targets = importsOf(source).map(({ target }) => unitOf(target));
+    imports.set(unit, [...(imports.get(unit) ?? []), ...targets.filter((each) => each !== unit)]);
+  }
+  // Units that import no remaining unit, or that none imports, are in no cycle. Only units of cycles remain.
   for (let before = Infinity; imports.size < before;) {
     before = imports.size;
     const imported = new Set([...imports.values()].flat());
-    for (const [path, targets] of imports) {
-      if (!imported.has(path) || !targets.some((target) => imports.has(target))) {
-        imports.delete(path);
+    for (const [unit, targets] of imports) {
+      if (!imported.has(unit) || !targets.some((target) => imports.has(target))) {
+        imports.delete(unit);
       }
     }
   }
-  expect([...imports.keys()]).toEqual([]);
+  return [...imports.keys()];
+}
+
+test("the source code has no import cycles", () => {
+  expect(unitsInCycles(["src", "sim", "bench"].flatMap(sourcesIn), (path) => path)).toEqual([]);
+});
+
+test("the imports in raft/node run one way, also if each of its folders counts as one file", () => {
+  const cycles = unitsInCycles(sourcesIn("src/raft/node"), (path) => path.split("/", 4).join("/"));
+  expect(cycles).toEqual([]);
 });
 
 test("the core uses no clock, timers, promises, randomness or Node modules", () => {

@@ -5,7 +5,7 @@ import type { CompletionHandler } from "../interfaces/results.ts";
 import type { LedCluster } from "../interfaces/state-machine.ts";
 import type { Driver } from "./driver.ts";
 import { applyError } from "./failures.ts";
-import type { Handover } from "./members/handover.ts";
+import type { Handover } from "./handover.ts";
 import type { Settings } from "./options.ts";
 import { clusterTimeNow } from "../core/cluster-time.ts";
 

@@ -1,10 +1,10 @@
 /** Serves the client in the same process as an embedded member. Answers the client's key reads, and keeps the shared `Board` up to date. */
 
+import { clusterUidOf } from "../../raft/core/state.ts";
 import { termAsWitness } from "../../raft/core/read-index.ts";
 import type { Entry } from "../../raft/core/types.ts";
 import type { Clock } from "../../raft/interfaces/clock.ts";
 import type { CompletionHandler } from "../../raft/interfaces/results.ts";
-import { clusterUidOf } from "../../raft/node/members/members.ts";
 import type { RaftNode } from "../../raft/node/node.ts";
 import { decodeSessionCommand } from "../../raft/protocol/sessions.ts";
 import { MAX_OWN_LENGTH } from "../protocol/board.ts";

@@ -11,6 +11,7 @@
 import { MAX_LISTED_MEMBERS, nameOf } from "../../core/founding.ts";
 import { isStalled } from "../../core/health.ts";
 import { configurationAt, configurationsSince, has, membersOf } from "../../core/membership.ts";
+import { clusterUidOf } from "../../core/state.ts";
 import type { RaftState } from "../../core/state.ts";
 import type { Member } from "../../core/types.ts";
 import { messageOf, RaftError, rejection } from "../../errors.ts";
@@ -24,7 +25,7 @@ import { inChunks } from "../snapshots/chunks.ts";
 import type { Founder } from "./founding.ts";
 import { Healing } from "./healing.ts";
 import type { HealingDriver } from "./healing.ts";
-import { clusterUidOf, otherStateMachine } from "./members.ts";
+import { otherStateMachine } from "./members.ts";
 import { ABSENT_AFTER, DEAD_AFTER } from "./plan.ts";
 import { firstSnapshot } from "./recovery.ts";
 

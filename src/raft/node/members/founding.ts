@@ -7,14 +7,14 @@
 import { forget, hear, nameOf, nextStep, recorded, startFounding } from "../../core/founding.ts";
 import type { Founding, FoundingRecord, FoundingState, FoundingStep } from "../../core/founding.ts";
 import { has, membersOf } from "../../core/membership.ts";
-import { configurationOf } from "../../core/state.ts";
+import { clusterUidOf, configurationOf } from "../../core/state.ts";
 import type { RaftState } from "../../core/state.ts";
 import type { Member, SnapshotMeta } from "../../core/types.ts";
 import { messageOf, rejection } from "../../errors.ts";
 import type { Timer } from "../../interfaces/clock.ts";
 import type { FoundingMessage, PeerIdentity, PeerMessage } from "../../interfaces/transport.ts";
 import { randomId } from "../../util/random.ts";
-import { clusterUidOf, otherStateMachine } from "./members.ts";
+import { otherStateMachine } from "./members.ts";
 import type { NodeContext } from "../context.ts";
 import type { Snapshots } from "../snapshots/snapshots.ts";
 import { Scope } from "../../util/scope.ts";

@@ -1,11 +1,11 @@
 /** Captures the state of a running member for a backup. Only one backup runs at a time, because a captured state takes up memory. */
 
+import { clusterUidOf } from "../../core/state.ts";
 import type { RaftState } from "../../core/state.ts";
 import type { LogIndex } from "../../core/types.ts";
 import { RaftError, rejection } from "../../errors.ts";
 import type { CapturedState } from "../../interfaces/state-machine.ts";
 import type { NodeContext } from "../context.ts";
-import { clusterUidOf } from "../members/members.ts";
 import { NO_QUERY } from "../reads.ts";
 import type { Read } from "../reads.ts";
 import { bytesOf, inChunks } from "./chunks.ts";

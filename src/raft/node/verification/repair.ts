@@ -5,14 +5,13 @@
 
 import { nameOf } from "../../core/founding.ts";
 import { membersOf } from "../../core/membership.ts";
-import { configurationOf } from "../../core/state.ts";
+import { clusterUidOf, configurationOf } from "../../core/state.ts";
 import type { RaftState } from "../../core/state.ts";
 import { isRaftError, messageOf, RaftError, rejection } from "../../errors.ts";
 import type { Repaired, Verification } from "../../interfaces/verification.ts";
 import { format } from "../../util/check-options.ts";
 import type { Applier } from "../applier.ts";
 import type { NodeContext } from "../context.ts";
-import { clusterUidOf } from "../members/members.ts";
 import { bytesOf, inChunks } from "../snapshots/chunks.ts";
 import type { Snapshots, Sources } from "../snapshots/snapshots.ts";
 import { verdictFor } from "./verdict.ts";

@@ -3,7 +3,7 @@
  * to ids, and waits until the new configuration is committed. A member that was removed then stops.
  */
 
-import { nameOf } from "../../core/founding.ts";
+import { nameOf } from "../core/founding.ts";
 import {
   configurationAt,
   isRemoved,
@@ -12,11 +12,11 @@ import {
   latest,
   membersOf,
   nextConfiguration,
-} from "../../core/membership.ts";
-import { majority } from "../../core/quorum.ts";
-import type { ChangeAnswer, Input } from "../../core/ready.ts";
-import { configurationOf } from "../../core/state.ts";
-import type { RaftState } from "../../core/state.ts";
+} from "../core/membership.ts";
+import { majority } from "../core/quorum.ts";
+import type { ChangeAnswer, Input } from "../core/ready.ts";
+import { clusterUidOf, configurationOf } from "../core/state.ts";
+import type { RaftState } from "../core/state.ts";
 import type {
   Configuration,
   LoggedConfiguration,
@@ -25,10 +25,10 @@ import type {
   MembershipChange,
   NodeId,
   Term,
-} from "../../core/types.ts";
-import { isRaftError, messageOf, RaftError, rejection } from "../../errors.ts";
-import type { MemberChange, MembersChanged, NewMember } from "../../interfaces/members.ts";
-import type { PeerIdentity } from "../../interfaces/transport.ts";
+} from "../core/types.ts";
+import { isRaftError, messageOf, RaftError, rejection } from "../errors.ts";
+import type { MemberChange, MembersChanged, NewMember } from "../interfaces/members.ts";
+import type { PeerIdentity } from "../interfaces/transport.ts";
 import {
   checkOptions,
   duplicatesIn,
@@ -40,20 +40,19 @@ import {
   throwIfInvalid,
   trueOrFalse,
   validateOptions,
-} from "../../util/check-options.ts";
+} from "../util/check-options.ts";
 import {
-  clusterUidOf,
   describeChange,
   describeObstacle,
   introductionOf,
   otherStateMachine,
-} from "./members.ts";
-import type { Driver } from "../driver.ts";
-import type { Settings } from "../options.ts";
-import { refusalError } from "../proposals.ts";
-import { withUnknownOutcome } from "../call.ts";
-import type { Waiters } from "../call.ts";
-import { Scope } from "../../util/scope.ts";
+} from "./members/members.ts";
+import type { Driver } from "./driver.ts";
+import type { Settings } from "./options.ts";
+import { refusalError } from "./proposals.ts";
+import { withUnknownOutcome } from "./call.ts";
+import type { Waiters } from "./call.ts";
+import { Scope } from "../util/scope.ts";
 
 /** The parts of a `Driver` that are used here. */
 type MembersDriver = Pick<

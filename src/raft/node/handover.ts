@@ -3,25 +3,25 @@
  * when it is ready again.
  */
 
-import { nameOf } from "../../core/founding.ts";
-import { has, isVoter, membersOf } from "../../core/membership.ts";
-import type { Progress } from "../../core/progress.ts";
-import { hasQuorum } from "../../core/quorum.ts";
-import { configurationOf } from "../../core/state.ts";
-import type { Leadership } from "../../core/state.ts";
-import { successorOf } from "../../core/transfer.ts";
-import type { NodeId } from "../../core/types.ts";
-import { isRaftError, RaftError, rejection } from "../../errors.ts";
-import type { Voters } from "../../interfaces/state-machine.ts";
-import { QUARANTINE_STRIKES } from "../../interfaces/verification.ts";
-import { format } from "../../util/check-options.ts";
-import { NodeCall, withUnknownOutcome } from "../call.ts";
-import type { Driver } from "../driver.ts";
-import type { Settings } from "../options.ts";
-import { NO_QUERY } from "../reads.ts";
-import { verdictFor } from "../verification/verdict.ts";
-import type { Waiters } from "../call.ts";
-import { Scope } from "../../util/scope.ts";
+import { nameOf } from "../core/founding.ts";
+import { has, isVoter, membersOf } from "../core/membership.ts";
+import type { Progress } from "../core/progress.ts";
+import { hasQuorum } from "../core/quorum.ts";
+import { configurationOf } from "../core/state.ts";
+import type { Leadership } from "../core/state.ts";
+import { successorOf } from "../core/transfer.ts";
+import type { NodeId } from "../core/types.ts";
+import { isRaftError, RaftError, rejection } from "../errors.ts";
+import type { Voters } from "../interfaces/state-machine.ts";
+import { QUARANTINE_STRIKES } from "../interfaces/verification.ts";
+import { format } from "../util/check-options.ts";
+import { NodeCall, withUnknownOutcome } from "./call.ts";
+import type { Driver } from "./driver.ts";
+import type { Settings } from "./options.ts";
+import { NO_QUERY } from "./reads.ts";
+import { verdictFor } from "./verification/verdict.ts";
+import type { Waiters } from "./call.ts";
+import { Scope } from "../util/scope.ts";
 
 type HandoverDriver = Pick<
   Driver<never, never, never>,
