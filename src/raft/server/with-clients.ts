@@ -6,6 +6,7 @@ import type { StateMachine } from "../interfaces/state-machine.ts";
 import type { Connection, ConnectionHandler } from "../interfaces/transport.ts";
 import { encodeImmutable, encodeResult } from "../protocol/encoded-result.ts";
 import { packSessionResult, payloadIn, withLimits } from "../protocol/sessions.ts";
+import type { SessionResult } from "../protocol/sessions.ts";
 import type { Bounds } from "../util/bounds.ts";
 import { BOUNDS } from "../util/bounds.ts";
 import {
@@ -19,6 +20,7 @@ import {
   withDefaults,
 } from "../util/check-options.ts";
 import type { Rules } from "../util/check-options.ts";
+import { ServedConnection } from "./served-connection.ts";
 import { ClientServer } from "./server.ts";
 import type { ClientHost, ClientServerOptions } from "./server.ts";
 import { sessionDefaults, sessionRules, withSessions } from "./sessions.ts";
@@ -165,16 +167,16 @@ export function withHooks<Result, Query, Answer, Command extends Uint8Array>(
   };
   const keep = (result: Result): Result => encode(result) as Result;
   const machine = withSessions(stateMachine, { ...sessions, ...hooks, keep }, timeline, bounds);
-  type Server = Omit<typeof server, "parseQuery"> & OwnServer<Query>;
+  type Server = ClientServer<Query, SessionResult<unknown>, unknown>;
   const servers = new WeakMap<object, Server>();
   const serverFor = (host: ClientHost<Query>): Server => {
-    const found = servers.get(host) ?? { ...server, ...serverOf?.(host) };
+    const found = servers.get(host) ?? new ClientServer(host, { ...server, ...serverOf?.(host) });
     servers.set(host, found);
     return found;
   };
   return spreadGroup<MachineWithClients<Result, Query, Answer, Command>>("withClients", {
     // `RaftNode.propose` resolves with results of the state machine. Only the client server receives a `SessionResult`.
     stateMachine: machine as StateMachine<Result, Query, Answer, Command>,
-    onClient: (host, connection) => new ClientServer(host, connection, serverFor(host)),
+    onClient: (host, connection) => new ServedConnection(serverFor(host), connection),
   });
 }

@@ -6,6 +6,7 @@ import { Metrics } from "../../../src/store/metrics/index.ts";
 import { encodeCommand } from "../../../src/store/protocol/commands.ts";
 import { encodeSessionCommand } from "../../../src/raft/protocol/sessions.ts";
 import { Reads } from "../../../src/raft/node/reads.ts";
+import { ServedConnection } from "../../../src/raft/server/served-connection.ts";
 import { ClientServer } from "../../../src/raft/server/server.ts";
 import type { ClientServerOptions, ClientHost } from "../../../src/raft/server/server.ts";
 import { decodeResponses } from "../../../src/raft/protocol/responses.ts";
@@ -45,6 +46,7 @@ class World {
   readonly reads: unknown[] = [];
   readonly readHandlers: CompletionHandler<unknown>[] = [];
   readonly host: ClientHost<unknown>;
+  readonly server: ClientServer<unknown, unknown, unknown>;
   readonly handler: ConnectionHandler;
   readonly listeners: (() => void)[] = [];
   readonly changes: unknown[] = [];
@@ -83,21 +85,21 @@ class World {
       capture: () => Promise.reject(new Error("not asked")),
       diagnostics: () => ({}),
     };
-    this.handler = new ClientServer(this.host, this.connection, {
+    this.server = new ClientServer(this.host, {
       clock: this.clock,
       parseQuery,
       toPlain: unchanged,
       answerToPlain: unchanged,
       ...options,
     });
+    this.handler = new ServedConnection(this.server, this.connection);
     this.connection.join(undefined, this.handler);
   }
 
   /** Opens another connection to the same node. */
   connect(): FakeConnection {
     const connection = new FakeConnection(this.clock, "other");
-    const options = { clock: this.clock, parseQuery, toPlain: unchanged, answerToPlain: unchanged };
-    connection.join(undefined, new ClientServer(this.host, connection, options));
+    connection.join(undefined, new ServedConnection(this.server, connection));
     return connection;
   }
 
@@ -685,10 +687,7 @@ describe("members", () => {
 
   test("the connections of a node share one listener", () => {
     const world = new World();
-    const { clock } = world;
-    const options = { clock, parseQuery, toPlain: unchanged, answerToPlain: unchanged };
-    for (let count = 0; count < 20; count += 1)
-      void new ClientServer(world.host, new FakeConnection(world.clock, "client"), options);
+    for (let count = 0; count < 20; count += 1) world.connect();
     expect(world.listeners).toHaveLength(1);
   });
 

@@ -5,6 +5,7 @@ import { MemberClient } from "../../../../src/raft/client/index.ts";
 import type { FirstState } from "../../../../src/raft/interfaces/state-machine.ts";
 import type { Storage } from "../../../../src/raft/interfaces/storage.ts";
 import type { ClientLink, PeerMessage } from "../../../../src/raft/interfaces/transport.ts";
+import { ServedConnection } from "../../../../src/raft/server/served-connection.ts";
 import { ClientServer } from "../../../../src/raft/server/server.ts";
 import { MemoryDisk } from "../../../../src/raft/storage/memory.ts";
 import { Cluster } from "../../../support/cluster.ts";
@@ -232,7 +233,9 @@ const isEarly = (message: PeerMessage) => message.type !== "SnapshotChunk" || !m
 async function operator() {
   const { clock, network } = cluster;
   const hooks = { clock, parseQuery: () => undefined, toPlain: String, answerToPlain: String };
-  await start("abc", { onClient: (host, peer) => new ClientServer(host, peer, hooks) });
+  await start("abc", {
+    onClient: (host, peer) => new ServedConnection(new ClientServer(host, hooks), peer),
+  });
   const inner = network.clientLink("operator");
   const link: ClientLink & { isDeaf: boolean } = {
     isDeaf: false,

@@ -3,6 +3,7 @@
 import { beforeEach, expect, test } from "vitest";
 import { BackupSender } from "../../../../src/raft/server/backup-sender.ts";
 import { MemberClient } from "../../../../src/raft/client/index.ts";
+import { ServedConnection } from "../../../../src/raft/server/served-connection.ts";
 import { ClientServer } from "../../../../src/raft/server/server.ts";
 import type { CapturedState } from "../../../../src/raft/interfaces/state-machine.ts";
 import { captureSurvivor } from "../../../../src/tools/cli/survivors.ts";
@@ -21,12 +22,15 @@ beforeEach(async () => {
     node: {
       snapshot: { everyEntries: 10, keepEntries: 2 },
       onClient: (host, connection) =>
-        new ClientServer(host, connection, {
-          clock: cluster.clock,
-          parseQuery: () => undefined,
-          toPlain: (value: unknown) => value,
-          answerToPlain: (value: unknown) => value,
-        }),
+        new ServedConnection(
+          new ClientServer(host, {
+            clock: cluster.clock,
+            parseQuery: () => undefined,
+            toPlain: (value: unknown) => value,
+            answerToPlain: (value: unknown) => value,
+          }),
+          connection,
+        ),
     },
   });
   return () => cluster.stop();
