@@ -1,4 +1,4 @@
-/** Exports of `quorate/raft`: a member for a state machine of your own, its storages and transports, and their interfaces. */
+/** Exports of `quorate/raft`: a member for a state machine of your own, its storages, tables and transports, and their interfaces. */
 
 export type { FoundingRecord } from "./core/founding.ts";
 export type { PeerStatus } from "./core/status.ts";
@@ -36,6 +36,7 @@ export type {
   Storage,
   StorageIdentity,
 } from "./interfaces/storage.ts";
+export type { KeyRange, StateTable, Tables, ValueCodec } from "./interfaces/tables.ts";
 export type {
   Caller,
   ClientLink,
@@ -66,6 +67,8 @@ export type { Diagnostics, NodeStatus } from "./node/status.ts";
 export { fileStorage } from "./storage/file-storage.ts";
 export type { FileStorageOptions } from "./storage/file-storage.ts";
 export { MemoryDisk, memoryStorage } from "./storage/memory.ts";
+export { levelTables } from "./tables/level.ts";
+export { memoryTables } from "./tables/memory.ts";
 export type { Credentials, MemberCredentials } from "./transport/authentication.ts";
 export { MemoryNetwork } from "./transport/memory.ts";
 export type {

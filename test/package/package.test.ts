@@ -163,8 +163,8 @@ describe("the code that a program loads", () => {
     "native code": /\.node$/,
     simulator: /^dist\/sim\//,
     benchmark: /^dist\/bench\//,
-    library: /^dist\/src\/raft\/(core|node|storage)\//,
-    member: /^dist\/src\/(raft\/(server|tables)|store\/(member|state|metrics|embed\/member))/,
+    library: /^dist\/src\/raft\/(core|node|storage|tables)\//,
+    member: /^dist\/src\/(raft\/server|store\/(member|state|metrics|embed\/member))/,
     "two-phase commit": /^dist\/src\/store\/two-phase\//,
     adapters: /^dist\/src\/store\/adapters\//,
     tracing: /\/@?opentelemetry\/|\/client\/traces\./,
@@ -190,7 +190,7 @@ describe("the code that a program loads", () => {
     const { parts, modules } = await loadedBy('import "quorate/raft";');
 
     expect(parts).toEqual(["library"]);
-    expect(modules).toBeLessThanOrEqual(0.52 * FORMER_FILES);
+    expect(modules).toBeLessThanOrEqual(0.55 * FORMER_FILES);
   });
 
   test("a client that writes and reads loads no native code and no code of a member", async () => {

@@ -66,8 +66,7 @@ async function openIn(library: string, options: readonly string[] = []): Promise
   const script = join(folder, "open.mjs");
   await writeFile(
     script,
-    `import { fileStorage } from "${library}/dist/src/raft/index.js";
-     import { levelTables } from "${library}/dist/src/raft/tables/index.js";
+    `import { fileStorage, levelTables } from "${library}/dist/src/raft/index.js";
      const print = ({ code, message }) => console.log(code, message);
      await fileStorage("${folder}/data").open({ clusterId: "c", name: "n1", stateMachine: "m", newStoreId: "0".repeat(32) }).catch(print);
      await levelTables("${folder}/state").durable.open("store").catch(print);

@@ -24,7 +24,7 @@ import { boardOf } from "./own-channel.ts";
 import type { OwnChannel } from "./own-channel.ts";
 import { serveOwnClient } from "../member/own-client.ts";
 import { systemClock } from "../../raft/interfaces/clock.ts";
-import { levelTables } from "../../raft/tables/index.ts";
+import { levelTables } from "../../raft/tables/level.ts";
 import type { StoreParts, StoreOptions } from "../member/index.ts";
 
 /** Machines, or the URL of a module that exports them. */

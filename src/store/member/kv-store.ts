@@ -42,7 +42,7 @@ import { describeFormat } from "./raise-format-version.ts";
 /** Options for `kvStore`. */
 export interface StoreOptions extends ServerOptions {
   /**
-   * The storage for the data: in memory by default, or on disk with `levelTables(folder)` from `quorate/tables`. Members of one cluster can
+   * The storage for the data: in memory by default, or on disk with `levelTables(folder)` from `quorate/raft`. Members of one cluster can
    * use different kinds of tables.
    */
   readonly tables?: Tables | undefined;

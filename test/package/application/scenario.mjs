@@ -2,10 +2,9 @@
 
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { fileStorage, RaftNode, TcpTransport } from "quorate/raft";
+import { fileStorage, levelTables, RaftNode, TcpTransport } from "quorate/raft";
 import { connect } from "quorate";
 import { kvStore } from "quorate/kv";
-import { levelTables } from "quorate/tables";
 import { TcpClientLink } from "quorate/client";
 import { useStore } from "./use-store.mjs";
 
