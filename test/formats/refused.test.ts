@@ -103,7 +103,7 @@ test("quorate restore refuses a backup of 0.3.0, names the way across, and write
   expect(contentAround(folder)).toEqual([]);
 });
 
-test.each(["export --backup", "check-backup"])(
+test.each(["export --backup", "restore --check"])(
   "quorate %s refuses a backup of 0.3.0, and names the way across",
   async (command) => {
     const ended = await quorate(...command.split(" "), OLD_BACKUP);

@@ -89,10 +89,6 @@ export const COMMANDS: Readonly<
     "write the state of a cluster to a file",
     async () => (await import("./commands/backup.ts")).backup,
   ],
-  "check-backup": [
-    "check a backup without restoring it",
-    async () => (await import("./commands/backup.ts")).check,
-  ],
   export: [
     "write keys, jobs and schedules as JSON Lines",
     async () => (await import("./commands/export.ts")).exportData,
@@ -102,7 +98,7 @@ export const COMMANDS: Readonly<
     async () => (await import("./commands/export.ts")).importData,
   ],
   restore: [
-    "create a new cluster from a backup",
+    "create a new cluster from a backup, or only check the backup",
     async () => (await import("./commands/backup.ts")).restore,
   ],
   recover: [

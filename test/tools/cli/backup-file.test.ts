@@ -108,6 +108,20 @@ test("a damaged backup is not restored, and no data folder is created", async ()
   expect(existsSync(data)).toBe(false);
 });
 
+test("restore --check writes nothing, also with the options of a real restore", async () => {
+  await writeBackup(path, sample(), { force: false });
+  const member = ["--id", "n1", "--address", "localhost:7000", "--data", join(folder, "data")];
+  await run(["restore", path, ...member, "--check"]);
+  expect(await readdir(folder)).toEqual(["backup"]);
+});
+
+test.each([
+  ["--id n1 --data data", "restore needs --id, --address and --data, or else --check"],
+  ["--id n1 --data data --address localhost:7000 --json", "--json needs --check"],
+])("restore refuses the options %s", async (options, message) => {
+  await expect(run(["restore", path, ...options.split(" ")])).rejects.toThrow(message);
+});
+
 test("a backup that fails leaves no file behind and keeps the former one", async () => {
   await writeFile(path, "former");
   const writing = writeBackup(path, sample(failing()), { force: true });

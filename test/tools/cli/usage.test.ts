@@ -266,7 +266,6 @@ test("each command has a help page", async () => {
     "status",
     "members",
     "backup",
-    "check-backup",
     "export",
     "import",
     "restore",

@@ -1,4 +1,4 @@
-/** `quorate backup` writes the state of a cluster to a file, `check-backup` checks it, and `restore` creates a new cluster from it. */
+/** `quorate backup` writes the state of a cluster to a file, and `restore` checks it or creates a new cluster from it. */
 
 import { createReadStream, existsSync, readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
@@ -51,41 +51,37 @@ the whole command. Afterwards, the key _backup of the store has the time of the 
     .action((file, flags) => (flags.withoutLeader ? rescue(file, flags) : save(file, flags)));
 }
 
-export function check(command: Command): void {
-  command
-    .description(
-      "Reads a whole backup, checks its checksums, and says what it contains. It needs no cluster.",
-    )
-    .argument("<FILE>", "the backup, or - for the standard input", fileFrom)
-    .option("--json", "print JSON")
-    .action(async (file, { json }) => {
-      const { stateMachine, index, createdAt, content } = await withInput(file, checkBackup);
-      if (json) return print(JSON.stringify({ stateMachine, index, createdAt, ...content }));
-      const { keys = 0, jobs = 0, deadLetters = 0, schedules = 0 } = content ?? {};
-      const has = `${counted(keys, "key")}, ${counted(jobs, "job")}, ${counted(deadLetters, "dead letter")} and ${counted(schedules, "schedule")}`;
-      print(`The backup of ${new Date(createdAt).toISOString()} at log index ${index} is intact.
-It has ${content === undefined ? `the state of ${JSON.stringify(stateMachine)}` : has}.`);
-    });
-}
-
 export function restore(command: Command): void {
   command
     .description(
       `Creates a new cluster from a backup. It has one member, whose data is written to DIR. The backup is checked first: if it is
 incomplete or damaged, nothing is written. The members and the clients of the old cluster cannot use the new one by mistake.`,
     )
-    .usage("<FILE> --id <ID> --address <HOST:PORT> --data <DIR> [options]")
+    .usage("<FILE> (--id <ID> --address <HOST:PORT> --data <DIR> | --check) [options]")
     .argument("<FILE>", "the backup, or - for the standard input", fileFrom)
-    .addOption(textOption("--id <ID>", "id of the member").makeOptionMandatory())
-    .requiredOption("--address <HOST:PORT>", "address at which members and clients reach it")
-    .addOption(
-      textOption(
-        "--data <DIR>",
-        "folder for its data; it must not contain data yet",
-      ).makeOptionMandatory(),
-    )
+    .addOption(textOption("--id <ID>", "id of the member"))
+    .option("--address <HOST:PORT>", "address at which members and clients reach it")
+    .addOption(textOption("--data <DIR>", "folder for its data; it must not contain data yet"))
     .addOption(clusterIdOption())
-    .action((file, flags) => withInput(file, (path) => load(path, flags)));
+    .option("--check", "write nothing: check the whole backup, and say what it contains")
+    .option("--json", "with --check, print JSON")
+    .action((file, { check, json, id, address, data, clusterId }) => {
+      if (check) return describe(file, json);
+      if (json) throw new UsageError("--json needs --check");
+      if (id === undefined || address === undefined || data === undefined)
+        throw new UsageError("restore needs --id, --address and --data, or else --check");
+      return withInput(file, (path) => load(path, { id, address, data, clusterId }));
+    });
+}
+
+/** Implements `--check`. */
+async function describe(file: string, json = false): Promise<void> {
+  const { stateMachine, index, createdAt, content } = await withInput(file, checkBackup);
+  if (json) return print(JSON.stringify({ stateMachine, index, createdAt, ...content }));
+  const { keys = 0, jobs = 0, deadLetters = 0, schedules = 0 } = content ?? {};
+  const has = `${counted(keys, "key")}, ${counted(jobs, "job")}, ${counted(deadLetters, "dead letter")} and ${counted(schedules, "schedule")}`;
+  print(`The backup of ${new Date(createdAt).toISOString()} at log index ${index} is intact.
+It has ${content === undefined ? `the state of ${JSON.stringify(stateMachine)}` : has}.`);
 }
 
 type SaveFlags = ClientFlags & { readonly force?: true; readonly keep?: number };

@@ -342,9 +342,11 @@ test("a backup goes through pipes, and can be checked @slow", async () => {
   const [folder, port] = [await temporaryFolder(), await freePorts()];
   const path = join(folder, "backup");
   writeFileSync(path, backup);
-  expect((await quorate("check-backup", path)).stdout).toMatch(/intact\.\nIt has 1 key, 0 jobs/);
+  expect((await quorate("restore", "--check", path)).stdout).toMatch(
+    /intact\.\nIt has 1 key, 0 jobs/,
+  );
   writeFileSync(path, backup.subarray(0, -1));
-  expect(await quorate("check-backup", path)).toMatchObject({ code: 1, stdout: "" });
+  expect(await quorate("restore", "--check", path)).toMatchObject({ code: 1, stdout: "" });
 
   const member = ["--id", "n1", "--address", `127.0.0.1:${port}`, "--data", join(folder, "n1")];
   expect(await piped(backup, "restore", "-", ...member)).toMatchObject({ code: 0 });
