@@ -179,7 +179,7 @@ describe("the programs in the guides of the store and its jobs", () => {
 
   test("the documented store on a node of one's own serves its client @slow", async () => {
     const [program = ""] = programsIn(textOf("docs/reference/store.md"));
-    const use = `console.log((await db.put("a", 1)).status); ${end} await node.stop();`;
+    const use = `console.log((await db.put("a", 1)).status); ${end} for (const node of nodes) await node.stop();`;
     expect(await outputInFolder(program + use)).toBe("ok\n");
   });
 

@@ -22,12 +22,10 @@ import { STORE_BOUNDS } from "../protocol/bounds.ts";
 import { StoreMachine } from "./state-machine.ts";
 import { canWait, encodeCommand, FORMAT_VERSION, resultAt } from "../protocol/commands.ts";
 import type { StoreResult } from "../protocol/commands.ts";
-import type { KeyQuery } from "../protocol/keys.ts";
 import { AGAIN } from "../protocol/machine-calls.ts";
 import { machineRule } from "../protocol/machines.ts";
 import type { Machine } from "../protocol/machines.ts";
 import { unpackQuery } from "../protocol/queries.ts";
-import type { KeyAnswer } from "../protocol/results.ts";
 import { TOUCHES_TOO_MUCH } from "../protocol/transactions.ts";
 import { Broadcasts, notLeading } from "./broadcasts.ts";
 import { storeRights } from "./command-roles.ts";
@@ -76,8 +74,8 @@ const rules = {
   runCommands: anyFunction,
 };
 
-/** The options `stateMachine`, `onClient` and `whileLeading` of `RaftNode.start`. */
-export interface StoreParts extends MachineWithClients<StoreResult, KeyQuery, KeyAnswer> {
+/** The options `stateMachine`, `onClient` and `whileLeading` of `RaftNode.start`. Use the store through a client, not through the node. */
+export interface StoreParts extends MachineWithClients<unknown, never> {
   readonly whileLeading: LeaderTask;
 }
 
@@ -153,8 +151,7 @@ export function storeOfBuild(
     },
   );
   return spreadGroup<StoreParts>("kvStore", {
-    // `quorate/kv` only exports the queries for keys.
-    stateMachine: stateMachine as StoreParts["stateMachine"],
+    stateMachine,
     onClient,
     whileLeading: (cluster) => {
       machine.onLeading(cluster.term);

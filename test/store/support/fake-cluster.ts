@@ -14,7 +14,6 @@ import type {
   Connection,
   ConnectionHandler,
 } from "../../../src/raft/interfaces/transport.ts";
-import type { KeyQuery } from "../../../src/store/protocol/keys.ts";
 import { kvStore } from "../../../src/store/member/kv-store.ts";
 import type { StoreParts, StoreOptions } from "../../../src/store/member/kv-store.ts";
 import { Reads } from "../../../src/raft/node/reads.ts";
@@ -62,7 +61,7 @@ export class FakeCluster implements ClientLink {
   /** Reactions to the next reads. */
   readonly readScript: Fate[] = [];
   readonly held: Held[] = [];
-  readonly #reads: Reads<KeyQuery, unknown> = new Reads(
+  readonly #reads: Reads<never, unknown> = new Reads(
     { query: (query, index) => this.store.stateMachine.query(query, index) },
     Infinity,
     {
@@ -178,7 +177,7 @@ export class FakeCluster implements ClientLink {
     return results[0];
   }
 
-  #host(node: string, disconnect: () => void): ClientHost<KeyQuery> {
+  #host(node: string, disconnect: () => void): ClientHost<never> {
     let hangs = false;
     const isLeader = (): boolean => this.leader === node;
     return {

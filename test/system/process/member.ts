@@ -8,7 +8,6 @@ import { setTimeout as delay } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { isRaftError, RaftError } from "../../../src/raft/errors.ts";
 import type { RaftErrorCode } from "../../../src/raft/errors.ts";
-import type { KeyQuery, StoreResult } from "../../../src/store/member/index.ts";
 import { kvStore } from "../../../src/store/member/kv-store.ts";
 import { RaftNode } from "../../../src/raft/node/node.ts";
 import type { MemberOptions } from "../../../src/raft/node/options.ts";
@@ -122,7 +121,7 @@ export class Member {
 
 /** Runs a node in this process, which saves the time to start another one. */
 class TestProcess implements Host {
-  readonly started: Promise<RaftNode<StoreResult, KeyQuery>>;
+  readonly started: Promise<RaftNode<unknown, never>>;
   readonly exited: Promise<RaftErrorCode | undefined>;
   isUp = true;
 

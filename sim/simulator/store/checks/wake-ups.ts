@@ -1,8 +1,9 @@
 /** L20: no query sleeps although it has an answer. Its caller would hide that, because it gives up or asks another member after a while. */
 
 import type { Clock } from "../../../../src/raft/interfaces/clock.ts";
+import type { StateMachine } from "../../../../src/raft/interfaces/state-machine.ts";
 import { Wait } from "../../../../src/raft/interfaces/waiting.ts";
-import type { StoreParts } from "../../../../src/store/member/kv-store.ts";
+import type { StoreQuery } from "../../../../src/store/member/state-machine.ts";
 import type { MachineAnswer } from "../../../../src/store/protocol/queries.ts";
 import { shrinks } from "../../schedule/limits.ts";
 import type { Schedule } from "../../schedule/schedule.ts";
@@ -13,7 +14,7 @@ const REPEAT_EVERY_MS = 100;
 
 /** Repeats the sleeping queries of a member before it applies commands. Each must wait again, and none may be older than a restore. */
 export function checkWakeUps(
-  machine: StoreParts["stateMachine"],
+  machine: StateMachine<unknown, StoreQuery>,
   clock: Clock,
   schedule: Schedule,
   report: (property: string, text: string) => void,
@@ -22,9 +23,9 @@ export function checkWakeUps(
   const restore = machine.restore.bind(machine);
   // A leader may forget the cursor of a subscriber that waits.
   const types = shrinks(schedule, "broadcasts") ? REPEATABLE : [...REPEATABLE, "aside"];
-  const sleepers = new Map<Wait, { asked: Parameters<typeof query>[0]; restores: number }>();
+  const sleepers = new Map<Wait, { asked: StoreQuery; restores: number }>();
   let [restores, dueAt] = [0, 0];
-  const hasAnswer = (asked: Parameters<typeof query>[0]): boolean => {
+  const hasAnswer = (asked: StoreQuery): boolean => {
     const again = query(asked) as MachineAnswer | Wait;
     if (again instanceof Wait) again.cancel();
     // A worker knows the other entries of its journal.

@@ -154,7 +154,7 @@ describe("a recovery of data", () => {
     const { stateMachine } = kvStore();
     await stateMachine.restore(Readable.from(chunks));
     for (let index = 2; index <= LAST; index += 1) {
-      const answer = await stateMachine.query({ type: "get", key: `key ${index}` });
+      const answer = await stateMachine.query({ type: "get", key: `key ${index}` } as never);
       expect(answer).toMatchObject({ found: { value: index } });
     }
   });
