@@ -3,12 +3,11 @@
 import keyvTestSuite, { keyvIteratorTests } from "@keyv/test-suite";
 import { createCache } from "cache-manager";
 import { Keyv } from "keyv";
-import { Keyv as Keyv6 } from "keyv6";
 import * as vitest from "vitest";
 import { afterAll, describe, expect, onTestFinished, test, vi } from "vitest";
-import type { Client } from "../../../src/index.ts";
 import { keyvStore } from "../../../src/store/adapters/index.ts";
 import { testCluster } from "../../../src/store/testing/index.ts";
+import { entriesOf, testVersion } from "./keyv-versions.ts";
 import { Gate, HOUR_MS, ODD_KEYS } from "./support.ts";
 
 describe("the official suite of Keyv", async () => {
@@ -18,64 +17,8 @@ describe("the official suite of Keyv", async () => {
   keyvIteratorTests(vitest, Keyv, () => keyvStore(db));
 });
 
-// The suite for Keyv 6 is not published.
-describe("the same suite with Keyv 6", async () => {
-  const db = await testCluster();
-  afterAll(() => db.close());
-  // Keyv 6 has changed this result for all stores.
-  const changed = /deleteMany.*nonexistent/;
-  const register: (name: string, run: () => unknown) => void = test;
-  const it = (name: string, run: () => unknown) => changed.test(name) || register(name, run);
-  for (const tests of [keyvTestSuite, keyvIteratorTests])
-    tests({ ...vitest, it } as never, Keyv6 as never, () => keyvStore(db));
-});
-
-describe.each([
-  {
-    version: 5,
-    open: (db: Client, namespace?: string) =>
-      new Keyv(keyvStore(db), namespace === undefined ? {} : { namespace }),
-  },
-  {
-    version: 6,
-    open: (db: Client, namespace?: string) =>
-      new Keyv6(keyvStore(db), namespace === undefined ? {} : { namespace }) as never as Keyv,
-  },
-])("Keyv $version", ({ version, open }) => {
-  test("store rule 182: iterator and clear see only their own namespace, also if there is none", async () => {
-    await using db = await testCluster();
-    const all = [undefined, "a", "a/b", "ab"].map((namespace) => open(db, namespace));
-    for (const [n, keyv] of all.entries()) await keyv.set("k", n);
-
-    for (const [n, keyv] of all.entries()) {
-      expect(await entriesOf(keyv)).toEqual([["k", n]]);
-      await keyv.clear();
-      expect(await keyv.has("k")).toBe(false);
-    }
-  });
-
-  test("store rule 185: the calls for many keys keep lifetimes, and have the results of this version", async () => {
-    await using db = await testCluster();
-    const keyv = open(db);
-    const entries = [
-      { key: "a", value: 1, ttl: HOUR_MS },
-      { key: "b", value: 2 },
-    ];
-
-    expect(await keyv.setMany(entries)).toEqual([true, true]);
-    expect(await keyv.getMany(["a", "b", "c"])).toEqual([1, 2, undefined]);
-    await db.advance(2 * HOUR_MS);
-    expect(await keyv.hasMany(["a", "b"])).toEqual([false, true]);
-    expect(await keyv.deleteMany(["a", "b"])).toEqual(version === 5 ? false : [false, true]);
-  });
-
-  test("store rule 185: a get does not overtake a delete that is not awaited", async () => {
-    await using db = await testCluster();
-    const keyv = open(db);
-    await keyv.set("k", 1);
-
-    expect(await Promise.all([keyv.delete("k"), keyv.get("k")])).toEqual([true, undefined]);
-  });
+describe("Keyv 5", () => {
+  testVersion(5, Keyv);
 });
 
 test("store rule 185: the calls of a store take effect in their order, also after one has failed", async () => {
@@ -113,12 +56,6 @@ test("store rule 185: the wait for earlier calls counts toward the time limit of
 
   expect(limits).toEqual([undefined, 1]);
 });
-
-async function entriesOf(keyv: Keyv): Promise<unknown[]> {
-  const entries = [];
-  for await (const entry of keyv.iterator?.(undefined) ?? []) entries.push(entry);
-  return entries;
-}
 
 test("store rule 185: a reader whose clock is ahead does not delete the value that another process stores", async () => {
   await using db = await testCluster();
