@@ -178,6 +178,38 @@ export function variants<Table extends Readonly<Record<string, Rules>>>(
   });
 }
 
+/** Code for the most common values of a rule. It is twice as fast as `fields`, which looks up each field by its name. */
+interface ShortForm<Value> {
+  /** Returns whether an object has no other fields than those of the short form. The object can be invalid. */
+  readonly fits: (value: Value) => boolean;
+  /** Returns whether an object that fits is valid. It may only say so if the general rule accepts it. */
+  readonly isValid: (value: Value) => boolean;
+  /** The list must differ from all lists of the general rule. */
+  readonly pack: (value: Value) => unknown[];
+  /** Returns `undefined` if the list is not a short form. The caller checks the fields. */
+  readonly unpack: (list: readonly unknown[]) => object | undefined;
+}
+
+/** Adds a short form to a rule for objects that are packed as lists. */
+export function withShortForm<Value>(rule: Rule<Value>, short: ShortForm<Value>): Rule<Value> {
+  const check: Rule = (name, value) =>
+    isObject(value) && short.fits(value as Value) && short.isValid(value as Value)
+      ? NO_PROBLEMS
+      : rule(name, value);
+  return Object.assign(check, rule, {
+    pack(value: Value) {
+      if (!short.fits(value)) return pack(rule, value);
+      const list = short.pack(value);
+      while (list.at(-1) === undefined) list.pop();
+      return list;
+    },
+    unpack(packed: unknown) {
+      const list = arrayFrom(packed);
+      return short.unpack(list) ?? unpack(rule, list);
+    },
+  });
+}
+
 /** Requires a list of at most `max` items. The error message gives the position of the invalid item. */
 export function arrayOf<Item>(rule: Rule<Item>, max = Infinity): Rule<readonly Item[]> {
   const check = (name: string, value: unknown): readonly string[] => {

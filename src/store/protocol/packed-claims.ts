@@ -21,11 +21,13 @@ export function packNews<News extends WorkerNews>(news: News): News {
 export function unpackNews<News extends WorkerNews>(news: News): News {
   if (news.packed === undefined) return news;
   const jobs: ClaimedJob[] = [];
+  // V8 is slow to copy a copy, so all are made from the last complete claim.
+  let complete: ClaimedJob | undefined;
   for (const each of news.packed) {
-    if ("claim" in each) jobs.push(each);
+    if ("claim" in each) jobs.push((complete = each));
     else {
       const [claim, id, data, identity] = each;
-      jobs.push({ ...(jobs.at(-1) as ClaimedJob), claim, id, data, identity });
+      jobs.push({ ...(complete as ClaimedJob), claim, id, data, identity });
     }
   }
   return { ...news, jobs, packed: undefined };
