@@ -3,6 +3,7 @@
 import { expect, test } from "vitest";
 import { systemClock } from "../../../../src/raft/interfaces/clock.ts";
 import type { DurableState } from "../../../../src/raft/interfaces/state-machine.ts";
+import { BOUNDS } from "../../../../src/raft/util/bounds.ts";
 import { STORE_BOUNDS } from "../../../../src/store/protocol/bounds.ts";
 import { changesFrom } from "../../../../src/store/protocol/changes.ts";
 import type { ChangesAnswer } from "../../../../src/store/protocol/changes.ts";
@@ -229,6 +230,23 @@ test("store rule 34: jobs that are forgotten before the next flush of a state on
   await store.pass(20_000);
   // The highest id of the queue has another digit.
   expect(durable.unflushedBytes?.(0)).toBe((unflushed ?? 0) + 1);
+});
+
+test("a member asks for a flush after 131,072 parts of shared entries, even if they have changed nothing", async () => {
+  const { store } = await storeOnDisk();
+  const { durable } = store.store.machine;
+  const worker = await store.worker();
+  const outcome = { type: "returned", value: 1 } as const;
+  const parts = Array.from({ length: 64 }, () => ({ reads: [], operations: [], outcome }));
+  const ends = parts.map(() => ({ claim: 1, type: "done", operations: [] }) as const);
+  await durable?.flush(store.index, []);
+  await store.store.applyAll([
+    [0, { type: "shared-effects", parts }],
+    [0, { type: "finish", ...worker, ends }],
+  ]);
+  expect(durable?.unflushedBytes?.(0)).toBe((128 / 131_072) * BOUNDS.flushBytes);
+  await durable?.flush(store.index, []);
+  expect(durable?.unflushedBytes?.(0)).toBe(0);
 });
 
 test("store rule 34: a finished job on disk does not come back if another job has used its id", async () => {
