@@ -10,7 +10,7 @@ export interface View {
 
 /** The margins of the picture, in pixels. */
 export const LEFT = isService ? 92 : 58;
-export const RIGHT = 18;
+const RIGHT = 18;
 export const TOP = 30;
 
 /** Maximum length of a quiet period on a squeezed axis. */
