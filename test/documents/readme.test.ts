@@ -75,8 +75,15 @@ function storeProgram(text: string): string {
   return program;
 }
 
+const wordsIn = (text: string): number => text.trim().split(/\s+/).length;
+
 test("the README has at most 900 words", () => {
-  expect(readme.trim().split(/\s+/).length).toBeLessThanOrEqual(900);
+  expect(wordsIn(readme)).toBeLessThanOrEqual(900);
+});
+
+test("the documents in docs have at most 58,000 words, without those for contributors", () => {
+  const forUsers = documents.filter((path) => /^docs\/(?!contributing\/)/.test(path));
+  expect(wordsIn(forUsers.map(textOf).join("\n"))).toBeLessThanOrEqual(58_000);
 });
 
 test("each example is linked, and a program that follows the link to an example is a part of it", () => {
@@ -622,7 +629,7 @@ test("the table of errors lists all error codes", () => {
 });
 
 test("the functions and tests in the Figure 2 table exist", () => {
-  const map = textOf("docs/background/architecture.md");
+  const map = textOf("docs/contributing/paper.md");
   const rows = map
     .slice(map.indexOf("| Figure 2 |"), map.indexOf("Beyond Figure 2:"))
     .split("\n")
