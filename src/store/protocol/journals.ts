@@ -49,7 +49,8 @@ const entryRules = {
    * After "retried" and "postponed", a step runs again. Only "retried" counts as an attempt. "failed" is the last attempt. "reset" takes it
    * back when the job becomes a dead letter, so that the step has new attempts after `redrive`.
    *
-   * A child is "retried" if its queue is full, and "failed" if it is refused. "done" only says that the workflow takes its outcome.
+   * A child is "retried" if its queue is full, and "failed" if it is refused. "done" only says that the workflow takes its outcome. A
+   * worker sends each further try as "retried", and the members store nothing if the queue is still full.
    */
   type: oneOf("started", "retried", "postponed", "done", "failed", "reset", "cancelling"),
   /** JSON text: the result of a step, or the signal that a `receive` has taken. */

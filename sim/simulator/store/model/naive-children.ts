@@ -53,12 +53,13 @@ export function record(
   maxAncestors: number,
   moment: Moment,
 ): void {
-  let isFull = false;
+  const full: string[] = [];
   for (const { job: order, ...given } of entries) {
     const isNew = given.kind === "child" && order !== undefined;
-    if (isNew && isFull) continue;
+    if (isNew && full.includes(order.queue)) continue;
     const entry: NewEntry = isNew ? start(model, job, given, order, maxAncestors, moment) : given;
-    isFull ||= isNew && entry.type === "retried";
+    if (isNew && entry.type === "retried") full.push(order.queue);
+    if (isNew && entry.type === "retried" && given.type === "retried") continue;
     model.append(job, [{ ...entry, time: moment.time }]);
     const child = model.jobs.find(
       ({ queue, id }) => queue === given.child?.queue && id === given.child.id,
@@ -71,7 +72,7 @@ export function record(
 function start(
   model: NaiveJobs,
   job: NaiveJob,
-  { kind, name, child, delayMs }: NewEntry,
+  { kind, name, child }: NewEntry,
   order: EnqueueOperation,
   maxAncestors: number,
   moment: Moment,
@@ -99,7 +100,7 @@ function start(
   const result = model.enqueue({ ...order, replace: false, parent, mayExceed }, moment);
   if (result.status === "full") {
     const error = recordedError("RAFT_OVERLOADED", fullQueueText(order, result));
-    return { kind, name, type: "retried", delayMs, error };
+    return { kind, name, type: "retried", error };
   }
   if (result.status !== "added") {
     const why = `the queue ${format(queue)} already has a job with the id ${format(id)}`;

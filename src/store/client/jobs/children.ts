@@ -4,7 +4,6 @@ import { retryDelay } from "../../protocol/job-operations.ts";
 import type { EnqueueOperation } from "../../protocol/job-operations.ts";
 import type { NewEntry } from "../../protocol/journals.ts";
 import type { JobAttempt } from "./attempt.ts";
-import { dueTimeOf } from "./journal.ts";
 import type { Journal, Label } from "./journal.ts";
 import type { StepOptions } from "./step.ts";
 
@@ -21,6 +20,10 @@ export class Children {
   readonly #parent: JobAttempt;
   readonly #journal: Journal;
   readonly #record: (entry: NewEntry) => unknown;
+  /** The cluster time of the next try, for each child that this attempt has sent again. The journal has only the first try. */
+  readonly #nextTries = new Map<string, number>();
+  /** The context for the children of each queue that was full. They are sent repeatedly, so a span for each would be too many. */
+  readonly #traces = new Map<string, string | undefined>();
 
   constructor(parent: JobAttempt, journal: Journal, record: (entry: NewEntry) => unknown) {
     this.#parent = parent;
@@ -31,24 +34,24 @@ export class Children {
   /** Adds the children that are new, unless an earlier one waits for room in the same queue. Returns the cluster time of the next try, or `Infinity`. */
   start(calls: Iterable<OpenCall>, time: number): number {
     const fullUntil = new Map<string, number>();
-    // Each attempt sends all children that wait for room in a queue. So they share its span, or their spans would grow quadratically.
-    const shared = new Map<string, string | undefined>();
     for (const call of calls) {
       if (call.job === undefined) continue;
       const { kind, name, job, options } = call;
       const history = this.#journal.of(call);
       if (history?.child !== undefined || fullUntil.has(job.queue)) continue;
-      const dueAt = history === undefined ? 0 : dueTimeOf(history.last);
+      if (history !== undefined) {
+        const dueAt = this.#nextTries.get(name) ?? history.since + pauseAfter(0, job.id);
+        if (dueAt <= time)
+          this.#nextTries.set(name, time + pauseAfter(time - history.since, job.id));
+        fullUntil.set(job.queue, this.#nextTries.get(name) ?? dueAt);
+        if (dueAt > time) continue;
+      }
+      const trace = this.#traces.get(job.queue) ?? this.#parent.span?.child(job);
+      if (history !== undefined) this.#traces.set(job.queue, trace);
       const hasUndo = Boolean(options?.undo ?? options?.revertWrites);
       const child = { queue: job.queue, id: job.id, hasUndo };
-      const delayMs = retryDelay(FULL_QUEUE, this.#journal.attemptOf(call), job.id);
-      if (dueAt > time) fullUntil.set(job.queue, dueAt);
-      else {
-        const trace = shared.get(job.queue) ?? this.#parent.span?.child(job);
-        if (history !== undefined) shared.set(job.queue, trace);
-        const sent = trace === undefined ? job : { ...job, trace };
-        this.#record({ kind, name, type: "started", delayMs, child, job: sent });
-      }
+      const type = history === undefined ? "started" : "retried";
+      this.#record({ kind, name, type, child, job: trace === undefined ? job : { ...job, trace } });
     }
     return Math.min(...fullUntil.values());
   }
@@ -61,4 +64,9 @@ export class Children {
         this.#record({ kind: "child", name, type: "cancelling", child });
     }
   }
+}
+
+/** Returns a pause that is about as long as the child has been waiting. */
+function pauseAfter(waitedMs: number, id: string): number {
+  return retryDelay({ ...FULL_QUEUE, baseMs: Math.max(FULL_QUEUE.baseMs, waitedMs) }, 1, id);
 }

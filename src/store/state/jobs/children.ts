@@ -48,14 +48,18 @@ export class Children {
   *record(jobKey: string, entries: readonly NewEntry[], moment: Moment): Steps {
     const { tables, records, journals, cancel } = this.#context;
     const line = this.#lineOf(records.jobs.read(jobKey));
-    let isFull = false;
+    const fullQueues = new Set<string>();
     for (const given of entries) {
       const { kind, type, job, child } = given;
       const isNew = kind === "child" && job !== undefined;
       // The worker sends these children again, so they keep their order, and only the first one needs an entry.
-      if (isNew && isFull) continue;
+      if (isNew && fullQueues.has(job.queue)) continue;
       const entry: NewEntry = isNew ? this.#start(jobKey, line, given, job, moment) : given;
-      isFull ||= isNew && entry.type === "retried";
+      if (isNew && entry.type === "retried") {
+        fullQueues.add(job.queue);
+        // An entry for each further try would fill the journal.
+        if (type === "retried") continue;
+      }
       const { id } = journals.record(records.jobs.linked(jobKey), [entry], moment.time);
       // The child may have ended meanwhile, and another job may have its id.
       if (type === "cancelling" && child && this.#find(child)?.parent?.journal === id)
@@ -68,7 +72,7 @@ export class Children {
   #start(
     jobKey: string,
     line: readonly Ancestor[],
-    { kind, name, child: given, delayMs }: NewEntry,
+    { kind, name, child: given }: NewEntry,
     job: EnqueueOperation,
     moment: Moment,
   ): NewEntry {
@@ -91,7 +95,7 @@ export class Children {
     const result = intake.enqueue({ ...job, replace: undefined, parent }, moment, mayExceed);
     if (result.status === "full") {
       const error = recordedError("RAFT_OVERLOADED", fullQueueText(job, result));
-      return { kind, name, type: "retried", delayMs, error };
+      return { kind, name, type: "retried", error };
     }
     if (result.status !== "added") {
       const why = `the queue ${format(job.queue)} already has a job with the id ${format(job.id)}`;

@@ -5,6 +5,7 @@ import { z } from "zod";
 import { defineQueue, workflow } from "../../../../src/index.ts";
 import type { Flow, JobHandler, Queue } from "../../../../src/index.ts";
 import { codeOf } from "../../../../src/raft/errors.ts";
+import { partsOf } from "../../../../src/store/client/client.ts";
 import { testCluster } from "../../../../src/store/testing/index.ts";
 import type { TestCluster } from "../../../../src/store/testing/index.ts";
 import { abortOf } from "../../support/workers.ts";
@@ -257,6 +258,40 @@ describe("children", () => {
     await work((job) => log.push(job.data));
     expect(await parent(70_000)).toMatchObject({ state: "done", result: all });
     expect(log).toEqual(all);
+  });
+
+  test("store rule 294: the journal does not grow while a queue stays full, and the parent tries once a minute", async () => {
+    const sizeOfJournal = async () => {
+      const query = { type: "job", queue: "parents", id: "a" } as const;
+      return (await partsOf(db).leases.calls.ask(query)).answer.job?.journal?.length;
+    };
+    await kids.configure({ maxWaiting: 1 });
+    await kids.enqueue(0);
+    await start((flow) => log.push("try") && flow.child("kid", "kids", 1));
+    await db.advance(120_000);
+    const tries = log.length;
+
+    await db.advance(300_000);
+
+    expect(await sizeOfJournal()).toBe(1);
+    expect(log.length - tries).toBeOneOf([5, 6, 7, 8, 9, 10]);
+    await work(() => "in");
+    expect((await parent(60_000))?.result).toBe("in");
+  });
+
+  test("store rule 294: a queue that stays full does not hold back the children of another one", async () => {
+    const others = db.queue("others");
+    for (const queue of [kids, others]) {
+      await queue.configure({ maxWaiting: 1 });
+      await queue.enqueue(0);
+    }
+    await start((flow) =>
+      Promise.race(["others", "kids"].map((name) => flow.child(name, name, 1))),
+    );
+    await db.advance(1000);
+    await work(() => log.push(1));
+    await db.advance(5000);
+    expect(log).toHaveLength(2);
   });
 
   test("store rule 294: children that need several records keep their order in a full queue", async () => {
