@@ -169,6 +169,8 @@ export interface JournalHead {
   readonly isCancelled?: boolean;
   /** Number of children that have not ended. */
   readonly children?: number;
+  /** The size of the outcomes of children. */
+  readonly outcomeBytes?: number;
   /** Set after a restart: the number of the round, which is at least 2, and the digest of the data of the first round. */
   readonly round?: number;
   readonly firstData?: string;

@@ -49,6 +49,8 @@ export function headOf(
     if (kind === "receive" && value !== undefined) unread = Math.max(0, unread - 1);
   }
   const bytes = recorded.reduce((sum, entry) => sum + bytesOfEntry(entry), 0);
+  const outcomes = entries.filter(({ kind }) => kind === "outcome");
+  const outcomeBytes = outcomes.reduce((sum, entry) => sum + bytesOfEntry(entry), 0);
   return {
     id,
     length: entries.length,
@@ -63,6 +65,7 @@ export function headOf(
     cause,
     ...(isCancelled && { isCancelled }),
     ...(children !== undefined && { children }),
+    ...(outcomes.length > 0 && { outcomeBytes }),
     ...(rounds && { round: rounds.length + 1, firstData: digestOf(rounds[0] ?? "") }),
     ...(ids && { signalIds: { owner: ids.owner, first: ids.first, next: ids.all.length } }),
   };

@@ -449,14 +449,19 @@ export class StoreModel {
   #record(job: NaiveJob, end: JobEnd<"record">, moment: Moment): EndResult {
     if (end.after !== headOf(job.journal).recorded) return { status: "lost" };
     const added = end.entries.map((entry) => ({ ...entry, time: moment.time }));
-    const { recorded, retries, bytes } = headOf({
+    const {
+      recorded,
+      retries,
+      bytes,
+      outcomeBytes = 0,
+    } = headOf({
       id: 0,
       entries: [...(job.journal?.entries ?? []), ...added],
     });
     const factor = job.isUndoing ? 2 : 1;
     const isFull =
       recorded - retries > factor * this.bounds.journalEntries ||
-      bytes > factor * this.bounds.journalBytes;
+      bytes + (job.isUndoing ? 0 : outcomeBytes) > factor * this.bounds.journalBytes;
     const reason = isFull ? JOURNAL_IS_FULL : this.#operateForJob(job, end.operations, moment);
     if (reason !== undefined) return { status: "refused", reason };
     if (end.isProgress) Object.assign(job, { attempt: 1, sharedLosses: 0 });

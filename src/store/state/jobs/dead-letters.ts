@@ -138,9 +138,10 @@ export function lengthOfJob({
   trace = "",
   journal,
 }: Pick<StoredDeadLetter, "id" | "data" | "key" | "group" | "trace" | "journal">): number {
-  const { bytes = 0, unread = 0, signalIds: ids } = journal ?? {};
+  const { bytes = 0, outcomeBytes = 0, unread = 0, signalIds: ids } = journal ?? {};
   const signals = unread + (ids === undefined ? 0 : ids.next - ids.first);
-  return id.length + data.length + key.length + group.length + trace.length + bytes + signals * 32;
+  const ofJournal = bytes + outcomeBytes + signals * 32;
+  return id.length + data.length + key.length + group.length + trace.length + ofJournal;
 }
 
 function letterKey(queue: string, number: number): string {
