@@ -122,7 +122,7 @@ const stepInfo = {
   name: string,
   signals: maybe(list(string)),
   child: maybe(relative),
-  state: choice("started", "waiting", "done", "failed", "abandoned"),
+  state: choice("started", "waiting", "done", "failed", "abandoned", "detached"),
   result: maybe(data),
   error: maybe(string),
   failures: count,

@@ -140,9 +140,8 @@ export interface ParentLink {
   readonly queue: string;
   readonly id: string;
   readonly journal: number;
-  /** The name and the position of the entry that has started the child. */
+  /** The name of the entry that has started the child. */
   readonly name: string;
-  readonly position: number;
 }
 
 /** The summary of a journal, which is a part of its job or dead letter. */

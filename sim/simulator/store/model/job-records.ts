@@ -64,11 +64,7 @@ export function jobRecordsOf(
 function journalRecords(model: NaiveJobs): Record<"journals" | "signalIds", Records> {
   const histories = model.finished.jobs.map(({ history }) => history);
   const entries = [...model.jobs.map(({ journal }) => journal), ...histories].flatMap(
-    (journal) =>
-      journal?.entries.map((entry, at) => {
-        const error = journal.errors?.[at];
-        return { id: journal.id, at, entry: error === undefined ? entry : { ...entry, error } };
-      }) ?? [],
+    (journal) => journal?.entries.map((entry, at) => ({ id: journal.id, at, entry })) ?? [],
   );
   return {
     journals: new Map(entries.map(({ id, at, entry }) => [`${id}/${at}`, entry])),

@@ -94,8 +94,7 @@ function start(
   if (key !== undefined && line.some((each) => each.queue === queue && each.key === key))
     return refuse(`an ancestor holds its key ${format(key)}`);
   const journal = model.append(job, []);
-  const position = journal.entries.length;
-  const parent = { queue: job.queue, id: job.id, name, journal: journal.id, position };
+  const parent = { queue: job.queue, id: job.id, name, journal: journal.id };
   const mayExceed = line.some((each) => each.queue === queue) && !journal.children;
   const result = model.enqueue({ ...order, replace: false, parent, mayExceed }, moment);
   if (result.status === "full") {
@@ -134,12 +133,10 @@ export function tellParent(model: NaiveJobs, job: NaiveJob, fate: Fate, moment: 
 /** Notes why a child is a dead letter or, without a `reason`, that it is no longer dead. */
 export function showDeath(model: NaiveJobs, job: NaiveJob, reason?: string): void {
   const parent = parentOf(model, job);
-  if (parent?.journal === undefined || job.parent === undefined) return;
-  const { name, position } = job.parent;
+  if (parent === undefined || job.parent === undefined) return;
+  const { name } = job.parent;
   const prefix = `the child ${format(name)} is a dead letter: `;
   const text = reason && prefix + reason;
-  const error = text ? recordedError("RAFT_JOB_FAILED", text) : undefined;
-  parent.journal = { ...parent.journal, errors: { ...parent.journal.errors, [position]: error } };
   if (text || parent.error?.startsWith(prefix)) parent.error = text;
 }
 

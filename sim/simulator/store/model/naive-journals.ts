@@ -1,11 +1,7 @@
 /** A simple model of journals: each job has an array of all its entries, and every number is counted when it is needed. */
 
 import { bytesOfEntry } from "../../../../src/store/protocol/journals.ts";
-import type {
-  JournalEntry,
-  JournalHead,
-  NewEntry,
-} from "../../../../src/store/protocol/journals.ts";
+import type { JournalEntry, JournalHead } from "../../../../src/store/protocol/journals.ts";
 import { digestOf } from "../../../../src/store/state/jobs/journals.ts";
 
 export interface NaiveJournal {
@@ -14,8 +10,6 @@ export interface NaiveJournal {
   readonly cause?: string | undefined;
   readonly isCancelled?: boolean;
   readonly children?: number;
-  /** The errors of the children that are dead letters, by the positions of their starts. */
-  readonly errors?: Readonly<Record<number, NewEntry["error"]>>;
   /** The data of the earlier rounds. */
   readonly rounds?: readonly string[];
   /** The ids of all signals of the job, of which it has forgotten those before `first`. */

@@ -16,9 +16,9 @@ export interface StepInfo {
   readonly child: { readonly queue: string; readonly id: string } | undefined;
   /**
    * `"waiting"`: for a time, for a signal, for a child, or for the end of the next attempt. `"failed"`: the last attempt has failed. `"abandoned"`: it was
-   * still open when the workflow ended, or began to be undone.
+   * still open when the workflow ended, or began to be undone. `"detached"`: a child that has gone on after the end of its parent.
    */
-  readonly state: "started" | "waiting" | "done" | "failed" | "abandoned";
+  readonly state: "started" | "waiting" | "done" | "failed" | "abandoned" | "detached";
   /** The result of a step or a child, or the data of a signal. A `receive` that is done without a result has reached its time limit. */
   readonly result: unknown;
   /** The message of the last error, even if a later attempt has succeeded. For a child that is a dead letter, it says why. */
@@ -89,7 +89,7 @@ export class StepList {
       const recorded = end?.type ?? stateOf(last);
       const hasEnded = isEnd(recorded);
       const isOver = phase === "finished" || (phase === "undoing" && !job && !isReversal(last));
-      const state = isOver && !hasEnded ? "abandoned" : recorded;
+      const state = isOver && !hasEnded ? (job ? "detached" : "abandoned") : recorded;
       const due = at ?? (delayMs === undefined ? undefined : origin + dueTimeOf(last));
       const dueAt = due === undefined || isOver ? undefined : dateOf(due);
       const times = { startedAt, endedAt: hasEnded ? lastAt : undefined, dueAt };

@@ -9,7 +9,7 @@ import type { Steps } from "../../../raft/util/promises.ts";
 import { fullQueueText } from "../../protocol/job-operations.ts";
 import type { EnqueueOperation } from "../../protocol/job-operations.ts";
 import { recordedError } from "../../protocol/journals.ts";
-import type { NewEntry, ParentLink } from "../../protocol/journals.ts";
+import type { JournalEntry, NewEntry, ParentLink } from "../../protocol/journals.ts";
 import type { Moment } from "../moment.ts";
 import type { UndoableTables } from "../undoable-tables.ts";
 import type { DeadLetters } from "./dead-letters.ts";
@@ -89,7 +89,7 @@ export class Children {
     const owner = records.jobs.linked(jobKey);
     const head = journals.open(owner);
     const { queue, id } = owner;
-    const parent = { queue, id, name, journal: head.id, position: head.length };
+    const parent = { queue, id, name, journal: head.id };
     // A queue that is full of waiting parents would otherwise never have room again.
     const mayExceed = inQueue.length > 0 && !head.children;
     const result = intake.enqueue({ ...job, replace: undefined, parent }, moment, mayExceed);
@@ -125,11 +125,9 @@ export class Children {
   /** Lets the parent of a job show why this job is a dead letter or, without a `reason`, that it is no longer dead. */
   showDeath({ parent: link }: Relative, reason: string | undefined): void {
     if (link === undefined || this.#parentOf(link) === undefined) return;
-    const { records, journals } = this.#context;
-    const start = `the child ${format(link.name)} is a dead letter: `;
-    const text = reason && start + reason;
-    journals.setError(link, text ? recordedError("RAFT_JOB_FAILED", text) : undefined);
-    const parent = records.jobs.open(keyOfJob(link.queue, link.id));
+    const start = deathOf(link.name, "");
+    const text = reason && deathOf(link.name, reason);
+    const parent = this.#context.records.jobs.open(keyOfJob(link.queue, link.id));
     if (parent !== undefined && (text || parent.error?.startsWith(start))) parent.error = text;
   }
 
@@ -151,6 +149,22 @@ export class Children {
     const { records, deadLetters } = this.#context;
     return records.jobs.get(keyOfJob(queue, id)) ?? deadLetters.find(queue, id)?.[1];
   }
+}
+
+/** Returns an entry of a journal as people see it: the entry of a child that is a dead letter says why. */
+export function withDeath(
+  entry: JournalEntry,
+  journal: number,
+  letters: DeadLetters,
+): JournalEntry {
+  if (entry.kind !== "child" || entry.child === undefined) return entry;
+  const { parent, reason = "" } = letters.find(entry.child.queue, entry.child.id)?.[1] ?? {};
+  if (parent?.journal !== journal || parent.name !== entry.name) return entry;
+  return { ...entry, error: recordedError("RAFT_JOB_FAILED", deathOf(entry.name, reason)) };
+}
+
+function deathOf(name: string, reason: string): string {
+  return `the child ${format(name)} is a dead letter: ${reason}`;
 }
 
 function outcomeOf({ name }: ParentLink, ending: Ending | undefined, cause: string | undefined) {

@@ -184,6 +184,15 @@ describe("children", () => {
     expect(await parent()).toMatchObject({ state: "done", result: "sent" });
   });
 
+  test("store rule 292: the history of a parent has no copy of the error of a dead child", async () => {
+    await work((job) => job.deadLetter("no address"));
+    await start((flow) => Promise.race([flow.child("mail", "kids", 1), flow.sleep("limit", 100)]));
+    const error = expect.stringContaining("no address");
+    expect(await parent(200)).toMatchObject({ state: "done", steps: [{ error }, {}] });
+    await kids.deleteDeadLetters();
+    expect((await parent())?.steps?.[0]?.error).toBeUndefined();
+  });
+
   test("store rule 292: a parent keeps showing a dead child if another one is redriven", async () => {
     await work((job) => (log.push(1) <= 2 ? job.deadLetter("no") : "sent"));
     await start((flow) => Promise.all(["b", "c"].map((id) => flow.child(id, "kids", 1, { id }))));
@@ -238,7 +247,7 @@ describe("children", () => {
 
   test("store rule 293: a child starts and goes on although its parent returns at once (PostHog/posthog#38487)", async () => {
     await start((flow) => void flow.child("kid", "kids", 1, { id: "c" }));
-    expect((await parent())?.state).toBe("done");
+    expect(await parent()).toMatchObject({ state: "done", steps: [{ state: "detached" }] });
     await work(() => "alone");
     expect(await kids.result("c")).toBe("alone");
   });
