@@ -168,6 +168,8 @@ export interface JournalHead {
   readonly isCancelled?: boolean;
   /** Number of children that have not ended. */
   readonly children?: number;
+  /** The last child that a full queue has taken all the same, even in an earlier round. */
+  readonly surplus?: Readonly<Record<"queue" | "id", string>>;
   /** The size of the outcomes of children. */
   readonly outcomeBytes?: number;
   /** Set after a restart: the number of the round, which is at least 2, and the digest of the data of the first round. */

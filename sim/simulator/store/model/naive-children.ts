@@ -95,8 +95,14 @@ function start(
     return refuse(`an ancestor holds its key ${format(key)}`);
   const journal = model.append(job, []);
   const parent = { queue: job.queue, id: job.id, name, journal: journal.id };
-  const mayExceed = line.some((each) => each.queue === queue) && !journal.children;
-  const result = model.enqueue({ ...order, replace: false, parent, mayExceed }, moment);
+  const add = (mayExceed: boolean) =>
+    model.enqueue({ ...order, replace: false, parent, mayExceed }, moment);
+  let [result, { surplus }] = [add(false), journal];
+  const hasSurplus = model.jobs.some(
+    (each) => each.queue === surplus?.queue && each.id === surplus.id,
+  );
+  if (result.status === "full" && !hasSurplus && line.some((each) => each.queue === queue))
+    [result, surplus] = [add(true), { queue, id }];
   if (result.status === "full") {
     const error = recordedError("RAFT_OVERLOADED", fullQueueText(order, result));
     return { kind, name, type: "retried", error };
@@ -105,7 +111,7 @@ function start(
     const why = `the queue ${format(queue)} already has a job with the id ${format(id)}`;
     return refuse(why, "RAFT_ID_IN_USE");
   }
-  job.journal = { ...journal, children: (journal.children ?? 0) + 1 };
+  job.journal = { ...journal, surplus, children: (journal.children ?? 0) + 1 };
   return { kind, name, type: "started", child: { queue, id, hasUndo: child?.hasUndo } };
 }
 

@@ -219,13 +219,13 @@ export class NaiveJobs {
 
   /** Gives a job the data and the journal of its next round. */
   restart(job: NaiveJob, { data, seen, unread }: JobEnd<"restarted">, keptIds: number): void {
-    const { entries = [], rounds = [], signalIds: ids } = job.journal ?? {};
+    const { entries = [], rounds = [], signalIds: ids, surplus } = job.journal ?? {};
     const kept = [...new Set([...unread, ...[...entries.keys()].slice(seen)])]
       .flatMap((position) => entries[position] ?? [])
       .filter(({ kind }) => kind === "signal");
     const signalIds = ids && { ...ids, first: Math.max(ids.first, ids.all.length - keptIds) };
     const id = (this.#journals += 1);
-    job.journal = { id, entries: kept, rounds: [...rounds, job.data], signalIds };
+    job.journal = { id, entries: kept, rounds: [...rounds, job.data], signalIds, surplus };
     Object.assign(job, { data, attempt: 1, sharedLosses: 0 });
   }
 

@@ -10,6 +10,7 @@ export interface NaiveJournal {
   readonly cause?: string | undefined;
   readonly isCancelled?: boolean;
   readonly children?: number;
+  readonly surplus?: JournalHead["surplus"];
   /** The data of the earlier rounds. */
   readonly rounds?: readonly string[];
   /** The ids of all signals of the job, of which it has forgotten those before `first`. */
@@ -25,7 +26,7 @@ export function hasStarted(
 }
 
 export function headOf(
-  { id, entries, cause, isCancelled, children, rounds, signalIds: ids }: NaiveJournal = {
+  { id, entries, cause, isCancelled, children, surplus, rounds, signalIds: ids }: NaiveJournal = {
     id: 0,
     entries: [],
   },
@@ -60,6 +61,7 @@ export function headOf(
     ...(isCancelled && { isCancelled }),
     ...(children !== undefined && { children }),
     ...(outcomes.length > 0 && { outcomeBytes }),
+    ...(surplus && { surplus }),
     ...(rounds && { round: rounds.length + 1, firstData: digestOf(rounds[0] ?? "") }),
     ...(ids && { signalIds: { owner: ids.owner, first: ids.first, next: ids.all.length } }),
   };

@@ -12,6 +12,7 @@ import { recordedError } from "../../protocol/journals.ts";
 import type { JournalEntry, NewEntry, ParentLink } from "../../protocol/journals.ts";
 import type { Moment } from "../moment.ts";
 import type { UndoableTables } from "../undoable-tables.ts";
+import { refusalBy } from "./capacity.ts";
 import type { DeadLetters } from "./dead-letters.ts";
 import type { Ending } from "./finished.ts";
 import type { Intake } from "./intake.ts";
@@ -91,7 +92,8 @@ export class Children {
     const { queue, id } = owner;
     const parent = { queue, id, name, journal: head.id };
     // A queue that is full of waiting parents would otherwise never have room again.
-    const mayExceed = inQueue.length > 0 && !head.children;
+    const isStuck = inQueue.length > 0 && refusalBy(records.queues.get(job.queue)) !== undefined;
+    const mayExceed = isStuck && !(head.surplus && this.#find(head.surplus));
     const result = intake.enqueue({ ...job, replace: undefined, parent }, moment, mayExceed);
     if (result.status === "full") {
       const error = recordedError("RAFT_OVERLOADED", fullQueueText(job, result));
@@ -101,6 +103,7 @@ export class Children {
       const why = `the queue ${format(job.queue)} already has a job with the id ${format(job.id)}`;
       return refuse("RAFT_ID_IN_USE", why);
     }
+    if (mayExceed) head.surplus = { queue: job.queue, id: job.id };
     head.children = (head.children ?? 0) + 1;
     const child = { queue: job.queue, id: job.id, hasUndo: given?.hasUndo };
     return { kind, name, type: "started", child };

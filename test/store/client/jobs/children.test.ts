@@ -339,6 +339,27 @@ describe("children", () => {
     expect(await kids.status()).toMatchObject({ finished: 14, delayed: 0 });
   });
 
+  test("store rule 294: a parent that fills its own queue gets its child although another child waits elsewhere", async () => {
+    await parents.configure({ maxWaiting: 1 });
+    await start(async (flow, data) => {
+      if (data === 0) return flow.receive("never");
+      if (data === 2) return "own";
+      await flow.step("fill", (s) => void s.tx.enqueue("parents", 0));
+      void flow.child("elsewhere", "kids", 1);
+      return flow.child("own", "parents", 2);
+    });
+    expect((await parent(1000))?.result).toBe("own");
+  });
+
+  test("store rule 294: a parent that restarts leaves at most one child too many in its own queue", async () => {
+    await parents.configure({ maxWaiting: 2 });
+    await start((flow, round) => {
+      void flow.child("kid", "parents", 0, { delayMs: 60_000 });
+      return round < 10 ? flow.restart(round + 1) : undefined;
+    });
+    expect(await parent(1000)).toMatchObject({ state: "delayed", round: 4 });
+  });
+
   test.each([
     ["waits (microsoft/duroxide#40)", async () => undefined],
     ["has finished (temporalio/sdk-php#113)", () => work(() => 1)],
