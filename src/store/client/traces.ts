@@ -6,7 +6,7 @@
 import type { StoreCommand } from "../protocol/commands.ts";
 import { isJobOperation, traceRule } from "../protocol/job-operations.ts";
 import type { EnqueueOperation } from "../protocol/job-operations.ts";
-import type { ClaimedJob, JobEnd } from "../protocol/jobs.ts";
+import type { ClaimedJob, EndResult, JobEnd } from "../protocol/jobs.ts";
 import type { NewEntry, SignalEntry } from "../protocol/journals.ts";
 import type { MachineQuery } from "../protocol/queries.ts";
 import type { TransactionOperation } from "../protocol/transactions.ts";
@@ -19,7 +19,7 @@ export interface Tracer {
     request: Given,
     send: (request: Given) => Promise<Value>,
   ): Promise<Value>;
-  attempt(queue: string, job: ClaimedJob): AttemptSpan;
+  attempt(queue: string, job: ClaimedJob, isWorkflow: boolean): AttemptSpan;
   /** Calls `run` as a part of the trace from the headers of a request, if there is one. */
   within<Value>(trace: string | undefined, run: () => Value): Value;
   /** Calls `run` outside of any trace. */
@@ -40,11 +40,13 @@ export interface AttemptSpan {
     step: { readonly attempt: number; readonly tx: Writes; readonly error: unknown },
     run: () => Promise<NewEntry | undefined>,
   ): Promise<NewEntry | undefined>;
+  /** Ends the span of a step that has writes. Such a step is only done if the members accept them. */
+  recorded(tx: Writes, status: EndResult["status"]): void;
   received(signal: SignalEntry): void;
   /** Records the start of a child, and returns the context for its job. */
   child(job: EnqueueOperation): string | undefined;
-  /** Adds contexts to the end of the attempt and to the writes of its handler, in place. */
-  stamp(end: JobEnd, tx: Writes): void;
+  /** Adds contexts to a record or to the end of the attempt, and to the writes of its handler, in place. */
+  stamp(end: JobEnd, tx?: Writes): void;
   end(status: string, error: unknown): void;
 }
 

@@ -36,7 +36,8 @@ const HOPS = Symbol("the number of attempts that have led to a span");
 const UPKEEP = /^(?:(?:grant|renew|end)-lease|work|finish.*|report.*|leave)$/;
 
 /** The statuses with which a call or an attempt has failed. */
-const FAILURE = /^(?:thrown|aborted|full|taken|overloaded|violation|lost|failed|retried|dead)$/;
+const FAILURE =
+  /^(?:thrown|aborted|full|taken|overloaded|violation|refused|lost|failed|retried|dead)$/;
 
 /**
  * Connects a client to the global tracer provider of OpenTelemetry. Call it before you start workers. The client then opens spans for its
@@ -85,13 +86,18 @@ const tracer: Tracer = {
   detach: (run) => context.with(ROOT_CONTEXT, run),
 };
 
-function attempt(queue: string, job: ClaimedJob): AttemptSpan {
+function attempt(queue: string, job: ClaimedJob, isWorkflow: boolean): AttemptSpan {
   const sent = contextOf(job.trace);
   const continues = sent !== ROOT_CONTEXT && hopsOf(sent) <= HOPS_PER_TRACE;
   const number = { "quorate.attempt": job.attempt };
   const process = messaging("process", SpanKind.CONSUMER, queue, job.id, number);
-  const own = open(continues ? sent : ROOT_CONTEXT, process, sent);
-  const home = continues ? sent : own;
+  // A workflow that begins a trace needs a root that has ended, because its process can die.
+  const start = messaging("start", SpanKind.PRODUCER, queue, job.id);
+  const root = continues ? sent : isWorkflow ? mark(ROOT_CONTEXT, start, sent) : undefined;
+  const own = open(root ?? ROOT_CONTEXT, process, sent);
+  const home = root ?? own;
+  /** The spans of the steps whose writes are not recorded yet, until the attempt has ended. */
+  let writers: Map<Writes, Context> | undefined = new Map();
   return {
     run: (handler) => context.with(own, handler),
     async step(task, step, run) {
@@ -105,25 +111,35 @@ function attempt(queue: string, job: ClaimedJob): AttemptSpan {
       const inner = open(parent, [`${task.kind} ${givenNameOf(task)}`, { attributes }]);
       const entry = await context.with(inner, run);
       stampWrites(step.tx, inner);
-      close(inner, entry?.type ?? "lost", step.error);
+      const hasWrites = step.tx.operations.length > 0 || step.tx.call !== undefined;
+      if (entry?.type === "done" && hasWrites && writers) writers.set(step.tx, inner);
+      else close(inner, entry?.type ?? "lost", step.error);
       return entry;
+    },
+    recorded(tx, status) {
+      const inner = writers?.get(tx);
+      if (inner && writers?.delete(tx)) close(inner, status === "ok" ? "done" : status);
     },
     received({ name: signal, trace: text }) {
       const more = { "quorate.signal.name": signal };
       mark(home, messaging("receive", SpanKind.CLIENT, queue, job.id, more), contextOf(text));
     },
-    child: (child) => mark(home, describe(child)),
+    child: (child) => textOf(mark(home, describe(child))),
     stamp(end, tx) {
-      stampWrites(tx, own);
+      if (tx !== undefined) stampWrites(tx, own);
       if (end.type === "restarted") {
         const restart = messaging("restart", SpanKind.PRODUCER, queue, job.id);
-        Object.assign(end, { trace: mark(ROOT_CONTEXT, restart, own) });
+        Object.assign(end, { trace: textOf(mark(ROOT_CONTEXT, restart, own)) });
       }
       // A job that had no context keeps this one, so that its next attempt is in the same trace.
-      const isNew = !continues && ["suspended", "failed", "dead"].includes(end.type);
+      const isNew = !continues && ["record", "suspended", "failed", "dead"].includes(end.type);
       if (end.type === "postponed" || isNew) Object.assign(end, { trace: textOf(home) });
     },
-    end: (status, error) => close(own, status, error),
+    end(status, error) {
+      for (const inner of writers?.values() ?? []) close(inner, "lost");
+      writers = undefined;
+      close(own, status, error);
+    },
   };
 }
 
@@ -177,11 +193,11 @@ function open(parent: Context, [name, given]: Description, linked = ROOT_CONTEXT
   return trace.setSpan(parent, span ?? trace.wrapSpanContext(otel.INVALID_SPAN_CONTEXT));
 }
 
-/** Records a span without a duration, and returns the text of its context. */
-function mark(...given: Parameters<typeof open>): string | undefined {
+/** Records a span without a duration, and returns its context. */
+function mark(...given: Parameters<typeof open>): Context {
   const own = open(...given);
   close(own);
-  return textOf(own);
+  return own;
 }
 
 function close(own: Context, status?: string, error?: unknown): void {

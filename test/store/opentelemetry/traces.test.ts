@@ -359,6 +359,57 @@ describe("a workflow", () => {
     expect(new Set(spans.map(traceIdOf)).size).toBe(1);
   });
 
+  test("a workflow without a context has one trace with a root, although its first attempt is killed", async () => {
+    const { db, paths, spans } = await start();
+    const other = db.connect();
+    instrument(other);
+    const order = (ship: () => unknown) =>
+      workflow(async (_, flow) => {
+        await flow.step("charge", () => 1);
+        await flow.step("ship", ship);
+      });
+    let kill: ((crashed: Promise<unknown>) => void) | undefined;
+    const killed = new Promise((resolve) => (kill = resolve));
+    void other.queue("q").work(order(() => new Promise(() => kill?.(other.crash()))));
+
+    await db.connect().queue("q").enqueue(1);
+    await killed;
+    void db.queue("q").work(order(() => 2));
+    await db.advance(60_000);
+
+    expect(paths().filter((path) => path.includes("step"))).toEqual([
+      "start q > step charge",
+      "start q > step ship",
+    ]);
+    expect(new Set(spans.map(traceIdOf)).size).toBe(1);
+  });
+
+  test("the span of a step says whether its writes have taken effect", async () => {
+    const { db, named, open } = await start();
+    await db.put("text", "");
+    void db.queue("q").work(
+      workflow(async (_, flow) => {
+        await flow.step("write", (s) => void s.tx.increment(s.attempt === 1 ? "text" : "n", 1));
+        await flow.step("call", (s) => s.tx.use(shop).refuse("no"), { maxAttempts: 1 });
+      }),
+    );
+
+    await db.queue("q").enqueue(1);
+    await db.advance(10_000);
+
+    const ends = [...named("step write"), ...named("step call")].map(({ attributes, status }) => [
+      attributes["quorate.status"],
+      status.code,
+    ]);
+    const { ERROR, UNSET } = otel.SpanStatusCode;
+    expect(ends).toEqual([
+      ["refused", ERROR],
+      ["done", UNSET],
+      ["refused", ERROR],
+    ]);
+    expect(open.size).toBe(0);
+  });
+
   test("a workflow without a context stays in the trace of its first attempt after a wait", async () => {
     const { db, spans, named } = await start();
     void db.queue("q").work(

@@ -465,6 +465,7 @@ export class StoreModel {
     const reason = isFull ? JOURNAL_IS_FULL : this.#operateForJob(job, end.operations, moment);
     if (reason !== undefined) return { status: "refused", reason };
     if (end.isProgress) Object.assign(job, { attempt: 1, sharedLosses: 0 });
+    job.trace = end.trace ?? job.trace;
     record(this.jobs, job, end.entries, this.bounds.ancestors, moment);
     const { id, entries } = this.jobs.append(job, []);
     return {
