@@ -47,6 +47,7 @@ export async function fillStore(client: Client, propose: Propose): Promise<Recor
   await propose({ type: "raise-versions", versions: "versioned=2" });
   // From now on, the effects of each machine name its version.
   await client.use(seats).reserve("A2", "bob");
+  await addTracedJob(propose);
   const ids = {
     idempotencyKey: await beginWorkflow(client),
     twoPhase: await beginTwoPhase(client),
@@ -228,6 +229,13 @@ async function failJobs(client: Client, propose: Propose): Promise<void> {
   while ((await client.listLeases()).some(({ id }) => id === lease)) await delay(10);
   const { delayed, waiting } = await client.queue(queue).status();
   assert.deepEqual([delayed, waiting], [3, 1], "the leader has taken jobs back: run this again");
+}
+
+/** Leaves a job and its signal, each with a trace context. */
+async function addTracedJob(propose: Propose): Promise<void> {
+  const trace = `00-${"a".repeat(32)}-${"b".repeat(16)}-01 1 vendor=state`;
+  await propose({ ...jobOf("traced", "a"), trace });
+  await propose({ type: "send", queue: "traced", job: "a", name: "paid", data: "7", trace });
 }
 
 function jobOf(queue: string, id: string): StoreCommand<"enqueue"> {

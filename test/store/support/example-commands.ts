@@ -2,6 +2,9 @@
 
 import type { CommandType, StoreCommand } from "../../../src/store/protocol/commands.ts";
 
+/** The fast encodings of plain calls and jobs have no place for a context. */
+const TRACE = `00-${"a".repeat(32)}-${"b".repeat(16)}-01 0 `;
+
 export const put = { type: "put", key: "k", value: "v" } as const;
 export const get = { type: "get", key: "k" } as const;
 export const absent = { key: "k", expected: { type: "absent" } } as const;
@@ -319,6 +322,10 @@ export const EXAMPLES: {
     [
       { type: "call", machine: "m", name: "n", arguments: [1, undefined], id: "i" },
       "04 95 a463616c6c a16d a16e 9201d40000 a169",
+    ],
+    [
+      { type: "call", machine: "m", name: "n", arguments: [], id: "i", trace: TRACE },
+      `04 96 a463616c6c a16d a16e 90 a169 d93a${Buffer.from(TRACE).toString("hex")}`,
     ],
   ],
   effects: [

@@ -201,7 +201,7 @@ describe("children", () => {
   });
 
   test.each([
-    ["deleteDeadLetters (taskforcesh/bullmq#1752)", () => kids.deleteDeadLetters()],
+    ["deleteDeadLetters (taskforcesh/bullmq#800, #1752)", () => kids.deleteDeadLetters()],
     ["delete", () => kids.delete("c")],
     ["cancel", () => kids.cancel("c")],
   ])("store rule 292: a parent can catch the end of a dead child by %s", async (_, end) => {
@@ -433,7 +433,7 @@ describe("children", () => {
     expect([(await parent())?.state, log]).toEqual(["undone", ["undo first"]]);
   }, 120_000);
 
-  test("2,000 children with the largest data and results of 8,000 bytes fit into one Promise.all (taskforcesh/bullmq#800) @slow", async () => {
+  test("2,000 children with the largest data and results of 8,000 bytes fit into one Promise.all @slow", async () => {
     const all = Array.from({ length: 2000 }, (_, at) => String(at).padEnd(16_000));
     await start(async (flow) => {
       const results = await Promise.all(all.map((data) => flow.child("kid", "kids", data)));

@@ -3,12 +3,14 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import type { NaiveJob } from "../../../../sim/simulator/store/model/naive-jobs.ts";
+import { headOf } from "../../../../sim/simulator/store/model/naive-journals.ts";
 import { StoreModel } from "../../../../sim/simulator/store/model/store-model.ts";
 import type { StoreCommand } from "../../../../src/store/protocol/commands.ts";
 import { PRIORITIES } from "../../../../src/store/protocol/job-operations.ts";
 import { DEFAULT_SETTINGS } from "../../../../src/store/protocol/jobs.ts";
 import type { JobOperation } from "../../../../src/store/protocol/job-operations.ts";
 import type { JobEnd, JobStatus, WorkerId } from "../../../../src/store/protocol/jobs.ts";
+import type { JournalEntry } from "../../../../src/store/protocol/journals.ts";
 import { QueueStore, recordOf } from "../../support/queue-store.ts";
 
 const QUEUES = ["q", "q", "q", "r"];
@@ -57,6 +59,15 @@ const operations = fc.array(
 );
 const reason = fc.constantFrom("x", "y");
 const end = fc.oneof(
+  {
+    weight: 2,
+    arbitrary: fc.record({
+      type: of("restarted"),
+      data,
+      seen: fc.nat(3),
+      unread: fc.subarray([0, 1]),
+    }),
+  },
   { weight: 6, arbitrary: fc.record({ type: of("done"), operations, result: option(data) }) },
   { weight: 8, arbitrary: fc.record({ type: of("failed"), reason }) },
   { weight: 2, arbitrary: fc.record({ type: of("dead"), reason, isFinal: fc.boolean() }) },
@@ -72,6 +83,17 @@ const end = fc.oneof(
     }),
   },
 );
+const children = fc.record({
+  type: of("children"),
+  at: fc.nat(6),
+  entries: fc.array(
+    fc.tuple(fc.constantFrom("started", "started", "retried", "cancelling"), enqueue),
+    {
+      minLength: 1,
+      maxLength: 3,
+    },
+  ),
+});
 const action = fc.oneof(
   { weight: 12, arbitrary: enqueue },
   { weight: 5, arbitrary: replace },
@@ -214,7 +236,7 @@ const action = fc.oneof(
   },
 );
 const history = fc.array(action, { maxLength: 60, size: "max" });
-type Action = typeof action extends fc.Arbitrary<infer Each> ? Each : never;
+type Action = typeof action | typeof children extends fc.Arbitrary<infer Each> ? Each : never;
 
 /** A value of the store, and the properties that it must have. */
 type Compared = readonly [actual: unknown, expected: object];
@@ -288,6 +310,8 @@ class Run {
         const claim = Math.max(1, claims - step.back);
         return { type: "finish", ...worker, ends: [recordOf(claim)] };
       }
+      case "children":
+        return this.#children(step);
       case "grant-lease":
         return { ...step, host: "host", process: 1 };
       case "end-lease":
@@ -335,6 +359,29 @@ class Run {
     return { type: "finish", ...worker, ends };
   }
 
+  /** Lets a running job add and cancel children. */
+  #children(step: Extract<Action, { type: "children" }>): StoreCommand {
+    const running = this.model.jobs.jobs.filter(({ state }) => state === "running");
+    const {
+      worker = this.#workerAt(0),
+      claim = 1,
+      journal,
+    } = running[step.at % running.length] ?? {};
+    const entries = step.entries.map(([type, job]) => {
+      const child = { queue: job.queue, id: job.id };
+      return {
+        kind: "child",
+        name: job.id,
+        type,
+        child,
+        ...(type !== "cancelling" && { job }),
+      } as const;
+    });
+    const trace = `00-${"a".repeat(32)}-${"b".repeat(16)}-01 ${step.at} `;
+    const ends = [{ ...recordOf(claim), after: headOf(journal).recorded, entries, trace }];
+    return { type: "finish", lease: worker.lease, request: worker.request, ends };
+  }
+
   #workerAt(position: number): WorkerId {
     return this.workers.at(-1 - position) ?? { lease: 1, request: 1 };
   }
@@ -363,6 +410,13 @@ class Run {
       const found = await actual.jobs(name);
       const letters = model.letters(name);
       compared.push([found, byId], [await actual.dead(name), letters.map(letterOf)]);
+      for (const { id: each, journal } of [...jobs, ...letters].filter((job) => job.journal)) {
+        const { job } = await actual.query({ type: "job", queue: name, id: each });
+        const page = { type: "journal", id: job?.journal?.id ?? 0, after: 0, wait: false } as const;
+        const { entries } = await actual.query(page);
+        compared.push([job?.journal, headOf(journal)]);
+        compared.push([entries.map(textOf), journal?.entries.map(textOf) ?? []]);
+      }
       const done = model.finished.jobs.filter((job) => job.queue === name && job.state === "done");
       const kept = await actual.query({ type: "jobs", queue: name, state: "done", limit: 1_000 });
       const shown = kept.jobs.map(({ failures, ...job }) => {
@@ -404,12 +458,17 @@ class Run {
   }
 }
 
+function textOf(entry: JournalEntry): string {
+  const end = entry.kind === "signal" ? [] : [entry.type, entry.error?.message];
+  return [entry.kind, entry.name, entry.value, ...end].join();
+}
+
 function letterOf({ id: name, data: text, reason: why, attempt, isUndoing }: NaiveJob) {
   return { id: name, data: text, reason: why, attempt, isUndoing };
 }
 
-function claimedOf({ claim, id: name, key, attempt, isUndoing, ...job }: NaiveJob) {
-  return { claim, id: name, data: job.data, key, attempt, isUndoing };
+function claimedOf({ claim, id: name, key, attempt, isUndoing, trace, ...job }: NaiveJob) {
+  return { claim, id: name, data: job.data, key, attempt, isUndoing, ...(trace && { trace }) };
 }
 
 function statusOf({ id: name, state, since, key, priority, attempt }: NaiveJob) {
@@ -453,5 +512,25 @@ test("queues with suspects and a rate limit start the same jobs as those arrays"
       },
     ),
     { numRuns: 25 },
+  );
+});
+
+test("parents and their children have the same states and journals as those arrays", async () => {
+  const others = action.filter(({ type }) => !/^(burst|work|leave|attendance|clock)$/.test(type));
+  const family = fc.oneof(children, others, others, others);
+  await fc.assert(
+    fc.asyncProperty(
+      fc.constantFrom(1, 2, 6),
+      fc.array(family, { maxLength: 60, size: "max" }),
+      async (maxWaiting, actions) => {
+        const run = new Run();
+        await run.start(1);
+        const settings = { type: "configure-queue", queue: "q", maxWaiting };
+        for (const each of [settings, ...actions] as Action[])
+          for (const [actual, expected] of await run.step(each))
+            expect(actual).toMatchObject(expected);
+      },
+    ),
+    { numRuns: Number(process.env["RUNS"] ?? 50) },
   );
 });

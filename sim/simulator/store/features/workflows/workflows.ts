@@ -73,7 +73,7 @@ async function guide(process: Process, trip: Trip): Promise<void> {
   const { store, clock, rng, ending, shared } = process;
   const { id, plot } = trip;
   shared(Trips).all.set(id, trip);
-  if (plot === "fail") await store.queue(TRIPS).configure({ keep: { bytes: KEPT_BYTES } });
+  if (plot === "fail") await store.queue(TRIPS).configure({ keep: { bytes: 2 * KEPT_BYTES } });
   // S56 would blame a lost process for a `cancel` at the same moment.
   const priority = plot === "cancel" ? "high" : "normal";
   await store.queue(TRIPS).enqueue(plot, { id, priority, ...RETRIES, timeoutMs: 10_000 });
@@ -121,7 +121,11 @@ async function finishTrips(process: Process): Promise<Step> {
     await pause(clock, 250);
   stopping.abort();
   await working;
-  const jobs = await Promise.all(trips.map(({ id }) => queue.get(id, CALL))).catch(ignoreFault);
+  // Only now are the first jobs so old that the queue may delete them.
+  const jobs = await queue
+    .configure({ keep: { bytes: KEPT_BYTES } }, CALL)
+    .then(() => Promise.all(trips.map(({ id }) => queue.get(id, CALL))))
+    .catch(ignoreFault);
   return says("has finished all workflows", (scene) => {
     const left = scene.model.store.jobs.jobs.find((job) => job.queue === TRIPS);
     if (process.bears.busyWorkers)
