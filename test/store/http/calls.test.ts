@@ -317,6 +317,11 @@ test("a workflow shows its steps, and gets a repeated signal once", async () => 
   expect((await front.post("jobs/send", { ...signal, data: "x".repeat(16_384) })).status).toBe(413);
   await front.call("jobs/send", { ...job, name: "paid", data: null });
   expect(await queue.result("j")).toEqual([Uint8Array.of(1), null]);
+  const { steps = [] } = (await queue.get("j")) ?? {};
+  const ends = steps.map(({ endedAt }) => ({ state: "done", endedAt: endedAt?.toJSON() }));
+  expect(await front.call("jobs/get", job)).toMatchObject({
+    job: { state: "done", steps: [ends[0], ends[1]] },
+  });
   expect(await front.call("jobs/send", signal)).toEqual({ status: "not-found" });
 });
 

@@ -531,6 +531,6 @@ test("parents and their children have the same states and journals as those arra
             expect(actual).toMatchObject(expected);
       },
     ),
-    { numRuns: Number(process.env["RUNS"] ?? 50) },
+    { numRuns: 100 },
   );
 });

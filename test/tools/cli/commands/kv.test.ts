@@ -404,6 +404,7 @@ Steps:    DATE step "reserve": done after TIME {"$bytes":"AQ=="}
     for (const args of [["1", "--signal-id", "e"], ["2", "--signal-id", "e"], []])
       expect((await send(...args)).stdout).toBe('Sent the signal to the job "a".\n');
     expect(await queue.result("a")).toEqual([1, null]);
+    expect((await jobs("show", "orders", "a")).stdout).toMatch(/receive "paid#2": done after /);
     expect(await send("--json")).toMatchObject({ code: 1, stdout: '{"sent":false}\n' });
   });
 
