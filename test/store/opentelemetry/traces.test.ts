@@ -73,6 +73,12 @@ function inSpan<Value>(name: string, run: () => Value): Promise<Awaited<Value>> 
   });
 }
 
+const orderWith = (ship: () => unknown) =>
+  workflow(async (_, flow) => {
+    await flow.step("charge", () => 1);
+    await flow.step("ship", ship);
+  });
+
 const idle = () => Promise.resolve();
 const traceIdOf = (span: ReadableSpan | undefined) => span?.spanContext().traceId;
 const linksOf = (span: ReadableSpan | undefined) => span?.links.map((link) => link.context.spanId);
@@ -363,18 +369,13 @@ describe("a workflow", () => {
     const { db, paths, spans } = await start();
     const other = db.connect();
     instrument(other);
-    const order = (ship: () => unknown) =>
-      workflow(async (_, flow) => {
-        await flow.step("charge", () => 1);
-        await flow.step("ship", ship);
-      });
     let kill: ((crashed: Promise<unknown>) => void) | undefined;
     const killed = new Promise((resolve) => (kill = resolve));
-    void other.queue("q").work(order(() => new Promise(() => kill?.(other.crash()))));
+    void other.queue("q").work(orderWith(() => new Promise(() => kill?.(other.crash()))));
 
     await db.connect().queue("q").enqueue(1);
     await killed;
-    void db.queue("q").work(order(() => 2));
+    void db.queue("q").work(orderWith(() => 2));
     await db.advance(60_000);
 
     expect(paths().filter((path) => path.includes("step"))).toEqual([
@@ -389,7 +390,7 @@ describe("a workflow", () => {
     await db.put("text", "");
     void db.queue("q").work(
       workflow(async (_, flow) => {
-        await flow.step("write", (s) => void s.tx.increment(s.attempt === 1 ? "text" : "n", 1));
+        await flow.step("write", (s) => s.tx.increment(s.attempt === 1 ? "text" : "n", 1));
         await flow.step("call", (s) => s.tx.use(shop).refuse("no"), { maxAttempts: 1 });
       }),
     );

@@ -459,8 +459,8 @@ class Run {
 }
 
 function textOf(entry: JournalEntry): string {
-  const end = entry.kind === "signal" ? [] : [entry.type, entry.error?.message];
-  return [entry.kind, entry.name, entry.value, ...end].join();
+  const outcome = entry.kind === "signal" ? [] : [entry.type, entry.error?.message];
+  return [entry.kind, entry.name, entry.value, ...outcome].join();
 }
 
 function letterOf({ id: name, data: text, reason: why, attempt, isUndoing }: NaiveJob) {
