@@ -38,3 +38,10 @@ function asciiIn(bytes: Uint8Array, start: number, list: number[] | undefined): 
 export function compareText(left: string, right: string): number {
   return left < right ? -1 : left === right ? 0 : 1;
 }
+
+/** Returns the entries in the order of their keys. */
+export function sortedByKey<Entry extends readonly [string, ...unknown[]]>(
+  entries: Iterable<Entry>,
+): Entry[] {
+  return [...entries].toSorted(([left], [right]) => compareText(left, right));
+}

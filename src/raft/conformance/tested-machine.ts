@@ -1,6 +1,6 @@
 /** Calls a state machine under test as a node would. */
 
-import { compareText } from "../codec/text.ts";
+import { sortedByKey } from "../codec/text.ts";
 import type { LogIndex } from "../core/types.ts";
 import { messageOf } from "../errors.ts";
 import type { AppliedCommand, NoteChange, StateMachine } from "../interfaces/state-machine.ts";
@@ -78,7 +78,7 @@ export class Tested {
     const all: StateRecord[] = [];
     if (Symbol.asyncIterator in records) for await (const page of records) all.push(...page);
     else all.push(...records);
-    return structuredClone(all).toSorted(([left], [right]) => compareText(left, right));
+    return sortedByKey(structuredClone(all));
   }
 
   async #flushToRead(): Promise<void> {

@@ -1,6 +1,6 @@
 /** Keeps sessions in the notes of a durable state. They are in tables in memory, and each flush gets the records that have changed. */
 
-import { compareText } from "../codec/text.ts";
+import { sortedByKey } from "../codec/text.ts";
 import type { LogIndex } from "../core/types.ts";
 import type { Note, NoteChange } from "../interfaces/state-machine.ts";
 import type { StateTable, Tables, ValueCodec } from "../interfaces/tables.ts";
@@ -41,7 +41,7 @@ export class SessionNotes {
   /** Fills `tables` from the notes of a state that was just opened at `index`. An empty state has no sessions, whatever notes are left. */
   async load(tables: Tables, notes: Iterable<Note>, index: LogIndex): Promise<void> {
     if (index === 0) return await this.replace(tables, notes);
-    const own = this.#find(notes).toSorted(([left], [right]) => compareText(left, right));
+    const own = sortedByKey(this.#find(notes));
     await tables.restore(encodeSnapshot([own]));
   }
 

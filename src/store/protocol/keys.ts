@@ -222,7 +222,7 @@ export interface RangeQuery {
   readonly reverse: boolean;
 }
 
-/** A query for a key or a range, for `RaftNode.read` on a member that runs `kvStore`. */
+/** A query for a key or a range. */
 export type KeyQuery = GetQuery | RangeQuery;
 
 /** The rule for the start or end of a range. A bound need not be a valid key: it can be empty, or longer than a key. */

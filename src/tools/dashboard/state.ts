@@ -181,3 +181,9 @@ export interface Playground {
   /** Called when the first page has opened and when the last one was closed. */
   onPages(arePagesOpen: boolean): void;
 }
+
+/** Returns the leader with the highest term: an older one may not know yet that it was replaced. */
+export function leaderOf(members: readonly Member[]): Member | undefined {
+  const leaders = members.filter(({ state }) => state === "leader");
+  return leaders.toSorted((a, b) => b.term - a.term)[0];
+}

@@ -1,6 +1,7 @@
 /** Records the last minutes of each member, the load, and what has happened in the cluster. */
 
 import type { Traffic } from "../../raft/client/index.ts";
+import { leaderOf } from "./state.ts";
 import type { Control, LoadPoint, Member, Note, Span } from "./state.ts";
 
 /** Time that the timeline covers, in milliseconds. */
@@ -70,11 +71,6 @@ function changesBetween(before: readonly Member[], after: readonly Member[]): re
   else if (next === undefined && leader !== undefined)
     changes.push({ type: "bad", text: `${leader.id} no longer leads` });
   return changes;
-}
-
-function leaderOf(members: readonly Member[]): Member | undefined {
-  const leaders = members.filter(({ state }) => state === "leader");
-  return leaders.toSorted((a, b) => b.term - a.term)[0];
 }
 
 /** The text for the event that puts a process into each state. */

@@ -12,6 +12,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { Command } from "commander";
 import { onTestFinished, vi } from "vitest";
+import { isRaftError } from "../../../src/raft/errors.ts";
 import { describeFailure, exitCodeOf } from "../../../src/tools/cli/failures.ts";
 import {
   freeBasePort,
@@ -242,12 +243,24 @@ export async function untilLed(members: readonly Member[]): Promise<void> {
   await Promise.any(members.map((member) => member.shows(/ leader in term /)));
 }
 
-/** Starts a cluster of three processes. The caller must stop it. */
-export function runningCluster(
+/** Maximum number of attempts to start a cluster. Another program can take a free port before the member binds it. */
+const START_ATTEMPTS = 5;
+
+/** Starts a cluster of three processes on free ports, with its data in a subfolder of `folder`. The caller must stop it. */
+export async function runningCluster(
   folder: string,
   nodeArguments: readonly string[] = QUICK,
 ): Promise<LocalCluster> {
-  return LocalCluster.startOnFreePorts({ folder, nodeArguments, program: PROGRAM });
+  for (let attempt = 1; ; attempt += 1) {
+    const place = { folder: join(folder, String(attempt)), basePort: await freePorts() };
+    const cluster = new LocalCluster({ ...place, nodeArguments, program: PROGRAM });
+    try {
+      await cluster.start();
+      return cluster;
+    } catch (error) {
+      if (attempt === START_ATTEMPTS || !isRaftError(error, "RAFT_ADDRESS_IN_USE")) throw error;
+    }
+  }
 }
 
 export function endpointsFrom(basePort: number): string {

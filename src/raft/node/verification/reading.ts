@@ -1,6 +1,6 @@
 /** A member's part in one check: it waits for the log index, captures its state there, and computes the checksum while later commands are applied. */
 
-import { compareText } from "../../codec/text.ts";
+import { sortedByKey } from "../../codec/text.ts";
 import type { LogIndex } from "../../core/types.ts";
 import { messageOf } from "../../errors.ts";
 import type { Clock } from "../../interfaces/clock.ts";
@@ -73,7 +73,7 @@ export class Reading {
   ): Promise<void> {
     if (records === undefined) return this.giveUp("its state machine has no method records");
     if (Symbol.asyncIterator in records) await this.#read(records);
-    else for (const record of inOrder(records)) this.#builder.add(record);
+    else for (const record of sortedByKey(records)) this.#builder.add(record);
     this.result ??= { checksum: this.#builder.finish(), problem: undefined };
   }
 
@@ -94,8 +94,4 @@ export class Reading {
       since = clock.now();
     }
   }
-}
-
-function inOrder(records: Iterable<StateRecord>): readonly StateRecord[] {
-  return [...records].toSorted(([left], [right]) => compareText(left, right));
 }

@@ -1,5 +1,6 @@
 /** One sentence about the cluster, which an operator reads first, and the list of what has happened. */
 
+import { leaderOf } from "../state.ts";
 import type { DashboardState, Member, Note, StateCheck } from "../state.ts";
 import { find, list, make, Rows, setText, timeOfDay } from "./dom.ts";
 import { isDiskAlmostFull } from "./members.ts";
@@ -41,12 +42,6 @@ function withCheck(summary: Summary, check: StateCheck | undefined): Summary {
       : "No majority has the same state";
   const text = `A check has found this on ${time}. To see where: quorate verify. ${summary.title}. ${summary.text}`;
   return { type: "bad", title, text };
-}
-
-/** Returns the leader with the highest term: an older one may not know yet that it was replaced. */
-function leaderOf(members: readonly Member[]): Member | undefined {
-  const leaders = members.filter(({ state }) => state === "leader");
-  return leaders.toSorted((a, b) => b.term - a.term)[0];
 }
 
 function summaryOf(members: readonly Member[]): Summary {
