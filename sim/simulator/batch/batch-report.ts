@@ -1,7 +1,7 @@
 /** The result of a batch of seeds: totals, the states that were reached, and the verdict. */
 
 import { plural } from "../util/plural.ts";
-import { GUARANTEES, STATES } from "../engine/recorder.ts";
+import { GUARANTEES, STATES, STATES_OF_UPKEEP } from "../engine/recorder.ts";
 import type { State } from "../engine/recorder.ts";
 import type { Profile } from "../schedule/schedule.ts";
 import type { SeedResult } from "./seed-run.ts";
@@ -9,7 +9,7 @@ import { COUNTED_LIMITS } from "../schedule/limits.ts";
 
 /** Number of seeds after which a batch must have reached all states that its profile can reach. */
 const ENOUGH_SEEDS = 50;
-/** Number of usual seeds of the profile `default` after which a batch must have reached all limits. */
+/** Number of usual seeds of the profile `default` after which a batch must have reached all limits, and the states of upkeep. */
 const ENOUGH_FOR_LIMITS = 300;
 /** Maximum number of missed limits that the text names. */
 const SHOWN_LIMITS = 8;
@@ -54,7 +54,7 @@ const OPTIONAL_IN_SMALL_CLUSTERS: readonly State[] = [
 
 /** The groups of faults in the summary. A fault belongs to the first group that matches its type. */
 const FAULT_GROUPS: Readonly<Record<string, RegExp>> = {
-  "crashes and pauses": /^(?:crash|pause|slow)/,
+  "crashes and pauses": /^(?:crash|stop|pause|slow)/,
   "disk faults": /disk|-fail|quota|bit-rot|damage|lose-batch/,
   "clock faults": /^clock/,
   "actions of an operator": /member|change|^move|short-list|new-cluster|recover|restore|transfer/,
@@ -75,6 +75,9 @@ const STATE_WORDS: Readonly<Record<string, string>> = {
   segmentsGivenUp: "deleted log files",
   membersChanged: "changes of the members",
   configurationsDropped: "a snapshot that replaces a change of the members",
+  slowHolders: "slow holders of read leases",
+  commandsBeforeCaptures: "commands between a flush and a capture",
+  watchesAfterStopAndCrash: "watches after a stop and a crash",
   clustersRecovered: "a recovery after the loss of a majority",
 } satisfies Partial<Record<State, string>>;
 
@@ -156,7 +159,7 @@ export class BatchReport {
       ...(nodes < 3 ? OPTIONAL_IN_SMALL_CLUSTERS : []),
     ];
     // In a mix, each profile has only a part of the seeds.
-    this.#excused = profiles.flatMap(excusedIn);
+    this.#excused = [...profiles.flatMap(excusedIn), ...STATES_OF_UPKEEP];
   }
 
   add(result: SeedResult): void {
@@ -196,7 +199,10 @@ export class BatchReport {
       this.#seeds < ENOUGH_SEEDS
         ? []
         : STATES.filter((state) => this.#states.get(state) === 0 && !this.#excused.includes(state));
-    if (this.#usualShare * this.#seeds >= ENOUGH_FOR_LIMITS) unreached.push(...this.#missedLimits);
+    if (this.#usualShare * this.#seeds >= ENOUGH_FOR_LIMITS) {
+      const states = STATES_OF_UPKEEP.filter((state) => this.#states.get(state) === 0);
+      unreached.push(...states, ...this.#missedLimits);
+    }
     const violations = this.#bad.length;
     const held = this.#states.get("operationsOk") === 0 ? "empty" : "ok";
     const cpu = process.cpuUsage(this.#beginCpu);

@@ -13,6 +13,7 @@ import type { ClientNetwork } from "../network/client-link.ts";
 import type { Ghost } from "../safety/ghost.ts";
 import type { Schedule } from "../schedule/schedule.ts";
 import type { Oscillator } from "../engine/clock.ts";
+import type { State } from "../engine/recorder.ts";
 import type { Actor, Scheduler } from "../engine/scheduler.ts";
 import type { ClientOperation } from "../engine/trace.ts";
 
@@ -55,6 +56,8 @@ export interface WorkloadWorld<Operation extends ClientOperation> {
   /** Returns what the checks know about the present cluster. */
   readonly ghost: () => Ghost;
   readonly checks: () => ApplicationChecks<ClientOperation>;
+  /** Counts a situation that a batch has to reach. */
+  readonly count: (state: State) => void;
   readonly onInvoke: (operation: Operation) => void;
   readonly onReturn: (operation: Operation) => void;
 }

@@ -130,6 +130,10 @@ function applyToNode(
   switch (action.type) {
     case "crash":
       return crash(world, nodes);
+    case "stop":
+      if (!process.stop()) return undefined;
+      world.expectStop(slot, action.downMs);
+      return { nodes };
     case "crash-many":
       return crash(
         world,

@@ -274,7 +274,8 @@ function heal(simulation: Simulation, core: readonly number[]): void {
     process.oscillator.drift(0);
     process.incarnation?.clock.rearm();
     // A node that has met a fault, or has read damaged data, is about to stop.
-    if (process.node === undefined || process.incarnation?.isHurt === true)
+    const { isHurt, isStopping } = process.incarnation ?? {};
+    if (process.node === undefined || isHurt === true || isStopping === true)
       simulation.crash(process.slot);
     // The bounds of this phase are for the usual options.
     process.keepsUsualOptions = true;

@@ -6,6 +6,7 @@
  */
 
 import { UNNAMED } from "../../../src/raft/interfaces/state-machine.ts";
+import type { StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
 import { USAGE } from "../disk/device.ts";
 import { withOptionsOfStart } from "../schedule/different-options.ts";
 import { limitsOf, measuresDisks } from "../schedule/limits.ts";
@@ -22,6 +23,8 @@ import type { SimDisk } from "../disk/disk.ts";
 import { StateDisk } from "../disk/state-disk.ts";
 import { SimTransport } from "../network/network.ts";
 import type { SimNetwork } from "../network/network.ts";
+import type { State } from "../engine/recorder.ts";
+import { readingFlushedState } from "./flushed-machine.ts";
 import { observed } from "./observed-machine.ts";
 import { observedStorage } from "./observed-storage.ts";
 import { Rng } from "../util/random.ts";
@@ -45,6 +48,8 @@ export interface Incarnation {
   isHurt: boolean;
   /** Whether the process has found permanently damaged or missing records. It must stop then. */
   isDamaged: boolean;
+  /** Whether an orderly stop has begun. */
+  isStopping: boolean;
 }
 
 interface ProcessHooks {
@@ -54,6 +59,8 @@ interface ProcessHooks {
   readonly onStartFailed: (process: SimProcess, incarnation: Incarnation, error: unknown) => void;
   /** The node is about to be notified that a write has failed. */
   readonly onWriteFailed: (process: SimProcess) => void;
+  /** The node has reached a situation that the recorder counts. */
+  readonly onReached: (state: State) => void;
   /** The node requests a snapshot from its state machine. */
   readonly onCapture: (process: SimProcess) => void;
   /** A snapshot at `index` is now in use by the storage, or was restored by the state machine. */
@@ -164,10 +171,20 @@ export class SimProcess {
       observer: undefined,
       isHurt: false,
       isDamaged: false,
+      isStopping: false,
     };
     this.incarnation = incarnation;
     this.setTurnCost();
     void this.#boot(incarnation, rng);
+  }
+
+  /** Begins an orderly stop. Returns false if the node does not run, or is stopping already. */
+  stop(): boolean {
+    const { incarnation } = this;
+    if (incarnation?.node === undefined || incarnation.isStopping) return false;
+    incarnation.isStopping = true;
+    void incarnation.node.stop();
+    return true;
   }
 
   /** Ends the process at once. Returns the number of unsynced batches that are lost. */
@@ -292,16 +309,13 @@ export class SimProcess {
       const observer = this.#machineObserver(incarnation, observe);
       if (this.isForeign && this.disk.durable.lastIndex === 0)
         await foundElsewhere(storage(), this.name, this.#parts.places(), stateMachine.name);
+      const slow = slowed(
+        misreading(stateMachine, () => this.misreads),
+        () => this.#applying(actor),
+      );
       incarnation.node = await startNode({
         stateMachine: observed(
-          withSlowSnapshots(
-            slowed(
-              misreading(stateMachine, () => this.misreads),
-              () => this.#applying(actor),
-            ),
-            scheduler,
-            actor,
-          ),
+          withSlowSnapshots(this.#withFlushes(slow, incarnation), scheduler, actor),
           observer,
         ),
         // A client whose command the other cluster has executed does not accept this one any more.
@@ -348,6 +362,20 @@ export class SimProcess {
       if (isListed && !members.has(other.name)) members.set(other.name, other.address);
     }
     return { members: [...members].map(([id, at]) => ({ id, address: at })) };
+  }
+
+  /** S14, if the state needs a flush before each capture: no command is applied between the two. */
+  #withFlushes(machine: StateMachine, incarnation: Incarnation): StateMachine {
+    const { schedule, hooks } = this.#parts;
+    if (schedule.stateOnDisk?.readsFlushed !== true) return machine;
+    const fail = (text: string): void => {
+      if (incarnation.actor.isAlive) hooks.onViolation("S14", `breaks a promise: ${text}`);
+    };
+    return readingFlushedState(machine, fail, (flushedIndex) => {
+      const { commitIndex = 0, log } = incarnation.node?.state ?? {};
+      if (Math.min(commitIndex, log?.durableIndex ?? 0) > flushedIndex)
+        hooks.onReached("commandsBeforeCaptures");
+    });
   }
 
   /** Returns a function that delays each call of the state machine, or `undefined` if the machine is not slow. */

@@ -110,12 +110,13 @@ export function restore(
   return { nodes: [process.slot] };
 }
 
-interface Backup {
+export interface Backup {
   readonly captured: CapturedState;
   readonly chunks: readonly Uint8Array[];
 }
 
-async function readBackup(captured: CapturedState): Promise<Backup> {
+/** Reads all chunks of a backup. */
+export async function readBackup(captured: CapturedState): Promise<Backup> {
   const chunks: Uint8Array[] = [];
   for await (const chunk of captured.chunks) chunks.push(Uint8Array.from(chunk));
   return { captured, chunks };

@@ -17,6 +17,18 @@ import type {
 } from "./trace.ts";
 import { limitsReached } from "../../../src/raft/util/bounds.ts";
 
+/** Situations that only the profile `default` reaches, and only in runs of the usual length. */
+export const STATES_OF_UPKEEP = [
+  /** A leader has refused to renew the read lease of a slow holder that still reads with it. */
+  "slowHolders",
+  "backupsOfLateFollowers",
+  "backupsOfDeposedLeaders",
+  /** A committed command has waited while the state was flushed for a capture. */
+  "commandsBeforeCaptures",
+  /** Watches have resumed on a member that has restarted in an orderly way, flushed further commands, and crashed. */
+  "watchesAfterStopAndCrash",
+] as const;
+
 /** Situations that a large batch of runs has to reach. If a count stays 0, the simulator no longer tests that situation. */
 export const STATES = [
   "elections",
@@ -35,6 +47,7 @@ export const STATES = [
   /** A member has installed a snapshot while it had a newer configuration. */
   "configurationsDropped",
   "clustersRecovered",
+  ...STATES_OF_UPKEEP,
 ] as const;
 export type State = (typeof STATES)[number];
 
@@ -100,6 +113,11 @@ export class Recorder {
       membersChanged: 0,
       configurationsDropped: 0,
       clustersRecovered: 0,
+      slowHolders: 0,
+      backupsOfLateFollowers: 0,
+      backupsOfDeposedLeaders: 0,
+      commandsBeforeCaptures: 0,
+      watchesAfterStopAndCrash: 0,
     };
   }
 

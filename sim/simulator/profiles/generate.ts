@@ -9,6 +9,7 @@ import { allowsLeases } from "../schedule/leases.ts";
 import { withQuotas, withSmallLimits } from "../schedule/limits.ts";
 import { DRILL_NAMES } from "../schedule/schedule.ts";
 import type { Profile, Schedule } from "../schedule/schedule.ts";
+import { withUpkeep } from "../schedule/upkeep.ts";
 import { BASIC_FEATURES, FURTHER_FEATURES } from "../store/features/features.ts";
 import { hostile } from "../store/features/hostile/hostile.ts";
 import { indexes } from "../store/features/indexes/indexes.ts";
@@ -31,7 +32,8 @@ export function generate(seed: number, options: GenerateOptions = {}): Schedule 
   const varied = withServices(withStaging(withUpgrade(planned)));
   if (options.mayDeploy === false) return varied;
   const limited = withSmallLimits(withQuotas(withVersions(varied)));
-  return withOtherOptions(withFeatures({ ...limited, profile }, [crowds, indexes]));
+  const full = withOtherOptions(withFeatures({ ...limited, profile }, [crowds, indexes]));
+  return faults === "default" ? withUpkeep(full) : full;
 }
 
 function withBasicFeatures(schedule: Schedule): Schedule {

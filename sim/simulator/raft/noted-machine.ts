@@ -9,6 +9,7 @@ import { encodeSessionCommand } from "../../../src/raft/protocol/sessions.ts";
 import { withSessions } from "../../../src/raft/server/sessions.ts";
 import { loadWhenOpen } from "../../../src/raft/tables/load-when-open.ts";
 import { splitSnapshots } from "../../../src/raft/tables/records.ts";
+import { readingFlushedState } from "../cluster/flushed-machine.ts";
 import { wrapped } from "../cluster/wrapped-machine.ts";
 import type { Limits, Schedule } from "../schedule/schedule.ts";
 import { Rng } from "../util/random.ts";
@@ -31,7 +32,8 @@ export function notedMachine(checksums: Machine, clock: Clock, limits: Limits): 
       throw new Error(text);
     });
   const options = { sessionTimeoutMs: Number.MAX_SAFE_INTEGER };
-  const machine = withSessions(readingFlushedState(checksums, fail), options, undefined, limits);
+  const flushed = readingFlushedState(forSessions(checksums, fail), fail);
+  const machine = withSessions(flushed, options, undefined, limits);
   const sessionId = (): number => 1 + (checksums.query(undefined) as number);
   const applyOne = (entry: AppliedCommand): number => {
     const run = (command: Parameters<typeof encodeSessionCommand>[0], index = entry.index) => {
@@ -73,15 +75,10 @@ export async function withoutSessions(
   return tables.some(({ length }) => length > 0) ? tables : sessions;
 }
 
-/** Sets `readsFlushedState`, and calls `fail` if the node breaks a promise to a durable state. */
-function readingFlushedState(machine: Machine, fail: (text: string) => void): Machine {
+/** Lets the first command of each session change nothing, and calls `fail` if a closed session is in the notes. */
+function forSessions(machine: Machine, fail: (text: string) => void): Machine {
   const { durable } = machine;
   if (durable === undefined) throw new Error("the state must be on disk");
-  let [applied, flushed, isFlushing] = [0, 0, false];
-  const read = <Value>(value: Value): Value => {
-    if (flushed < applied) fail("the state is read, but not all its commands are flushed");
-    return value;
-  };
   const checkNotes = async (): Promise<void> => {
     const open = [...(await durable.readNotes())].filter(([key]) => key.includes("/session/"));
     if (open.length > 1) fail("the notes have a session that was closed");
@@ -89,27 +86,9 @@ function readingFlushedState(machine: Machine, fail: (text: string) => void): Ma
   return {
     ...wrapped(machine),
     apply(commands) {
-      applied += 1;
-      // The first command of each session changes nothing.
       const isFirst = commands[0]?.payload.length === 1;
       return isFirst ? [machine.query(undefined) as number] : machine.apply(commands);
     },
-    snapshot: () => read(machine.snapshot()),
-    records: () => read(machine.records?.() ?? []),
-    async restore(chunks) {
-      await machine.restore(chunks);
-      flushed = applied;
-    },
-    durable: {
-      ...loadWhenOpen(durable, checkNotes),
-      readsFlushedState: true,
-      async flush(index, notes) {
-        if (isFlushing) fail("two flushes run at once");
-        const count = applied;
-        isFlushing = true;
-        await durable.flush(index, notes).finally(() => (isFlushing = false));
-        flushed = Math.max(flushed, count);
-      },
-    },
+    durable: loadWhenOpen(durable, checkNotes),
   };
 }

@@ -21,7 +21,8 @@ export function faultText(action: Action, nodes: readonly number[]): string {
   if (isPlatformAction(action)) return platformText(action, all);
   switch (action.type) {
     case "crash":
-      return `${first} crashes`;
+    case "stop":
+      return `${first} ${action.type === "crash" ? "crashes" : "begins an orderly stop"}`;
     case "crash-many":
       return `${all} crash at once`;
     case "crash-on-write":

@@ -91,7 +91,7 @@ type Draft = Omit<Fault, "id">;
 /** Faults that the families can draw at any time. */
 type MixedType = Exclude<
   ActionType,
-  ReplacementType | MemberActionType | PlatformAction["type"] | "report-gone" | "quota"
+  ReplacementType | MemberActionType | PlatformAction["type"] | "report-gone" | "quota" | "stop"
 >;
 
 /**

@@ -7,6 +7,7 @@ import type { NodeLimits, SnapshotPolicy } from "../../../src/raft/node/options.
 import { MAX_CHUNK_BYTES } from "../../../src/raft/interfaces/storage.ts";
 import { drawFaults } from "./generate-faults.ts";
 import { drawCancelledJoint } from "./generate-members.ts";
+import { drawLonePattern } from "./lone-patterns.ts";
 import { Rng } from "../util/random.ts";
 import { allowsLeases, MAX_LEASE_DRIFT_PPM } from "./leases.ts";
 import type {
@@ -77,10 +78,6 @@ export function generateWith(
   const commands = withCommands(rng("commands"), enlarged(rng("large values"), profile, calls));
   const operations = inBursts(rng("bursts"), commands);
   const state = drawState(rng("state"), profile, nodes);
-  // With a state on disk, a member's own snapshots have no chunks.
-  const hasLongSnapshots =
-    state.stateOnDisk === undefined &&
-    operations.some(({ bytes = 0 }) => 3 * bytes > MAX_CHUNK_BYTES);
   const clocks = withSlowApply(rng("applying"), profile, drawClocks(rng("clocks"), nodes, profile));
   const snapshot = drawSnapshot(rng("snapshot"), profile, isTiny);
   const faults = drawFaults(rng, {
@@ -90,7 +87,7 @@ export function generateWith(
     durationMs,
     raft,
     snapshot,
-    hasLongSnapshots,
+    hasLongSnapshots: hasLongSnapshots({ ...state, operations }),
   });
   const schedule = withPrograms({
     seed,
@@ -119,6 +116,20 @@ export function generateWith(
       ? withLeases(rng("leases"), clocks, packed)
       : { operations: packed }),
   };
+}
+
+/** Whether a schedule of the profile `default` has a pattern that other faults would spoil. */
+export function hasLonePattern(schedule: Schedule): boolean {
+  const { seed, nodes } = schedule;
+  const context = { ...schedule, founders: nodes, hasLongSnapshots: hasLongSnapshots(schedule) };
+  const rng = (concern: string): Rng => new Rng(seed, `generate ${concern}`);
+  return drawLonePattern(rng, { ...context, profile: "default" }) !== undefined;
+}
+
+/** With a state on disk, a member's own snapshots have no chunks. */
+function hasLongSnapshots(parts: Pick<Schedule, "stateOnDisk" | "operations">): boolean {
+  const hasLargeValues = parts.operations.some(({ bytes = 0 }) => 3 * bytes > MAX_CHUNK_BYTES);
+  return parts.stateOnDisk === undefined && hasLargeValues;
 }
 
 function drawChecks(rng: Rng): Pick<Schedule, "verifyEveryMs"> {

@@ -228,6 +228,8 @@ export function plainer(schedule: Schedule): readonly Schedule[] {
     { ...schedule, otherOptions: undefined },
     { ...schedule, verifyEveryMs: undefined },
     { ...schedule, servicesReadEveryMs: undefined },
+    { ...schedule, backupEveryMs: undefined },
+    { ...schedule, resumesWatches: undefined },
     { ...schedule, limits: undefined },
     ...Object.keys(limits).map((name) => ({ ...schedule, limits: without(limits, name) })),
     { ...schedule, clocks },
@@ -276,6 +278,8 @@ function oddities({
     Number(rest.reportsCrashes === true) +
     Number(rest.verifyEveryMs !== undefined) +
     Number(rest.servicesReadEveryMs !== undefined) +
+    Number(rest.backupEveryMs !== undefined) +
+    Number(rest.resumesWatches === true) +
     clocks.reduce((sum, clock) => sum + differences(clock, PLAIN_CLOCK), 0) +
     clients.reduce((sum, client) => sum + 1 + differences(client, PLAIN_CLIENT), 0) +
     rest.operations.reduce((sum, each) => sum + differences(each, plainOperation(each)), 0) +

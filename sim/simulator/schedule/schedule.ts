@@ -61,6 +61,10 @@ export interface Schedule {
   readonly verifyEveryMs?: number | undefined;
   /** Mean time between two reads of the service that embeds each member of the store. Without it, there are no services. */
   readonly servicesReadEveryMs?: number | undefined;
+  /** Time between two backups of a member of the store that is behind. The others are asked less often. Without it, there are none. */
+  readonly backupEveryMs?: number | undefined;
+  /** Whether watches resume on each member of the store that has restarted. */
+  readonly resumesWatches?: boolean | undefined;
   /** The clocks, one per node. */
   readonly clocks: readonly ClockModel[];
   readonly clients: readonly ClientPlan[];
@@ -206,6 +210,8 @@ export interface DiskModel {
 interface StateModel {
   /** This node loses its state in some of its crashes, but not its log. `undefined`: no node does. */
   readonly fragile?: number | undefined;
+  /** Whether the state machines set `readsFlushedState`, and so need a flush before each capture. */
+  readonly readsFlushed?: boolean | undefined;
 }
 
 /** The clock and the speed of a node. */

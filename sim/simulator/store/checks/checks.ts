@@ -2,6 +2,7 @@
 
 import type { ApplicationChecks, AppliedBatch } from "../../safety/application-checks.ts";
 import type { LogIndex } from "../../../../src/raft/core/types.ts";
+import type { Changes } from "../../../../src/store/protocol/changes.ts";
 import type { Limits } from "../../schedule/schedule.ts";
 import { historyOf } from "./to-history.ts";
 import type { Ghost, NodeView } from "../../safety/ghost.ts";
@@ -14,6 +15,7 @@ import { problemOfWrongClock } from "./wall-clocks.ts";
 import type { Scene } from "../clients/process.ts";
 import type { FeatureChecks } from "../features/feature.ts";
 import { FEATURES } from "../features/features.ts";
+import { problemOfChanges } from "../features/watch-checks.ts";
 
 export class StoreChecks implements ApplicationChecks<KeyOperation> {
   readonly #ghost: Ghost;
@@ -49,6 +51,12 @@ export class StoreChecks implements ApplicationChecks<KeyOperation> {
   /** Returns the keys that have changed since the last call, whatever has changed them. */
   takeChangedKeys(): readonly string[] {
     return this.#machines.model.store.changed.splice(0);
+  }
+
+  /** Compares the changes of all keys after a log index with the model. Returns the first difference. */
+  problemOfChanges(after: LogIndex, found: Changes): string | undefined {
+    this.#machines.follow();
+    return problemOfChanges(this.#machines.model.store, after, found);
   }
 
   onCommit(): void {

@@ -40,7 +40,9 @@ import {
   oneTimeCode,
   randomCommand,
 } from "./random-command.ts";
+import { takeBackups } from "./backups.ts";
 import { Probes } from "./probes.ts";
+import { ResumedWatches } from "./resumed-watches.ts";
 import { Services } from "./services.ts";
 import { readEnded, steadyClocksOf } from "../checks/wall-clocks.ts";
 import type { Ending, Feature } from "../features/feature.ts";
@@ -87,6 +89,7 @@ export class StoreWorkload implements Workload<KeyOperation> {
   readonly #shared = new Map<unknown, unknown>();
   readonly #services: Services;
   readonly #probes: Probes;
+  readonly #watches: ResumedWatches;
   readonly #attempts: Attempts;
   /** Aborts when the faults have ended. */
   readonly #ending = new AbortController();
@@ -102,6 +105,7 @@ export class StoreWorkload implements Workload<KeyOperation> {
     this.#world = world;
     this.#attempts = new Attempts(world.ghost);
     this.#probes = new Probes(world);
+    this.#watches = new ResumedWatches(world);
     this.#services = new Services(world);
     world.scheduler.steadyClocks = steadyClocksOf(world.schedule);
     for (const plan of world.schedule.clients) this.#connect(plan);
@@ -116,6 +120,7 @@ export class StoreWorkload implements Workload<KeyOperation> {
 
   onStarted(member: StartedMember): void {
     this.#probes.onStarted(member);
+    this.#watches.onStarted(member);
     this.#services.onStarted(member);
   }
 
@@ -123,6 +128,7 @@ export class StoreWorkload implements Workload<KeyOperation> {
   start(): void {
     const { schedule, scheduler } = this.#world;
     const hasLeases = allowsLeases(schedule);
+    takeBackups(this.#world);
     onTime(scheduler, schedule.operations, (planned) => {
       const { client, type, key, deadlineMs, id, bytes = 0, together = [] } = planned;
       const isPlain = together.length > 0;

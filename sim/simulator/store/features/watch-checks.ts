@@ -4,10 +4,13 @@
  */
 
 import type { LogIndex } from "../../../../src/raft/core/types.ts";
+import type { Changes } from "../../../../src/store/protocol/changes.ts";
 import type { PlainValue, StoredValue } from "../../../../src/store/protocol/values.ts";
+import { deepEqual } from "../../util/deep-equal.ts";
 import { inModel } from "../clients/process.ts";
 import type { StepCheck } from "../clients/process.ts";
 import { isDataOf } from "../model/store-model.ts";
+import type { StoreModel } from "../model/store-model.ts";
 
 type Keys = ReadonlyMap<string, PlainValue>;
 
@@ -48,6 +51,27 @@ export function hasCopy(copy: Keys, index: LogIndex): StepCheck {
       `has the value ${JSON.stringify(found)} for ${key} at index ${index}, expected ${JSON.stringify(expected)}`,
     );
   };
+}
+
+/** Returns what is wrong with the changes of all keys after a log index: one that the store has not made, or one that is missing. */
+export function problemOfChanges(
+  store: StoreModel,
+  after: LogIndex,
+  { index: end, changes }: Changes,
+): string | undefined {
+  /** The log index up to which the changes of each key are known. */
+  const known = new Map<string, LogIndex>();
+  const isKnown = (key: string, index: LogIndex): boolean =>
+    store.at(key, known.get(key) ?? after)?.modifiedIndex === store.at(key, index)?.modifiedIndex;
+  for (const { key, index, value } of changes) {
+    const isInOrder = index > (known.get(key) ?? after) && index <= end;
+    if (!isInOrder || !deepEqual(store.at(key, index)?.value, value))
+      return `gets a wrong change of ${key} at index ${index}`;
+    if (!isKnown(key, index - 1)) return `misses a change of ${key} before index ${index}`;
+    known.set(key, index);
+  }
+  const missed = store.keys.find((key) => !isKnown(key, end));
+  return missed === undefined ? undefined : `misses a change of ${missed} up to index ${end}`;
 }
 
 /** The instance with this key is registered, and has not been released. */

@@ -94,6 +94,12 @@ test("300 usual seeds fail if they miss a limit, and fewer only name it", () => 
   expect(verdictWithout(["rangeBytes"], { profile: "raft", runs: 300 })).toBe("ok");
 });
 
+test("only 300 usual seeds must reach the states of upkeep", () => {
+  expect(verdictWithout(["slowHolders"], { profile: "default", runs: 299 })).toBe("ok");
+  expect(verdictWithout(["slowHolders"], { profile: "default", runs: 300 })).toBe("unreached");
+  expect(verdictWithout(["slowHolders"], { profile: "members", runs: 300 })).toBe("ok");
+});
+
 test("clusters of one or two nodes need not reach states that require three nodes", () => {
   const impossible = ["truncations", "snapshotsInstalled", "damagesNoticed"] as const;
   for (const nodes of [1, 2]) {

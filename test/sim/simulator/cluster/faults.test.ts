@@ -34,6 +34,7 @@ const ACTIONS: {
   readonly [Type in Exclude<ActionType, PlatformAction["type"]>]: Extract<Action, { type: Type }>;
 } = {
   crash: { type: "crash", target: "leader", downMs: 100 },
+  stop: { type: "stop", target: "leader", downMs: 100 },
   "crash-many": { type: "crash-many", target: 0, count: 4, downMs: 100 },
   "crash-on-write": { type: "crash-on-write", target: "leader", writes: 2, downMs: 100 },
   "crash-on-io": { type: "crash-on-io", target: "leader", operations: 2, downMs: 100 },

@@ -1,0 +1,49 @@
+/** A wrapper for a durable state machine whose snapshots could see only what it has flushed, like a second connection to SQLite. */
+
+import type { LogIndex } from "../../../src/raft/core/types.ts";
+import type { StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
+import { loadWhenOpen } from "../../../src/raft/tables/load-when-open.ts";
+import { wrapped } from "./wrapped-machine.ts";
+
+/**
+ * Sets `readsFlushedState`, and calls `fail` if the node breaks a promise to a durable state. Calls `onCapture` with the index of the last
+ * flush when the state is read.
+ */
+export function readingFlushedState<Result, Query, Answer>(
+  machine: StateMachine<Result, Query, Answer>,
+  fail: (text: string) => void,
+  onCapture?: (flushedIndex: LogIndex) => void,
+): StateMachine<Result, Query, Answer> {
+  const { durable } = machine;
+  if (durable === undefined) return machine;
+  let [applied, flushed, flushedIndex, isFlushing] = [0, 0, Infinity, false];
+  const read = <Value>(value: Value): Value => {
+    if (flushed < applied) fail("the state is read, but not all its commands are flushed");
+    onCapture?.(flushedIndex);
+    return value;
+  };
+  return {
+    ...wrapped(machine),
+    apply(commands, maxBytes) {
+      applied += 1;
+      return machine.apply(commands, maxBytes);
+    },
+    snapshot: () => read(machine.snapshot()),
+    records: () => read(machine.records?.() ?? []),
+    async restore(chunks) {
+      await machine.restore(chunks);
+      flushed = applied;
+    },
+    durable: {
+      ...loadWhenOpen(durable, () => undefined),
+      readsFlushedState: true,
+      async flush(index, notes) {
+        if (isFlushing) fail("two flushes run at once");
+        const count = applied;
+        [flushedIndex, isFlushing] = [index, true];
+        await durable.flush(index, notes).finally(() => (isFlushing = false));
+        flushed = Math.max(flushed, count);
+      },
+    },
+  };
+}
