@@ -11,6 +11,26 @@ export const counter = defineMachine("counter", {
   queries: { get: ({ counts }) => counts.get("only") ?? 0 },
 });
 
+export const tickets = defineMachine("tickets", {
+  tables: {
+    rows: table<{ round: number; team: number }>()
+      .unique("byRound", "round")
+      .index("byTeam", "team", "round")
+      .count("perTeam", "team"),
+  },
+  commands: {
+    set: ({ rows }, key: string, round: number, team: number) => rows.set(key, { round, team }),
+  },
+  queries: {
+    keyOf: ({ rows }, round: number) => rows.byRound.get(round)?.key ?? "none",
+    newest: async ({ rows }, team: number) =>
+      (await rows.byTeam.range({ equal: [team], reverse: true, limit: 1 })).entries.map(
+        ({ key }) => key,
+      ),
+    count: ({ rows }, team: number) => rows.perTeam.get(team),
+  },
+});
+
 /** Collects the garbage of this thread, and returns the MiB of its heap and its buffers. */
 export function liveMib(): number {
   // Buffers are freed in the background. The second collection waits for that.

@@ -5,6 +5,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
+import { MemberClient } from "../../src/raft/client/index.ts";
 import { freeBasePort } from "../../src/tools/cli/local-cluster/cluster.ts";
 import { median } from "../statistics.ts";
 import { judge, measure, plots } from "./report.ts";
@@ -17,7 +18,8 @@ const ROUNDS_PER_VISIT = 4;
 
 const minutes = Number(process.argv[2] ?? 60);
 assert(minutes >= 1, `the number of minutes must be at least 1, got ${process.argv[2]}`);
-const restartMinutes = Math.min(3, minutes / 3);
+/** Deployments and crashes take turns. */
+const changeMinutes = Math.min(1.5, minutes / 4);
 /** Each quarter of a short run needs samples, too. */
 const roundsPerSample = Math.min(12, Math.floor(2 * minutes));
 
@@ -25,13 +27,25 @@ const folder = mkdtempSync(join(tmpdir(), "quorate-soak-"));
 console.log(`The plots are in soak.html. A wrong result leaves the data in ${folder}.`);
 const port = await freeBasePort(3);
 const endpoints = [0, 1, 2].map((at) => `127.0.0.1:${port + at}`);
-const peers = endpoints.map((address, at) => `n${at + 1}=${address}`).join();
-const start = (id: string) => startService(id, join(folder, id), peers);
+const start = (id: string, address: string) =>
+  startService(id, join(folder, id), address, endpoints.join());
+let instances = 0;
+const launch = (address: string) => start(`n${(instances += 1)}`, address);
 
-/** The services that take calls. The first leader and one follower stay in front, and are never restarted. */
+/**
+ * The services that take calls. The first leader and one follower stay in front, and are never restarted or replaced. So they show what
+ * grows with time, and with each member that comes and goes.
+ */
 const running: Service[] = [];
-for (const service of await Promise.all(["n1", "n2", "n3"].map(start)))
+const founders = await Promise.all(endpoints.map(launch));
+const operator = MemberClient.connect(endpoints[0] as string);
+await operator.found();
+await operator.close();
+for (const service of founders) {
+  await service.ready;
   running[(await service.call("leads")) ? "unshift" : "push"](service);
+}
+await add(launch(await freeAddress()));
 const watched = running.slice(0, 2);
 const leader = running[0] as Service;
 const term = await leader.call("term");
@@ -42,7 +56,11 @@ const now = (): number => (performance.now() - began) / 60_000;
 const samples: Sample[] = [];
 const latencies = new Map(watched.map((service) => [service, [] as number[]]));
 const background: Promise<void>[] = [];
-let [rounds, visits, restarts] = [0, 0, 0];
+let [rounds, visits, deployments, crashes] = [0, 0, 0, 0];
+let lastRound: Promise<unknown> | undefined;
+let isChanging = false;
+/** The round of the last sample. */
+let sampledAt = 0;
 
 await runUntil(minutes);
 await burst(running);
@@ -55,38 +73,80 @@ console.log(table);
 // After an election, the table would compare different roles.
 check("the term", await leader.call("term"), term);
 for (const service of watched) await checkEnd(rounds, service);
-check("the states of the members", await leader.call("verify"), ["equal", "equal", "equal"]);
+check("the members", await leader.call("members"), running.map(({ id }) => id).toSorted());
+check(
+  "the states of the members",
+  await leader.call("verify"),
+  running.map(() => "equal"),
+);
 await Promise.all(running.map((service) => service.kill()));
 rmSync(folder, { recursive: true });
-console.log(`\nNo wrong result in ${rounds} rounds, ${visits} clients and ${restarts} restarts.`);
+const changes = `${deployments} deployments and ${crashes} crashes`;
+console.log(`\nNo wrong result in ${rounds} rounds, with ${visits} clients, ${changes}.`);
 process.exitCode = hasPassed ? 0 : 1;
 
 async function runUntil(minute: number): Promise<void> {
   while (now() < minute) {
     const pause = delay(ROUND_MS);
-    if (running.length === 3 && now() > (restarts + 1) * restartMinutes) background.push(restart());
+    const isDue = !isChanging && now() > (deployments + crashes + 1) * changeMinutes;
+    // A sample during a change would include a snapshot that is being sent, and make some peaks higher than others.
+    if (isDue || (!isChanging && rounds >= sampledAt + roundsPerSample)) await sample();
+    if (isDue) {
+      isChanging = true;
+      const change = deployments > crashes ? crash() : deploy();
+      background.push(change.finally(() => (isChanging = false)));
+    }
     rounds += 1;
     const pick = (offset: number) => running[(rounds + offset) % running.length] as Service;
     const writer = pick(0);
-    const writeMs = await round(rounds, writer, pick(1));
-    latencies.get(writer)?.push(writeMs);
+    lastRound = round(rounds, writer, pick(1)).then((ms) => latencies.get(writer)?.push(ms));
+    await lastRound;
     if (rounds % ROUNDS_PER_VISIT === 0)
       background.push(visit((visits += 1), endpoints, visits % 2 === 0));
-    if (rounds % roundsPerSample === 0) await sample();
     await pause;
   }
   await Promise.all(background.splice(0));
 }
 
-/** Restarts the third service, in turns after a crash and after an orderly stop. */
-async function restart(): Promise<void> {
-  const service = running.pop() as Service;
-  if ((restarts += 1) % 2 === 0) await service.call("close");
+/** Replaces the services that are not watched, one after the other. A new one has a new name and address, and an empty disk. */
+async function deploy(): Promise<void> {
+  deployments += 1;
+  for (const old of running.slice(watched.length)) {
+    await add(launch(await freeAddress()));
+    await drain(old);
+    // A voter first hands over its vote.
+    await old.call("close");
+    await old.kill();
+    rmSync(old.data, { recursive: true });
+  }
+}
+
+/** Kills a service that is not watched, and starts it again with its disk. */
+async function crash(): Promise<void> {
+  const service = running.at(-1 - ((crashes += 1) % 2)) as Service;
+  await drain(service);
   await service.kill();
-  running.push(await start(service.id));
+  await add(start(service.id, service.address));
+}
+
+async function add(starting: Promise<Service>): Promise<void> {
+  const service = await starting;
+  await service.ready;
+  running.push(service);
+}
+
+/** Sends no more calls to a service, and waits for those that it has. */
+async function drain(service: Service): Promise<void> {
+  running.splice(running.indexOf(service), 1);
+  await lastRound;
+}
+
+async function freeAddress(): Promise<string> {
+  return `127.0.0.1:${await freeBasePort(1)}`;
 }
 
 async function sample(): Promise<void> {
+  sampledAt = rounds;
   for (const [at, service] of watched.entries()) {
     const [name, minute] = [at === 0 ? "leader" : "follower", now()];
     const latency = median(latencies.get(service)?.splice(0) ?? []) || undefined;

@@ -5,16 +5,17 @@ import { randomBytes } from "node:crypto";
 import { promisify } from "node:util";
 import { defineQueue, embed, workflow } from "../../src/index.ts";
 import { rateLimitStore, sessionStore } from "../../src/store/adapters/index.ts";
-import { counter, liveMib, liveMibOfMember } from "./in-member.ts";
+import { counter, liveMib, liveMibOfMember, tickets } from "./in-member.ts";
 
 export type Calls = typeof calls;
 
-const [LIFETIME_MS = 0, PATIENCE_MS = 0] = process.argv.slice(2).map(Number);
+const [LIFETIME_MS = 0, PATIENCE_MS = 0] = process.argv.slice(3).map(Number);
 
 process.on("disconnect", () => process.exit());
 // The parent can have ended during the imports.
 if (!process.connected) process.exit();
 const db = await embed({
+  address: process.argv[2],
   machines: new URL("./in-member.js", import.meta.url),
   consistency: "lease",
   // A busy machine must not fail a call, or depose the leader.
@@ -24,7 +25,9 @@ const db = await embed({
   // The log must fill and empty several times in each quarter of the hour.
   snapshot: { everyBytes: 16 * 2 ** 20 },
 });
+process.send?.(["started"]);
 await db.ready();
+await db.waitForVersion(tickets);
 // `embed` replaces a thread that has crashed, which would hide both the crash and a leak.
 process.on("worker", () => assert.fail("the member was restarted"));
 // This keeps the read lease between two rounds.
@@ -37,11 +40,22 @@ limits.init({ windowMs: LIFETIME_MS });
 const jobs = db.queue(defineQueue<number>("jobs"));
 const flows = db.queue(defineQueue<number, void, { go: number }>("flows"));
 void jobs.work((job, tx) => tx.increment("sum/jobs", job.data));
+const parts = defineQueue<number, number>("parts");
+const doubles = defineQueue<number, number>("doubles");
+void db.queue(doubles).work(({ data }) => 2 * data);
+void db.queue(parts).work(
+  workflow(async (n, flow) => {
+    await flow.step("add", (step) => step.tx.increment("sum/children", n));
+    return (await flow.child("double", doubles, n)) - n;
+  }),
+);
 void flows.work(
   workflow(async (_, flow) => {
     const n = await flow.receive("go");
     await flow.sleep("pause", 1000);
-    await flow.step("add", (step) => step.tx.increment("sum/flows", n));
+    const halves = [Math.floor(n / 2), Math.ceil(n / 2)];
+    const [a = 0, b = 0] = await Promise.all(halves.map((half) => flow.child("half", parts, half)));
+    await flow.step("add", (step) => step.tx.increment("sum/flows", a + b));
   }),
 );
 void db.cron("tick", { everyMs: 5000 }, async ({ scheduledAt }, tx) => {
@@ -50,7 +64,7 @@ void db.cron("tick", { everyMs: 5000 }, async ({ scheduledAt }, tx) => {
   tx.put("cron/last", Number(scheduledAt));
 });
 // With the default, the finished jobs would grow for most of the hour.
-for (const name of ["jobs", "flows", "cron/tick"])
+for (const name of ["jobs", "flows", "parts", "doubles", "cron/tick"])
   await db.queue(name).configure({ keep: { jobs: 100 } });
 
 const channels = [true, false].map((durable) => db.channel<[number, string]>("news", { durable }));
@@ -98,10 +112,16 @@ const calls = {
       await db.use(counter).set(count);
       return count;
     }),
+  setTicket: (key: string, n: number, team: number) => db.use(tickets).set(key, n, team),
+  lookUp(n: number, formerN: number, team: number) {
+    const own = db.use(tickets);
+    return Promise.all([own.keyOf(n), own.keyOf(formerN), own.newest(team), own.count(team)]);
+  },
   enqueue: (n: number) => Promise.all([jobs.enqueue(n), flows.enqueue(n, { id: `f${n}` })]),
   signal: (n: number) => flows.send(`f${n}`, "go", n),
   leads: async () => (await db.member.status()).role === "leader",
   term: async () => (await db.member.status()).currentTerm,
+  members: async () => (await db.waitForLeader()).members.map(({ id }) => id).toSorted(),
   locks: () => db.listLocks(),
   verify: async () => (await db.verify()).members.map(({ result }) => result),
   heaps: async () => ({ member: await liveMibOfMember(), service: liveMib() }),

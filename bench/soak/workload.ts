@@ -19,10 +19,15 @@ const PATIENCE_MS = 120_000;
 /** The permanent data is larger than each cache. Its changes cause a snapshot every few minutes. */
 const ITEMS = 500;
 const ITEM_LENGTH = 60_000;
+/** Each round replaces one of these rows, which have indexes. */
+const TICKETS = 100;
+const TEAMS = 5;
 
-export async function startService(id: string, data: string, peers: string) {
-  const child = fork(programPath("soak/service.js"), [`${LIFETIME_MS}`, `${PATIENCE_MS}`], {
-    env: { ...process.env, QUORATE_ID: id, QUORATE_DATA: data, QUORATE_PEERS: peers },
+/** Resolves when the member listens. `ready` resolves when it belongs to the cluster, and the service takes calls. */
+export async function startService(id: string, data: string, address: string, discover: string) {
+  const flags = [address, `${LIFETIME_MS}`, `${PATIENCE_MS}`];
+  const child = fork(programPath("soak/service.js"), flags, {
+    env: { ...process.env, QUORATE_ID: id, QUORATE_DATA: data, QUORATE_DISCOVER: discover },
     execArgv: [...process.execArgv, "--expose-gc"],
   });
   child.on("exit", () => assert(child.killed, `${id} has ended`));
@@ -32,11 +37,14 @@ export async function startService(id: string, data: string, peers: string) {
     once(child, event, { signal: AbortSignal.timeout(PATIENCE_MS) }).catch((cause: unknown) => {
       throw new Error(`the wait for "${what}" of ${id} has failed`, { cause });
     });
-  await answer("ready");
+  const ready = answer("ready");
+  await answer("started");
   let calls = 0;
   return {
     id,
     data,
+    address,
+    ready,
     pid: child.pid ?? 0,
     async call<Name extends keyof Calls>(name: Name, ...args: Parameters<Calls[Name]>) {
       child.send([`${(calls += 1)}`, name, args]);
@@ -89,6 +97,11 @@ export async function round(n: number, a: Service, b: Service): Promise<number> 
 
   const counts = await Promise.all([a, b].map((each) => each.call("countWithLock", `lock${n}`)));
   check("the counts under a lock", [Math.min(...counts), Math.max(...counts)], [2 * n - 1, 2 * n]);
+  const [key, team] = [`t${n % TICKETS}`, n % TEAMS];
+  await a.call("setTicket", key, n, team);
+  const expected = [key, "none", [key], Math.ceil(Math.min(n, TICKETS) / TEAMS)];
+  check("the reads through indexes", await b.call("lookUp", n, n - TICKETS, team), expected);
+
   await Promise.all([a.call("publish", n), a.call("enqueue", n)]);
   check("a signal", await b.call("signal", n), true);
   return writeMs;
@@ -118,8 +131,9 @@ export async function checkEnd(rounds: number, service: Service): Promise<void> 
   };
   for (const prefix of ["_sessions/", "_limits/", "large/"])
     await becomes(`keys in ${prefix}`, () => service.call("hasKeys", prefix), false);
-  for (const [key, n] of Object.entries({ "sum/jobs": sum, "sum/flows": sum, "cron/repeats": 0 }))
-    await becomes(key, () => service.call("get", key), n);
+  for (const key of ["sum/jobs", "sum/flows", "sum/children"])
+    await becomes(key, () => service.call("get", key), sum);
+  check("the repeated cron jobs", await service.call("get", "cron/repeats"), 0);
   await becomes("the numbers of messages", () => service.call("heard"), [rounds, rounds]);
   await becomes("the locks", () => service.call("locks"), []);
   await becomes("cron runs", async () => (await service.call("get", "cron/last")) > endedAt, true);
