@@ -200,7 +200,7 @@ export function withShortForm<Value>(rule: Rule<Value>, short: ShortForm<Value>)
     pack(value: Value) {
       if (!short.fits(value)) return pack(rule, value);
       const list = short.pack(value);
-      while (list.at(-1) === undefined) list.pop();
+      while (list.length > 0 && list.at(-1) === undefined) list.pop();
       return list;
     },
     unpack(packed: unknown) {

@@ -29,7 +29,7 @@ interface Usual {
 const HEAD = 3;
 
 /** Extends the rule for effects. It accepts the same values, but checks and packs the usual ones faster. */
-export function withShortForm<Effects>(general: Rule<Effects>): Rule<Effects> {
+export function withShortEffects<Effects>(general: Rule<Effects>): Rule<Effects> {
   const check: Rule = (name, given) => (isUsual(given) ? NO_PROBLEMS : general(name, given));
   return Object.assign(check, general, {
     pack: (given: unknown) => (isUsual(given) ? packUsual(given) : pack(general, given)),

@@ -36,6 +36,11 @@ test.for(CASES)("%s is packed as a short list", ([, rule, value, , list]) => {
   expect(() => unpackChecked<unknown>(rule, "value", [...list, 1, 1, 1, 1])).toThrow(/value/);
 });
 
+test("an end without any value is packed as an empty list, which is refused", () => {
+  const packed = pack(endRule, { type: "done", operations: [] });
+  expect(() => unpackChecked(endRule, "end", packed)).toThrow(/end/);
+});
+
 // A short form that overlooked a new field would drop it.
 test.for(CASES)("%s is invalid if any of its declared fields is", ([, rule, value, declared]) => {
   for (const name of Object.keys(declared))
