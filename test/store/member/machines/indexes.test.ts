@@ -529,6 +529,23 @@ describe("store rule 237: declaring an index builds it", () => {
     expect(await withEmail("z")).toMatchObject({ key: "d" });
   });
 
+  test("a command that waits for an index holds up no other command of its entry, and takes effect once", async () => {
+    const { db, users, join, claim } = await open([plainOf()]);
+    await Promise.all(["a", "b"].map((id) => users.put(id, { email: "x" })));
+    await db.deploy([people]);
+    await join("first", "Rome", 1);
+
+    const calls = [join("c", "Oslo", 1), claim("d", "y"), join("e", "Bern", 1)] as const;
+    await Promise.all([calls[0], calls[2]]);
+    const { entries } = await users.range({ start: "c", end: "f" });
+    await users.delete("a");
+
+    expect(keysIn({ entries })).toEqual(["c", "e"]);
+    expect(entries[0]?.modifiedIndex).toBe(entries[1]?.modifiedIndex);
+    expect(await calls[1]).toBe("d");
+    expect(await users.total.get()).toBe(5);
+  });
+
   test("a string that is too long stops a build until its row is deleted", async () => {
     const { db, users, done, deploy } = await start([plainOf()], 1);
     await done(users.put("a", { email: "x".repeat(257) }));
