@@ -1,8 +1,8 @@
 /**
  * Large results of commands. They cannot all be kept until the clients have received them, because a client may never come back. A large
- * result is kept while its client waits for it. It is dropped earlier once it and all later large results total more than 4 MiB.
+ * result is kept while its client waits for it. It is dropped earlier once it and all later large results total more than 16 MiB.
  *
- * These 4 MiB include results that were deleted. So whether a client can still get its result depends only on the order of commands in
+ * These 16 MiB include results that were deleted. So whether a client can still get its result depends only on the order of commands in
  * the log, and not on when sessions end or how a member groups commands into batches.
  */
 

@@ -4,8 +4,11 @@
  */
 
 export const BOUNDS = {
-  /** Maximum bytes of all large results that sessions keep. Results depend on it, so all members must have the same value. */
-  keptResultBytes: 4 * 2 ** 20,
+  /**
+   * Maximum bytes of all large results that sessions keep: about 16 KiB for each of the 1024 results of one session. Results depend on
+   * it, so all members must have the same value.
+   */
+  keptResultBytes: 16 * 2 ** 20,
   /** Maximum count of sequence numbers with unsaved results in memory. Above it, the sessions are saved. */
   unsavedNumbers: 100_000,
   /** Maximum bytes of table changes that are not on disk yet. On the heap, they can take almost three times as much. */

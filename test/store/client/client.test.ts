@@ -817,13 +817,14 @@ describe("sessions", () => {
     await clock.settle();
     const other = Client.connect({ endpoints: ["n2:1"], link: cluster, clock, random: () => 0 });
     cluster.leader = "n2";
-    for (let n = 0; n < 4; n += 1) {
+    for (let n = 0; n < 16; n += 1) {
       await outcome(clock, other.put("k", value, { previous: true }));
     }
     cluster.down.delete("n1");
 
     expect(await failed).toMatchObject({ code: "RAFT_SESSION_EXPIRED", outcome: "unknown" });
-    expect((await outcome(clock, client.get("k"))).modifiedIndex).toBe(8);
+    expect((await failed).message).toContain("the write was executed");
+    expect((await outcome(clock, client.get("k"))).modifiedIndex).toBe(20);
   });
 
   test("a write that finds no room in its session times out because of RAFT_OVERLOADED", async () => {

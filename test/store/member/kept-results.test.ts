@@ -10,6 +10,7 @@ import type { LoggedResult } from "../../../src/raft/server/sessions.ts";
 import type { StoreCommand } from "../../../src/store/protocol/commands.ts";
 import type { SessionResult } from "../../../src/raft/protocol/sessions.ts";
 import type { AppliedCommand, StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
+import { BOUNDS } from "../../../src/raft/util/bounds.ts";
 
 const KIB = 1024;
 const MIB = 1024 * KIB;
@@ -88,7 +89,7 @@ test("a snapshot contains only the last large results if fifty clients have cras
   expect(first.map(summary)).toEqual(clients.map((_, at) => `applied at ${52 + at}`));
   expect(summary(again[0])).toBe("refused: result-forgotten");
   expect(summary(again[49])).toBe("applied at 101");
-  expect((await bytesOf(machine.snapshot())).length).toBeLessThan(6 * MIB);
+  expect((await bytesOf(machine.snapshot())).length).toBeLessThan(18 * MIB);
 });
 
 /** Describes an outcome without its value, so that a failed comparison does not print the value. */
@@ -98,9 +99,9 @@ function summary(result: unknown): string | undefined {
   return outcome?.type === "refused" ? `refused: ${outcome.reason}` : outcome?.type;
 }
 
-test("results above 64 bytes are kept as long as they and all later ones have at most 4 MiB together", async () => {
+test("results above 64 bytes are kept as long as they and all later ones have at most 16 MiB together", async () => {
   const machine = withSessions(new Echo());
-  const attempts = [65, 64, 4 * MIB - 65, 65].map((bytes, at) =>
+  const attempts = [65, 64, 16 * MIB - 65, 65].map((bytes, at) =>
     numbered(1, at + 1, resultOf(bytes)),
   );
   await machine.apply(logOf([open(), ...attempts.slice(0, 3)]));
@@ -138,6 +139,8 @@ test("the kept results do not depend on batches and restarts, and no copy is exe
     },
     { weight: 1, arbitrary: fc.constant("close" as const) },
   );
+  const bounds = { ...BOUNDS, keptResultBytes: 4 * MIB };
+  const create = (): Machine => withSessions(new Echo(), {}, undefined, bounds);
   const history = fc.record({
     steps: fc.array(step, { minLength: 10, maxLength: 60 }),
     cuts: fc.array(fc.integer({ min: 1, max: 12 }), { minLength: 1, maxLength: 10 }),
@@ -154,18 +157,18 @@ test("the kept results do not depend on batches and restarts, and no copy is exe
       });
       const log = logOf([open(), open(), open(), ...payloads]);
 
-      const alone = withSessions(new Echo());
+      const alone = create();
       const expected: SessionResult<string>[] = [];
       for (const command of log)
         expected.push(...((await alone.apply([command])) as SessionResult<string>[]));
 
-      let machine: Machine = withSessions(new Echo());
+      let machine = create();
       const results: LoggedResult<string>[] = [];
       for (let at = 0, cut = 0; at < log.length; cut += 1) {
         const size = cuts[cut % cuts.length] ?? 1;
         results.push(...(await machine.apply(log.slice(at, at + size))));
         at += size;
-        const restored: Machine = withSessions(new Echo());
+        const restored = create();
         await restored.restore(machine.snapshot());
         machine = restored;
       }

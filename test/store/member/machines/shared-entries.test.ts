@@ -166,6 +166,15 @@ test("store rule 93: a command that is aborted does not end the others of its en
   expect(await outcomesOf(calls)).toEqual(["RAFT_ABORTED", "b=1"]);
 });
 
+test("store rule 93: a command whose time is over does not end the others of its entry", async () => {
+  const client = await start({ diskMs: () => 20 });
+
+  const calls = [client.use(shop, { timeoutMs: 10 }).add("a"), client.use(shop).add("b")];
+
+  expect(await outcomesOf(calls)).toEqual(["RAFT_TIMEOUT", "b=1"]);
+  expect(await indexesOf(client, "a", "b")).toEqual([0, 0]);
+});
+
 test("store rule 113: a command that touches more than 16 MiB fails alone @slow", async () => {
   const client = await start();
   const { add, clear } = client.use(shop);
@@ -203,6 +212,21 @@ test.each([0, 100])(
     expect(await outcomesOf(keys.map((key) => add(key)))).toEqual(["a=2", "b=2", "c=2"]);
   },
 );
+
+test("a client that has lost the answers to all its commands in flight gets their results of 16 KB @slow", async () => {
+  const client = await start();
+  const { network, clock } = world.cluster;
+  const lengthOf = async (key: number) => (await client.use(shop).add(`${key}`, 16_000)).length;
+
+  const calls = Array.from({ length: 1100 }, (_, at) => lengthOf(1000 + at));
+  await clock.until(() => runs.length > 0);
+  world.kill(client);
+  await clock.advance(100);
+  network.healAll();
+  world.cluster.crash((await world.cluster.leader()).status().id);
+
+  expect(new Set(await outcomesOf(calls))).toEqual(new Set([16_006]));
+});
 
 test("the stack of a command's error names the caller, and the functions that await it", async () => {
   const { decline } = (await start()).use(shop);
