@@ -849,7 +849,7 @@ describe("sessions", () => {
     const { clock, cluster, client } = setUp();
     await outcome(clock, client.put("k", 1));
     const refused = { type: "refused", reason: "invalid-command" };
-    cluster.store.stateMachine.apply = () => [refused as never];
+    cluster.store.stateMachine.apply = () => [refused];
 
     expect(await failure(clock, client.put("k", 2))).toMatchObject({
       code: "RAFT_INVALID_COMMAND",

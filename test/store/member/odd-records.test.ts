@@ -147,7 +147,7 @@ test("store rule 107: if changes cannot be decoded, a watch fails, and a cache w
   const { index: after } = await outcome(clock, client.put("k", 1));
   const query = vi.spyOn(cluster.store.stateMachine, "query");
   const loading = client.cache({ prefix: "k" }).finally(() => {
-    query.mockReturnValue({ type: "changes", encoded: Uint8Array.of(1) } as never);
+    query.mockReturnValue({ type: "changes", encoded: Uint8Array.of(1) });
   });
   const cache = await outcome(clock, loading);
 
