@@ -176,7 +176,7 @@ export async function claimedJobs({ store, startPoll }: Context, worker: WorkerI
   }
 }
 
-/** Reads a job. A workflow waits for its turn, because its journal can have 16 MiB. */
+/** Reads a job. A workflow waits for its turn, because its journal can be large. */
 export async function readJob(context: Context, queue: string, id: string, options: ReadOptions) {
   const { job } = (await context.store.ask({ type: "job", queue, id }, options)).answer;
   if (job?.journal === undefined) return job && infoOf(job);

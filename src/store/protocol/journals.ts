@@ -32,7 +32,7 @@ export const MAX_SIGNAL_NAMES = 100;
 
 /** The reason with which the members refuse a record that exceeds the limits of the journal. */
 export const JOURNAL_IS_FULL =
-  "the journal of a workflow must have at most 10,000 entries and 16 MiB: call flow.restart in long work";
+  "the journal of a workflow must have at most 10,000 entries and 16 MiB, plus 48 MiB for the results of children: call flow.restart in long work";
 
 const errorText = textUpTo(MAX_ERROR_TEXT);
 

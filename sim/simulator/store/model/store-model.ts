@@ -461,7 +461,8 @@ export class StoreModel {
     const factor = job.isUndoing ? 2 : 1;
     const isFull =
       recorded - retries > factor * this.bounds.journalEntries ||
-      bytes + (job.isUndoing ? 0 : outcomeBytes) > factor * this.bounds.journalBytes;
+      bytes > factor * this.bounds.journalBytes ||
+      (!job.isUndoing && outcomeBytes > 3 * this.bounds.journalBytes);
     const reason = isFull ? JOURNAL_IS_FULL : this.#operateForJob(job, end.operations, moment);
     if (reason !== undefined) return { status: "refused", reason };
     if (end.isProgress) Object.assign(job, { attempt: 1, sharedLosses: 0 });

@@ -166,7 +166,8 @@ const handlers = new WeakSet<object>();
  * letter, and `redrive` gives the step new attempts. Any other exception fails only the attempt, and `redrive` continues the dead letter.
  *
  * A job that records more than 10,000 entries or 16 MiB becomes a dead letter. A step needs one entry, and one more if it can be undone and
- * for each `retryAfter`. A wait needs up to two, and a child one. The results of children count, too. So a long life needs `flow.restart`.
+ * for each `retryAfter`. A wait needs up to two, and a child one. The results of children have another 48 MiB. So a long life needs
+ * `flow.restart`.
  */
 export function workflow<Data = unknown, Result = unknown, Signals = AnySignals, Input = unknown>(
   main: (data: Data, flow: Flow<Signals, Input>) => Result | PromiseLike<Result>,

@@ -419,27 +419,13 @@ describe("children", () => {
     expect(log.length).toBeLessThan(8);
   }, 60_000);
 
-  test("store rule 291: the results of children fill the journal, but the parent can be undone after 32 MiB @slow", async () => {
-    const all = Array.from({ length: 2200 }, () => "kid");
-    await start(async (flow) => {
-      await book(flow, "first");
-      await Promise.all(all.map((name) => flow.child(name, "kids", 1)));
-    });
-    await work(() => "x".repeat(16_000));
-    const error = expect.stringContaining("16 MiB");
-    expect(await parent(10_000)).toMatchObject({ state: "dead", error });
-    expect((await kids.status()).finished).toBe(2200);
-    await parents.cancel("a");
-    expect([(await parent())?.state, log]).toEqual(["undone", ["undo first"]]);
-  }, 120_000);
-
-  test("2,000 children with the largest data and results of 8,000 bytes fit into one Promise.all @slow", async () => {
-    const all = Array.from({ length: 2000 }, (_, at) => String(at).padEnd(16_000));
+  test("2,000 children with the largest data and results fit into one Promise.all @slow", async () => {
+    const all = Array.from({ length: 2000 }, (_, at) => String(at).padEnd(16_382));
     await start(async (flow) => {
       const results = await Promise.all(all.map((data) => flow.child("kid", "kids", data)));
-      return results.every((result, at) => result === all[at]?.slice(0, 8000));
+      return results.every((result, at) => result === all[at]);
     });
-    await work((job) => String(job.data).slice(0, 8000));
+    await work((job) => job.data);
     expect(await parents.result("a", { timeoutMs: 100_000 })).toBe(true);
     expect((await kids.status()).finished).toBe(2000);
   }, 120_000);

@@ -2,6 +2,7 @@
 
 import { buffer } from "node:stream/consumers";
 import { expect, test } from "vitest";
+import { STORE_BOUNDS } from "../../../../src/store/protocol/bounds.ts";
 import type { StoreCommand } from "../../../../src/store/protocol/commands.ts";
 import type { JobEnd } from "../../../../src/store/protocol/jobs.ts";
 import { JOURNAL_IS_FULL } from "../../../../src/store/protocol/journals.ts";
@@ -12,8 +13,8 @@ import { QueueStore, recordOf } from "../../support/queue-store.ts";
 
 const SIGNAL = { type: "send", queue: "q", job: "a", name: "s", data: "1", id: "i" } as const;
 
-async function start() {
-  const store = new QueueStore();
+async function start(bounds = STORE_BOUNDS) {
+  const store = new QueueStore(undefined, bounds);
   const worker = await store.worker();
   await store.enqueue("a");
   return { store, worker };
@@ -109,6 +110,27 @@ test("store rule 225: a journal takes 16 MiB, and more while it is undone", asyn
   expect(await record(2, 63)).toEqual(["ok"]);
 });
 
+/** Returns a record that adds a child to the queue "q". */
+function childOf(claim: number, after: number, id: string, delayMs = 0): JobEnd {
+  const child = { queue: "q", id };
+  const job = { type: "enqueue", ...child, data: "1", delayMs } as const;
+  const entries = [{ kind: "child", name: id, type: "started", child, job } as const];
+  return { ...recordOf(claim), after, entries };
+}
+
+test("store rule 291: the results of children have three times the room of steps, and no limit while their parent is undone", async () => {
+  const { store, worker } = await start({ ...STORE_BOUNDS, journalBytes: 1000 });
+  const statuses: string[] = [];
+  for (const at of [0, 1, 2, 3]) {
+    statuses.push(...(await store.finish(worker, childOf(1, at, `c${at}`))));
+    await store.finish(worker, { ...DONE, claim: 2 + at, result: "1".repeat(900) });
+  }
+  expect(statuses).toEqual(["ok", "ok", "ok", "ok"]);
+  expect(await store.finish(worker, { ...recordOf(1), after: 4 })).toEqual([JOURNAL_IS_FULL]);
+  await store.finish(worker, { ...DEAD, isFinal: false });
+  expect(await store.finish(worker, { ...recordOf(6), after: 4 })).toEqual(["ok"]);
+});
+
 const restarted = (claim: number, seen: number, unread: readonly number[] = []): JobEnd => ({
   type: "restarted",
   claim,
@@ -172,10 +194,7 @@ test("the ids of signals that a restart has kept count for the size of a command
 
 test("a restored member stores the same bytes as the others when a child becomes a dead letter", async () => {
   const { store, worker } = await start();
-  const child = { queue: "q", id: "b" };
-  const job = { type: "enqueue", ...child, data: "1" } as const;
-  const entries = [{ kind: "child", name: "c", type: "started", child, job } as const];
-  await store.finish(worker, { ...recordOf(1), entries });
+  await store.finish(worker, childOf(1, 0, "b"));
   const copy = new QueueStore();
   await copy.store.machine.restore(store.store.machine.snapshot());
   copy.store.index = store.index;
