@@ -47,6 +47,7 @@ const HARSH = {
   unreadSignals: [1, 2],
   keptSignalIds: [1, 2],
   ancestors: [1],
+  surplusJobs: [0, 1],
   conflicts: [0],
   machineCalls: [1, 2],
   machineCallBytes: [1, 100],

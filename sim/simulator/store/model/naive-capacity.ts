@@ -26,11 +26,11 @@ interface Model {
 }
 
 /** If a queue is full, returns the result for a further job. */
-export function refusalBy(model: Model, name: string): Bare<"full"> | undefined {
+export function refusalBy(model: Model, name: string, extra = 0): Bare<"full"> | undefined {
   const { maxWaiting } = model.queues.find((queue) => queue.name === name)?.settings ?? {};
   const jobs = model.jobs.filter((job) => job.queue === name);
   const waiting = jobs.filter(({ state }) => state !== "running" && state !== "dead").length;
-  if (waiting < (maxWaiting ?? 100_000)) return undefined;
+  if (waiting < (maxWaiting ?? 100_000) + extra) return undefined;
   return { status: "full", previous: undefined, ...(maxWaiting !== undefined && { maxWaiting }) };
 }
 

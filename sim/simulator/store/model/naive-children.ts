@@ -1,6 +1,7 @@
 /** The part of the model of queues that has the children of workflows. It finds a parent by the id of its journal. */
 
 import { format } from "../../../../src/raft/util/check-options.ts";
+import type { StoreBounds } from "../../../../src/store/protocol/bounds.ts";
 import { fullQueueText } from "../../../../src/store/protocol/job-operations.ts";
 import type { EnqueueOperation } from "../../../../src/store/protocol/job-operations.ts";
 import { recordedError } from "../../../../src/store/protocol/journals.ts";
@@ -32,10 +33,10 @@ interface NaiveJobs {
   readonly promptEntries: number;
 }
 
-/** Says that a new job is a child, and whether a full queue must take it. */
+/** Says that a new job is a child, and by how many jobs its queue may exceed its limit. */
 export interface Origin {
   readonly parent?: ParentLink;
-  readonly mayExceed?: boolean;
+  readonly extra?: number;
 }
 
 /** The way in which a job has ended for good. */
@@ -50,14 +51,14 @@ export function record(
   model: NaiveJobs,
   job: NaiveJob,
   entries: readonly NewEntry[],
-  maxAncestors: number,
+  bounds: StoreBounds,
   moment: Moment,
 ): void {
   const full: string[] = [];
   for (const { job: order, ...given } of entries) {
     const isNew = given.kind === "child" && order !== undefined;
     if (isNew && full.includes(order.queue)) continue;
-    const entry: NewEntry = isNew ? start(model, job, given, order, maxAncestors, moment) : given;
+    const entry: NewEntry = isNew ? start(model, job, given, order, bounds, moment) : given;
     if (isNew && entry.type === "retried") full.push(order.queue);
     if (isNew && entry.type === "retried" && given.type === "retried") continue;
     model.append(job, [{ ...entry, time: moment.time }]);
@@ -74,7 +75,7 @@ function start(
   job: NaiveJob,
   { kind, name, child }: NewEntry,
   order: EnqueueOperation,
-  maxAncestors: number,
+  bounds: StoreBounds,
   moment: Moment,
 ): NewEntry {
   const refuse = (why: string, code?: "RAFT_ID_IN_USE"): NewEntry => {
@@ -88,21 +89,21 @@ function start(
   };
   const line = [job];
   for (const each of line) line.push(...model.jobs.filter((one) => one === parentOf(model, each)));
-  if (line.length > maxAncestors)
+  if (line.length > bounds.ancestors)
     return refuse("it has over 100 ancestors: use flow.restart to loop");
   const { queue, id, key } = order;
   if (key !== undefined && line.some((each) => each.queue === queue && each.key === key))
     return refuse(`an ancestor holds its key ${format(key)}`);
   const journal = model.append(job, []);
   const parent = { queue: job.queue, id: job.id, name, journal: journal.id };
-  const add = (mayExceed: boolean) =>
-    model.enqueue({ ...order, replace: false, parent, mayExceed }, moment);
-  let [result, { surplus }] = [add(false), journal];
+  const add = (extra: number) => model.enqueue({ ...order, replace: false, parent, extra }, moment);
+  let [result, { surplus }] = [add(0), journal];
   const hasSurplus = model.jobs.some(
     (each) => each.queue === surplus?.queue && each.id === surplus.id,
   );
-  if (result.status === "full" && !hasSurplus && line.some((each) => each.queue === queue))
-    [result, surplus] = [add(true), { queue, id }];
+  const generations = line.filter((each) => each.queue === queue).length;
+  if (result.status === "full" && !hasSurplus)
+    [result, surplus] = [add(generations * bounds.surplusJobs), { queue, id }];
   if (result.status === "full") {
     const error = recordedError("RAFT_OVERLOADED", fullQueueText(order, result));
     return { kind, name, type: "retried", error };

@@ -316,7 +316,7 @@ export class NaiveJobs {
       this.#change(older, { ...order, nonce: id }, moment);
       return { status: "replaced", previous: undefined, id: older.id };
     }
-    const refusal = operation.mayExceed ? undefined : refusalBy(this, name);
+    const refusal = refusalBy(this, name, operation.extra);
     if (refusal !== undefined) return refusal;
     if (id > queue.highestId) queue.highestId = id;
     if (replace && older !== undefined) older.isReplaceable = false;

@@ -467,7 +467,7 @@ export class StoreModel {
     if (reason !== undefined) return { status: "refused", reason };
     if (end.isProgress) Object.assign(job, { attempt: 1, sharedLosses: 0 });
     job.trace = end.trace ?? job.trace;
-    record(this.jobs, job, end.entries, this.bounds.ancestors, moment);
+    record(this.jobs, job, end.entries, this.bounds, moment);
     const { id, entries } = this.jobs.append(job, []);
     return {
       status: "ok",

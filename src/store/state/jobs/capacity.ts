@@ -17,9 +17,9 @@ export const DEFAULT_CAPACITY: Changes = {
   maxTotalDeadLetters: null,
 };
 
-/** Returns the result "full" if the queue cannot take another job, and otherwise `undefined`. */
-export function refusalBy(queue: Readonly<Queue> | undefined): typeof FULL | undefined {
-  if (queue === undefined || queue.waiting + queue.delayed < capacityOf(queue).maxWaiting)
+/** Returns the result "full" if the queue cannot take another job, and otherwise `undefined`. `extra` raises its limit. */
+export function refusalBy(queue: Readonly<Queue> | undefined, extra = 0): typeof FULL | undefined {
+  if (queue === undefined || queue.waiting + queue.delayed < capacityOf(queue).maxWaiting + extra)
     return undefined;
   const maxWaiting = queue.capacity.maxWaiting;
   return maxWaiting === undefined ? FULL : Object.assign({ maxWaiting }, FULL);

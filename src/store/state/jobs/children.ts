@@ -94,8 +94,11 @@ export class Children {
     // A queue that is full of waiting parents would otherwise never have room again.
     const isStuck = inQueue.length > 0 && refusalBy(records.queues.get(job.queue)) !== undefined;
     const mayExceed = isStuck && !(head.surplus && this.#find(head.surplus));
-    const result = intake.enqueue({ ...job, replace: undefined, parent }, moment, mayExceed);
+    // Children that leave grandchildren behind need a bound. It rises with each generation, so that the last one finds room.
+    const extra = mayExceed ? inQueue.length * tables.bounds.surplusJobs : 0;
+    const result = intake.enqueue({ ...job, replace: undefined, parent }, moment, extra);
     if (result.status === "full") {
+      atLimit("surplusJobs", mayExceed);
       const error = recordedError("RAFT_OVERLOADED", fullQueueText(job, result));
       return { kind, name, type: "retried", error };
     }

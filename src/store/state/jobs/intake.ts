@@ -42,13 +42,13 @@ export class Intake {
     this.#context = context;
   }
 
-  /** With `mayExceed`, a full queue takes the job all the same. */
-  enqueue(job: JobSource, moment: Moment, mayExceed = false): ResultOf<"enqueue"> {
+  /** `extra` is the number of jobs by which the queue may exceed `maxWaiting`. */
+  enqueue(job: JobSource, moment: Moment, extra = 0): ResultOf<"enqueue"> {
     const queue = this.#context.openQueue(job.queue, moment);
     return (
       this.#checkId(queue, job) ??
       this.#replace(queue, job, moment) ??
-      (mayExceed ? undefined : refusalBy(queue)) ??
+      refusalBy(queue, extra) ??
       this.#addNew(queue, job, moment)
     );
   }

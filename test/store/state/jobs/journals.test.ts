@@ -131,6 +131,26 @@ test("store rule 291: the results of children have three times the room of steps
   expect(await store.finish(worker, { ...recordOf(6), after: 4 })).toEqual(["ok"]);
 });
 
+test("store rule 294: a full queue stops growing although each child leaves a grandchild in it", async () => {
+  const { store, worker } = await start({ ...STORE_BOUNDS, surplusJobs: 2 });
+  await store.enqueue("b", { delayMs: 1000 });
+  await store.store.apply({ type: "configure-queue", queue: "q", maxWaiting: 1 });
+  for (const at of [0, 1, 2, 3, 4]) {
+    await store.finish(worker, childOf(1, at, `c${at}`));
+    await store.finish(worker, childOf(2 + at, 0, `g${at}`, 1000), { ...DONE, claim: 2 + at });
+  }
+  expect(await store.jobs()).toMatchObject([{ id: "a" }, { id: "b" }, { id: "g0" }, { id: "g1" }]);
+});
+
+test("store rule 294: a queue that takes no more children still takes grandchildren", async () => {
+  const { store, worker } = await start({ ...STORE_BOUNDS, surplusJobs: 1 });
+  await store.finish(worker, childOf(1, 0, "child"));
+  for (const id of ["x", "y"]) await store.enqueue(id, { delayMs: 1000 });
+  await store.store.apply({ type: "configure-queue", queue: "q", maxWaiting: 1 });
+  await store.finish(worker, childOf(1, 1, "second"), childOf(2, 0, "grandchild"));
+  expect(await store.running(worker)).toEqual(["a", "child", "grandchild"]);
+});
+
 const restarted = (claim: number, seen: number, unread: readonly number[] = []): JobEnd => ({
   type: "restarted",
   claim,
