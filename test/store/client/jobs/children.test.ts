@@ -238,6 +238,17 @@ describe("children", () => {
     expect(await kids.status()).toMatchObject({ waiting: 0, delayed: 0, dead: 0 });
   });
 
+  test("store rule 228: a parent that is undone logs one warning, and its cancelled children log none", async () => {
+    await work(workflow((_, flow) => flow.receive("never")));
+    await start(async (flow) => {
+      for (const data of [1, 2, 3]) void flow.child("kid", "kids", data);
+      await flow.sleep("rest", 10);
+      flow.fail("no");
+    });
+    expect([(await parent(100))?.state, (await kids.status()).undone]).toEqual(["undone", 3]);
+    expect(warnings).toEqual([expect.stringContaining('"parents" was undone: no')]);
+  });
+
   test("store rule 293: the failure of one child cancels the others", async () => {
     await work(workflow((data, flow) => (data === 1 ? flow.fail("no") : flow.receive("never"))));
     await start((flow) => Promise.all([1, 2, 3].map((data) => flow.child("kid", "kids", data))));
