@@ -226,7 +226,7 @@ export class NaiveJobs {
     const signalIds = ids && { ...ids, first: Math.max(ids.first, ids.all.length - keptIds) };
     const id = (this.#journals += 1);
     job.journal = { id, entries: kept, rounds: [...rounds, job.data], signalIds, surplus };
-    Object.assign(job, { data, attempt: 1, sharedLosses: 0 });
+    Object.assign(job, { data, attempt: 1, sharedLosses: 0, error: undefined });
   }
 
   append(job: NaiveJob, added: readonly JournalEntry[]): NaiveJournal {

@@ -513,6 +513,17 @@ describe("restarts", () => {
     expect((await parent())?.result).toBe("RAFT_ID_IN_USE");
   });
 
+  test("store rule 295: a new round does not show the dead child of an earlier one", async () => {
+    await work((job) => job.deadLetter("no address"));
+    await start(async (flow, round) => {
+      if (round === 2) return flow.receive("never");
+      await Promise.race([flow.child("mail", "kids", 1), flow.sleep("limit", 100)]);
+      return flow.restart(2);
+    });
+    expect((await parent())?.error).toContain("no address");
+    expect(await parent(200)).toMatchObject({ round: 2, error: undefined });
+  });
+
   test("store rule 295: a parent gets the result of the last round of its child (durable-workflow/workflow#248)", async () => {
     await work(workflow((round: number, flow) => (round < 3 ? flow.restart(round + 1) : round)));
     await start((flow) => flow.child("kid", "kids", 1));
