@@ -6,6 +6,7 @@
 
 import { codeOf } from "../../../../../src/raft/errors.ts";
 import { pause } from "../../../../../src/raft/util/scope.ts";
+import { partsOf } from "../../../../../src/store/client/client.ts";
 import type { StepContext } from "../../../../../src/store/client/jobs/step.ts";
 import { workflow } from "../../../../../src/store/client/jobs/workflow.ts";
 import type { Flow } from "../../../../../src/store/client/jobs/workflow.ts";
@@ -133,20 +134,28 @@ async function child(process: Process, label: string, flow: Flow): Promise<strin
     throw new TypeError("the child has a bug");
   if (!label.endsWith("slow")) return label;
   await flow.sleep("rest", 200);
-  await flow
-    .child("next", CHILDREN, `${label}/next`, { ...RETRIES, priority: "high" })
-    .catch((error) => {
+  const add = (name: string) =>
+    flow.child(name, CHILDREN, `${label}/${name}`, { ...RETRIES, priority: "high" });
+  await (isCramped(process) ? Promise.all([add("next"), add("also next")]) : add("next")).catch(
+    (error) => {
       // The limit for ancestors can be small.
       if (codeOf(error) !== "RAFT_INVALID_COMMAND") throw error;
-    });
+    },
+  );
   return label;
+}
+
+/** Returns whether a full queue takes few children beyond its limit. Families then try to reach this bound. */
+function isCramped({ store }: Process): boolean {
+  return partsOf(store).leases.calls.bounds.surplusJobs <= 1;
 }
 
 /** Adds a parent, and sends its signals or cancels it. */
 async function guide(process: Process, family: Family): Promise<void> {
   const { store, clock, rng, ending } = process;
   const { id, plot } = family;
-  if (rng.chance(200_000)) await store.queue(CHILDREN).configure({ maxWaiting: 1 }, CALL);
+  if (rng.chance(200_000) || isCramped(process))
+    await store.queue(CHILDREN).configure({ maxWaiting: 1 }, CALL);
   await store.queue(PARENTS).enqueue(1, { id, priority: "high", ...RETRIES, timeoutMs: 10_000 });
   const gapMs = rng.pick([50, 1000]);
   for (let isOpen = true; isOpen && !ending.aborted; isOpen = await signalTo(process, family)) {
