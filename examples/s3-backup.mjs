@@ -3,13 +3,17 @@
 //
 //   const s3 = s3Client({ region: "eu-central-1" });
 //   void db.cron("backup", "0 3 * * *", () => backUp(db, s3, "shop-backups"));
+//
+// To restore one, start empty instances, and pipe it from any client of S3:
+//
+//   rclone cat s3:shop-backups/NAME | npx quorate found shop.internal:7000 --backup -
 
 import { createHash } from "node:crypto";
 import { Readable } from "node:stream";
 import { DeleteObjectCommand, GetObjectCommand, paginateListObjectsV2, S3Client } from "@aws-sdk/client-s3";
 import { Upload } from "@aws-sdk/lib-storage";
 
-const NAME = /^quorate-\d{8}T\d{9}Z\.backup$/;
+const NAME = /^quorate-\d{8}T\d{9}Z-(.+)\.backup$/;
 
 /** With its default checksums, the SDK cannot read its own uploads from some servers. A backup has its own checksums. */
 export function s3Client(options) {
@@ -20,10 +24,14 @@ export function s3Client(options) {
   });
 }
 
-/** Uploads a backup, deletes all but the last `keep`, and returns its name. Give each cluster a bucket of its own. */
+/**
+ * Uploads a backup, deletes all but the last `keep` of this cluster, and returns its name. The backups of other clusters stay, so a cluster
+ * that was founded empty by mistake cannot delete those of the lost one. A restore creates another cluster, too.
+ */
 export async function backUp(db, client, Bucket, keep = 7) {
+  const { clusterUid } = await db.waitForLeader();
   // Each backup gets a new name, because some servers lose the old object if an upload is interrupted.
-  const Key = `quorate-${new Date().toISOString().replaceAll(/[-:.]/g, "")}.backup`;
+  const Key = `quorate-${new Date().toISOString().replaceAll(/[-:.]/g, "")}-${clusterUid}.backup`;
   await db.backup(async (stream) => {
     const [sent, stored] = [createHash("sha256"), createHash("sha256")];
     const Body = Readable.from(hashing(stream, sent));
@@ -38,8 +46,9 @@ export async function backUp(db, client, Bucket, keep = 7) {
 
   // Some servers skip keys in a listing that starts after a key, so this lists all of them.
   const older = [];
+  const isOlder = (name) => NAME.exec(name)?.[1] === clusterUid && name < Key;
   for await (const { Contents = [] } of paginateListObjectsV2({ client }, { Bucket }))
-    older.push(...Contents.map((each) => each.Key).filter((name) => NAME.test(name) && name < Key));
+    older.push(...Contents.map((each) => each.Key).filter(isOlder));
   for (const name of older.toSorted().toReversed().slice(keep - 1))
     await client.send(new DeleteObjectCommand({ Bucket, Key: name }));
   return Key;

@@ -70,7 +70,7 @@ async function startServer(): Promise<string> {
   return url;
 }
 
-test("the recipe uploads backups of more than 5 MiB, keeps the last two, and a cluster is founded from one", async () => {
+test("the recipe uploads backups of more than 5 MiB, keeps the last two of each cluster, and a cluster is founded from one", async () => {
   const [{ s3Client, backUp }, endpoint] = await Promise.all([installRecipe(), startServer()]);
   const credentials = { accessKeyId: "shop", secretAccessKey: "secret" };
   const client = s3Client({ endpoint, region: "local", forcePathStyle: true, credentials });
@@ -85,8 +85,10 @@ test("the recipe uploads backups of more than 5 MiB, keeps the last two, and a c
   while (names.length < 3) names.push(await backUp(db, client, BUCKET, 2));
 
   expect((await db.get("_backup")).value).toBeGreaterThan(0);
+  // After a loss of all instances, an operator can found an empty cluster by mistake.
+  const ofEmpty = await backUp(await start({ data: join(folder, "empty") }), client, BUCKET, 1);
   const listing = await (await fetch(`${endpoint}/${BUCKET}?list-type=2`)).text();
-  expect(listing.match(/(?<=<Key>)[^<]+/g)).toEqual(["other", ...names.slice(1)]);
+  expect(listing.match(/(?<=<Key>)[^<]+/g)).toEqual(["other", ...names.slice(1), ofEmpty]);
   const object = await fetch(`${endpoint}/${BUCKET}/${names[2]}`);
   // The tag of an upload in parts ends with their number.
   expect(object.headers.get("etag")).toMatch(/-3"$/);
