@@ -367,7 +367,7 @@ export class Discovery {
       typeof this.#discover === "string" ? `"quorate found ${name}"` : '"quorate found"';
     // A name server may shuffle its answer, and each new text is logged.
     const problems = answers.filter((answer) => typeof answer === "string").toSorted();
-    const text = `no instance that answers has a cluster: if this is the first start, run ${command} once`;
+    const text = `no instance that answers has a cluster: if this is the first start, run ${command} once, and if the data was lost, add --backup FILE`;
     this.#driver.founder.explain([...problems.slice(0, 3), text].join("; "));
   }
 

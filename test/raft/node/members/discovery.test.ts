@@ -92,7 +92,7 @@ describe("rule 130: founding", () => {
     await prepare("abcde", "xxxyz");
     await cluster.clock.advance(20_000);
     expect(clusters()).toEqual(new Set([""]));
-    expect(cluster.node("c").status().waitingFor).toContain('"quorate found"');
+    expect(cluster.node("c").status().waitingFor).toMatch(/"quorate found".* lost.* --backup/);
 
     await found("d");
     expect(cluster.node("d").status().members).toHaveLength(5);
