@@ -30,7 +30,7 @@ export function isKnown(
 export function unknownError(target: Target, hasMachine: boolean, leader: string): RaftError {
   const { machine, name } = target;
   const text = hasMachine
-    ? `does not know ${machine}.${name}: it runs another version of the machine`
+    ? `does not know ${machine}.${name}: it runs another version of the machine, so deploy a new command or query before the code that calls it`
     : `does not know the machine ${format(machine)}: start all members with it in the option machines`;
   return rejection("RAFT_INVALID_COMMAND", `the leader ${leader} ${text}`);
 }

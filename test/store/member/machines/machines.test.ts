@@ -352,7 +352,9 @@ describe("versions", () => {
     const { add, count } = client.use(shop);
 
     for (const each of [add, count])
-      expect(String(await failure(each("n")))).toContain(`the leader ${id} does not know shop.`);
+      expect(String(await failure(each("n")))).toMatch(
+        new RegExp(`the leader ${id} does not know shop\\..* before the code that calls it`),
+      );
     expect(String(await failure(call(client, untyped({ a: () => 1 }), "a")))).toContain(
       'does not know the machine "odd"',
     );
