@@ -61,7 +61,7 @@ export interface Schedule {
   readonly verifyEveryMs?: number | undefined;
   /** Mean time between two reads of the service that embeds each member of the store. Without it, there are no services. */
   readonly servicesReadEveryMs?: number | undefined;
-  /** Time between two backups of a member of the store that is behind. The others are asked less often. Without it, there are none. */
+  /** Time in milliseconds between two requests for a backup to a member that lags. Other members get fewer. By default, no backups are taken. */
   readonly backupEveryMs?: number | undefined;
   /** Whether watches resume on each member of the store that has restarted. */
   readonly resumesWatches?: boolean | undefined;

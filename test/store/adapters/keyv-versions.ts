@@ -11,7 +11,7 @@ export function testVersion(version: 5 | 6, Class: typeof Keyv): void {
   const open = (db: Client, namespace?: string): Keyv =>
     new Class(keyvStore(db), namespace === undefined ? {} : { namespace });
 
-  test("store rule 182: iterator and clear see only their own namespace, also if there is none", async () => {
+  test("store rule 182: iterator and clear see only their own keys, with or without a namespace", async () => {
     await using db = await testCluster();
     const all = [undefined, "a", "a/b", "ab"].map((namespace) => open(db, namespace));
     for (const [n, keyv] of all.entries()) await keyv.set("k", n);
