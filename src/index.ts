@@ -83,7 +83,7 @@ export type { EmbedOptions } from "./store/embed/options.ts";
 export type { MemberEvents } from "./store/embed/supervisor.ts";
 export { STORE_NAME } from "./store/protocol/commands.ts";
 export type { JobPriority } from "./store/protocol/job-operations.ts";
-export type { Subscription as SubscriptionInfo } from "./store/protocol/jobs.ts";
+export type { SubscriptionInfo } from "./store/protocol/jobs.ts";
 export type { JobState } from "./store/protocol/results.ts";
 export { MAX_KEY_TTL_MS } from "./store/protocol/keys.ts";
 export type { Expiry } from "./store/protocol/keys.ts";

@@ -17,7 +17,7 @@ import { orReject } from "../../raft/util/promises.ts";
 import { STORE_NAME } from "../protocol/commands.ts";
 import type { ClientIndexes } from "../protocol/index-types.ts";
 import type { IndexInfo } from "../protocol/indexes.ts";
-import type { Subscription } from "../protocol/jobs.ts";
+import type { SubscriptionInfo } from "../protocol/jobs.ts";
 import type { LeaseInfo } from "../protocol/leases.ts";
 import type { Expectation, KeyOperation } from "../protocol/keys.ts";
 import type { RangeOptions, ScanOptions } from "../protocol/ranges.ts";
@@ -613,7 +613,7 @@ export class Client implements AsyncDisposable {
   }
 
   /** Returns which queues are subscribed to which topics, in order of the names of the topics. Rejects like a read. */
-  listSubscriptions(options: ListOptions = {}): Promise<readonly Subscription[]> {
+  listSubscriptions(options: ListOptions = {}): Promise<readonly SubscriptionInfo[]> {
     return listSubscriptions(this.#store, options);
   }
 

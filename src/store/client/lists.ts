@@ -4,7 +4,7 @@ import { readRules } from "../../raft/client/calls.ts";
 import type { ReadOptions } from "../../raft/client/options.ts";
 import { compareText } from "../../raft/codec/text.ts";
 import { checkOptions, integer } from "../../raft/util/check-options.ts";
-import type { QueueSettings, QueueReport, Subscription } from "../protocol/jobs.ts";
+import type { QueueSettings, QueueReport, SubscriptionInfo } from "../protocol/jobs.ts";
 import type { LeaseInfo } from "../protocol/leases.ts";
 import { nameRule } from "../protocol/locks.ts";
 import type { LockEntry, RequestId } from "../protocol/locks.ts";
@@ -73,7 +73,7 @@ export function listSchedules(
 export function listSubscriptions(
   calls: StoreCalls,
   options: ListOptions,
-): Promise<readonly Subscription[]> {
+): Promise<readonly SubscriptionInfo[]> {
   return readPages(calls, options, async (after: string | undefined, _, rest) => {
     const { subscriptions } = (await calls.ask({ type: "subscriptions", after }, rest)).answer;
     return [subscriptions, subscriptions.at(-1)?.topic];
