@@ -118,6 +118,11 @@ test("restore --check writes nothing, also with the options of a real restore", 
 test.each([
   ["--id n1 --data data", "restore needs --id, --address and --data, or else --check"],
   ["--id n1 --data data --address localhost:7000 --json", "--json needs --check"],
+  // An unset variable in a script must not turn a check into a restore.
+  ["--id n1 --address localhost:7000 --data --check", "--data needs a value"],
+  ["--id n1 --data data --address --check", "--address must be host:port"],
+  ["--data data --address localhost:7000 --id --check", "--id needs a value"],
+  ["--id n1 --data data --address localhost:7000 --cluster-id --check", "--cluster-id needs"],
 ])("restore refuses the options %s", async (options, message) => {
   await expect(run(["restore", path, ...options.split(" ")])).rejects.toThrow(message);
 });
