@@ -249,7 +249,6 @@ test("--stop-with-parent is rejected without a parent process that has an IPC ch
 test.each([
   [[], /^ {2}start /m],
   [["kv"], /^ {2}put /m],
-  [["jobs"], /^ {2}redrive /m],
 ])("the incomplete command %j prints the help to standard error", async (args, line) => {
   const { code, stdout, stderr } = await quorate(...args);
   expect(stderr).toMatch(line);

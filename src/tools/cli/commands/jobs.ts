@@ -27,7 +27,7 @@ const HOUR_MS = 3_600_000;
 
 export function jobs(command: Command): void {
   const parent = asClient(command)
-    .description(`Shows queues and their jobs, runs dead letters again or deletes them, and pauses queues.
+    .description(`Shows queues and their jobs, runs dead letters again or deletes them, and pauses queues. Without an action, it lists the queues.
 
 The exit code is 1 if the queue does not exist, or has no job or dead letter with this ID.`);
   const run = (queue: string, work: (client: Client) => Promise<Output>): Promise<void> =>
@@ -38,6 +38,7 @@ The exit code is 1 if the queue does not exist, or has no job or dead letter wit
       if (parent.opts().json && problem !== undefined) printError(problem);
       return { ...output, problem };
     });
+  parent.action(() => run("", (client) => list(client, "")));
   parent
     .command("list [QUEUE]")
     .description(

@@ -297,6 +297,7 @@ describe("quorate jobs", () => {
     await client.queue("paused").configure({});
     await client.queue("paused").pause();
     const { code, stdout } = await jobs("list");
+    expect(await jobs()).toEqual({ code, stdout, stderr: "" });
     const [headings, ...lines] = stdout.trimEnd().split("\n");
     expect(headings).toMatch(/^QUEUE +STATE +WAITING +DELAYED +RUNNING +DEAD +FINISHED +UNDONE$/);
     expect(lines).toEqual([
