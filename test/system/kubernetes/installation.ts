@@ -222,7 +222,7 @@ export class Installation {
     for (const command of commands) {
       const attempt = (repetitions: number): Promise<string> =>
         shell(`${programs}\n${command}`, this.#folder).catch(async (error: unknown) => {
-          // The guide says to repeat "found" while pods or their addresses are missing.
+          // "kubectl exec" fails while no pod runs.
           if (repetitions === 0 || !command.includes("quorate found")) throw error;
           process.stderr.write(`Repeating: ${String(error).split("\n").slice(2).join(" ")}\n`);
           await delay(3000);

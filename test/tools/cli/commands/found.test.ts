@@ -76,6 +76,11 @@ async function platform() {
   };
 }
 
+/** Returns the standard error of the command that is running. */
+function printed(): string {
+  return vi.mocked(process.stderr).write.mock.calls.join();
+}
+
 // Other systems have only one address on loopback.
 describe.runIf(process.platform === "linux")("the worst case", () => {
   test("rules 133 and 134: three survivors without a majority become a new cluster, with higher fencing tokens", async () => {
@@ -179,24 +184,25 @@ describe.runIf(process.platform === "linux")("the worst case", () => {
     );
     const rescue = ["backup", `${file}.new`, "--without-leader", "--endpoints"];
     const both = [[], ["--backup", file]];
+    const brief = ["--timeout", "2000"];
 
     await startAll(1, 2);
     for (const flags of both) {
       await fails(
-        run("found", `missing.test:${port}`, ...flags),
-        /^RAFT_CONNECTION_LOST: .*missing\.test/,
+        run("found", `missing.test:${port}`, ...flags, ...brief),
+        /^RAFT_CONNECTION_LOST: .*missing\.test/m,
       );
       await fails(
-        run("found", name, ...flags),
-        /^RAFT_CHANGE_UNSAFE: a cluster needs 3 to 64 instances/,
+        run("found", name, ...flags, ...brief),
+        /^RAFT_CHANGE_UNSAFE: a cluster needs 3 to 64 instances/m,
       );
     }
     await startAll(3);
     hosts.add("127.0.0.4");
     for (const flags of both) {
       await fails(
-        run("found", name, ...flags),
-        /^RAFT_CHANGE_UNSAFE: 127\.0\.0\.4:\d+ does not answer/,
+        run("found", name, ...flags, ...brief),
+        /^RAFT_CHANGE_UNSAFE: 127\.0\.0\.4:\d+ does not answer/m,
       );
       await fails(
         as("application", "found", name, ...flags),
@@ -248,6 +254,26 @@ describe.runIf(process.platform === "linux")("the worst case", () => {
     expect((await run(...rescue, name, "--keep", "2")).code).toBe(2);
     expect([await clusters(), existsSync(`${file}.new`)]).toEqual([before, false]);
   });
+
+  test.each([false, true])(
+    "found waits for the instances, and says for what (backup: %s)",
+    async (hasBackup) => {
+      const { name, hosts, file, run, startAll } = await platform();
+      const source = await start({ data: await temporaryFolder() });
+      await source.put("large", randomBytes(400_000));
+      await quorate("backup", file, "--endpoints", (await source.member.status()).address);
+      for (const n of [1, 2, 3]) hosts.add(`127.0.0.${n}`);
+
+      const founding = run("found", name, ...(hasBackup ? ["--backup", file] : []));
+      await expect.poll(printed).toMatch(/Waiting for the instances.*cannot connect/);
+      const [db] = await startAll(1);
+      await expect.poll(printed, { timeout: 30_000 }).toMatch(/127\.0\.0\.3:\d+ does not answer/);
+      await startAll(2, 3);
+
+      expect(await founding).toMatchObject({ code: 0 });
+      expect((await db.get("large")).value !== undefined).toBe(hasBackup);
+    },
+  );
 
   test("a backup by name succeeds although the name also lists an instance without data", async () => {
     const { name, port, secret, hosts, file, run, startAll } = await platform();
