@@ -1,14 +1,14 @@
 /**
- * Runs `examples/s3-backup.mjs` against SeaweedFS, and founds a cluster from its backup. Needs the npm registry, and `weed` on the path,
+ * Runs `examples/s3-backup.ts` against SeaweedFS, and founds a cluster from its backup. Needs the npm registry, and `weed` on the path,
  * for example from conda-forge. So only `npm run test:separate -- s3` runs it.
  */
 
 import { execFile, spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
-import { copyFile, writeFile } from "node:fs/promises";
+import { copyFile, symlink, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { pathToFileURL } from "node:url";
+import { fileURLToPath, pathToFileURL } from "node:url";
 import { promisify } from "node:util";
 import { expect, onTestFinished, test } from "vitest";
 import type { Embedded } from "../../../src/index.ts";
@@ -17,6 +17,7 @@ import { start } from "../../store/embed/members.ts";
 import { freePorts, quorate, temporaryFolder } from "../../tools/cli/support.ts";
 
 const PACKAGES = ["@aws-sdk/client-s3@3.1194.0", "@aws-sdk/lib-storage@3.1193.0"];
+const ROOT = fileURLToPath(new URL("../../..", import.meta.url));
 const BUCKET = "backups";
 
 interface Recipe {
@@ -26,10 +27,15 @@ interface Recipe {
 
 async function installRecipe(): Promise<Recipe> {
   const folder = await temporaryFolder();
-  await writeFile(join(folder, "package.json"), "{}");
+  await writeFile(join(folder, "package.json"), '{"type":"module"}');
   await promisify(execFile)("npm", ["install", "--no-audit", ...PACKAGES], { cwd: folder });
-  const file = join(folder, "s3-backup.mjs");
-  await copyFile(new URL("../../../examples/s3-backup.mjs", import.meta.url), file);
+  const file = join(folder, "s3-backup.ts");
+  await copyFile(join(ROOT, "examples/s3-backup.ts"), file);
+  // A strict TypeScript project must accept the recipe.
+  await symlink(ROOT, join(folder, "node_modules/quorate"));
+  const types = ["--typeRoots", join(ROOT, "node_modules/@types"), "--types", "node"];
+  const flags = ["--noEmit", "--strict", "--skipLibCheck", "--module", "nodenext", ...types];
+  await promisify(execFile)(join(ROOT, "node_modules/.bin/tsc"), [...flags, file], { cwd: folder });
   return (await import(pathToFileURL(file).href)) as Recipe;
 }
 
