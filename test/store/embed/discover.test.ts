@@ -9,7 +9,7 @@ import type { Embedded, EmbedOptions } from "../../../src/index.ts";
 import { MemberClient } from "../../../src/raft/client/index.ts";
 import { addressFor } from "../../../src/store/embed/identity.ts";
 import { settingsOf } from "../../../src/store/embed/options.ts";
-import { freePorts, temporaryFolder } from "../../tools/cli/support.ts";
+import { freePorts, quorate, temporaryFolder } from "../../tools/cli/support.ts";
 import { ask, Lines, start } from "./members.ts";
 
 /** Returns the options of six instances, each with a folder and a port of its own. */
@@ -59,6 +59,28 @@ describe("discover (embedding rule 30)", () => {
     expect(metrics.join("").match(/^quorate_tolerated_failures.*/gm)).toEqual([
       "quorate_tolerated_failures{} 1",
     ]);
+  });
+
+  test("a job that was running during a backup runs again after the restore, without a warning", async () => {
+    const { optionsOf } = await instances();
+    const folder = await temporaryFolder();
+    const file = join(folder, "backup");
+    const source = await start({ data: join(folder, "source"), leaseTtlMs: 2000 });
+    const { address } = await source.member.status();
+    await source.queue("backups").enqueue(null, { id: "a" });
+    await new Promise((resolve) => {
+      void source.queue("backups").work(async () => resolve(await quorate("backup", file, "--endpoints", address)));
+    });
+    const [lines, warnings] = [new Lines(), new Lines()];
+    const logger = { info: lines.info, warn: warnings.warn, error: warnings.error };
+    const [db] = await Promise.all([0, 1, 2].map((n) => start({ ...optionsOf(n), logger })));
+
+    await quorate("found", optionsOf(0).address ?? "", "--backup", file);
+    await Promise.race([lines.shows(/the job "a"/), warnings.shows(/the job "a"/)]);
+
+    expect(warnings.text).not.toContain('the job "a"');
+    expect(lines.text).toContain("runs again: it was running before the cluster was restored");
+    await new Promise((resolve) => void db?.queue("backups").work(() => resolve(true)));
   });
 
   test("a deployment replaces all instances at once without a failed call", async () => {

@@ -3,6 +3,8 @@
  * replicated, and only the leader logs them.
  */
 
+import type { LogIndex } from "../../../raft/core/types.ts";
+import type { Logger } from "../../../raft/interfaces/logger.ts";
 import { format } from "../../../raft/util/check-options.ts";
 import { capacityOf } from "../../state/jobs/records.ts";
 import type { Job, JobRecords, Queue } from "../../state/jobs/records.ts";
@@ -25,6 +27,14 @@ const MAX_CONCERNS = 5000;
 /** Maximum number of buffered log lines about lost jobs. Also the maximum number of queues with a separate count of dropped lines. */
 const MAX_LOSSES = 100;
 
+/**
+ * A restored or recovered cluster begins its terms far above the old log indexes (`firstIndexAfter`). So a lease whose index is this far below
+ * the term comes from the old cluster.
+ */
+const RESTORE_GAP = 1_000_000;
+
+const RESTORED = "it was running before the cluster was restored or recovered";
+
 /** The observations of this member about a queue. Times are cluster time in milliseconds. */
 interface Concern {
   /** The time since which jobs have been waiting without a worker. */
@@ -36,9 +46,10 @@ interface Concern {
 interface Loss {
   /** Cluster time in milliseconds. */
   readonly time: number;
-  readonly queue: string;
+  readonly job: Pick<Job, "queue" | "id" | "attempt" | "error">;
   readonly dies: boolean;
-  readonly line: string;
+  /** The lease of the lost process. */
+  readonly lease: LogIndex;
 }
 
 export class QueueWarnings {
@@ -72,14 +83,18 @@ export class QueueWarnings {
   }
 
   /** Records a log line for a job whose process was lost. Records every dead letter, but at most one other loss per `CHECK_MS`. */
-  onLoss({ queue, id, attempt, error }: Readonly<Job>, dies: boolean, time: number): void {
+  onLoss(
+    { queue, id, attempt, error }: Readonly<Job>,
+    dies: boolean,
+    time: number,
+    lease: LogIndex,
+  ): void {
     if (!dies && time < this.#lostAt + CHECK_MS) return;
     if (!dies) this.#lostAt = time;
-    const fate = dies ? "is a dead letter after" : "has failed in";
-    const line = `the job ${format(id)} of the queue ${format(queue)} ${fate} attempt ${attempt}: ${error}`;
-    if (this.#losses.push({ time, queue, dies, line }) <= MAX_LOSSES) return;
+    const job = { queue, id, attempt, error };
+    if (this.#losses.push({ time, job, dies, lease }) <= MAX_LOSSES) return;
     const oldest = this.#losses.shift();
-    if (oldest?.dies && isRecent(oldest.time, time)) this.#countDropped(oldest.queue, time);
+    if (oldest?.dies && isRecent(oldest.time, time)) this.#countDropped(oldest.job.queue, time);
   }
 
   #countDropped(queue: string, time: number): void {
@@ -90,16 +105,23 @@ export class QueueWarnings {
     dropped.set(key, (dropped.get(key) ?? 0) + 1);
   }
 
-  /** Returns the lines that the leader should log at this cluster time. */
-  due(time: number): readonly string[] {
+  /** Logs the lines that are due at this cluster time, as the leader of `term`. */
+  log(time: number, term: number, logger: Logger | undefined): void {
     const losses = this.#losses.splice(0).filter((loss) => isRecent(loss.time, time));
-    const lines = losses.map(({ line }) => line);
+    for (const { job, dies, lease } of losses) {
+      const name = `the job ${format(job.id)} of the queue ${format(job.queue)}`;
+      const isRestored = lease + RESTORE_GAP < term;
+      const fate = `${dies ? "is a dead letter after" : "has failed in"} attempt ${job.attempt}`;
+      // A job that takes a backup is running in each of its backups, so this is no fault.
+      if (isRestored && !dies) logger?.info(`${name} runs again: ${RESTORED}`);
+      else logger?.warn(`${name} ${fate}: ${isRestored ? RESTORED : job.error}`);
+    }
     for (const [queue, count] of isRecent(this.#droppedSince, time) ? this.#dropped : []) {
       const subject = queue === undefined ? "other queues have" : `the queue ${format(queue)} has`;
-      lines.push(`${subject} ${count} further dead letters whose process was lost`);
+      logger?.warn(`${subject} ${count} further dead letters whose process was lost`);
     }
     this.#dropped.clear();
-    return [...lines, ...this.#check(time)];
+    for (const line of this.#check(time)) logger?.warn(line);
   }
 
   #check(time: number): readonly string[] {

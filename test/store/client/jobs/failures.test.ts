@@ -97,6 +97,23 @@ test("store rule 129: the leader logs the jobs whose process was lost", async ()
   ]);
 });
 
+test("store rule 129: a dead letter that a restore has caused is a warning that names the restore", async () => {
+  const store = new QueueStore();
+  await store.configure({ maxAttempts: 1 });
+  await store.enqueue("a");
+  await store.worker({ lease: await store.grant() });
+  const lines: string[] = [];
+  const logger = { ...silentLogger, warn: (line: string) => lines.push(line) };
+
+  await store.pass(16_000);
+  const cluster = { term: 2 ** 32, time: store.store.time, formatVersion: undefined, logger };
+  store.store.machine.commandDue(cluster);
+
+  expect(lines).toEqual([
+    'the job "a" of the queue "q" is a dead letter after attempt 1: it was running before the cluster was restored or recovered',
+  ]);
+});
+
 test("store rule 129: the leader counts the dead letters that it does not log one by one", async () => {
   const store = new QueueStore();
   const lease = await store.grant(60_000);
