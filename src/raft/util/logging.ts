@@ -27,10 +27,11 @@ function loggerOf(log: (level: keyof Logger, line: string) => void): Logger {
 export const silentLogger: Logger = loggerOf(() => undefined);
 
 /** Returns a logger that writes one line per message, with the time and the name of a member. Control characters are escaped. */
-export function lineLogger(id: string, write: (line: string) => void): Logger {
+export function lineLogger(id: string | (() => string), write: (line: string) => void): Logger {
+  const name = typeof id === "string" ? () => id : id;
   return loggerOf((level, line) =>
     // oxlint-disable-next-line no-restricted-globals -- People compare this time with other logs.
-    write(`${new Date().toISOString()} ${visible(`${id} ${level.padEnd(5)} ${line}`)}\n`),
+    write(`${new Date().toISOString()} ${visible(`${name()} ${level.padEnd(5)} ${line}`)}\n`),
   );
 }
 

@@ -62,6 +62,8 @@ export interface MemberHost {
   readonly leaves?: boolean;
   readonly logger: Logger;
   readonly health: HealthServer | undefined;
+  /** Gets the id of the member before its start. With `discover`, only the data folder or chance decides it. */
+  readonly onNamed: (id: string) => void;
   readonly onStarted: (member: Member) => void;
 }
 
@@ -78,6 +80,7 @@ export async function runMember(settings: MemberSettings, host: MemberHost): Pro
   const store = { machines, commandTimeoutMs, watchHistoryBytes };
   assertNotHalfReplaced(data);
   const { discover, id = await nameFor(data) } = settings.member;
+  host.onNamed(id);
   const { address = discover && (await addressFor(discover)) } = settings.member;
   const options = { ...settings.member, id, address };
   const starting = RaftNode.start({

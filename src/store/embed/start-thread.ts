@@ -40,6 +40,7 @@ export type Order =
 
 export type Report =
   | { readonly type: "log"; readonly level: keyof Logger; readonly text: string }
+  | { readonly type: "named"; readonly id: string }
   | { readonly type: "note"; readonly note: Note }
   | { readonly type: "failed"; readonly code: RaftErrorCode; readonly text: string };
 
@@ -82,6 +83,7 @@ export async function serveInThread(
     order("read");
     for (const report of reports) {
       if (report.type === "log") service.logger[report.level](report.text);
+      else if (report.type === "named") service.onNamed(report.id);
       else if (report.type === "note") service.onNote(report.note);
       else failure = new RaftError(report.code, report.text);
     }

@@ -67,6 +67,7 @@ try {
   await serve(settings, {
     signal: stopping.signal,
     logger,
+    onNamed: (id) => void lines.push({ type: "named", id }),
     onRenewable: (given) => (renew = given),
     onNote: (note) => {
       hasStarted = true;

@@ -4,7 +4,7 @@
 import { existsSync, readdirSync } from "node:fs";
 import { hostname } from "node:os";
 import { join } from "node:path";
-import { describe, expect, onTestFinished, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import type { Embedded, EmbedOptions } from "../../../src/index.ts";
 import { MemberClient } from "../../../src/raft/client/index.ts";
 import { addressFor } from "../../../src/store/embed/identity.ts";
@@ -61,6 +61,25 @@ describe("discover (embedding rule 30)", () => {
     ]);
   });
 
+  test.each([false, true])(
+    "each line of the log has the id of the member (thread: %s)",
+    async (thread) => {
+      const { optionsOf } = await instances();
+      const lines: string[] = [];
+      const spy = vi
+        .spyOn(process.stderr, "write")
+        .mockImplementation((line) => lines.push(String(line)) > 0);
+      onTestFinished(() => spy.mockRestore());
+
+      const db = await start({ ...optionsOf(0), thread, logger: undefined });
+      await db.close();
+
+      expect(lines.join("")).toContain("listens on");
+      const names = lines.flatMap((line) => /^\S+Z (\S+) /.exec(line)?.[1] ?? []);
+      expect(new Set(names)).toEqual(new Set([db.member.id]));
+    },
+  );
+
   test("a job that was running during a backup runs again after the restore, without a warning", async () => {
     const { optionsOf } = await instances();
     const folder = await temporaryFolder();
@@ -69,7 +88,9 @@ describe("discover (embedding rule 30)", () => {
     const { address } = await source.member.status();
     await source.queue("backups").enqueue(null, { id: "a" });
     await new Promise((resolve) => {
-      void source.queue("backups").work(async () => resolve(await quorate("backup", file, "--endpoints", address)));
+      void source
+        .queue("backups")
+        .work(async () => resolve(await quorate("backup", file, "--endpoints", address)));
     });
     const [lines, warnings] = [new Lines(), new Lines()];
     const logger = { info: lines.info, warn: warnings.warn, error: warnings.error };
