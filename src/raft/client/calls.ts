@@ -148,7 +148,8 @@ export class Calls {
   }
 }
 
-function queryBytes(query: unknown): Uint8Array {
+/** Encodes a query. Throws `RAFT_INVALID_COMMAND` or `RAFT_TOO_LARGE`. */
+export function queryBytes(query: unknown): Uint8Array {
   let bytes: Uint8Array;
   try {
     bytes = encode(query);

@@ -49,6 +49,7 @@ type Run = CallOutcome | string | undefined;
 export class OwnReads implements Shortcuts {
   /** Whether queries may run in this thread, with the code that the caller has. */
   runsQueries = true;
+  readonly reader: Shortcuts["reader"];
   readonly #calls: Calls;
   readonly #store: StoreCalls;
   readonly #clock: Clock;
@@ -65,8 +66,9 @@ export class OwnReads implements Shortcuts {
   #inForce = { text: "", versions: versionsIn("") };
 
   /** Takes over the reads of this client. */
-  constructor(client: Client) {
+  constructor(client: Client, reader?: Shortcuts["reader"]) {
     const { calls, leases } = partsOf(client);
+    this.reader = reader;
     this.#calls = calls;
     this.#store = leases.calls;
     this.#clock = calls.settings.clock;

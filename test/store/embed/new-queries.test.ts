@@ -1,0 +1,96 @@
+/** Tests the queries that an instance has before the leader has them, on real sockets and disks. */
+// @module-tag slow
+
+import { expect, test } from "vitest";
+import { defineMachine, table } from "../../../src/index.ts";
+import { start, threeMembers } from "./members.ts";
+
+const old = defineMachine("shop", {
+  tables: { counts: table<number>() },
+  commands: { set: ({ counts }, value: number) => counts.set("n", value) },
+});
+
+function next(version?: number) {
+  return defineMachine("shop", {
+    ...(version === undefined ? {} : { version }),
+    tables: { counts: table<number>() },
+    queries: {
+      count: ({ counts }) => counts.get("n"),
+      fail() {
+        throw new Error("no stock");
+      },
+      hang: () => new Promise<void>(() => undefined),
+    },
+  });
+}
+
+const notes = defineMachine("notes", { queries: { hello: () => "hello" } });
+
+/** Starts a cluster in which only n3 has the new machines, and does not lead. */
+async function duringDeployment(version?: number) {
+  const { optionsOf } = await threeMembers();
+  const patient = (n: number) => ({ ...optionsOf(n), timeoutMs: 60_000 });
+  const shop = next(version);
+  const fresh = { ...patient(3), machines: [shop, notes], electionTimeoutMs: 3000 };
+  const [before, , db] = await Promise.all([
+    start({ ...patient(1), machines: [old] }),
+    start({ ...patient(2), machines: [old] }),
+    start(fresh),
+  ]);
+  await before.transferLeadership("n1");
+  // The write moves the client to the leader.
+  await Promise.all([db.use(old).set(0), before.use(old).set(0), db.ready()]);
+  return { before, db, shop, fresh };
+}
+
+test("embedding rule 7: a query that the leader lacks runs on the caller's member, and sees all writes", async () => {
+  const { before, db, shop } = await duringDeployment();
+
+  for (const consistency of ["linearizable", "lease", "local"] as const)
+    for (let value = 1; value <= 5; value += 1) {
+      await before.use(old).set(value);
+      expect(await db.use(shop, { consistency }).count()).toBe(value);
+    }
+
+  expect(await db.use(notes).hello()).toBe("hello");
+  await expect(db.use(shop).fail()).rejects.toThrow("no stock");
+  await expect(before.use(shop).count()).rejects.toThrow("does not know shop.count");
+  const missing = defineMachine("missing", { queries: { any: () => 1 } });
+  await expect(db.use(missing).any()).rejects.toThrow('does not know the machine "missing"');
+  expect(await db.use(shop).count()).toBe(5);
+});
+
+test("embedding rule 7: a query on the caller's member ends with its time limit, its signal and its client", async () => {
+  const { db, shop } = await duringDeployment();
+  const stop = new AbortController();
+  const codeOf = (options: object) =>
+    db
+      .use(shop, options)
+      .hang()
+      .catch((error: { code: string }) => error.code);
+
+  const [aborted, closed] = [codeOf({ signal: stop.signal }), codeOf({})];
+  expect(await codeOf({ timeoutMs: 300 })).toBe("RAFT_TIMEOUT");
+  stop.abort();
+  expect(await aborted).toBe("RAFT_ABORTED");
+  await db.close();
+  expect(await closed).toBe("RAFT_STOPPED");
+});
+
+test("embedding rule 7: a query still runs after the caller's member has moved to another process", async () => {
+  const { db: first, shop, fresh } = await duringDeployment();
+  const db = await start(fresh);
+  await db.use(old).set(1);
+  expect(await db.use(shop).count()).toBe(1);
+
+  await first.close();
+  await db.ready();
+
+  expect(await db.use(shop).count()).toBe(1);
+});
+
+test("embedding rule 7: the caller's member runs no query of a version that is not in force", async () => {
+  const { db, shop } = await duringDeployment(2);
+
+  await expect(db.use(shop).count()).rejects.toThrow("does not know shop.count");
+});
