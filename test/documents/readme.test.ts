@@ -400,7 +400,7 @@ describe("the documented test of a state machine", () => {
     const snapshot = "yield Buffer.from(String(this.total));";
     const wrong = counter.replace(snapshot, `yield Buffer.alloc(0); ${snapshot}`);
     expect(await outputOf(`${program}\n${wrong}`)).toMatch(
-      /^not ok .* commands that are applied while a snapshot/m,
+      /^(?:not ok|✖) .*commands that are applied while a snapshot/m,
     );
   });
 });
