@@ -87,6 +87,7 @@ const GENTLE = {
   hashedKeys: [2, 5],
   mergedChanges: [1, 3],
   jobsPerCommand: [1, 2],
+  jobsPerPage: [1, 3],
   promptEntries: [3],
   wallPeriods: [2, 3],
   indexRows: [1, 2, 3],
@@ -127,7 +128,8 @@ const GENTLE = {
   ownLoads: [1, 2],
 } as const satisfies Record<
   | Exclude<keyof Limits, keyof (typeof HARSH & typeof SCARCE) | "historyBlockBytes">
-  | "runningBytes",
+  | "runningBytes"
+  | "jobsPerPage",
   readonly number[]
 >;
 

@@ -74,6 +74,18 @@ const CROWDS: readonly (readonly [readonly (keyof Limits)[], Crowd])[] = [
     ["waitingMessagesLength", "packedMessagesLength"],
     ({ store }, name) => atOnce((id) => store.channel(name, { durable: false }).publish(id)),
   ],
+  [
+    ["jobsPerPage"],
+    async ({ store, rng }, name) => {
+      const queue = store.queue(name);
+      // The first round deletes the newest pages of finished jobs. The second one fills new pages, and must find each of their jobs.
+      for (const kept of [rng.between(1, 3), 0]) {
+        await queue.enqueueMany(IDS.map((id) => ({ id: id + kept, data: 0 })));
+        await atOnce((id) => queue.cancel(id + kept));
+        await atOnce(async (id, at) => at < kept || (await queue.delete(id + kept)));
+      }
+    },
+  ],
 ];
 
 export const crowds: Feature = {

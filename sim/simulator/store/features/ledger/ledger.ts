@@ -79,7 +79,22 @@ async function* callInRounds(process: Process): AsyncGenerator<Step, Step> {
     yield says("has ended a round");
     await pause(clock, rng.below(500), ending);
   }
+  if (!ending.aborted) await loseAnswers(process, () => `${number + 1}.${(calls += 1)}`);
   return says("ends");
+}
+
+/**
+ * Loses the connection while commands are in flight that can share an entry. A write gives some of them a conflict, and the leader does not run
+ * these again for a lost client. So the client repeats commands that have taken effect together with others that have not.
+ */
+async function loseAnswers(process: Process, nextId: () => string): Promise<void> {
+  const { clock, rng, disconnect } = process;
+  const write = plainWrite(process, nextId(), 2000);
+  const commands = [CELLS, someCells(rng, [0, 1]), []].map((reads) =>
+    change(process, { id: nextId(), reads, writes: [], addsJob: true, throws: "never" }, 2000),
+  );
+  clock.setTimer(rng.between(1, 4), disconnect);
+  await Promise.all([write, ...commands]);
 }
 
 /** L14: after the faults, commands and queries end, although another client writes their key all the time. */

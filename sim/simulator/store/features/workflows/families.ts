@@ -37,6 +37,10 @@ const RETRIES = { maxAttempts: 3, backoff: { baseMs: 50, maxMs: 200 } };
 interface Family {
   readonly id: string;
   readonly plot: (typeof PLOTS)[number];
+  /** Whether the parent restarts as soon as one of its children has ended. */
+  readonly isHasty: boolean;
+  /** The round in which the parent throws once while a child runs, which makes it a dead letter. 0 if there is none. */
+  badRound: number;
   /** Number of signals that were accepted. */
   sent: number;
 }
@@ -50,14 +54,15 @@ class Families {
 
 export const families: Feature = {
   type: "family",
-  plan: replacing("put", "family", PROCESSES, 250_000),
+  plan: replacing("put", "family", PROCESSES, 333_333),
   program: raise,
   ending: { type: "family", call: "finish all families", program: finishFamilies },
 };
 
 async function* raise(process: Process): AsyncGenerator<Step, Step> {
   const { clock, rng, number, ending, kill, freeze, shared } = process;
-  const family = { id: `family-${number}`, plot: rng.pick(PLOTS), sent: 0 };
+  const traits = { isHasty: rng.chance(500_000), badRound: rng.pick([0, 0, 1, 2]) };
+  const family = { id: `family-${number}`, plot: rng.pick(PLOTS), ...traits, sent: 0 };
   shared(Families).all.set(family.id, family);
   const running = [work(process, ending), guide(process, family).catch(ignoreFault)];
   yield says(`starts ${family.id} (${family.plot})`);
@@ -94,7 +99,8 @@ function see({ shared, note }: Process, property: string, subject: string, value
 
 async function parent(process: Process, round: number, flow: Flow): Promise<unknown> {
   const { note, shared } = process;
-  const { id, plot } = shared(Families).all.get(flow.id) as Family;
+  const family = shared(Families).all.get(flow.id) as Family;
+  const { id, plot, isHasty } = family;
   const label = `${id}/${round}`;
   const charge = (step: StepContext): void => {
     see(process, "S92", `the user of ${step.idempotencyKey}`, label);
@@ -113,15 +119,25 @@ async function parent(process: Process, round: number, flow: Flow): Promise<unkn
   };
   const fails = plot === "fail" && round === 2;
   const failing = fails ? flow.sleep("patience", 300).then(() => flow.fail("enough")) : undefined;
-  await Promise.all([add("quick"), add("slow"), failing]);
+  const children = [add("quick"), add("slow")];
+  const first = Promise.race(children).then(() => {
+    if (round !== family.badRound) return;
+    family.badRound = 0;
+    throw new TypeError("the parent has a bug");
+  });
+  await Promise.all([first, failing, ...(isHasty && round < ROUNDS ? [] : children)]);
   for (let signal; (signal = (await flow.receive("go")) as number) !== round;) {
+    if (signal === 0) continue;
     const isRepeat = signal < round;
     const check = ({ model, report }: Scene): void =>
       report("S92", isRepeat && model.store.bounds.keptSignalIds < ROUNDS ? undefined : text);
     const text = `gets the signal ${signal} in ${label}`;
     note(says(text, check));
   }
-  return round < ROUNDS ? flow.restart(round + 1) : undefined;
+  if (round === ROUNDS) return undefined;
+  // The signal 0 races with the restart. The model knows which round must have it.
+  process.store.queue(PARENTS).send(id, "go", 0, CALL).catch(ignoreFault);
+  return flow.restart(round + 1);
 }
 
 /** A slow child has a child in its own queue, which may be full. */
@@ -156,7 +172,8 @@ async function guide(process: Process, family: Family): Promise<void> {
   const { id, plot } = family;
   if (rng.chance(200_000) || isCramped(process))
     await store.queue(CHILDREN).configure({ maxWaiting: 1 }, CALL);
-  await store.queue(PARENTS).enqueue(1, { id, priority: "high", ...RETRIES, timeoutMs: 10_000 });
+  const retries = family.badRound === 0 ? RETRIES : { maxAttempts: 1 };
+  await store.queue(PARENTS).enqueue(1, { id, priority: "high", ...retries, timeoutMs: 10_000 });
   const gapMs = rng.pick([50, 1000]);
   for (let isOpen = true; isOpen && !ending.aborted; isOpen = await signalTo(process, family)) {
     await pause(clock, rng.below(gapMs), ending);
@@ -210,12 +227,15 @@ async function finishFamilies(process: Process): Promise<Step> {
   });
 }
 
-/** Each round and each child writes its label at most once. If the parent is done, all have written. */
-function checkWrites({ model: { store, lastIndex }, report }: Scene, { id }: Family): void {
+/** Each round and each child writes its label at most once. If the parent is done and has waited for them, all have written. */
+function checkWrites(
+  { model: { store, lastIndex }, report }: Scene,
+  { id, isHasty }: Family,
+): void {
   const text = (store.at(id, lastIndex)?.value ?? "") as string;
   const labels = text.split(";").filter((each) => each !== "" && !each.endsWith("next"));
   const end = store.jobs.finished.jobs.find((job) => job.queue === PARENTS && job.id === id);
-  const count = end?.state === "done" ? 3 * ROUNDS : labels.length;
+  const count = end?.state === "done" && !isHasty ? 3 * ROUNDS : labels.length;
   const holds = labels.length === count && new Set(labels).size === count;
   report("S91", holds ? undefined : `finds ${id} ${end?.state} with the writes "${text}"`);
 }
