@@ -25,7 +25,7 @@ import {
   GUEST_PREFIX,
   INDEXES,
   KEYS,
-  RECEIPT_KEY,
+  RECEIPT_PREFIX,
   SUITE,
   SUITE_BEDS,
 } from "./machine.ts";
@@ -135,8 +135,7 @@ export class IndexChecks {
   #follow(at: LogIndex): void {
     const { store } = this.#machines.model;
     const before = this.#states.at(-1) as State;
-    const receipt = store.at(RECEIPT_KEY, at);
-    if (receipt?.modifiedIndex === at) this.#checkCommand(at, fromStored(receipt.value) as never);
+    this.#checkCommands(at);
     const hasChanged = (key: string): boolean =>
       store.at(GUEST_PREFIX + key, at)?.modifiedIndex !==
       store.at(GUEST_PREFIX + key, at - 1)?.modifiedIndex;
@@ -162,9 +161,23 @@ export class IndexChecks {
     }
   }
 
-  /** Runs a command again, on the rows that it has met in the log. */
-  #checkCommand(at: LogIndex, { id, acts, found }: Receipt): void {
-    const rows = rowsOf((key) => this.#machines.model.store.beforeCommand(key, at));
+  /** Checks the commands that have taken effect in an entry, in their order. */
+  #checkCommands(at: LogIndex): void {
+    const { store } = this.#machines.model;
+    const command = this.#machines.readings.at(at)?.command;
+    if (command?.type !== "effects" && command?.type !== "shared-effects") return;
+    const parts = command.type === "effects" ? [command] : command.parts;
+    let rows: Map<string, Guest> | undefined;
+    for (const operation of parts.flatMap(({ operations }) => operations)) {
+      if (operation.type !== "put" || !operation.key.startsWith(RECEIPT_PREFIX)) continue;
+      if (store.at(operation.key, at)?.modifiedIndex !== at) continue;
+      rows ??= rowsOf((key) => store.beforeCommand(key, at));
+      this.#checkCommand(at, fromStored(operation.value) as never, rows);
+    }
+  }
+
+  /** Runs a command again, on the rows that it has met in the log, and changes them. */
+  #checkCommand(at: LogIndex, { id, acts, found }: Receipt, rows: Map<string, Guest>): void {
     const guests: Guests = {
       get: (key) => rows.get(key),
       set: (key, guest) => void rows.set(key, guest),

@@ -22,6 +22,7 @@ import {
   hotelOf,
   INDEXES,
   KEYS,
+  lateBuildsMs,
   SUITE,
   swapped,
 } from "./machine.ts";
@@ -57,13 +58,13 @@ function withIndexes(given: Schedule): Schedule {
   const { nodes, operations, faults, durationMs, deployAtMs = durationMs } = schedule;
   const firstId = Math.max(0, ...[...operations, ...faults].map(({ id }) => id)) + 1;
   const program = { type: "index", atMs: 0, client: 0, key: 0, deadlineMs: durationMs };
-  const restarts = [0, 1, 2].map((at): Fault => {
+  const restarts = [0, 1, 2, 3].map((at): Fault => {
+    const atMs =
+      at < 3
+        ? rng.between(firstBuildMs(schedule), deployAtMs)
+        : rng.between(lateBuildsMs(schedule), durationMs);
     const action = { type: "crash", target: rng.below(nodes), downMs: 20 } as const;
-    return {
-      id: firstId + at,
-      when: { type: "at", atMs: rng.between(firstBuildMs(schedule), deployAtMs) },
-      action,
-    };
+    return { id: firstId + at, when: { type: "at", atMs }, action };
   });
   return {
     ...schedule,
@@ -107,7 +108,9 @@ async function* visit(process: Process): AsyncGenerator<Step, Step> {
 
 function command(each: Visit, first: readonly Act[] = []): Promise<Step> {
   const { store, rng, id, hotel, options } = each;
-  const others = Array.from({ length: rng.between(1, 4) }, (): Act => {
+  // Small commands are more likely to share an entry.
+  const length = first.length === 0 ? rng.between(1, 4) : rng.pick([0, 0, 0, 1, 3]);
+  const others = Array.from({ length }, (): Act => {
     const [key, guest] = [rng.pick(KEYS), guestOf(rng, id)];
     const { name, equal } = questionOf(rng, false);
     return rng.pick<Act>([
@@ -135,15 +138,18 @@ function put(each: Visit, guest = guestOf(each.rng, each.id)): Promise<Step> {
   });
 }
 
-/** A command looks up the values of a put in flight, which the leader does not foresee. */
+/** Commands look up the values of a put in flight, which the leader does not foresee. Two of them can share an entry. */
 function race(each: Visit): Promise<unknown> {
   const guest = guestOf(each.rng, `${each.id}+`);
   const questions = INDEXES.flatMap((index) => {
     const equal = index.kind === "index" ? undefined : valuesIn(index, guest);
     return equal === undefined ? [] : { name: index.name, equal };
   });
-  const first = [each.rng.pick(questions)];
-  return Promise.all([put({ ...each, id: guest.id }, guest), command(each, first)]);
+  const ids = [each.id, `${each.id}b`].slice(each.rng.below(2));
+  return Promise.all([
+    put({ ...each, id: guest.id }, guest),
+    ...ids.map((id) => command({ ...each, id }, [each.rng.pick(questions)])),
+  ]);
 }
 
 /** Changes rows in one of the other ways. */

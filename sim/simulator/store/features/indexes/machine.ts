@@ -22,8 +22,8 @@ import { Rng } from "../../../util/random.ts";
 
 export const GUEST_PREFIX = "hotel/guests/";
 
-/** The key that has the receipt of the last command. */
-export const RECEIPT_KEY = "hotel/receipts/last";
+/** Commands write their receipts to several keys, so that they can share an entry. */
+export const RECEIPT_PREFIX = "hotel/receipts/";
 
 /** The keys of the guests. The last two have another order in UTF-8. */
 export const KEYS: readonly string[] = ["a", "a/", "aa", "b", "c", "d", "e", "f", "😀", "\uffff"];
@@ -92,7 +92,7 @@ export function hotelOf(clock: Clock, indexes: readonly IndexDefinition[], versi
       act({ guests, receipts }, id: string, all: unknown) {
         const acts = (all as Act[]).filter((act) => !("name" in act) || indexIn(guests, act.name));
         const found = acts.map((act) => carryOut(guests, id, act) ?? null);
-        receipts.set("last", { id, acts, found });
+        receipts.set(id.slice(-1), { id, acts, found });
       },
     },
     queries: {
@@ -117,7 +117,7 @@ export function hotelOf(clock: Clock, indexes: readonly IndexDefinition[], versi
 
 /**
  * Returns the machine of a member that starts now, if the run needs one. The first build lacks some indexes. A later restart adds some, and
- * rolls others back. The deployment brings a version that adds and drops some.
+ * rolls others back. The deployment brings a version that adds and drops some. Its late builds add dropped ones again.
  */
 export function hotelFor(schedule: Schedule, clock: Clock, nowUs: number): Machine | undefined {
   if (!schedule.operations.some(({ type }) => type === "index")) return undefined;
@@ -125,7 +125,8 @@ export function hotelFor(schedule: Schedule, clock: Clock, nowUs: number): Machi
     const rng = new Rng(schedule.seed, `indexes of the ${build} build`);
     return INDEXES.filter(() => rng.chance(ppm));
   };
-  if (isDeployed(schedule, nowUs)) return hotelOf(clock, some("last", 700_000), 2);
+  const build = nowUs < 1000 * lateBuildsMs(schedule) ? "deployed" : `${nowUs}`;
+  if (isDeployed(schedule, nowUs)) return hotelOf(clock, some(build, 600_000), 2);
   const isFirst = nowUs < 1000 * firstBuildMs(schedule);
   return hotelOf(clock, isFirst ? some("first", 400_000) : some(`${nowUs}`, 700_000));
 }
@@ -133,6 +134,11 @@ export function hotelFor(schedule: Schedule, clock: Clock, nowUs: number): Machi
 /** Returns how long all members have the first build, so that later indexes meet rows. */
 export function firstBuildMs({ durationMs }: Schedule): number {
   return Math.floor(durationMs / 10);
+}
+
+/** Returns from when on the builds of the deployed version differ. By then, that version is usually in force. */
+export function lateBuildsMs({ durationMs }: Schedule): number {
+  return Math.floor(durationMs * 0.8);
 }
 
 /** Asks the table of a query or a client. Resolves with `undefined` if it lacks the index. */
