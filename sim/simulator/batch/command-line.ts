@@ -69,6 +69,7 @@ const MIX: readonly Profile[] = [
   "default",
   "raft",
   "indexes",
+  "platform",
 ];
 
 /** Options that cannot be combined with `--schedule`, because the schedule defines them. */

@@ -83,7 +83,7 @@ test("the default number of workers is at most 64, even with more processors", (
 });
 
 test.each([
-  ["", { time: 60, profiles: expect.arrayContaining(["default", "members", "snapshots"]) }],
+  ["", { time: 60, profiles: expect.arrayContaining(["default", "members", "platform"]) }],
   ["--time 5 --seed 9 --profile raft", { time: 5, seed: 9, runs: 10_000_000, profiles: ["raft"] }],
   ["--runs 20", { time: undefined, runs: 20, profiles: ["default"] }],
   ["--seed 9", { time: undefined, runs: 1, profiles: ["default"] }],
