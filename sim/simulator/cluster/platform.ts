@@ -3,16 +3,20 @@
  * `discover`, runs their name server, and asks them to found the cluster. Each node is a place for one instance at a time.
  *
  * S28: if two lists of founders overlap, only one cluster gets a majority. A third list can undo this (`core/founding.ts`).
- * S81: `leave` hands over the vote.
+ * An empty instance that finds two clusters joins neither.
+ * S81: `leave` hands over the vote. L21: it ends in time unless a leader asks it to wait, even during faults.
  */
 
 import { messageOf } from "../../../src/raft/errors.ts";
 import { lastConfiguration, membersOf } from "../../../src/raft/core/membership.ts";
 import type { FoundingRecord } from "../../../src/raft/core/founding.ts";
 import type { Configuration, Member, NodeId } from "../../../src/raft/core/types.ts";
+import type { PeerMessage } from "../../../src/raft/interfaces/transport.ts";
 import type { NodeOptions } from "../../../src/raft/node/node.ts";
+import { pause } from "../../../src/raft/util/scope.ts";
 import type { SimDisk } from "../disk/disk.ts";
 import type { Recorder } from "../engine/recorder.ts";
+import { FOREIGN_ADDRESS } from "../network/addresses.ts";
 import type { Addresses } from "../network/addresses.ts";
 import { isQuorum } from "../safety/ghost.ts";
 import type { Ghost } from "../safety/ghost.ts";
@@ -41,6 +45,9 @@ interface PlatformWorld {
 
 type Cluster = Pick<FoundingRecord, "clusterUid" | "members">;
 
+/** Time limit for a `leave` that no leader asks to wait, in election timeouts. Its docstring promises 20. */
+const LEFT_WITHIN = 22;
+
 export class Platform {
   readonly model: PlatformModel;
   /** Whether the run has no faults, so that no instance may stop before it has handed over its vote. */
@@ -53,7 +60,10 @@ export class Platform {
   readonly #timeoutUs: number;
   /** The answers that the name server has given, for stale ones. */
   readonly #answers: (readonly string[])[] = [];
-  readonly #closing = new WeakSet<Incarnation>();
+  /** For each closing instance, the number of election timeouts since a leader has asked it to wait. */
+  readonly #closing = new WeakMap<Incarnation, number>();
+  /** While the name leads to a second cluster: the disks that were added since then. */
+  #undecided: Set<SimDisk> | undefined;
   /** The different lists of founders so far. */
   readonly #lists = new Set<string>();
   #launches = 0;
@@ -82,7 +92,12 @@ export class Platform {
 
   /** Returns the options of the instance on a node. */
   optionsOf(slot: number): Pick<NodeOptions, "discover" | "voters" | "zone"> {
-    return { discover: () => this.#resolve(), voters: this.model.voters, zone: this.zoneOf(slot) };
+    const discover = async (): Promise<readonly string[]> => {
+      const addresses = await this.#resolve();
+      if (this.isHealed || this.#undecided === undefined) return addresses;
+      return this.#rng.shuffled([...addresses, FOREIGN_ADDRESS]);
+    };
+    return { discover, voters: this.model.voters, zone: this.zoneOf(slot) };
   }
 
   zoneOf(slot: number): string {
@@ -118,6 +133,8 @@ export class Platform {
         return chosen.filter((each) => this.#kill(each, action.keepsName));
       case "kill-successor":
         return this.#successors().filter((each) => this.#kill(each, false));
+      case "second-cluster":
+        return this.#addSecondCluster(action.forMs);
       case "deploy":
         this.#deploy(new Set(instances.map(({ disk }) => disk)), action);
         return instances;
@@ -132,6 +149,7 @@ export class Platform {
     this.#launches += 1;
     process.name = name ?? `${idOf(process.slot)}-${this.#launches}`;
     process.replaceDisk(this.#world.newDisk(process.slot, `launch ${this.#launches}`), false);
+    this.#undecided?.add(process.disk);
     if (this.#rng.chance(700_000)) this.#world.addresses.move(process.slot);
     this.#world.start(process.slot);
     return process;
@@ -175,11 +193,16 @@ export class Platform {
    * server. The platform then destroys one of them, as the log of the instances asks.
    */
   onTurn(process: SimProcess): void {
+    // A leader advises itself without a message.
+    if (process.node?.state.role === "leader") this.#letWait(process.slot);
     const first = lastOf(process);
     const { founding } = process.disk.durable;
     if (first?.clusterUid === "" && founding !== undefined)
       this.#lists.add(founding.members.map(({ id }) => id).join());
     const old = this.#cluster;
+    const isUndecided = !this.isHealed && this.#undecided?.has(process.disk) === true;
+    if (isUndecided && first?.clusterUid === old?.clusterUid)
+      this.#ghost.report("S28", `${process.name} has joined one of two clusters`, process.slot);
     if (first === undefined || first.clusterUid === "" || first.clusterUid === old?.clusterUid)
       return;
     const next = { clusterUid: first.clusterUid, members: first.voters };
@@ -200,6 +223,16 @@ export class Platform {
     }
   }
 
+  /** Call it for each message that a node receives. */
+  onDelivered(slot: number, message: PeerMessage): void {
+    if (message.type === "PresenceResponse" && message.advice === "wait") this.#letWait(slot);
+  }
+
+  #letWait(slot: number): void {
+    const incarnation = this.#world.processes[slot]?.incarnation;
+    if (incarnation && this.#closing.has(incarnation)) this.#closing.set(incarnation, 0);
+  }
+
   #disown(process: SimProcess): void {
     this.#ghost.forget(process.disk.durable);
     if (process.incarnation !== undefined) process.incarnation.node = undefined;
@@ -217,6 +250,14 @@ export class Platform {
     if (kind === "none") return new Promise(() => undefined);
     if (kind === "stale") return Promise.resolve(rng.pick(this.#answers));
     return Promise.resolve(addresses.filter(() => kind === "partial" && rng.chance(700_000)));
+  }
+
+  #addSecondCluster(forMs: number): readonly SimProcess[] {
+    const isFull = this.instances.length === this.#world.processes.length;
+    if (isFull || this.#ghost.leaders.size === 0 || this.#undecided !== undefined) return [];
+    this.#undecided = new Set();
+    this.#world.later(1000 * forMs, () => (this.#undecided = undefined));
+    return [this.launch() ?? []].flat();
   }
 
   /** Repeats the request at other instances, without waiting for its end. */
@@ -259,9 +300,12 @@ export class Platform {
     const isEnough = this.#staying(process, !mayHurry).length >= voters;
     if (!isEnough && (downMs === undefined || isGentle)) return false;
     const hadSuccessor = hasSuccessor();
-    this.#closing.add(incarnation);
+    this.#closing.set(incarnation, 0);
     const close = async (): Promise<void> => {
+      const left = new AbortController();
+      void this.#watchLeaving(process, incarnation, left.signal);
       await node.leave();
+      left.abort();
       if (process.incarnation !== incarnation) return;
       if (isGentle) this.#checkLeft(process, hadSuccessor && hasSuccessor());
       await node.stop();
@@ -274,6 +318,21 @@ export class Platform {
     };
     void close();
     return true;
+  }
+
+  /** L21. It counts with timers of the instance, so that a pause counts only once. */
+  async #watchLeaving(
+    { name, slot }: SimProcess,
+    incarnation: Incarnation,
+    left: AbortSignal,
+  ): Promise<void> {
+    while (!left.aborted) {
+      const timeouts = this.#closing.get(incarnation) ?? 0;
+      const text = `${name} does not finish leaving, although no leader has asked it to wait for ${timeouts} election timeouts`;
+      if (timeouts > LEFT_WITHIN) return this.#ghost.report("L21", text, slot);
+      this.#closing.set(incarnation, timeouts + 1);
+      await pause(incarnation.clock, this.#timeoutUs / 1000, left);
+    }
   }
 
   /** S81, for a run without faults. */

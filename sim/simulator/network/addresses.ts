@@ -2,6 +2,9 @@
 
 import { addressOf } from "../schedule/schedule.ts";
 
+/** The address of an instance of another cluster, which is not simulated. It only says who it is. */
+export const FOREIGN_ADDRESS = "foreign:1";
+
 export class Addresses {
   /** The current address of each node. */
   readonly #current: string[];

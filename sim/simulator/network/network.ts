@@ -21,7 +21,7 @@ import { Link } from "./link.ts";
 import type { LinkQuality, Stream } from "./link.ts";
 import { Rng } from "../util/random.ts";
 import { digestOf } from "../util/rolling-hash.ts";
-import { Addresses } from "./addresses.ts";
+import { Addresses, FOREIGN_ADDRESS } from "./addresses.ts";
 import type { NetworkModel } from "../schedule/schedule.ts";
 import { KIND } from "../engine/scheduler.ts";
 import type { Actor, Scheduler } from "../engine/scheduler.ts";
@@ -319,6 +319,10 @@ export class SimNetwork {
 
   /** Implements `Transport.identify`: the answer takes as long as opening a connection. */
   identify(asker: SimTransport, address: string, signal: AbortSignal): Promise<PeerIdentity> {
+    if (address === FOREIGN_ADDRESS) {
+      const other = { name: "foreign", nodeId: "foreign/ffffffff", clusterUid: "other", address };
+      return Promise.resolve({ ...asker.handler.introduce(), ...other });
+    }
     const { minDelayUs, maxDelayUs } = this.model;
     const delayUs = 2 * this.#connectRng.between(minDelayUs, maxDelayUs);
     const from = asker.actor.slot;

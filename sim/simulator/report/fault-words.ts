@@ -96,6 +96,8 @@ function platformText(action: PlatformAction, all: string): string {
     case "kill":
     case "kill-successor":
       return `the platform kills ${all}, and deletes the data`;
+    case "second-cluster":
+      return `the name leads to a second cluster, while a new instance starts on ${all}`;
     case "deploy":
       return `a deployment begins to replace ${all}`;
   }

@@ -33,11 +33,14 @@ export type PlatformAction =
     }
   /** Kills the instances that are getting a vote. */
   | { readonly type: "kill-successor" }
+  /** Lets the name lead to an instance of another cluster too, and starts an empty instance. */
+  | { readonly type: "second-cluster"; readonly forMs: number }
   /** Replaces all instances, `surge` at a time. `isHasty`: closes the old ones before the new ones are members. */
   | { readonly type: "deploy"; readonly surge: number; readonly isHasty: boolean };
 
 export function isPlatformAction(action: Action): action is PlatformAction {
-  return ["found", "launch", "close", "kill", "kill-successor", "deploy"].includes(action.type);
+  const types = ["found", "launch", "close", "kill", "kill-successor", "second-cluster", "deploy"];
+  return types.includes(action.type);
 }
 
 export type Action =

@@ -32,6 +32,7 @@ export function generateForPlatform(seed: number, options: GenerateOptions): Sch
     ...draws.some(rng.between(2, 6), () => draws.routine()),
     ...(isGentle ? [] : draws.some(rng.between(1, 8), () => draws.fault())),
     ...(isGentle ? [] : draws.duringChanges()),
+    ...(isGentle ? [] : draws.longFaults()),
   ];
   return {
     ...base,
@@ -137,6 +138,33 @@ class Draws {
       delayMs: 0,
     };
     return [...drafts, { when, action: { type: "kill-successor" } }];
+  }
+
+  /** Draws faults that outlast the patience of an instance: a second cluster, and an outage during which instances close. */
+  longFaults(): readonly Draft[] {
+    const rng = this.#rng;
+    const second: Action = { type: "second-cluster", forMs: TIMEOUT_MS * rng.between(4, 30) };
+    const drafts = this.some(rng.pick([0, 0, 1]), () => second);
+    if (rng.chance(600_000)) return drafts;
+    const [atMs, forMs] = [rng.below(this.#durationMs / 2), TIMEOUT_MS * rng.between(23, 35)];
+    const outage: Action = {
+      type: "partition",
+      side: rng.below(2 ** this.#nodes),
+      clients: false,
+      forMs,
+    };
+    const close: Action = {
+      type: "close",
+      target: this.#target(),
+      count: rng.pick([2, 7, 7]),
+      downMs: this.#duration(),
+    };
+    // The outage begins before or after the leader's first advice.
+    return [
+      ...drafts,
+      { when: at(atMs + rng.pick([0, 0, 20, 200])), action: outage },
+      { when: at(atMs + 10), action: close },
+    ];
   }
 
   #on(event: (typeof MEMBER_EVENTS)[number], fromMs: number): When & { type: "on" } {

@@ -22,6 +22,7 @@ const FAULTS: readonly Fault[] = [
     when: { type: "on", event: "adds-members", fromMs: 3000, untilMs: 4000, times: 1, delayMs: 0 },
     action: { type: "kill-successor" },
   },
+  at(5000, { type: "second-cluster", forMs: 1500 }),
   at(7000, { type: "deploy", surge: 3, isHasty: false }),
   at(11_000, { type: "kill", target: "leader", count: 1, keepsName: false }),
 ];
