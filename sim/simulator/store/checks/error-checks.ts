@@ -45,7 +45,7 @@ const ALLOWED: Readonly<Partial<Record<RaftErrorCode, (failure: Failure) => bool
     isCertain(failure) &&
     (shrinks(failure.schedule, "maxPending") ||
       failure.method.includes("enqueue") ||
-      /^(no member has declared )?the index /.test(failure.error.message) ||
+      /^(the cluster lacks )?the index /.test(failure.error.message) ||
       (failure.method === "transaction" && /^the queue .* is full/.test(failure.error.message)) ||
       (failure.error.message.startsWith("the store changes faster") &&
         limitsOf(failure.schedule).historyBytes <= 256 &&
