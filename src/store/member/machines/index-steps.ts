@@ -102,8 +102,10 @@ export class IndexSteps {
   rewriter(host: ClientHost<never>, next: readonly Rewriter[]): Rewriter {
     let term: number | undefined;
     const handler = { completed: () => undefined, failed: () => void (term = undefined) };
+    // A follower's declaration would be refused each time, and could leave no room for the command that must get the redirect.
+    const mayLead = (): boolean => host.isLeader || host.state.leader === undefined;
     return {
-      wants: () => this.#own.length > 0 && term !== host.state.currentTerm,
+      wants: () => this.#own.length > 0 && term !== host.state.currentTerm && mayLead(),
       add: (command) => {
         term = host.state.currentTerm;
         const payload = encodeCommand({ type: "declare-indexes", own: this.#own, others: [] });

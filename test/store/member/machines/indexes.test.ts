@@ -108,12 +108,18 @@ async function open(machines: readonly Machine[] = [people]) {
 }
 
 /** Starts members whose builds cover two rows per heartbeat. */
-async function start(machines: readonly Machine[], size = 3) {
+async function start(machines: readonly Machine[], size = 3, options: JournalOptions = {}) {
   const cluster = Cluster.prepare({ size, policy: () => [2] });
   const { clock, network } = cluster;
   const bounds = { ...STORE_BOUNDS, indexRows: 2 };
-  const optionsOf = (own: readonly Machine[]) =>
-    storeOfBuild(FORMAT_VERSION, { clock, machines: own }, bounds) as unknown as JournalOptions;
+  const optionsOf = (own: readonly Machine[]): JournalOptions => ({
+    ...(storeOfBuild(
+      FORMAT_VERSION,
+      { clock, machines: own },
+      bounds,
+    ) as unknown as JournalOptions),
+    ...options,
+  });
   for (const id of cluster.ids) await cluster.boot(id, undefined, optionsOf(machines));
   const link = network.clientLink("client");
   const db = Client.connect({ endpoints: ["n1:1"], link, clock, random: seededRandom(1) });
@@ -444,6 +450,15 @@ describe("store rule 237: declaring an index builds it", () => {
     );
 
     expect(ends).toMatchObject(["no error", DUPLICATE]);
+  });
+
+  test("a follower redirects a write that would not fit into its queue behind a declaration", async () => {
+    const { users, done, lead } = await start([people], 3, { limits: { maxProposalBytes: 100 } });
+    for (const id of ["n1", "n2", "n1"]) {
+      await lead(id);
+
+      expect(await done(failure(users.put(id, { age: 1 })))).toBe("no error");
+    }
   });
 
   test("a build goes on through writes and changes of the leader, and no call gets a partial answer", async () => {
