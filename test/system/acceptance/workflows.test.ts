@@ -91,6 +91,8 @@ test("150 workflows write once and see the same results, while workers and leade
   }
   const { entries } = await db.range({ prefix: "count/", limit: 1_000 });
   expect(Object.fromEntries(entries.map(({ key, value }) => [key, value]))).toEqual(counts);
+  // Finished workflows keep their journals until the queue has no room for them.
+  await queue.configure({ keep: { bytes: 1 } }, patiently);
   const member = MemberClient.connect(cluster.endpoints[0] ?? "");
   onTestFinished(() => member.close());
   const backup = await member.backup();
