@@ -39,7 +39,7 @@ interface Family {
   readonly plot: (typeof PLOTS)[number];
   /** Whether the parent restarts as soon as one of its children has ended. */
   readonly isHasty: boolean;
-  /** The round in which the parent throws once while a child runs, which makes it a dead letter. 0 if there is none. */
+  /** In this round, the parent throws and becomes a dead letter while a child still runs. 0 means never. */
   badRound: number;
   /** Number of signals that were accepted. */
   sent: number;
