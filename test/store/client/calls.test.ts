@@ -1,7 +1,8 @@
-/** Tests of the client's calls for leases, locks and lists with a real member. */
+/** Tests of the client's calls for leases, locks, lists and indexes with a real member. */
 
 import { hostname } from "node:os";
 import { expect, test } from "vitest";
+import { defineMachine, table } from "../../../src/index.ts";
 import { transactionFrom } from "../../../src/store/client/keys.ts";
 import { RaftClient } from "../../../src/raft/client/client.ts";
 import { Client } from "../../../src/store/client/client.ts";
@@ -18,7 +19,14 @@ async function start() {
     await clock.settle(node.stop());
     expect(clock.timers).toBe(0);
   };
-  return { clock, a, b, stop };
+  return { clock, node, a, b, stop };
+}
+
+/** Reads a count that no member has declared, and resolves with the error. */
+function readMissingIndex(client: Client, timeoutMs: number): Promise<unknown> {
+  const people = defineMachine("people", { tables: { users: table<object>().count("total") } });
+  const { total } = client.table(people, "users");
+  return total.get({ timeoutMs }).catch((error: unknown) => error);
 }
 
 test("a key lasts while its lease is renewed, and another client can revoke the lease", async () => {
@@ -178,3 +186,24 @@ test("the result of an aborted transaction names the queue that is full", () => 
 
   expect(transactionFrom({ index: 7, result })).toEqual({ index: 7, ...result });
 });
+
+test.each([
+  [500, "RAFT_TIMEOUT"],
+  [1_000, "RAFT_OVERLOADED"],
+])(
+  "a call with a limit of 1,000 ms ends in time if its pause for an index takes %i ms",
+  async (pauseMs, code) => {
+    const { clock, node, a, stop } = await start();
+    await clock.settle(a.put("k", 1));
+    const startedAt = clock.now();
+    const failure = readMissingIndex(a, 1_000);
+    await clock.settle();
+    await clock.settle(node.stop());
+
+    clock.leap(pauseMs);
+
+    expect(await clock.settle(failure)).toMatchObject({ code, outcome: "rejected" });
+    expect(clock.now() - startedAt).toBe(1_000);
+    await stop();
+  },
+);
