@@ -207,3 +207,12 @@ test.each([
     await stop();
   },
 );
+
+test("a call that reads an index refuses a time limit that is not a number", async () => {
+  const { clock, a, stop } = await start();
+
+  const error = await clock.settle(readMissingIndex(a, 1_000n as never));
+
+  expect(error).toMatchObject({ code: "RAFT_INVALID_OPTION" });
+  await stop();
+});
