@@ -101,9 +101,19 @@ export class IndexSteps {
    */
   rewriter(host: ClientHost<never>, next: readonly Rewriter[]): Rewriter {
     let term: number | undefined;
-    const handler = { completed: () => undefined, failed: () => void (term = undefined) };
+    let refusedIn: number | undefined;
+    const failed = (): void => {
+      term = undefined;
+      refusedIn = host.state.currentTerm;
+    };
+    const handler = { completed: () => undefined, failed };
     // A follower's declaration would be refused each time, and could leave no room for the command that must get the redirect.
-    const mayLead = (): boolean => host.isLeader || host.state.leader === undefined;
+    // Without a leader, commands wait for the election. But a member that is cut off never gets further than asking for pre-votes.
+    const mayLead = (): boolean => {
+      const { role, leader, currentTerm } = host.state;
+      if (host.isLeader || role === "candidate") return true;
+      return leader === undefined && refusedIn !== currentTerm;
+    };
     return {
       wants: () => this.#own.length > 0 && term !== host.state.currentTerm && mayLead(),
       add: (command) => {

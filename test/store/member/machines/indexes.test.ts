@@ -461,6 +461,19 @@ describe("store rule 237: declaring an index builds it", () => {
     }
   });
 
+  test("a member that is cut off turns away a write that would not fit behind a declaration", async () => {
+    const limits = { maxProposalBytes: 100 };
+    const { cluster, clock, users, done, lead } = await start([people], 3, { limits });
+    await lead("n1");
+    await done(users.put("a", { age: 1 }));
+    await lead("n2");
+
+    cluster.cutOff("n1");
+    await clock.advance(3000);
+
+    expect(await done(failure(users.put("b", { age: 1 })))).toBe("no error");
+  });
+
   test("a build goes on through writes and changes of the leader, and no call gets a partial answer", async () => {
     const { db, users, done, deploy, lead, fill, states } = await start([plainOf()]);
     await fill(60);
