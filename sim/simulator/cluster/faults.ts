@@ -157,7 +157,6 @@ function applyToNode(
       return { nodes, end: slowDown(process, action.turnCostUs) };
     case "clock-jump":
       process.oscillator.jump(action.byMs * 1000);
-      process.incarnation?.clock.rearm();
       return { nodes };
     case "clock-drift":
       return { nodes, end: drift(process, action.ppm) };
@@ -203,11 +202,7 @@ function slowDown(process: SimProcess, turnCostUs: number): () => void {
 
 function drift(process: SimProcess, ppm: number): () => void {
   process.oscillator.drift(ppm);
-  process.incarnation?.clock.rearm();
-  return () => {
-    process.oscillator.drift(process.usualDriftPpm);
-    process.incarnation?.clock.rearm();
-  };
+  return () => process.oscillator.drift(process.usualDriftPpm);
 }
 
 function resolveTarget(

@@ -272,7 +272,6 @@ function heal(simulation: Simulation, core: readonly number[]): void {
     process.setTurnCost(0);
     if (process.incarnation !== undefined) simulation.scheduler.resume(process.incarnation.actor);
     process.oscillator.drift(0);
-    process.incarnation?.clock.rearm();
     // A node that has met a fault, or has read damaged data, is about to stop.
     const { isHurt, isStopping } = process.incarnation ?? {};
     if (process.node === undefined || isHurt === true || isStopping === true)

@@ -12,11 +12,12 @@ import type { Rng } from "../util/random.ts";
 import { KIND } from "./scheduler.ts";
 import type { Actor, Scheduler, SimEvent } from "./scheduler.ts";
 
-/** The hardware clock of a node. The clocks of all its incarnations use it. */
+/** The hardware clock of a node. The clocks of all its incarnations and services use it. */
 export class Oscillator {
   /** `undefined` for a client. */
   readonly slot: number | undefined;
   readonly #scheduler: Scheduler;
+  readonly #listeners: (() => void)[] = [];
   #driftPpm: number;
   #sinceUs = 0;
   #localUs: number;
@@ -44,12 +45,19 @@ export class Oscillator {
   drift(ppm: number): void {
     this.#settle();
     this.#driftPpm = ppm;
+    for (const listener of this.#listeners) listener();
   }
 
   /** Moves the clock forward. */
   jump(byUs: number): void {
     this.#settle();
     this.#localUs += byUs;
+    for (const listener of this.#listeners) listener();
+  }
+
+  /** Calls `listener` after each jump and each change of the speed. */
+  onChange(listener: () => void): void {
+    this.#listeners.push(listener);
   }
 
   #settle(): void {
@@ -81,6 +89,7 @@ export class SimClock implements Clock {
     this.#oscillator = oscillator;
     this.#actor = actor;
     this.#rng = rng;
+    oscillator.onChange(() => this.#rearm());
   }
 
   /** Number of timers that are set. */
@@ -132,8 +141,8 @@ export class SimClock implements Clock {
     this.#scheduler.soon(this.#actor, callback);
   }
 
-  /** Reschedules all timers. Must be called after each change of the oscillator. */
-  rearm(): void {
+  #rearm(): void {
+    if (!this.#actor.isAlive) return;
     for (const armed of this.#armed) {
       if (armed.event !== undefined) armed.event.run = undefined;
       this.#arm(armed);

@@ -32,9 +32,18 @@ test("a timer fires earlier if the clock jumps forward", async () => {
   clock.setTimer(100, () => (firedUs = scheduler.nowUs));
   await scheduler.run(10_000);
   oscillator.jump(80_000);
-  clock.rearm();
   await scheduler.run(1_000_000);
   expect(firedUs).toBe(20_000);
+});
+
+test("no clock of an oscillator runs a timer early after the oscillator has slowed down", async () => {
+  const { scheduler, oscillator, clock, actor } = rig();
+  const second = new SimClock(scheduler, oscillator, actor, new Rng(2, "clock"));
+  const shown: number[] = [];
+  for (const each of [clock, second]) each.setTimer(100, () => shown.push(each.now()));
+  oscillator.drift(-500_000);
+  await scheduler.run(1_000_000);
+  expect(shown).toEqual([100, 100]);
 });
 
 test("a cancelled timer never runs", async () => {
