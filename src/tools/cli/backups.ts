@@ -97,7 +97,13 @@ export function withInput<Value>(
     await pipeline(input, createWriteStream(copy)).catch((error: unknown) => {
       throw storageFailure(error, `cannot copy the input to ${copy}`);
     });
-    return await use(copy);
+    const source = path === STANDARD ? "the standard input" : path;
+    const name = `(${statSync(copy).size} bytes from ${source})`;
+    return await use(copy).catch((error: unknown) => {
+      // The user does not know the copy. The size shows a download that has failed.
+      if (isRaftError(error)) error.message = error.message.replaceAll(copy, () => name);
+      throw error;
+    });
   });
 }
 

@@ -347,6 +347,9 @@ test("a backup goes through pipes, and can be checked @slow", async () => {
   );
   writeFileSync(path, backup.subarray(0, -1));
   expect(await quorate("restore", "--check", path)).toMatchObject({ code: 1, stdout: "" });
+  expect((await piped("", "restore", "--check", "-")).stderr).toContain(
+    "the backup (0 bytes from the standard input) is incomplete",
+  );
 
   const member = ["--id", "n1", "--address", `127.0.0.1:${port}`, "--data", join(folder, "n1")];
   expect(await piped(backup, "restore", "-", ...member)).toMatchObject({ code: 0 });
