@@ -338,12 +338,13 @@ function toText(reports: readonly Report[]): string {
 
 function rowOf(reply: Report): readonly string[] {
   if ("error" in reply) return [reply.id ?? "-", reply.endpoint, "unreachable"];
-  const { id, address, role, currentTerm, leaderHint, commitIndex } = reply.status;
+  const { id, address, role, currentTerm, leaderHint, commitIndex, members } = reply.status;
   const { disk, lastApplied, firstIndex, lastIndex, snapshotIndex } = reply.status;
+  const isLearner = members.some((member) => member.id === id && member.learner);
   return [
     id,
     address,
-    role,
+    role === "follower" && isLearner ? "learner" : role,
     String(currentTerm),
     leaderHint?.id ?? "none",
     String(commitIndex),

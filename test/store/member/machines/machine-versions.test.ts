@@ -102,6 +102,16 @@ describe("store rule 153: a higher version comes into force when a quorum has it
     );
   });
 
+  test("the status of a member with a higher version says what that version waits for", async () => {
+    const { connect, done, join } = await start([oldBilling()]);
+
+    await join("n4", [V2], true);
+
+    expect((await done(connect("n4").status())).note).toBe(
+      "has version 2 of billing, but version 0 is in force until most voters are upgraded or replaced",
+    );
+  });
+
   test("a voter that is silent does not count, and neither does a learner", async () => {
     const { cluster, clock, deploy, join, inForce } = await start([V1]);
     await deploy("n3", [V2]);

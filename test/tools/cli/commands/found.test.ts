@@ -90,6 +90,8 @@ describe.runIf(process.platform === "linux")("the worst case", () => {
     const learners = async () =>
       (await old[0].waitForLeader()).members.filter((each) => each.learner);
     await expect.poll(learners).toHaveLength(2);
+    const status = async () => (await run("status", "--endpoints", name)).stdout;
+    await expect.poll(async () => (await status()).match(/ learner /g)).toHaveLength(2);
     const voters = (await old[0].waitForLeader()).members.flatMap(({ id, learner }) =>
       learner ? [] : Number(id[1]),
     );
