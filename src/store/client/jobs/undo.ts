@@ -53,11 +53,11 @@ export class Undos {
       (name) => !this.#steps.has(name) && !this.#isUndone(name),
     );
     if (missing === undefined) return true;
-    const problem = `the job has started the step ${format(missing)}, which the workflow does not have`;
     // No step starts while the job is undone, so the function cannot get past a step that was added.
     const [added] = this.#job.job.isUndoing ? open : [];
-    const other = added === undefined ? "" : `, or remove ${format(added.name)} before it`;
-    this.#job.deadLetter(`${problem}: add the step again${other}, then redrive the job`, true);
+    const problem = `the job has started the step ${format(missing)}, which the workflow does not ${added ? "reach" : "have"}`;
+    const skip = added ? `if ${format(added.name)} is new, let older jobs skip it, or else ` : "";
+    this.#job.deadLetter(`${problem}: ${skip}add the step again, then redrive the job`, true);
     return false;
   }
 

@@ -123,7 +123,9 @@ test("store rule 211: a cancelled workflow starts no added step, and names it if
   await deploy(payAndWait);
   await deploy((flow) => flow.step("added", note("added")).then(() => payAndWait(flow)));
   await queue.cancel("a");
-  await expect(queue.result("a")).rejects.toThrow('or remove "added" before it');
+  await expect(queue.result("a")).rejects.toThrow(
+    'which the workflow does not reach: if "added" is new, let older jobs skip it',
+  );
   await deploy(payAndWait);
   await queue.redrive();
   await expect(queue.result("a")).rejects.toThrow("was undone");
