@@ -4,8 +4,11 @@
 //   const s3 = s3Client({ region: "eu-central-1" });
 //   void db.cron("backup", "0 3 * * *", () => backUp(db, s3, "shop-backups"));
 //
-// To restore one, start empty instances, and pipe it from any client of S3:
+// The bucket must exist. For a server other than AWS, also pass { endpoint, forcePathStyle: true }.
 //
+// To restore a backup, start empty instances, and pipe it from any client of S3. The names sort by time:
+//
+//   rclone lsf s3:shop-backups
 //   rclone cat s3:shop-backups/NAME | npx quorate found shop.internal:7000 --backup -
 
 import { createHash } from "node:crypto";
