@@ -2,7 +2,7 @@
  * Attacks members that have a heap of 256 MiB with each command and query, with the largest input that the limits allow. Each member must
  * survive, also when it is killed afterwards and applies its log again. Prints the peaks of its memory.
  *
- *     npm run test:memory                     takes about an hour, and needs 10 GB on the disk
+ *     npm run test:memory                     takes over an hour, and needs 10 GB on the disk
  *     npm run test:memory -- -t leases        only some of the attacks
  */
 
@@ -11,6 +11,8 @@ import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { describe, expect, test } from "vitest";
+import { workflow } from "../../../src/index.ts";
+import type { Flow } from "../../../src/index.ts";
 import { decode } from "../../../src/raft/codec/msgpack.ts";
 import { encodeCommand, STORE_NAME } from "../../../src/store/protocol/commands.ts";
 import type { WorkerNews } from "../../../src/store/protocol/jobs.ts";
@@ -29,6 +31,7 @@ import type { Request, StartOptions } from "../process/small-heap.ts";
 
 const TIMEOUT_MS = 20 * 60_000;
 const EMBEDDED = fileURLToPath(new URL("../process/embedded-member.mjs", import.meta.url));
+const INDEXED = fileURLToPath(new URL("../process/indexed-machine.mjs", import.meta.url));
 
 /** The data of a job needs the most memory if one character makes V8 keep all others in two bytes. */
 const DATA = JSON.stringify("語".padEnd(16_380, "d"));
@@ -512,6 +515,99 @@ describe("machines", () => {
       await queries;
     });
   }
+});
+
+/** Returns the put of a row. An index needs two characters for each character of its fields. */
+function row(n: number, round: number, rest = "0") {
+  const text = JSON.stringify(long(100_000 * round + n, 256, "\uffff"));
+  const json = `{"a":${text},"b":${text},"c":${text},"d":${text},"rest":${rest}}`;
+  return { type: "put", key: `greedy/values/${long(n, 1000)}`, value: { json } } as const;
+}
+
+describe("indexes", () => {
+  const index = { machine: "greedy", table: "values", name: "abdc", kind: "index" } as const;
+  const page = {
+    ...index,
+    fields: index.name.split(""),
+    equal: "",
+    range: { limit: 1000, reverse: false },
+  };
+
+  for (const [kind, count, size, rest] of [
+    ["the longest entries", 4000, 1000, "0"],
+    ["large objects", 28, 7, `[${"{},".repeat(MIB / 3 - 2000)}{}]`],
+  ] as const)
+    attack(`the build, use and drop of eight indexes with ${kind}`, async (clients, member) => {
+      const states = async () => (await clients.kv.listIndexes()).map(({ state }) => state);
+      const patiently = { timeout: TIMEOUT_MS, interval: 1000 };
+      await inBulk(clients, count / 2, (n) => row(n, 0, rest), size);
+      await member.start({ machines: INDEXED });
+      await expect.poll(states, patiently).toEqual(times(8, () => "ready"));
+
+      const lease = { id: await clients.grant() };
+      await inBulk(clients, count, (n) => ({ ...row(n, 1, rest), lease }), size);
+      await list(clients, { type: "index", ...page });
+      await clients.send({ type: "end-lease", lease: lease.id });
+
+      await inBulk(clients, count / 2, (n) => row(n, 2, rest), size);
+      await member.start();
+      await expect.poll(states, patiently).toEqual([]);
+    });
+});
+
+describe("workflows", () => {
+  const text = JSON.parse(DATA) as string;
+  const patiently = { timeoutMs: TIMEOUT_MS };
+
+  /** Starts workflows, whose ids are their numbers. */
+  async function begin(
+    { kv }: Clients,
+    count: number,
+    main: (round: unknown, flow: Flow) => unknown,
+  ) {
+    const flows = kv.queue("flows");
+    await flows.configure({ attemptTimeoutMs: TIMEOUT_MS });
+    void flows.work(workflow(main), { concurrency: count });
+    await flows.enqueueMany(times(count, (n) => ({ id: `${n}`, data: 1 })));
+    return flows;
+  }
+
+  const children = (flow: Flow, count: number) =>
+    Promise.all(times(count, (n) => flow.child(`${n}`, queue, text, { key: long(n) })));
+
+  attack("parents with 2,000 large results of children", async (clients) => {
+    void clients.kv.queue(queue).work(() => text, { concurrency: 1000 });
+    const flows = await begin(clients, 4, async (_, flow) => (await children(flow, 2000)).length);
+    for (const id of "0123") expect(await flows.result(id, patiently)).toBe(2000);
+  });
+
+  attack("the cancellation of a parent with 8,000 large children", async (clients) => {
+    const flows = await begin(clients, 1, (_, flow) => children(flow, 8000));
+    const status = () => clients.kv.queue(queue).status();
+    await expect.poll(status, { timeout: TIMEOUT_MS / 2 }).toMatchObject({ waiting: 8000 });
+    await flows.cancel("0");
+    await expect(flows.result("0", patiently)).rejects.toThrow("was undone");
+  });
+
+  attack("workflows that end together with full journals", async (clients) => {
+    const flows = await begin(clients, 16, async (_, flow) => {
+      for (let n = 0; n < 60; n += 1) await flow.step("fill", () => long(n, 250_000));
+    });
+    await Promise.all(times(16, (n) => flows.result(`${n}`, patiently)));
+    await Promise.all(times(16, (n) => flows.get(`${n}`)));
+    await flows.destroy(patiently);
+  });
+
+  attack("workflows that restart together with 900 large signals", async (clients) => {
+    const flows = await begin(clients, 12, async (round, flow) => {
+      if (round === 2) return await flow.receive("unread");
+      await flow.receive("go");
+      return flow.restart(2);
+    });
+    await forEach(12 * 900, (n) => flows.send(`${n % 12}`, "unread", text, { id: long(n) }), 100);
+    await Promise.all(times(12, (n) => flows.send(`${n}`, "go", 0)));
+    for (let n = 0; n < 12; n += 1) expect(await flows.result(`${n}`, patiently)).toBe(text);
+  });
 });
 
 const expiring = (n: number) =>

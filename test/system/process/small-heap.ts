@@ -33,6 +33,8 @@ export interface StartOptions {
   /** A program that takes the arguments of `quorate node`. Default: that of this build. */
   readonly program?: string;
   readonly secret?: string;
+  /** The file with the machines. Default: `greedy-machine.mjs`. */
+  readonly machines?: string;
 }
 
 export class SmallMember {
@@ -49,17 +51,7 @@ export class SmallMember {
   private constructor(id: string, address: string, folder: string, peers: string) {
     this.address = address;
     this.folder = folder;
-    this.#arguments = [
-      "node",
-      "--id",
-      id,
-      "--peers",
-      peers,
-      "--data",
-      folder,
-      "--machines",
-      MACHINES,
-    ];
+    this.#arguments = ["node", "--id", id, "--peers", peers, "--data", folder];
     const sampling = setInterval(() => this.#sample(), 50);
     onTestFinished(() => {
       clearInterval(sampling);
@@ -77,11 +69,16 @@ export class SmallMember {
   }
 
   /** Kills the process if there is one, and starts another one. */
-  async start({ program = PROGRAM, secret }: StartOptions = {}): Promise<void> {
+  async start({
+    program = PROGRAM,
+    secret,
+    machines = MACHINES,
+  }: StartOptions = {}): Promise<void> {
     await this.kill();
     const flags = ["--max-old-space-size=256", "--trace-gc"];
     const env = { ...process.env, QUORATE_SECRET: secret };
-    const child = spawn(process.execPath, [...flags, program, ...this.#arguments], { env });
+    const command = [...flags, program, ...this.#arguments, "--machines", machines];
+    const child = spawn(process.execPath, command, { env });
     this.#child = child;
     let log = "";
     child.stderr.setEncoding("utf8").on("data", (text: string) => (log += text));
