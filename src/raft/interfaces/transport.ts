@@ -206,7 +206,7 @@ export interface Peer {
   readonly name: string;
   /** One or more addresses in the form `host:port`. The transport tries them in turn, starting with the first. */
   readonly addresses: readonly string[];
-  /** True if it may have left the cluster, or does not belong to it, so that a missing connection is no reason for a warning. */
+  /** True if the peer may not belong to the cluster, so that a missing connection is no reason for a warning. */
   readonly isOptional?: boolean;
 }
 

@@ -29,7 +29,7 @@ function namesIn(members: Members): string[] {
 
 test("a new member is a peer as soon as it is in the log, and a removed one for another election timeout", () => {
   const members = new Members(SELF, new Map(), ELECTION_TIMEOUT_MS);
-  const [first, second] = [configurationAt(1, "n1", "n2"), configurationAt(5, "n1", "n3", "n9")];
+  const [first, second] = [configurationAt(1, "n1", "n2"), configurationAt(5, "n1", "n3")];
   members.onTurn(stateOf([first], 1, 0));
   expect(members.onTurn(stateOf([first, second], 4, 1000))).toBe(true);
   expect(namesIn(members)).toEqual(["n1", "n3", "n2"]);
@@ -43,16 +43,19 @@ test("a new member is a peer as soon as it is in the log, and a removed one for 
   expect(namesIn(members)).toEqual(["n1", "n3"]);
 });
 
-test("a new member misses no peer while it reads the configurations from before its time", () => {
+test("a new member treats the peers in old configurations as optional while it hears from a leader", () => {
   const members = new Members(SELF, new Map(), ELECTION_TIMEOUT_MS);
   const [first, second] = [configurationAt(1, "n1", "n2"), configurationAt(5, "n1", "n9")];
-  const missed = () => members.peers().flatMap(({ name, isOptional }) => (isOptional ? [] : name));
+  const needed = () => members.peers().flatMap(({ name, isOptional }) => (isOptional ? [] : name));
 
-  members.onTurn(stateOf([first], 1, 0));
-  expect(missed()).toEqual([]);
+  for (const now of [0, 600]) members.onTurn({ ...stateOf([first], 1, now), leaderContact: now });
+  expect(needed()).toEqual([]);
 
-  members.onTurn(stateOf([first, second], 5, 10));
-  expect(missed()).toEqual(["n1"]);
+  expect(members.onTurn({ ...stateOf([first], 1, 1100), leaderContact: 600 })).toBe(true);
+  expect(needed()).toEqual(["n1", "n2"]);
+
+  members.onTurn({ ...stateOf([first, second], 5, 1200), leaderContact: 1200 });
+  expect(needed()).toEqual(["n1"]);
 });
 
 test("rule 93, F5: the addresses in a snapshot come after those that a peer has announced and those in the options", () => {
@@ -61,7 +64,7 @@ test("rule 93, F5: the addresses in a snapshot come after those that a peer has 
   const logged = configurationAt(1, "n2", "n3");
   members.announce(peer, logged.configuration);
   members.onTurn(stateOf([logged], 1, 0));
-  members.onTurn(stateOf([configurationAt(9, "n2", "n3", "n9")], 9, 1000));
+  members.onTurn(stateOf([configurationAt(9, "n2", "n3")], 9, 1000));
 
   expect(members.peers()).toEqual([
     { name: "n2", addresses: ["n2:new", "n2:old"] },
