@@ -340,7 +340,9 @@ function rowOf(reply: Report): readonly string[] {
   if ("error" in reply) return [reply.id ?? "-", reply.endpoint, "unreachable"];
   const { id, address, role, currentTerm, leaderHint, commitIndex, members } = reply.status;
   const { disk, lastApplied, firstIndex, lastIndex, snapshotIndex } = reply.status;
-  const isLearner = members.some((member) => member.id === id && member.learner);
+  // During a replacement, a voter and its successor have the same name.
+  const named = members.filter((member) => member.id === id);
+  const isLearner = named.length > 0 && named.every(({ learner }) => learner);
   return [
     id,
     address,
