@@ -17,7 +17,7 @@ export class Oscillator {
   /** `undefined` for a client. */
   readonly slot: number | undefined;
   readonly #scheduler: Scheduler;
-  readonly #listeners: (() => void)[] = [];
+  #listeners: readonly { readonly actor: Actor; readonly listener: () => void }[] = [];
   #driftPpm: number;
   #sinceUs = 0;
   #localUs: number;
@@ -45,19 +45,22 @@ export class Oscillator {
   drift(ppm: number): void {
     this.#settle();
     this.#driftPpm = ppm;
-    for (const listener of this.#listeners) listener();
+    for (const { listener } of this.#listeners) listener();
   }
 
   /** Moves the clock forward. */
   jump(byUs: number): void {
     this.#settle();
     this.#localUs += byUs;
-    for (const listener of this.#listeners) listener();
+    for (const { listener } of this.#listeners) listener();
   }
 
-  /** Calls `listener` after each jump and each change of the speed. */
-  onChange(listener: () => void): void {
-    this.#listeners.push(listener);
+  /** Calls `listener` after each jump and each change of the speed. Drops the listeners of dead actors, which hold their whole nodes. */
+  onChange(actor: Actor, listener: () => void): void {
+    this.#listeners = [
+      ...this.#listeners.filter((each) => each.actor.isAlive),
+      { actor, listener },
+    ];
   }
 
   #settle(): void {
@@ -89,7 +92,7 @@ export class SimClock implements Clock {
     this.#oscillator = oscillator;
     this.#actor = actor;
     this.#rng = rng;
-    oscillator.onChange(() => this.#rearm());
+    oscillator.onChange(actor, () => this.#rearm());
   }
 
   /** Number of timers that are set. */
