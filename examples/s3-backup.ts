@@ -4,7 +4,7 @@
 //   const s3 = s3Client({ region: "eu-central-1" });
 //   void db.cron("backup", "0 3 * * *", () => backUp(db, s3, "shop-backups"));
 //
-// The bucket must exist. For a server other than AWS, also pass { endpoint, forcePathStyle: true }.
+// The bucket must exist. For a server other than AWS, also pass { endpoint, forcePathStyle: true } to s3Client.
 //
 // To restore a backup, start empty instances, and pipe it from any client of S3. The names sort by time:
 //

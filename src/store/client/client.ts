@@ -419,8 +419,8 @@ export class Client implements AsyncDisposable {
   /**
    * Waits until the machine's `version` or a higher version is active, and resolves with the active version. From then on, no older version
    * runs, so a migration can begin. Unless a higher version is active, it also waits until the indexes of the machine are ready.
-   * Do not let the readiness of a service depend on it, because the old voters must be replaced first. The call has no time limit by default.
-   * Rejects like a read.
+   * Do not let the readiness of a service depend on this call, because the old voters must be replaced first.
+   * The call has no time limit by default. Rejects like a read.
    */
   waitForVersion(machine: Machine, options: CallOptions = {}): Promise<number> {
     return waitForVersion(this.#store, machine, options);

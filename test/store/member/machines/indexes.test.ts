@@ -461,7 +461,7 @@ describe("store rule 237: declaring an index builds it", () => {
     }
   });
 
-  test("a member that is cut off turns away a write that would not fit behind a declaration", async () => {
+  test("a write that does not fit behind a declaration reaches the leader if its member is cut off", async () => {
     const limits = { maxProposalBytes: 100 };
     const { cluster, clock, users, done, lead } = await start([people], 3, { limits });
     await lead("n1");
