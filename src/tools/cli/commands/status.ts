@@ -331,7 +331,14 @@ function toText(reports: readonly Report[]): string {
   const members = reports.flatMap((reply) =>
     "status" in reply && reply.status.members.length > 0 ? reply.status : [],
   );
-  if (members.length > 0 && members.every(({ leaderHint }) => leaderHint === undefined))
+  // Followers name a leader for a moment after it has stepped down.
+  const knowsNoLeader = ({ leaderHint, currentTerm }: (typeof members)[number]): boolean =>
+    leaderHint === undefined ||
+    members.some(
+      (each) =>
+        each.id === leaderHint.id && each.role !== "leader" && each.currentTerm >= currentTerm,
+    );
+  if (members.length > 0 && members.every((each) => each.role !== "leader" && knowsNoLeader(each)))
     notes.push("No member leads. To see why: quorate members");
   return [...decorated, ...remarks, ...notes, ...remarksOnCheck(check)].join("\n");
 }

@@ -111,9 +111,15 @@ describe.runIf(process.platform === "linux")("the worst case", () => {
     const writtenBefore = Date.now();
     await startAll(6);
     await expect.poll(async () => (await db.member.status()).leader).toBeUndefined();
+    // A learner may still name the survivor as its leader, but no lost voter.
+    for (const { member } of old.filter((_, at) => !voters.includes(at + 1)))
+      await expect
+        .poll(async () => (await member.status()).leaderHint?.id ?? `i${kept}`)
+        .toBe(`i${kept}`);
 
     // The name leads to each address in turn, and one of them is the empty instance.
     vi.stubEnv("QUORATE_DISCOVER", name);
+    onTestFinished(() => void vi.unstubAllEnvs());
     for (let turn = 0; turn < 4; turn += 1)
       expect((await run("status")).stdout).toContain("No member leads");
     vi.unstubAllEnvs();
