@@ -151,7 +151,10 @@ export class Discovery {
       if (this.#running.hasEnded) withUnknownOutcome(this.#running.signal.reason);
       if (this.#since(startedAt) >= FOUND_WITHIN) {
         const why = this.#driver.founder.obstacle ?? "no leader was elected";
-        const text = `the cluster is not founded yet, so try again: ${why}`;
+        const text =
+          this.#state.log.lastIndex > 0
+            ? 'the cluster is founded, but has no working leader yet, and it goes on by itself: see "quorate status"'
+            : `the cluster is not founded yet, so try again: ${why}`;
         throw new RaftError("RAFT_TIMEOUT", text, { outcome: "unknown" });
       }
       this.#accept(members);

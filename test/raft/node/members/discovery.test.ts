@@ -115,6 +115,29 @@ describe("rule 130: founding", () => {
     expect(clusters()).toEqual(new Set([""]));
   });
 
+  test("a timeout does not ask for another attempt if only the leader is missing", async () => {
+    await prepare("");
+    let isLosing = true;
+    for (const id of "abc") {
+      const transport = cluster.network.transport(`${id}:1`);
+      const send = transport.send.bind(transport);
+      transport.send = (message) => {
+        if (!isLosing || !message.type.includes("Vote")) send(message);
+      };
+      await start(id, { transport });
+    }
+
+    await expect(found()).rejects.toMatchObject({
+      code: "RAFT_TIMEOUT",
+      outcome: "unknown",
+      message: expect.stringContaining("the cluster is founded, but has no working leader yet"),
+    });
+
+    isLosing = false;
+    await write("first");
+    expect(await roles()).toBe("abc+");
+  });
+
   test("the reason for waiting stays the same if the name server shuffles its answer", async () => {
     await prepare("");
     const addresses = ["b:1", "c:1"];
