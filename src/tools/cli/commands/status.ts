@@ -336,7 +336,10 @@ function toText(reports: readonly Report[]): string {
     leaderHint === undefined ||
     members.some(
       (each) =>
-        each.id === leaderHint.id && each.role !== "leader" && each.currentTerm >= currentTerm,
+        each.id === leaderHint.id &&
+        each.address === leaderHint.address &&
+        each.role !== "leader" &&
+        each.currentTerm >= currentTerm,
     );
   if (members.length > 0 && members.every((each) => each.role !== "leader" && knowsNoLeader(each)))
     notes.push("No member leads. To see why: quorate members");
@@ -347,9 +350,11 @@ function rowOf(reply: Report): readonly string[] {
   if ("error" in reply) return [reply.id ?? "-", reply.endpoint, "unreachable"];
   const { id, address, role, currentTerm, leaderHint, commitIndex, members } = reply.status;
   const { disk, lastApplied, firstIndex, lastIndex, snapshotIndex } = reply.status;
-  // During a replacement, a voter and its successor have the same name.
+  // During a replacement, a voter and its successor have the same name. If they share the address, too, the voter is gone.
   const named = members.filter((member) => member.id === id);
-  const isLearner = named.length > 0 && named.every(({ learner }) => learner);
+  const isLearner = named.some(
+    (each) => each.learner && (named.length === 1 || each.address === address),
+  );
   return [
     id,
     address,

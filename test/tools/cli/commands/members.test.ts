@@ -1,4 +1,4 @@
-/** Tests of `quorate members` with real members, and with a member that answers as the test says. */
+/** Tests of `quorate members` and `quorate status` with real members, and with a member that answers as the test says. */
 
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
@@ -253,7 +253,7 @@ The leader waits: n3 is silent: start another instance
       member("n2", { address: NOWHERE }),
       member("n3", { address: empty }),
     ];
-    const place = await answering({ role: "follower", leaderHint: undefined, members });
+    const place = await answering({ ...follower, leaderHint: undefined, members });
     const { code, stdout } = await quorate("members", "--timeout", "2000", ...place);
     expect(stdout).toContain(`
 No member leads, according to n1. A majority must run with its data, and reach each other.
@@ -319,5 +319,45 @@ To wait for it, repeat the same command. To cancel it: quorate members cancel
       code: 2,
       stderr: expect.stringContaining('"n7" is not a member: the members are n1, n2, n3'),
     });
+  });
+});
+
+describe("the output of quorate status", () => {
+  // With an empty store, the command does not ask for transactions of two-phase commit.
+  const follower = { role: "follower", currentTerm: 2, lastApplied: 0 } as const;
+  const learner = member("n1", { storeId: "0b17d3e4", learner: true });
+
+  test.each([
+    ["a learner", [learner], "learner"],
+    [
+      "a voter whose successor has its name",
+      [{ ...learner, address: "new:7000" }, member("n1")],
+      "follower",
+    ],
+    ["such a successor", [member("n1", { address: "old:7000" }), learner], "learner"],
+    ["a successor at the same address", [member("n1"), learner], "learner"],
+  ])("has the role of %s", async (_, members, role) => {
+    const place = await answering({ ...follower, leaderHint: undefined, members });
+
+    expect((await quorate("status", ...place)).stdout).toMatch(RegExp(`\nn1 +n1:7000 +${role} `));
+  });
+
+  test.each([
+    ["says that no member leads if a follower names a leader that has stepped down", {}, true],
+    [
+      "believes a follower whose leader has answered before its election",
+      { currentTerm: 1 },
+      false,
+    ],
+    ["does not confuse a leader with a successor of the same name", { address: "new:7000" }, false],
+  ])("%s", async (_, status, isSaid) => {
+    const members = [member("n1"), member("n2")];
+    const [, n1] = await answering({ ...follower, members, leaderHint: undefined, ...status });
+    const [, n2] = await answering({ ...follower, members, id: "n2" });
+
+    const { stdout } = await quorate("status", "--endpoints", `${n1},${n2}`);
+
+    expect(stdout).toMatch(/\nn2 .* follower +2 +n1 /);
+    expect(stdout.includes("No member leads")).toBe(isSaid);
   });
 });
