@@ -253,7 +253,7 @@ The leader waits: n3 is silent: start another instance
       member("n2", { address: NOWHERE }),
       member("n3", { address: empty }),
     ];
-    const place = await answering({ ...follower, leaderHint: undefined, members });
+    const place = await answering({ role: "follower", leaderHint: undefined, members });
     const { code, stdout } = await quorate("members", "--timeout", "2000", ...place);
     expect(stdout).toContain(`
 No member leads, according to n1. A majority must run with its data, and reach each other.
