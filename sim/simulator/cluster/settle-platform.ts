@@ -1,6 +1,7 @@
 /**
  * The start of the liveness phase in the profile `platform`. L21: after the faults, a founding succeeds and each `leave` ends. Then the
- * cluster heals itself: all instances are members, the voters are alive and spread over the zones, and the changes stop.
+ * cluster heals itself: all instances are members at their current addresses, the voters are alive and spread over the zones, and
+ * the changes stop.
  */
 
 import { nameOf } from "../../../src/raft/core/founding.ts";
@@ -102,6 +103,11 @@ function problemOf(
   const ids = [...voters, ...learners].map(({ id }) => id);
   const stranger = platform.instances.find((each) => !ids.includes(platform.idOf(each) ?? ""));
   if (stranger !== undefined) return `${stranger.name} does not become a member`;
+  const addresses = new Map(platform.instances.map((each) => [platform.idOf(each), each.address]));
+  const moved = [...voters, ...learners].find(
+    ({ id, address }) => (addresses.get(id) ?? address) !== address,
+  );
+  if (moved !== undefined) return `the log has an old address of ${nameOf(moved.id)}`;
   if (voters.length !== platform.model.voters) return `there are ${voters.length} voters`;
   const votersIn = (id: string): number =>
     voters.filter((voter) => zones.get(voter.id) === zones.get(id)).length;

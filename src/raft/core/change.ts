@@ -42,7 +42,8 @@ export type Obstacle =
 
 /**
  * Starts a membership change. Does nothing if the same change is already the last one in the log, because it is then in progress or done. A
- * cancelled change is restarted only by a new request: a retried request must not undo the cancellation.
+ * cancelled change is restarted only by a new request: a retried request must not undo the cancellation. An automatic request is never a
+ * retry: it may differ from the last one only in its addresses.
  */
 export function onChangeMembers(state: RaftState, input: Input & { type: "changeMembers" }): void {
   state.outbox.changes.push(requestChange(state, input));
@@ -57,7 +58,8 @@ function requestChange(
   const configuration = configurationOf(state);
   const { change } = configuration;
   const isOver = change?.state === "cancelled" && !repeated;
-  if (change !== undefined && !isOver && isSameChange(change, request)) return "accepted";
+  const mayBeRetry = change !== undefined && !isOver && request.isAutomatic !== true;
+  if (mayBeRetry && isSameChange(change, request)) return "accepted";
   if (leadership.transfer !== undefined) return "transferring";
   // The end of the last change must be committed: otherwise a leader without a majority could append any number of them.
   const hasEnded =

@@ -147,10 +147,13 @@ export class Healing {
       obstacle?.type === "silence" && obstacle.members.includes(id) && silence >= ABSENT_AFTER;
     const next = lastConfiguration(configuration).voters;
     const isStuck = next.length - instances.filter(isAbsent).length < majority(next.length);
+    const addresses = members.addresses(configuration, raft.status().peers);
+    const moved = listed.filter(({ id, address }) => (addresses.get(id) ?? address) !== address);
     return {
       leader: state.options.id,
       voters: this.#settings.voters,
       instances,
+      moved,
       change: isChanging ? { promoted, isStuck } : undefined,
     };
   }

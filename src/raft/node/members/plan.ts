@@ -49,6 +49,8 @@ export interface View {
   /** The number of voters that the cluster should have. */
   readonly voters: number;
   readonly instances: readonly Instance[];
+  /** The members whose address in the log is out of date. */
+  readonly moved: readonly Member[];
   /** The members that get a vote from the change in progress, and whether it lacks a majority. `undefined` if no change is in progress. */
   readonly change: { readonly promoted: readonly NodeId[]; readonly isStuck: boolean } | undefined;
 }
@@ -61,7 +63,13 @@ export type PlanStep =
 
 export function planOf(view: View): PlanStep {
   if (view.change === undefined)
-    return replaceVoters(view) ?? admitAndDrop(view) ?? balance(view) ?? waitFor(view);
+    return (
+      replaceVoters(view) ??
+      admitAndDrop(view) ??
+      balance(view) ??
+      updateAddresses(view) ??
+      waitFor(view)
+    );
   const { promoted, isStuck } = view.change;
   const lost = view.instances.filter(
     (each) => promoted.includes(each.id) && (each.silence >= ABSENT_AFTER || !each.isHealthy),
@@ -123,6 +131,15 @@ function admitAndDrop(view: View): PlanStep | undefined {
   if (add.size + dropped.size === 0) return undefined;
   const change = { add: [...add.values()], remove: [...dropped].map(({ id }) => id) };
   return { type: "change", change, why: "instances have come or gone" };
+}
+
+/**
+ * Makes an empty change, because each change writes the current addresses to the log. Followers do not search while they have a leader. So
+ * two followers that have moved would otherwise stay unconnected until they need each other's votes.
+ */
+function updateAddresses({ moved }: View): PlanStep | undefined {
+  if (moved.length === 0) return undefined;
+  return { type: "change", change: { add: [], remove: [] }, why: `${namesOf(moved)} moved` };
 }
 
 /** Demotes surplus voters, or makes one swap that spreads the voters better over the zones. Only if all voters are there. */
@@ -238,6 +255,6 @@ function describe(voters: readonly Instance[]): string {
   return `the voter ${each.join(", and ")}`;
 }
 
-function namesOf(instances: readonly Instance[]): string {
+function namesOf(instances: readonly Member[]): string {
   return instances.map(({ id }) => nameOf(id)).join(", ");
 }

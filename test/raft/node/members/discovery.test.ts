@@ -636,6 +636,45 @@ describe("rule 131: healing", () => {
     expect(await commands()).toEqual(["first", "second"]);
   });
 
+  // Seen with Kubernetes 1.34.3: a restarted pod has a new address, and CoreDNS keeps its answers for 30 seconds.
+  test("followers that have moved elect a leader at once, although the name server lags", async () => {
+    await founded("abc");
+    const { id: leader } = (await cluster.leader()).status();
+    for (const id of "abc".replace(leader, "")) {
+      kill(id);
+      await start(id, { address: `${id}:2`, discover: ["a:1", "b:1", "c:1"] });
+      await cluster.clock.advance(2_000);
+    }
+    const { lastIndex } = cluster.node(leader).status();
+    await cluster.clock.advance(5_000);
+    expect(cluster.node(leader).status().lastIndex).toBe(lastIndex);
+
+    kill(leader);
+    await cluster.clock.advance(2_000);
+
+    expect(cluster.running.map(({ node }) => node.status().role)).toContain("leader");
+  });
+
+  test("the log gets each new address of a member that moves again and again", async () => {
+    await founded("abc");
+    const { id: leader } = (await cluster.leader()).status();
+    const [moving = "", other = ""] = "abc".replace(leader, "");
+    separate(moving, other);
+
+    for (const address of [`${moving}:2`, `${moving}:3`]) {
+      kill(moving);
+      await start(moving, { address });
+      await cluster.clock.advance(2_000);
+
+      expect(
+        cluster
+          .node(other)
+          .status()
+          .members.map((each) => each.address),
+      ).toContain(address);
+    }
+  });
+
   test("a new disk under an old name takes the place of the old disk", async () => {
     await founded("abc");
     kill("c");

@@ -34,7 +34,7 @@ const anyView = fc
       id: `n${at}/1`,
       address: `n${at}:1`,
     }));
-    return { leader: "n0/1", voters, instances, change: undefined };
+    return { leader: "n0/1", voters, instances, moved: [], change: undefined };
   });
 
 function after(view: View, { add, remove }: MembershipChange): View {
