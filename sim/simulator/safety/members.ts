@@ -16,6 +16,7 @@ import type {
   NodeId,
 } from "../../../src/raft/core/types.ts";
 import type { MemberChange, MembersChanged } from "../../../src/raft/interfaces/members.ts";
+import { deepEqual } from "../util/deep-equal.ts";
 import { idText } from "./ghost.ts";
 import type { Ghost, NodeView } from "./ghost.ts";
 
@@ -28,6 +29,9 @@ export function checkMembersCommitted(
   const before = ghost.golden.configuration;
   const { configuration: after } = entry;
   if (before === undefined || after.change === undefined) return;
+  // With `discover`, an entry can update the addresses and leave the rest as it is.
+  if (ghost.voters !== undefined && deepEqual(withoutAddresses(before), withoutAddresses(after)))
+    return;
   const { length } = after.voters;
   const old = before.votersOutgoing.length > 0 ? before.votersOutgoing : before.voters;
   if (after.change.isAutomatic === true && length < Math.min(old.length, ghost.voters ?? 0))
@@ -72,6 +76,10 @@ export function checkMembersAnswered(
     difference("voters", listed(false), idsOf(voters)) ??
     difference("learners", listed(true), idsOf(learners));
   if (problem !== undefined) report(problem);
+}
+
+function withoutAddresses({ voters, votersOutgoing, learners, ...rest }: Configuration): unknown {
+  return [rest, ...[voters, votersOutgoing, learners].map(idsOf)];
 }
 
 type Change = NonNullable<Configuration["change"]>;

@@ -42,8 +42,7 @@ export type Obstacle =
 
 /**
  * Starts a membership change. Does nothing if the same change is already the last one in the log, because it is then in progress or done. A
- * cancelled change is restarted only by a new request: a retried request must not undo the cancellation. An automatic request is never a
- * retry: it may differ from the last one only in its addresses.
+ * cancelled change is restarted only by a new request: a retried request must not undo the cancellation.
  */
 export function onChangeMembers(state: RaftState, input: Input & { type: "changeMembers" }): void {
   state.outbox.changes.push(requestChange(state, input));
@@ -58,8 +57,7 @@ function requestChange(
   const configuration = configurationOf(state);
   const { change } = configuration;
   const isOver = change?.state === "cancelled" && !repeated;
-  const mayBeRetry = change !== undefined && !isOver && request.isAutomatic !== true;
-  if (mayBeRetry && isSameChange(change, request)) return "accepted";
+  if (change !== undefined && !isOver && isSameChange(change, request)) return "accepted";
   if (leadership.transfer !== undefined) return "transferring";
   // The end of the last change must be committed: otherwise a leader without a majority could append any number of them.
   const hasEnded =
@@ -69,6 +67,12 @@ function requestChange(
 
   const { add, remove } = request;
   const named = [...remove, ...add.map(({ member }) => member.id)];
+  if (named.length === 0 && request.isAutomatic === true) {
+    if (!hasEnded) return "pending";
+    // The last change stays in the configuration, so that its retry is still recognized.
+    appendConfiguration(state, leadership, withAddresses(configuration, addresses));
+    return "accepted";
+  }
   const isKnown = remove.every((id) => has(membersOf(configuration), id));
   const isPossible = !add.some(({ member }) => configuration.removed?.includes(member.id));
   if (!isKnown || !isPossible || new Set(named).size < named.length) return "contradiction";

@@ -66,6 +66,7 @@ export type Input =
    * has ended when `change` of the last committed configuration says so. A repeated request is not carried out again, but a
    * new request can start a cancelled change again. `repeated`: an earlier request may already have started the change.
    * `addresses`: the newest known addresses of members. They are written to the log, so that new members find the others.
+   * An automatic change that names no member only writes them.
    */
   | {
       readonly type: "changeMembers";

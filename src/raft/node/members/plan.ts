@@ -134,7 +134,7 @@ function admitAndDrop(view: View): PlanStep | undefined {
 }
 
 /**
- * Makes an empty change, because each change writes the current addresses to the log. Followers do not search while they have a leader. So
+ * Makes an empty change, which only writes the current addresses to the log. Followers do not search while they have a leader. So
  * two followers that have moved would otherwise stay unconnected until they need each other's votes.
  */
 function updateAddresses({ moved }: View): PlanStep | undefined {

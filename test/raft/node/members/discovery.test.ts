@@ -675,6 +675,21 @@ describe("rule 131: healing", () => {
     }
   });
 
+  test("an operator's retry is still recognized after a member has moved", async () => {
+    await founded("abcde");
+    const [moving = "", removed = ""] = (await roles()).slice(4);
+    const leader = await cluster.leader();
+    const remove = (repeated: boolean) =>
+      cluster.clock.settle(leader.changeMembers({ remove: [removed] }, { repeated }));
+    kill(removed);
+    await remove(false);
+    kill(moving);
+    await start(moving, { address: `${moving}:2` });
+    await cluster.clock.advance(2_000);
+
+    expect((await remove(true)).members).toHaveLength(4);
+  });
+
   test("a new disk under an old name takes the place of the old disk", async () => {
     await founded("abc");
     kill("c");
