@@ -28,9 +28,10 @@ export const MAX_ID_LENGTH = 128;
 /** Maximum length of a member's address. It is longer than any address that `addressFrom` accepts. */
 const MAX_ADDRESS_LENGTH = 512;
 
-const memberId = textOf(1, MAX_ID_LENGTH);
+export const memberId = textOf(1, MAX_ID_LENGTH);
+export const memberAddress = textOf(0, MAX_ADDRESS_LENGTH);
 
-export const memberRule = fields({ id: memberId, address: textOf(0, MAX_ADDRESS_LENGTH) });
+export const memberRule = fields({ id: memberId, address: memberAddress });
 
 /** The payload of a configuration entry, in MessagePack. */
 export const configurationRule: Rule<Configuration> = sparse(

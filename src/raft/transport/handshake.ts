@@ -19,6 +19,7 @@
  */
 
 import { randomUUID } from "node:crypto";
+import { memberAddress, memberId } from "../codec/log-entries.ts";
 import { anyText, fields, pack, refined, unpackChecked } from "../codec/rules.ts";
 import { isRaftError, messageOf, RaftError } from "../errors.ts";
 import type { Caller, PeerIdentity, PeerRefusal } from "../interfaces/transport.ts";
@@ -40,9 +41,10 @@ const digits = Object.assign(integer(1), { pack: String, unpack: Number });
 
 const IDENTITY = {
   name: anyText,
-  nodeId: anyText,
+  // A leader writes the id and the address to its log.
+  nodeId: memberId,
   clusterUid: anyText,
-  address: anyText,
+  address: memberAddress,
   formatVersion: digits,
   /** Interval between keep-alive frames. */
   keepAliveMs: digits,
