@@ -31,15 +31,17 @@ export function longestPauseOf(address: string): number {
   return isLoopback(addressFrom(address)?.host ?? "") ? MAX_LOOPBACK_DELAY_MS : MAX_DELAY_MS;
 }
 
+type Occasion = "round" | "new address";
+
 export class TcpPeer {
-  /** The peer, with the addresses that each round of attempts tries in turn. Changes take effect in the next round. */
-  wanted: Peer;
+  /** The peer, with the addresses that each round of attempts tries in turn. */
+  #wanted: Peer;
   /** The connection, while there is one. */
   link: PeerLink | undefined;
   readonly #name: string;
   readonly #context: TcpContext;
-  /** Aborting this controller closes the connection, or ends the attempt to connect. */
-  #controller = new AbortController();
+  /** For the last attempt of a round, and the last one at a new address. Aborting a controller ends its attempt, or closes its connection. */
+  readonly #controllers = new Map<Occasion, AbortController>();
   /** The address of the connection, and when it was opened. */
   #address = "";
   #linkedAt = 0;
@@ -56,20 +58,38 @@ export class TcpPeer {
   /** Starts connecting immediately. */
   constructor(wanted: Peer, context: TcpContext) {
     this.#name = wanted.name;
-    this.wanted = wanted;
+    this.#wanted = wanted;
     this.#context = context;
     void this.#connect();
   }
 
   /** The address at which the peer has answered last, or else the first one. */
   get address(): string | undefined {
-    return this.#address === "" ? this.wanted.addresses[0] : this.#address;
+    return this.#address === "" ? this.#wanted.addresses[0] : this.#address;
+  }
+
+  /** Takes the addresses for the next rounds. A new one is also tried at once, because a round waits for seconds at a silent address. */
+  update(wanted: Peer): void {
+    const address = wanted.addresses.find((each) => !this.#wanted.addresses.includes(each));
+    this.#wanted = wanted;
+    if (address === undefined || this.link !== undefined) return;
+    this.#controllers.get("new address")?.abort();
+    void this.#dial(address, "new address");
   }
 
   close(): void {
     this.#closed = true;
+    this.#abortAll();
+  }
+
+  #abortAll(except?: Occasion): void {
     this.#retry?.cancel();
-    this.#controller.abort();
+    this.#retry = undefined;
+    for (const [occasion, controller] of this.#controllers) {
+      if (occasion === except) continue;
+      this.#controllers.delete(occasion);
+      controller.abort();
+    }
   }
 
   /**
@@ -77,7 +97,7 @@ export class TcpPeer {
    * name take turns.
    */
   tryOtherAddresses(): void {
-    if (this.link === undefined || this.wanted.addresses.length < 2 || !this.#hasLasted()) return;
+    if (this.link === undefined || this.#wanted.addresses.length < 2 || !this.#hasLasted()) return;
     this.#skipped = this.#address;
     this.link.close();
   }
@@ -96,11 +116,11 @@ export class TcpPeer {
   /** Tries each address once, until one leads to the peer. Never rejects. */
   async #connect(): Promise<void> {
     this.#retry = undefined;
-    const { addresses } = this.wanted;
+    const { addresses } = this.#wanted;
     const first = addresses.indexOf(this.#skipped) + 1;
     this.#skipped = "";
     for (const address of [...addresses.slice(first), ...addresses.slice(0, first)]) {
-      if ((await this.#dial(address)) || this.#closed) return;
+      if ((await this.#dial(address, "round")) || this.#closed || this.link !== undefined) return;
       // The peer was at this address. The other ones may take seconds to fail.
       if (address === this.#address) this.#reportIfGone(undefined);
     }
@@ -116,16 +136,20 @@ export class TcpPeer {
       this.#context.handler.onPeerGone?.(ended.peer.nodeId);
   }
 
-  /** Makes one attempt to connect, including the handshake. Returns whether it has succeeded. */
-  async #dial(address: string): Promise<boolean> {
-    this.#controller = new AbortController();
-    const options = { ...this.#context, controller: this.#controller };
+  /** Makes one attempt to connect, including the handshake. Returns whether it has succeeded or is no longer needed. */
+  async #dial(address: string, occasion: Occasion): Promise<boolean> {
+    const controller = new AbortController();
+    this.#controllers.set(occasion, controller);
+    const options = { ...this.#context, controller };
     try {
       return await dial(address, options, async (socket) => {
         const result = await greetAsPeer(socket, this.#context, this.#name);
+        controller.signal.throwIfAborted();
+        if (result.type !== "refused") this.#abortAll(occasion);
         return this.#conclude(socket, address, result);
       });
     } catch (error) {
+      if (this.#controllers.get(occasion) !== controller) return true;
       // The report already says that there is no connection to this address.
       const problem = messageOf(error).replace(`cannot connect to ${address}: `, "");
       if (this.#isMissed) this.#report(address, problem);
@@ -163,7 +187,7 @@ export class TcpPeer {
   }
 
   get #isMissed(): boolean {
-    return !this.#closed && this.wanted.isOptional !== true;
+    return !this.#closed && this.#wanted.isOptional !== true;
   }
 
   #hasLasted(): boolean {

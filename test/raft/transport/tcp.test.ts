@@ -840,6 +840,61 @@ describe("reconnecting", () => {
     expect(delays).toEqual([0, 40, 80, 0, 40]);
   });
 
+  describe("a new address", () => {
+    /** Starts n1, whose timers never fire, and lets it wait for the handshake of n9. */
+    async function dialling() {
+      const [clock, dialled] = [new ManualTimers(), new Events<RawSocket>()];
+      const listen = () => listenAsN9((socket) => dialled.add(socket));
+      const [n1, address] = [await TestNode.start("n1", { clock }), await listen()];
+      n1.join({ name: "n9", address });
+      const first = await dialled.until();
+      const add = (other: string) =>
+        n1.transport.setPeers([{ name: "n9", addresses: [address, other] }]);
+      return { clock, dialled, listen, n1, first, add };
+    }
+
+    test.each(["is silent", "has failed"])("is tried at once if the old one %s", async (state) => {
+      const { clock, n1, first, add } = await dialling();
+      const n9 = await TestNode.start("n9");
+      if (state === "has failed") {
+        first.destroy();
+        await retryScheduled(clock);
+      }
+
+      add(n9.address);
+
+      await deliver(n1, n9);
+      await first.closed;
+      expect(n1.logger.warnings.items).toHaveLength(state === "has failed" ? 1 : 0);
+      // Only the keep-alive is left, and no further round.
+      expect(clock.timers).toBe(1);
+    });
+
+    test("does not end the attempt at the old one, which may be right", async () => {
+      const { dialled, listen, n1, first, add } = await dialling();
+      add(await listen());
+      const second = await dialled.until((socket) => socket !== first);
+
+      first.sendJson(WELCOME);
+
+      await second.closed;
+      expect(n1.admissions.items).toHaveLength(1);
+      expect(n1.logger.warnings.items).toEqual([]);
+    });
+  });
+
+  test.each([{ address: `${"a".repeat(600)}:1` }, { nodeId: `n2/${"a".repeat(200)}` }])(
+    "a peer whose address or id would not fit into the log is refused (%#)",
+    async (odd) => {
+      const [n1, n2] = [await TestNode.start("n1"), await TestNode.start("n2")];
+      Object.defineProperty(n2, "identity", { value: { ...n2.identity, ...odd } });
+
+      await expect(n1.transport.identify(n2.address, new AbortController().signal)).rejects.toThrow(
+        "characters",
+      );
+    },
+  );
+
   test("a peer that is no longer in the list is not dialled anymore", async () => {
     const clock = new ManualTimers();
     const [n1, n2] = [await TestNode.start("n1", { clock }), await TestNode.start("n2")];
