@@ -168,6 +168,7 @@ export class TcpPeer {
     log.forget(`${this.#name} ${address}`);
     this.#address = address;
     this.#linkedAt = clock.now();
+    this.#skipped = "";
     this.#reportIfGone(result.run);
     const link = new PeerLink(socket, result, this.#context, (error) => {
       this.link = undefined;

@@ -870,6 +870,24 @@ describe("reconnecting", () => {
       expect(clock.timers).toBe(1);
     });
 
+    test("leads to a new store, whose end is noticed", async () => {
+      const clock = new ManualTimers();
+      const [n1, old] = [await TestNode.start("n1", { clock }), await TestNode.start("n2")];
+      const fresh = await TestNode.start("n2", { store: "b" });
+      n1.transport.setPeers([{ name: "n2", addresses: [old.address, "127.0.0.1:1"] }]);
+      await deliver(n1, old);
+      clock.advanceSync(2000);
+      // A message to the new store closes the connection to the old one.
+      n1.transport.send(heartbeat(n1.id, fresh.id, 1));
+      await retryScheduled(clock);
+      n1.join(fresh);
+      await deliver(n1, fresh);
+
+      await fresh.transport.close();
+
+      expect(await n1.gone.until()).toBe(fresh.id);
+    });
+
     test("does not end the attempt at the old one, which may be right", async () => {
       const { dialled, listen, n1, first, add } = await dialling();
       add(await listen());
