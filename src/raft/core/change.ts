@@ -56,8 +56,12 @@ function requestChange(
   if (leadership === undefined) return "not leader";
   const configuration = configurationOf(state);
   const { change } = configuration;
+  const { add, remove } = request;
+  const named = [...remove, ...add.map(({ member }) => member.id)];
+  const isOnlyAddresses = named.length === 0 && request.isAutomatic === true;
   const isOver = change?.state === "cancelled" && !repeated;
-  if (change !== undefined && !isOver && isSameChange(change, request)) return "accepted";
+  if (change !== undefined && !isOver && !isOnlyAddresses && isSameChange(change, request))
+    return "accepted";
   if (leadership.transfer !== undefined) return "transferring";
   // The end of the last change must be committed: otherwise a leader without a majority could append any number of them.
   const hasEnded =
@@ -65,9 +69,7 @@ function requestChange(
     isLastCommitted(state.configurations, state.commitIndex);
   if (change !== undefined && !hasEnded) return "pending";
 
-  const { add, remove } = request;
-  const named = [...remove, ...add.map(({ member }) => member.id)];
-  if (named.length === 0 && request.isAutomatic === true) {
+  if (isOnlyAddresses) {
     if (!hasEnded) return "pending";
     // The last change stays in the configuration, so that its retry is still recognized.
     appendConfiguration(state, leadership, withAddresses(configuration, addresses));

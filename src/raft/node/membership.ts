@@ -365,9 +365,13 @@ export class Membership {
       case "pending": {
         const { configuration, waitsFor } = this.#driver.raft.status();
         const { change } = configuration;
-        const what = change === undefined ? "the last change" : describeChange(change);
+        if (change === undefined || nextConfiguration(configuration) === undefined)
+          return rejection(
+            "RAFT_CHANGE_PENDING",
+            "the last configuration is not committed yet: try again",
+          );
         const why = waitsFor === undefined ? "" : `: ${describeObstacle(waitsFor)}`;
-        const text = `another change is in progress (${what})${why}; wait until it ends, or cancel it`;
+        const text = `another change is in progress (${describeChange(change)})${why}; wait until it ends, or cancel it`;
         return rejection("RAFT_CHANGE_PENDING", text);
       }
     }
