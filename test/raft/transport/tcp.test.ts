@@ -773,6 +773,18 @@ describe("sending", () => {
   });
 });
 
+/** Starts n1, whose timers never fire, and lets it wait for the handshake of n9. */
+async function dialling() {
+  const [clock, dialled] = [new ManualTimers(), new Events<RawSocket>()];
+  const listen = () => listenAsN9((socket) => dialled.add(socket));
+  const [n1, address] = [await TestNode.start("n1", { clock }), await listen()];
+  n1.join({ name: "n9", address });
+  const first = await dialled.until();
+  const add = (other: string) =>
+    n1.transport.setPeers([{ name: "n9", addresses: [address, other] }]);
+  return { clock, dialled, listen, n1, first, add };
+}
+
 describe("reconnecting", () => {
   test("a peer that restarts at its address sends and receives messages again", async () => {
     const n1 = await TestNode.start("n1");
@@ -841,18 +853,6 @@ describe("reconnecting", () => {
   });
 
   describe("a new address", () => {
-    /** Starts n1, whose timers never fire, and lets it wait for the handshake of n9. */
-    async function dialling() {
-      const [clock, dialled] = [new ManualTimers(), new Events<RawSocket>()];
-      const listen = () => listenAsN9((socket) => dialled.add(socket));
-      const [n1, address] = [await TestNode.start("n1", { clock }), await listen()];
-      n1.join({ name: "n9", address });
-      const first = await dialled.until();
-      const add = (other: string) =>
-        n1.transport.setPeers([{ name: "n9", addresses: [address, other] }]);
-      return { clock, dialled, listen, n1, first, add };
-    }
-
     test.each(["is silent", "has failed"])("is tried at once if the old one %s", async (state) => {
       const { clock, n1, first, add } = await dialling();
       const n9 = await TestNode.start("n9");
