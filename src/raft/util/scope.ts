@@ -112,7 +112,8 @@ export class Scope {
 
 /** Resolves after `delayMs`, or when `signal` aborts. */
 export async function pause(clock: Timers, delayMs: number, signal?: AbortSignal): Promise<void> {
-  const scope = new Scope(clock, signal).endAfter(delayMs);
+  // Without a reason, Node would create an error with a stack trace for each pause.
+  const scope = new Scope(clock, signal).endAfter(delayMs, () => "elapsed");
   await scope.ended();
   scope.dispose();
 }
