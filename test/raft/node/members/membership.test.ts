@@ -287,6 +287,28 @@ test("a change that cannot end is named in the errors of other changes, and can 
   await cluster.stop();
 });
 
+test("a change that follows too closely on another one is told to try again, not to cancel", async () => {
+  const wire = new Wire();
+  wire.fate = () => [20];
+  const cluster = await Cluster.start({ policy: wire.policy });
+  const leader = await cluster.leader();
+  await join(cluster, "n4", "n5");
+  await change(cluster, { add: membersNamed("n4") });
+
+  const removal = leader.changeMembers({ remove: ["n4"] });
+  // The last step is in the log, so nothing is left to cancel.
+  await cluster.clock.until(() => !namesIn(leader).includes("n4"));
+  const next = { add: membersNamed("n5") };
+  expect(await refusal(cluster, next)).toMatchObject({
+    code: "RAFT_CHANGE_PENDING",
+    outcome: "rejected",
+    message: "the last configuration is not committed yet: try again",
+  });
+  await cluster.clock.settle(removal);
+  expect(await change(cluster, next)).toEqual(["n1", "n2", "n3", "n5"]);
+  await cluster.stop();
+});
+
 test("rules 80 and 85: a repeated call does not start a cancelled change again, but a new call does", async () => {
   const wire = new Wire();
   wire.fate = (message, _from, to) => (to === "n4" && message.type === "AppendEntries" ? [] : [0]);
