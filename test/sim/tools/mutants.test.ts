@@ -1,4 +1,4 @@
-import { execFile } from "node:child_process";
+import { execFile, spawnSync } from "node:child_process";
 import {
   cpSync,
   existsSync,
@@ -13,6 +13,7 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { afterAll, describe, expect, test } from "vitest";
+import { takeSources } from "../../../sim/tools/mutants/build.ts";
 import { changed, readMutants, WITHOUT_ASSERTIONS } from "../../../sim/tools/mutants/mutant.ts";
 import { row, scoreOf } from "../../../sim/tools/mutants/table.ts";
 
@@ -42,6 +43,26 @@ describe("mutants", () => {
       "quorum.ts must contain this text once, not 0 times",
     );
   });
+});
+
+// A mutant that uses a former name throws. If something catches that error, the simulator finds another bug than the intended one.
+test("the changed sources of all mutants have valid types @nightly", () => {
+  const project = join(folder, "types");
+  takeSources(root, project);
+  symlinkSync(join(root, "node_modules"), join(project, "node_modules"), "junction");
+  for (const { id, changes } of mutants) {
+    for (const { file } of changes) {
+      const own = changes.filter((change) => change.file === file);
+      const source = own.reduce(changed, readFileSync(join(root, file), "utf8"));
+      writeFileSync(join(project, file.replace(/ts$/, `${id}.ts`)), source);
+    }
+  }
+
+  const tsc = join(root, "node_modules", "typescript", "bin", "tsc");
+  const options = ["--noEmit", "--noUnusedLocals", "false", "--noUnusedParameters", "false"];
+  const result = spawnSync(process.execPath, [tsc, ...options], { cwd: project, encoding: "utf8" });
+
+  expect(result).toMatchObject({ stdout: "", status: 0 });
 });
 
 test("--check fails for a row of the table that is wrong, and --record corrects it @nightly", async () => {
