@@ -187,15 +187,15 @@ export function losesSessions(schedule: Schedule): boolean {
  * without an exception.
  */
 export function bears(schedule: Schedule): Bearable {
+  // In the smallest room for responses, the refusal of one query leaves no space for the answers to the others.
+  const hasRoomForAnswers = limitsOf(schedule).unreadBytes > 100;
   return {
     // This limit can fail a call in a healthy cluster.
     timedCalls: !shrinks(schedule, "maxPending"),
-    // With these limits, a call of a machine may never get its turn next to a steady writer. In the smallest room for responses, the
-    // refusal of one query leaves no space for the answers to the others.
-    contention:
-      !shrinks(schedule, "conflicts", "viewsLength") && limitsOf(schedule).unreadBytes > 100,
+    // With these limits, a call of a machine may never get its turn next to a steady writer.
+    contention: !shrinks(schedule, "conflicts", "viewsLength") && hasRoomForAnswers,
     // If a session takes one command at a time, the renewal of a lease can wait behind the other commands until it is too late.
-    busyWorkers: schedule.limits?.maxResultsPerSession !== 1,
+    busyWorkers: schedule.limits?.maxResultsPerSession !== 1 && hasRoomForAnswers,
     // A release is repeated only after a second if its result is dropped and its session has expired.
     promptReleases: !(shrinks(schedule, "unreadBytes") && losesSessions(schedule)),
     // A leader whose monotonic clock jumps ends leases before their holders expect it.

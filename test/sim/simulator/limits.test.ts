@@ -118,5 +118,6 @@ test("most seeds bear the checks of time, and most bear those of rest", () => {
   const all = Array.from({ length: 100 }, (_, seed) => bears(generate(seed, { durationMs: 1000 })));
 
   expect(all.filter(({ timedCalls }) => timedCalls).length).toBeGreaterThan(50);
+  expect(all.filter(({ busyWorkers }) => busyWorkers).length).toBeGreaterThan(50);
   expect(all.filter(({ rest }) => rest).length).toBeGreaterThan(50);
 });
