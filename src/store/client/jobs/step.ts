@@ -36,7 +36,10 @@ export interface StepContext {
    * `RAFT_COMMAND_FAILED`.
    */
   readonly tx: JobWrites;
-  /** Like `Job.retryAfter`: the function is called again later, and its return value and its writes are ignored. */
+  /**
+   * Like `Job.retryAfter`: the function is called again later, and its return value and its writes are ignored. This uses an attempt only
+   * in a step that is still open when the workflow's function ends or calls `flow.fail`.
+   */
   readonly retryAfter: (delayMs: number) => void;
   /**
    * Makes the step fail without further attempts when its function has returned or thrown. Unless the error is caught, the workflow is

@@ -346,6 +346,34 @@ describe("store rule 230: a step that the function has asked for", () => {
     expect(log).toEqual(["pay", "unlock", "undo unlock", "undo pay"]);
   });
 
+  test("loses no attempt by retryAfter in finally after flow.fail", async () => {
+    const unlock = (s: StepContext) => (isDown ? s.retryAfter(1_000) : log.push("unlock"));
+    await deploy(async (flow) => {
+      try {
+        await undoable(flow, "pay");
+        flow.fail("no");
+      } finally {
+        await flow.step("unlock", unlock, ONCE);
+      }
+    });
+    await db.advance(5_000);
+    isDown = false;
+    await db.advance(2_000);
+    expect(log).toEqual(["pay", "unlock", "undo pay"]);
+    expect(await job()).toMatchObject({ state: "undone", error: "no" });
+  });
+
+  test("stops polling if another branch calls flow.fail while the function waits for it", async () => {
+    await deploy((flow) =>
+      Promise.allSettled([
+        flow.step("poll", poll, ONCE),
+        flow.sleep("limit", 1_500).then(() => flow.fail("late")),
+      ]),
+    );
+    await db.advance(5_000);
+    expect(await job()).toMatchObject({ state: "undone", error: "late" });
+  });
+
   test("runs in finally if another branch calls flow.fail while the function waits", async () => {
     await deploy(async (flow) => {
       flow
