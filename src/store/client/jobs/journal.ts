@@ -20,6 +20,8 @@ export interface History {
   readonly position: number;
   /** The cluster time since which it has been waiting, or else that of `last`. */
   readonly since: number;
+  /** The cluster time of its first entry. */
+  readonly firstAt: number;
   readonly failures: number;
   readonly error: NewEntry["error"];
   /** For a `receive` that has taken a signal: how many milliseconds that signal was unread. */
@@ -82,6 +84,7 @@ export class Journal {
       last,
       position,
       since,
+      firstAt: before?.firstAt ?? entry.time,
       failures,
       error,
       lagMs,

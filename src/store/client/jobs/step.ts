@@ -37,8 +37,11 @@ export interface StepContext {
    */
   readonly tx: JobWrites;
   /**
-   * Like `Job.retryAfter`: the function is called again later, and its return value and its writes are ignored. This uses an attempt only
-   * in a step that is still open when the workflow's function ends or calls `flow.fail`.
+   * Like `Job.retryAfter`: the function is called again later, and its return value and its writes are ignored.
+   *
+   * Once the workflow's function has ended or called `flow.fail`, each pause uses an attempt. A step that is pausing when a failed function
+   * ends is dropped. A step that was asked for after `flow.fail`, as in `finally`, is never dropped, and its pauses are free for ten minutes
+   * while the function runs.
    */
   readonly retryAfter: (delayMs: number) => void;
   /**

@@ -363,6 +363,30 @@ describe("store rule 230: a step that the function has asked for", () => {
     expect(await job()).toMatchObject({ state: "undone", error: "no" });
   });
 
+  test.each([
+    ["is not awaited", (): void => undefined, 1],
+    ["is awaited", (step: Promise<unknown>) => step, 3],
+  ])("pauses only for a while after flow.fail if it %s", async (_, finish, freePauses) => {
+    const unlock = (s: StepContext) => (log.push("try"), s.retryAfter(4 * MINUTE_MS));
+    await deploy(async (flow) => {
+      try {
+        await undoable(flow, "pay");
+        flow.fail("no");
+      } finally {
+        const step = flow.step("unlock", unlock, { maxAttempts: 2 });
+        await flow.sleep("rest", 1_000);
+        await finish(step);
+      }
+    });
+    await db.advance(17 * MINUTE_MS);
+    expect(log).toEqual([
+      "pay",
+      ...Array.from({ length: freePauses + 2 }, () => "try"),
+      "undo pay",
+    ]);
+    expect(await job()).toMatchObject({ state: "undone", error: "no" });
+  });
+
   test("stops polling if another branch calls flow.fail while the function waits for it", async () => {
     await deploy((flow) =>
       Promise.allSettled([
