@@ -39,9 +39,9 @@ export interface StepContext {
   /**
    * Like `Job.retryAfter`: the function is called again later, and its return value and its writes are ignored.
    *
-   * Once the workflow's function has ended or called `flow.fail`, each pause uses an attempt. A step that is pausing when a failed function
-   * ends is dropped. A step that was asked for after `flow.fail`, as in `finally`, is never dropped, and its pauses are free for ten minutes
-   * while the function runs.
+   * The pause is free, which means that it uses no attempt, until the workflow's function ends or calls `flow.fail`. A step that is in a
+   * free pause when a failed function ends is dropped. A step that was asked for after `flow.fail` is not dropped then, and its pauses are
+   * free for up to ten minutes while the function runs.
    */
   readonly retryAfter: (delayMs: number) => void;
   /**

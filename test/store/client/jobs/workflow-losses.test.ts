@@ -5,6 +5,7 @@ import { once } from "node:events";
 import { afterEach, beforeEach, describe, expect, expectTypeOf, test, vi } from "vitest";
 import { defineQueue, workflow } from "../../../../src/index.ts";
 import type { Flow, Queue, StepContext, StepOptions } from "../../../../src/index.ts";
+import { STORE_BOUNDS } from "../../../../src/store/protocol/bounds.ts";
 import { testCluster } from "../../../../src/store/testing/index.ts";
 import type { TestCluster } from "../../../../src/store/testing/index.ts";
 
@@ -384,6 +385,20 @@ describe("store rule 230: a step that the function has asked for", () => {
       ...Array.from({ length: freePauses + 2 }, () => "try"),
       "undo pay",
     ]);
+    expect(await job()).toMatchObject({ state: "undone", error: "no" });
+  });
+
+  test("does not fill the journal by polling after flow.fail", async () => {
+    vi.spyOn(STORE_BOUNDS, "journalEntries", "get").mockReturnValue(12);
+    await deploy(async (flow) => {
+      try {
+        await undoable(flow, "pay");
+        flow.fail("no");
+      } finally {
+        await flow.step("poll", poll, ONCE);
+      }
+    });
+    await db.advance(15_000);
     expect(await job()).toMatchObject({ state: "undone", error: "no" });
   });
 
