@@ -70,6 +70,12 @@ export interface StepOptions<Value = unknown> extends Pick<
    * nothing to reverse, so the writes of `undo` are right even if the step has failed.
    */
   readonly revertWrites?: ((context: StepContext, result: Value) => unknown) | false | undefined;
+  /**
+   * Set this for a step that a deployment adds before a step with an `undo`. A cancelled workflow starts no steps, so an older job could not
+   * reach that `undo`. The call then resolves with this `result`, and does not run. Without the option, such a job becomes a dead letter,
+   * because the `undo` may need the result. At most 10,000 calls of a job are skipped.
+   */
+  readonly ifSkipped?: { readonly result: NoInfer<Value> } | undefined;
 }
 
 /** A step or an undo that the function has asked for. */

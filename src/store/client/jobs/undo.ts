@@ -10,10 +10,15 @@ import type { StepAttempt, Task } from "./step.ts";
 /** All steps and children that the function has asked for, by name. */
 type Asked = ReadonlyMap<string, Pick<Task, "options">>;
 
+interface OpenCall extends Partial<Pick<Task, "options">> {
+  readonly resolve: (result: unknown) => void;
+}
+
 export class Undos {
   readonly #job: JobAttempt;
   readonly #journal: Journal;
   readonly #steps: Asked;
+  #skipped = 0;
 
   constructor(job: JobAttempt, journal: Journal, steps: Asked) {
     this.#job = job;
@@ -25,7 +30,7 @@ export class Undos {
   next(): Task | undefined {
     const { undoable } = this.#journal;
     for (let name = undoable.at(-1); name !== undefined; undoable.pop(), name = undoable.at(-1)) {
-      if (!this.#steps.has(name) && !this.#isUndone(name)) break;
+      if (this.#isMissing(name)) break;
       const task = this.reversalOf(name);
       if (task !== undefined) return task;
     }
@@ -43,20 +48,38 @@ export class Undos {
     return { kind, name, options, run: (context) => reverse(context, end && valueOf(end)) };
   }
 
+  /** Resolves an open step with its option `ifSkipped`, if it may keep the function from reaching an `undo`. Returns whether it has done so. */
+  skipOne(open: Map<string, OpenCall>): boolean {
+    // The function can ask for such steps in an endless loop.
+    if (this.#skipped >= this.#job.host.bounds.journalEntries) return false;
+    if (!this.#journal.undoable.findLast((name) => this.#isMissing(name))) return false;
+    for (const [key, { options, resolve }] of open) {
+      if (options?.ifSkipped === undefined) continue;
+      this.#skipped += 1;
+      resolve(options.ifSkipped.result);
+      return open.delete(key);
+    }
+    return false;
+  }
+
+  #isMissing(name: string): boolean {
+    return !this.#steps.has(name) && !this.#isUndone(name);
+  }
+
   #isUndone(name: string, kind: "undo" | "revert" = "undo"): boolean {
     return this.#journal.of({ kind, name })?.last.type === "done";
   }
 
   /** Makes the job a dead letter and returns false, if it has started a step with an `undo` that the function has not asked for. */
   expectSteps(open: Iterable<Label>): boolean {
-    const missing = this.#journal.undoable.find(
-      (name) => !this.#steps.has(name) && !this.#isUndone(name),
-    );
+    const missing = this.#journal.undoable.find((name) => this.#isMissing(name));
     if (missing === undefined) return true;
     // No step starts while the job is undone, so the function cannot get past a step that was added.
     const [added] = this.#job.job.isUndoing ? open : [];
     const problem = `the job has started the step ${format(missing)}, which the workflow does not ${added ? "reach" : "have"}`;
-    const skip = added ? `if ${format(added.name)} is new, let older jobs skip it, or else ` : "";
+    const isStep = added?.kind === "step" && !this.#steps.get(added.name)?.options.ifSkipped;
+    const how = isStep ? "give it the option ifSkipped" : "let older jobs skip it";
+    const skip = added ? `if ${format(added.name)} is new, ${how}, or else ` : "";
     this.#job.deadLetter(`${problem}: ${skip}add the step again, then redrive the job`, true);
     return false;
   }

@@ -132,7 +132,9 @@ const revertWrites = must(
   "a function or false",
   (value) => value === false || typeof value === "function",
 );
-const stepRules = { undo: anyFunction, revertWrites, maxAttempts, backoff, attemptTimeoutMs };
+const ifSkipped = must("an object with a result", (value) => isObject(value) && "result" in value);
+const limits = { maxAttempts, backoff, attemptTimeoutMs };
+const stepRules = { undo: anyFunction, revertWrites, ifSkipped, ...limits };
 const { replace: _, ...ofJob } = jobRules;
 const childRules = { ...ofJob, undo: anyFunction, revertWrites };
 const at = must("a valid Date", isValidDate);

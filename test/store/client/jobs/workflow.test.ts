@@ -124,12 +124,48 @@ test("store rule 211: a cancelled workflow starts no added step, and names it if
   await deploy((flow) => flow.step("added", note("added")).then(() => payAndWait(flow)));
   await queue.cancel("a");
   await expect(queue.result("a")).rejects.toThrow(
-    'which the workflow does not reach: if "added" is new, let older jobs skip it',
+    'which the workflow does not reach: if "added" is new, give it the option ifSkipped',
   );
   await deploy(payAndWait);
   await queue.redrive();
   await expect(queue.result("a")).rejects.toThrow("was undone");
   expect(log).toEqual(["pay", "undo pay"]);
+});
+
+const choose = (flow: Flow) => flow.step("choose", note("new"), { ifSkipped: { result: "old" } });
+
+test.each([
+  { hasRun: false, expected: ["pay", "undo old"] },
+  { hasRun: true, expected: ["pay", "new", "undo new"] },
+])("store rule 211: an undo is reached behind a step with ifSkipped: %j", async (given) => {
+  await deploy(payAndWait);
+  await deploy(async (flow) => {
+    const bank = await choose(flow);
+    await flow.step("pay", note("pay"), { undo: note(`undo ${bank}`) });
+    for (;;) await flow.receive("go");
+  });
+  if (given.hasRun) await send("go");
+  await queue.cancel("a");
+  await expect(queue.result("a")).rejects.toThrow("was undone");
+  expect(log).toEqual(given.expected);
+});
+
+test("store rule 211: no step is skipped once the function has reached each undo", async () => {
+  await deploy(payAndWait);
+  await deploy(async (flow) => log.push(await undoable(flow, "pay"), await choose(flow)));
+  await queue.cancel("a");
+  await expect(queue.result("a")).rejects.toThrow("was undone");
+  expect(log).toEqual(["pay", "undo pay"]);
+});
+
+test("store rule 211: an endless loop of skipped steps ends as a dead letter", async () => {
+  await deploy(payAndWait);
+  await deploy(async (flow) => {
+    for (;;) await choose(flow);
+  });
+  await queue.cancel("a");
+  await expect(queue.result("a")).rejects.toThrow('if "choose#10001" is new');
+  expect(log).toEqual(["pay"]);
 });
 
 test("store rule 212: a race keeps its winner, even if it needs more promises, and a step is added before it", async () => {
