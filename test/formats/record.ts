@@ -60,9 +60,10 @@ type QueryExamples = {
 };
 
 /** The queries that only a running member answers. */
-const CALLS: readonly Required<MachineQuery>[] = [
+const CALLS: readonly MachineQuery[] = [
   { type: "call", machine: "seats", name: "owner", arguments: ["A1"] },
   { type: "call", machine: "seats", name: "price", arguments: [] },
+  { type: "call", machine: "seats", name: "reserve", arguments: ["B2", "bo"], draftFor: "call" },
   { type: "broadcasts", channel: "news", after: { stream: "past", offset: 1 } },
 ];
 

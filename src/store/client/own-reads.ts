@@ -49,7 +49,6 @@ type Run = CallOutcome | string | undefined;
 export class OwnReads implements Shortcuts {
   /** Whether queries may run in this thread, with the code that the caller has. */
   runsQueries = true;
-  readonly reader: Shortcuts["reader"];
   readonly #calls: Calls;
   readonly #store: StoreCalls;
   readonly #clock: Clock;
@@ -66,9 +65,8 @@ export class OwnReads implements Shortcuts {
   #inForce = { text: "", versions: versionsIn("") };
 
   /** Takes over the reads of this client. */
-  constructor(client: Client, reader?: Shortcuts["reader"]) {
+  constructor(client: Client) {
     const { calls, leases } = partsOf(client);
-    this.reader = reader;
     this.#calls = calls;
     this.#store = leases.calls;
     this.#clock = calls.settings.clock;

@@ -126,12 +126,6 @@ export interface Violation extends Pick<IndexInfo, "name" | "fields" | "isUnused
  */
 export const UNREADY = "QuorateIndexNotReady";
 
-/** Returns the error if the answer to a query, or the result of a command, says that an index is not ready. */
-export function unreadyIn(value: unknown): RaftError | undefined {
-  const { outcome } = value as { outcome?: { name?: string; message: string } };
-  return outcome?.name === UNREADY ? rejection("RAFT_OVERLOADED", outcome.message) : undefined;
-}
-
 export function isViolation(given: { readonly status: string } | undefined): given is Violation {
   return given?.status === "violation";
 }

@@ -327,6 +327,22 @@ export const EXAMPLES: {
       { type: "call", machine: "m", name: "n", arguments: [], id: "i", trace: TRACE },
       `04 96 a463616c6c a16d a16e 90 a169 d93a${Buffer.from(TRACE).toString("hex")}`,
     ],
+    [
+      { type: "call", machine: "m", name: "n", arguments: [], id: "i", canDraft: true },
+      "04 97 a463616c6c a16d a16e 90 a169 d40000 c3",
+    ],
+    [
+      {
+        type: "call",
+        machine: "m",
+        name: "n",
+        arguments: [],
+        id: "i",
+        canDraft: true,
+        draft: { reads: [], operations: [], outcome: { type: "returned", value: 2 } },
+      },
+      "04 98 a463616c6c a16d a16e 90 a169 d40000 c3 94 90 90 92a872657475726e656402 d40000",
+    ],
   ],
   effects: [
     [

@@ -9,6 +9,8 @@ import { Scope } from "../../../../src/raft/util/scope.ts";
 import { silentLogger } from "../../../../src/raft/util/logging.ts";
 import type { Caller, ClientLink } from "../../../../src/raft/interfaces/transport.ts";
 import { storeCalls } from "../../../../src/store/client/calls.ts";
+import type { StoreCalls } from "../../../../src/store/client/calls.ts";
+import { NewCode } from "../../../../src/store/client/new-code.ts";
 import { Client } from "../../../../src/store/client/client.ts";
 import { ClientLeases } from "../../../../src/store/client/leases.ts";
 import type { StoreBounds } from "../../../../src/store/protocol/bounds.ts";
@@ -110,7 +112,9 @@ export function connect(
   );
   const renewals = new Rng(seed, `renewals of client ${number}`);
   const maxDelayMs = renewals.pick(delaysMs);
-  const handles = handlesOf(calls, number, renewals, maxDelayMs, bounds);
+  const member = plan.hasBalancer === true ? BALANCER : addressOf(number % nodes);
+  const machines = schedule.hasDrafts === true ? new NewCode(calls, member) : undefined;
+  const handles = handlesOf(calls, number, renewals, maxDelayMs, { bounds, machines });
   return { number, actor, clock, kv, calls, ...handles };
 }
 
@@ -134,7 +138,7 @@ function handlesOf(
   process: number,
   rng: Rng,
   maxDelayMs: number,
-  bounds: StoreBounds,
+  { bounds, machines }: Pick<StoreCalls, "bounds" | "machines">,
 ): Handles {
   const delay = (): Promise<void> =>
     new Promise((resolve) => {
@@ -143,7 +147,7 @@ function handlesOf(
   const { clock } = calls.settings;
   /** When the last successful request for each lease was sent. */
   const renewedAt = new Map<LogIndex, number>();
-  const own = storeCalls(calls);
+  const own = Object.assign(storeCalls(calls), { machines });
   async function call<Command extends StoreCommand>(
     command: Command,
     options?: CallOptions,

@@ -15,6 +15,7 @@ export interface Target {
   readonly machine: string;
   readonly name: string;
   readonly arguments: readonly (StoredValue | undefined)[];
+  readonly draftFor?: string | undefined;
 }
 
 /** Returns whether the member has the code of this call. */
@@ -54,7 +55,7 @@ export function returned(label: string, result: unknown): CallOutcome {
 }
 
 /** Converts a thrown value to a `CallOutcome`. Accepts any value, even an object whose getters throw. */
-export function thrown(error: unknown): CallOutcome {
+export function thrown(error: unknown): Extract<CallOutcome, { type: "thrown" }> {
   const property = (name: string): string | undefined =>
     attempt(() => {
       const value = isObject(error) ? error[name] : undefined;

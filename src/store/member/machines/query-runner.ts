@@ -27,6 +27,8 @@ import { AsyncQueries } from "./async-queries.ts";
 import type { Runner } from "./context.ts";
 import { bugIn, invoke, isKnown, returned, thrown, unknownError } from "./outcomes.ts";
 import type { Target } from "./outcomes.ts";
+import { Run } from "./recorded-effects.ts";
+import type { RunState } from "./recorded-effects.ts";
 import type { Task } from "./time-limit.ts";
 import { atLimit } from "../../../raft/util/bounds.ts";
 
@@ -55,6 +57,8 @@ interface Query extends Task {
   readonly view: View;
   /** The indexes at the log index of the view. */
   readonly indexes: readonly Index[];
+  /** The draft, if the query runs a command. */
+  readonly draft: CallAnswer["draft"];
   readonly end: (outcome: CallOutcome) => void;
   hasEnded: boolean;
   /** Ends an `async` query that takes too long. */
@@ -81,10 +85,13 @@ export class QueryRunner {
   /** Returns the query for the state machine. A member without the code sends the client to the leader, which refuses the call. */
   queryFor(target: Target, reader: Reader): VisitQuery {
     const { machines, deployment, host } = this.#runner;
+    const machine = machines.get(target.machine);
+    const kind = target.draftFor === undefined ? "queries" : "commands";
+    if (kind === "commands" && !(isKnown(machine, kind, target) && deployment.has(machine.name)))
+      throw rejection("RAFT_INVALID_COMMAND", "this member cannot run the command");
     const refusal = deployment.refusalOf(target.machine, host);
     if (refusal !== undefined) throw refusal;
-    const machine = machines.get(target.machine);
-    if (isKnown(machine, "queries", target))
+    if (isKnown(machine, kind, target))
       return {
         type: "visit",
         start: `${machine.name}/`,
@@ -108,6 +115,10 @@ export class QueryRunner {
     reader: Reader,
   ): Promise<CallAnswer | Wait> {
     const label = `${target.machine}.${target.name}`;
+    const draft =
+      target.draftFor === undefined
+        ? undefined
+        : { reads: [], operations: [], by: this.#runner.deployment.authorOf(machine.name) };
     const outcome = await new Promise<CallOutcome | undefined>((resolve) => {
       const end = (value: CallOutcome): void => {
         query.hasEnded = true;
@@ -128,6 +139,7 @@ export class QueryRunner {
         indexes,
         label,
         allowance,
+        draft,
         end,
         wasSlow: false,
         hasEnded: false,
@@ -141,7 +153,7 @@ export class QueryRunner {
     view.close();
     if (view.failure !== undefined && !view.isOutdated) throw view.failure.error;
     if (outcome === undefined) throw CROWDED;
-    if (!view.isOutdated) return { type: "call", outcome };
+    if (!view.isOutdated) return { type: "call", outcome, ...(draft && { draft }) };
     return repeated();
   }
 
@@ -190,6 +202,7 @@ export class QueryRunner {
 
   #run(query: Query): CallOutcome | Promise<CallOutcome> {
     const { machine, target, label } = query;
+    if (target.draftFor !== undefined) return this.#runCommand(query, target.draftFor);
     const failed = (error: unknown): CallOutcome => {
       const bug = bugIn(label, error);
       if (bug !== undefined) this.#runner.clock.soon(() => this.#runner.host.logger.warn(bug));
@@ -213,6 +226,25 @@ export class QueryRunner {
     } catch (error) {
       return failed(error);
     }
+  }
+
+  /** Runs a command on the view, and fills the draft. Its reads have no log indexes, so the leader can compare them with writes in flight. */
+  #runCommand({ machine, target, view, indexes, draft }: Query, id: string): CallOutcome {
+    const { clock, host, timeLimit } = this.#runner;
+    const state: RunState = {
+      indexes: {
+        all: indexes,
+        of: (key) => indexes.filter(({ prefix }) => key.startsWith(prefix)),
+      },
+      get: (key) => ({ value: view.get(key) }),
+      checkTime: () => timeLimit.check(),
+    };
+    const run = new Run({ ...target, type: "call", id }, state);
+    run.execute(machine);
+    const [{ reads, entries, operations, outcome }, { bug }] = [run.effectsBy(undefined), run];
+    if (bug !== undefined) clock.soon(() => host.logger.warn(bug));
+    Object.assign(draft ?? {}, { reads, entries, operations });
+    return outcome;
   }
 
   /** Counts a value that a query has read. Throws if this query, or all queries together, have read too much. */

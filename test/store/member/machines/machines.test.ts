@@ -7,6 +7,7 @@ import { partsOf } from "../../../../src/store/client/client.ts";
 import type { Client } from "../../../../src/store/client/client.ts";
 import type { StoreOptions } from "../../../../src/store/member/index.ts";
 import { encodeCommand } from "../../../../src/store/protocol/commands.ts";
+import type { Draft } from "../../../../src/store/protocol/machine-calls.ts";
 import type { CommandJobs } from "../../../../src/store/protocol/machines.ts";
 import { World } from "../../support/world.ts";
 
@@ -358,6 +359,33 @@ describe("versions", () => {
     expect(String(await failure(call(client, untyped({ a: () => 1 }), "a")))).toContain(
       'does not know the machine "odd"',
     );
+  });
+
+  test("a leader follows a draft only if it is current and does what a command can do (embedding rule 7)", async () => {
+    const client = await start();
+    const put = { type: "put", key: "shop/counts/n", value: 5 } as const;
+    const valid: Draft = { reads: [], operations: [put], outcome: { type: "returned", value: 5 } };
+    const send = async (changes: Partial<Draft>, name = "new") => {
+      const target = { machine: "shop", name, arguments: ["n"], id: "i", canDraft: true };
+      const command = { type: "call", ...target, draft: { ...valid, ...changes } } as const;
+      const sent = partsOf(client).leases.calls.call(command, { timeoutMs: 500 });
+      return done(sent.then(({ result }) => JSON.stringify(result), String));
+    };
+
+    for (const stale of [
+      { reads: [{ key: "session" }] },
+      { reads: [{ key: "session", value: "closed" }] },
+      { entries: [{ key: "shop/#9/a" }] },
+      { by: { machine: "shop", version: 1 } },
+    ])
+      expect(await send(stale)).toContain("other writes change what it reads");
+    for (const odd of [{ ...put, lease: { id: 1 } }, { type: "get", key: "a" } as const])
+      expect(await send({ operations: [put, odd] })).toContain("only have the writes of a command");
+    expect(await send({ operations: [{ ...put, value: { json: "{" } }] })).toContain("JSON");
+
+    expect(await send({}, "add")).toContain('"value":1');
+    expect(await send({ reads: [{ key: put.key, value: 1 }] })).toContain('"value":5');
+    expect(await done(client.use(shop).count("n"))).toBe(5);
   });
 
   test("members without the code have the same state, and redirect queries (embedding rule 7)", async () => {

@@ -126,7 +126,7 @@ async function* visit(
   who: number,
   isCalm: boolean,
 ): AsyncGenerator<Step, Step | undefined> {
-  const { rng, ending } = process;
+  const { rng, ending, hasDrafts } = process;
   const caller = HOSTILE_CALLERS[who] as Caller;
   const scope = new Scope(process.clock);
   try {
@@ -140,7 +140,7 @@ async function* visit(
     for (let sent = 0; sent < REQUESTS; sent += 1) {
       if (sent % 20 === 0) leases = [lease, ...(await victims(process, send, caller, lease))];
       const workers = [{ lease, request: 21 }];
-      const material = { rng, leases, workers, names: NAMES, maxLength: 17_000 };
+      const material = { rng, leases, workers, names: NAMES, maxLength: 17_000, hasDrafts };
       const body = oddRequest(material, caller, session);
       const reply = await send(body);
       if (reply.type === "lost" && !isCalm) break;

@@ -51,7 +51,7 @@ function withLedgers(schedule: Schedule): Schedule {
   const operations = schedule.operations.map((each) =>
     chosen.has(each) ? { ...each, type: "ledger" } : each,
   );
-  return { ...schedule, operations };
+  return { ...schedule, operations, ...(rng.chance(200_000) && { hasDrafts: true }) };
 }
 
 /** The step of one call. */
@@ -90,10 +90,11 @@ async function* callInRounds(process: Process): AsyncGenerator<Step, Step> {
 async function loseAnswers(process: Process, nextId: () => string): Promise<void> {
   const { clock, rng, disconnect } = process;
   const write = plainWrite(process, nextId(), 2000);
+  const plan = { writes: [], addsJob: true, throws: "never" } as const;
   const commands = [CELLS, someCells(rng, [0, 1]), []].map((reads) =>
-    change(process, { id: nextId(), reads, writes: [], addsJob: true, throws: "never" }, 2000),
+    change(process, { id: nextId(), reads, ...plan }, 2000, process.hasDrafts ? "amend" : "change"),
   );
-  clock.setTimer(rng.between(1, 4), disconnect);
+  clock.setTimer(rng.between(1, process.hasDrafts ? 30 : 4), disconnect);
   await Promise.all([write, ...commands]);
 }
 
@@ -146,7 +147,8 @@ function command(process: Process, id: string, timeoutMs: number): Promise<CallS
     addsJob: rng.chance(200_000),
     throws: rng.pick(["never", "never", "never", "if taken", "always"] as const),
   };
-  return change(process, plan, timeoutMs, rng.chance(150_000) ? "amend" : "change");
+  const isNew = rng.chance(process.hasDrafts ? 700_000 : 150_000);
+  return change(process, plan, timeoutMs, isNew ? "amend" : "change");
 }
 
 function change(
