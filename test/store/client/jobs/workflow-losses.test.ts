@@ -23,15 +23,26 @@ let kill: () => Promise<void>;
 beforeEach(async () => {
   [log, warnings, isDown, kill] = [[], [], true, async () => undefined];
   vi.spyOn(console, "warn").mockImplementation((text: string) => warnings.push(text));
-  db = await testCluster({ handlerWaitMs: 0 });
-  queue = db.queue("q");
-  await queue.enqueue(null, { id: "a" });
+  await start();
 });
 
 afterEach(async () => {
   await db.close();
   vi.restoreAllMocks();
 });
+
+async function start(): Promise<void> {
+  db = await testCluster({ handlerWaitMs: 0 });
+  queue = db.queue("q");
+  await queue.enqueue(null, { id: "a" });
+}
+
+/** Starts a new cluster with a smaller limit. Members copy their limits when they start. */
+async function shrink(bound: "journalEntries" | "journalBytes", limit: number): Promise<void> {
+  await db.close();
+  vi.spyOn(STORE_BOUNDS, bound, "get").mockReturnValue(limit);
+  await start();
+}
 
 /** Kills the previous worker, and starts one with this code. Returns the function that tells it to stop. */
 async function deploy(main: (flow: Flow) => unknown, graceMs = 0): Promise<() => Promise<void>> {
@@ -388,19 +399,42 @@ describe("store rule 230: a step that the function has asked for", () => {
     expect(await job()).toMatchObject({ state: "undone", error: "no" });
   });
 
-  test("does not fill the journal by polling after flow.fail", async () => {
-    vi.spyOn(STORE_BOUNDS, "journalEntries", "get").mockReturnValue(12);
+  test("can still poll after flow.fail if most of the journal is used", async () => {
+    await shrink("journalEntries", 12);
+    let polls = 0;
     await deploy(async (flow) => {
       try {
-        await undoable(flow, "pay");
+        for (let steps = 0; steps < 4; steps += 1) await undoable(flow, "pay");
         flow.fail("no");
       } finally {
-        await flow.step("poll", poll, ONCE);
+        await flow.step("poll", (step) => ((polls += 1) < 3 ? poll(step) : undefined), ONCE);
       }
     });
     await db.advance(15_000);
-    expect(await job()).toMatchObject({ state: "undone", error: "no" });
+    expect([polls, await job()]).toMatchObject([3, { state: "undone", error: "no" }]);
   });
+
+  test.each([
+    ["journalEntries", 12],
+    ["journalBytes", 60],
+  ] as const)(
+    "does not prevent the undo if it polls up to %s after flow.fail",
+    async (bound, limit) => {
+      await shrink(bound, limit);
+      await deploy(async (flow) => {
+        try {
+          await undoable(flow, "pay");
+          flow.fail("no");
+        } finally {
+          await flow.step("poll", poll, ONCE);
+        }
+      });
+      await db.advance(30_000);
+      const error = expect.stringMatching(/^no; the last steps were cut off, because the journal/);
+      expect(await job()).toMatchObject({ state: "undone", error });
+      expect(log).toContain("undo pay");
+    },
+  );
 
   test("stops polling if another branch calls flow.fail while the function waits for it", async () => {
     await deploy((flow) =>

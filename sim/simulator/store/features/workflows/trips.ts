@@ -132,9 +132,7 @@ export async function travel(process: Process, trip: Trip, flow: Flow): Promise<
   try {
     if (plot === "fail" || plot === "bad undo") flow.fail("the trip is off");
   } finally {
-    // In a small journal, the pauses of this step use attempts.
-    const options = { maxAttempts: 10 };
-    if (plot !== "bug") await flow.step("tidy", (step) => act("tidy", step, "tidy"), options);
+    if (plot !== "bug") await flow.step("tidy", (step) => act("tidy", step, "tidy"));
   }
   if (plot === "bug" && !trip.isRepaired) throw new TypeError(BUG);
 }
