@@ -22,14 +22,20 @@ import { statusFrom } from "../../raft/protocol/status.ts";
 import { Scope } from "../../raft/util/scope.ts";
 import { NEEDS_DRAFT } from "../protocol/machine-calls.ts";
 import type { CallAnswer, CallOutcome } from "../protocol/machine-calls.ts";
-import type { MachineCalls } from "./calls.ts";
+import type { MachineCalls, MachineCommand } from "./calls.ts";
+import { Turns } from "./turns.ts";
+import type { Place } from "./turns.ts";
 
-/** The errors of a member that can make a draft later. */
-const TEMPORARY = new Set(["RAFT_NOT_LEADER", "RAFT_OVERLOADED", "RAFT_STOPPED"]);
+/** Maximum number of drafts that a call sends without a pause. */
+const MAX_DRAFTS = 4;
+
+/** Error codes after which the client asks for a draft again, if the call has time left. */
+const TEMPORARY = new Set(["RAFT_NOT_LEADER", "RAFT_OVERLOADED", "RAFT_STOPPED", "RAFT_TIMEOUT"]);
 
 export class NewCode implements MachineCalls {
   readonly #calls: Calls;
   readonly #address: string;
+  readonly #turns: Turns;
   /** The connection to the own member, once a call has needed it. The client's other calls must stay with the leader. */
   #connection: Promise<MemberConnection> | undefined;
 
@@ -37,6 +43,7 @@ export class NewCode implements MachineCalls {
   constructor(calls: Calls, address: string) {
     this.#calls = calls;
     this.#address = address;
+    this.#turns = new Turns(calls.settings.clock);
   }
 
   /** Like `Calls.read`. Rejects with the leader's refusal if the own member lacks the query, too, or cannot read. */
@@ -52,32 +59,48 @@ export class NewCode implements MachineCalls {
     });
   }
 
-  /** Takes the three steps once. As long as the result is `NEEDS_DRAFT`, the caller repeats them. */
+  /** If the result is still `NEEDS_DRAFT`, the caller repeats the call after a pause. */
   readonly call: MachineCalls["call"] = async (command, options, send) => {
     const { clock, timeoutMs } = this.#calls.settings;
     const startedAt = clock.now();
-    const first = await send({ canDraft: true, ...command }, options);
-    const { outcome } = first.result as { readonly outcome?: CallOutcome };
-    if (outcome?.type !== "thrown" || outcome.name !== NEEDS_DRAFT) return first;
+    let last = await send({ canDraft: true, ...command }, options);
+    const leftMs = () => Math.max(0, startedAt + (options?.timeoutMs ?? timeoutMs) - clock.now());
+    let place: Place | undefined;
+    try {
+      for (let drafts = 0; drafts < MAX_DRAFTS && needsDraft(last.result); drafts += 1) {
+        // Calls with stale drafts take turns. Otherwise they would read the same values again, and only one would succeed.
+        if (drafts === 1) {
+          place = this.#turns.join(`${command.machine}.${command.name}`, options?.signal, leftMs());
+          await place.wait.ended();
+        }
+        const next = await this.#withDraft(command, options, startedAt);
+        const restMs = leftMs();
+        if (next === undefined || restMs < 1) break;
+        last = await send(next, { ...options, timeoutMs: restMs });
+      }
+      return last;
+    } finally {
+      this.#turns.leave(place);
+    }
+  };
+
+  /** Returns the command to send next, or `undefined` if the member cannot make a draft now. */
+  async #withDraft(command: MachineCommand, options: CallOptions | undefined, startedAt: number) {
     const { machine, name, id: draftFor } = command;
     const query = { type: "call", machine, name, arguments: command.arguments, draftFor };
-    const next = await this.#ask(query, options, startedAt).then(
-      (done) => {
-        const answer = done?.value as Required<CallAnswer> | undefined;
-        const draft = answer && { ...answer.draft, outcome: answer.outcome };
-        return draft && { ...command, canDraft: true, draft };
-      },
-      (error: unknown) => {
-        if (isRaftError(error) && TEMPORARY.has(error.code)) return undefined;
-        // The member lacks the command, or the arguments do not fit into a query. The leader's refusal also ends the attempt of a job.
-        if (isRaftError(error, "RAFT_INVALID_COMMAND") || isRaftError(error, "RAFT_TOO_LARGE"))
-          return command;
-        throw error;
-      },
-    );
-    const leftMs = startedAt + (options?.timeoutMs ?? timeoutMs) - clock.now();
-    return next === undefined || leftMs < 1 ? first : send(next, { ...options, timeoutMs: leftMs });
-  };
+    try {
+      const done = await this.#ask(query, options, startedAt);
+      if (done === undefined) return undefined;
+      const { draft, outcome } = done.value as Required<CallAnswer>;
+      return { ...command, canDraft: true, draft: { ...draft, outcome } };
+    } catch (error) {
+      if (!isRaftError(error) || this.#calls.closing.aborted) throw error;
+      if (TEMPORARY.has(error.code)) return undefined;
+      // The member lacks the command, or the arguments do not fit into a query. The leader's refusal also ends the attempt of a job.
+      if (error.code === "RAFT_INVALID_COMMAND" || error.code === "RAFT_TOO_LARGE") return command;
+      throw error;
+    }
+  }
 
   /** Like `#send`, within the limits of a call. */
   async #ask(query: unknown, options: CallOptions | undefined, startedAt: number) {
@@ -127,4 +150,9 @@ export class NewCode implements MachineCalls {
       throw error;
     }
   }
+}
+
+function needsDraft(result: unknown): boolean {
+  const { outcome } = result as { readonly outcome?: CallOutcome };
+  return outcome?.type === "thrown" && outcome.name === NEEDS_DRAFT;
 }

@@ -1,8 +1,10 @@
 /** Tests the queries and commands that an instance has before the leader has them, on real sockets and disks. */
 // @module-tag slow
 
+import { once } from "node:events";
 import { expect, test } from "vitest";
 import { defineMachine, table, workflow } from "../../../src/index.ts";
+import type { JobHandler } from "../../../src/index.ts";
 import { start, threeMembers } from "./members.ts";
 
 const tables = {
@@ -164,4 +166,21 @@ test("embedding rule 7: jobs and steps end with a command that the leader lacks,
 
   await expect(run("early")).rejects.toThrow("does not know shop.order");
   expect(await db.use(shop).count()).toBe(2);
+});
+
+test("embedding rule 7: a stopping worker ends all its jobs, although their drafts conflict", async () => {
+  const { db, shop } = await duringDeployment();
+  const [queue, stop] = [db.queue("jobs"), new AbortController()];
+  const stopped = once(stop.signal, "abort");
+  let runs = 0;
+  const handler: JobHandler = async (_, tx) => {
+    if ((runs += 1) === 5) stop.abort();
+    await stopped;
+    tx.use(shop).order();
+  };
+  for (let jobs = 0; jobs < 5; jobs += 1) await queue.enqueue(null);
+
+  await queue.work(handler, { concurrency: 5, signal: stop.signal });
+
+  expect(await db.use(shop).count()).toBe(5);
 });

@@ -45,6 +45,8 @@ const ALLOWED: Readonly<Partial<Record<RaftErrorCode, (failure: Failure) => bool
     isCertain(failure) &&
     (shrinks(failure.schedule, "maxPending") ||
       failure.method.includes("enqueue") ||
+      // The member that makes the drafts can be down.
+      (failure.method === "use.amend" && failure.error.message.includes("the caller's member")) ||
       /^(the cluster lacks )?the index /.test(failure.error.message) ||
       (failure.method === "transaction" && /^the queue .* is full/.test(failure.error.message)) ||
       // `AwkwardCalls` shortens the pages of a watch's state, so a short history can end between two of them.

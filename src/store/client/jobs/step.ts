@@ -71,9 +71,9 @@ export interface StepOptions<Value = unknown> extends Pick<
    */
   readonly revertWrites?: ((context: StepContext, result: Value) => unknown) | false | undefined;
   /**
-   * Set this for a step that a deployment adds before a step with an `undo`. A cancelled workflow starts no steps, so an older job could not
-   * reach that `undo`. The call then resolves with this `result`, and does not run. Without the option, such a job becomes a dead letter,
-   * because the `undo` may need the result. At most 10,000 calls of a job are skipped.
+   * The result of a step that a job skips while it is undone. Set it if a deployment adds this step before one with an `undo`. A cancelled
+   * workflow starts no steps, so an older job needs this result to reach the `undo`. Without it, the job becomes a dead letter. A step
+   * that was interrupted gets this result, too. At most 10,000 calls of a job are skipped.
    */
   readonly ifSkipped?: { readonly result: NoInfer<Value> } | undefined;
 }

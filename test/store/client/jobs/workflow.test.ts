@@ -137,7 +137,7 @@ const choose = (flow: Flow) => flow.step("choose", note("new"), { ifSkipped: { r
 test.each([
   { hasRun: false, expected: ["pay", "undo old"] },
   { hasRun: true, expected: ["pay", "new", "undo new"] },
-])("store rule 211: an undo is reached behind a step with ifSkipped: %j", async (given) => {
+])("store rule 211: an undo is reached after a step with ifSkipped: %j", async (given) => {
   await deploy(payAndWait);
   await deploy(async (flow) => {
     const bank = await choose(flow);

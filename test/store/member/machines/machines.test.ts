@@ -380,7 +380,7 @@ describe("versions", () => {
     ])
       expect(await send(stale)).toContain("other writes change what it reads");
     for (const odd of [{ ...put, lease: { id: 1 } }, { type: "get", key: "a" } as const])
-      expect(await send({ operations: [put, odd] })).toContain("only have the writes of a command");
+      expect(await send({ operations: [put, odd] })).toContain(`cannot make this ${odd.type}`);
     expect(await send({ operations: [{ ...put, value: { json: "{" } }] })).toContain("JSON");
 
     expect(await send({}, "add")).toContain('"value":1');
