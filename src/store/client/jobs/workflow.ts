@@ -169,7 +169,7 @@ const handlers = new WeakSet<object>();
  *
  * A job that records more than 10,000 entries or 16 MiB becomes a dead letter. A step needs one entry, and one more if it can be undone and
  * for each `retryAfter`. A wait needs up to two, and a child one. The results of children have another 48 MiB. So a long life needs
- * `flow.restart`. If the journal becomes full after `flow.fail`, the remaining steps are cut off, and the job is undone.
+ * `flow.restart`. If the journal becomes full after `flow.fail`, the job is undone, and a step without a recorded end counts as interrupted.
  */
 export function workflow<Data = unknown, Result = unknown, Signals = AnySignals, Input = unknown>(
   main: (data: Data, flow: Flow<Signals, Input>) => Result | PromiseLike<Result>,

@@ -430,7 +430,7 @@ describe("store rule 230: a step that the function has asked for", () => {
         }
       });
       await db.advance(30_000);
-      const error = expect.stringMatching(/^no; the last steps were cut off, because the journal/);
+      const error = "a full journal has cut off the last steps after flow.fail: no";
       expect(await job()).toMatchObject({ state: "undone", error });
       expect(log).toContain("undo pay");
     },
