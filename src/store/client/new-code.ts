@@ -22,6 +22,7 @@ import { statusFrom } from "../../raft/protocol/status.ts";
 import { Scope } from "../../raft/util/scope.ts";
 import { NEEDS_DRAFT } from "../protocol/machine-calls.ts";
 import type { CallAnswer, CallOutcome } from "../protocol/machine-calls.ts";
+import { fromStored } from "../protocol/values.ts";
 import type { MachineCalls, MachineCommand } from "./calls.ts";
 import { Turns } from "./turns.ts";
 import type { Place } from "./turns.ts";
@@ -67,10 +68,14 @@ export class NewCode implements MachineCalls {
     const leftMs = () => Math.max(0, startedAt + (options?.timeoutMs ?? timeoutMs) - clock.now());
     let place: Place | undefined;
     try {
-      for (let drafts = 0; drafts < MAX_DRAFTS && needsDraft(last.result); drafts += 1) {
-        // Calls with stale drafts take turns. Otherwise they would read the same values again, and only one would succeed.
-        if (drafts === 1) {
-          place = this.#turns.join(`${command.machine}.${command.name}`, options?.signal, leftMs());
+      for (let drafts = 0; drafts < MAX_DRAFTS; drafts += 1) {
+        const { outcome } = last.result as { readonly outcome?: CallOutcome };
+        if (outcome?.type !== "thrown" || outcome.name !== NEEDS_DRAFT) break;
+        const { key } = (outcome.fields ? fromStored(outcome.fields) : {}) as { key?: string };
+        // Calls that conflict on a key take turns. Otherwise they would read the same value again, and only one would succeed.
+        if (key !== undefined && key !== place?.key) {
+          this.#turns.leave(place);
+          place = this.#turns.join(key, options?.signal, leftMs());
           await place.wait.ended();
         }
         const next = await this.#withDraft(command, options, startedAt);
@@ -150,9 +155,4 @@ export class NewCode implements MachineCalls {
       throw error;
     }
   }
-}
-
-function needsDraft(result: unknown): boolean {
-  const { outcome } = result as { readonly outcome?: CallOutcome };
-  return outcome?.type === "thrown" && outcome.name === NEEDS_DRAFT;
 }
