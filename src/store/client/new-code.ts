@@ -30,9 +30,6 @@ import type { Place } from "./turns.ts";
 /** Maximum number of drafts that a call sends without a pause. */
 const MAX_DRAFTS = 4;
 
-/** Error codes after which the client asks for a draft again, if the call has time left. */
-const TEMPORARY = new Set(["RAFT_NOT_LEADER", "RAFT_OVERLOADED", "RAFT_STOPPED", "RAFT_TIMEOUT"]);
-
 export class NewCode implements MachineCalls {
   readonly #calls: Calls;
   readonly #address: string;
@@ -99,11 +96,11 @@ export class NewCode implements MachineCalls {
       const { draft, outcome } = done.value as Required<CallAnswer>;
       return { ...command, canDraft: true, draft: { ...draft, outcome } };
     } catch (error) {
-      if (!isRaftError(error) || this.#calls.closing.aborted) throw error;
-      if (TEMPORARY.has(error.code)) return undefined;
+      if (!isRaftError(error) || this.#calls.closing.aborted || options?.signal?.aborted)
+        throw error;
       // The member lacks the command, or the arguments do not fit into a query. The leader's refusal also ends the attempt of a job.
       if (error.code === "RAFT_INVALID_COMMAND" || error.code === "RAFT_TOO_LARGE") return command;
-      throw error;
+      return undefined;
     }
   }
 
