@@ -337,6 +337,8 @@ describe("the lease of an application", () => {
   });
 
   describe("the places of a lease", () => {
+    const places = [...commandsWithLease(1, 1).keys()];
+
     /** Starts a member on which the sender runs a job with a lease of its own. */
     async function start(holder: Caller, sender: Caller) {
       const { world, id } = await holding(holder);
@@ -358,7 +360,7 @@ describe("the lease of an application", () => {
     ])(
       "store rules 95 and 122: %s cannot use the lease of %o in any place",
       async (_, holder, sender, encode) => {
-        for (const place of commandsWithLease(1, 1).keys()) {
+        for (const place of places.filter((each) => !each.includes(".draft."))) {
           const { world, leases, foreign, own } = await start(holder, sender);
           const command = commandsWithLease(foreign, own).get(place) as StoreCommand;
           // The server for HTTP sends no commands of operators and members.
@@ -375,9 +377,22 @@ describe("the lease of an application", () => {
       },
     );
 
+    test.each(places.filter((each) => each.includes(".draft.")))(
+      "store rule 122: the leader gives no key the lease in %s",
+      async (place) => {
+        const { world, leases, foreign, own } = await start(shop, blog);
+        const command = commandsWithLease(foreign, own).get(place) as StoreCommand<"call">;
+        const before = await leases();
+
+        await world.command(blog, { ...command, name: "unknown", canDraft: true });
+
+        expect(await leases()).toEqual(before);
+      },
+    );
+
     test("store rule 122: an application can give its own lease to a key in each place", async () => {
       for (const place of commandsWithLease(1, 1).keys()) {
-        if (!place.endsWith(".id") || /^(shared-)?effects/.test(place)) continue;
+        if (!place.endsWith(".id") || /^(shared-)?effects|\.draft\./.test(place)) continue;
         const { world, leases, own } = await start(shop, blog);
 
         await world.command(blog, commandsWithLease(own, own).get(place) as StoreCommand);
