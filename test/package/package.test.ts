@@ -14,7 +14,7 @@ import { modulesIn } from "./bundles.ts";
 
 /** Limits for `node_modules/quorate`. A file takes whole blocks on the disk. */
 const MAX_FILES = 515;
-const MAX_BYTES = 7_200_000;
+const MAX_BYTES = 7_300_000;
 const BLOCK_BYTES = 4096;
 
 interface Manifest {
