@@ -140,12 +140,14 @@ describe("discover (embedding rule 30)", () => {
     const third = await start(optionsOf(3));
     await first.ready();
     const { id } = first.member;
-    const { lastIndex } = await db.waitForLeader();
+    const before = await db.waitForLeader();
 
     await first.close();
     await second.ready();
     expect([second.member.id, await idsIn(db)]).toEqual([id, expect.arrayContaining([id])]);
-    expect((await db.waitForLeader()).lastIndex).toBe(lastIndex);
+    // The members have not changed. Only an election can add an entry.
+    const { lastIndex, currentTerm } = await db.waitForLeader();
+    expect(lastIndex - before.lastIndex).toBeLessThanOrEqual(currentTerm - before.currentTerm);
     await Promise.all([second.close(), third.close()]);
 
     expect(await idsIn(db)).not.toContain(id);
