@@ -252,7 +252,7 @@ export function table(schema?: StandardSchema): TableDefinition {
  * });
  * ```
  *
- * **A command** runs on the leader. Its writes and jobs take effect atomically. It may use the clock and randomness. If it throws, the call
+ * **A command** usually runs on the leader. Its writes and jobs take effect atomically. It may use the clock and randomness. If it throws, the call
  * rejects with this error, and nothing changes. A command can run more than once, so it must have no other side effects. It must be
  * synchronous. Its reads, writes and jobs are limited to 1,024 items and 4 MiB in total.
  *
