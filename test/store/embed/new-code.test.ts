@@ -2,9 +2,11 @@
 // @module-tag slow
 
 import { once } from "node:events";
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import { defineMachine, table, workflow } from "../../../src/index.ts";
 import type { JobHandler } from "../../../src/index.ts";
+import { rejection } from "../../../src/raft/errors.ts";
+import { QueryRunner } from "../../../src/store/member/machines/query-runner.ts";
 import { start, threeMembers } from "./members.ts";
 
 const tables = {
@@ -183,4 +185,16 @@ test("embedding rule 7: a stopping worker ends all its jobs, although their draf
   await queue.work(handler, { concurrency: 5, signal: stop.signal });
 
   expect(await db.use(shop).count()).toBe(5);
+});
+
+test("embedding rule 7: a command that the leader lacks outlasts a failure of the caller's member", async () => {
+  const { db, shop } = await duringDeployment();
+  using drafts = vi.spyOn(QueryRunner.prototype, "queryFor").mockImplementationOnce(() => {
+    throw rejection("RAFT_STORAGE_FAILED", "the disk has failed");
+  });
+
+  expect(await db.use(shop).order()).toBe(1);
+
+  expect(drafts).toHaveBeenCalledTimes(2);
+  expect(await db.use(shop).count()).toBe(1);
 });
