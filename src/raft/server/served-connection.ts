@@ -379,7 +379,7 @@ export class ServedConnection<Query, Result, Answer>
       this.#respond({ type: "failed", id, error });
       return;
     }
-    if (!this.#begin(id, bytes)) return;
+    if (!this.#begin(id, bytes + (this.#options.overheadOf?.(query) ?? 0))) return;
     this.#server.reads.onRequest();
     if (witness === undefined) this.#host.submitRead(query, this.#reads, id, CONSISTENCY[type]);
     else this.#host.submitWitnessed(query, this.#reads, id, witness);

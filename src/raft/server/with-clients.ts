@@ -132,7 +132,7 @@ interface Hooks<Result, Query> extends Pick<
 
 type OwnServer<Query> = Pick<
   ClientServerOptions<Query>,
-  "parseQuery" | "rewriters" | "rights" | "errorIn" | "note"
+  "parseQuery" | "overheadOf" | "rewriters" | "rights" | "errorIn" | "note"
 >;
 
 /** Like `withClients`, but also accepts `Hooks`, and expects options that were already checked. */

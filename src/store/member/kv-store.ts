@@ -139,6 +139,7 @@ export function storeOfBuild(
           },
           errorIn,
           rewriters: [indexes.rewriter(host, rewriters), ...rewriters],
+          overheadOf: (query) => (query.type === "visit" ? query.overhead : 0),
           parseQuery(value, reader) {
             const query = unpackQuery(value);
             const needsLeader = query.type === "worker" || query.type === "broadcasts";

@@ -19,6 +19,7 @@ import type { WorkerNews } from "../../../src/store/protocol/jobs.ts";
 import { unpackNews } from "../../../src/store/protocol/packed-claims.ts";
 import type { StoreCommand } from "../../../src/store/protocol/commands.ts";
 import type { JobEnd } from "../../../src/store/protocol/jobs.ts";
+import { readOf } from "../../../src/store/protocol/machine-calls.ts";
 import type { MachineQuery } from "../../../src/store/protocol/queries.ts";
 import type { TransactionOperation } from "../../../src/store/protocol/transactions.ts";
 import { encodeMemberRequest } from "../../../src/raft/protocol/requests.ts";
@@ -26,6 +27,15 @@ import { fileStorage, RaftNode, TcpTransport } from "../../../src/raft/index.ts"
 import { encodeSessionCommand } from "../../../src/raft/protocol/sessions.ts";
 import { LevelTableStore } from "../../../src/raft/tables/level.ts";
 import { fullWindows, largePut, transaction } from "../process/attacks.ts";
+import {
+  call,
+  callOnMany,
+  expectOutcome,
+  manyParts,
+  manyQueries,
+  target,
+  withDraft,
+} from "../process/greedy-calls.ts";
 import { Clients, forEach, long, MIB, plain, SmallMember, times } from "../process/small-heap.ts";
 import type { Request, StartOptions } from "../process/small-heap.ts";
 
@@ -469,14 +479,6 @@ describe("all at once", () => {
   });
 });
 
-const target = (name: string, ...all: number[]) =>
-  ({ type: "call", machine: "greedy", name, arguments: all }) as const;
-
-const call = (name: string, ...all: number[]): StoreCommand => ({
-  ...target(name, ...all),
-  id: "i",
-});
-
 describe("machines", () => {
   const objects = { json: `[${"{},".repeat(MIB / 3 - 2)}{}]` };
 
@@ -515,6 +517,62 @@ describe("machines", () => {
       await queries;
     });
   }
+
+  for (const count of [0, 64])
+    attack(`100,000 slow queries with ${count} small arguments`, (clients) =>
+      manyQueries(clients, count),
+    );
+
+  attack("80,000 queries that wait for small indexes", async (clients) => {
+    const index = { machine: "ma", table: "ta", name: "na", kind: "index", version: 1 } as const;
+    const indexes = times(7, () => ({ ...index, fields: ["aa", "bb", "cc", "dd"] }));
+    const query = { type: "version", machine: "ma", atLeast: 1, indexes } as const;
+    await clients.flood(
+      80,
+      reads(1000, () => query),
+    );
+  });
+});
+
+const keyOf = (n: number) => `greedy/values/${n}`;
+
+describe("drafts", () => {
+  const puts = (count: number) => times(count, (n) => largePut(keyOf(n), "ж"));
+
+  attack("requests for large drafts", async (clients) => {
+    await clients.sendEach(3, (n) => largePut(keyOf(n), "ж"));
+    for (const [command, count] of [
+      [target("fill", 0, 3), 300],
+      [target("take", 0, 3), 300],
+      [target("take", 100, 1000), 3000],
+    ] as const) {
+      const query = { ...command, draftFor: "i" };
+      const { answer } = await clients.raw.read(query);
+      expectOutcome(answer, "returned");
+      await askAllWays(
+        clients,
+        reads(count, () => query),
+      );
+    }
+  });
+
+  attack("calls with large drafts", async (clients) => {
+    await clients.sendEach(3, (n) => largePut(keyOf(n), "ж"));
+    const message = long(0, 7 * MIB);
+    for (const [draft, type] of [
+      [{ reads: puts(3).map(({ key, value }) => readOf(key, value)) }, "returned"],
+      [{ operations: puts(1) }, "returned"],
+      [{ operations: puts(3) }, "thrown"],
+      [{ outcome: { type: "thrown", name: "Error", message } }, "thrown"],
+    ] as const) {
+      expectOutcome(await clients.send(withDraft(draft)), type);
+      await callOnMany(clients, 50, Array<StoreCommand>(2).fill(withDraft(draft)));
+    }
+  });
+
+  // Below 1 KiB, a command need not wait for its turn among the large ones.
+  for (const count of [80, 1000])
+    attack(`calls whose drafts have ${count} small parts`, (clients) => manyParts(clients, count));
 });
 
 /** Returns the put of a row. An index needs two characters for each character of its fields. */

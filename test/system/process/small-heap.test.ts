@@ -3,6 +3,7 @@
 
 import { expect, test } from "vitest";
 import { harmfulCommands, largeValues } from "./attacks.ts";
+import { manyParts, manyQueries } from "./greedy-calls.ts";
 import { Clients, forEach, SmallMember, times } from "./small-heap.ts";
 
 const timeout = 300_000;
@@ -38,5 +39,22 @@ test(
     };
 
     await member.survives(attack());
+  },
+);
+
+test.each([
+  ["commands", manyParts, 80],
+  ["queries", manyQueries, 64],
+])(
+  "store rule 118: a member survives many %s with small parts",
+  { timeout },
+  async (_, attack, count) => {
+    const [member] = await SmallMember.cluster("n1");
+    const clients = new Clients(member);
+    await member.start();
+
+    await member.survives(attack(clients, count));
+
+    expect(await member.survives(clients.kv.put("k", 1))).toMatchObject({ status: "ok" });
   },
 );

@@ -1,4 +1,4 @@
-/** Limits what the commands and queries of machines read, because their code can keep all of it in memory. */
+/** Counts the memory that the commands and queries of machines need: for their requests, and for what their code reads and may keep. */
 
 import { rejection } from "../../../raft/errors.ts";
 import { MAX_TOUCHED_LENGTH } from "../../protocol/transactions.ts";
@@ -7,6 +7,17 @@ import type { StoredValue } from "../../protocol/values.ts";
 
 /** Extra characters charged for each array or object, because it needs much more memory than its JSON text. */
 const CONTAINER_LENGTH = 16;
+
+/** Extra bytes charged for each item of a list in a request. A decoded item can need 50 times as much memory as its encoding. */
+const ITEM_BYTES = 128;
+
+/** Returns the bytes that a valid request counts for while it waits, in addition to its encoded size. */
+export function overheadOf(request: unknown): number {
+  if (typeof request !== "object" || request === null || request instanceof Uint8Array) return 0;
+  let bytes = Array.isArray(request) ? ITEM_BYTES * request.length : 0;
+  for (const part of Object.values(request)) bytes += overheadOf(part);
+  return bytes;
+}
 
 /** Counts how much one call has read, and enforces the limit. */
 export class Allowance {

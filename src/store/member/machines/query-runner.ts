@@ -22,7 +22,7 @@ import { endOfPrefix, fromStored, lengthOf } from "../../protocol/values.ts";
 import type { StoredValue } from "../../protocol/values.ts";
 import { readyIn } from "../../state/indexes.ts";
 import type { Index } from "../../state/indexes.ts";
-import { Allowance } from "./allowance.ts";
+import { Allowance, overheadOf } from "./allowance.ts";
 import { AsyncQueries } from "./async-queries.ts";
 import type { Runner } from "./context.ts";
 import { bugIn, invoke, isKnown, returned, thrown, unknownError } from "./outcomes.ts";
@@ -40,6 +40,9 @@ const MAX_QUERY_MS = 5000;
  * for the time that other queries take.
  */
 const READS_PER_CHECK = 1024;
+
+/** Extra bytes charged for each unanswered query, because its view and its callbacks need memory, too. */
+const QUERY_BYTES = 768;
 
 const CROWDED = rejection("RAFT_OVERLOADED", "the running queries have read too much together");
 
@@ -96,6 +99,7 @@ export class QueryRunner {
         type: "visit",
         start: `${machine.name}/`,
         end: endOfPrefix(`${machine.name}/`),
+        overhead: QUERY_BYTES + overheadOf(target.arguments),
         visit: (keys, views) => {
           if (!deployment.has(machine.name)) throw OUTDATED;
           return this.#ask(machine, target, views.open(machine.name), keys.indexes.all, reader);
