@@ -122,7 +122,7 @@ export function encodeRequests(
   return frames;
 }
 
-/** Decodes a frame of requests. Throws `RAFT_BAD_FRAME` if it is invalid. Commands are views of the frame. */
+/** Decodes a frame of requests. Throws `RAFT_BAD_FRAME` if it is invalid. Commands can be views of the frame. */
 export function decodeRequests(frame: Uint8Array): readonly ClientRequest[] {
   if (frame.length > MAX_CLIENT_FRAME_BYTES)
     throw badFrame(`has ${frame.length} bytes; the maximum is ${MAX_CLIENT_FRAME_BYTES}`);
@@ -145,7 +145,9 @@ export function decodeRequests(frame: Uint8Array): readonly ClientRequest[] {
       (queryBytes += body.length) > TARGET_FRAME_BYTES
     )
       throw badFrame(`contains queries of more than ${TARGET_FRAME_BYTES} bytes`);
-    requests.push(requestFrom(kind, id, body));
+    // A view would keep all of a large frame in memory. The client of this package sends each large request alone.
+    const needsCopy = count > 1 && frame.length > TARGET_FRAME_BYTES;
+    requests.push(requestFrom(kind, id, needsCopy ? new Uint8Array(body) : body));
   }
   if (!reader.isAtEnd) throw badFrame(`contains more than the announced ${count} requests`);
   return requests;

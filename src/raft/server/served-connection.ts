@@ -17,6 +17,7 @@ import { arrayFrom, naturalFrom } from "../codec/msgpack.ts";
 import type { Connection, ConnectionHandler } from "../interfaces/transport.ts";
 import type { Bounds } from "../util/bounds.ts";
 import { atLimit } from "../util/bounds.ts";
+import { isObject } from "../util/check-options.ts";
 import { BackupReceiver, noUpload } from "./backup-receiver.ts";
 import { BackupSender } from "./backup-sender.ts";
 import { CommandQueue } from "./command-queue.ts";
@@ -115,8 +116,9 @@ export class ServedConnection<Query, Result, Answer>
   readonly #waiting = new Map<number, (error: RaftError) => void>();
   /** Number of writes per unanswered command, by request id. Commands with exactly one write are left out. */
   readonly #packs = new Map<number, number>();
-  /** Bytes that each unanswered large query adds to `ClientServer.queryBytes`, by request id. */
+  /** Bytes that each unanswered large query adds to `ClientServer.queryBytes`, by request id, and their sum. */
   readonly #largeQueries = new Map<number, number>();
+  #queryBytes = 0;
   /** The highest number of requests that have waited at once. That many responses can become ready together. */
   #maxWaited = 0;
   #closed = false;
@@ -224,7 +226,7 @@ export class ServedConnection<Query, Result, Answer>
     if (this.#waiting.size > 0 && this.#waiting.delete(id)) this.#server.waiting -= 1;
     else this.#outstanding -= 1;
     if (this.#largeQueries.size > 0) {
-      this.#server.queryBytes -= this.#largeQueries.get(id) ?? 0;
+      this.#countQuery(-(this.#largeQueries.get(id) ?? 0));
       this.#largeQueries.delete(id);
     }
     this.#respond(response, bytes);
@@ -345,7 +347,10 @@ export class ServedConnection<Query, Result, Answer>
 
   #changeMembers(id: number, query: unknown): void {
     const request = memberRequestFrom(query);
-    if (!this.#begin(id, MEMBER_REQUEST_BYTES)) return;
+    // The node opens a connection to each new member.
+    const add = request.type === "change" && isObject(request.change) && request.change["add"];
+    if (!this.#begin(id, MEMBER_REQUEST_BYTES * (1 + (Array.isArray(add) ? add.length : 0))))
+      return;
     const controller = new AbortController();
     const upload = new BackupReceiver();
     if (request.type === "restore") this.#upload = upload;
@@ -391,10 +396,15 @@ export class ServedConnection<Query, Result, Answer>
     const excess = bytes - this.#bounds.smallBytes;
     if (!atLimit("smallBytes", excess > 0)) return true;
     this.#largeQueries.set(id, excess);
-    this.#server.queryBytes += excess;
+    this.#countQuery(excess);
     if (!this.#lacksRoom(id, "running")) return true;
     this.#fail(id, TOO_MANY_WAITING);
     return false;
+  }
+
+  #countQuery(bytes: number): void {
+    this.#queryBytes += bytes;
+    this.#server.queryBytes += bytes;
   }
 
   /**
@@ -402,7 +412,7 @@ export class ServedConnection<Query, Result, Answer>
    */
   #lacksRoom(id: number, kind: "running" | "waiting"): boolean {
     const isAdditional = this.#largeQueries.size > 1 && this.#largeQueries.has(id);
-    return atLimit("queryBytes", isAdditional && this.#server.isFullFor(kind));
+    return atLimit("queryBytes", isAdditional && this.#server.isFullFor(kind, this.#queryBytes));
   }
 
   #sendBackup(id: number, part: number, isLocal = false): void {

@@ -56,7 +56,10 @@ export const BOUNDS = {
   waitingCommandBytes: 128 * 2 ** 20,
   /** Queries and responses up to this size in bytes are exempt from the size limits. Only their number is limited. */
   smallBytes: 256,
-  /** Maximum size in bytes of the unanswered queries of all clients together, not counting the first `smallBytes` of each query. */
+  /**
+   * Maximum size in bytes of the unanswered queries of all clients together, not counting the first `smallBytes` of each query. Clients
+   * with few queries share a reserve of half this size.
+   */
   queryBytes: 8 * 2 ** 20,
   /** Size in bytes of the unread responses of all connections at which answers to queries are refused. */
   unreadBytes: 64 * 2 ** 20,

@@ -29,6 +29,7 @@ import { unpackQuery } from "../protocol/queries.ts";
 import { TOUCHES_TOO_MUCH } from "../protocol/transactions.ts";
 import { Broadcasts, notLeading } from "./broadcasts.ts";
 import { storeRights } from "./command-roles.ts";
+import { overheadOf } from "./machines/allowance.ts";
 import { CommandRunner } from "./machines/command-runner.ts";
 import { Deployment } from "./machines/deployment.ts";
 import { IndexSteps } from "./machines/index-steps.ts";
@@ -139,7 +140,10 @@ export function storeOfBuild(
           },
           errorIn,
           rewriters: [indexes.rewriter(host, rewriters), ...rewriters],
-          overheadOf: (query) => (query.type === "visit" ? query.overhead : 0),
+          overheadOf(query) {
+            if (query.type === "version") return overheadOf(query.indexes);
+            return query.type === "visit" ? query.overhead : 0;
+          },
           parseQuery(value, reader) {
             const query = unpackQuery(value);
             const needsLeader = query.type === "worker" || query.type === "broadcasts";

@@ -539,16 +539,45 @@ function send(connection: FakeConnection, from: number, to: number, request: obj
 describe("the queries that a member has not answered", () => {
   const LARGE = "q".repeat(4096 + 256 - 3);
 
-  test("store rule 118: large queries share 8 MiB, but each client can send small ones and one large one", async () => {
+  /** Sends 4 MiB of queries, and returns how many of them the member accepts. */
+  function accepted(world: World, connection: FakeConnection, from = 0): number {
+    const before = world.reads.length;
+    send(connection, from, from + 1024, { type: "read", query: LARGE });
+    return world.reads.length - before;
+  }
+
+  test("store rule 118: large queries share 8 MiB, and each client has a part of a reserve", () => {
     const world = new World();
-    for (let client = 0; client < 2; client += 1)
-      send(world.connect(), 0, 1024, { type: "read", query: LARGE });
+    const clients = [world.connect(), world.connect(), world.connect(), world.connection];
+
+    expect(clients.map((each) => accepted(world, each))).toEqual([1024, 1024, 256, 256]);
+
+    for (let id = 0; id < 10; id += 1) world.readHandlers.at(-1)?.completed(id, 1, "answer");
+    expect(accepted(world, world.connection, 1024)).toBe(10);
+  });
+
+  test("store rule 118: when the reserve is full, each client can still send small queries and one large one", async () => {
+    const world = new World();
+    for (let client = 0; client < 9; client += 1) accepted(world, world.connect());
+    const before = world.reads.length;
 
     send(world.connection, 0, 2, { type: "read", query: LARGE });
     send(world.connection, 2, 4, { type: "read", query: "small" });
 
-    expect(world.reads).toHaveLength(2048 + 1 + 2);
+    expect(before).toBeLessThan(3072 + 9);
+    expect(world.reads).toHaveLength(before + 1 + 2);
     expect(await world.responses()).toMatchObject([{ id: 1, error: { code: "RAFT_OVERLOADED" } }]);
+  });
+
+  test("store rule 118: a change counts once for each member that it adds", async () => {
+    const world = new World();
+    world.host.changeMembers = (_, { signal }) =>
+      signal.aborted ? Promise.reject(signal.reason as Error) : new Promise(() => undefined);
+    const add = Array.from({ length: 400 }, (_, n) => ({ id: `n${n}`, address: "n:1" }));
+
+    send(world.connection, 0, 10, membersRequest(0, "change", { add }, false));
+
+    expect(await world.responses()).toHaveLength(8);
   });
 
   test("store rule 118: large queries that wait get half of the room, so their client can still ask", async () => {
@@ -649,6 +678,14 @@ describe("large commands", () => {
       { type: "done", id: 3 },
       { type: "done", id: 1 },
     ]);
+  });
+
+  test("store rule 118: a small command does not keep a large frame in memory", () => {
+    const world = new World();
+
+    world.receive(propose(1), large(2));
+
+    expect(world.submitted[0]?.command.buffer.byteLength).toBeLessThan(MIB);
   });
 
   test("store rule 118: a command is refused if 32 MiB of its connection are waiting", async () => {

@@ -535,10 +535,9 @@ describe("machines", () => {
 });
 
 const keyOf = (n: number) => `greedy/values/${n}`;
+const largePuts = (count: number) => times(count, (n) => largePut(keyOf(n), "ж"));
 
 describe("drafts", () => {
-  const puts = (count: number) => times(count, (n) => largePut(keyOf(n), "ж"));
-
   attack("requests for large drafts", async (clients) => {
     await clients.sendEach(3, (n) => largePut(keyOf(n), "ж"));
     for (const [command, count] of [
@@ -560,9 +559,9 @@ describe("drafts", () => {
     await clients.sendEach(3, (n) => largePut(keyOf(n), "ж"));
     const message = long(0, 7 * MIB);
     for (const [draft, type] of [
-      [{ reads: puts(3).map(({ key, value }) => readOf(key, value)) }, "returned"],
-      [{ operations: puts(1) }, "returned"],
-      [{ operations: puts(3) }, "thrown"],
+      [{ reads: largePuts(3).map(({ key, value }) => readOf(key, value)) }, "returned"],
+      [{ operations: largePuts(1) }, "returned"],
+      [{ operations: largePuts(3) }, "thrown"],
       [{ outcome: { type: "thrown", name: "Error", message } }, "thrown"],
     ] as const) {
       expectOutcome(await clients.send(withDraft(draft)), type);
