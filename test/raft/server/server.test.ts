@@ -569,6 +569,21 @@ describe("the queries that a member has not answered", () => {
     expect(await world.responses()).toMatchObject([{ id: 1, error: { code: "RAFT_OVERLOADED" } }]);
   });
 
+  test("store rule 118: queries that wait cannot fill the reserve", () => {
+    const world = new World();
+    for (let client = 1; client <= 200; client += 1) {
+      const connection = world.connect();
+      for (let id = 0; id < (client === 1 ? 1024 : 512 / client); id += 1) {
+        const next = world.readHandlers.length;
+        send(connection, id, id + 1, { type: "read", query: LARGE });
+        const handler = world.readHandlers[next];
+        handler?.waiting?.(id, 1, (error) => handler.failed(id, error));
+      }
+    }
+
+    expect(accepted(world, world.connection)).toBe(5);
+  });
+
   test("store rule 118: a change counts once for each member that it adds", async () => {
     const world = new World();
     world.host.changeMembers = (_, { signal }) =>
