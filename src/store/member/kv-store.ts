@@ -20,6 +20,7 @@ import {
 import type { StoreBounds } from "../protocol/bounds.ts";
 import { STORE_BOUNDS } from "../protocol/bounds.ts";
 import { StoreMachine } from "./state-machine.ts";
+import type { StoreQuery } from "./state-machine.ts";
 import { canWait, encodeCommand, FORMAT_VERSION, resultAt } from "../protocol/commands.ts";
 import type { StoreResult } from "../protocol/commands.ts";
 import { AGAIN } from "../protocol/machine-calls.ts";
@@ -140,10 +141,7 @@ export function storeOfBuild(
           },
           errorIn,
           rewriters: [indexes.rewriter(host, rewriters), ...rewriters],
-          overheadOf(query) {
-            if (query.type === "version") return overheadOf(query.indexes);
-            return query.type === "visit" ? query.overhead : 0;
-          },
+          overheadOf: overheadOfQuery,
           parseQuery(value, reader) {
             const query = unpackQuery(value);
             const needsLeader = query.type === "worker" || query.type === "broadcasts";
@@ -165,6 +163,11 @@ export function storeOfBuild(
       return command && encodeCommand(command);
     },
   });
+}
+
+function overheadOfQuery(query: StoreQuery): number | undefined {
+  if (query.type === "version") return overheadOf(query.indexes);
+  return query.type === "visit" ? query.overhead : 0;
 }
 
 function errorIn(result: unknown): RaftError | undefined {
