@@ -189,11 +189,14 @@ export function losesSessions(schedule: Schedule): boolean {
 export function bears(schedule: Schedule): Bearable {
   // In the smallest room for responses, the refusal of one query leaves no space for the answers to the others.
   const hasRoomForAnswers = limitsOf(schedule).unreadBytes > 100;
+  // A call fails if its result finds no room among the responses, and its session cannot keep it.
+  const losesResults = shrinks(schedule, "unreadBytes") && shrinks(schedule, "keptResultBytes");
   return {
     // This limit can fail a call in a healthy cluster.
     timedCalls: !shrinks(schedule, "maxPending"),
     // With these limits, a call of a machine may never get its turn next to a steady writer.
-    contention: !shrinks(schedule, "conflicts", "viewsLength") && hasRoomForAnswers,
+    contention:
+      !shrinks(schedule, "conflicts", "viewsLength") && hasRoomForAnswers && !losesResults,
     // If a session takes one command at a time, the renewal of a lease can wait behind the other commands until it is too late.
     busyWorkers: schedule.limits?.maxResultsPerSession !== 1 && hasRoomForAnswers,
     // A release is repeated only after a second if its result is dropped and its session has expired.

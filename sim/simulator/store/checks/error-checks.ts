@@ -49,9 +49,10 @@ const ALLOWED: Readonly<Partial<Record<RaftErrorCode, (failure: Failure) => bool
       (failure.method === "use.amend" && failure.error.message.includes("the caller's member")) ||
       /^(the cluster lacks )?the index /.test(failure.error.message) ||
       (failure.method === "transaction" && /^the queue .* is full/.test(failure.error.message)) ||
-      // `AwkwardCalls` shortens the pages of a watch's state, so a short history can end between two of them.
+      // `AwkwardCalls` and `rangeBytes` shorten the pages of a watch's state, so a short history can end between two of them.
       (failure.error.message.startsWith("the store changes faster") &&
-        limitsOf(failure.schedule).historyBytes <= 256) ||
+        limitsOf(failure.schedule).historyBytes <=
+          (shrinks(failure.schedule, "rangeBytes") ? 1024 : 256)) ||
       (failure.method === "schedule" && shrinks(failure.schedule, "schedules")) ||
       (failure.method === "topic.subscribe" && shrinks(failure.schedule, "subscriptions")) ||
       (failure.method === "channel.publish" &&
