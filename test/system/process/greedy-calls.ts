@@ -70,7 +70,7 @@ export async function manyQueries(clients: Clients, count: number): Promise<void
   );
 }
 
-/** Sends about 16 MiB of calls whose drafts have `count` reads each. */
+/** Sends 16 to 20 MB of calls whose drafts have `count` reads each. */
 export async function manyParts(clients: Clients, count: number): Promise<void> {
   const empty = new Uint8Array();
   const command = {
