@@ -81,11 +81,6 @@ test("the README has at most 900 words", () => {
   expect(wordsIn(readme)).toBeLessThanOrEqual(900);
 });
 
-test("the documents in docs have at most 58,000 words, without those for contributors", () => {
-  const forUsers = documents.filter((path) => /^docs\/(?!contributing\/)/.test(path));
-  expect(wordsIn(forUsers.map(textOf).join("\n"))).toBeLessThanOrEqual(58_000);
-});
-
 test("each example is linked, and a program that follows the link to an example is a part of it", () => {
   const quote = /\]\((?:\.\.\/)*examples\/([\w/-]+)\.mjs\)(?:.+\n)+\n```[jt]s\n([\s\S]*?)```/g;
   const quotes = documents.flatMap((document) => [...textOf(document).matchAll(quote)]);

@@ -141,7 +141,7 @@ const peerMessages = format<PeerMessage>(
     ],
     ClockQuestion: [{ ...route, askedAt: -8 }],
     ClockReport: [{ ...route, askedAt: -8, wallTime: 1_900_000_000_000 }],
-    Presence: [{ ...route, zone: "east", uptimeMs: 9, isLeaving: true }],
+    Presence: [{ ...route, zone: "east", uptimeMs: 9, leavingMs: 7, isEphemeral: true }],
     PresenceResponse: [{ ...route, advice: "linger" }],
     Invitation: [{ ...route, members: [n1] }],
     ChecksumRequest: [{ ...head, number: 2, index: 41 }],

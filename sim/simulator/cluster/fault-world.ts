@@ -59,10 +59,10 @@ export interface Effect {
   readonly end?: (() => void) | undefined;
 }
 
-export function all({ processes }: FaultWorld): number[] {
+export function all({ processes }: Pick<FaultWorld, "processes">): number[] {
   return processes.map(({ slot }) => slot);
 }
 
-export function others(world: FaultWorld, slot: number): number[] {
+export function others(world: Pick<FaultWorld, "processes">, slot: number): number[] {
   return all(world).filter((other) => other !== slot);
 }

@@ -13,6 +13,7 @@ import { losesSessions, measuresDisks, shrinks } from "../schedule/limits.ts";
 import { Rng } from "../util/random.ts";
 import { runDrills } from "./drills.ts";
 import { settleMembers } from "./settle-members.ts";
+import { Accidents } from "./accidents.ts";
 import { settlePlatform } from "./settle-platform.ts";
 import type { Platform } from "./platform.ts";
 import type { SimProcess } from "./process.ts";
@@ -67,7 +68,12 @@ async function runOnPlatform(
   const all = platform.instances.map(({ slot }) => slot);
   heal(simulation, all);
   simulation.recorder.onPhase("liveness", all);
+  if ((await settlePlatform(simulation, platform)).length === 0) return [];
+  await new Accidents(simulation, platform).play(platform.model.accident);
   const core = await settlePlatform(simulation, platform);
+  const { configurations } = simulation.safety.ghost;
+  const done = configurations.filter((each) => each.configuration.change?.state === "done");
+  simulation.recorder.count("membersChanged", done.length);
   if (core.length > 0) await checkLiveness(simulation, core);
   return core;
 }

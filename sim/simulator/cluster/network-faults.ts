@@ -55,9 +55,9 @@ export function applyToLink(
 }
 
 export function isolate(
-  world: FaultWorld,
+  world: Pick<FaultWorld, "processes" | "network" | "clients">,
   slot: number,
-  { direction, clients }: Extract<Action, { type: "isolate" }>,
+  { direction, clients }: Pick<Extract<Action, { type: "isolate" }>, "direction" | "clients">,
 ): Effect {
   const links = others(world, slot).flatMap((other) => [
     ...(direction === "in" ? [] : [world.network.link(slot, other)]),
@@ -83,7 +83,11 @@ export function reportGone(world: FaultWorld, slot: number, count: number): Effe
   return { nodes: [slot, ...witnesses] };
 }
 
-export function limitSize(world: FaultWorld, slot: number, maxBytes: number): Effect {
+export function limitSize(
+  world: Pick<FaultWorld, "processes" | "network">,
+  slot: number,
+  maxBytes: number,
+): Effect {
   const { network } = world;
   const links = others(world, slot).flatMap((other) => [
     network.link(slot, other),

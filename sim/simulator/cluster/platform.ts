@@ -4,16 +4,14 @@
  *
  * S28: if two lists of founders overlap, only one cluster gets a majority. A third list can undo this (`core/founding.ts`).
  * An empty instance that finds two clusters joins neither.
- * S81: `leave` hands over the vote. L21: it ends in time unless a leader asks it to wait, even during faults.
+ * S81: `leave` hands over the vote.
  */
 
 import { messageOf } from "../../../src/raft/errors.ts";
 import { lastConfiguration, membersOf } from "../../../src/raft/core/membership.ts";
 import type { FoundingRecord } from "../../../src/raft/core/founding.ts";
 import type { Configuration, Member, NodeId } from "../../../src/raft/core/types.ts";
-import type { PeerMessage } from "../../../src/raft/interfaces/transport.ts";
 import type { NodeOptions } from "../../../src/raft/node/node.ts";
-import { pause } from "../../../src/raft/util/scope.ts";
 import type { SimDisk } from "../disk/disk.ts";
 import type { Recorder } from "../engine/recorder.ts";
 import { FOREIGN_ADDRESS } from "../network/addresses.ts";
@@ -45,9 +43,6 @@ interface PlatformWorld {
 
 type Cluster = Pick<FoundingRecord, "clusterUid" | "members">;
 
-/** Time limit for a `leave` that no leader asks to wait, in election timeouts. Its docstring promises 20. */
-const LEFT_WITHIN = 22;
-
 export class Platform {
   readonly model: PlatformModel;
   /** Whether the run has no faults, so that no instance may stop before it has handed over its vote. */
@@ -60,8 +55,11 @@ export class Platform {
   readonly #timeoutUs: number;
   /** The answers that the name server has given, for stale ones. */
   readonly #answers: (readonly string[])[] = [];
-  /** For each closing instance, the number of election timeouts since a leader has asked it to wait. */
-  readonly #closing = new WeakMap<Incarnation, number>();
+  readonly #closing = new WeakSet<Incarnation>();
+  /** The zones that differ from the usual one of their node. */
+  readonly #zones = new Map<number, string | undefined>();
+  /** When the instance on each node has last started, by its own clock. */
+  readonly #startedAt = new Map<number, number>();
   /** While the name leads to a second cluster: the disks that were added since then. */
   #undecided: Set<SimDisk> | undefined;
   /** The different lists of founders so far. */
@@ -91,17 +89,18 @@ export class Platform {
   }
 
   /** Returns the options of the instance on a node. */
-  optionsOf(slot: number): Pick<NodeOptions, "discover" | "voters" | "zone"> {
+  optionsOf(slot: number): Pick<NodeOptions, "discover" | "voters" | "zone" | "ephemeralDisk"> {
     const discover = async (): Promise<readonly string[]> => {
       const addresses = await this.#resolve();
       if (this.isHealed || this.#undecided === undefined) return addresses;
       return this.#rng.shuffled([...addresses, FOREIGN_ADDRESS]);
     };
-    return { discover, voters: this.model.voters, zone: this.zoneOf(slot) };
+    const { voters, ephemeralDisk } = this.model;
+    return { discover, voters, ephemeralDisk, zone: this.zoneOf(slot) };
   }
 
   zoneOf(slot: number): string {
-    return `zone-${slot % this.model.zones}`;
+    return this.#zones.get(slot) ?? `zone-${slot % this.model.zones}`;
   }
 
   idOf({ disk }: SimProcess): NodeId | undefined {
@@ -142,17 +141,36 @@ export class Platform {
   }
 
   /** Starts an instance with an empty disk on a free node. Some get the address of an earlier instance. */
-  launch(name?: string): SimProcess | undefined {
+  launch(name?: string, zone?: string): SimProcess | undefined {
     const free = this.#world.processes.filter(({ isLost }) => isLost);
     if (free.length === 0) return undefined;
     const process = this.#rng.pick(free);
     this.#launches += 1;
+    this.#zones.set(process.slot, zone);
     process.name = name ?? `${idOf(process.slot)}-${this.#launches}`;
     process.replaceDisk(this.#world.newDisk(process.slot, `launch ${this.#launches}`), false);
     this.#undecided?.add(process.disk);
     if (this.#rng.chance(700_000)) this.#world.addresses.move(process.slot);
     this.#world.start(process.slot);
     return process;
+  }
+
+  /** Starts instances until as many stay as there should be voters. */
+  fill(): void {
+    for (let n = this.model.voters - this.#staying(undefined, false).length; n > 0; n -= 1)
+      this.launch();
+  }
+
+  /** Lets an instance leave and stop, as SIGTERM does. A crash in between skips the callbacks. */
+  async terminate(process: SimProcess, onStopped: () => void, onLeft?: () => void): Promise<void> {
+    const { incarnation, node } = process;
+    if (incarnation === undefined || node === undefined) return;
+    this.#closing.add(incarnation);
+    await node.leave();
+    if (process.incarnation !== incarnation) return;
+    onLeft?.();
+    await node.stop();
+    if (process.incarnation === incarnation) onStopped();
   }
 
   /** Ends an instance and deletes its disk. */
@@ -193,8 +211,6 @@ export class Platform {
    * server. The platform then destroys one of them, as the log of the instances asks.
    */
   onTurn(process: SimProcess): void {
-    // A leader advises itself without a message.
-    if (process.node?.state.role === "leader") this.#letWait(process.slot);
     const first = lastOf(process);
     const { founding } = process.disk.durable;
     if (first?.clusterUid === "" && founding !== undefined)
@@ -223,14 +239,14 @@ export class Platform {
     }
   }
 
-  /** Call it for each message that a node receives. */
-  onDelivered(slot: number, message: PeerMessage): void {
-    if (message.type === "PresenceResponse" && message.advice === "wait") this.#letWait(slot);
+  onStarted(slot: number, { clock }: Incarnation): void {
+    this.#startedAt.set(slot, clock.now());
   }
 
-  #letWait(slot: number): void {
-    const incarnation = this.#world.processes[slot]?.incarnation;
-    if (incarnation && this.#closing.has(incarnation)) this.#closing.set(incarnation, 0);
+  /** Returns the age of an instance's process in election timeouts. */
+  uptimeOf({ slot, incarnation }: SimProcess): number {
+    const ms = incarnation && incarnation.clock.now() - (this.#startedAt.get(slot) ?? 0);
+    return (1000 * (ms ?? 0)) / this.#timeoutUs;
   }
 
   #disown(process: SimProcess): void {
@@ -300,39 +316,17 @@ export class Platform {
     const isEnough = this.#staying(process, !mayHurry).length >= voters;
     if (!isEnough && (downMs === undefined || isGentle)) return false;
     const hadSuccessor = hasSuccessor();
-    this.#closing.set(incarnation, 0);
-    const close = async (): Promise<void> => {
-      const left = new AbortController();
-      void this.#watchLeaving(process, incarnation, left.signal);
-      await node.leave();
-      left.abort();
-      if (process.incarnation !== incarnation) return;
-      if (isGentle) this.#checkLeft(process, hadSuccessor && hasSuccessor());
-      await node.stop();
-      if (process.incarnation !== incarnation) return;
+    const onStopped = (): void => {
       if (downMs === undefined && (isGentle || this.hasQuorum(process)))
         return this.destroy(process);
       this.#world.crash(slot);
       if (this.isHealed) this.#world.start(slot);
       else this.#world.later(1000 * (downMs ?? 0), () => this.#world.start(slot));
     };
-    void close();
+    void this.terminate(process, onStopped, () => {
+      if (isGentle) this.#checkLeft(process, hadSuccessor && hasSuccessor());
+    });
     return true;
-  }
-
-  /** L21. It counts with timers of the instance, so that a pause counts only once. */
-  async #watchLeaving(
-    { name, slot }: SimProcess,
-    incarnation: Incarnation,
-    left: AbortSignal,
-  ): Promise<void> {
-    while (!left.aborted) {
-      const timeouts = this.#closing.get(incarnation) ?? 0;
-      const text = `${name} does not finish leaving, although no leader has asked it to wait for ${timeouts} election timeouts`;
-      if (timeouts > LEFT_WITHIN) return this.#ghost.report("L21", text, slot);
-      this.#closing.set(incarnation, timeouts + 1);
-      await pause(incarnation.clock, this.#timeoutUs / 1000, left);
-    }
   }
 
   /** S81, for a run without faults. */

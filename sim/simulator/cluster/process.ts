@@ -83,7 +83,8 @@ export interface ProcessParts {
   /** Returns the nodes that an operator lists in the options. */
   readonly places: () => readonly Place[];
   /** Returns the options that a platform gives to its instances, if there is one. */
-  readonly discovery: () => Pick<NodeOptions, "discover" | "voters" | "zone"> | undefined;
+  readonly discovery: () =>
+    Pick<NodeOptions, "discover" | "voters" | "zone" | "ephemeralDisk"> | undefined;
   /** Whether the cluster has a single voter. */
   readonly hasOneVoter: () => boolean;
 }

@@ -15,7 +15,8 @@ const CLOSED_WITHIN = 100;
 const FOUND_EVERY = 40;
 const FOUND_ATTEMPTS = 3;
 const HEALED_WITHIN = 100;
-const LEARNERS_DROPPED_WITHIN = 130;
+/** A dead learner is dropped within this time, and a voter that was sick can vote again. */
+const FORGOTTEN_WITHIN = 130;
 const STEADY_FOR = 10;
 
 /** Returns the nodes of the healed cluster, or nothing if it has lost a majority of its disks. All faults must have ended. */
@@ -37,31 +38,37 @@ export async function settlePlatform(
     if (!isLost) safety.report("L21", text, undefined);
     return [];
   };
-  const fill = (): void => {
-    for (let n = platform.model.voters - platform.instances.length; n > 0; n -= 1)
-      platform.launch();
-  };
 
   platform.isHealed = true;
   const closing = () => platform.instances.find((each) => platform.isClosing(each));
-  if (!(await within(CLOSED_WITHIN, () => closing() === undefined)))
+  const haveLeft = (): boolean => {
+    platform.fill();
+    return closing() === undefined;
+  };
+  // A founder without a leader cannot know whether it is needed, so its grace period ends.
+  for (const each of platform.instances)
+    if (ghost.leaders.size === 0 && platform.isClosing(each)) {
+      simulation.crash(each.slot);
+      simulation.start(each.slot);
+    }
+  if (!(await within(CLOSED_WITHIN, haveLeft)))
     return fail(`${closing()?.name} does not finish leaving`);
 
   for (let attempt = 0; ghost.leaders.size === 0; attempt += 1) {
     if (attempt === FOUND_ATTEMPTS)
       return fail(`no cluster after ${attempt} requests to found one`);
     for (const each of platform.instances) if (isStranded(platform, each)) platform.destroy(each);
-    fill();
+    platform.fill();
     await within(1, () => false);
     platform.instances.some((each) => platform.found(each));
     await within(FOUND_EVERY, () => ghost.leaders.size > 0);
   }
-  fill();
+  platform.fill();
 
   // Few seeds wait until dead learners are dropped, because that takes long.
   const isPatient = new Rng(schedule.seed, "patient").chance(100_000);
   const problem = (): string | undefined => problemOf(simulation, platform, isPatient);
-  const limit = HEALED_WITHIN + (isPatient ? LEARNERS_DROPPED_WITHIN : 0);
+  const limit = HEALED_WITHIN + FORGOTTEN_WITHIN;
   let steady = 0;
   let seen = ghost.golden.configuration;
   for (let left = limit; steady < STEADY_FOR && !safety.violation; left -= 1) {
@@ -70,8 +77,6 @@ export async function settlePlatform(
     steady = problem() === undefined && seen === ghost.golden.configuration ? steady + 1 : 0;
     seen = ghost.golden.configuration;
   }
-  const done = ghost.configurations.filter((each) => each.configuration.change?.state === "done");
-  simulation.recorder.count("membersChanged", done.length);
   return safety.violation === undefined ? platform.instances.map(({ slot }) => slot) : [];
 }
 
@@ -112,6 +117,13 @@ function problemOf(
   const votersIn = (id: string): number =>
     voters.filter((voter) => zones.get(voter.id) === zones.get(id)).length;
   const most = Math.max(...voters.map(({ id }) => votersIn(id)));
-  const better = learners.find(({ id }) => zones.has(id) && votersIn(id) + 1 < most);
+  // The majority stays with the oldest instances, so only those are sure to get a vote for their zone.
+  const ages = new Map(
+    platform.instances.map((each) => [platform.idOf(each), platform.uptimeOf(each)]),
+  );
+  const oldFrom = ([...ages.values()].toSorted((a, b) => b - a)[voters.length >> 1] ?? 0) - 2;
+  const isOld = (id: string): boolean => (ages.get(id) ?? 0) >= oldFrom;
+  const mayVote = (id: string): boolean => isOld(id) || voters.every((each) => isOld(each.id));
+  const better = learners.find(({ id }) => zones.has(id) && mayVote(id) && votersIn(id) + 1 < most);
   return better && `a zone has ${most} voters, although ${nameOf(better.id)} could take a vote`;
 }

@@ -291,7 +291,7 @@ export function textOf(message: PeerMessage): string {
     case "Verdict":
       return message.verification.outcome;
     case "Presence":
-      return message.isLeaving ? "leaving" : "";
+      return message.leavingMs === undefined ? "" : "leaving";
     case "PresenceResponse":
       return message.advice;
     case "Invitation":

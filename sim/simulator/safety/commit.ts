@@ -9,7 +9,7 @@ import type { Configuration, LogIndex } from "../../../src/raft/core/types.ts";
 import { configurationIn, countsFor, idText, isQuorum } from "./ghost.ts";
 import type { Ghost, NodeView } from "./ghost.ts";
 import type { LogMirror } from "./log-mirror.ts";
-import { checkMembersCommitted } from "./members.ts";
+import { checkEnoughVoters, checkMembersCommitted } from "./members.ts";
 
 /**
  * Checks the entries that a node has newly committed. `before` is its previous commit index, and `former` the configuration that
@@ -78,6 +78,7 @@ function commitFirst(
     return false;
   }
   if (entry.kind === "command") ghost.onChecked("durable");
+  if (entry.kind === "command") checkEnoughVoters(ghost, view);
   if (entry.kind === "configuration") checkMembersCommitted(ghost, view, entry);
   ghost.golden.push({ entry, commitTerm: state.currentTerm, timeUs: ghost.nowUs });
   return true;

@@ -76,6 +76,8 @@ export class Ghost {
   isCrowded = false;
   /** The option `voters`, if leaders change the members by themselves. */
   voters: number | undefined;
+  /** The option `ephemeralDisk`. */
+  mayShrink = false;
   /** Whether the first entry was on a disk. */
   isFounded = false;
   readonly #views = new Map<NodeId, NodeView>();

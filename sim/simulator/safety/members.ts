@@ -2,7 +2,8 @@
  * S38: the voters and learners are those that an operator has asked for. Each committed configuration follows from the previous one
  * and from a request that was not rejected. The answer to a request names the members of a committed configuration that fulfils it.
  *
- * S80: a change that a leader makes by itself never lowers the number of voters below the option `voters`.
+ * S80: a change that a leader makes by itself never lowers the number of voters below the option `voters`, except with `ephemeralDisk`.
+ * No command is committed with fewer voters than a majority of that option.
  *
  * The checks compute the expected members without the code under test.
  */
@@ -34,7 +35,11 @@ export function checkMembersCommitted(
     return;
   const { length } = after.voters;
   const old = before.votersOutgoing.length > 0 ? before.votersOutgoing : before.voters;
-  if (after.change.isAutomatic === true && length < Math.min(old.length, ghost.voters ?? 0))
+  if (
+    after.change.isAutomatic === true &&
+    !ghost.mayShrink &&
+    length < Math.min(old.length, ghost.voters ?? 0)
+  )
     ghost.report(
       "S80",
       `${view.id} committed configuration ${idText(entry)} with ${length} voters`,
@@ -46,6 +51,14 @@ export function checkMembersCommitted(
     removalProblem(before, after, after.change);
   if (problem === undefined) return;
   ghost.report("S38", `${view.id} committed configuration ${idText(entry)}, ${problem}`, view.slot);
+}
+
+/** Checks a command that is committed for the first time. */
+export function checkEnoughVoters(ghost: Ghost, view: NodeView): void {
+  const { voters = [], votersOutgoing = [] } = ghost.golden.configuration ?? {};
+  const count = Math.max(voters.length, votersOutgoing.length);
+  if (2 * count < (ghost.voters ?? 0))
+    ghost.report("S80", `${view.id} committed a command with only ${count} voters`, view.slot);
 }
 
 /** Checks the answer to a request for a change, or to a cancellation if `request` is `undefined`. */

@@ -21,6 +21,7 @@ export function generateForPlatform(seed: number, options: GenerateOptions): Sch
   const base = generateWith(seed, "crash", { ...options, nodes, operationsPerSecond });
   const voters = nodes === 7 && rng.chance(150_000) ? 5 : 3;
   const platform: PlatformModel = {
+    ...drawAccident(new Rng(seed, "generate accident")),
     voters,
     instances: Math.min(nodes - 1, voters + rng.pick([0, 0, 1, 1, 2])),
     zones: rng.pick([1, 2, 3, 3]),
@@ -54,6 +55,12 @@ export function generateForPlatform(seed: number, options: GenerateOptions): Sch
     operations: base.operations.map((operation) => ({ ...operation, bytes: 40 })),
     faults: drafts.map((draft, id) => ({ ...draft, id })),
   };
+}
+
+function drawAccident(rng: Rng): Pick<PlatformModel, "accident" | "ephemeralDisk"> {
+  const common = ["bad-release", "late-successors", "sick-voters"] as const;
+  const accident = rng.pick([...common, ...common, "blue-green", "shutdown"] as const);
+  return { accident, ephemeralDisk: accident !== "shutdown" && rng.chance(500_000) };
 }
 
 class Draws {

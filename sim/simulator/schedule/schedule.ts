@@ -165,7 +165,15 @@ export type Profile = (typeof PROFILES)[number];
 /** The profiles that only choose faults, and so work with any state machine. */
 export type FaultProfile = Exclude<Profile, "raft" | "platform" | "stopwatch" | "indexes">;
 
+/** See `cluster/accidents.ts`. */
+export type Accident =
+  "bad-release" | "late-successors" | "blue-green" | "sick-voters" | "shutdown";
+
 export interface PlatformModel {
+  /** The accident that follows when the cluster has healed from the faults. */
+  readonly accident: Accident;
+  /** The option `ephemeralDisk`. */
+  readonly ephemeralDisk: boolean;
   /** The option `voters`. */
   readonly voters: 3 | 5;
   /** Number of instances at the start. The other nodes are free. */

@@ -338,7 +338,7 @@ export function messagesOfEveryType(from: string, to: string): readonly PeerMess
     { type: "ClockQuestion", from, to, askedAt: large },
     { type: "ClockReport", from, to, askedAt: 1, wallTime: large },
     { type: "Founding", from, to, state },
-    { type: "Presence", from, to, zone: "east", uptimeMs: large, isLeaving: true },
+    { type: "Presence", from, to, zone: "east", uptimeMs: large, leavingMs: 7, isEphemeral: true },
     { type: "PresenceResponse", from, to, advice: "linger" },
     { type: "Invitation", from, to, members: CONFIGURATION.voters },
     ...messagesOfChecks(from, to, large),

@@ -102,14 +102,17 @@ export interface Presence {
   readonly zone: string;
   /** Time in milliseconds since the sender has started. */
   readonly uptimeMs: number;
-  readonly isLeaving: boolean;
+  /** Time in milliseconds since the sender has begun to leave. `undefined` if it stays. */
+  readonly leavingMs?: number | undefined;
+  /** The option `ephemeralDisk` of the sender. */
+  readonly isEphemeral: boolean;
 }
 
 /**
  * The leader's advice to an instance that is leaving. `"wait"`: the leader is replacing it. `"stop"`: it has no successor, but a majority stays.
- * `"linger"`: it has no successor, and the cluster needs its vote.
+ * `"linger"`: it has no successor, and the cluster needs its vote. `"last"`: the leader knows no instance that stays.
  */
-export type LeavingAdvice = "wait" | "stop" | "linger";
+export type LeavingAdvice = "wait" | "stop" | "linger" | "last";
 
 /** Answers the `Presence` of an instance that is leaving. */
 interface PresenceResponse {

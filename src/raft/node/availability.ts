@@ -1,9 +1,10 @@
 /**
  * Says whether a member may serve clients. It may not after its stop, before it has a cluster, while its state is lost, and while it is
- * suspended: in quarantine, or being repaired. With the option `discover`, it also needs a second voter. Except after its stop, it still
+ * suspended: in quarantine, or being repaired. With the option `discover`, it also needs enough voters. Except after its stop, it still
  * votes and stores entries.
  */
 
+import { majority } from "../core/quorum.ts";
 import { configurationOf } from "../core/state.ts";
 import type { RaftState } from "../core/state.ts";
 import { successorOf } from "../core/transfer.ts";
@@ -37,20 +38,28 @@ export class Availability {
     this.#parts = parts;
   }
 
-  /** Explains what this member waits for if it has no cluster yet, or if its state is lost or wrong. */
+  /** Explains what this member waits for if it has no cluster yet, if its state is lost or wrong, or if the cluster has too few voters. */
   get waitingFor(): string | undefined {
+    return this.#ownProblem ?? this.#loneliness;
+  }
+
+  get #ownProblem(): string | undefined {
     const { founder, snapshots } = this.#parts;
-    return founder.waitingFor ?? this.suspension ?? snapshots.waitingFor ?? this.#loneliness;
+    return founder.waitingFor ?? this.suspension ?? snapshots.waitingFor;
   }
 
   /**
-   * A cluster begins with one voter if it is founded from a backup. If that instance is lost, the others can found again. So it must not have
-   * acknowledged a write.
+   * A cluster has too few voters after a founding from a backup, and after most voters have left with their disks. It must not acknowledge a
+   * write then, because too few disks would have it. Only the leader's option `voters` counts, so the others assume the lowest value.
    */
   get #loneliness(): string | undefined {
     if (this.#context.discover === undefined) return undefined;
-    if (configurationOf(this.#parts.state).voters.length !== 1) return undefined;
-    return "the cluster has only one voter, and serves clients when another instance has the data";
+    const { state } = this.#parts;
+    const { voters, votersOutgoing } = configurationOf(state);
+    const count = Math.min(voters.length, votersOutgoing.length || Infinity);
+    const needed = majority(state.role === "leader" ? this.#context.voters : 3);
+    if (count === 0 || count >= needed) return undefined;
+    return `the cluster has only ${count === 1 ? "one voter" : `${count} voters`}, and serves clients when ${needed} instances have the data`;
   }
 
   /** Explains why this member is suspended, if it is. */
@@ -66,9 +75,17 @@ export class Availability {
 
   /** The error for calls while this member may not serve. Clients then try another member. */
   get error(): RaftError | undefined {
+    return this.#errorFor(this.waitingFor);
+  }
+
+  /** The error for a backup. A cluster with too few voters needs one most. */
+  get backupError(): RaftError | undefined {
+    return this.#errorFor(this.#ownProblem);
+  }
+
+  #errorFor(why: string | undefined): RaftError | undefined {
     if (this.stopReason !== undefined) return this.#stoppedError;
     const { state, leaderHint } = this.#parts;
-    const { waitingFor: why } = this;
     if (configurationOf(state).voters.length > 0) {
       if (why === undefined) return undefined;
       // A client that reaches only this member needs the name of the leader to be passed on.
@@ -95,7 +112,7 @@ export class Availability {
   onTurn(): void {
     const { state } = this.#parts;
     const { leadership } = state;
-    if (leadership === undefined || this.waitingFor === undefined) return;
+    if (leadership === undefined || this.#ownProblem === undefined) return;
     if (leadership.transfer !== undefined || state.commitIndex < leadership.firstIndex) return;
     const target = successorOf(state, leadership)?.id;
     if (target !== undefined) this.#context.report({ type: "transfer", target });

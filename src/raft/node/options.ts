@@ -113,6 +113,12 @@ export interface MemberOptions<
   readonly voters?: 3 | 5 | 7 | undefined;
   /** With `discover`: the zone of this instance, 1 to 64 characters. The voters are spread over the zones. */
   readonly zone?: string | undefined;
+  /**
+   * With `discover`: whether the platform deletes the disk with the instance. If most voters then leave without successors, they hand their
+   * votes to the instances that stay, even to a single one. Do not set it for lasting disks, because a restart could then depend on that one
+   * disk. Default `false`.
+   */
+  readonly ephemeralDisk?: boolean | undefined;
   /** `host:port` at which peers and clients reach this member. Required with `join` and `discover`; otherwise `members` contains it. */
   readonly address?: string | undefined;
   /** Name of the cluster, 1 to 64 characters. Members refuse connections of other clusters. Default `"quorate"`. */
@@ -165,6 +171,7 @@ export interface Settings<Result = unknown, Query = unknown, Answer = unknown> {
   readonly voters: number;
   /** `""` if this member has no zone. */
   readonly zone: string;
+  readonly ephemeralDisk: boolean;
   readonly clusterId: string;
   readonly newStoreId: string;
   readonly stateMachine: StateMachine<Result, Query, Answer>;
@@ -244,6 +251,7 @@ const rules: Rules = {
   },
   voters: oneOf(3, 5, 7),
   zone: identifier,
+  ephemeralDisk: oneOf(true, false),
   address: hostAndPort,
   clusterId: identifier,
   stateMachine: (name, value) => [
@@ -337,6 +345,7 @@ export function settingsOf<Result, Query, Answer>(
     discover: options.discover,
     voters: options.voters ?? 3,
     zone: options.zone ?? "",
+    ephemeralDisk: options.ephemeralDisk ?? false,
     clusterId,
     newStoreId: randomId(random),
     stateMachine: options.stateMachine,
@@ -387,7 +396,7 @@ function nameIn(stateMachine: unknown): unknown {
 function validateMembers(
   options: Pick<
     MemberOptions,
-    "id" | "members" | "join" | "discover" | "address" | "voters" | "zone"
+    "id" | "members" | "join" | "discover" | "address" | "voters" | "zone" | "ephemeralDisk"
   >,
 ): readonly string[] {
   const { id, members, address, discover, voters, zone } = options;
@@ -395,8 +404,8 @@ function validateMembers(
     (name) => options[name] !== undefined,
   );
   if (given.length > 1) return [`${given.join(" and ")} exclude each other`];
-  if (discover === undefined && (voters ?? zone) !== undefined)
-    return ["voters and zone need discover"];
+  if (discover === undefined && (voters ?? zone ?? options.ephemeralDisk) !== undefined)
+    return ["voters, zone and ephemeralDisk need discover"];
   if (given.length === 0)
     return ["members is required, or join to enter an existing cluster, or discover"];
   if (members === undefined)

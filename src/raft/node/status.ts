@@ -107,14 +107,14 @@ export function statusOf(
       clockErrorMs: driver.clocks.errorOf(id),
       ...(healing && {
         zone: healing.reportOf(id)?.zone || undefined,
-        isLeaving: healing.reportOf(id)?.isLeaving ?? false,
+        isLeaving: healing.reportOf(id)?.leavingMs !== undefined,
       }),
     })),
     waitingFor:
       driver.availability.waitingFor ??
       whyNoLeader(driver.raft.state) ??
       (waitsFor && describeObstacle(waitsFor)) ??
-      healing?.waitingFor ??
+      driver.discovery?.waitingFor ??
       (isOutside(driver.raft.state) ? outside : undefined),
     tolerance: toleranceOf(driver.raft.state),
     leaderHint: driver.leaderHint,

@@ -38,6 +38,28 @@ async function assertNoCluster(instances) {
   }
 }
 
+/** Replaces all instances by `count` new ones. */
+async function redeploy(count, options) {
+  const [old, fresh] = [[...running], startMany(count, options)];
+  await allReady(fresh);
+  await stop(old);
+  await untilTidy();
+  return fresh;
+}
+
+/** Makes a voter sick, and returns when a learner has its vote and the cluster accepts data. */
+function swapSick(voter, harm, cure) {
+  return disturb(async () => {
+    shell(harm);
+    const swapped = await until("the sick voter is a learner", async () => {
+      await platform.db.put("large", "x".repeat(10_000));
+      return (await learners()).includes(voter);
+    });
+    shell(cure);
+    return within(30, swapped);
+  });
+}
+
 const DRILLS = {
   async "the voters spread over the zones"() {
     return within(15, await until("three zones vote", async () => (await zones()).size === 3));
@@ -106,10 +128,12 @@ const DRILLS = {
 
   "the successor dies"() {
     return disturb(async () => {
-      // The youngest instance in the zone of the voter is the first choice.
+      // The older of two learners in one zone is the first choice.
+      await stop(await learners());
       const voter = await follower();
       const successor = start({ zone: voter.zone });
       await successor.ready;
+      await start({ zone: voter.zone }).ready;
       await pause(1000);
       successor.child.kill("SIGSTOP");
       const healed = (await stop([voter])) + (await untilWhole([successor]));
@@ -170,6 +194,92 @@ const DRILLS = {
         await start(instance).ready;
       }
     }
+  },
+
+  async "bad release: new instances in other zones hang, and are deleted"() {
+    await redeploy(3, { zone: "zone-0" });
+    const bad = ["zone-1", "zone-2"].map((zone) => start({ zone, environment: { IDLE: "1" } }));
+    await allReady(bad);
+    await watch();
+    return await disturb(async () => {
+      await kill(bad);
+      return within(15, await untilWhole());
+    });
+  },
+
+  async "bad release: two of six instances crash again and again, and are deleted"() {
+    await start().ready;
+    let bad = startMany(2);
+    await allReady(bad);
+    await stop((await voters()).filter((each) => !bad.includes(each)).slice(0, 2));
+    return await disturb(async () => {
+      for (let crashes = 0; crashes < 2; crashes += 1) {
+        await kill(bad, { keepsDisk: true });
+        bad = bad.map(start);
+        await watch();
+      }
+      await kill(bad);
+      return within(15, await untilWhole());
+    });
+  },
+
+  async "late successors: two of three instances get SIGTERM 15 s before them"() {
+    await stop(await learners());
+    const stopped = stop((await voters()).slice(1));
+    await pause(15_000);
+    await allReady(startMany(2));
+    return `the longest stop took ${await stopped} s`;
+  },
+
+  "late successors: they are cut off for 16 s, while all old instances get SIGTERM"() {
+    return disturb(async () => {
+      const [old, fresh] = [[...running], startMany(3)];
+      for (const { name } of fresh) shell(`ip link set ${name} master island`);
+      const stopped = stop(old);
+      await pause(16_000);
+      for (const { name } of fresh) shell(`ip link set ${name} master hub`);
+      await allReady(fresh);
+      return `the longest stop took ${await stopped} s`;
+    });
+  },
+
+  async "late successors: ephemeral instances are scaled from six to one and back"() {
+    const six = await redeploy(6, { environment: { QUORATE_EPHEMERAL_DISK: "true" } });
+    const [last] = await learners();
+    const result = await disturb(async () => {
+      const stopped = await stop(six.filter((each) => each !== last));
+      await assert.rejects(platform.db.put("lonely", 1), /only one voter/);
+      assert.match(await quorate("members", "--endpoints", NAME), /only one voter/);
+      await quorate("backup", join(platform.folder, "lonely.backup"), "--endpoints", NAME);
+      await allReady(startMany(5));
+      return `the longest stop took ${within(15, stopped)}`;
+    });
+    await stop([last]);
+    return result;
+  },
+
+  async "sick voter: its disk is full"() {
+    const data = join(platform.folder, "small");
+    shell(`mkdir ${data}; mount -t tmpfs -o size=1g none ${data}`);
+    const [replaced] = await redeploy(3);
+    const voter = start({ data: join(data, "data") });
+    await voter.ready;
+    await stop([replaced]);
+    await start().ready;
+    assert((await voters()).includes(voter));
+    const result = await swapSick(voter, `fallocate -l 950m ${data}/other`, `rm ${data}/other`);
+    await stop([voter]);
+    shell(`umount --lazy ${data}`);
+    return result;
+  },
+
+  async "sick voter: it loses large packets"() {
+    await redeploy(5);
+    const voter = await follower();
+    const link = `ip link set ${voter.name} mtu`;
+    // Otherwise the kernel passes large segments between the namespaces without looking at the MTU.
+    for (const { name } of running) shell(`ip -n ${name} link set eth0 gso_max_segs 1`);
+    return await swapSick(voter, `${link} 1000`, `${link} 1500`);
   },
 
   "two voters are lost, and a new cluster begins with a backup of the survivors"() {

@@ -25,10 +25,14 @@ async function killVoter() {
 console.log(await platform.found(5));
 for (let round = 1; round <= DEPLOYMENTS; round += 1) {
   const old = [...running];
+  let [swaps, voters] = [0, await platform.voters()];
   // Even rounds start all new instances at once, and odd rounds one after the other.
   for (const group of round % 2 === 0 ? [old] : old.map((each) => [each])) {
     await start(group.length);
     await stop(group);
+    const before = voters.map(({ id }) => id);
+    voters = await platform.voters();
+    swaps += voters.filter(({ id }) => !before.includes(id)).length;
   }
   if (round % 5 === 2) await killVoter();
   if (round % 10 === 3) {
@@ -39,7 +43,9 @@ for (let round = 1; round <= DEPLOYMENTS; round += 1) {
   }
   await platform.untilTidy();
   const { acknowledged, failures } = orders;
-  console.log(`deployment ${round}: ${acknowledged.length} orders, ${failures.length} failures`);
+  console.log(
+    `deployment ${round}: ${swaps} swaps, ${acknowledged.length} orders, ${failures.length} failures`,
+  );
 }
 await platform.audit();
 console.log(`${platform.summary()}\nthe longest stop took ${longestStop} s`);

@@ -11,12 +11,12 @@
 import { MAX_LISTED_MEMBERS, nameOf } from "../../core/founding.ts";
 import { isStalled } from "../../core/health.ts";
 import { configurationAt, configurationsSince, has, membersOf } from "../../core/membership.ts";
-import { clusterUidOf } from "../../core/state.ts";
+import { clusterUidOf, configurationOf } from "../../core/state.ts";
 import type { RaftState } from "../../core/state.ts";
 import type { Member } from "../../core/types.ts";
-import { messageOf, RaftError, rejection } from "../../errors.ts";
+import { codeOf, messageOf, RaftError, rejection } from "../../errors.ts";
 import type { FirstState } from "../../interfaces/state-machine.ts";
-import type { DiscoveryMessage, LeavingAdvice, PeerIdentity } from "../../interfaces/transport.ts";
+import type { DiscoveryMessage, PeerIdentity, Presence } from "../../interfaces/transport.ts";
 import { hostAndPort, throwIfInvalid } from "../../util/check-options.ts";
 import { Scope } from "../../util/scope.ts";
 import { abortable, withUnknownOutcome } from "../call.ts";
@@ -25,6 +25,7 @@ import { inChunks } from "../snapshots/chunks.ts";
 import type { Founder } from "./founding.ts";
 import { Healing } from "./healing.ts";
 import type { HealingDriver } from "./healing.ts";
+import { Leaving } from "./leaving.ts";
 import { otherStateMachine } from "./members.ts";
 import { ABSENT_AFTER, DEAD_AFTER } from "./plan.ts";
 import { firstSnapshot } from "./recovery.ts";
@@ -79,8 +80,9 @@ export class Discovery {
   /** The last report, and the leader that it was for. */
   #reported = { at: -Infinity, leader: undefined as string | undefined };
   #healing: Healing | undefined;
-  /** The last advice of a leader, since this instance is leaving. */
-  #leaving: { readonly advice: LeavingAdvice; readonly at: number } | undefined;
+  /** When the instance at each address has last said that it is leaving. */
+  readonly #leavingAt = new Map<string, number>();
+  #leaving: Leaving | undefined;
   #left: Promise<void> | undefined;
 
   constructor(settings: Settings, discover: Discover, driver: DiscoveryDriver) {
@@ -98,6 +100,11 @@ export class Discovery {
     if (this.#healing?.leadership !== leadership)
       this.#healing = new Healing(this.#settings, this.#driver, leadership);
     return this.#healing;
+  }
+
+  /** Explains to an operator why this instance has not left yet, or what its plan waits for. */
+  get waitingFor(): string | undefined {
+    return this.healing?.waitingFor ?? this.#leaving?.waitingFor;
   }
 
   /** Takes steps until `stop` is called. */
@@ -121,14 +128,22 @@ export class Discovery {
   }
 
   receive(message: DiscoveryMessage): void {
+    if (message.type === "Invitation") this.#accept(message.members);
+    else if (message.type === "Presence") this.#onPresence(message);
+    else this.#leaving?.onAdvice(message.advice);
+  }
+
+  #onPresence(presence: Presence): void {
     const { clock, raft, transport } = this.#settings;
-    if (message.type === "Invitation") return this.#accept(message.members);
-    if (message.type === "Presence") {
-      const advice = this.healing?.onPresence(message);
-      if (advice === undefined) return;
-      if (message.from === raft.id) this.#leaving = { advice, at: clock.now() };
-      else transport.send({ type: "PresenceResponse", from: raft.id, to: message.from, advice });
-    } else this.#leaving &&= { advice: message.advice, at: clock.now() };
+    const { from, leavingMs } = presence;
+    const { address = "" } = this.#driver.members.introductionOf(from) ?? {};
+    this.#leavingAt.delete(address);
+    if (leavingMs === undefined) this.#leaving?.onStayingInstance();
+    else if (this.#leavingAt.size < MAX_ADDRESSES) this.#leavingAt.set(address, clock.now());
+    const advice = this.healing?.onPresence(presence);
+    if (advice === undefined) return;
+    if (from === raft.id) this.#leaving?.onAdvice(advice);
+    else transport.send({ type: "PresenceResponse", from: raft.id, to: from, advice });
   }
 
   /** Implements `RaftNode.found`. */
@@ -271,26 +286,35 @@ export class Discovery {
   }
 
   async #leave(): Promise<void> {
-    const { clock, logger } = this.#settings;
-    const startedAt = clock.now();
-    let [hopefulAt, logged] = [startedAt, ""];
-    this.#leaving = { advice: "wait", at: startedAt };
+    const leaving = (this.#leaving = new Leaving(this.#settings));
+    const waiting = new Scope(this.#settings.clock, this.#running);
     this.#report();
-    while (this.#isListed && !this.#running.hasEnded) {
-      const { advice, at } = this.#leaving;
-      if (advice === "wait") hopefulAt = at;
-      // The leader may not know yet that other voters are leaving at the same moment.
-      if (advice === "stop" && this.#since(startedAt) >= 1)
-        return logger.info("stops without a successor, because a majority stays");
-      // A leader that does not answer is no reason to stop earlier: machines are busiest when new instances start, and the disk may be deleted.
-      if (this.#since(hopefulAt) >= DEAD_AFTER) {
-        const why = this.#since(at) >= ABSENT_AFTER ? "no leader answers" : "it has no successor";
-        return logger.warn(`stops, although the cluster may need its vote: ${why}`);
-      }
-      const text = advice === "wait" ? "its successor has the data" : "another instance starts";
-      if (text !== logged && this.#since(startedAt) >= INTERVAL)
-        logger.info(`waits until ${(logged = text)}`);
+    void this.#searchWhile(waiting, leaving);
+    while (this.#isListed && !waiting.hasEnded && !leaving.mayStop(this.#state))
       await this.#pause();
+    waiting.end();
+    waiting.dispose();
+  }
+
+  /** Looks for instances that stay. A silent address counts, because new instances may be cut off, and so does a silent name server. */
+  async #searchWhile(waiting: Scope, leaving: Leaving): Promise<void> {
+    const { raft, transport } = this.#settings;
+    const stays = (address: string): Promise<boolean> =>
+      this.#inTime((signal) => transport.identify(address, signal)).then(
+        (peer) =>
+          peer.nodeId !== raft.id &&
+          this.#mayConnect(peer) &&
+          this.#since(this.#leavingAt.get(peer.address) ?? -Infinity) >= ABSENT_AFTER,
+        (error: unknown) => !isAbsence(error) && !this.#leavingAt.has(address),
+      );
+    for (;;) {
+      await waiting.sleep(INTERVAL * raft.electionTimeoutMs);
+      if (waiting.hasEnded) return;
+      const results = await this.#addresses().then(
+        (addresses) => Promise.all(addresses.map(stays)),
+        () => [true],
+      );
+      if (results.includes(true)) leaving.onStayingInstance();
     }
   }
 
@@ -312,7 +336,10 @@ export class Discovery {
     );
   }
 
-  /** Reports to the leader. Without one, reports to all instances of the cluster, so that their leader adds this one. */
+  /**
+   * Reports to the leader. Without one, reports to all instances of the cluster, so that their leader adds this one. An instance that is
+   * leaving tells all members.
+   */
   #report(): void {
     const { clock, raft, transport, zone } = this.#settings;
     const [leader, isLeaving, now] = [this.#leader, this.#leaving !== undefined, clock.now()];
@@ -321,10 +348,15 @@ export class Discovery {
     if (!isDue && !isLeaving && this.#isListed) return;
     this.#reported = { at: now, leader };
     const uptimeMs = Math.floor(now - this.#startedAt);
-    const presence = { type: "Presence", from: raft.id, zone, uptimeMs, isLeaving } as const;
-    if (leader === raft.id) return this.receive({ ...presence, to: leader });
-    for (const to of leader === undefined ? this.#ownCluster() : [leader])
-      transport.send({ ...presence, to });
+    const leavingMs = this.#leaving && Math.floor(now - this.#leaving.startedAt);
+    const about = { zone, uptimeMs, leavingMs, isEphemeral: this.#settings.ephemeralDisk };
+    const receivers = leader === undefined ? this.#ownCluster() : [leader];
+    const members = isLeaving ? membersOf(configurationOf(this.#state)).map(({ id }) => id) : [];
+    for (const to of new Set([...receivers, ...members])) {
+      const presence = { type: "Presence", from: raft.id, to, ...about } as const;
+      if (to === raft.id) this.#onPresence(presence);
+      else transport.send(presence);
+    }
   }
 
   /** Returns the known instances of this member's cluster. An empty instance that sees two clusters joins neither. */
@@ -384,6 +416,9 @@ export class Discovery {
   #forget(): void {
     for (const [id, { at }] of this.#found)
       if (this.#since(at) >= REMEMBERED_FOR) this.#found.delete(id);
+    // The address may soon belong to a new instance.
+    for (const [address, at] of this.#leavingAt)
+      if (!this.#leaving && this.#since(at) >= DEAD_AFTER) this.#leavingAt.delete(address);
     const needsAll = this.#leader === undefined || !this.#isListed;
     const all = [...this.#found.values()].filter((each) => needsAll && this.#mayConnect(each));
     this.#driver.setHints(all);
@@ -394,9 +429,9 @@ export class Discovery {
     return own === "" || clusterUid === "" || clusterUid === own;
   }
 
-  /** Asks each other address who is there. Rejects if there are no addresses. */
-  async #ask(within = ANSWER_WITHIN): Promise<readonly Answer[]> {
-    const { address: own, name, raft, stateMachineName, transport } = this.#settings;
+  /** Returns the addresses of the other instances. Rejects if the name leads to no address. */
+  async #addresses(): Promise<readonly string[]> {
+    const { address: own, transport } = this.#settings;
     const discover = this.#discover;
     const resolve = async (each: string) => (await transport.resolve?.(each)) ?? [each];
     const addresses = await this.#inTime(async (signal) => {
@@ -412,8 +447,14 @@ export class Discovery {
     throwIfInvalid(
       [addresses].flat().flatMap((each) => hostAndPort("each result of discover", each)),
     );
+    return [...new Set(addresses)].filter((each) => each !== own).slice(0, MAX_ADDRESSES);
+  }
+
+  /** Asks each other address who is there. Rejects if there are no addresses. */
+  async #ask(within = ANSWER_WITHIN): Promise<readonly Answer[]> {
+    const { address: own, name, raft, stateMachineName, transport } = this.#settings;
     const self = { name, address: own, stateMachine: stateMachineName };
-    const others = [...new Set(addresses)].filter((each) => each !== own).slice(0, MAX_ADDRESSES);
+    const others = await this.#addresses();
     const answers = others.map((address) =>
       this.#inTime((signal) => transport.identify(address, signal), within).then(
         (peer) => otherStateMachine(self, peer)?.reason ?? peer,
@@ -447,6 +488,12 @@ export class Discovery {
   #since(time: number): number {
     return (this.#settings.clock.now() - time) / this.#settings.raft.electionTimeoutMs;
   }
+}
+
+/** Whether an error shows that no instance of this service is at an address: the port is closed, or another service has it. */
+function isAbsence(error: unknown): boolean {
+  const codes = ["ECONNREFUSED", "RAFT_WRONG_CLUSTER"];
+  return [error, Object(error).cause].some((each) => codes.includes(codeOf(each) ?? ""));
 }
 
 function nameIn(discover: Discover): string {

@@ -23,7 +23,7 @@ import type { Space } from "../disk-space.ts";
 import type { Settings } from "../options.ts";
 import { describeChange } from "./members.ts";
 import type { Members } from "./members.ts";
-import { ABSENT_AFTER, adviceFor, planOf } from "./plan.ts";
+import { ABSENT_AFTER, adviceFor, DEAD_AFTER, FORGOTTEN_AFTER, planOf } from "./plan.ts";
 import type { Instance, View } from "./plan.ts";
 
 /** The parts of the driver that the leader's plan needs. */
@@ -56,6 +56,10 @@ export class Healing {
   #commits: readonly { readonly index: LogIndex; readonly at: number }[] = [];
   /** The time since which each member has kept up. */
   #currentSince: ReadonlyMap<NodeId, number> = new Map();
+  /** The time since which each member has been behind, full or broken. */
+  #sickSince: ReadonlyMap<NodeId, number> = new Map();
+  /** When each member was last a sick voter. */
+  readonly #failedAt = new Map<NodeId, number>();
 
   constructor(settings: Settings, driver: HealingDriver, leadership: Leadership) {
     this.#settings = settings;
@@ -65,14 +69,14 @@ export class Healing {
 
   /** Notes a report. Returns the advice for an instance that is leaving. */
   onPresence(presence: Presence): LeavingAdvice | undefined {
-    const { from, isLeaving } = presence;
+    const { from, leavingMs } = presence;
     if (this.#reports.has(from) || this.#reports.size < MAX_REPORTS)
       this.#reports.set(from, { ...presence, at: this.#settings.clock.now() });
-    return isLeaving ? adviceFor(this.#view(), from) : undefined;
+    return leavingMs === undefined ? undefined : adviceFor(this.#view(), from);
   }
 
   /** Returns what a member has last reported. */
-  reportOf(id: NodeId): Pick<Presence, "zone" | "isLeaving"> | undefined {
+  reportOf(id: NodeId): Pick<Presence, "zone" | "leavingMs"> | undefined {
     return this.#reports.get(id);
   }
 
@@ -98,7 +102,7 @@ export class Healing {
     });
   }
 
-  /** Notes which members keep up, and forgets the strangers that have stopped reporting. */
+  /** Notes which members keep up and which are sick, and forgets the strangers that have stopped reporting. */
   #observe(now: number): void {
     const { state } = this.#driver.raft;
     const { electionTimeoutMs, id: self } = this.#settings.raft;
@@ -112,6 +116,15 @@ export class Healing {
     const ids = [self, ...current.map(({ id }) => id)];
     this.#currentSince = new Map(ids.map((id) => [id, this.#currentSince.get(id) ?? now]));
     const listed = membersOf(configurationOf(state));
+    const sick = listed.filter(
+      ({ id }) => !ids.includes(id) || ["full", "broken"].includes(this.#healthOf(id)),
+    );
+    this.#sickSince = new Map(sick.map(({ id }) => [id, this.#sickSince.get(id) ?? now]));
+    for (const [id, since] of this.#sickSince)
+      if (now - since >= DEAD_AFTER * electionTimeoutMs && isVoter(configurationOf(state), id))
+        this.#failedAt.set(id, now);
+    for (const [id, at] of this.#failedAt)
+      if (now - at >= FORGOTTEN_AFTER * electionTimeoutMs) this.#failedAt.delete(id);
     for (const [id, { at }] of this.#reports)
       if (!has(listed, id) && now - at >= ABSENT_AFTER * electionTimeoutMs)
         this.#reports.delete(id);
@@ -159,7 +172,7 @@ export class Healing {
   }
 
   #instanceOf(member: Member, isListed: boolean): Instance {
-    const { raft, members, space } = this.#driver;
+    const { raft, members } = this.#driver;
     const { clock, stateMachine, label } = this.#settings;
     const { state } = raft;
     const { id } = member;
@@ -170,7 +183,6 @@ export class Healing {
     const peer = isListed ? this.leadership.progress.get(id) : undefined;
     // A member that died before the election has never responded to this leader.
     const heardAt = Math.max(this.leadership.startedAt, peer?.heardAt ?? 0, report?.at ?? 0);
-    const isUnfit = peer !== undefined && (peer.health.isUnfit || isStalled(state, peer));
     const announced = isSelf ? label : members.introductionOf(id)?.label;
     return {
       id,
@@ -178,11 +190,24 @@ export class Healing {
       role: isListed ? (isVoter(configuration, id) ? "voter" : "learner") : "stranger",
       zone: report?.zone,
       uptime: report === undefined ? Infinity : since(report.at - report.uptimeMs),
-      isLeaving: report?.isLeaving ?? false,
+      isLeaving: report?.leavingMs !== undefined,
+      leavingFor: (report?.leavingMs ?? 0) / state.options.electionTimeoutMs,
+      isEphemeral: report?.isEphemeral ?? false,
       silence: isSelf ? 0 : since(heardAt),
       current: currentSince === undefined ? undefined : since(currentSince),
-      isHealthy: !isUnfit && (space.levelOf(id) ?? "ok") === "ok",
+      health: isListed ? this.#healthOf(id) : "ok",
+      sickFor: since(this.#sickSince.get(id) ?? now),
+      wasSick: this.#failedAt.has(id),
       hasCode: stateMachine.acceptsLabel?.(announced ?? "") ?? true,
     };
+  }
+
+  #healthOf(id: NodeId): Instance["health"] {
+    const { raft, space } = this.#driver;
+    const peer = this.leadership.progress.get(id);
+    const isUnfit = peer ? peer.health.isUnfit || isStalled(raft.state, peer) : raft.state.isUnfit;
+    if (isUnfit || space.refusesSnapshots(id)) return "broken";
+    const level = space.levelOf(id) ?? "ok";
+    return level === "exhausted" ? "full" : level;
   }
 }

@@ -3,7 +3,10 @@
  * members. Safety never depends on it, because each change needs the old majority (section 6).
  *
  * Removing a dead voter and adding another one later would be simpler, but the cluster would be smaller in between, and could shrink until
- * one failure ends it. So a voter is only ever swapped, and keeps its place while it has no successor.
+ * one failure ends it. So a voter is only ever swapped, and keeps its place while it has no successor. The exception is `shrink`.
+ *
+ * Giving votes to the youngest instances would save swaps in a deployment. But the instances of a bad release fail together, and a rollback
+ * deletes their disks. So the majority stays with the oldest instances, even if the zones would be spread better without them.
  *
  * All times are in election timeouts, which are half a second by default.
  */
@@ -16,29 +19,48 @@ import type { LeavingAdvice } from "../../interfaces/transport.ts";
 /** An instance that has been silent for this long gets no new task, and a change that gives it a vote is cancelled. */
 export const ABSENT_AFTER = 4;
 
-/** A voter that has been silent for this long is replaced. A restart or a pause is usually shorter. */
+/** A voter that has been silent or sick for this long is replaced. A restart or a pause is usually shorter. */
 export const DEAD_AFTER = 20;
 
 /** A learner that has been silent for this long is dropped. */
-const FORGOTTEN_AFTER = 120;
+export const FORGOTTEN_AFTER = 120;
 
 /** A learner must have kept up for this long before it gets a vote, unless a voter is leaving. */
 const STEADY_AFTER = 6;
+
+/** A needed voter whose disk dies with it waits this long for a successor. The rest of its grace period is for `shrink`. */
+const SHRINK_AFTER = 10;
+
+/** An instance that has run for this long is proven: it is not in a crash loop. */
+const PROVEN_AFTER = 1200;
+
+/** Instances that start within this time have the same age. */
+const SAME_AGE_WITHIN = 4;
+
+/** From best to worst. `"low"` and `"full"` describe the disk. `"broken"`: the instance stores no entries, or its state is wrong or missing. */
+const HEALTH = ["ok", "low", "full", "broken"] as const;
 
 /** A member, or a stranger that asks to become one. */
 export interface Instance extends Member {
   readonly role: "voter" | "learner" | "stranger";
   /** `""` if it has no zone, and `undefined` if it has not told this leader. */
   readonly zone: string | undefined;
-  /** The age of its process. */
+  /** The age of its process. `Infinity` if it has not told this leader. */
   readonly uptime: number;
   readonly isLeaving: boolean;
+  /** The time since it has begun to leave, or 0. */
+  readonly leavingFor: number;
+  /** Its option `ephemeralDisk`. */
+  readonly isEphemeral: boolean;
   /** The time since its last response, or since the election of this leader if there was none. */
   readonly silence: number;
   /** For how long it has had all that was committed a moment earlier. `undefined` if it is behind. */
   readonly current: number | undefined;
-  /** Whether it stores entries, has an intact state, and has room on its disk. */
-  readonly isHealthy: boolean;
+  readonly health: (typeof HEALTH)[number];
+  /** For how long it has been behind, full or broken, or 0. */
+  readonly sickFor: number;
+  /** Whether it has recently been a sick voter. */
+  readonly wasSick: boolean;
   /** Whether it has the code that the cluster needs. */
   readonly hasCode: boolean;
 }
@@ -65,14 +87,19 @@ export function planOf(view: View): PlanStep {
   if (view.change === undefined)
     return (
       replaceVoters(view) ??
+      shrink(view) ??
       admitAndDrop(view) ??
-      balance(view) ??
+      demoteSurplus(view) ??
+      improveVoters(view) ??
       updateAddresses(view) ??
       waitFor(view)
     );
   const { promoted, isStuck } = view.change;
+  const isTooLate = (each: Instance): boolean => isBehind(each) && shrink(view) !== undefined;
   const lost = view.instances.filter(
-    (each) => promoted.includes(each.id) && (each.silence >= ABSENT_AFTER || !each.isHealthy),
+    (each) =>
+      promoted.includes(each.id) &&
+      (each.silence >= ABSENT_AFTER || each.health === "broken" || isTooLate(each)),
   );
   if (lost.length > 0) return { type: "cancel", why: `${namesOf(lost)} cannot take over a vote` };
   if (isStuck) return { type: "cancel", why: "too few of the new voters respond" };
@@ -82,21 +109,28 @@ export function planOf(view: View): PlanStep {
 /** Says whether an instance that is leaving should stop now. */
 export function adviceFor(view: View, id: NodeId): LeavingAdvice {
   const { instances, change } = view;
-  const { role = "stranger" } = instances.find((each) => each.id === id) ?? {};
+  const self = instances.find((each) => each.id === id);
   // A learner may be getting a vote just now, and is dropped soon.
-  if (role !== "voter") return role === "learner" || change !== undefined ? "wait" : "stop";
+  if (change !== undefined || self?.role === "learner") return "wait";
+  if (self?.role !== "voter") return "stop";
+  if (instances.some((each) => maySucceed(view, each) && !namesakeOf(view, each))) return "wait";
   const voters = withRole(view, "voter");
-  const isInSight = (each: Instance): boolean =>
-    each.role !== "voter" &&
-    each.zone !== undefined &&
-    isStaying(each) &&
-    each.isHealthy &&
-    !namesakeOf(view, each);
-  if (change !== undefined || instances.some(isInSight)) return "wait";
-  // A voter that has not reported to this leader may be leaving, too.
-  const staying = voters.filter((each) => isStaying(each) && each.zone !== undefined);
+  const working = voters.filter((each) => each.silence < ABSENT_AFTER && !isBehind(each));
+  // A voter that has not reported to this leader may be leaving, too. If it never reports, it has no option `discover`.
+  const staying = working.filter(
+    (each) => isHere(each) || (isStaying(each) && hasKeptUp(each, STEADY_AFTER)),
+  );
   if (staying.length >= view.voters) return "wait";
-  return staying.length >= majority(voters.length) ? "stop" : "linger";
+  const missing = majority(voters.length) - staying.length;
+  if (missing <= 0) return "stop";
+  // A silent learner may be a successor that is cut off.
+  const mayStay = (each: Instance): boolean =>
+    each.role === "voter" ? isHere(each) : !each.isLeaving;
+  if (!instances.some(mayStay)) return "last";
+  // Voters that restart in place are their own successors, so they take turns. Each leader finds the same order.
+  const before = working.filter((each) => each.isLeaving && each.id < id);
+  const isSpare = before.length >= missing && !self.isEphemeral && self.leavingFor >= DEAD_AFTER;
+  return isSpare ? "stop" : "linger";
 }
 
 /** Swaps the voters that are dead or leaving for learners, and fills up the voters. */
@@ -104,11 +138,27 @@ function replaceVoters(view: View): PlanStep | undefined {
   const voters = withRole(view, "voter");
   const going = goingVoters(view);
   const staying = voters.filter((each) => !going.includes(each));
-  const successors = successorsOf(view, going.some((each) => each.isLeaving) ? 0 : STEADY_AFTER);
-  const promoted = choose(view.voters - staying.length, successors, staying);
+  const steadyFor = going.some((each) => each.isLeaving) ? 0 : STEADY_AFTER;
+  const successors = withRole(view, "learner").filter((each) => maySucceed(view, each));
+  const promoted = fillUp(view, staying, successors, steadyFor, youngerIn(view));
   const removed = going.slice(0, Math.max(0, voters.length + promoted.length - view.voters));
   const why = going.length === 0 ? `there are fewer than ${view.voters} voters` : describe(going);
   return changeOfVoters(view, why, { promoted, removed });
+}
+
+/**
+ * Leaves all votes to the voters that stay, if the majority would otherwise die with its disks. They may be too few to serve clients
+ * (`availability.ts`), but they can add the next instances. With lasting disks, this would make a restart depend on one particular disk.
+ */
+function shrink(view: View): PlanStep | undefined {
+  const voters = withRole(view, "voter");
+  const isDue = voters.some((each) => each.isEphemeral && each.leavingFor >= SHRINK_AFTER);
+  if (!isDue || keepsMajority(view)) return undefined;
+  const removed = goingVoters(view);
+  const isHeir = (each: Instance): boolean =>
+    isStaying(each) && hasKeptUp(each, STEADY_AFTER) && each.health !== "broken";
+  const demoted = voters.filter((each) => !removed.includes(each) && !isHeir(each));
+  return changeOfVoters(view, `${describe(removed)}, without a successor`, { demoted, removed });
 }
 
 const isGone = (each: Instance): boolean => each.isLeaving || each.silence >= FORGOTTEN_AFTER;
@@ -142,38 +192,65 @@ function updateAddresses({ moved }: View): PlanStep | undefined {
   return { type: "change", change: { add: [], remove: [] }, why: `${namesOf(moved)} moved` };
 }
 
-/** Demotes surplus voters, or makes one swap that spreads the voters better over the zones. Only if all voters are there. */
-function balance(view: View): PlanStep | undefined {
+/** Demotes the voters that are not needed, as after a founding. Waits until each voter has caught up or counts as sick. */
+function demoteSurplus(view: View): PlanStep | undefined {
   const voters = withRole(view, "voter");
-  if (!voters.every((each) => isStaying(each) && each.zone !== undefined)) return undefined;
+  const isKnown = (each: Instance): boolean => isHere(each) && (!isBehind(each) || isSick(each));
+  if (voters.length <= view.voters || !voters.every(isKnown)) return undefined;
   const others = voters.filter(({ id }) => id !== view.leader);
   const leader = voters.filter(({ id }) => id === view.leader);
-  if (voters.length > view.voters) {
-    const fit = others.filter((each) => each.isHealthy && each.current !== undefined);
-    const kept = choose(view.voters - leader.length, fit, leader);
-    const demoted = others.filter((each) => !kept.includes(each));
-    const isEnough = leader.length + kept.length === view.voters;
-    return isEnough
-      ? changeOfVoters(view, `${view.voters} voters are enough`, { demoted })
+  const kept = fillUp(view, leader, others, 0, unprovenIn(view));
+  if (leader.length + kept.length < view.voters) return undefined;
+  const demoted = others.filter((each) => !kept.includes(each));
+  return changeOfVoters(view, `${view.voters} voters are enough`, { demoted });
+}
+
+/**
+ * Swaps one voter for a better learner. Health counts first, then a proven majority, and then the zones. No swap undoes one with a higher
+ * rank, so the votes cannot go round in a circle.
+ */
+function improveVoters(view: View): PlanStep | undefined {
+  const voters = withRole(view, "voter");
+  const [isUnproven, isYounger] = [unprovenIn(view), youngerIn(view)];
+  const learners = withRole(view, "learner").filter(
+    (each) => isHere(each) && hasKeptUp(each, STEADY_AFTER) && hasRoom(each) && !each.wasSick,
+  );
+  const reasonFor = (voter: Instance, learner: Instance): string | undefined => {
+    if (isSick(voter)) return describe([voter]);
+    if (!voters.every((each) => isHere(each) && !isBehind(each))) return undefined;
+    if (isUnproven(voter) && !isUnproven(learner) && isMajority(view, voters, isUnproven))
+      return "most voters have only just started";
+    const isCrowded = countIn(voters, voter) > countIn(voters, learner) + 1;
+    return isCrowded && voter.id !== view.leader
+      ? `the zone ${JSON.stringify(voter.zone)} has too many voters`
       : undefined;
+  };
+  const worstFirst = (a: Instance, b: Instance): number =>
+    b.sickFor - a.sickFor || countIn(voters, b) - countIn(voters, a) || a.uptime - b.uptime;
+  for (const voter of voters.toSorted(worstFirst)) {
+    const others = voters.filter((each) => each !== voter);
+    for (const learner of bestFirst(learners, others)) {
+      const isRisky = [isUnproven, isYounger].some(
+        (isNew) => isNew(learner) && isMajority(view, [...others, learner], isNew),
+      );
+      const why = reasonFor(voter, learner);
+      if (why !== undefined && !isRisky && (learner.hasCode || !voter.hasCode))
+        return changeOfVoters(view, why, { promoted: [learner], demoted: [voter] });
+    }
   }
-  const promoted = choose(1, successorsOf(view, STEADY_AFTER), voters);
-  const [crowded] = others.toSorted((a, b) => countIn(voters, b) - countIn(voters, a));
-  if (crowded === undefined || promoted[0] === undefined) return undefined;
-  if (countIn(voters, crowded) <= countIn(voters, promoted[0]) + 1) return undefined;
-  const why = `the zone ${JSON.stringify(crowded.zone)} has too many voters`;
-  return changeOfVoters(view, why, { promoted, demoted: [crowded] });
+  return undefined;
 }
 
 function waitFor(view: View): PlanStep {
   const voters = withRole(view, "voter");
-  const missing = voters.filter((each) => !isStaying(each));
+  const missing = voters.filter((each) => !isStaying(each) || isSick(each));
   if (missing.length === 0 && voters.length >= view.voters) return { type: "wait", why: undefined };
   const problem = missing.length > 0 ? describe(missing) : `${view.voters} voters are needed`;
   const learners = withRole(view, "learner").filter(isStaying);
-  const healthy = learners.filter((each) => each.isHealthy);
+  const healthy = learners.filter(hasRoom);
+  const when = missing.some(isStaying) ? "after running well for a while" : "soon";
   let remedy = "start another instance";
-  if (healthy.length > 0) remedy = `${namesOf(healthy)} can take over soon`;
+  if (healthy.length > 0) remedy = `${namesOf(healthy)} can take over ${when}`;
   else if (learners.length > 0)
     remedy += `, because ${namesOf(learners)} is stalled, in quarantine or short of space`;
   return { type: "wait", why: `${problem}: ${remedy}` };
@@ -205,26 +282,88 @@ function goingVoters(view: View): readonly Instance[] {
     .toSorted((a, b) => b.silence - a.silence);
 }
 
-/** Returns the learners that can take over a vote. A learner without the right code counts only if no learner has it. */
-function successorsOf(view: View, steadyFor: number): readonly Instance[] {
-  const learners = withRole(view, "learner").filter((each) => isStaying(each) && each.isHealthy);
-  const withCode = learners.filter((each) => each.hasCode);
-  return (withCode.length > 0 ? withCode : learners).filter(
-    ({ current, zone }) => zone !== undefined && current !== undefined && current >= steadyFor,
+/** Whether the voters that stay and store entries are a majority. */
+function keepsMajority(view: View): boolean {
+  const voters = withRole(view, "voter");
+  const staying = voters.filter((each) => isStaying(each) && !isStuckBehind(each));
+  return staying.length >= majority(voters.length);
+}
+
+/** Whether an instance can replace a dead or leaving voter once it has caught up. */
+function maySucceed(view: View, each: Instance): boolean {
+  if (each.role === "voter" || !isHere(each)) return false;
+  if (each.health !== "full") return hasRoom(each);
+  // A full voter makes the cluster refuse new data. That is still better than losing the majority.
+  return !keepsMajority(view) || withRole(view, "voter").some(({ health }) => health === "full");
+}
+
+type Test = (each: Instance) => boolean;
+
+/**
+ * Chooses the missing voters next to `voters`, so that the instances that pass `isNew` get no majority. A candidate without the right code
+ * counts only if no other one has it.
+ */
+function fillUp(
+  view: View,
+  voters: readonly Instance[],
+  candidates: readonly Instance[],
+  steadyFor: number,
+  isNew: Test,
+): readonly Instance[] {
+  const allowed = candidates.filter(
+    (each) => !isNew(each) || !isMajority(view, [...voters, each], isNew),
+  );
+  const withCode = allowed.filter((each) => each.hasCode && !isStuckBehind(each));
+  const ranked = bestFirst(withCode.length > 0 ? withCode : allowed, voters);
+  const best = ranked.find((each) => hasKeptUp(each, steadyFor));
+  if (voters.length >= view.voters || best === undefined) return [];
+  const rest = candidates.filter((each) => each !== best);
+  return [best, ...fillUp(view, [...voters, best], rest, steadyFor, isNew)];
+}
+
+/** Sorts the candidates for a vote next to `voters`: the healthiest, from the emptiest zone, and then the oldest. */
+function bestFirst(candidates: readonly Instance[], voters: readonly Instance[]): Instance[] {
+  return candidates.toSorted(
+    (a, b) =>
+      HEALTH.indexOf(a.health) - HEALTH.indexOf(b.health) ||
+      countIn(voters, a) - countIn(voters, b) ||
+      b.uptime - a.uptime,
   );
 }
 
-/** Chooses up to `count` voters next to `voters`: from the emptiest zone, and then the youngest process, which a deployment stops last. */
-function choose(
-  count: number,
-  candidates: readonly Instance[],
-  voters: readonly Instance[],
-): readonly Instance[] {
-  const [best, ...rest] = candidates.toSorted(
-    (a, b) => countIn(voters, a) - countIn(voters, b) || a.uptime - b.uptime,
+/**
+ * Returns a test for the instances that may have a later release than the oldest possible majority. A release that hangs ages, too, so
+ * even a proven instance counts until the difference is a tenth of its age.
+ */
+function youngerIn(view: View): Test {
+  const age = ageOfMajority(view, (voter) => !isSick(voter));
+  return ({ uptime }) => age - uptime > (uptime < PROVEN_AFTER ? SAME_AGE_WITHIN : uptime / 10);
+}
+
+/** Returns a test for the instances that are not proven. In a young cluster, half the age of the oldest possible majority is enough. */
+function unprovenIn(view: View): Test {
+  const age = ageOfMajority(view, () => true);
+  return ({ uptime }) => uptime < Math.min(PROVEN_AFTER, (age - DEAD_AFTER) / 2);
+}
+
+/** Returns the highest age that a majority of the voters could have, or 0. Of the present voters, only those count that pass `test`. */
+function ageOfMajority(view: View, test: Test): number {
+  const going = goingVoters(view);
+  const voters = withRole(view, "voter").filter((each) => !going.includes(each) && test(each));
+  // A learner that is behind for a moment, or has not told its age yet, is worth the wait.
+  const learners = withRole(view, "learner").filter(
+    (each) =>
+      isStaying(each) &&
+      hasRoom(each) &&
+      !isSick(each) &&
+      (isHere(each) || !hasKeptUp(each, STEADY_AFTER)),
   );
-  if (count <= 0 || best === undefined) return [];
-  return [best, ...choose(count - 1, rest, [...voters, best])];
+  const ages = [...voters, ...learners].map(({ uptime }) => uptime).toSorted((a, b) => b - a);
+  return ages[majority(view.voters) - 1] ?? 0;
+}
+
+function isMajority(view: View, voters: readonly Instance[], test: Test): boolean {
+  return voters.filter(test).length >= majority(view.voters);
 }
 
 /** Returns the number of voters in the zone of an instance. */
@@ -234,6 +373,17 @@ function countIn(voters: readonly Instance[], { zone }: Instance): number {
 
 function isStaying({ isLeaving, silence }: Instance): boolean {
   return !isLeaving && silence < ABSENT_AFTER;
+}
+
+/** Whether an instance stays, and has said so to this leader. */
+const isHere: Test = (each) => isStaying(each) && each.zone !== undefined;
+const isSick: Test = ({ sickFor }) => sickFor >= DEAD_AFTER;
+const isBehind: Test = ({ current }) => current === undefined;
+const isStuckBehind: Test = (each) => isBehind(each) && isSick(each);
+const hasRoom: Test = ({ health }) => health === "ok" || health === "low";
+
+function hasKeptUp({ current = -1 }: Instance, time: number): boolean {
+  return current >= time;
 }
 
 /** Returns the member that has the name of a stranger, but another disk. */
@@ -251,8 +401,13 @@ function memberOf({ id, address }: Instance): Member {
 }
 
 function describe(voters: readonly Instance[]): string {
-  const each = voters.map((one) => `${nameOf(one.id)} is ${one.isLeaving ? "leaving" : "silent"}`);
-  return `the voter ${each.join(", and ")}`;
+  return `the voter ${voters.map((each) => `${nameOf(each.id)} ${problemOf(each)}`).join(", and ")}`;
+}
+
+function problemOf(voter: Instance): string {
+  if (!isStaying(voter)) return voter.isLeaving ? "is leaving" : "is silent";
+  if (voter.health === "full") return "has a full disk";
+  return isBehind(voter) ? "does not keep up" : "has a wrong state";
 }
 
 function namesOf(instances: readonly Member[]): string {

@@ -8,80 +8,26 @@ import type { ClientLink, PeerMessage } from "../../../../src/raft/interfaces/tr
 import { ServedConnection } from "../../../../src/raft/server/served-connection.ts";
 import { ClientServer } from "../../../../src/raft/server/server.ts";
 import { MemoryDisk } from "../../../../src/raft/storage/memory.ts";
-import { Cluster } from "../../../support/cluster.ts";
-import type { JournalNode, JournalOptions } from "../../../support/cluster.ts";
+import type { JournalNode } from "../../../support/cluster.ts";
 import { Journal } from "../../../support/journal.ts";
-
-let cluster: Cluster;
-/** The address of each instance that the name server lists. */
-let listed: Map<string, string>;
+import {
+  close,
+  cluster,
+  commands,
+  found,
+  founded,
+  kill,
+  listed,
+  prepare,
+  reset,
+  roles,
+  separate,
+  start,
+  voters,
+  write,
+} from "./instances.ts";
 
 afterEach(() => cluster.stop());
-
-async function start(ids: string, options: JournalOptions = {}, disk?: MemoryDisk): Promise<void> {
-  for (const id of ids) {
-    const { address = `${id}:1` } = options;
-    listed.set(id, address);
-    const discover = () => [...listed.values()];
-    const { transport = cluster.network.transport(address) } = options;
-    await cluster.boot(id, disk, { members: undefined, discover, ...options, transport, address });
-  }
-}
-
-async function prepare(ids: string, zones = ""): Promise<void> {
-  [cluster, listed] = [Cluster.prepare(), new Map()];
-  for (const [at, id] of ids.split("").entries()) await start(id, { zone: zones[at] });
-}
-
-async function founded(ids: string, zones = ""): Promise<void> {
-  await prepare(ids, zones);
-  await found(ids[0]);
-  await write("first");
-  await cluster.clock.advance(5_000);
-}
-
-const found = (id = "a") => cluster.clock.settle(cluster.node(id).found());
-
-async function write(command: string): Promise<void> {
-  await cluster.clock.settle((await cluster.leader()).propose(Buffer.from(command)));
-}
-
-/** Returns the voters and the learners, such as `abc+de`. */
-async function roles(): Promise<string> {
-  const { members } = (await cluster.leader()).status();
-  const idsOf = (isLearner: boolean) =>
-    members.flatMap(({ id, learner }) => (learner === isLearner ? id : [])).toSorted();
-  return `${idsOf(false).join("")}+${idsOf(true).join("")}`;
-}
-
-const commands = async () => (await cluster.agreement()).map((each) => each.split(":")[1]);
-const voters = async () => (await roles()).split("+")[0] ?? "";
-
-function kill(id: string): void {
-  cluster.crash(id);
-  listed.delete(id);
-}
-
-/** Lets instances leave at the same time, and stops each one as soon as it may. Returns the time for each in milliseconds. */
-async function close(ids: string): Promise<number[]> {
-  const startedAt = cluster.clock.now();
-  const closing = ids.split("").map(async (id) => {
-    await cluster.node(id).leave();
-    cluster.server(id).isUp = false;
-    await cluster.node(id).stop();
-    listed.delete(id);
-    return cluster.clock.now() - startedAt;
-  });
-  return await cluster.clock.settle(Promise.all(closing), 600_000);
-}
-
-function separate(some: string, others: string): void {
-  for (const one of some)
-    for (const other of others) {
-      cluster.network.cut(one, other);
-      cluster.network.cut(other, one);
-    }
-}
 
 const clustersOf = (nodes: readonly JournalNode[]) =>
   new Set(nodes.map((node) => node.status().clusterUid));
@@ -184,7 +130,7 @@ describe("rule 130: founding", () => {
     async (lost) => {
       await prepare("");
       const agreed = new Set<string>();
-      cluster = Cluster.prepare({
+      reset({
         storage: (storage, id) => {
           const record = storage.recordFounding.bind(storage);
           storage.recordFounding = async (founding) => {
@@ -298,7 +244,7 @@ describe("rule 133: founding from a backup", () => {
   async function backupOfLost() {
     slowRecord = slowChunk = undefined;
     receivers.clear();
-    [cluster, listed] = [Cluster.prepare({ storage: withSlowDisk }), new Map()];
+    reset({ storage: withSlowDisk });
     await start("xyz");
     await found("x");
     await write("first");
@@ -772,14 +718,6 @@ describe("rule 132: leaving", () => {
     await cluster.clock.advance(1_000);
     expect((await close("c"))[0]).toBeGreaterThan(35_000);
     expect(await roles()).toBe("abd+");
-  });
-
-  test("without a successor, one voter stops at once, and the next one waits for ten seconds", async () => {
-    await founded("abc");
-    expect((await close("c"))[0]).toBeLessThan(1_000);
-    expect((await close("b"))[0]).toBeGreaterThanOrEqual(10_000);
-    await start("bc");
-    expect([await roles(), await commands()]).toEqual(["abc+", ["first"]]);
   });
 
   test("all instances stop within 15 s, and work again with their disks", async () => {

@@ -1,4 +1,4 @@
-/** Properties of the leader's plan (rules 131 and 132), for any view. */
+/** Properties of the leader's plan (rules 131, 132, 135 and 137), for any view. */
 
 import fc from "fast-check";
 import { expect, test } from "vitest";
@@ -17,11 +17,15 @@ const mostly = fc.constantFrom(true, true, true, false);
 const anyInstance = fc.record({
   role: fc.constantFrom("voter", "voter", "learner", "learner", "stranger"),
   zone: fc.constantFrom("x", "x", "y", "z", undefined),
-  uptime: fc.nat(100),
+  uptime: fc.constantFrom(1, 30, 100, 2000, 50_000),
   isLeaving: mostly.map((stays) => !stays),
   silence: fc.constantFrom(0, 0, 0, 0, ABSENT_AFTER, DEAD_AFTER, 1000),
   current: fc.constantFrom(100, 100, 0, undefined),
-  isHealthy: mostly,
+  leavingFor: fc.constant(0),
+  isEphemeral: fc.constant(false),
+  health: fc.constantFrom("ok", "ok", "ok", "ok", "low", "full", "broken"),
+  sickFor: fc.constantFrom(0, DEAD_AFTER),
+  wasSick: mostly.map((wasWell) => !wasWell),
   hasCode: mostly,
 });
 
@@ -31,6 +35,7 @@ const anyView = fc
     const leader = { ...first, role: "voter", zone: "x", silence: 0 } as const;
     const instances = [leader, ...others].map((each, at) => ({
       ...each,
+      sickFor: each.current === undefined || /full|broken/.test(each.health) ? each.sickFor : 0,
       id: `n${at}/1`,
       address: `n${at}:1`,
     }));
@@ -55,7 +60,8 @@ test("a change keeps the number of voters, and gives votes only to learners that
     const [old, next] = [votersOf(view), votersOf(after(view, step.change))];
     expect(next.length).toBeGreaterThanOrEqual(Math.min(old.length, view.voters));
     for (const each of next.filter(({ id }) => !old.some((voter) => voter.id === id))) {
-      expect(each).toMatchObject({ isLeaving: false, silence: 0, isHealthy: true });
+      expect(each).toMatchObject({ isLeaving: false, silence: 0 });
+      expect(each.health).not.toBe("broken");
       expect(each.current).toBeDefined();
     }
     for (const { isLeaving, silence } of old.filter(({ id }) => step.change.remove.includes(id)))
@@ -89,6 +95,7 @@ test("a voter may stop without a successor only if a majority stays", () => {
 const ready = (each: Instance): Instance => ({
   ...each,
   current: 100,
+  sickFor: /full|broken/.test(each.health) ? DEAD_AFTER : 0,
   zone: each.zone ?? "x",
   silence: each.silence && 1000,
 });
@@ -105,3 +112,55 @@ test("a member is told to wait without a limit only if the plan can drop it in t
   });
   fc.assert(property, SETTINGS);
 });
+
+const [MINUTE, HOUR] = [120, 7200];
+
+/** Returns the numbers of the voters in the end. The first three instances vote at the start. */
+function votersAmong(...given: readonly Partial<Instance>[]): string {
+  const well = { health: "ok", current: 100, silence: 0, sickFor: 0, wasSick: false } as const;
+  const usual = { zone: "x", uptime: 24 * HOUR, hasCode: true, isEphemeral: false };
+  const instances = given.map((each, at): Instance => {
+    const place = {
+      id: `${at}/1`,
+      address: `n${at}:1`,
+      role: at < 3 ? "voter" : "learner",
+    } as const;
+    return { ...place, ...well, ...usual, isLeaving: false, leavingFor: 0, ...each };
+  });
+  let view: View = { leader: "0/1", voters: 3, instances, moved: [], change: undefined };
+  for (let step = planOf(view); step.type === "change"; step = planOf(view))
+    view = after(view, step.change);
+  return votersOf(view)
+    .map(({ id }) => id[0])
+    .join("");
+}
+
+const inNewZones = (uptime: number) => ["y", "z"].map((zone) => ({ zone, uptime }));
+
+test.each([MINUTE, HOUR, 20 * HOUR])(
+  "a later release gets no majority for its zones at the age %i",
+  (uptime) => {
+    const [y = {}, z = {}] = inNewZones(uptime);
+    expect(votersAmong({}, {}, {}, y, z)).toBe("023");
+    expect(votersAmong({}, { silence: DEAD_AFTER }, y, z, { hasCode: false })).toBe("024");
+  },
+);
+
+test("proven instances of about the same age are spread over the zones", () => {
+  expect(votersAmong({}, {}, {}, ...inNewZones(23 * HOUR))).toBe("034");
+});
+
+test("a leaving voter waits for an old learner that is behind, unless that is sick", () => {
+  const others = [{}, { isLeaving: true }, ...inNewZones(MINUTE)];
+  expect(votersAmong(...others, { current: undefined })).toBe("012");
+  expect(votersAmong(...others, { current: undefined, sickFor: DEAD_AFTER })).toBe("023");
+});
+
+test.each(["full", "broken"] as const)(
+  "a %s voter is not swapped if unproven instances would get the majority",
+  (health) => {
+    const old = [{}, { health, sickFor: DEAD_AFTER }];
+    expect(votersAmong(...old, ...inNewZones(MINUTE))).toBe("012");
+    expect(votersAmong(...old, ...inNewZones(HOUR))).toBe("023");
+  },
+);

@@ -37,7 +37,14 @@ test("the profile platform generates each action of a platform", () => {
 
 test("a platform replaces all founders, and the cluster heals @slow", async () => {
   const schedule = generate(1, { profile: "platform", durationMs: 12_000 });
-  const platform = { voters: 3, instances: 3, zones: 3, wrongAnswerPpm: 0 } as const;
+  const platform = {
+    voters: 3,
+    instances: 3,
+    zones: 3,
+    wrongAnswerPpm: 0,
+    accident: "shutdown",
+    ephemeralDisk: false,
+  } as const;
   let names: readonly string[] = [];
 
   const { violation, counts } = await runProfile(
