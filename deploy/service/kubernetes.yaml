@@ -51,7 +51,7 @@ spec:
           image: shop:1.0.0
           env:
             - { name: QUORATE_DISCOVER, value: "shop:7000" }
-            # The data is in an emptyDir. With this, the cluster survives as long as one pod with the data stays.
+            # The data is in an emptyDir. With this, the cluster survives late successors, and a scale-down to one pod.
             - { name: QUORATE_EPHEMERAL_DISK, value: "true" }
             # Spreads the voters over the zones. Pods get this label from Kubernetes 1.35 on. Without it, the variable is empty.
             - name: QUORATE_ZONE

@@ -189,6 +189,14 @@ describe("discover (embedding rule 30)", () => {
     );
   });
 
+  test("QUORATE_EPHEMERAL_DISK is true or false, and only counts with discover", () => {
+    const [discover, name] = ["a:1", "QUORATE_EPHEMERAL_DISK"];
+    expect(settingsOf({ discover }, { [name]: "true" }).member.ephemeralDisk).toBe(true);
+    expect(settingsOf({ discover }, { [name]: "false" }).member.ephemeralDisk).toBe(false);
+    expect(settingsOf({}, { [name]: "true" }).member.ephemeralDisk).toBeUndefined();
+    expect(() => settingsOf({ discover }, { [name]: "no" })).toThrow(name);
+  });
+
   test("the options come from the environment, and exclude peers", () => {
     const environment = { QUORATE_DISCOVER: "a:1, b:1", QUORATE_ZONE: "east" };
     expect(settingsOf({}, environment).member).toMatchObject({

@@ -209,13 +209,14 @@ const DRILLS = {
 
   async "bad release: two of six instances crash again and again, and are deleted"() {
     await start().ready;
-    let bad = startMany(2);
+    const environment = { IDLE: "1" };
+    let bad = startMany(2, { environment });
     await allReady(bad);
     await stop((await voters()).filter((each) => !bad.includes(each)).slice(0, 2));
     return await disturb(async () => {
       for (let crashes = 0; crashes < 2; crashes += 1) {
         await kill(bad, { keepsDisk: true });
-        bad = bad.map(start);
+        bad = bad.map((each) => start({ ...each, environment }));
         await watch();
       }
       await kill(bad);

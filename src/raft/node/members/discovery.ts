@@ -104,7 +104,7 @@ export class Discovery {
 
   /** Explains to an operator why this instance has not left yet, or what its plan waits for. */
   get waitingFor(): string | undefined {
-    return this.healing?.waitingFor ?? this.#leaving?.waitingFor;
+    return this.#leaving?.waitingFor ?? this.healing?.waitingFor;
   }
 
   /** Takes steps until `stop` is called. */
@@ -296,25 +296,27 @@ export class Discovery {
     waiting.dispose();
   }
 
-  /** Looks for instances that stay. A silent address counts, because new instances may be cut off, and so does a silent name server. */
+  /** Looks for instances that stay, and for silent addresses at which no instance has left. */
   async #searchWhile(waiting: Scope, leaving: Leaving): Promise<void> {
     const { raft, transport } = this.#settings;
-    const stays = (address: string): Promise<boolean> =>
-      this.#inTime((signal) => transport.identify(address, signal)).then(
-        (peer) =>
-          peer.nodeId !== raft.id &&
-          this.#mayConnect(peer) &&
-          this.#since(this.#leavingAt.get(peer.address) ?? -Infinity) >= ABSENT_AFTER,
-        (error: unknown) => !isAbsence(error) && !this.#leavingAt.has(address),
-      );
+    const ifSilent = async (address: string): Promise<string | undefined> => {
+      try {
+        const peer = await this.#inTime((signal) => transport.identify(address, signal));
+        const stays = this.#since(this.#leavingAt.get(peer.address) ?? -Infinity) >= ABSENT_AFTER;
+        if (stays && peer.nodeId !== raft.id && this.#mayConnect(peer)) leaving.onStayingInstance();
+      } catch (error) {
+        if (!isAbsence(error) && !this.#leavingAt.has(address)) return address;
+      }
+      return undefined;
+    };
     for (;;) {
       await waiting.sleep(INTERVAL * raft.electionTimeoutMs);
       if (waiting.hasEnded) return;
-      const results = await this.#addresses().then(
-        (addresses) => Promise.all(addresses.map(stays)),
-        () => [true],
+      const silent = await this.#addresses().then(
+        (addresses) => Promise.all(addresses.toSorted().map(ifSilent)),
+        () => [nameIn(this.#discover)],
       );
-      if (results.includes(true)) leaving.onStayingInstance();
+      leaving.onSearch(silent.find((each) => each !== undefined));
     }
   }
 

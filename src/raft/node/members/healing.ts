@@ -58,7 +58,7 @@ export class Healing {
   #currentSince: ReadonlyMap<NodeId, number> = new Map();
   /** The time since which each member has been behind, full or broken. */
   #sickSince: ReadonlyMap<NodeId, number> = new Map();
-  /** When each member was last a sick voter. */
+  /** The members that have failed as voters, and when each was last sick. */
   readonly #failedAt = new Map<NodeId, number>();
 
   constructor(settings: Settings, driver: HealingDriver, leadership: Leadership) {
@@ -108,10 +108,8 @@ export class Healing {
     const { electionTimeoutMs, id: self } = this.#settings.raft;
     const recent = this.#commits.filter(({ at }) => now - at <= MAX_LAG * electionTimeoutMs);
     this.#commits = [...recent, { index: state.commitIndex, at: now }];
-    // A new leader does not know yet how much is committed.
-    const needed = Math.max(this.leadership.firstIndex, this.#commits[0]?.index ?? 0);
     const current = [...this.leadership.progress.values()].filter(
-      ({ health, matchIndex }) => Math.min(health.lastApplied, matchIndex) >= needed,
+      ({ health, matchIndex }) => Math.min(health.lastApplied, matchIndex) >= this.#neededIndex,
     );
     const ids = [self, ...current.map(({ id }) => id)];
     this.#currentSince = new Map(ids.map((id) => [id, this.#currentSince.get(id) ?? now]));
@@ -120,14 +118,21 @@ export class Healing {
       ({ id }) => !ids.includes(id) || ["full", "broken"].includes(this.#healthOf(id)),
     );
     this.#sickSince = new Map(sick.map(({ id }) => [id, this.#sickSince.get(id) ?? now]));
-    for (const [id, since] of this.#sickSince)
-      if (now - since >= DEAD_AFTER * electionTimeoutMs && isVoter(configurationOf(state), id))
-        this.#failedAt.set(id, now);
+    for (const [id, since] of this.#sickSince) {
+      const hasFailed =
+        now - since >= DEAD_AFTER * electionTimeoutMs && isVoter(configurationOf(state), id);
+      if (hasFailed || this.#failedAt.has(id)) this.#failedAt.set(id, now);
+    }
     for (const [id, at] of this.#failedAt)
       if (now - at >= FORGOTTEN_AFTER * electionTimeoutMs) this.#failedAt.delete(id);
     for (const [id, { at }] of this.#reports)
       if (!has(listed, id) && now - at >= ABSENT_AFTER * electionTimeoutMs)
         this.#reports.delete(id);
+  }
+
+  /** The entry that a member must have in order to keep up. A new leader does not know yet how much is committed. */
+  get #neededIndex(): LogIndex {
+    return Math.max(this.leadership.firstIndex, this.#commits[0]?.index ?? 0);
   }
 
   #view(): View {
@@ -195,6 +200,7 @@ export class Healing {
       isEphemeral: report?.isEphemeral ?? false,
       silence: isSelf ? 0 : since(heardAt),
       current: currentSince === undefined ? undefined : since(currentSince),
+      hasLog: isListed && (isSelf || (peer?.matchIndex ?? 0) >= this.#neededIndex),
       health: isListed ? this.#healthOf(id) : "ok",
       sickFor: since(this.#sickSince.get(id) ?? now),
       wasSick: this.#failedAt.has(id),

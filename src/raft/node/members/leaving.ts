@@ -14,7 +14,7 @@ import type { LeavingAdvice } from "../../interfaces/transport.ts";
 import type { Settings } from "../options.ts";
 import { ABSENT_AFTER, DEAD_AFTER } from "./plan.ts";
 
-/** Time for which the last instances wait for new ones if the data ends with them. A new machine can take two minutes. */
+/** Time for which the last instances wait for new ones that are silent, or if the data ends with them. A new machine can take two minutes. */
 const LAST_COPIES_WAIT = 360;
 
 /** A usual hand-over ends within this time, and logs nothing. */
@@ -24,7 +24,7 @@ const REASONS = {
   wait: "until its successor has the data",
   stop: "for a moment, because others may be leaving, too",
   linger: "until another instance takes over its vote, which the cluster needs",
-  last: "for new instances, because all members are leaving",
+  last: "for new instances, because all members that respond are leaving",
   none: "until a leader answers, because the cluster may need its vote",
 };
 
@@ -36,6 +36,8 @@ export class Leaving {
   #advice: { readonly advice: LeavingAdvice; readonly at: number };
   /** The last sign of an instance that stays. */
   #hopefulAt: number;
+  /** The address that was silent in the last search. */
+  #silent: string | undefined;
 
   constructor(settings: Settings) {
     this.#settings = settings;
@@ -53,25 +55,38 @@ export class Leaving {
     this.#hopefulAt = this.#settings.clock.now();
   }
 
+  /** Notes an address or a name that does not answer. It may hide a successor, but may also be out of date for good. */
+  onSearch(silent: string | undefined): void {
+    const isOver =
+      this.#advice.advice === "last" && this.#since(this.startedAt) >= LAST_COPIES_WAIT;
+    this.#silent = isOver ? undefined : silent;
+    if (this.#silent !== undefined) this.onStayingInstance();
+  }
+
   /** Returns whether this instance may stop now, and logs why. */
   mayStop(state: Readonly<RaftState>): boolean {
-    const { clock, ephemeralDisk, logger, raft } = this.#settings;
-    const since = (time: number): number => (clock.now() - time) / raft.electionTimeoutMs;
-    const advice = since(this.#advice.at) < ABSENT_AFTER ? this.#advice.advice : "none";
+    const { ephemeralDisk, logger, raft } = this.#settings;
+    const advice = this.#since(this.#advice.at) < ABSENT_AFTER ? this.#advice.advice : "none";
     // The leader may not know yet that other voters are leaving at the same moment.
-    if (advice === "stop" && since(this.startedAt) >= 1)
+    if (advice === "stop" && this.#since(this.startedAt) >= 1)
       logger.info("stops without a successor, because a majority stays");
-    else if (since(this.#hopefulAt) >= (ephemeralDisk ? LAST_COPIES_WAIT : DEAD_AFTER))
+    else if (this.#since(this.#hopefulAt) >= (ephemeralDisk ? LAST_COPIES_WAIT : DEAD_AFTER))
       logger.warn("stops with its vote, because all instances are leaving");
-    else if (since(this.#advice.at) >= DEAD_AFTER && !mayVote(state, raft.id))
+    else if (this.#since(this.#advice.at) >= DEAD_AFTER && !mayVote(state, raft.id))
       logger.info("stops although no leader answers, because it has no vote");
     else {
-      const text = `it is leaving, but waits ${REASONS[advice]}`;
-      if (text !== this.waitingFor && since(this.startedAt) >= QUIET_FOR)
+      const isSilent = advice === "last" && this.#silent !== undefined;
+      const why = isSilent ? `for ${this.#silent}, which may hide a successor` : REASONS[advice];
+      const text = `it is leaving, but waits ${why}`;
+      if (text !== this.waitingFor && this.#since(this.startedAt) >= QUIET_FOR)
         logger.info((this.waitingFor = text));
       return false;
     }
     return true;
+  }
+
+  #since(time: number): number {
+    return (this.#settings.clock.now() - time) / this.#settings.raft.electionTimeoutMs;
   }
 }
 

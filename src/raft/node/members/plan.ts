@@ -34,8 +34,12 @@ const SHRINK_AFTER = 10;
 /** An instance that has run for this long is proven: it is not in a crash loop. */
 const PROVEN_AFTER = 1200;
 
-/** Instances that start within this time have the same age. */
+/** A release that hangs gets proven, too. After four days, which outlast a weekend, the zones count more than its age. */
+const TRUSTED_AFTER = 691_200;
+
+/** Instances count as one release if they start within this time: at first, and once they are proven. */
 const SAME_AGE_WITHIN = 4;
+const SAME_RELEASE_WITHIN = 600;
 
 /** From best to worst. `"low"` and `"full"` describe the disk. `"broken"`: the instance stores no entries, or its state is wrong or missing. */
 const HEALTH = ["ok", "low", "full", "broken"] as const;
@@ -56,6 +60,8 @@ export interface Instance extends Member {
   readonly silence: number;
   /** For how long it has had all that was committed a moment earlier. `undefined` if it is behind. */
   readonly current: number | undefined;
+  /** Like `current`, but it need not have applied the entries. That is enough for voting. */
+  readonly hasLog: boolean;
   readonly health: (typeof HEALTH)[number];
   /** For how long it has been behind, full or broken, or 0. */
   readonly sickFor: number;
@@ -95,7 +101,7 @@ export function planOf(view: View): PlanStep {
       waitFor(view)
     );
   const { promoted, isStuck } = view.change;
-  const isTooLate = (each: Instance): boolean => isBehind(each) && shrink(view) !== undefined;
+  const isTooLate = (each: Instance): boolean => !each.hasLog && shrink(view) !== undefined;
   const lost = view.instances.filter(
     (each) =>
       promoted.includes(each.id) &&
@@ -113,9 +119,11 @@ export function adviceFor(view: View, id: NodeId): LeavingAdvice {
   // A learner may be getting a vote just now, and is dropped soon.
   if (change !== undefined || self?.role === "learner") return "wait";
   if (self?.role !== "voter") return "stop";
-  if (instances.some((each) => maySucceed(view, each) && !namesakeOf(view, each))) return "wait";
+  const isInSight: Test = (each) =>
+    maySucceed(view, each) && !namesakeOf(view, each) && !(each.wasSick && isBehind(each));
+  if (instances.some(isInSight)) return "wait";
   const voters = withRole(view, "voter");
-  const working = voters.filter((each) => each.silence < ABSENT_AFTER && !isBehind(each));
+  const working = voters.filter((each) => each.silence < ABSENT_AFTER && each.hasLog);
   // A voter that has not reported to this leader may be leaving, too. If it never reports, it has no option `discover`.
   const staying = working.filter(
     (each) => isHere(each) || (isStaying(each) && hasKeptUp(each, STEADY_AFTER)),
@@ -147,18 +155,26 @@ function replaceVoters(view: View): PlanStep | undefined {
 }
 
 /**
- * Leaves all votes to the voters that stay, if the majority would otherwise die with its disks. They may be too few to serve clients
+ * Leaves all votes to the instances that stay, if the majority would otherwise die with its disks. They may be too few to serve clients
  * (`availability.ts`), but they can add the next instances. With lasting disks, this would make a restart depend on one particular disk.
  */
 function shrink(view: View): PlanStep | undefined {
   const voters = withRole(view, "voter");
-  const isDue = voters.some((each) => each.isEphemeral && each.leavingFor >= SHRINK_AFTER);
-  if (!isDue || keepsMajority(view)) return undefined;
+  const waited = Math.max(...voters.map((each) => (each.isEphemeral ? each.leavingFor : 0)));
+  if (waited < SHRINK_AFTER || keepsMajority(view)) return undefined;
+  const fit = view.instances.filter(
+    (each) => isHere(each) && each.hasLog && each.health !== "broken",
+  );
+  // If a successor has only just caught up, the next ones are probably near.
+  const isSettled: Test = (each) =>
+    hasKeptUp(each, STEADY_AFTER) || each.uptime >= waited + DEAD_AFTER;
+  if (!fit.some(isSettled)) return undefined;
+  const heirs = fit.toSorted((a, b) => b.uptime - a.uptime).slice(0, view.voters);
   const removed = goingVoters(view);
-  const isHeir = (each: Instance): boolean =>
-    isStaying(each) && hasKeptUp(each, STEADY_AFTER) && each.health !== "broken";
-  const demoted = voters.filter((each) => !removed.includes(each) && !isHeir(each));
-  return changeOfVoters(view, `${describe(removed)}, without a successor`, { demoted, removed });
+  const promoted = heirs.filter((each) => !voters.includes(each));
+  const demoted = voters.filter((each) => !removed.includes(each) && !heirs.includes(each));
+  const why = `${describe(removed)}, and cannot wait any longer`;
+  return changeOfVoters(view, why, { promoted, demoted, removed });
 }
 
 const isGone = (each: Instance): boolean => each.isLeaving || each.silence >= FORGOTTEN_AFTER;
@@ -206,22 +222,24 @@ function demoteSurplus(view: View): PlanStep | undefined {
 }
 
 /**
- * Swaps one voter for a better learner. Health counts first, then a proven majority, and then the zones. No swap undoes one with a higher
+ * Swaps one voter for a better learner. Health counts first, then an old majority, and then the zones. No swap undoes one with a higher
  * rank, so the votes cannot go round in a circle.
  */
 function improveVoters(view: View): PlanStep | undefined {
   const voters = withRole(view, "voter");
   const [isUnproven, isYounger] = [unprovenIn(view), youngerIn(view)];
+  const isMuchYounger = youngerIn(view, SAME_RELEASE_WITHIN);
   const learners = withRole(view, "learner").filter(
     (each) => isHere(each) && hasKeptUp(each, STEADY_AFTER) && hasRoom(each) && !each.wasSick,
   );
   const reasonFor = (voter: Instance, learner: Instance): string | undefined => {
     if (isSick(voter)) return describe([voter]);
     if (!voters.every((each) => isHere(each) && !isBehind(each))) return undefined;
-    if (isUnproven(voter) && !isUnproven(learner) && isMajority(view, voters, isUnproven))
-      return "most voters have only just started";
+    for (const isNew of [isUnproven, isMuchYounger])
+      if (isNew(voter) && !isNew(learner) && isMajority(view, voters, isNew))
+        return "most voters are much younger than other instances";
     const isCrowded = countIn(voters, voter) > countIn(voters, learner) + 1;
-    return isCrowded && voter.id !== view.leader
+    return isCrowded && voter.id !== view.leader && byHealth(learner, voter) <= 0
       ? `the zone ${JSON.stringify(voter.zone)} has too many voters`
       : undefined;
   };
@@ -231,7 +249,10 @@ function improveVoters(view: View): PlanStep | undefined {
     const others = voters.filter((each) => each !== voter);
     for (const learner of bestFirst(learners, others)) {
       const isRisky = [isUnproven, isYounger].some(
-        (isNew) => isNew(learner) && isMajority(view, [...others, learner], isNew),
+        (isNew) =>
+          isNew(learner) &&
+          !(isSick(voter) && isNew(voter)) &&
+          isMajority(view, [...others, learner], isNew),
       );
       const why = reasonFor(voter, learner);
       if (why !== undefined && !isRisky && (learner.hasCode || !voter.hasCode))
@@ -285,7 +306,7 @@ function goingVoters(view: View): readonly Instance[] {
 /** Whether the voters that stay and store entries are a majority. */
 function keepsMajority(view: View): boolean {
   const voters = withRole(view, "voter");
-  const staying = voters.filter((each) => isStaying(each) && !isStuckBehind(each));
+  const staying = voters.filter((each) => isStaying(each) && (each.hasLog || !isSick(each)));
   return staying.length >= majority(voters.length);
 }
 
@@ -300,8 +321,8 @@ function maySucceed(view: View, each: Instance): boolean {
 type Test = (each: Instance) => boolean;
 
 /**
- * Chooses the missing voters next to `voters`, so that the instances that pass `isNew` get no majority. A candidate without the right code
- * counts only if no other one has it.
+ * Chooses the missing voters next to `voters`, so that the instances that pass `isNew` get no majority. Among the candidates that this allows,
+ * one without the right code counts only if none has it.
  */
 function fillUp(
   view: View,
@@ -313,7 +334,7 @@ function fillUp(
   const allowed = candidates.filter(
     (each) => !isNew(each) || !isMajority(view, [...voters, each], isNew),
   );
-  const withCode = allowed.filter((each) => each.hasCode && !isStuckBehind(each));
+  const withCode = allowed.filter((each) => each.hasCode && !(isBehind(each) && isSick(each)));
   const ranked = bestFirst(withCode.length > 0 ? withCode : allowed, voters);
   const best = ranked.find((each) => hasKeptUp(each, steadyFor));
   if (voters.length >= view.voters || best === undefined) return [];
@@ -324,29 +345,31 @@ function fillUp(
 /** Sorts the candidates for a vote next to `voters`: the healthiest, from the emptiest zone, and then the oldest. */
 function bestFirst(candidates: readonly Instance[], voters: readonly Instance[]): Instance[] {
   return candidates.toSorted(
-    (a, b) =>
-      HEALTH.indexOf(a.health) - HEALTH.indexOf(b.health) ||
-      countIn(voters, a) - countIn(voters, b) ||
-      b.uptime - a.uptime,
+    (a, b) => byHealth(a, b) || countIn(voters, a) - countIn(voters, b) || b.uptime - a.uptime,
   );
 }
 
-/**
- * Returns a test for the instances that may have a later release than the oldest possible majority. A release that hangs ages, too, so
- * even a proven instance counts until the difference is a tenth of its age.
- */
-function youngerIn(view: View): Test {
-  const age = ageOfMajority(view, (voter) => !isSick(voter));
-  return ({ uptime }) => age - uptime > (uptime < PROVEN_AFTER ? SAME_AGE_WITHIN : uptime / 10);
+function byHealth(a: Instance, b: Instance): number {
+  return HEALTH.indexOf(a.health) - HEALTH.indexOf(b.health);
 }
 
-/** Returns a test for the instances that are not proven. In a young cluster, half the age of the oldest possible majority is enough. */
+/** Returns a test for the instances that may have a later release than the oldest ones. `margin` is for those that are not proven. */
+function youngerIn(view: View, margin = SAME_AGE_WITHIN): Test {
+  const age = ageOfMajority(view, (voter) => !isSick(voter));
+  return ({ uptime }) =>
+    uptime < Math.min(TRUSTED_AFTER, age - (uptime < PROVEN_AFTER ? margin : SAME_RELEASE_WITHIN));
+}
+
+/** Returns a test for the instances that are not proven. In a young cluster, half of `ageOfMajority` is enough. */
 function unprovenIn(view: View): Test {
   const age = ageOfMajority(view, () => true);
   return ({ uptime }) => uptime < Math.min(PROVEN_AFTER, (age - DEAD_AFTER) / 2);
 }
 
-/** Returns the highest age that a majority of the voters could have, or 0. Of the present voters, only those count that pass `test`. */
+/**
+ * Returns the age that enough instances for a majority have reached, or 0. With three voters, that is the age of the second oldest one.
+ * A voter counts only if it passes `test`.
+ */
 function ageOfMajority(view: View, test: Test): number {
   const going = goingVoters(view);
   const voters = withRole(view, "voter").filter((each) => !going.includes(each) && test(each));
@@ -379,7 +402,6 @@ function isStaying({ isLeaving, silence }: Instance): boolean {
 const isHere: Test = (each) => isStaying(each) && each.zone !== undefined;
 const isSick: Test = ({ sickFor }) => sickFor >= DEAD_AFTER;
 const isBehind: Test = ({ current }) => current === undefined;
-const isStuckBehind: Test = (each) => isBehind(each) && isSick(each);
 const hasRoom: Test = ({ health }) => health === "ok" || health === "low";
 
 function hasKeptUp({ current = -1 }: Instance, time: number): boolean {
@@ -407,7 +429,7 @@ function describe(voters: readonly Instance[]): string {
 function problemOf(voter: Instance): string {
   if (!isStaying(voter)) return voter.isLeaving ? "is leaving" : "is silent";
   if (voter.health === "full") return "has a full disk";
-  return isBehind(voter) ? "does not keep up" : "has a wrong state";
+  return isBehind(voter) ? "does not keep up" : "lacks an intact state";
 }
 
 function namesOf(instances: readonly Member[]): string {

@@ -131,6 +131,13 @@ describe("rule 132: a needed voter waits", () => {
     expect(running()).toBe("");
   });
 
+  test("a stale address delays the stop of all instances for three minutes @slow", async () => {
+    await founded("abc", "", using());
+    listed.set("z", "z:1");
+    for (const ms of await close("abc")) expect(ms).toBeCloseTo(190_000, -4);
+    expect(cluster.log.join()).toContain("waits for z:1");
+  });
+
   test("with lasting disks, the first two voters that have stopped restart the cluster", async () => {
     await founded("abc", "", using());
     terminate("ab");
@@ -168,11 +175,12 @@ describe("rule 136: ephemeral disks", () => {
     expect((await cluster.leader()).status().currentTerm).toBe(currentTerm);
   });
 
-  test("voters do not stake the cluster on successors that need long for the data", async () => {
+  test("an instance that stays gets the votes even if it is slow to apply entries", async () => {
     await founded("abc", "", using({ ephemeralDisk: true }));
-    await start("d", { stateMachine: new Journal({ clock: cluster.clock, applyMs: 20_000 }) });
-    expect(Math.max(...(await close("bc")))).toBeLessThan(10_000);
-    expect(await roles()).toBe("a+d");
+    await start("d", { stateMachine: new Journal({ clock: cluster.clock, applyMs: 30_000 }) });
+    await pass(11);
+    expect(Math.max(...(await close("abc")))).toBeLessThan(10_000);
+    expect(await roles()).toBe("d+");
   });
 
   test("the last instances wait three minutes for new ones @slow", async () => {

@@ -36,6 +36,7 @@ const anyView = fc
     const instances = [leader, ...others].map((each, at) => ({
       ...each,
       sickFor: each.current === undefined || /full|broken/.test(each.health) ? each.sickFor : 0,
+      hasLog: each.current !== undefined,
       id: `n${at}/1`,
       address: `n${at}:1`,
     }));
@@ -95,6 +96,7 @@ test("a voter may stop without a successor only if a majority stays", () => {
 const ready = (each: Instance): Instance => ({
   ...each,
   current: 100,
+  hasLog: true,
   sickFor: /full|broken/.test(each.health) ? DEAD_AFTER : 0,
   zone: each.zone ?? "x",
   silence: each.silence && 1000,
@@ -118,7 +120,7 @@ const [MINUTE, HOUR] = [120, 7200];
 /** Returns the numbers of the voters in the end. The first three instances vote at the start. */
 function votersAmong(...given: readonly Partial<Instance>[]): string {
   const well = { health: "ok", current: 100, silence: 0, sickFor: 0, wasSick: false } as const;
-  const usual = { zone: "x", uptime: 24 * HOUR, hasCode: true, isEphemeral: false };
+  const usual = { zone: "x", uptime: 24 * HOUR, hasCode: true, hasLog: true, isEphemeral: false };
   const instances = given.map((each, at): Instance => {
     const place = {
       id: `${at}/1`,
@@ -137,7 +139,7 @@ function votersAmong(...given: readonly Partial<Instance>[]): string {
 
 const inNewZones = (uptime: number) => ["y", "z"].map((zone) => ({ zone, uptime }));
 
-test.each([MINUTE, HOUR, 20 * HOUR])(
+test.each([MINUTE, HOUR, 23 * HOUR])(
   "a later release gets no majority for its zones at the age %i",
   (uptime) => {
     const [y = {}, z = {}] = inNewZones(uptime);
@@ -147,7 +149,22 @@ test.each([MINUTE, HOUR, 20 * HOUR])(
 );
 
 test("proven instances of about the same age are spread over the zones", () => {
-  expect(votersAmong({}, {}, {}, ...inNewZones(23 * HOUR))).toBe("034");
+  expect(votersAmong({}, {}, {}, ...inNewZones(24 * HOUR - MINUTE))).toBe("034");
+});
+
+test("the zones count more than the age after four days", () => {
+  const old = { uptime: 1000 * HOUR };
+  expect(votersAmong(old, old, old, ...inNewZones(97 * HOUR))).toBe("034");
+});
+
+test("an old instance that returns takes the majority from a later release", () => {
+  expect(votersAmong({}, ...inNewZones(HOUR), {})).toBe("023");
+});
+
+test("young successors are better than a single voter", () => {
+  const leaving = { isLeaving: true, leavingFor: 10, isEphemeral: true };
+  const [young, behind] = [{ uptime: MINUTE }, { current: undefined, hasLog: false }];
+  expect(votersAmong(young, leaving, leaving, young, young, behind, behind)).toBe("034");
 });
 
 test("a leaving voter waits for an old learner that is behind, unless that is sick", () => {
