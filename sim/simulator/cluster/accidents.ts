@@ -66,7 +66,7 @@ export class Accidents {
     for (const each of bad) this.#delete(each);
   }
 
-  /** Most instances are told to stop long before their successors start. With `ephemeralDisk`, the grace period can end in between. */
+  /** Tells most instances to stop long before their successors start. With `ephemeralDisk`, the grace period can end in between. */
   async #lateSuccessors(): Promise<void> {
     const [rng, { instances, model }] = [this.#rng, this.#platform];
     const going = rng.shuffled(instances).slice(rng.pick([1, 1, 2]));

@@ -138,7 +138,7 @@ describe("rule 132: a needed voter waits", () => {
     expect(cluster.log.join()).toContain("waits for z:1");
   });
 
-  test("with lasting disks, the first two voters that have stopped restart the cluster", async () => {
+  test("the first two voters that have stopped restart the cluster with their disks", async () => {
     await founded("abc", "", using());
     terminate("ab");
     await pass(20);
