@@ -1,19 +1,22 @@
 /** Connects clients to members over TCP. Both sides use the same implementation of `Connection`. */
 
+import type { LookupAddress } from "node:dns";
 import { isIP } from "node:net";
-import { RaftError } from "../errors.ts";
+import { messageOf, RaftError } from "../errors.ts";
 import { clockMethods, systemClock } from "../interfaces/clock.ts";
 import type { Clock } from "../interfaces/clock.ts";
 import { addressFrom } from "../util/address.ts";
 import { checkOptions, hasMethods, identifier, type Rules } from "../util/check-options.ts";
-import { abortWith, dial } from "./dial.ts";
+import { Scope } from "../util/scope.ts";
+import { chooseAddress } from "./choose-address.ts";
+import { abortWith, dial, rotated } from "./dial.ts";
 import { greetAs } from "./handshake.ts";
-import { learn } from "./look-up.ts";
+import { addressesOf, learn } from "./look-up.ts";
 import { credentialRules, Security, type Credentials } from "./authentication.ts";
 import type { Caller, ClientLink, Connection, ConnectionHandler } from "../interfaces/transport.ts";
 import { frameOf, type Frame } from "./frame.ts";
 import type { FrameSocket } from "./frame-socket.ts";
-import { CLIENT_LIMITS } from "./frame-socket.ts";
+import { CLIENT_LIMITS, HANDSHAKE_TIMEOUT_MS } from "./frame-socket.ts";
 
 /** Options of a `TcpClientLink`. All of them are optional. */
 export interface TcpClientLinkOptions extends Credentials {
@@ -36,6 +39,8 @@ export class TcpClientLink implements ClientLink {
   readonly #security: Security;
   /** One controller for each connection that is open or being opened. */
   readonly #open = new Set<AbortController>();
+  /** The uid of the first cluster that this link has reached, or `""`. */
+  #clusterUid = "";
   #closed = false;
 
   /** Creates a link, without connecting yet. Throws `RAFT_INVALID_OPTION`. */
@@ -57,6 +62,9 @@ export class TcpClientLink implements ClientLink {
    * Connects to the member at `address`. Rejects with `RAFT_CONNECTION_LOST` if that fails, with the code of the
    * `PeerRefusal` if the client or the member refuses the other side, with `RAFT_ABORTED` if `signal` aborts, and with
    * `RAFT_STOPPED` if the link is closed. Apart from `onProgress`, `handler` is called only after the promise has resolved.
+   *
+   * If a host name has several addresses, the link skips those that refuse it or are silent, and prefers the cluster that it has reached
+   * before. A new link rejects with `RAFT_WRONG_CLUSTER` if two clusters accept it.
    */
   async connect(
     address: string,
@@ -65,17 +73,23 @@ export class TcpClientLink implements ClientLink {
     relayTo?: string,
   ): Promise<Connection> {
     if (this.#closed) throw stopped();
-    const { clock } = this.#options;
+    const { clock, clusterId = "" } = this.#options;
     const opening = new AbortController();
     this.#open.add(opening);
     const detach = abortWith(signal, opening, address);
     try {
       const onProgress = (): void => handler.onProgress?.();
       const options = { security: this.#security, clock, controller: opening, onProgress };
-      const connection = await dial(address, options, async (socket) => {
-        await greetAs("client", socket, address, this.#options.clusterId ?? "", relayTo);
-        return new TcpConnection(socket, clock);
-      });
+      const open = (host: LookupAddress | undefined, controller: AbortController) =>
+        dial(address, { ...options, hosts: host && [host], controller }, async (socket) => {
+          const { peer } = await greetAs("client", socket, address, clusterId, relayTo);
+          return { connection: new TcpConnection(socket, clock), clusterUid: peer.clusterUid };
+        });
+      const hosts = await hostsOf(address, clock, opening.signal);
+      const { connection, clusterUid } = await (hosts.length > 1
+        ? chooseAddress(address, hosts, this.#clusterUid, options, open)
+        : open(hosts[0], opening));
+      this.#clusterUid ||= clusterUid;
       clock.defer(() => connection.serve(handler, () => this.#open.delete(opening)));
       return connection;
     } catch (error) {
@@ -97,6 +111,27 @@ export class TcpClientLink implements ClientLink {
     this.#closed = true;
     for (const open of this.#open) open.abort(stopped());
     return Promise.resolve();
+  }
+}
+
+/** Looks up the host name of `address`. Resolves with an empty list for an IP address. */
+async function hostsOf(
+  address: string,
+  clock: Clock,
+  signal: AbortSignal,
+): Promise<LookupAddress[]> {
+  const host = addressFrom(address)?.host;
+  if (host === undefined || isIP(host) !== 0) return [];
+  const late = (): Error => new Error(`${host} has no address after ${HANDSHAKE_TIMEOUT_MS} ms`);
+  const scope = new Scope(clock, signal).endAfter(HANDSHAKE_TIMEOUT_MS, late);
+  try {
+    return rotated(await scope.race(addressesOf(host, clock)));
+  } catch (cause) {
+    signal.throwIfAborted();
+    const text = `cannot connect to ${address}: ${messageOf(cause)}`;
+    throw new RaftError("RAFT_CONNECTION_LOST", text, { cause });
+  } finally {
+    scope.dispose();
   }
 }
 

@@ -39,6 +39,11 @@ export function formatAddress({ host, port }: Address): string {
   return host.includes(":") ? `[${host}]:${port}` : `${host}:${port}`;
 }
 
+/** Returns 4 or 6 if `text` has an IP address of that family, and 0 if it has a host name. */
+export function familyOf(text: string): 0 | 4 | 6 {
+  return text.startsWith("[") ? 6 : /^[\d.]+:/.test(text) ? 4 : 0;
+}
+
 /** Returns whether only programs on this machine can connect to `host`. */
 export function isLoopback(host: string): boolean {
   return host === "localhost" || host === "::1" || /^127(?:\.\d{1,3}){3}$/.test(host);

@@ -43,10 +43,11 @@ export async function addressFor(discover: string | readonly string[]): Promise<
   const found = (await Promise.all(lists)).flat();
   done.abort();
   const own = Object.values(networkInterfaces()).flatMap((list = []) => list);
-  const family = found[0]?.family ?? 4;
-  const listed = found.filter(
-    (each) => each.family === family && own.some(({ address }) => address === each.host),
-  );
+  const mine = found.filter(({ host }) => own.some(({ address }) => address === host));
+  // All instances should choose the same family, also those that start before the name has any records.
+  const records = mine.length > 0 ? mine : found;
+  const family = records.length > 0 && records.every((each) => each.family === 6) ? 6 : 4;
+  const listed = mine.filter((each) => each.family === family);
   const external = own
     .filter(
       (each) => !each.internal && each.family === `IPv${family}` && !LINK_LOCAL.test(each.address),

@@ -184,6 +184,7 @@ describe("discover (embedding rule 30)", () => {
 
   test("the address is the one of this machine to which the name leads, unless there are several", async () => {
     expect(await addressFor(["192.0.2.1:7000", "127.0.0.1:7001"])).toBe("127.0.0.1:7001");
+    expect(await addressFor(["[::1]:7001", "127.0.0.1:7001"])).toBe("127.0.0.1:7001");
     await expect(addressFor(["127.0.0.1:7001", "127.0.0.1:7002"])).rejects.toThrow(
       "set the address",
     );

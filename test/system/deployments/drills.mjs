@@ -6,6 +6,7 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { setTimeout as pause } from "node:timers/promises";
+import { NAME_DRILLS } from "./name-drills.mjs";
 import * as platform from "./platform.mjs";
 
 const { allReady, disturb, instanceOf, kill, NAME, orders, quorate, running } = platform;
@@ -111,6 +112,8 @@ const DRILLS = {
       return within(20, healed);
     });
   },
+
+  ...NAME_DRILLS,
 
   "voters pause five times for four seconds"() {
     return disturb(async () => {

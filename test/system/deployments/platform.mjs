@@ -32,7 +32,7 @@ shell(`mount --bind ${resolver} /etc/resolv.conf; mount -t tmpfs none /run; ip l
   ip link add name island type bridge; ip link set island up`);
 const dnsFlags = `--no-daemon --no-resolv --no-hosts --local=/internal/ --addn-hosts=${hosts}`;
 const dns = spawn("dnsmasq", dnsFlags.split(" "), { stdio: "ignore" });
-const secret = randomBytes(32).toString("base64url");
+export const secret = randomBytes(32).toString("base64url");
 const env = { ...process.env, QUORATE_DISCOVER: NAME, QUORATE_SECRET: secret };
 
 export const running = new Set();
@@ -66,8 +66,12 @@ export async function quorate(...args) {
   return (await promisify(execFile)(process.execPath, [cli, ...args], { env })).stdout;
 }
 
-function publish() {
-  writeFileSync(hosts, [...running].map(({ host }) => `${host} shop.internal\n`).join(""));
+/** Further addresses of the name, at which no instance of the cluster listens. */
+export const records = new Set();
+
+export function publish() {
+  const all = [...[...running].map(({ host }) => host), ...records];
+  writeFileSync(hosts, all.map((host) => `${host} shop.internal\n`).join(""));
   dns.kill("SIGHUP");
 }
 

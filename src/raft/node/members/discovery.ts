@@ -17,6 +17,7 @@ import type { Member } from "../../core/types.ts";
 import { codeOf, messageOf, RaftError, rejection } from "../../errors.ts";
 import type { FirstState } from "../../interfaces/state-machine.ts";
 import type { DiscoveryMessage, PeerIdentity, Presence } from "../../interfaces/transport.ts";
+import { familyOf } from "../../util/address.ts";
 import { hostAndPort, throwIfInvalid } from "../../util/check-options.ts";
 import { Scope } from "../../util/scope.ts";
 import { abortable, withUnknownOutcome } from "../call.ts";
@@ -458,14 +459,15 @@ export class Discovery {
     const self = { name, address: own, stateMachine: stateMachineName };
     const others = await this.#addresses();
     const answers = others.map((address) =>
-      this.#inTime((signal) => transport.identify(address, signal), within).then(
-        (peer) => otherStateMachine(self, peer)?.reason ?? peer,
+      this.#inTime((signal) => transport.identify(address, signal), within).catch(
         (error: unknown) => `${address} does not answer: ${messageOf(error)}`,
       ),
     );
-    return (await Promise.all(answers)).filter(
-      (each) => typeof each === "string" || each.nodeId !== raft.id,
-    );
+    return withoutUnusedFamily(others, await Promise.all(answers), raft.id)
+      .map((each) =>
+        typeof each === "string" ? each : (otherStateMachine(self, each)?.reason ?? each),
+      )
+      .filter((each) => typeof each === "string" || each.nodeId !== raft.id);
   }
 
   async #inTime<Value>(
@@ -496,6 +498,27 @@ export class Discovery {
 function isAbsence(error: unknown): boolean {
   const codes = ["ECONNREFUSED", "RAFT_WRONG_CLUSTER"];
   return [error, Object(error).cause].some((each) => codes.includes(codeOf(each) ?? ""));
+}
+
+/**
+ * Leaves out the silent addresses of IPv4 or IPv6 if the other family is complete: all its addresses answer, and they lead to all instances
+ * that were found. A name can have records of both families, while each instance listens on one.
+ */
+function withoutUnusedFamily(
+  addresses: readonly string[],
+  answers: readonly Answer[],
+  ownId: string,
+): readonly Answer[] {
+  const families = addresses.map(familyOf);
+  const ids = answers.map((each) => (typeof each === "string" ? undefined : each.nodeId));
+  const hasCompleteFamily = [4, 6].some((family) => {
+    const reached = ids.filter((_, at) => families[at] === family);
+    const hasAll = ids.every((id) => id === undefined || id === ownId || reached.includes(id));
+    return reached.length > 0 && !reached.includes(undefined) && hasAll;
+  });
+  return answers.filter(
+    (_, at) => !hasCompleteFamily || ids[at] !== undefined || families[at] === 0,
+  );
 }
 
 function nameIn(discover: Discover): string {

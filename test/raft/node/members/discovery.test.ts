@@ -48,6 +48,24 @@ describe("rule 130: founding", () => {
     await expect(found("b")).rejects.toThrow("there is a cluster already");
   });
 
+  test.each([
+    ["10.0.0.N:1", "[fd00::N]:1"],
+    ["[fd00::N]:1", "10.0.0.N:1"],
+  ])("found needs all addresses like %s, but none of the other family", async (used, unused) => {
+    await prepare("");
+    for (const id of "1234") {
+      await start(id, { address: used.replace("N", id) });
+      listed.set(`unused ${id}`, unused.replace("N", id));
+    }
+    cluster.crash("4");
+    await expect(found("1")).rejects.toThrow(`${used.replace("N", "4")} does not answer`);
+
+    listed.delete("4");
+    await found("1");
+
+    expect(await roles()).toBe("123+");
+  });
+
   test("found changes nothing if an address is silent, or if there are too few instances", async () => {
     await prepare("abc");
     cluster.crash("c");

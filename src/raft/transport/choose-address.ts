@@ -1,0 +1,93 @@
+/**
+ * Connects a client to one of the addresses of a host name. A name is no list of instances: a stale record can lead to nothing, or to
+ * another cluster, which may even have the same secret.
+ */
+
+import type { LookupAddress } from "node:dns";
+import { isRaftError, messageOf, RaftError } from "../errors.ts";
+import { onAbort, Scope } from "../util/scope.ts";
+import type { DialOptions } from "./dial.ts";
+
+/** Waits are counted in steps of this many milliseconds, so that a pause of this process does not make an address look silent. */
+const STEP_MS = 50;
+
+/** Number of steps for which the first address is tried alone if the cluster is known, and for which the others may answer after one has. */
+const ALONE_STEPS = 2;
+const SILENT_STEPS = 10;
+
+/** Maximum number of addresses that are tried. */
+const MAX_ADDRESSES = 128;
+
+/**
+ * Resolves with the first connection to the cluster `knownUid`. Without one, hears all addresses, and prefers an instance that has a
+ * cluster. Rejects with `RAFT_WRONG_CLUSTER` if two clusters accept the client. Closes all other connections.
+ */
+export async function chooseAddress<Accepted extends { readonly clusterUid: string }>(
+  name: string,
+  addresses: readonly LookupAddress[],
+  knownUid: string,
+  { clock, controller: all, onProgress }: DialOptions,
+  open: (host: LookupAddress, controller: AbortController) => Promise<Accepted>,
+): Promise<Accepted> {
+  type Attempt = LookupAddress & {
+    controller: AbortController;
+    accepted?: Accepted;
+    error?: Error;
+  };
+  const attempts = addresses
+    .slice(0, MAX_ADDRESSES)
+    .map((each): Attempt => ({ ...each, controller: new AbortController() }));
+  all.signal.throwIfAborted();
+  const waiting = new Scope(clock, all.signal);
+  const isKnown = ({ accepted }: Attempt): boolean =>
+    knownUid !== "" && accepted?.clusterUid === knownUid;
+  const start = async (attempt: Attempt): Promise<void> => {
+    const { address, family, controller } = attempt;
+    onAbort(all.signal, () => controller.abort(all.signal.reason));
+    await open({ address, family }, controller).then(
+      (accepted) => (attempt.accepted = accepted),
+      (error: Error) => (attempt.error = error),
+    );
+    if (isKnown(attempt) || attempts.every((each) => each.accepted ?? each.error)) waiting.end();
+  };
+  const first = Promise.all(attempts.slice(0, 1).map(start));
+  if (knownUid !== "") await Promise.race([first, waiting.sleep(ALONE_STEPS * STEP_MS)]);
+  if (!waiting.hasEnded) for (const attempt of attempts.slice(1)) void start(attempt);
+  for (let steps = 0; steps < SILENT_STEPS && !waiting.hasEnded; await waiting.sleep(STEP_MS)) {
+    if (!attempts.some(({ accepted }) => accepted) && refusalIn(attempts) === undefined) continue;
+    steps += 1;
+    onProgress?.();
+  }
+  waiting.end();
+  waiting.dispose();
+  all.signal.throwIfAborted();
+
+  const members = attempts.filter(({ accepted }) => accepted?.clusterUid);
+  const clusters = new Map(members.map(({ accepted, address }) => [accepted?.clusterUid, address]));
+  const best = members[0] ?? attempts.find(({ accepted }) => accepted);
+  const chosen = attempts.find(isKnown) ?? (clusters.size > 1 ? undefined : best);
+  for (const attempt of attempts) if (attempt !== chosen) attempt.controller.abort();
+  if (chosen?.accepted !== undefined) return chosen.accepted;
+  if (clusters.size === 0) throw refusalIn(attempts) ?? failureOf(attempts);
+  const places = [...clusters].map(([uid, address]) => `${uid} at ${address}`).join(" and ");
+  const text = `${name} leads to the clusters ${places}: remove the stale records, or stop the instances of one cluster`;
+  throw new RaftError("RAFT_WRONG_CLUSTER", text);
+}
+
+type Outcome = LookupAddress & { readonly error?: Error };
+
+/** Returns a refusal only if all addresses of one family agree on it. Otherwise, the right cluster may just be starting. */
+function refusalIn(outcomes: readonly Outcome[]): Error | undefined {
+  return outcomes.find(
+    ({ error, family }) =>
+      isRaftError(error) &&
+      error.code !== "RAFT_CONNECTION_LOST" &&
+      outcomes.every((other) => other.family !== family || isRaftError(other.error, error.code)),
+  )?.error;
+}
+
+function failureOf(outcomes: readonly Outcome[]): RaftError {
+  const texts = new Set(outcomes.map(({ error }) => messageOf(error)));
+  const cause = outcomes[0]?.error;
+  return new RaftError("RAFT_CONNECTION_LOST", [...texts].slice(0, 3).join("; "), { cause });
+}
