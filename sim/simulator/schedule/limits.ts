@@ -112,6 +112,7 @@ const GENTLE = {
   pacedBytes: [1, 300],
   chunkBytes: [200, 1000],
   chunksInFlight: [2, 3],
+  pieceBytes: [150, 600],
   packedCalls: [2, 3],
   packBytes: [20, 60],
   stagedBytes: [1, 300],
@@ -231,7 +232,8 @@ export function withSmallLimits(schedule: Schedule): Schedule {
   if (profile === "raft" && drawn.chunkBytes !== undefined) drawn.chunkBytes /= 20;
   // A large state in tiny chunks would take up the whole run.
   for (const { type, bytes = type === "hostile" ? 17_000 : 0 } of operations)
-    if (drawn.chunkBytes !== undefined) drawn.chunkBytes = Math.max(drawn.chunkBytes, bytes >> 2);
+    for (const name of ["chunkBytes", "pieceBytes"])
+      if (drawn[name] !== undefined) drawn[name] = Math.max(drawn[name], bytes >> 2);
   const sizes = draw({ everyBytes: [3000, 10_000], keepBytes: [0, 500] }, 170_000);
   const [snapshot, limits] = [
     { ...sizes, ...schedule.snapshot },

@@ -36,6 +36,8 @@ export const BOUNDS = {
   /** Size in bytes of the chunks in which a snapshot is sent, and the maximum number in flight. They take 4 MiB on each side. */
   chunkBytes: 128 * 1024,
   chunksInFlight: 32,
+  /** Minimum size in bytes of the pieces into which a chunk is split for a slow line. One takes 66 ms at 1 Mbit/s. */
+  pieceBytes: 8 * 1024,
   /** Maximum number of a client's calls that share one command, and their maximum size in bytes. Larger writes gain nothing. */
   packedCalls: 256,
   packBytes: 64 * 1024,

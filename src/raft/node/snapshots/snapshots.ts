@@ -77,6 +77,9 @@ export class Snapshots {
   #receivedId: string | undefined;
   /** Ids of the snapshots that existed when the last repair ended. */
   #beforeRepair: readonly string[] = [];
+  /** The last known leader and its term. The core forgets its leader if heartbeats wait behind a chunk. */
+  #leader: NodeId | undefined;
+  #leaderTerm: Term = 0;
 
   constructor(context: NodeContext, { id }: SnapshotMeta) {
     this.#context = context;
@@ -158,9 +161,10 @@ export class Snapshots {
   onChunk(message: SnapshotChunk, state: Readonly<RaftState>): void {
     const retry = (): void => this.onChunk(message, state);
     if (this.#lostState.wants(message)) return this.#receiver.onChunk(message, retry);
+    const leader = this.#leaderTerm === state.currentTerm ? this.#leader : state.leader;
     // An old leader learns about the new term from the response to its next heartbeat. A member that is no leader may still be
     // sending its state, although this one has received it from another member.
-    if (message.from !== state.leader || message.term !== state.currentTerm)
+    if (message.from !== leader || message.term !== state.currentTerm)
       return state.leader === undefined ? undefined : this.#refuse(message);
     if (message.snapshot.lastIncluded.index > state.commitIndex)
       return this.#receiver.onChunk(message, retry);
@@ -287,6 +291,8 @@ export class Snapshots {
 
   /** Ends transfers that the core no longer needs, and drops unused snapshots. Call it at the end of each turn. */
   settle(state: Readonly<RaftState>): void {
+    if (state.leader !== undefined)
+      [this.#leader, this.#leaderTerm] = [state.leader, state.currentTerm];
     for (const transfer of this.#transfers.values()) {
       const { peer, term, request } = transfer;
       const wanted = state.leadership?.progress.get(peer)?.snapshot;

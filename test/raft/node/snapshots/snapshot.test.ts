@@ -344,7 +344,7 @@ describe("a follower that is far behind", () => {
     await cluster.agreement();
 
     expect(machine.restored).toBe(1);
-    expect(chunksOf(wire.sent).map(({ chunk }) => chunk)).toEqual([0, 1, 2, 3]);
+    expect(chunksOf(wire.sent).map(({ chunk }) => chunk)).toEqual([0, 1, 2, 3, 4, 5, 6, 7]);
     expect(leader.status()).toMatchObject({ role: "leader", currentTerm });
     expect(node.status().currentTerm).toBe(currentTerm);
     expect(wire.count("Heartbeat", leader.id)).toBeGreaterThan(20);
@@ -398,20 +398,20 @@ describe("a follower that is far behind", () => {
     const { machine } = await cluster.boot("n3");
 
     await cluster.clock.until(() => machine.restored === 1, 400);
-    expect(chunksOf(wire.sent).map(({ chunk }) => chunk)).toEqual([0, 1, 2, 3]);
+    expect(chunksOf(wire.sent).map(({ chunk }) => chunk)).toEqual([0, 1, 2, 3, 4, 5, 6, 7]);
     await cluster.stop();
   });
 
   test("a snapshot arrives although each chunk takes longer than the response timeout", async () => {
     const { cluster, wire } = await withLatecomer({
-      machine: () => new Journal({ ballastBytes: 1_000_000 }),
+      machine: () => new Journal({ ballastBytes: 64_000 }),
     });
     let isFreeAt = 0;
-    // The connection carries 100 bytes per millisecond, one chunk after the other. Short messages overtake the chunks.
+    // The connection carries 6 bytes per millisecond, one chunk after the other. Short messages overtake the chunks.
     wire.fate = (message) => {
       if (message.type !== "SnapshotChunk") return [0];
       const now = cluster.clock.now();
-      isFreeAt = Math.max(isFreeAt, now) + message.data.length / 100;
+      isFreeAt = Math.max(isFreeAt, now) + message.data.length / 6;
       return [isFreeAt - now];
     };
     const { machine } = await cluster.boot("n3");
@@ -430,7 +430,9 @@ describe("a follower that is far behind", () => {
     const { machine } = await cluster.boot("n3");
     await cluster.clock.until(() => machine.restored === 1, 5000);
 
-    expect(chunksOf(wire.sent).map(({ chunk }) => chunk)).toEqual([0, 1, 2, 0, 1, 2, 3]);
+    expect(chunksOf(wire.sent).map(({ chunk }) => chunk)).toEqual([
+      0, 1, 2, 0, 1, 2, 3, 4, 5, 6, 7,
+    ]);
     await cluster.agreement();
     await expectNoLeftovers(cluster);
   });
