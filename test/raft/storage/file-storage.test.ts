@@ -20,11 +20,12 @@ import { tmpdir } from "node:os";
 import { join, relative } from "node:path";
 import { createInterface } from "node:readline";
 import { Readable } from "node:stream";
-import { afterEach, beforeEach, describe, expect, onTestFinished, test } from "vitest";
+import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import { Metrics } from "../../../src/store/metrics/index.ts";
 import { fileStorage } from "../../../src/raft/storage/file-storage.ts";
 import { encodeBlock } from "../../../src/raft/codec/blocks.ts";
 import { FileFolder } from "../../../src/raft/storage/log/file-folder.ts";
+import { FileThread } from "../../../src/raft/storage/log/file-thread.ts";
 import { withFile } from "../../../src/raft/storage/log/folder.ts";
 import { encode } from "../../../src/raft/codec/msgpack.ts";
 import type { Storage } from "../../../src/raft/interfaces/storage.ts";
@@ -205,11 +206,13 @@ describe("names of files (only Linux: needs /proc)", () => {
     opened.push(files);
     await files.open();
     await files.create("log/one", 10);
-    const paths = await syncedPaths();
+    const calls = vi.spyOn(FileThread.prototype, "call");
+    onTestFinished(() => calls.mockRestore());
     await Promise.all([files.rename("log/one", "log/two"), files.sync()]);
-    paths.length = 0;
+    calls.mockClear();
     await files.sync();
-    expect(paths).toContain(join(folder, "log"));
+    const at = calls.mock.calls.findIndex(([, path]) => path === join(folder, "log"));
+    expect(calls.mock.calls[at + 1]).toEqual(["fsync", await calls.mock.results[at]?.value]);
   });
 
   test("an open syncs the name of a data folder that another process has created", async () => {
@@ -274,7 +277,7 @@ describe("the disk space of a storage", () => {
   });
 
   test("entries of any size are found after a restart", async () => {
-    const sizes = [10, 20_000, 5, 300_000, 16_300, 1_000_000, 3_000_000, 1, 2_000_000];
+    const sizes = [10, 20_000, 5, 300_000, 16_300, 1_000_000, 5_000_000, 1, 2_000_000];
     const storage = create();
     await storage.open(identity);
     for (const [at, size] of sizes.entries())
