@@ -147,5 +147,7 @@ function fasterVoter(state: RaftState, leadership: Leadership): NodeId | undefin
   const isIdle = faster !== undefined && lastApplied === leadership.checkedApplied;
   leadership.idleApplyChecks = isIdle ? leadership.idleApplyChecks + 1 : 0;
   leadership.checkedApplied = lastApplied;
-  return leadership.idleApplyChecks >= STALLED_AFTER_CHECKS ? faster?.id : undefined;
+  const checks = leadership.isCrowded ? SLOW_WORK_TIMEOUTS : STALLED_AFTER_CHECKS;
+  leadership.isCrowded = false;
+  return leadership.idleApplyChecks >= checks ? faster?.id : undefined;
 }

@@ -25,6 +25,11 @@ export type Input =
    */
   | { readonly type: "receiving"; readonly from: NodeId }
   /**
+   * The state machine waits for threads that the application keeps busy. The next leader would probably have the same load. So until its
+   * next check, a leader hands over only if its state machine has been stuck for 20 election timeouts.
+   */
+  | { readonly type: "crowded" }
+  /**
    * The process of this member seems to have ended, for example because it refuses connections. If it is the leader, its followers elect
    * another one without waiting for their election timeouts. This is a hint: it may be wrong, late or missing. It has no effect without the
    * options `preVote` and `checkQuorum`.

@@ -11,6 +11,7 @@ import { isPromise } from "../util/promises.ts";
 import type { EntryRange, Storage } from "../interfaces/storage.ts";
 import { applyError, storageError } from "./failures.ts";
 import type { NoteChange, StateMachine } from "../interfaces/state-machine.ts";
+import type { TimeSlice } from "./time-slice.ts";
 
 /** Memory limit of an apply task, as a multiple of `maxBytes`. The task ends early at the limit: small commands can have large results. */
 const GROWTH = 16;
@@ -36,6 +37,8 @@ export interface ApplierOptions<Result> {
   readonly storage: Storage;
   /** Maximum size of the entries that are read at a time. */
   readonly maxBytes: number;
+  /** Ends tasks early if the state machine is slow. */
+  readonly slice?: TimeSlice;
   /** Log index of the state that a durable state machine has found. */
   readonly index: LogIndex;
   /**
@@ -161,28 +164,50 @@ export class Applier<Result> {
     const awaited = this.#options.awaitedIndex?.() ?? 0;
     const entries = awaited > this.#index ? all.filter(({ index }) => index <= awaited) : all;
     const commands = entries.filter(isCommand);
-    const { machine, maxBytes } = this.#options;
-    const finish = (results: readonly Result[]): ApplyResult<Result> => {
-      const last = machine.stopsEarly === true ? commands[results.length - 1] : undefined;
-      if (!Array.isArray(results) || (results.length !== commands.length && last === undefined)) {
-        const got = Array.isArray(results) ? `${results.length} results` : `a ${typeof results}`;
-        throw applyFailed(new Error(`apply returned ${got} for ${commands.length} commands`));
-      }
+    const { machine, slice } = this.#options;
+    const results: Result[] = [];
+    const add = (part: readonly Result[]): void => {
+      for (const result of part) results.push(result);
+    };
+    const finish = (): ApplyResult<Result> => {
+      const last = commands[results.length - 1];
       const isWhole = results.length === commands.length;
       const applied = isWhole ? entries : entries.slice(0, entries.indexOf(last as Entry) + 1);
       this.#index = applied.at(-1)?.index ?? this.#index;
       return { type: "applied", index: this.#index, entries: applied, results };
     };
+    slice?.begin();
+    while (results.length < commands.length) {
+      const from = results.length;
+      const part = this.#call(commands.slice(from, from + (slice?.commands ?? Infinity)));
+      if (part instanceof Promise) return part.then((late) => (add(late), finish()));
+      add(part);
+      if (machine.stopsEarly === true || slice?.isOver === true) break;
+    }
+    return finish();
+  }
+
+  /** Calls `apply` once, and checks the number of its results. */
+  #call(commands: readonly CommandEntry[]): readonly Result[] | Promise<readonly Result[]> {
+    const { machine, maxBytes, slice } = this.#options;
+    const { stopsEarly = false } = machine;
+    const check = (results: readonly Result[]): readonly Result[] => {
+      const count = Array.isArray(results) ? results.length : 0;
+      if (count === commands.length || (stopsEarly && count > 0 && count < commands.length))
+        return results;
+      const got = Array.isArray(results) ? `${count} results` : `a ${typeof results}`;
+      throw applyFailed(new Error(`apply returned ${got} for ${commands.length} commands`));
+    };
+    const apply = () =>
+      stopsEarly ? machine.apply(commands, GROWTH * maxBytes) : machine.apply(commands);
     let results: readonly Result[] | Promise<readonly Result[]>;
     try {
-      if (commands.length === 0) results = [];
-      else if (machine.stopsEarly === true) results = machine.apply(commands, GROWTH * maxBytes);
-      else results = machine.apply(commands);
+      results = slice === undefined ? apply() : slice.measure(commands.length, stopsEarly, apply);
     } catch (cause) {
       throw applyFailed(cause);
     }
-    if (!isPromise(results)) return finish(results);
-    return Promise.resolve(results).then(finish, (cause: unknown) =>
+    if (!isPromise(results)) return check(results);
+    return Promise.resolve(results).then(check, (cause: unknown) =>
       Promise.reject(applyFailed(cause)),
     );
   }

@@ -17,6 +17,7 @@ import { repeated, Wait } from "../interfaces/waiting.ts";
 import { isPromise } from "../util/promises.ts";
 import { applyError } from "./failures.ts";
 import { refusalError } from "./proposals.ts";
+import type { TimeSlice } from "./time-slice.ts";
 import { atLimit } from "../util/bounds.ts";
 
 /** The kinds of reads, which `NodeReadOptions` describes. */
@@ -57,6 +58,8 @@ interface ReadHooks {
   /** Called when a query was woken. `answer` must then be called soon. */
   readonly onWake: () => void;
   readonly agreedTime?: AgreedTime;
+  /** Leaves the remaining queries to the next turn if they are slow. */
+  readonly slice?: TimeSlice;
 }
 
 export class Reads<Query, Answer> {
@@ -133,6 +136,8 @@ export class Reads<Query, Answer> {
 
   /** Answers all reads that are ready. The state machine must be idle, and must have applied everything up to `lastApplied`. */
   answer(lastApplied: LogIndex): void {
+    const { slice, onWake } = this.#hooks;
+    slice?.begin();
     for (const read of this.#takeQueue("local")) this.#askNew(read, lastApplied);
     const isReady = ({ index }: ConfirmedReads<Query, Answer>): boolean => index <= lastApplied;
     if (this.#confirmed.some(isReady)) {
@@ -141,8 +146,12 @@ export class Reads<Query, Answer> {
       for (const { reads } of ready) for (const read of reads) this.#askNew(read, lastApplied);
     }
     if (this.#woken.length === 0) return;
+    // New queries must not use up the time of these. An `answer` is meant for the present state.
+    slice?.begin();
     for (const { read, answer } of this.#woken.splice(0))
-      if (this.#waiting.has(read)) this.#ask(read, lastApplied, answer);
+      if (answer === undefined && slice?.isOver === true) this.#woken.push({ read, answer });
+      else if (this.#waiting.has(read)) this.#ask(read, lastApplied, answer);
+    if (this.#woken.length > 0) onWake();
   }
 
   /** Repeats all queries that wait, because the state machine has restored another state. */
@@ -194,7 +203,8 @@ export class Reads<Query, Answer> {
   }
 
   #askNew(read: Read<Query, Answer>, index: LogIndex): void {
-    if (read.handler.isBusy?.() !== true) return this.#ask(read, index);
+    if (read.handler.isBusy?.() !== true && this.#hooks.slice?.isOver !== true)
+      return this.#ask(read, index);
     this.#queues.local.push(read);
     this.#hooks.onWake();
   }

@@ -26,6 +26,7 @@ export function loadWhenOpen(
     unflushedBytes: (commandBytes) => durable.unflushedBytes?.(commandBytes) ?? commandBytes,
     reclaim: async (effort) => await durable.reclaim?.(effort),
     checkFiles: async () => await durable.checkFiles?.(),
+    probePool: durable.probePool,
     // The node counts on the space that it frees, so it must not be faked.
     discard: durable.discard?.bind(durable),
     interrupt: () => durable.interrupt?.(),

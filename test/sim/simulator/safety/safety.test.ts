@@ -227,6 +227,7 @@ function leadershipOver(id: string): NonNullable<RaftState["leadership"]> {
     quorumCheckDeadline: 0,
     checkedApplied: 0,
     idleApplyChecks: 0,
+    isCrowded: false,
     round: 0,
     roundWanted: false,
     leaderLeaseWantedUntil: -Infinity,
