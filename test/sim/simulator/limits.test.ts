@@ -30,7 +30,7 @@ const NOT_SHRUNK = {
   "only forgets what can be learned or computed again": `
     cron:OFFSETS endpoints:HINT_FAILURES look-up:NAMES members:ANNOUNCED rate-limit:REMEMBERED`,
   "needs far more workers, failures, members or elections than a run has": `
-    attendance:WORKERS cron:KEPT_DEAD_LETTERS discovery:ADDRESSES healing:REPORTS responses:ADDRESSES,MARKS`,
+    attendance:WORKERS choose-address:ADDRESSES cron:KEPT_DEAD_LETTERS discovery:ADDRESSES healing:REPORTS responses:ADDRESSES,MARKS`,
 };
 
 /** The other constants that `LIMIT` finds. They need no shrinking. */
