@@ -7,6 +7,7 @@
  */
 
 import fs from "node:fs";
+import { devNull } from "node:os";
 import { Worker } from "node:worker_threads";
 import { PRIVATE_FILE } from "../../util/folders.ts";
 
@@ -42,6 +43,9 @@ const IDLE_MS = 10_000;
 
 /** Maximum size in bytes of one read or write. The memory is only used as far as it has been written. */
 const SHARED_BYTES = 4 * 1024 * 1024;
+
+/** Number of file descriptors that must be free to start a thread. */
+const DESCRIPTORS = 8;
 
 interface Thread {
   readonly worker: Worker | undefined;
@@ -124,18 +128,29 @@ function takeThread(): Thread {
     clearTimeout(timer);
     if (thread.end === undefined) return thread;
   }
+  checkDescriptors();
   const shared = new Uint8Array(new SharedArrayBuffer(SHARED_BYTES));
   // Without the flags and the variables of the process, its preloads do not run again.
   const options = { eval: true, execArgv: [], env: {}, name: "quorate log", workerData: shared };
   const worker = HAS_POOL ? new Worker(PROGRAM, options) : undefined;
   const thread: Thread = { worker, shared };
-  const onEnd = (why: unknown): void =>
-    thread.onReply?.(
-      (thread.end ??= { error: { message: `its thread has ended: ${String(why)}` } }),
-    );
+  const onEnd = (why: unknown): void => {
+    thread.end ??= { error: { message: `its thread has ended: ${String(why)}` } };
+    thread.onReply?.(thread.end);
+  };
   worker?.on("message", (reply: Reply) => thread.onReply?.(reply));
   worker?.on("error", onEnd).on("exit", onEnd);
   return thread;
+}
+
+/** Throws if too few descriptors are free. A thread whose start fails for that reason does not give all of them back. */
+function checkDescriptors(): void {
+  const taken: number[] = [];
+  try {
+    while (taken.length < DESCRIPTORS) taken.push(fs.openSync(devNull, "r"));
+  } finally {
+    for (const fd of taken) fs.closeSync(fd);
+  }
 }
 
 async function callIn<Name extends keyof Results>(
