@@ -6,8 +6,9 @@ import type { Busyness, ProcessUsage } from "./process-usage.ts";
 import { sum } from "./statistics.ts";
 
 /** Resources are `undefined` if the operating system does not report them. */
-export interface Measured extends Pick<LoadResult, "latency" | "failed" | "failure"> {
+export interface Measured extends Pick<LoadResult, "latency" | "failed" | "rejected" | "failure"> {
   readonly perSecond: number;
+  readonly offeredPerSecond?: number | undefined;
   /** Processor time of all servers per operation. Includes an embedded load. */
   readonly serversMicros: number | undefined;
   /** Processor time of the load process per operation. */
@@ -30,7 +31,7 @@ export interface Sample {
 }
 
 export function measuredOf(result: LoadResult, begin: Sample, end: Sample): Measured {
-  const { count, elapsedMs, failed, failure, latency } = result;
+  const { count, elapsedMs, failed, rejected, offered, failure, latency } = result;
   const each = (amount: number | undefined): number | undefined =>
     amount === undefined || count === 0 ? undefined : amount / count;
   const used = end.servers.flatMap((usage, at) => microsBetween(begin.servers[at], usage) ?? []);
@@ -38,6 +39,8 @@ export function measuredOf(result: LoadResult, begin: Sample, end: Sample): Meas
   const ended = end.servers.filter((usage, at) => usage === undefined && begin.servers[at]).length;
   return {
     perSecond: (count / elapsedMs) * 1000,
+    offeredPerSecond: offered && (offered / elapsedMs) * 1000,
+    rejected,
     serversMicros: each(used.length > 0 ? sum(used) : undefined),
     clientsMicros: each(microsBetween(begin.load, end.load)),
     diskBytes: each(end.diskBytes > 0 ? end.diskBytes - begin.diskBytes : undefined),

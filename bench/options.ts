@@ -23,6 +23,7 @@ export const SECTIONS = [
   "failover-frozen",
   "failover-embed",
   "elections",
+  "overload",
   "transfer",
   "single-jobs",
   "workflows",
@@ -89,6 +90,8 @@ export interface Plan {
   readonly kills: number;
   /** Number of short pauses of the leader. */
   readonly pauses: number;
+  /** Duration of each load of the section `overload`. */
+  readonly overloadMs: number;
   /** Size of the state that a new member gets. Members send a snapshot only if their log has had more than 64 MiB. */
   readonly stateMiB: number;
   /** Numbers of entries in the log, of keys in the store, and of finished jobs, in ascending order. */
@@ -128,6 +131,7 @@ export const DEFAULT: Plan = {
   rounds: 5,
   kills: 5,
   pauses: 20,
+  overloadMs: 10_000,
   stateMiB: 128,
   entries: [10_000, 100_000],
   watchers: 1000,
@@ -155,6 +159,7 @@ const QUICK: Omit<Plan, "sections"> = {
   rounds: 1,
   kills: 1,
   pauses: 1,
+  overloadMs: 300,
   stateMiB: 1,
   entries: [1000],
   watchers: 20,

@@ -112,7 +112,8 @@ export class Run {
   async measure(system: System, job: Partial<Job>): Promise<Measured> {
     const { warmUpMs, measureMs } = this.plan;
     const measured = await system.measure({ ...JOB, warmUpMs, measureMs, ...job });
-    this.recordFailures(system, measured);
+    // A job with a time limit is meant to have failures, and its section reports them.
+    if (job.timeoutMs === undefined) this.recordFailures(system, measured);
     this.#watch.measured(measured.othersCores);
     return measured;
   }

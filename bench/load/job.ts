@@ -42,6 +42,8 @@ export interface Job {
   readonly concurrency: number;
   /** Operations per second of an open loop, which replaces the closed one. */
   readonly perSecond?: number;
+  /** Time limit of a `put` of quorate or etcd. With it, an open loop never waits for answers before it sends more. */
+  readonly timeoutMs?: number;
   /** Number of shared connections. An embedded load has none. */
   readonly connections: number;
   /** Size of the value of a `put`. */
@@ -85,6 +87,10 @@ export interface LoadResult {
    */
   readonly latency: Counts;
   readonly failed: number;
+  /** Number of failed operations that certainly had no effect. */
+  readonly rejected?: number | undefined;
+  /** Number of operations that an open loop with `timeoutMs` has begun within `elapsedMs`. */
+  readonly offered?: number | undefined;
   /** Message of the first error. */
   readonly failure?: string | undefined;
   /** Size of the JavaScript objects and buffers of a member that has collected its garbage. */

@@ -10,7 +10,7 @@ import type { Moments } from "./tally.ts";
 import { Keys, Values } from "./target.ts";
 import type { Outcome, Target } from "./target.ts";
 
-/** Maximum number of operations in flight. Further ones wait, and their latency includes the wait. */
+/** Maximum number of operations in flight, unless they have a time limit. Further ones wait, and their latency includes the wait. */
 const MAX_OUTSTANDING = 4096;
 
 /** Maximum time to wait for responses after the end. */
@@ -30,6 +30,8 @@ export class OpenLoop implements Outcome {
   readonly #values: Values;
   readonly #intents: (Intent | undefined)[] = [];
   readonly #free: number[] = Array.from({ length: MAX_OUTSTANDING }, (_, token) => token);
+  #tokens = MAX_OUTSTANDING;
+  #offered = 0;
   #nextAt = 0;
 
   constructor(target: Target, job: Job, perSecond: number, moments: Moments) {
@@ -50,7 +52,7 @@ export class OpenLoop implements Outcome {
       await tick();
     }
     const end = performance.now();
-    while (this.#nextAt < end || this.#free.length < MAX_OUTSTANDING) {
+    while (this.#nextAt < end || this.#free.length < this.#tokens) {
       if (performance.now() > end + PATIENCE_MS) {
         this.#tally.failed(new Error("it was not answered in time"));
         break;
@@ -58,7 +60,7 @@ export class OpenLoop implements Outcome {
       this.#sendDue(end);
       await tick();
     }
-    return this.#tally.result;
+    return { ...this.#tally.result, offered: this.#offered };
   }
 
   done(token: number): void {
@@ -77,6 +79,9 @@ export class OpenLoop implements Outcome {
     while (this.#nextAt < now) {
       const token = this.#free.pop();
       if (token === undefined) return;
+      if (this.#free.length === 0 && this.#job.timeoutMs !== undefined)
+        this.#free.push(this.#tokens++);
+      if (this.#tally.isMeasuring) this.#offered += 1;
       this.#intents[token] = { at: this.#nextAt, counts: this.#counts };
       this.#nextAt += this.#gapMs;
       const key = this.#keys.next();

@@ -1,5 +1,6 @@
 /** Counts the operations of a load during the warm-up, the measurement and the time after it. */
 
+import { isRaftError } from "../../src/raft/errors.ts";
 import { Histogram } from "./histogram.ts";
 import type { Job, LoadResult } from "./job.ts";
 
@@ -17,6 +18,7 @@ export class Tally {
   #endedAt = 0;
   #answered = 0;
   #failed = 0;
+  #rejected = 0;
   #failure: string | undefined;
 
   constructor(job: Job, moments: Moments) {
@@ -62,6 +64,7 @@ export class Tally {
 
   failed(error: unknown): void {
     this.#failed += 1;
+    if (isRaftError(error) && error.outcome === "rejected") this.#rejected += 1;
     this.#failure ??= error instanceof Error ? error.message : String(error);
   }
 
@@ -71,6 +74,7 @@ export class Tally {
       elapsedMs: this.#endedAt - this.#beganAt,
       latency: this.#latency.counts,
       failed: this.#failed,
+      rejected: this.#rejected,
       failure: this.#failure,
     };
   }

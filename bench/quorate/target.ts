@@ -18,7 +18,7 @@ export class QuorateTarget implements Target {
   readonly #workflows: Record<string, AddWorkflow> = {};
   #addWorkflow: AddWorkflow | undefined;
   #increment: ((key: string) => Promise<unknown>) | undefined;
-  #lifetime: { readonly ttlMs: number } | undefined;
+  #options: Parameters<Client["put"]>[2];
   #messages: Awaited<ReturnType<typeof messagesOf>> | undefined;
   #query: ((key: string) => Promise<unknown>) | undefined;
 
@@ -29,7 +29,7 @@ export class QuorateTarget implements Target {
   }
 
   async prepare(job: Job): Promise<void> {
-    const { operation, connections } = job;
+    const { operation, connections, ttlMs, timeoutMs } = job;
     const gone = this.#clients.splice(connections);
     while (this.#clients.length < connections) this.#clients.push(this.#connect());
     await Promise.all(gone.map((client) => client.close()));
@@ -41,7 +41,7 @@ export class QuorateTarget implements Target {
       this.#increment = (key) => rows.put(key, { count: 1, text: "x".repeat(100) });
       this.#query = listing(this.#client(0), job.rows, job);
     }
-    this.#lifetime = job.ttlMs === undefined ? undefined : { ttlMs: job.ttlMs };
+    this.#options = (ttlMs ?? timeoutMs) === undefined ? undefined : { ttlMs, timeoutMs };
     this.#withIds = job.withIds === true;
     await this.#messages?.end();
     this.#messages = job.channel && (await messagesOf(this.#client(0), job.channel === "durable"));
@@ -55,7 +55,7 @@ export class QuorateTarget implements Target {
     if (this.#messages !== undefined) return this.#messages.publish(token, value, outcome);
     const whole = this.#query === undefined ? this.#prefix + key : `counter/texts/${key}`;
     settle(
-      this.#increment?.(key) ?? this.#client(token).put(whole, value, this.#lifetime),
+      this.#increment?.(key) ?? this.#client(token).put(whole, value, this.#options),
       token,
       outcome,
     );

@@ -46,6 +46,7 @@ export function chartsOf(
   figures: readonly Figure[],
   distributions: readonly Distribution[],
 ): Chart[] {
+  if (figures[0]?.section === "overload") return [byOffered(figures)];
   const plotted = figures.filter(
     ({ isDetail, what }) => isDetail !== true || PLOTTED_DETAIL.test(what),
   );
@@ -69,6 +70,22 @@ function byLoad(figures: readonly [Figure, ...Figure[]]): Chart {
         .map((figure) => ({ x: figure.load?.count ?? 0, y: median(figure.clusters.flat()) }))
         .filter(({ y }) => y > 0),
     ),
+  };
+}
+
+/** Linear axes can show a collapse to zero. */
+function byOffered(figures: readonly Figure[]): Chart {
+  const [offered, successful] = ["offered writes/s", "successful writes/s"];
+  return {
+    title: "successful against offered writes",
+    x: { title: offered, scale: "linear" },
+    y: { title: successful, scale: "linear" },
+    series: seriesOf(figures, (own) => {
+      const [xs = [], ys = []] = [offered, successful].map((name) =>
+        own.filter(({ what }) => what === name).map(({ clusters }) => median(clusters.flat())),
+      );
+      return xs.map((x, at) => ({ x, y: ys[at] ?? 0 }));
+    }),
   };
 }
 

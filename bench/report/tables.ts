@@ -26,6 +26,8 @@ export const TITLES: Readonly<Record<Section, string>> = {
   "failover-frozen": "From a SIGSTOP of the leader to the next acknowledged write",
   "failover-embed": "The same for services that call embed; one of the followers writes",
   elections: "Elections that a living leader does not need",
+  overload:
+    "Writes of 16 KiB with a time limit of 2 s, offered below and above the capacity of each system",
   transfer: "The state for a new member, with a round trip of 20 ms",
   "single-jobs": "One job at a time, from enqueue to its handler, in each of several new clusters",
   workflows: "Workflows with five steps, 1,000 at a time, and one member with sleeping workflows",

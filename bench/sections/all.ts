@@ -11,6 +11,7 @@ import * as failover from "./failover.ts";
 import { measureIndexes } from "./indexes.ts";
 import * as loads from "./loads.ts";
 import { measureLog } from "./log.ts";
+import { measureOverload } from "./overload.ts";
 import * as calls from "./service-calls.ts";
 import { measureScans } from "./scans.ts";
 import { measureServiceJobs } from "./service-jobs.ts";
@@ -37,6 +38,7 @@ export const MEASURES: Readonly<Record<Section, Measure>> = {
   "failover-frozen": alone(failover.measureFrozenFailover),
   "failover-embed": alone(failover.measureEmbeddedFailover),
   elections: alone(measureElections),
+  overload: alone(measureOverload),
   transfer: alone(measureTransfer),
   "single-jobs": alone(loads.measureSingleJobs),
   workflows: alone(measureWorkflows),

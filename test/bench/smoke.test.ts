@@ -69,6 +69,7 @@ test("HTTP, locks, jobs, watches, busy clusters, embedded members and the core a
     "failover-busy",
     "failover-embed",
     "elections",
+    "overload",
     "transfer",
     "single-jobs",
     "workflows",

@@ -26,6 +26,8 @@ import (
 
 	pb "go.etcd.io/etcd/etcdserver/etcdserverpb"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 type job struct {
@@ -33,6 +35,7 @@ type job struct {
 	Concurrency   int     `json:"concurrency"`
 	Connections   int     `json:"connections"`
 	PerSecond     float64 `json:"perSecond"`
+	TimeoutMs     float64 `json:"timeoutMs"`
 	ValueBytes    int     `json:"valueBytes"`
 	WarmUpMs      float64 `json:"warmUpMs"`
 	MeasureMs     float64 `json:"measureMs"`
@@ -47,6 +50,8 @@ type result struct {
 	ElapsedMs float64    `json:"elapsedMs"`
 	Latency   [][2]int64 `json:"latency"`
 	Failed    int64      `json:"failed"`
+	Rejected  int64      `json:"rejected"`
+	Offered   int64      `json:"offered"`
 	Failure   string     `json:"failure,omitempty"`
 }
 
@@ -168,6 +173,8 @@ type run struct {
 	latency  histogram
 	answered int64
 	failed   int64
+	rejected int64
+	offered  int64
 	failure  string
 }
 
@@ -176,6 +183,9 @@ func (r *run) operate(worker int) bool {
 	if err != nil {
 		r.mu.Lock()
 		r.failed++
+		if status.Code(err) == codes.ResourceExhausted { // "too many requests"
+			r.rejected++
+		}
 		if r.failure == "" {
 			r.failure = err.Error()
 		}
@@ -201,7 +211,13 @@ func (r *run) request(worker int) error {
 		_, err = client.Range(context.Background(), &pb.RangeRequest{Key: key})
 	} else {
 		at := int(next % periodBytes * int64(r.ValueBytes+1) % periodBytes)
-		_, err = client.Put(context.Background(), &pb.PutRequest{Key: key, Value: r.text[at : at+r.ValueBytes]})
+		ctx := context.Background()
+		if r.TimeoutMs > 0 {
+			limited, cancel := context.WithTimeout(ctx, time.Duration(r.TimeoutMs)*time.Millisecond)
+			defer cancel()
+			ctx = limited
+		}
+		_, err = client.Put(ctx, &pb.PutRequest{Key: key, Value: r.text[at : at+r.ValueBytes]})
 	}
 	return err
 }
@@ -245,12 +261,17 @@ func (r *run) open(workers *sync.WaitGroup) {
 		count bool
 	}
 	intents := make(chan intent, int(r.PerSecond*(r.WarmUpMs+r.MeasureMs)/1000)+1)
-	for worker := 0; worker < maxOutstanding; worker++ {
+	// With a time limit, there are enough workers that no operation waits for one.
+	outstanding := maxOutstanding + int(2*r.PerSecond*r.TimeoutMs/1000)
+	for worker := 0; worker < outstanding; worker++ {
 		workers.Add(1)
 		go func(worker int) {
 			defer workers.Done()
 			own := histogram{}
 			for intent := range intents {
+				if atomic.LoadInt32(&r.phase) == 1 {
+					atomic.AddInt64(&r.offered, 1)
+				}
 				ok := r.operate(worker)
 				if ok && intent.count {
 					own.record(time.Since(intent.at))
@@ -319,7 +340,7 @@ func (l *load) run(j job) (result, error) {
 	count := atomic.LoadInt64(&r.answered)
 	moment("end")
 	workers.Wait()
-	answer := result{Count: int(count), ElapsedMs: float64(elapsed) / 1e6, Failed: r.failed, Failure: r.failure, Latency: r.latency.counts()}
+	answer := result{Count: int(count), ElapsedMs: float64(elapsed) / 1e6, Failed: r.failed, Rejected: r.rejected, Offered: r.offered, Failure: r.failure, Latency: r.latency.counts()}
 	return answer, nil
 }
 
