@@ -109,6 +109,7 @@ const GENTLE = {
   ownRequests: [1, 3],
   itemsPerPart: [1, 2, 3],
   runningBytes: [100, 1000],
+  loggedCommands: [1, 3],
   pacedBytes: [1, 300],
   chunkBytes: [200, 1000],
   chunksInFlight: [2, 3],

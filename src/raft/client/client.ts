@@ -54,7 +54,7 @@ const VERIFY_TIMEOUT_MS = 3_600_000;
  * - `RAFT_TIMEOUT`: the call did not finish within its `timeoutMs`.
  * - `RAFT_ABORTED`: the call was aborted by its `signal`.
  * - `RAFT_STOPPED`: the client was closed.
- * - `RAFT_OVERLOADED`: the client has `maxPending` unfinished calls.
+ * - `RAFT_OVERLOADED`: the client has `maxPending` unfinished calls, or the call has waited too long for its turn.
  * - `RAFT_INVALID_COMMAND`, `RAFT_INVALID_OPTION`: an argument is invalid.
  * - `RAFT_TOO_LARGE`: the command or the query is too large.
  * - `RAFT_SESSION_EXPIRED`: the members have forgotten the client's session, or the result of this command, before the

@@ -16,7 +16,7 @@ import type { ClientLink, Connection, ConnectionHandler } from "../interfaces/tr
 import { decodeResponses } from "../protocol/responses.ts";
 import type { ClientResponse, ClusterInfo, TimelineInfo } from "../protocol/responses.ts";
 import { bodyBytes, encodeRequests } from "../protocol/requests.ts";
-import type { RequestBody } from "../protocol/requests.ts";
+import type { TimedRequest } from "../protocol/requests.ts";
 import { Ring } from "../util/ring.ts";
 import { onAbort, Scope } from "../util/scope.ts";
 
@@ -40,9 +40,8 @@ export interface Route {
 }
 
 /** A request that has no id yet, and the owner that receives the response. */
-export interface OutgoingRequest<Owner> {
+export interface OutgoingRequest<Owner> extends TimedRequest {
   readonly owner: Owner;
-  readonly body: RequestBody;
 }
 
 class SentRequest<Owner> {

@@ -25,6 +25,8 @@ import type { RaftErrorCode } from "../errors.ts";
 import type { ClientSession } from "./session.ts";
 import type { ReadType } from "../protocol/requests.ts";
 import type { ClientSettings } from "./options.ts";
+import { PATIENCE } from "../util/shedding.ts";
+import type { Patience } from "../util/shedding.ts";
 
 export type OperationRequest =
   /** A command for the log, sent in a session. */
@@ -58,15 +60,17 @@ export interface SharedCommand {
 export interface WriteConditions {
   /** The only timeline (`KnownCluster.timeline`) that may receive the command, or `""` if any may. */
   readonly timeline?: string;
-  /** Whether the command goes to the front of the client's queue. Such a command is accepted even if the queue is full. */
+  /** Whether the command passes the waiting ones, in the client and on the member. An overload does not refuse it. */
   readonly isUrgent?: boolean;
+  /** Whether running work depends on the command. It keeps its place in the queue, but an overload does not refuse it. */
+  readonly isVital?: boolean;
   /** Whether the caller has to wait anyway, as for a lock. Such commands have their own queue, so they do not delay other calls. */
   readonly isWaiter?: boolean;
   /** Weight of the command in `maxInFlight`. Default 1. It must be a fraction that binary numbers represent exactly. */
   readonly weight?: number;
   /**
    * Lets the command share a log entry with commands that have the same packer and a different `key`. Do not combine it with `timeline`,
-   * `isUrgent` or `isWaiter`.
+   * `isUrgent`, `isVital` or `isWaiter`.
    */
   readonly packer?: Packer | undefined;
   readonly key?: string | undefined;
@@ -76,6 +80,7 @@ export class WriteRequest {
   readonly type = "write";
   readonly command: Uint8Array;
   readonly isUrgent: boolean;
+  readonly isVital: boolean;
   readonly isWaiter: boolean;
   readonly weight: number;
   readonly packer: Packer | undefined;
@@ -85,6 +90,7 @@ export class WriteRequest {
   constructor(command: Uint8Array, conditions: WriteConditions) {
     this.command = command;
     this.isUrgent = conditions.isUrgent ?? false;
+    this.isVital = conditions.isVital ?? false;
     this.isWaiter = conditions.isWaiter ?? false;
     this.weight = conditions.weight ?? 1;
     this.packer = conditions.packer;
@@ -120,19 +126,22 @@ export class ReadRequest {
 }
 
 /** The kinds of calls. Each kind has its own queue and limits, so that thousands of calls of one kind do not delay the other kinds. */
-export type LaneName = "calls" | "polls" | "waiters";
+export type LaneName = "urgent" | "calls" | "polls" | "waiters";
 
 export function laneOf(request: OperationRequest): LaneName {
-  if (request.type === "write") return request.isWaiter ? "waiters" : "calls";
-  return request instanceof ReadRequest && request.isPoll ? "polls" : "calls";
+  if (request instanceof ReadRequest) return request.isPoll ? "polls" : "calls";
+  if (request.type !== "write" || request.isUrgent) return "urgent";
+  return request.isWaiter ? "waiters" : "calls";
 }
 
-export class Operation {
+export class Operation implements Patience {
   readonly request: OperationRequest;
   /** Time of the call, in milliseconds of the clock. */
   readonly startedAt: number;
   /** Maximum duration of the call, in milliseconds. */
   readonly timeoutMs: number;
+  /** When the call began to wait for its turn. The search for a leader does not count. */
+  since: number;
   /** The operation's position in a `LinkedQueue`. Only the queue changes `isQueued`, `ahead` and `behind`. */
   isQueued = false;
   ahead: Operation | undefined = undefined;
@@ -175,6 +184,7 @@ export class Operation {
     this.request = request;
     this.lane = laneOf(request);
     this.startedAt = startedAt;
+    this.since = startedAt;
     // Rounded for the error message: there is a fraction if a part of the time has passed before this call.
     this.timeoutMs = Math.ceil(timeoutMs);
     this.#accept = accept;
@@ -190,6 +200,10 @@ export class Operation {
   /** When the operation times out, in milliseconds of the clock. */
   get deadline(): number {
     return this.startedAt + this.timeoutMs;
+  }
+
+  get patienceMs(): number {
+    return isVital(this.request) ? Infinity : PATIENCE * (this.deadline - this.since);
   }
 
   /** Weight of the call in its lane's limit of requests in flight. */
@@ -257,12 +271,16 @@ export class Operation {
     this.#settle();
   }
 
-  /** Rejects the call. The outcome of the error covers all attempts. */
-  fail(code: RaftErrorCode, message: string, cause: unknown): void {
-    if (this.#settled) return;
+  /** Returns an error whose outcome covers all attempts. */
+  errorOf(code: RaftErrorCode, message: string, cause: unknown): RaftError {
     const outcome = this.maybeApplied ? "unknown" : "rejected";
+    return new RaftError(code, message, { outcome, cause });
+  }
+
+  /** Rejects the call, which must be unsettled. */
+  fail(error: RaftError): void {
     this.#settle();
-    this.#reject(new RaftError(code, message, { outcome, cause }));
+    this.#reject(error);
   }
 
   #settle(): void {
@@ -281,10 +299,12 @@ export type RequestOwner = Operation | SharedCommand | "session" | "check" | "pi
 
 /** Returns the calls in `owners`, including those inside a `SharedCommand`. Skips the client's own requests, such as pings. */
 export function callsOf(owners: readonly RequestOwner[] = []): Operation[] {
-  return owners.flatMap((owner) => {
-    if (typeof owner === "string") return [];
-    return owner instanceof Operation ? owner : owner.calls;
-  });
+  // `flatMap` is many times slower.
+  const calls: Operation[] = [];
+  for (const owner of owners)
+    if (owner instanceof Operation) calls.push(owner);
+    else if (typeof owner !== "string") calls.push(...owner.calls);
+  return calls;
 }
 
 export function isUnsettled(owner: RequestOwner): owner is Operation {
@@ -306,8 +326,10 @@ export function isForStateMachine({ type }: OperationRequest): boolean {
   return type !== "status" && type !== "leader" && type !== "members";
 }
 
-export function isUrgent(request: OperationRequest): boolean {
-  return request.type === "write" && request.isUrgent;
+/** Returns whether the request keeps waiting during an overload. */
+export function isVital(request: OperationRequest): boolean {
+  if (request instanceof ReadRequest) return request.isPoll;
+  return request.type !== "write" || request.isVital || request.isUrgent;
 }
 
 /** The reaction of a client to the error of a node. */

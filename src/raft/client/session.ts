@@ -14,6 +14,9 @@ interface SessionWrite {
   readonly maybeApplied: boolean;
 }
 
+/** Sequence numbers that only urgent writes may use. Otherwise one slow write and many quick ones would keep a lease from being renewed. */
+const RESERVED_NUMBERS = 64;
+
 export class SessionManager {
   readonly #random: () => number;
   #session: ClientSession | undefined;
@@ -60,13 +63,13 @@ export class SessionManager {
    * the session is full. Returns `"lost"` if the session has expired and an earlier copy may have been executed: the members would not
    * recognize a copy in a new session, so the write could be applied twice.
    */
-  sessionFor(operation: SessionWrite): ClientSession | "wait" | "lost" {
+  sessionFor(operation: SessionWrite, isUrgent: boolean): ClientSession | "wait" | "lost" {
     const session = this.#session;
     if (operation.session !== undefined) {
       if (operation.session === session) return session;
       if (operation.maybeApplied) return "lost";
     }
-    const sequence = session?.start();
+    const sequence = session?.start(isUrgent ? 0 : RESERVED_NUMBERS);
     if (session === undefined || sequence === undefined) return "wait";
     operation.session = session;
     operation.sequence = sequence;
@@ -100,10 +103,10 @@ export class ClientSession {
 
   /**
    * Returns the number for a new command. Returns `undefined` if it would be too far above the lowest outstanding
-   * number: members keep only `DEFAULT_RESULTS_PER_SESSION` results.
+   * number: members keep only `DEFAULT_RESULTS_PER_SESSION` results. `reserved` numbers are left for other commands.
    */
-  start(): number | undefined {
-    if (this.#next - this.#lowest >= DEFAULT_RESULTS_PER_SESSION) return undefined;
+  start(reserved: number = 0): number | undefined {
+    if (this.#next - this.#lowest >= DEFAULT_RESULTS_PER_SESSION - reserved) return undefined;
     const sequence = this.#next;
     this.#next += 1;
     return sequence;

@@ -11,6 +11,7 @@ import type { RaftState } from "../core/state.ts";
 import type { LogIndex, Write } from "../core/types.ts";
 import { isRaftError, messageOf, rejection } from "../errors.ts";
 import type { LeaderHint, RaftError } from "../errors.ts";
+import type { Clock } from "../interfaces/clock.ts";
 import type { CompletionHandler } from "../interfaces/results.ts";
 import type { AgreedTime, StateMachine } from "../interfaces/state-machine.ts";
 import { repeated, Wait } from "../interfaces/waiting.ts";
@@ -19,6 +20,8 @@ import { applyError } from "./failures.ts";
 import { refusalError } from "./proposals.ts";
 import type { TimeSlice } from "./time-slice.ts";
 import { atLimit } from "../util/bounds.ts";
+import { SHED, Shedder } from "../util/shedding.ts";
+import type { Patience } from "../util/shedding.ts";
 
 /** The kinds of reads, which `NodeReadOptions` describes. */
 export type Consistency = "linearizable" | "lease" | "local";
@@ -33,6 +36,8 @@ export interface Read<Query, Answer> {
   readonly query: Query | typeof NO_QUERY;
   readonly handler: CompletionHandler<Answer>;
   readonly requestId: number;
+  /** Only the reads of clients have it. */
+  readonly patience?: Patience | undefined;
   /** Whether the read has the consistency `"local"`. Set by `Reads`. */
   readonly isLocal?: boolean;
 }
@@ -53,6 +58,7 @@ interface ConfirmedReads<Query, Answer> {
 }
 
 interface ReadHooks {
+  readonly clock: Pick<Clock, "now">;
   /** Called if a query finds out that the state is damaged. The node must stop then. */
   readonly onDamage: (error: RaftError) => void;
   /** Called when a query was woken. `answer` must then be called soon. */
@@ -89,6 +95,9 @@ export class Reads<Query, Answer> {
     [];
   /** Number of times that the state was replaced. */
   #restores = 0;
+  /** The reads whose `Wait` is for a turn. */
+  readonly #inLine = new Set<Read<Query, Answer>>();
+  readonly #shedder = new Shedder();
 
   constructor(
     machine: Pick<StateMachine<unknown, Query, Answer>, "query">,
@@ -109,9 +118,9 @@ export class Reads<Query, Answer> {
     if (atLimit("maxReads", this.#size >= this.#maxReads))
       return rejection("RAFT_OVERLOADED", `${this.#size} reads are waiting already`);
     this.#size += 1;
-    const { query, handler, requestId } = given;
+    const { query, handler, requestId, patience } = given;
     const read: Read<Query, Answer> =
-      consistency === "local" ? { query, handler, requestId, isLocal: true } : given;
+      consistency === "local" ? { query, handler, requestId, patience, isLocal: true } : given;
     if (index === undefined) this.#queues[consistency].push(read);
     else this.#confirmed.push({ index, reads: [read] });
     return undefined;
@@ -145,6 +154,7 @@ export class Reads<Query, Answer> {
       this.#confirmed = this.#confirmed.filter((each) => !isReady(each));
       for (const { reads } of ready) for (const read of reads) this.#askNew(read, lastApplied);
     }
+    if (this.#queues.local.length + this.#inLine.size > 0) this.#shed();
     if (this.#woken.length === 0) return;
     // New queries must not use up the time of these. An `answer` is meant for the present state.
     slice?.begin();
@@ -157,6 +167,7 @@ export class Reads<Query, Answer> {
   /** Repeats all queries that wait, because the state machine has restored another state. */
   onRestored(): void {
     this.#restores += 1;
+    this.#inLine.clear();
     for (const wait of this.#waiting.values()) wait.cancel();
     const idle = [...this.#waiting.keys()].filter((read) => !this.#running.has(read));
     this.#woken = idle.map((read) => ({ read, answer: undefined }));
@@ -179,6 +190,16 @@ export class Reads<Query, Answer> {
     for (const reads of waiting) this.#fail(reads, error);
   }
 
+  #shed(): void {
+    this.#shedder.search(this.#hooks.clock.now(), (isLate) => {
+      for (const read of this.#inLine) if (isLate(read.patience)) this.#fail([read], SHED);
+      for (const read of this.#takeQueue("local")) {
+        if (isLate(read.patience)) this.#fail([read], SHED);
+        else this.#queues.local.push(read);
+      }
+    });
+  }
+
   #takeQueue(consistency: Consistency): readonly Read<Query, Answer>[] {
     const reads = this.#queues[consistency];
     if (reads.length > 0) this.#queues[consistency] = [];
@@ -193,6 +214,7 @@ export class Reads<Query, Answer> {
       return;
     }
     this.#waiting.delete(read);
+    this.#inLine.delete(read);
     this.#running.delete(read);
     wait.cancel();
   }
@@ -245,7 +267,9 @@ export class Reads<Query, Answer> {
     }
     const isFirst = !this.#waiting.has(read);
     this.#waiting.set(read, result);
+    if (result.isForTurn) this.#inLine.add(read);
     result.listen((answer) => {
+      this.#inLine.delete(read);
       this.#woken.push({ read, answer });
       this.#hooks.onWake();
     });
@@ -260,7 +284,7 @@ export class Reads<Query, Answer> {
 
   #onQueryFailed(read: Read<Query, Answer>, cause: unknown): void {
     if (isRaftError(cause, "RAFT_OVERLOADED"))
-      return this.#fail([read], rejection(cause.code, cause.message));
+      return this.#fail([read], cause === SHED ? SHED : rejection(cause.code, cause.message));
     const isDisk = isRaftError(cause, "RAFT_STORAGE_FAILED");
     if (!isDisk && !isRaftError(cause, "RAFT_CORRUPT"))
       return this.#fail([read], queryError(cause));

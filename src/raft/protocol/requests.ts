@@ -4,12 +4,14 @@
  *
  * ```
  * 0         1                              5
- * | version | number of requests (32 bits) | request ...       a frame
- * | kind | id (64 bits) | body length (32 bits) | body |       a request; integers are big-endian
+ * | version | number of requests (32 bits) | request ...                            a frame
+ * | kind | id (64 bits) | patience (32 bits) | body length (32 bits) | body |       a request; integers are big-endian
  * ```
  *
  * The ids of a connection increase. The response to a request repeats its id. The body of a proposal is the command. The other
  * bodies are MessagePack. A witness comes before its query: `| term (64 bits) | length of the id (16 bits) | id |`.
+ *
+ * The patience is the time in milliseconds for which a command or a query may wait for its turn (`util/shedding.ts`). 0 means no limit.
  */
 
 import { decode, encode } from "../codec/msgpack.ts";
@@ -64,8 +66,17 @@ type RequestOf<Command, Query> =
 /** A request that has no id yet. The query is already encoded in MessagePack. */
 export type RequestBody = RequestOf<SessionCommand, Uint8Array>;
 
+/** A request to send. Without `patienceMs`, it may wait for any time. */
+export interface TimedRequest {
+  readonly body: RequestBody;
+  readonly patienceMs?: number;
+}
+
+/** The patience of a command that passes the waiting ones, and is never refused. */
+export const URGENT: number = 2 ** 32 - 1;
+
 /** A received request. The command is still encoded. No other unanswered request of the connection has the same id. */
-export type ClientRequest = { readonly id: number } & (
+export type ClientRequest = { readonly id: number; patienceMs?: number } & (
   | Exclude<RequestOf<Uint8Array, unknown>, { readonly type: ReadType }>
   /** A read. `bytes` is the size of its encoded query. */
   | (ReadOf<unknown> & { readonly bytes?: number })
@@ -96,14 +107,14 @@ const KNOWN_KINDS: ReadonlySet<number> = new Set(Object.values(KINDS));
 export const MAX_QUERY_BYTES: number = 16 * 1024;
 
 const FRAME_HEAD_BYTES = 5;
-const REQUEST_HEAD_BYTES = 13;
+const REQUEST_HEAD_BYTES = 17;
 const WITNESS_HEAD_BYTES = 10;
 /** Size of the body of a backup request, which is the number of a part. */
 const PART_BYTES = 8;
 
 /** Encodes requests in their order, in as few frames as the limits allow. The requests get consecutive ids, starting at `firstId`. */
 export function encodeRequests(
-  requests: readonly { readonly body: RequestBody }[],
+  requests: readonly TimedRequest[],
   firstId: number,
 ): readonly Uint8Array[] {
   const frames: Uint8Array[] = [];
@@ -137,6 +148,7 @@ export function decodeRequests(frame: Uint8Array): readonly ClientRequest[] {
   for (let queryBytes = 0; requests.length < count;) {
     const kind = reader.byte();
     const id = reader.integer();
+    const patienceMs = reader.uint32();
     const body = reader.bytes(reader.uint32());
     // Decoded queries can be fifty times as large.
     if (
@@ -147,7 +159,9 @@ export function decodeRequests(frame: Uint8Array): readonly ClientRequest[] {
       throw badFrame(`contains queries of more than ${TARGET_FRAME_BYTES} bytes`);
     // A view would keep all of a large frame in memory. The client of this package sends each large request alone.
     const needsCopy = count > 1 && frame.length > TARGET_FRAME_BYTES;
-    requests.push(requestFrom(kind, id, needsCopy ? new Uint8Array(body) : body));
+    const request = requestFrom(kind, id, needsCopy ? new Uint8Array(body) : body);
+    if (patienceMs > 0) request.patienceMs = patienceMs;
+    requests.push(request);
   }
   if (!reader.isAtEnd) throw badFrame(`contains more than the announced ${count} requests`);
   return requests;
@@ -193,19 +207,16 @@ export function memberRequestFrom(value: unknown): MemberRequest {
   return unpackChecked(memberRequestRule, "request to change members", value);
 }
 
-function frameOf(
-  requests: readonly { readonly body: RequestBody }[],
-  firstId: number,
-  bytes: number,
-): Uint8Array {
+function frameOf(requests: readonly TimedRequest[], firstId: number, bytes: number): Uint8Array {
   const writer = new ByteWriter(bytes);
   writer.byte(PROTOCOL_VERSION);
   writer.uint32(requests.length);
   let id = firstId;
-  for (const { body } of requests) {
+  for (const { body, patienceMs = Infinity } of requests) {
     const witness = body.type === "read" ? body.witness : undefined;
     writer.byte(KINDS[witness === undefined ? body.type : "witnessed-read"]);
     writer.integer(id);
+    writer.uint32(patienceMs > URGENT ? 0 : Math.max(1, Math.ceil(patienceMs)));
     writer.uint32(bodyBytes(body));
     if (witness !== undefined) {
       const length = Buffer.byteLength(witness.id);

@@ -30,9 +30,10 @@ import type { LogIndex, Term } from "../core/types.ts";
 import { ERROR_CODES, RaftError } from "../errors.ts";
 import type { LeaderHint } from "../errors.ts";
 import { oneOf, optional } from "../util/check-options.ts";
+import { SHED } from "../util/shedding.ts";
 
 /** Version of the protocol, at the start of every frame. Frames with another version are rejected. */
-export const PROTOCOL_VERSION: number = 13;
+export const PROTOCOL_VERSION: number = 14;
 
 /** Maximum size of a frame with several requests or responses, in bytes. A frame with only one can be larger. */
 export const TARGET_FRAME_BYTES: number = 128 * 1024;
@@ -111,9 +112,10 @@ interface WaitingInfo {
 /** An item in a frame of a node. */
 export type NodeItem = ClientResponse | WaitingInfo | ClusterInfo | TimelineInfo;
 
-/** The codes that start an encoded `DoneResponse` and `TimelineInfo`. These two items are frequent, so they are sent as arrays. */
+/** The codes that start an encoded `DoneResponse`, `TimelineInfo`, and response with `SHED`. These items are frequent, so they are sent as arrays. */
 const DONE = 0;
 const TIMELINE = 1;
+const LATE = 2;
 
 export const leaderHintRule = namedFields({
   id: anyText,
@@ -127,7 +129,7 @@ export const successorRule = namedFields({
   leader: leaderHintRule,
 });
 
-/** The wire format of all items except `DoneResponse` and `TimelineInfo`. They are sent as maps. */
+/** The wire format of all other items. They are sent as maps. */
 const itemRule = variants({
   failed: {
     id: natural,
@@ -215,6 +217,7 @@ function packItem(item: NodeItem): unknown {
   if (item.type === "cluster")
     return { ...item, addresses: item.addresses.slice(0, MAX_ADDRESSES) };
   if (item.type !== "failed") return item;
+  if (item.error === SHED) return [LATE, item.id];
   const { code, message, outcome, leader } = item.error;
   return { type: "failed", id: item.id, code, message, outcome, leader };
 }
@@ -234,10 +237,12 @@ function itemFrom(packed: unknown): NodeItem {
   };
 }
 
-function frequentItemFrom(parts: readonly unknown[]): DoneResponse | TimelineInfo {
+function frequentItemFrom(parts: readonly unknown[]): ClientResponse | TimelineInfo {
   const [code, first, second, value] = parts;
   if (code === DONE && parts.length === 4)
     return { type: "done", id: naturalFrom(first), index: naturalFrom(second), value };
+  if (code === LATE && parts.length === 2)
+    return { type: "failed", id: naturalFrom(first), error: SHED };
   if (code !== TIMELINE) throw badFrame("contains an invalid response");
   const marks = arrayFrom(second).map((mark) => {
     const [index, hash] = arrayFrom(mark);

@@ -1,13 +1,18 @@
 /**
- * Lets the large commands of all clients take turns. Only a few megabytes are on their way through the log at a time, so that reads, pings
- * and small commands stay quick. The others wait here, where no work is wasted if their callers give up.
+ * Lets the commands of all clients take turns. A command in the log cannot be taken back, and it delays all reads, pings and renewals of
+ * leases. So the log only gets a few megabytes at a time, and as many commands as it applies in a fraction of a second. The others wait
+ * here, where no work is wasted if they are refused or their callers give up.
  *
- * The commands of one connection keep their order.
+ * The commands of one connection keep their order, except for urgent ones.
  */
 
+import type { RaftError } from "../errors.ts";
+import { URGENT } from "../protocol/requests.ts";
 import type { Clock } from "../interfaces/clock.ts";
 import type { Bounds } from "../util/bounds.ts";
 import { atLimit } from "../util/bounds.ts";
+import { SHED, Shedder } from "../util/shedding.ts";
+import type { Patience } from "../util/shedding.ts";
 
 /** A command counts as large from this part of `Bounds.runningBytes` on: 1 KiB by default. */
 const LARGE_PART = 1 / 4096;
@@ -15,12 +20,59 @@ const LARGE_PART = 1 / 4096;
 /** A turn ends after this part of `Bounds.runningBytes`. With one command per turn, the largest commands would starve the others. */
 const TURN_PART = 1 / 16;
 
+/** Time in milliseconds that a command should take through the log, unless the disks or the network are slower. */
+const TARGET_MS = 200;
+
+/** The minimum of the window, as a part of its first size. */
+const MIN_PART = 1 / 16;
+
+/** A command counts once in the window for this many writes, because writes that share a command are cheap. */
+const WRITES_PER_WEIGHT = 8;
+
+/** The connection to which a queue belongs. */
+interface Owner {
+  readonly run: (command: Uint8Array, id: number, patience: Patience) => void;
+  readonly fail: (id: number, error: RaftError) => void;
+}
+
 /** The commands of all connections of a member. */
-export interface CommandLoad {
-  runningBytes: number;
-  waitingBytes: number;
+export class CommandLoad {
+  runningBytes = 0;
+  waitingBytes = 0;
+  /** Total weight of the commands on their way through the log. */
+  logged = 0;
+  isTurnDue = false;
+  readonly shedder: Shedder = new Shedder();
   /** The queues with waiting commands, in the order of their turns. */
-  readonly queues: Set<CommandQueue>;
+  readonly queues: Set<CommandQueue> = new Set();
+  /** The limit of `logged`. Like the window of TCP, it grows while commands are quick, and shrinks at most once per round trip. */
+  #window: number;
+  readonly #minWindow: number;
+  /** Time that a command takes if few others are in the log. */
+  #baseMs = 0;
+  #shrunkAt = -Infinity;
+
+  constructor({ loggedCommands }: Bounds) {
+    this.#window = loggedCommands;
+    this.#minWindow = Math.ceil(MIN_PART * loggedCommands);
+  }
+
+  get isLogFull(): boolean {
+    return atLimit("loggedCommands", this.logged >= this.#window);
+  }
+
+  /** Adapts the window to the time that a command has taken through the log. */
+  onApplied(loggedAt: number, now: number, weight: number): void {
+    // This command says nothing about the smaller window.
+    if (loggedAt < this.#shrunkAt) return;
+    const tookMs = now - loggedAt;
+    if (tookMs < this.#baseMs || this.#window === this.#minWindow) this.#baseMs = tookMs;
+    const share = Math.max(TARGET_MS, 2 * this.#baseMs) / tookMs;
+    if (share < 1) {
+      this.#window = Math.max(this.#minWindow, share * Math.min(this.#window, this.logged));
+      this.#shrunkAt = now;
+    } else if (this.queues.size > 0 && this.logged > this.#window / 4) this.#window += weight;
+  }
 }
 
 /** The commands of one connection. */
@@ -28,35 +80,32 @@ export class CommandQueue {
   readonly #load: CommandLoad;
   readonly #clock: Clock;
   readonly #bounds: Bounds;
-  readonly #run: (command: Uint8Array, id: number) => void;
-  /** The waiting commands, and the sizes of the large ones that run, by request id. */
-  readonly #waiting = new Map<number, Uint8Array>();
+  readonly #owner: Owner;
+  /** The waiting commands, the sizes of the large ones that run, and those in the log, by request id. */
+  readonly #waiting = new Map<number, { command: Uint8Array; patience: Patience }>();
   readonly #running = new Map<number, number>();
+  readonly #logged = new Map<number, { at: number; weight: number }>();
   #waitingBytes = 0;
 
-  constructor(
-    load: CommandLoad,
-    clock: Clock,
-    bounds: Bounds,
-    run: (command: Uint8Array, id: number) => void,
-  ) {
+  constructor(load: CommandLoad, clock: Clock, bounds: Bounds, owner: Owner) {
     this.#load = load;
     this.#clock = clock;
     this.#bounds = bounds;
-    this.#run = run;
+    this.#owner = owner;
   }
 
   /** Runs a command now or in its turn. Returns false if there is no room for it. */
-  add(command: Uint8Array, id: number): boolean {
+  add(command: Uint8Array, id: number, patience: Patience): boolean {
     const load = this.#load;
     const isCrowded = load.runningBytes >= this.#bounds.runningBytes || load.queues.size > 0;
-    if (this.#waiting.size === 0 && !(isCrowded && this.#isLarge(command))) {
-      this.#start(command, id);
+    const isBehind = patience.patienceMs !== URGENT && (this.#waiting.size > 0 || load.isLogFull);
+    if (!isBehind && !(isCrowded && this.#isLarge(command))) {
+      this.#start(command, id, patience);
       return true;
     }
     const bytes = Math.max(4 * this.#waitingBytes, load.waitingBytes);
     if (atLimit("waitingCommandBytes", bytes >= this.#bounds.waitingCommandBytes)) return false;
-    this.#waiting.set(id, command);
+    this.#waiting.set(id, { command, patience });
     this.#count(command.length);
     load.queues.add(this);
     return true;
@@ -64,7 +113,7 @@ export class CommandQueue {
 
   /** Removes a command if it still waits. Returns whether it did. */
   withdraw(id: number): boolean {
-    const command = this.#waiting.get(id);
+    const command = this.#waiting.get(id)?.command;
     if (command === undefined) return false;
     this.#waiting.delete(id);
     this.#count(-command.length);
@@ -76,38 +125,66 @@ export class CommandQueue {
     for (const id of this.#waiting.keys()) this.withdraw(id);
   }
 
+  /** Must be called when a command goes directly to the log. A `Rewriter` has a queue of its own. */
+  onLogged(id: number, writes: number): void {
+    const weight = 1 + Math.floor(writes / WRITES_PER_WEIGHT);
+    this.#logged.set(id, { at: this.#clock.now(), weight });
+    this.#load.logged += weight;
+  }
+
   /** Must be called when a command that has run has its result or has failed. */
-  onEnd(id: number): void {
-    const bytes = this.#running.get(id);
-    if (bytes === undefined) return;
+  onEnd(id: number, isApplied: boolean): void {
+    const load = this.#load;
+    const logged = this.#logged.get(id);
+    if (logged !== undefined) {
+      if (isApplied) load.onApplied(logged.at, this.#clock.now(), logged.weight);
+      load.logged -= logged.weight;
+      this.#logged.delete(id);
+    }
+    load.runningBytes -= this.#running.get(id) ?? 0;
     this.#running.delete(id);
-    this.#load.runningBytes -= bytes;
+    if (load.queues.size === 0 || load.isTurnDue) return;
+    load.isTurnDue = true;
     // Not at once, because a command can fail while it starts.
-    if (this.#load.queues.size > 0) this.#clock.soon(() => this.#startNext());
+    this.#clock.soon(() => {
+      load.isTurnDue = false;
+      if (isApplied) this.#shed();
+      this.#startNext();
+    });
+  }
+
+  #shed(): void {
+    this.#load.shedder.search(this.#clock.now(), (isLate) => {
+      for (const queue of this.#load.queues)
+        for (const [id, { patience }] of queue.#waiting)
+          if (isLate(patience) && queue.withdraw(id)) queue.#owner.fail(id, SHED);
+    });
   }
 
   #startNext(): void {
-    const { queues } = this.#load;
+    const load = this.#load;
     // The loop comes back to a queue that it has added again.
-    for (const queue of queues) {
-      if (atLimit("runningBytes", this.#load.runningBytes >= this.#bounds.runningBytes)) return;
-      let room = TURN_PART * this.#bounds.runningBytes;
-      for (const [id, command] of queue.#waiting) {
-        if (room <= 0 && this.#isLarge(command)) break;
+    for (const queue of load.queues) {
+      if (load.isLogFull) return;
+      const isFull = atLimit("runningBytes", load.runningBytes >= this.#bounds.runningBytes);
+      const { size } = queue.#waiting;
+      let room = isFull ? 0 : TURN_PART * this.#bounds.runningBytes;
+      for (const [id, { command, patience }] of queue.#waiting) {
+        if (load.isLogFull || (room <= 0 && this.#isLarge(command))) break;
         room -= command.length;
         queue.withdraw(id);
-        queue.#start(command, id);
+        queue.#start(command, id, patience);
       }
-      if (queues.delete(queue)) queues.add(queue);
+      if (queue.#waiting.size < size && load.queues.delete(queue)) load.queues.add(queue);
     }
   }
 
-  #start(command: Uint8Array, id: number): void {
+  #start(command: Uint8Array, id: number, patience: Patience): void {
     if (this.#isLarge(command)) {
       this.#running.set(id, command.length);
       this.#load.runningBytes += command.length;
     }
-    this.#run(command, id);
+    this.#owner.run(command, id, patience);
   }
 
   #isLarge({ length }: Uint8Array): boolean {

@@ -1,5 +1,5 @@
 /**
- * Serves one client connection on a node. Requests are passed to the node as soon as they arrive, except that large commands take turns
+ * Serves one client connection on a node. Requests are passed to the node as soon as they arrive, except that commands take turns
  * (`command-queue.ts`). The connection itself is the handler for all results, so that a command needs neither a promise nor a closure.
  *
  * Limits protect the node from its clients. New requests are refused with `RAFT_OVERLOADED` if the connection has too many unanswered
@@ -32,6 +32,7 @@ import type { SessionResult } from "../protocol/sessions.ts";
 import { Outbox } from "./outbox.ts";
 import type { ClientHost, ClientServer, ClientServerOptions, Reader } from "./server.ts";
 import { version } from "../util/version.ts";
+import type { Patience } from "../util/shedding.ts";
 
 const CONSISTENCY = {
   read: "linearizable",
@@ -132,9 +133,10 @@ export class ServedConnection<Query, Result, Answer>
     this.#options = options;
     this.#maxOutstanding = options.maxOutstanding ?? 1024;
     this.#bounds = bounds;
-    this.#commands = new CommandQueue(server.load, clock, bounds, (command, id) =>
-      this.#propose(command, id),
-    );
+    this.#commands = new CommandQueue(server.load, clock, bounds, {
+      run: (command, id, patience) => this.#propose(command, id, patience),
+      fail: (id, error) => this.#fail(id, error),
+    });
     server.onOpen(this);
     this.#backup = new BackupSender((isLocal) => host.capture(isLocal), clock);
     this.#guard = new Guard(connection, host.logger, options.rights);
@@ -155,11 +157,13 @@ export class ServedConnection<Query, Result, Answer>
 
   /** Handles the requests in a frame. Throws if the frame is invalid, which closes the connection. */
   onFrame(frame: Uint8Array): void {
+    const since = this.#options.clock.now();
     for (const request of decodeRequests(frame)) {
       if (request.id <= this.#lastId)
         throw badFrame(`has the request id ${request.id} after ${this.#lastId}; ids must increase`);
       this.#lastId = request.id;
-      if (!this.#closed) this.#accept(request);
+      if (!this.#closed)
+        this.#accept(request, { since, patienceMs: request.patienceMs ?? Infinity });
     }
   }
 
@@ -181,7 +185,7 @@ export class ServedConnection<Query, Result, Answer>
   }
 
   completed(requestId: number, index: LogIndex, result: Result): void {
-    this.#server.writes.onAnswer(this.#endCommand(requestId));
+    this.#server.writes.onAnswer(this.#endCommand(requestId, true));
     const { errorIn } = this.#options;
     const outcome = result as SessionResult<unknown>;
     const error = errorIn && outcome.type === "applied" ? errorIn(outcome.result) : undefined;
@@ -192,13 +196,13 @@ export class ServedConnection<Query, Result, Answer>
   }
 
   failed(requestId: number, error: RaftError): void {
-    this.#server.writes.onFailure(this.#endCommand(requestId));
+    this.#server.writes.onFailure(this.#endCommand(requestId, false));
     this.#fail(requestId, error);
   }
 
   /** Returns the number of writes in the command. */
-  #endCommand(id: number): number {
-    this.#commands.onEnd(id);
+  #endCommand(id: number, isApplied: boolean): number {
+    this.#commands.onEnd(id, isApplied);
     const writes = this.#packs.get(id);
     if (writes !== undefined) this.#packs.delete(id);
     return writes ?? 1;
@@ -254,7 +258,7 @@ export class ServedConnection<Query, Result, Answer>
     else this.#fail(id, kind === "result" ? NO_ROOM_FOR_RESULT : NO_ROOM_FOR_ANSWER);
   }
 
-  #accept(request: ClientRequest): void {
+  #accept(request: ClientRequest, patience: Patience): void {
     if (request.type === "cancel") return this.#cancel(request.id, request.query);
     const refusal = this.#refusal() ?? this.#guard.check(request);
     if (refusal !== undefined) {
@@ -264,13 +268,13 @@ export class ServedConnection<Query, Result, Answer>
     switch (request.type) {
       case "propose":
         this.#outstanding += 1;
-        if (!this.#commands.add(request.command, request.id))
+        if (!this.#commands.add(request.command, request.id, patience))
           this.#fail(request.id, NO_ROOM_FOR_COMMAND);
         return;
       case "read":
       case "lease-read":
       case "local-read":
-        this.#read(request);
+        this.#read(request, patience);
         return;
       case "status": {
         const status = {
@@ -312,22 +316,26 @@ export class ServedConnection<Query, Result, Answer>
     }
   }
 
-  #propose(command: Uint8Array, id: number): void {
+  #propose(command: Uint8Array, id: number, patience: Patience): void {
     const { patient } = this.#server;
     if (this.#options.canWait?.(command) === true)
-      return patient.add(() => this.#submit(command, id));
+      return patient.add(() => this.#submit(command, id, patience));
     patient.submitAll();
-    this.#submit(command, id);
+    this.#submit(command, id, patience);
   }
 
-  #submit(received: Uint8Array, id: number): void {
+  #submit(received: Uint8Array, id: number, patience: Patience): void {
     const command = this.#guard.attributed(this.#options.complete?.(received) ?? received);
     const writes = this.#options.writesIn?.(command) ?? 1;
     if (writes !== 1) this.#packs.set(id, writes);
     this.#server.writes.onRequest(writes);
     const rewriter = this.#options.rewriters?.find((each) => each.wants(command));
-    if (rewriter === undefined) return this.#host.submitEncoded(command, this, id);
-    rewriter.add({ bytes: command, handler: this, id, isAbandoned: () => this.#closed });
+    if (rewriter !== undefined) {
+      const isAbandoned = (): boolean => this.#closed;
+      return rewriter.add({ bytes: command, handler: this, id, patience, isAbandoned });
+    }
+    this.#commands.onLogged(id, writes);
+    this.#host.submitEncoded(command, this, id);
   }
 
   #ping(id: number): void {
@@ -374,11 +382,11 @@ export class ServedConnection<Query, Result, Answer>
     );
   }
 
-  #read(request: ClientRequest & { readonly type: ReadType }): void {
+  #read(request: ClientRequest & { readonly type: ReadType }, patience: Patience): void {
     const { id, type, query: value, bytes = 0, witness } = request;
     let query: Query;
     try {
-      query = this.#options.parseQuery(value, this.#reader);
+      query = this.#options.parseQuery(value, this.#reader, patience);
     } catch (error) {
       if (!isRaftError(error)) throw error;
       this.#respond({ type: "failed", id, error });
@@ -386,8 +394,9 @@ export class ServedConnection<Query, Result, Answer>
     }
     if (!this.#begin(id, bytes + (this.#options.overheadOf?.(query) ?? 0))) return;
     this.#server.reads.onRequest();
-    if (witness === undefined) this.#host.submitRead(query, this.#reads, id, CONSISTENCY[type]);
-    else this.#host.submitWitnessed(query, this.#reads, id, witness);
+    if (witness === undefined)
+      this.#host.submitRead(query, this.#reads, id, CONSISTENCY[type], patience);
+    else this.#host.submitWitnessed(query, this.#reads, id, witness, patience);
   }
 
   /** Counts a query of this size until it is answered. Refuses it and returns false if there is no room. */

@@ -26,11 +26,13 @@ export const BOUNDS = {
   /** Maximum bytes of a client's requests in flight, so that they fit in the send queue. Only the last request may exceed the limit. */
   bytesInFlight: 16 * 2 ** 20,
   /**
-   * Maximum number of a client's polls in flight, and likewise of its commands that wait for a lock. Neither counts toward `maxInFlight`.
+   * Maximum number of a client's polls in flight, and likewise of its urgent calls and of those that wait for a lock. None counts toward `maxInFlight`.
    */
   othersInFlight: 256,
   /** Bytes of large commands of clients that a member works on at a time. Only the last turn of a connection may exceed the limit. */
   runningBytes: 4 * 2 ** 20,
+  /** Number of commands of clients that a member has in its log without a result, until it has measured how long they take. */
+  loggedCommands: 256,
   /** Bytes of large requests, or of large answers, after which a member lets the event loop handle other events. */
   pacedBytes: 4 * 2 ** 20,
   /** Size in bytes of the chunks in which a snapshot is sent, and the maximum number in flight. They take 4 MiB on each side. */

@@ -24,6 +24,9 @@ const BREAK_TURNS = 3;
 const MAX_HOLD_MS = 1000;
 const CHECK_AFTER_MS = 2;
 
+/** Maximum number of deferred callbacks. Those that are left at a break are wasted, so one for each waiting piece would take quadratic time. */
+const MAX_DEFERRED = 2048;
+
 /** A lease that is in use. */
 interface Renewed {
   /** Returns whether the lease could be lost if the process blocked for a third of its TTL now. */
@@ -45,6 +48,8 @@ class EventLoop {
   /** Queue of callbacks that resume application code. The callbacks from index `#next` on have not run yet. */
   #pieces: (() => void)[] = [];
   #next = 0;
+  /** Number of deferred calls of `#startNext`. */
+  #deferred = 0;
   /** The time at which the first piece of application code started in this event loop turn. */
   #sliceStart: number | undefined;
   /** Total duration of the past slices that took too long. */
@@ -85,8 +90,13 @@ class EventLoop {
   #enqueue<Value>(value: Value): Promise<Value> {
     return new Promise((resolve) => {
       this.#pieces.push(() => resolve(value));
-      if (!this.#isOnBreak) this.#clock.defer(this.#startNext);
+      if (!this.#isOnBreak) this.#deferMore();
     });
+  }
+
+  #deferMore(): void {
+    const wanted = Math.min(MAX_DEFERRED, this.#pieces.length - this.#next);
+    for (; this.#deferred < wanted; this.#deferred += 1) this.#clock.defer(this.#startNext);
   }
 
   /**
@@ -94,6 +104,7 @@ class EventLoop {
    * callbacks.
    */
   readonly #startNext = (): void => {
+    this.#deferred -= 1;
     const piece = this.#pieces[this.#next];
     if (this.#isOnBreak || piece === undefined) return;
     const now = this.#clock.now();
@@ -109,6 +120,7 @@ class EventLoop {
       this.#pieces = this.#pieces.slice(this.#next);
       this.#next = 0;
     }
+    this.#deferMore();
     piece();
   };
 
@@ -147,6 +159,6 @@ class EventLoop {
     if (count > 0 && this.#mustHold(clock.now()))
       return void clock.setTimer(CHECK_AFTER_MS, () => this.#resumeAfter(0));
     this.#isOnBreak = false;
-    for (let at = 0; at < count; at += 1) clock.defer(this.#startNext);
+    this.#deferMore();
   }
 }

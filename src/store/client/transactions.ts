@@ -45,6 +45,7 @@ import type {
 } from "../protocol/new-jobs.ts";
 import { storedOperation } from "./keys.ts";
 import type { Table, TableInTransaction, TableWrites } from "./table.ts";
+import { turnOf } from "./turns.ts";
 import type { Place, Seen, Turns } from "./turns.ts";
 import { pause } from "../../raft/util/scope.ts";
 import { expiryIn } from "../protocol/keys.ts";
@@ -278,7 +279,7 @@ export class TransactionCall {
   async #read(key: string): Promise<Seen> {
     const { calls, turns } = this.#shared;
     // New transactions could otherwise overtake those that wait, again and again.
-    if (this.#place === undefined && turns.hasLine(key)) await this.#join(key).wait.ended();
+    if (this.#place === undefined && turns.hasLine(key)) await turnOf(this.#join(key));
     const options = this.#rest();
     if (this.#place?.key === key) {
       const { seen } = this.#place;
@@ -335,7 +336,7 @@ export class TransactionCall {
     const place = this.#place;
     if (key !== undefined && !(place?.key === key && turns.hasTurn(place))) {
       const joined = this.#join(key);
-      if (!turns.hasTurn(joined)) return joined.wait.ended();
+      if (!turns.hasTurn(joined)) return turnOf(joined);
     }
     await pause(settings.clock, Math.min(delayMs, this.#rest().timeoutMs), this.#signal);
   }

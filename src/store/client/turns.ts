@@ -7,6 +7,8 @@ import type { Clock } from "../../raft/interfaces/clock.ts";
 import { Scope } from "../../raft/util/scope.ts";
 import type { StoredValue } from "../protocol/values.ts";
 import type { GetResult } from "./calls.ts";
+import { PATIENCE, SHED, Shedder } from "../../raft/util/shedding.ts";
+import type { Patience } from "../../raft/util/shedding.ts";
 
 /** Maximum duration of a turn in milliseconds. A function can be slow, or wait for another transaction that is behind it in the line. */
 const MAX_TURN_MS = 1000;
@@ -22,12 +24,22 @@ export interface Seen {
 }
 
 /** The place of a transaction in the line for a key. */
-export interface Place {
+export interface Place extends Patience {
+  since: number;
+  patienceMs: number;
   readonly key: string;
   /** Ends when the transaction need not wait any longer. */
   readonly wait: Scope;
   /** The key's state after the previous transaction in the line. Passing it on saves a read. */
   seen: Seen | undefined;
+  /** Whether the transaction has waited too long, and must be refused. */
+  isShed: boolean;
+}
+
+/** Resolves when the wait of a place is over. Rejects with `RAFT_OVERLOADED` if the line is too long. */
+export async function turnOf(place: Place): Promise<void> {
+  await place.wait.ended();
+  if (place.isShed) throw SHED;
 }
 
 /** The waiting lines of a client's transactions, one line per key. */
@@ -39,6 +51,7 @@ export class Turns {
   readonly #lines = new Map<string, Set<Place>>();
   /** The time limit of each turn. */
   readonly #limits = new Map<Place, { cancel(): void }>();
+  readonly #shedder = new Shedder();
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -55,7 +68,8 @@ export class Turns {
   /** Adds a place at the end of a line. Its wait also ends with `signal`, and after `timeoutMs`. The caller must call `leave`. */
   join(key: string, signal: AbortSignal | undefined, timeoutMs: number): Place {
     const wait = new Scope(this.#clock, signal).endAfter(timeoutMs);
-    const place = { key, wait, seen: undefined };
+    const [since, patienceMs] = [this.#clock.now(), PATIENCE * timeoutMs];
+    const place = { key, wait, since, patienceMs, seen: undefined, isShed: false };
     const line = this.#lines.get(key) ?? new Set();
     this.#lines.set(key, line.add(place));
     if (line.size === 1) this.#begin(place, undefined);
@@ -72,10 +86,30 @@ export class Turns {
     const [next] = line;
     if (next === undefined) this.#lines.delete(place.key);
     else if (hadTurn) this.#begin(next, seen);
+    // Only a transaction that has reached the cluster shows that the line moves.
+    if (seen !== undefined) this.#shed();
+  }
+
+  #shed(): void {
+    this.#shedder.search(this.#clock.now(), (isLate) => {
+      for (const line of this.#lines.values())
+        for (const place of line) {
+          place.isShed = !this.hasTurn(place) && isLate(place);
+          if (place.isShed) this.leave(place);
+        }
+    });
   }
 
   #begin(place: Place, seen: Seen | undefined): void {
-    const limit = this.#clock.setTimer(MAX_TURN_MS, () => this.leave(place));
+    const limit = this.#clock.setTimer(MAX_TURN_MS, () => {
+      // The line has stood still, for example without a leader. That time is no overload.
+      for (const each of this.#lines.get(place.key) ?? []) {
+        const stillMs = Math.min(MAX_TURN_MS, this.#clock.now() - each.since);
+        each.since += stillMs;
+        each.patienceMs -= PATIENCE * stillMs;
+      }
+      this.leave(place);
+    });
     this.#limits.set(place, limit);
     place.seen = seen;
     endWait(place);

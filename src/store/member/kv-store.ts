@@ -142,12 +142,12 @@ export function storeOfBuild(
           errorIn,
           rewriters: [indexes.rewriter(host, rewriters), ...rewriters],
           overheadOf: overheadOfQuery,
-          parseQuery(value, reader) {
+          parseQuery(value, reader, patience) {
             const query = unpackQuery(value);
             const needsLeader = query.type === "worker" || query.type === "broadcasts";
             if (needsLeader && !host.isLeader) throw notLeading(host);
             if (query.type === "broadcasts") return broadcasts.queryFor(query);
-            return query.type === "call" ? queries.queryFor(query, reader) : query;
+            return query.type === "call" ? queries.queryFor(query, reader, patience) : query;
           },
         };
       },

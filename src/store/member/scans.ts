@@ -47,6 +47,7 @@ export class Scans {
       this.#waiting.delete(wait);
       this.#wake(0);
     });
+    wait.isForTurn = true;
     this.#waiting.set(wait, () => this.#start(scan));
     this.#wake(0);
     return wait;
@@ -55,7 +56,8 @@ export class Scans {
   /** Wakes up to `count` queries, and keeps the timer running while other queries are waiting. */
   #wake(count: number): void {
     let rest = count;
-    for (const [wait, start] of this.#waiting) {
+    // An iteration first passes all deleted entries, which takes long while many queries are cancelled.
+    for (const [wait, start] of count > 0 ? this.#waiting : []) {
       if ((rest -= 1) < 0) break;
       this.#waiting.delete(wait);
       wait.wake(start);

@@ -502,8 +502,12 @@ describe("the responses that clients have not read", () => {
     world.connection.isSlow = true;
     world.receive(...Array.from({ length: 321 }, (_, id) => propose(id)));
 
-    for (const { handler, requestId } of world.submitted) handler.completed(requestId, 1, large);
-    await world.clock.settle();
+    // The log does not get all commands at once.
+    while (world.submitted.length > 0) {
+      for (const { handler, requestId } of world.submitted.splice(0))
+        handler.completed(requestId, 1, large);
+      await world.clock.settle();
+    }
 
     const outcomes = readAll(world.connection);
     expect([numberOf(outcomes, "done"), outcomes.at(-1)]).toEqual([320, "RAFT_OVERLOADED unknown"]);
@@ -626,7 +630,11 @@ test("store rule 118: large answers are spread over turns of the event loop", as
   const reads: Reads<unknown, unknown> = new Reads(
     { query: () => new Uint8Array(MIB + (asked += 1)) },
     Infinity,
-    { onDamage: () => undefined, onWake: () => world.clock.defer(() => reads.answer(1)) },
+    {
+      clock: world.clock,
+      onDamage: () => undefined,
+      onWake: () => world.clock.defer(() => reads.answer(1)),
+    },
   );
   world.host.submitRead = (query, handler, requestId) =>
     void reads.add({ query, handler, requestId }, "local");

@@ -961,7 +961,8 @@ describe("back-pressure", () => {
     const hanging = client.increment("n");
     const others = Array.from({ length: 1500 }, () => client.increment("m"));
     await clock.advance(10);
-    expect(cluster.index).toBe(2 + 1023);
+    // The last 64 numbers are for renewals of leases.
+    expect(cluster.index).toBe(2 + 1023 - 64);
 
     cluster.release();
     await outcome(clock, Promise.all([hanging, ...others]));

@@ -65,6 +65,7 @@ export class FakeCluster implements ClientLink {
     { query: (query, index) => this.store.stateMachine.query(query, index) },
     Infinity,
     {
+      clock: { now: () => this.clock.now() },
       onDamage: () => undefined,
       onWake: () => this.clock.soon(() => this.#reads.answer(this.index)),
     },

@@ -54,10 +54,10 @@ function kindOf(request: ClientRequest): number {
 }
 
 function headOf(kind: number, id: number, body: Uint8Array): Buffer {
-  const head = Buffer.alloc(13);
+  const head = Buffer.alloc(17);
   head.writeUInt8(kind);
   head.writeBigUInt64BE(BigInt(id), 1);
-  head.writeUInt32BE(body.length, 9);
+  head.writeUInt32BE(body.length, 13);
   return head;
 }
 

@@ -3,6 +3,7 @@
 import type { CallOptions } from "../../../../src/raft/client/options.ts";
 import { isRaftError } from "../../../../src/raft/errors.ts";
 import type { RaftError, RaftErrorCode } from "../../../../src/raft/errors.ts";
+import { SHED } from "../../../../src/raft/util/shedding.ts";
 import { isObject } from "../../../../src/raft/util/check-options.ts";
 import { partsOf } from "../../../../src/store/client/client.ts";
 import type { Client } from "../../../../src/store/client/client.ts";
@@ -22,6 +23,7 @@ interface Failure extends StartedCall {
   readonly error: RaftError;
   readonly schedule: Schedule;
   readonly isLate: boolean;
+  readonly hasWaited: boolean;
   readonly isClosed: boolean;
 }
 
@@ -44,6 +46,8 @@ const ALLOWED: Readonly<Partial<Record<RaftErrorCode, (failure: Failure) => bool
   RAFT_OVERLOADED: (failure) =>
     isCertain(failure) &&
     (shrinks(failure.schedule, "maxPending") ||
+      // Slow disks and tiny limits cause overloads, but no call is shed without a wait.
+      (failure.error.message.endsWith(SHED.message) && failure.hasWaited) ||
       failure.method.includes("enqueue") ||
       // The member that makes the drafts can be down.
       (failure.method === "use.amend" && failure.error.message.includes("the caller's member")) ||
@@ -104,7 +108,8 @@ export function checkErrors(
       const tookMs = settings.clock.now() - startedAt;
       // Timers have whole milliseconds.
       const isLate = tookMs + 1 >= (options.timeoutMs ?? settings.timeoutMs);
-      const situation = { schedule: world.schedule, isLate, isClosed: closing.aborted };
+      const hasWaited = tookMs >= Math.min(200, (options.timeoutMs ?? settings.timeoutMs) / 8);
+      const situation = { schedule: world.schedule, isLate, hasWaited, isClosed: closing.aborted };
       const isAllowed = ALLOWED[error.code]?.({ method, options, error, ...situation }) === true;
       if (isAllowed && (error.outcome !== "unknown" || !READS.test(method))) throw error;
       const text = `${method} fails after ${Math.round(tookMs)} ms with ${error.code} (${error.outcome}), which nothing explains: ${error.message}`;

@@ -5,6 +5,9 @@
  * A "place" lets one call run. Each query of a machine starts with one place. It can gain another place whenever one of its calls ends or
  * waits without stalling the event loop. After a stall, all queries that were running share a single place. A query gets its own place back
  * when one of its calls ends without a recent stall.
+ *
+ * If calls take long because they wait for each other, more places would only make all of them late. Such a call keeps its place, and its
+ * query then loses one.
  */
 
 import type { Clock, Timer } from "../../../raft/interfaces/clock.ts";
@@ -13,6 +16,9 @@ import type { Task, TimeLimit } from "./time-limit.ts";
 
 /** Time in milliseconds without a stall after which a running call frees its place, because the call may wait for a long time. */
 const PLACE_MS = 200;
+
+/** Minimum number of running calls that can hold each other up. */
+const MIN_CONGESTION = 8;
 
 /** The key under which the calls in the shared place are counted. */
 const SHARED = "";
@@ -28,6 +34,7 @@ export class AsyncQueries {
   readonly #clock: Clock;
   readonly #timeLimit: TimeLimit;
   readonly #onRoom: () => void;
+  readonly #isCongested: () => boolean;
   readonly #running = new Map<Task, RunningQuery>();
   /**
    * Number of concurrent calls allowed per query label. The default is 1. 0 means that the query uses the shared place, and `Infinity` that
@@ -43,8 +50,9 @@ export class AsyncQueries {
   #seenAt = 0;
   #stalledAt = -Infinity;
 
-  /** `onRoom` is called when a place may have become free. */
-  constructor(clock: Clock, timeLimit: TimeLimit, onRoom: () => void) {
+  /** `onRoom` is called when a place may have become free. `isCongested` returns whether running calls wait for each other. */
+  constructor(clock: Clock, timeLimit: TimeLimit, onRoom: () => void, isCongested: () => boolean) {
+    this.#isCongested = isCongested;
     this.#clock = clock;
     this.#timeLimit = timeLimit;
     this.#onRoom = onRoom;
@@ -64,7 +72,7 @@ export class AsyncQueries {
       return count <= places;
     };
     for (const [task, call] of this.#running)
-      if (now < call.placeEndsAt) take(task);
+      if (now < call.placeEndsAt || this.#isHeldUp(task)) take(task);
       else if (!call.isQuiet) {
         call.isQuiet = true;
         if (this.#placesOf(task.label) > 0) this.#addPlace(task.label);
@@ -95,6 +103,10 @@ export class AsyncQueries {
     return this.#places.get(label) ?? 1;
   }
 
+  #isHeldUp({ label }: Task): boolean {
+    return this.#running.size >= MIN_CONGESTION && this.#placesOf(label) > 0 && this.#isCongested();
+  }
+
   #addPlace(label: string): void {
     const places = this.#placesOf(label);
     if (places === 0 || this.#crowded.has(label)) this.#places.set(label, places + 1);
@@ -119,8 +131,11 @@ export class AsyncQueries {
     if (call === undefined) return;
     this.#look();
     this.#running.delete(task);
+    const isLong = this.#clock.now() >= call.placeEndsAt;
+    if (isLong && this.#isHeldUp(task))
+      this.#places.set(task.label, Math.max(1, this.#placesOf(task.label) - 1));
     // A long call can see a stall of any cause.
-    if (!call.hasSeenStall || this.#clock.now() >= call.placeEndsAt) this.#addPlace(task.label);
+    else if (!call.hasSeenStall || isLong) this.#addPlace(task.label);
     if (this.#running.size === 0) this.#timer?.cancel();
     this.#onRoom();
   }

@@ -31,6 +31,8 @@ import { Run } from "./recorded-effects.ts";
 import type { RunState } from "./recorded-effects.ts";
 import type { Task } from "./time-limit.ts";
 import { atLimit } from "../../../raft/util/bounds.ts";
+import { SHED, Shedder } from "../../../raft/util/shedding.ts";
+import type { Patience } from "../../../raft/util/shedding.ts";
 
 /** Maximum duration of an `async` query in milliseconds. */
 const MAX_QUERY_MS = 5000;
@@ -62,7 +64,9 @@ interface Query extends Task {
   readonly indexes: readonly Index[];
   /** The draft, if the query runs a command. */
   readonly draft: CallAnswer["draft"];
-  readonly end: (outcome: CallOutcome) => void;
+  readonly patience: Patience;
+  /** Ends the query. Without an outcome, it is refused because it has waited too long. */
+  readonly end: (outcome?: CallOutcome) => void;
   hasEnded: boolean;
   /** Ends an `async` query that takes too long. */
   timer?: Timer;
@@ -72,6 +76,7 @@ export class QueryRunner {
   readonly #runner: Runner;
   readonly #waiting = new Set<Query>();
   readonly #async: AsyncQueries;
+  readonly #shedder = new Shedder();
   #isTurnDue = false;
   /** The running queries that have read data. `#length` is the total length of that data. */
   readonly #readers = new Set<Query>();
@@ -82,11 +87,16 @@ export class QueryRunner {
 
   constructor(runner: Runner) {
     this.#runner = runner;
-    this.#async = new AsyncQueries(runner.clock, runner.timeLimit, () => this.#continueLater());
+    this.#async = new AsyncQueries(
+      runner.clock,
+      runner.timeLimit,
+      () => this.#continueLater(),
+      () => this.#nextScans.size + runner.timeLimit.paused > 0,
+    );
   }
 
   /** Returns the query for the state machine. A member without the code sends the client to the leader, which refuses the call. */
-  queryFor(target: Target, reader: Reader): VisitQuery {
+  queryFor(target: Target, reader: Reader, patience: Patience): VisitQuery {
     const { machines, deployment, host } = this.#runner;
     const machine = machines.get(target.machine);
     const kind = target.draftFor === undefined ? "queries" : "commands";
@@ -102,7 +112,14 @@ export class QueryRunner {
         overhead: QUERY_BYTES + overheadOf(target.arguments),
         visit: (keys, views) => {
           if (!deployment.has(machine.name)) throw OUTDATED;
-          return this.#ask(machine, target, views.open(machine.name), keys.indexes.all, reader);
+          return this.#ask(
+            machine,
+            target,
+            views.open(machine.name),
+            keys.indexes.all,
+            reader,
+            patience,
+          );
         },
       };
     const { id, role, leaderHint: leader } = host.status();
@@ -117,14 +134,15 @@ export class QueryRunner {
     view: View,
     indexes: readonly Index[],
     reader: Reader,
+    patience: Patience,
   ): Promise<CallAnswer | Wait> {
     const label = `${target.machine}.${target.name}`;
     const draft =
       target.draftFor === undefined
         ? undefined
         : { reads: [], operations: [], by: this.#runner.deployment.authorOf(machine.name) };
-    const outcome = await new Promise<CallOutcome | undefined>((resolve) => {
-      const end = (value: CallOutcome): void => {
+    const outcome = await new Promise<CallOutcome | Error>((resolve) => {
+      const end = (value?: CallOutcome): void => {
         query.hasEnded = true;
         this.#waiting.delete(query);
         this.#async.onEnd(query);
@@ -132,7 +150,7 @@ export class QueryRunner {
         query.timer?.cancel();
         reader.onGone.delete(abandon);
         const own = query.unready === undefined ? value : thrown(query.unready);
-        resolve(query.isCrowded === true ? undefined : own);
+        resolve(query.isCrowded === true ? CROWDED : (own ?? SHED));
       };
       const abandon = (): void => end(thrown(rejection("RAFT_ABORTED", "the client has gone")));
       const allowance = new Allowance(label);
@@ -144,6 +162,7 @@ export class QueryRunner {
         label,
         allowance,
         draft,
+        patience,
         end,
         wasSlow: false,
         hasEnded: false,
@@ -156,7 +175,7 @@ export class QueryRunner {
     });
     view.close();
     if (view.failure !== undefined && !view.isOutdated) throw view.failure.error;
-    if (outcome === undefined) throw CROWDED;
+    if (isError(outcome)) throw outcome;
     if (!view.isOutdated) return { type: "call", outcome, ...(draft && { draft }) };
     return repeated();
   }
@@ -172,6 +191,9 @@ export class QueryRunner {
     timeLimit.waitForTurn(() => {
       try {
         this.#turn();
+        this.#shedder.search(this.#runner.clock.now(), (isLate) => {
+          for (const query of this.#waiting) if (isLate(query.patience)) query.end();
+        });
       } finally {
         timeLimit.endTurn();
       }

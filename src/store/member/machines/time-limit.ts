@@ -71,6 +71,11 @@ export class TimeLimit {
     this.#runCommands = runCommands;
   }
 
+  /** Number of `async` queries that wait for a turn to continue. */
+  get paused(): number {
+    return this.#paused.length;
+  }
+
   /** Throws if the running task has exceeded the limit. */
   check(): void {
     if (this.#clock.now() > this.#deadline) throw this.error("the call");

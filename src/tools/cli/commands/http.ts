@@ -7,6 +7,7 @@ import { openApiDocument, serveHttp } from "../../../store/http/index.ts";
 import type { HttpServer, HttpServerOptions } from "../../../store/http/index.ts";
 import { connect } from "../../../index.ts";
 import { createToken } from "../../../raft/index.ts";
+import { connectionLimits } from "../../../raft/util/ports.ts";
 import { TcpClientLink } from "../../../raft/client/index.ts";
 import { lineLogger } from "../../../raft/util/logging.ts";
 import { withEnvironment } from "../../../raft/util/environment.ts";
@@ -97,7 +98,9 @@ async function serve(
 ): Promise<void> {
   const stop = abortOn("SIGINT", "SIGTERM");
   const link = new TcpClientLink(files.forCluster());
-  const client = connect({ ...settings, link });
+  // Each waiting call holds a connection. Some must stay free, so that further callers get the status 429, and renewals get through.
+  const maxPending = Math.ceil(Math.min(10_000, connectionLimits().clients) / 2);
+  const client = connect({ ...settings, link, maxPending });
   try {
     const starting = serveHttp(client, { ...options, ...files.forCallers() });
     const reloadAll = (server: HttpServer): void => {

@@ -1,0 +1,101 @@
+/** More calls than a real member with a slow state machine can serve. Disk, network and time are simulated. */
+
+import { expect, onTestFinished, test } from "vitest";
+import { RaftClient } from "../../../src/raft/client/client.ts";
+import type { StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
+import { CommandLoad } from "../../../src/raft/server/command-queue.ts";
+import { withClients } from "../../../src/raft/server/with-clients.ts";
+import { BOUNDS } from "../../../src/raft/util/bounds.ts";
+import { Scans } from "../../../src/store/member/scans.ts";
+import { Cluster } from "../../support/cluster.ts";
+import type { JournalOptions } from "../../support/cluster.ts";
+import type { ManualClock } from "../../support/manual-clock.ts";
+import { COST_MS, expectToBear, TIMEOUT_MS } from "../../support/overload.ts";
+import { seededRandom } from "../../support/random.ts";
+
+async function start(partsOf: (clock: ManualClock) => Partial<StateMachine>) {
+  const cluster: Cluster = Cluster.prepare({
+    size: 1,
+    node: () => withClients(machine, { clock }) as unknown as JournalOptions,
+  });
+  const {
+    clock,
+    network,
+    ids: [id = ""],
+  } = cluster;
+  // The work keeps deferring callbacks, which would come before all timers.
+  clock.defer = (callback) => void clock.setTimer(0, callback);
+  const machine: StateMachine = {
+    apply: (commands) => commands.map(() => 0),
+    query: () => 0,
+    snapshot: () => expect.unreachable(),
+    restore: () => expect.unreachable(),
+    ...partsOf(clock),
+  };
+  await cluster.boot(id);
+  await cluster.leader();
+  const clients = [0, 1, 2].map((at) =>
+    RaftClient.connect({
+      endpoints: `${id}:1`,
+      link: network.clientLink(`client ${at}`),
+      clock,
+      random: seededRandom(at),
+      timeoutMs: TIMEOUT_MS,
+    }),
+  );
+  onTestFinished(async () => {
+    for (const client of clients) await clock.settle(client.close());
+    await cluster.stop();
+  });
+  return { clock, clientOf: (at: number) => clients[at % clients.length] as RaftClient };
+}
+
+function after<Value>(clock: ManualClock, delayMs: number, value: Value): Promise<Value> {
+  return new Promise((resolve) => clock.setTimer(delayMs, () => resolve(value)));
+}
+
+test("store rule 310: the log gets only the commands that a slow apply finishes in time", async () => {
+  let applied = 0;
+  const { clock, clientOf } = await start((time) => ({
+    apply(commands) {
+      applied += commands.length;
+      return after(
+        time,
+        COST_MS * commands.length,
+        commands.map(() => 0),
+      );
+    },
+  }));
+
+  const succeeded = await expectToBear(clock, (at) => clientOf(at).propose(Uint8Array.of(1)));
+
+  expect(applied).toBe(succeeded);
+});
+
+test("store rule 310: three times too many queries that block the member keep the full rate", async () => {
+  const { clock, clientOf } = await start((time) => ({ query: () => time.leap(COST_MS) }));
+
+  await expectToBear(clock, (at) => clientOf(at).read());
+});
+
+test("store rule 310: three times too many queries that take turns at the disk keep the full rate", async () => {
+  const { clock, clientOf } = await start((time) => {
+    const scans = new Scans(time, 1);
+    return { query: () => scans.run(() => after(time, COST_MS, 0)) };
+  });
+
+  await expectToBear(clock, (at) => clientOf(at).read());
+});
+
+test("store rule 311: the window of the log grows again if each command is slow because of the disk", () => {
+  const load = new CommandLoad(BOUNDS);
+  load.queues.add({} as never);
+
+  for (let round = 0; round < 20; round += 1) {
+    while (!load.isLogFull) load.logged += 1;
+    for (; load.logged > 0; load.logged -= 1) load.onApplied(400 * round, 400 * (round + 1), 1);
+  }
+
+  load.logged = 1000;
+  expect(load.isLogFull).toBe(false);
+});

@@ -1,0 +1,121 @@
+/** More calls than three real members can serve. Disks, network and time are simulated, and work takes simulated time. */
+
+import { afterEach, expect, test } from "vitest";
+import { defineMachine, table } from "../../../src/index.ts";
+import type { Client } from "../../../src/index.ts";
+import { COST_MS, expectToBear, TIMEOUT_MS } from "../../support/overload.ts";
+import { World } from "../support/world.ts";
+
+let world: World;
+let diskMs = 0;
+afterEach(async () => {
+  diskMs = 0;
+  await world.stop();
+});
+
+const slow = defineMachine("slow", {
+  tables: { done: table<boolean>() },
+  commands: {
+    mark({ done }, key: string) {
+      world.cluster.clock.leap(COST_MS);
+      done.set(key, true);
+    },
+  },
+  queries: { look: () => world.cluster.clock.leap(COST_MS) },
+});
+
+async function start(count: number, options: Parameters<World["client"]>[1] = {}) {
+  world = await World.start({ diskMs: () => diskMs }, () => ({ machines: [slow] }));
+  const { clock } = world.cluster;
+  // The work keeps deferring callbacks, which would come before all timers.
+  clock.defer = (callback) => void clock.setTimer(0, callback);
+  const { id } = (await world.cluster.leader()).status();
+  const clients = Array.from({ length: count }, () =>
+    world.client(id, { timeoutMs: TIMEOUT_MS, ...options }),
+  );
+  for (const db of clients) await clock.settle(db.use(slow).mark("first"));
+  return {
+    clock,
+    db: clients[0] as Client,
+    clientOf: (at: number) => clients[at % count] as Client,
+  };
+}
+
+test.each([
+  ["one client", 1, 256],
+  ["ten clients", 10, 256],
+  ["a client whose calls wait in its own queue", 1, 3],
+])(
+  "store rule 310: three times too many commands of %s keep the full rate, and refused ones have no effect @slow",
+  async (_, count, maxInFlight) => {
+    const { clock, db, clientOf } = await start(count, { maxInFlight });
+
+    const succeeded = await expectToBear(clock, (at) => clientOf(at).use(slow).mark(`k${at}`));
+
+    const { entries } = await clock.settle(
+      db.table(slow, "done").range({ prefix: "k", limit: 1000 }),
+    );
+    expect(entries.length).toBe(succeeded);
+  },
+);
+
+test("store rule 310: three times too many queries of a machine keep the full rate", async () => {
+  const { clock, clientOf } = await start(3);
+
+  await expectToBear(clock, (at) => clientOf(at).use(slow).look());
+});
+
+test("store rule 310: three times too many transactions on one key keep the full rate @slow", async () => {
+  const { clock, db } = await start(1);
+  diskMs = COST_MS;
+
+  const succeeded = await expectToBear(clock, () =>
+    db.transaction(async (tx) => tx.put("n", Number((await tx.get("n")) ?? 0) + 1)),
+  );
+
+  expect((await clock.settle(db.get("n"))).value).toBe(succeeded);
+});
+
+test("store rule 311: a burst that takes half of timeoutMs is not refused, also next to impatient calls", async () => {
+  const { clock, db } = await start(1, { maxInFlight: 15 });
+  const length = TIMEOUT_MS / 2 / COST_MS;
+
+  const burst = Array.from({ length }, (_, at) => db.use(slow).mark(`k${at}`));
+  const impatient = db.use(slow, { timeoutMs: 1000 }).mark("impatient");
+
+  await expect(clock.settle(impatient)).rejects.toMatchObject({ code: "RAFT_OVERLOADED" });
+  expect(await clock.settle(Promise.all(burst))).toHaveLength(length);
+});
+
+test("store rule 311: calls that have waited for a leader for most of their time are not refused", async () => {
+  const { clock, db } = await start(1, { maxInFlight: 1, timeoutMs: 20_000 });
+  const { ids, network } = world.cluster;
+  for (const from of ids) for (const to of ids) network.cut(from, to);
+  const calls = Array.from({ length: 40 }, (_, at) => db.use(slow).mark(`k${at}`));
+
+  await clock.advance(15_000);
+  network.healAll();
+
+  expect(await clock.settle(Promise.all(calls))).toHaveLength(40);
+});
+
+test("store rule 312: a full client keeps its lock, ends its job, and gets a status at once", async () => {
+  const { clock, db } = await start(1, { maxInFlight: 3, maxPending: 80, leaseTtlMs: 2000 });
+  const lock = await clock.settle(db.lock("held").acquire());
+  const queue = db.queue("jobs");
+  const fill = () =>
+    Promise.allSettled(Array.from({ length: 90 }, (_, at) => db.use(slow).mark(`k${at}`)));
+  let runs = 0;
+  void queue.work(() => void ((runs += 1), fill()));
+  await clock.settle(queue.enqueue(1, { id: "job" }));
+  await clock.until(() => runs === 1);
+  const startedAt = clock.now();
+
+  await clock.settle(db.status());
+  const statusMs = clock.now() - startedAt;
+  for (let round = 0; round < 2; round += 1) await clock.settle(fill());
+
+  await clock.settle(queue.result("job"));
+  expect(statusMs).toBeLessThan(500);
+  expect([runs, lock.signal.aborted]).toEqual([1, false]);
+});
