@@ -24,7 +24,7 @@ const TURN_PART = 1 / 16;
 const TARGET_MS = 200;
 
 /** The minimum of the window, as a part of its first size. */
-const MIN_PART = 1 / 16;
+const MIN_PART = 1 / 64;
 
 /** A command counts once in the window for this many writes, because writes that share a command are cheap. */
 const WRITES_PER_WEIGHT = 8;
