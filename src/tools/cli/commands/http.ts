@@ -99,7 +99,7 @@ async function serve(
   const stop = abortOn("SIGINT", "SIGTERM");
   const link = new TcpClientLink(files.forCluster());
   // Each waiting call holds a connection. Some must stay free, so that further callers get the status 429, and renewals get through.
-  const maxPending = Math.ceil(Math.min(10_000, connectionLimits().clients) / 2);
+  const maxPending = Math.ceil(0.9 * Math.min(10_000, connectionLimits().clients));
   const client = connect({ ...settings, link, maxPending });
   try {
     const starting = serveHttp(client, { ...options, ...files.forCallers() });
