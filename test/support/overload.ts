@@ -9,6 +9,7 @@ export const COST_MS = 20;
 export const TIMEOUT_MS = 3000;
 
 const OVERLOAD_MS = 7000;
+export const MIN_SUCCESSES: number = (0.8 * OVERLOAD_MS) / COST_MS;
 
 /** Expects that most of the capacity succeeds, that the other calls are refused, and that the queue is soon gone. Returns the number of successes. */
 export async function expectToBear(
@@ -29,7 +30,7 @@ export async function expectToBear(
   await clock.settle(Promise.all(calls));
 
   expect([...errors]).toEqual(["RAFT_OVERLOADED rejected"]);
-  expect(succeeded).toBeGreaterThan((0.8 * OVERLOAD_MS) / COST_MS);
+  expect(succeeded).toBeGreaterThan(MIN_SUCCESSES);
   expect(clock.now() - end).toBeLessThan(1500);
   return succeeded;
 }

@@ -10,7 +10,7 @@ import { Scans } from "../../../src/store/member/scans.ts";
 import { Cluster } from "../../support/cluster.ts";
 import type { JournalOptions } from "../../support/cluster.ts";
 import type { ManualClock } from "../../support/manual-clock.ts";
-import { COST_MS, expectToBear, TIMEOUT_MS } from "../../support/overload.ts";
+import { COST_MS, expectToBear, MIN_SUCCESSES, TIMEOUT_MS } from "../../support/overload.ts";
 import { seededRandom } from "../../support/random.ts";
 
 async function start(partsOf: (clock: ManualClock) => Partial<StateMachine>) {
@@ -75,7 +75,7 @@ test("store rule 310: the log gets only the commands that a slow apply finishes 
 test("store rule 310: three times too many queries that block the member keep the full rate", async () => {
   const { clock, clientOf } = await start((time) => ({ query: () => time.leap(COST_MS) }));
 
-  await expectToBear(clock, (at) => clientOf(at).read());
+  expect(await expectToBear(clock, (at) => clientOf(at).read())).toBeGreaterThan(MIN_SUCCESSES);
 });
 
 test("store rule 310: three times too many queries that take turns at the disk keep the full rate", async () => {
@@ -84,7 +84,7 @@ test("store rule 310: three times too many queries that take turns at the disk k
     return { query: () => scans.run(() => after(time, COST_MS, 0)) };
   });
 
-  await expectToBear(clock, (at) => clientOf(at).read());
+  expect(await expectToBear(clock, (at) => clientOf(at).read())).toBeGreaterThan(MIN_SUCCESSES);
 });
 
 test("store rule 311: the window of the log grows again if each command is slow because of the disk", () => {

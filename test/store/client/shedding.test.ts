@@ -3,7 +3,7 @@
 import { afterEach, expect, test } from "vitest";
 import { defineMachine, table } from "../../../src/index.ts";
 import type { Client } from "../../../src/index.ts";
-import { COST_MS, expectToBear, TIMEOUT_MS } from "../../support/overload.ts";
+import { COST_MS, expectToBear, MIN_SUCCESSES, TIMEOUT_MS } from "../../support/overload.ts";
 import { World } from "../support/world.ts";
 
 let world: World;
@@ -62,7 +62,9 @@ test.each([
 test("store rule 310: three times too many queries of a machine keep the full rate", async () => {
   const { clock, clientOf } = await start(3);
 
-  await expectToBear(clock, (at) => clientOf(at).use(slow).look());
+  expect(await expectToBear(clock, (at) => clientOf(at).use(slow).look())).toBeGreaterThan(
+    MIN_SUCCESSES,
+  );
 });
 
 test("store rule 310: three times too many transactions on one key keep the full rate @slow", async () => {
