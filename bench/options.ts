@@ -37,6 +37,7 @@ export const SECTIONS = [
   "commands",
   "indexes",
   "scans",
+  "due",
   "channels",
   "default-reads",
   "adapters",

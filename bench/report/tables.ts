@@ -42,6 +42,7 @@ export const TITLES: Readonly<Record<Section, string>> = {
   commands: "Commands of a machine that change a row of 120 bytes, in a service on a follower",
   indexes:
     "Indexes: commands of 64 callers in one of three services, and a large table in a single service",
+  due: "Other calls of one member while many things are due together",
   scans: "Rows of a table of 50,000, listed by a service on a follower",
   channels: "Messages from a service on a follower, until they reach its subscriber",
   "default-reads": "Reads of a service with the default consistency",

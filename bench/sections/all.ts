@@ -5,6 +5,7 @@ import type { Section } from "../options.ts";
 import type { Run } from "../run.ts";
 import { measureAdapters } from "./adapters.ts";
 import { measureCore } from "./core.ts";
+import { measureDue } from "./due.ts";
 import { measureElections } from "./elections.ts";
 import { measureEmbedding } from "./embedding.ts";
 import * as failover from "./failover.ts";
@@ -52,6 +53,7 @@ export const MEASURES: Readonly<Record<Section, Measure>> = {
   commands: alone(calls.measureCommands),
   indexes: alone(measureIndexes),
   scans: alone(measureScans),
+  due: alone(measureDue),
   channels: alone(calls.measureChannels),
   "default-reads": alone(calls.measureDefaultReads),
   adapters: alone(measureAdapters),

@@ -82,6 +82,7 @@ test("HTTP, locks, jobs, watches, busy clusters, embedded members and the core a
     "commands",
     "indexes",
     "scans",
+    "due",
     "channels",
     "default-reads",
     "adapters",

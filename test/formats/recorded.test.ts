@@ -300,11 +300,13 @@ describe("the recordings are complete (if not, run npm run formats:record)", () 
 
     const paths = (await Promise.all(versions.map(recordsOf))).flatMap(Object.keys);
 
-    // "format" gets its record when the version first rises. The others only have records while a command is being applied.
+    // "format" gets its record when the version first rises. The others only have records while a command is being applied, or between the ticks of a series.
     const empty = names.filter((name) => !paths.some((path) => path.startsWith(`${name}/`)));
     expect(empty).toEqual([
       "undo",
       "format",
+      "left-keys",
+      "left-locks",
       "released-locks",
       "touched-queues",
       "discarded-signal-ids",

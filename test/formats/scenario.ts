@@ -44,6 +44,7 @@ export async function fillStore(client: Client, propose: Propose): Promise<Recor
   await sendRareCommands(propose);
   await failJobs(client, propose);
   await buildIndexes(client, propose);
+  await exhaustRate(client, propose);
   await propose({ type: "raise-versions", versions: "versioned=2" });
   // From now on, the effects of each machine name its version.
   await client.use(seats).reserve("A2", "bob");
@@ -145,6 +146,7 @@ async function buildIndexes(client: Client, propose: Propose): Promise<void> {
   await propose({ type: "declare-indexes", own: [], others });
   for (const number of [1, 2, 3]) await propose({ type: "build-index", id: `people/#${number}/` });
   await propose({ type: "drop-index", id: "people/#4/" });
+  await client.put(`people/${table.table}/visitor`, {}, { ttlMs: YEAR_MS });
   const entries = [{ key: "people/#2/", value: 1 }];
   await propose({
     type: "effects",
@@ -196,6 +198,17 @@ async function sendRareCommands(propose: Propose): Promise<void> {
   await propose({ type: "cancel-job", queue, id: "twice" });
   await propose(jobOf(queue, "twice"));
   await propose({ type: "job-pack", jobs: [undefined, jobOf(queue, "twice")] });
+}
+
+/** Leaves a queue that waits for its rate limit. */
+async function exhaustRate(client: Client, propose: Propose): Promise<void> {
+  const queue = "paced";
+  await client.queue(queue).configure({ rateLimit: { max: 1, perMs: DAY_MS } });
+  for (const id of ["first", "second"]) await propose(jobOf(queue, id));
+  const lease = await propose({ type: "grant-lease", ttlMs: DAY_MS, ...HOLDER });
+  await propose({ type: "work", lease, request: 1, queue, concurrency: 2 });
+  await propose({ type: "leave", lease, request: 1 });
+  await propose({ type: "end-lease", lease });
 }
 
 /** Lets attempts fail in several ways. The back-off is long, so that the last records still show it. */

@@ -14,6 +14,7 @@ import { BASIC_FEATURES, FURTHER_FEATURES } from "../store/features/features.ts"
 import { hostile } from "../store/features/hostile/hostile.ts";
 import { indexes } from "../store/features/indexes/indexes.ts";
 import { withFeatures } from "../store/features/plans.ts";
+import { rushes } from "../store/features/rushes.ts";
 import { Rng } from "../util/random.ts";
 import { crowds } from "../store/features/crowds.ts";
 
@@ -32,7 +33,7 @@ export function generate(seed: number, options: GenerateOptions = {}): Schedule 
   const varied = withServices(withStaging(withUpgrade(planned)));
   if (options.mayDeploy === false) return varied;
   const limited = withSmallLimits(withQuotas(withVersions(varied)));
-  const full = withOtherOptions(withFeatures({ ...limited, profile }, [crowds, indexes]));
+  const full = withOtherOptions(withFeatures({ ...limited, profile }, [crowds, indexes, rushes]));
   return faults === "default" ? withUpkeep(full) : full;
 }
 

@@ -23,9 +23,13 @@ export class LeaderTaskCaller {
   #calledInTerm = 0;
   /** Whether the last command from `whileLeading` has no result yet. */
   #isWaiting = false;
+  #isHurried = false;
   /** Ends the wait for a command. A failure needs no retry: `whileLeading` returns the command again if it is still due. */
   readonly #handler: CompletionHandler<unknown> = {
-    completed: () => void (this.#isWaiting = false),
+    completed: () => {
+      this.#isWaiting = false;
+      if (this.#isHurried) this.#calledAt = -Infinity;
+    },
     failed: () => void (this.#isWaiting = false),
   };
 
@@ -47,6 +51,7 @@ export class LeaderTaskCaller {
     if (this.#driver.availability.waitingFor !== undefined) return;
     this.#calledAt = now;
     this.#calledInTerm = term;
+    this.#isHurried = false;
     // A silent member may have gone back to an older build since it introduced itself, also just before the last one was upgraded.
     const { heartbeatIntervalMs } = this.#settings.raft;
     const heardSince = Math.max(members.announcedAt, now - 2 * heartbeatIntervalMs);
@@ -57,6 +62,7 @@ export class LeaderTaskCaller {
       wallTime: clocks.agreedTime(),
       logger: this.#settings.logger,
       voters: this.#handover.voters(leadership),
+      hurry: () => void (this.#isHurried = true),
     });
     if (command === undefined) return;
     this.#isWaiting = true;

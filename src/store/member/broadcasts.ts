@@ -97,7 +97,11 @@ export class Broadcasts implements Rewriter {
 /** Returns the error that sends a client to the leader. */
 export function notLeading(host: ClientHost<never>): RaftError {
   const { leaderHint: leader } = host.status();
-  return rejection("RAFT_NOT_LEADER", "only the leader serves workers and channels", { leader });
+  return rejection(
+    "RAFT_NOT_LEADER",
+    "only the leader serves workers, channels and reads of overdue keys",
+    { leader },
+  );
 }
 
 /** A broadcast. It outlives its lines, so that a retry is still recognized, and only its own channel has a gap. */

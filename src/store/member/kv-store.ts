@@ -127,6 +127,7 @@ export function storeOfBuild(
       resultAt,
       applyEach: (next, maxBytes) => machine.applyEach(next, maxBytes),
       serverOf(host) {
+        machine.redirect = () => (host.isLeader ? undefined : notLeading(host));
         const runner = { host, machines: byName, clock, timeLimit, deployment, bounds };
         const queries = new QueryRunner(runner);
         const broadcasts = new Broadcasts(host, clock, bounds);
@@ -135,9 +136,8 @@ export function storeOfBuild(
           rights: storeRights,
           note() {
             const all = [describeFormat(machine.format, formatVersion), deployment.describe()];
-            return (
-              [...all, host.isLeader && indexes.describe()].filter(Boolean).join("; ") || undefined
-            );
+            const notes = [...all, host.isLeader && indexes.describe()];
+            return notes.filter(Boolean).join("; ") || undefined;
           },
           errorIn,
           rewriters: [indexes.rewriter(host, rewriters), ...rewriters],

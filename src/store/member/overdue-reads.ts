@@ -1,77 +1,141 @@
 /**
  * Delays a read that would return a key whose TTL has passed, until a log entry has removed the key. The read must not simply hide the key,
  * because a later condition, or a read on another member, could still see it.
+ *
+ * While keys may be overdue, each read notes those that it meets. If there are any, its answer is discarded, and it runs again when they
+ * have ended. The leader names these keys in its next tick, so the read need not wait for a million others.
  */
 
 import type { Clock, Timer } from "../../raft/interfaces/clock.ts";
 import type { AgreedTime } from "../../raft/interfaces/state-machine.ts";
 import { Wait } from "../../raft/interfaces/waiting.ts";
-import type { Expiries } from "../state/keys.ts";
+import { isPromise } from "../../raft/util/promises.ts";
+import { isKey } from "../protocol/values.ts";
+import type { Times } from "../state/keys.ts";
+import type { StoreState } from "../state/store.ts";
 import type { Scans } from "./scans.ts";
 
 /** Interval at which a delayed read checks its keys again, because the clock may have been wrong. */
 const RECHECK_MS = 100;
 
-/** The keys that a read can return. */
-export type ReadKeys =
-  | { readonly key: string }
-  | { readonly start?: string | undefined; readonly end?: string | undefined };
+/** A follower cannot ask for a tick. So it sends a read to the leader after this many milliseconds, or at once if much is overdue. */
+const FOLLOWER_MS = 1500;
+
+/** A read that keeps finding overdue keys pauses for this share of the time that it has waited, so that it leaves room for other calls. */
+const PAUSE_SHARE = 0.25;
+
+/** Collects the overdue keys that one run of a read meets. */
+export interface OverdueCheck {
+  readonly now: Times;
+  /** Also accepts the entry of a count, which is overdue if a row of its table was overdue when the run began. */
+  readonly isOverdue: (key: string) => boolean;
+  readonly found: Set<string>;
+}
+
+interface Read<Answer> {
+  readonly run: (check?: OverdueCheck) => Answer | Wait | Promise<Answer | Wait>;
+  readonly agreedTime: AgreedTime;
+  /** Set if each run must wait for its turn. */
+  readonly scans: Scans | undefined;
+  /** Keys that become overdue after this moment do not count. Otherwise a range in which keys expire all the time would never be read. */
+  start?: Times;
+  waitsSince?: number;
+}
 
 export class OverdueReads {
-  readonly #expiries: Expiries;
-  readonly #scans: Scans;
+  readonly #state: StoreState;
   readonly #clock: Clock;
-  /** The delayed reads, each with the function that checks its keys again. */
-  readonly #waiting = new Map<Wait, () => unknown>();
+  readonly #redirect: () => Error | undefined;
+  /** The delayed reads, each with its overdue keys and the function that checks them again. */
+  readonly #waiting = new Map<Wait, { keys: readonly string[]; again: () => unknown }>();
   #timer: Timer | undefined;
 
-  constructor(expiries: Expiries, scans: Scans, clock: Clock) {
-    this.#scans = scans;
-    this.#expiries = expiries;
+  constructor(state: StoreState, clock: Clock, redirect: () => Error | undefined) {
+    this.#redirect = redirect;
+    this.#state = state;
     this.#clock = clock;
   }
 
-  /**
-   * Calls `answer` when none of the keys is overdue. Ignores keys that become overdue after `startTime`. Otherwise a read of a range
-   * in which keys expire all the time would never be answered.
-   */
-  answer<Answer>(
-    keys: ReadKeys,
-    agreedTime: AgreedTime,
-    answer: () => Answer,
-    startTime: number = Infinity,
-  ): Answer | Wait | Promise<Wait> {
-    const time = Math.min(startTime, agreedTime() ?? -Infinity);
-    if (time < this.#expiries.ends.next) return answer();
-    const later = (): Wait => this.#wait(() => this.answer(keys, agreedTime, answer, time));
-    const isOverdue = (key: string): boolean => this.#expiries.isOverdue(key, time);
-    if ("key" in keys) return isOverdue(keys.key) ? later() : answer();
-    const { start = "", end } = keys;
-    const isRead = (key: string): boolean => key >= start && (end === undefined || key < end);
-    return this.#scans.run(async () => {
-      const listed = (await this.#expiries.listedUntil(time))?.filter(isRead);
-      if (listed === undefined) return later();
-      // A command may be half applied now.
-      const wait = new Wait(() => undefined);
-      wait.wake(() => (listed.some(isOverdue) ? later() : answer()));
-      return wait;
-    });
+  /** Runs a read until it meets no overdue key. */
+  answer<Answer>(read: Read<Answer>): Answer | Wait | Promise<Answer | Wait> {
+    const run = () => {
+      const check = this.#checkFor(read);
+      const answer = read.run(check);
+      if (check === undefined) return answer;
+      const judge = (given: Answer | Wait) =>
+        check.found.size === 0 || given instanceof Wait ? given : this.#delay(read, check);
+      return isPromise(answer) ? answer.then(judge) : judge(answer);
+    };
+    return read.scans === undefined ? run() : read.scans.run(run);
+  }
+
+  /** Returns up to `limit` keys for which reads wait. Small reads come first. */
+  awaitedKeys(limit: number): readonly string[] {
+    const awaited = new Set<string>();
+    const lists = [...this.#waiting.values()].map(({ keys }) => keys);
+    for (const keys of lists.toSorted((left, right) => left.length - right.length))
+      for (const key of keys)
+        if (isKey(key) && awaited.add(key).size === limit) return [...awaited];
+    return [...awaited];
   }
 
   /** Makes all delayed reads check their keys again. Must be called when keys have expired. */
   wake(): void {
     if (this.#waiting.size === 0) return;
-    for (const [wait, again] of this.#waiting) wait.wake(again);
+    for (const [wait, { again }] of this.#waiting) wait.wake(again);
     this.#waiting.clear();
     this.#stopTimer();
   }
 
-  #wait(again: () => unknown): Wait {
+  /** Returns `undefined` if no key is overdue. */
+  #checkFor({ agreedTime, start }: Read<unknown>): OverdueCheck | undefined {
+    const { expiries, indexes } = this.#state.keys;
+    const { behindAt } = this.#state.budget;
+    const next = expiries.groups.reduce((least, { ends }) => Math.min(least, ends.next), Infinity);
+    if (behindAt === undefined && (next === Infinity || (agreedTime() ?? -1) < next))
+      return undefined;
+    const ofLog = behindAt === undefined ? undefined : expiries.wallTime.at(behindAt);
+    const wallTime = Math.max(agreedTime() ?? -1, ofLog ?? -1);
+    const now = {
+      time: start?.time ?? behindAt ?? -1,
+      wallTime: Math.min(wallTime, start?.wallTime ?? Infinity),
+    };
+    const counts = indexes.all.filter(
+      ({ kind, prefix }) => kind === "count" && expiries.isBehind(prefix, now),
+    );
+    const isOverdue = (key: string): boolean =>
+      counts.some(({ id }) => key.startsWith(id)) || expiries.isOverdue(key, now);
+    return { now, isOverdue, found: new Set() };
+  }
+
+  #delay(read: Read<unknown>, { now: start, found }: OverdueCheck): Wait {
+    const now = this.#clock.now();
+    const notBefore = now + PAUSE_SHARE * (now - (read.waitsSince ??= now));
+    read.start ??= start;
+    let keys = [...found].slice(0, this.#state.tables.bounds.duePerTick);
+    const wait = (): Wait => {
+      const isLong =
+        this.#state.budget.behindAt !== undefined || this.#clock.now() > now + FOLLOWER_MS;
+      const redirect = isLong ? this.#redirect() : undefined;
+      if (redirect !== undefined) throw redirect;
+      return this.#wait(keys, again);
+    };
+    const again = (): unknown => {
+      const check = this.#checkFor(read);
+      const first = check === undefined ? -1 : keys.findIndex(check.isOverdue);
+      keys = first === -1 ? [] : keys.slice(first);
+      const mayRun = check === undefined || (first === -1 && this.#clock.now() >= notBefore);
+      return mayRun ? this.answer(read) : wait();
+    };
+    return wait();
+  }
+
+  #wait(keys: readonly string[], again: () => unknown): Wait {
     const wait = new Wait(() => {
       this.#waiting.delete(wait);
       if (this.#waiting.size === 0) this.#stopTimer();
     });
-    this.#waiting.set(wait, again);
+    this.#waiting.set(wait, { keys, again });
     this.#timer ??= this.#clock.setTimer(RECHECK_MS, () => this.wake());
     return wait;
   }

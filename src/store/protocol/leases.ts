@@ -1,11 +1,13 @@
 /** The commands for leases, and the query that lists them. */
 
+import { arrayOf } from "../../raft/codec/rules.ts";
 import type { Variant } from "../../raft/codec/rules.ts";
 import type { LogIndex } from "../../raft/core/types.ts";
 import { integer, optional } from "../../raft/util/check-options.ts";
 import { command, resultOf } from "./declarations.ts";
 import type { CommandIn } from "./declarations.ts";
 import type { Bare } from "./results.ts";
+import { keyOperations, MAX_RANGE_LIMIT } from "./keys.ts";
 import { textUpTo } from "./values.ts";
 
 /** Maximum TTL of a lease in milliseconds: 24 days. Long leases save a test cluster most renewals. */
@@ -65,8 +67,19 @@ export const leaseCommands = {
     result: resultOf<Bare<"ok">>(),
     whenDiskIsFull: "accept",
   }),
-  /** A no-op that triggers expiry: before any command, everything that is due expires. Only the leader sends it. */
-  tick: command({ fields: {}, result: resultOf<Bare<"ok">>(), whenDiskIsFull: "accept" }),
+  /** Renews the budget for ending things that are due (see `state/budget.ts`). Only the leader sends it. */
+  tick: command({
+    fields: {
+      /** The new budget. Default `duePerTick`. */
+      limit: optional(integer(1)),
+      /** The agreed time in milliseconds since 1970, up to which appointments are due. */
+      wallTime: optional(integer(0)),
+      /** Keys for which reads wait. Those that are overdue end ahead of all others. */
+      keys: optional(arrayOf(keyOperations.get.fields.key, MAX_RANGE_LIMIT)),
+    },
+    result: resultOf<Bare<"ok">>(),
+    whenDiskIsFull: "accept",
+  }),
 };
 
 export type GrantLeaseCommand = CommandIn<typeof leaseCommands, "grant-lease">;

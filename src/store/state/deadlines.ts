@@ -10,21 +10,37 @@ export interface Deadline {
    * milliseconds since 1970 instead.
    */
   readonly time: number;
-  readonly kind: "key" | "lease" | "job" | "queue";
   readonly id: string;
 }
 
 /** Times are padded with zeros to this number of digits, which is enough for every safe integer. */
 const TIME_DIGITS = 16;
 
+/** Sorts after the keys of all deadlines. */
+const END = ":";
+
+/** Number of records in the first read of a search. Usually, only a few are due. */
+const FIRST_RECORDS = 64;
+
 export class Deadlines {
   readonly #table: StateTable<true>;
-  /** A lower bound for the next deadline. It need not be exact, so `delete` need not search, and changes of the table can be undone. */
+  readonly #prefix: string;
+  /**
+   * A lower bound for the first key. It need not be exact, so `delete` need not search, and changes of the table can be undone. Each search
+   * starts here, because a database is slow to skip recently deleted records.
+   */
+  #first = END;
   #next = Infinity;
 
-  /** `table` is the name of the table. Deadlines that follow the wall clock have tables of their own. */
-  constructor(tables: Tables, table: string = "deadlines") {
-    this.#table = tables.table(table, keyOnlyCodec);
+  /** Several lists can share a table if no prefix begins with another one. */
+  constructor(table: StateTable<true>, prefix: string = "") {
+    this.#table = table;
+    this.#prefix = prefix;
+  }
+
+  /** Returns a list with a table of its own. */
+  static in(tables: Tables, name: string): Deadlines {
+    return new Deadlines(tables.table(name, keyOnlyCodec));
   }
 
   /**
@@ -35,78 +51,61 @@ export class Deadlines {
     return this.#next;
   }
 
-  /**
-   * Finds the next deadline. Must be called after the tables were opened or restored, because otherwise `next` could be too late. No
-   * deadline may be earlier than `from`.
-   */
+  /** Finds the next deadline. Must be called after the tables were opened or restored, because otherwise `next` could be too late. Ignores deadlines before `from`. */
   load(from: number = 0): Promise<void> {
-    return this.#findFrom(from);
+    [this.#first, this.#next] = [keyOf({ time: from, id: "" }), from];
+    return this.refresh();
+  }
+
+  /** Makes `next` exact. */
+  async refresh(): Promise<void> {
+    if (this.#first === END || this.#table.get(this.#prefix + this.#first) !== undefined) return;
+    await this.takeDue(-1, 0);
   }
 
   /** Like `set`, for a deadline that does not exist yet. If it is removed again soon, a table on disk writes nothing. */
   add(deadline: Deadline): void {
-    this.#table.noteMissing?.(keyOf(deadline));
+    this.#table.noteMissing?.(this.#prefix + keyOf(deadline));
     this.set(deadline);
   }
 
   set(deadline: Deadline): void {
-    this.#table.set(keyOf(deadline), true);
-    this.#next = Math.min(this.#next, deadline.time);
+    this.#table.set(this.#prefix + keyOf(deadline), true);
+    this.putBack(deadline);
   }
 
   /** Has no effect if the deadline does not exist. */
   delete(deadline: Deadline): void {
-    this.#table.delete(keyOf(deadline));
+    this.#table.delete(this.#prefix + keyOf(deadline));
   }
 
-  /**
-   * Removes and returns everything that has expired at `time`, in order of time, kind and id. The caller must iterate to the end, and may
-   * change deadlines meanwhile. Deleted deadlines are skipped, and new deadlines are returned if they are due.
-   */
-  async *takeDue(time: number): AsyncGenerator<Deadline> {
-    while (this.#next <= time) {
-      const range = { start: sortable(this.#next), end: sortable(time + 1) };
-      // `set` lowers it again if there is another one that is due.
-      this.#next = time + 1;
-      for await (const [key] of this.#table.range(range)) {
-        if (this.#table.get(key) === undefined) continue;
-        this.#table.delete(key);
-        yield deadlineFrom(key);
+  /** Returns up to `limit` deadlines that have passed at `time`, in order of time and id. The caller must `delete` or `putBack` each. */
+  async takeDue(time: number, limit: number): Promise<readonly Deadline[]> {
+    const due: Deadline[] = [];
+    const [start, end] = [this.#prefix + this.#first, this.#prefix + END];
+    [this.#first, this.#next] = [END, Infinity];
+    for await (const [key] of this.#table.range({ start, end, expected: FIRST_RECORDS })) {
+      const deadline = deadlineFrom(key.slice(this.#prefix.length));
+      if (deadline.time > time || due.length === limit) {
+        this.putBack(deadline);
+        break;
       }
-      if (this.#next > time) await this.#findFrom(time + 1);
+      due.push(deadline);
     }
+    return due;
   }
 
-  /** Returns everything that has expired at `time`, and changes nothing. */
-  async *due(time: number): AsyncGenerator<Deadline> {
-    const range = { start: sortable(Math.min(this.#next, time)), end: sortable(time + 1) };
-    for await (const [key] of this.#table.range(range)) yield deadlineFrom(key);
-  }
-
-  /** Finds the first deadline at or after `time`. The search starts there because a database is slow to skip recently deleted records. */
-  async #findFrom(time: number): Promise<void> {
-    this.#next = Infinity;
-    for await (const [key] of this.#table.range({ start: sortable(time) })) {
-      this.#next = deadlineFrom(key).time;
-      break;
-    }
+  /** Makes the next search find a deadline that is in the table. */
+  putBack(deadline: Deadline): void {
+    if (deadline.time > this.#next || keyOf(deadline) >= this.#first) return;
+    [this.#first, this.#next] = [keyOf(deadline), deadline.time];
   }
 }
 
-function keyOf({ time, kind, id }: Deadline): string {
-  return `${sortable(time)}/${kind}/${id}`;
+function keyOf({ time, id }: Deadline): string {
+  return `${String(time).padStart(TIME_DIGITS, "0")}/${id}`;
 }
 
 function deadlineFrom(key: string): Deadline {
-  const kindAt = TIME_DIGITS + 1;
-  const kindEnd = key.indexOf("/", kindAt);
-  return {
-    time: Number(key.slice(0, TIME_DIGITS)),
-    kind: key.slice(kindAt, kindEnd) as Deadline["kind"],
-    id: key.slice(kindEnd + 1),
-  };
-}
-
-function sortable(time: number): string {
-  return String(time).padStart(TIME_DIGITS, "0");
+  return { time: Number(key.slice(0, TIME_DIGITS)), id: key.slice(TIME_DIGITS + 1) };
 }

@@ -2,13 +2,20 @@
  * Ends what has run out of time: keys, delays of jobs, and leases. So the locks, keys and jobs of a client that has died end here, together
  * with its lease.
  *
- * The order is a part of the replicated state. Everything that is due ends first, and only then do locks and jobs go to other clients.
- * Otherwise a client whose lease ends at the same moment could get them.
+ * Usually everything that is due ends before the next command. If that exceeds the budget (`budget.ts`), the rest is *overdue*, and ticks
+ * work it off. No caller may notice an overdue key or lease. So a command first ends those that it names, and a read waits for those that
+ * it finds (`member/overdue-reads.ts`).
+ *
+ * The order is a part of the replicated state. Leases end first, and locks and jobs go to other clients last. Otherwise a client whose
+ * lease ends at the same moment could get them.
  */
 
 import type { LogIndex } from "../../raft/core/types.ts";
 import { OK } from "../protocol/results.ts";
-import type { Deadlines } from "./deadlines.ts";
+import { itemsIn, leaseOf, leasesIn } from "../protocol/commands.ts";
+import type { StoreCommand } from "../protocol/commands.ts";
+import type { Budget, Chore } from "./budget.ts";
+import type { Deadline, Deadlines } from "./deadlines.ts";
 import type { Jobs } from "./jobs/jobs.ts";
 import type { Keys } from "./keys.ts";
 import type { Leases } from "./leases.ts";
@@ -20,7 +27,7 @@ import { atLimit } from "../../raft/util/bounds.ts";
 /** The parts of `StoreState` in which something can expire. */
 interface State {
   readonly tables: UndoableTables;
-  readonly deadlines: Deadlines;
+  readonly budget: Budget;
   readonly leases: Leases;
   readonly locks: Locks;
   readonly keys: Keys;
@@ -34,6 +41,9 @@ interface Listener {
   readonly onExpired: () => void;
 }
 
+/** A list of deadlines, and the present time on its clock. */
+type Source = readonly [list: Deadlines, now: number];
+
 export class Expiry {
   readonly #state: State;
   readonly #listener: Listener;
@@ -45,46 +55,133 @@ export class Expiry {
     this.#listener = listener;
   }
 
-  /** Returns whether something may have expired at this cluster time and wall time. `wallTime` is -1 if it is unknown. */
-  isDue(time: number, wallTime: number): boolean {
-    const { deadlines, jobs, keys } = this.#state;
-    const next = Math.min(deadlines.next, jobs.finished.deadlines.next);
-    return time >= next || wallTime >= keys.expiries.ends.next;
+  /** Whether something waits for a cluster time, apart from finished jobs. */
+  get hasDeadlines(): boolean {
+    return this.#lists.some(({ next }) => next < Infinity);
   }
 
-  /** Removes everything that has expired at this moment. */
-  async expireDue(moment: Moment, wallTime: number): Promise<void> {
-    const { deadlines, jobs, keys } = this.#state;
-    this.#expired = 0;
-    for await (const { kind, id } of deadlines.takeDue(moment.time)) {
-      if (kind === "key") keys.onDeadline(id, moment);
-      else if (kind === "lease") await this.#endLease(Number(id), moment);
-      else jobs.onDeadline({ kind, id }, moment);
-      await this.pace();
-    }
-    for await (const due of jobs.finished.deadlines.takeDue(moment.time)) {
-      jobs.onDeadline(due, moment);
-      await this.pace();
-    }
-    for await (const { id } of keys.expiries.ends.takeDue(wallTime)) {
-      keys.onDeadline(id, moment);
-      await this.pace();
-    }
-    this.#listener.onExpired();
-    await this.#assignReleased(moment);
-    this.#state.reportChanges();
+  get #lists(): readonly Deadlines[] {
+    const { leases, jobs, keys } = this.#state;
+    const ofKeys = keys.expiries.groups.map(({ deadlines }) => deadlines);
+    return [leases.deadlines, jobs.delays, jobs.wakeUps, ...ofKeys];
+  }
+
+  /** Returns whether something may be due at this cluster time and wall time, and has a budget. `wallTime` is -1 if it is unknown. */
+  isDue(time: number, wallTime: number): boolean {
+    const { budget, leases, jobs, keys } = this.#state;
+    for (const { chore, deadlines, ends } of keys.expiries.groups)
+      if ((time >= deadlines.next || wallTime >= ends.next) && !budget.isBehind(chore)) return true;
+    return (
+      time >= jobs.wakeUps.next ||
+      (time >= leases.deadlines.next && !budget.isBehind("leases")) ||
+      (time >= jobs.delays.next && !budget.isBehind("jobs")) ||
+      (time >= jobs.finished.deadlines.next && !budget.isBehind("finished"))
+    );
+  }
+
+  /** Ends what must end before a command, which is `undefined` if it is invalid. Returns a promise unless there is nothing to do. */
+  before(command: StoreCommand | undefined, moment: Moment): Promise<void> | undefined {
+    const { budget, keys } = this.#state;
+    const wallTime = keys.expiries.wallTime.at(moment.time) ?? -1;
+    budget.onTime(moment.time);
+    if (command?.type === "tick") budget.renew(command.limit);
+    else if (budget.behindAt === undefined && !this.isDue(moment.time, wallTime)) return undefined;
+    return this.#endDue(command, moment, wallTime);
+  }
+
+  /** Finds the next deadlines, so that one that was deleted causes no further tick. */
+  async refresh(): Promise<typeof OK> {
+    for (const list of this.#lists) await list.refresh();
+    for (const { ends } of this.#state.keys.expiries.groups) await ends.refresh();
+    return OK;
   }
 
   /** Ends a lease before its time. */
   async endLease(lease: LogIndex, moment: Moment): Promise<typeof OK> {
     this.#expired = 0;
     await this.#endLease(lease, moment);
+    await this.#releaseRemains(moment);
     await this.#assignReleased(moment);
     return OK;
   }
 
-  /** Call it after each thing that has expired. It pauses from time to time, because very many things can expire at the same moment. */
-  pace(): Promise<void> | undefined {
+  /** Ends the delays of jobs, and their appointments up to `wallTime`. Both are one chore, so that jobs with one key keep their order. */
+  wakeJobs(moment: Moment, wallTime: number = -1): Promise<void> {
+    const { jobs } = this.#state;
+    const appointments: Source = [jobs.appointments, wallTime];
+    return this.#work("jobs", [appointments, [jobs.delays, moment.time]], moment, ({ id }) =>
+      jobs.onDue(id, moment),
+    );
+  }
+
+  async #endDue(
+    command: StoreCommand | undefined,
+    moment: Moment,
+    wallTime: number,
+  ): Promise<void> {
+    const { budget, leases, jobs, keys } = this.#state;
+    const { time } = moment;
+    this.#expired = 0;
+    await this.#work("leases", [[leases.deadlines, time]], moment, ({ id }) =>
+      this.#endLease(Number(id), moment),
+    );
+    if (command !== undefined && budget.isBehind("leases"))
+      for (const lease of [leaseOf(command) ?? 0, ...leasesIn(itemsIn(command))])
+        if (!leases.isAlive(lease, time)) await this.#endLease(lease, moment);
+    await this.#releaseRemains(moment);
+    await this.wakeJobs(moment, command?.type === "tick" ? command.wallTime : undefined);
+    await this.#work("finished", [[jobs.finished.deadlines, time]], moment, ({ id }, left) =>
+      jobs.deleteFinished(id, time, left),
+    );
+    for (const { chore, deadlines, ends } of keys.expiries.groups) {
+      const byWallClock: Source = [ends, wallTime];
+      await this.#work(chore, [[deadlines, time], byWallClock], moment, ({ id }) =>
+        keys.onDeadline(id, moment, wallTime),
+      );
+    }
+    if (command !== undefined && budget.behindAt !== undefined)
+      for (const key of keys.metBy(itemsIn(command))) {
+        if (!keys.expiries.isOverdue(key, { time, wallTime })) continue;
+        keys.expire(key, moment);
+        await this.#pace();
+      }
+    await jobs.wakeQueues(time);
+    if (this.#expired > 0) this.#listener.onExpired();
+    await this.#assignReleased(moment);
+    this.#state.reportChanges();
+  }
+
+  /** Calls `end` for due things, oldest first, until the chore has spent its budget. `end` can return a cost of more than 1. */
+  async #work(
+    chore: Chore,
+    sources: readonly Source[],
+    { time }: Moment,
+    end: (deadline: Deadline, left: number) => Promise<number> | number | void,
+  ): Promise<void> {
+    const limit = this.#state.budget.leftFor(chore);
+    const due: { list: Deadlines; deadline: Deadline; age: number }[] = [];
+    for (const [list, now] of sources)
+      if (limit > 0 && now >= list.next)
+        for (const deadline of await list.takeDue(now, limit))
+          due.push({ list, deadline, age: now - deadline.time });
+    // A key can be due on both clocks.
+    const ended = new Set<string>();
+    let spent = 0;
+    for (const { list, deadline } of due.toSorted((left, right) => right.age - left.age)) {
+      if (ended.has(deadline.id)) continue;
+      if (spent >= limit) list.putBack(deadline);
+      else {
+        ended.add(deadline.id);
+        list.delete(deadline);
+        spent += (await end(deadline, limit - spent)) || 1;
+        await this.#pace();
+      }
+    }
+    if (spent > 0) this.#state.budget.spend(chore, spent, time);
+  }
+
+  /** Call it after each thing that has expired. It lets the event loop handle other events from time to time. */
+  #pace(): Promise<void> | undefined {
     const { tables } = this.#state;
     this.#expired += 1;
     if (!atLimit("expiredPerTurn", this.#expired % tables.bounds.expiredPerTurn === 0))
@@ -93,21 +190,44 @@ export class Expiry {
     return this.#listener.pause();
   }
 
-  /** Ends a lease and removes everything that belongs to it. The caller must then call `#assignReleased`. */
-  async #endLease(lease: LogIndex, moment: Moment): Promise<void> {
-    const { leases, locks, jobs, keys } = this.#state;
+  /** Ends a lease, and returns the cost. The caller must then call `#releaseRemains` and `#assignReleased`. */
+  async #endLease(lease: LogIndex, moment: Moment): Promise<number> {
+    const { leases, jobs } = this.#state;
     const holder = leases.get(lease);
-    if (holder === undefined) return;
-    let isShared: boolean | undefined;
+    if (holder === undefined) return 0;
+    let [cost, running]: [number, number?] = [1];
     for await (const { kind, reference } of leases.end(lease)) {
-      if (kind === "key") keys.expire(reference, moment);
-      else if (kind === "lock") locks.removeReference(lease, reference);
-      else {
-        isShared ??= await jobs.isShared(lease);
-        await jobs.loseWorker({ lease, request: Number(reference) }, holder, isShared, moment);
-      }
-      await this.pace();
+      if (kind === "worker") {
+        running ??= await jobs.countRunning(lease);
+        await jobs.loseWorker({ lease, request: Number(reference) }, holder, running > 1, moment);
+      } else this.#release(lease, kind, reference, moment);
+      cost += 1;
+      await this.#pace();
     }
+    return cost + (running ?? 0);
+  }
+
+  /** Releases the keys and locks that large leases have left. */
+  async #releaseRemains(moment: Moment): Promise<void> {
+    const { leases } = this.#state;
+    for (const kind of ["key", "lock"] as const) {
+      const source: Source = [leases.remains[kind], Number.MAX_SAFE_INTEGER];
+      await this.#work(`lease-${kind}s`, [source], moment, async (remains, left) => {
+        let count = 0;
+        for await (const { reference } of leases.take(Number(remains.id), kind)) {
+          this.#release(Number(remains.id), kind, reference, moment);
+          await this.#pace();
+          if ((count += 1) === left) break;
+        }
+        if (count === left) leases.remains[kind].set(remains);
+        return count;
+      });
+    }
+  }
+
+  #release(lease: LogIndex, kind: "key" | "lock", reference: string, moment: Moment): void {
+    if (kind === "key") this.#state.keys.expire(reference, moment);
+    else this.#state.locks.removeReference(lease, reference);
   }
 
   /** Gives the locks and jobs of leases that have ended to other clients. */

@@ -120,6 +120,16 @@ export class Indexes {
     return isReady && isCurrent(read, this.#entries.get(read.key));
   }
 
+  /** Returns the keys of the rows that have the unique values of a new row. */
+  rivalsOf(key: string, value: StoredValue | undefined): readonly string[] {
+    const unique = this.of(key).filter(({ kind }) => kind === "unique");
+    if (unique.length === 0) return [];
+    return movesOf(unique, key, undefined, value).flatMap(({ index, to }) => {
+      const row = to ? this.#entries.get(to)?.value : undefined;
+      return typeof row === "string" ? index.prefix + row : [];
+    });
+  }
+
   /** Must be called before a row changes. Returns what to pass to `carryOut`, or `undefined` if there is nothing to do now. */
   plan(key: string, value: StoredValue | undefined): Plan | undefined {
     const indexes = this.of(key);
@@ -173,8 +183,8 @@ export class Indexes {
     );
   }
 
-  /** Covers the next rows. Stops at a row that the index must refuse. */
-  async build(id: string): Promise<void> {
+  /** Covers the next rows. Stops at a row that the index must refuse, but only waits there if rows may be overdue. */
+  async build(id: string, mayBeOverdue: boolean, onCounted: (key: string) => void): Promise<void> {
     const index = this.#withId(id);
     if (index?.state !== "building") return;
     const { indexRows, indexBytes } = this.#tables.bounds;
@@ -193,12 +203,13 @@ export class Indexes {
       if (violation !== undefined) {
         const { row, to = TOO_LONG } = moves[0] as Move;
         const other = to === TOO_LONG ? [] : [this.#entries.get(to)?.value as string];
-        end = { next, state: "stopped", obstacles: [...other, row] };
+        end = mayBeOverdue ? { next } : { next, state: "stopped", obstacles: [...other, row] };
         break;
       }
       // No query reads these entries yet, so no view needs their former values.
       for (const [entry, content] of changes)
         this.#entries.set(entry, { value: content as StoredValue, modifiedIndex: 0 });
+      if (index.kind === "count") onCounted(next);
       rows += 1;
       bytes += next.length + lengthOf(value);
       const pause = this.#tables.makeRoom();

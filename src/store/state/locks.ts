@@ -47,7 +47,7 @@ const NO_LINKS: Links = { previous: undefined, next: undefined };
 
 const FLOOR = "floor";
 
-type LeasesOfLocks = Pick<Leases, "attachNew" | "detach" | "get" | "useNumber">;
+type LeasesOfLocks = Pick<Leases, "attachNew" | "detach" | "get" | "isAlive" | "useNumber">;
 
 export class Locks {
   readonly #locks: StateTable<Lock>;
@@ -227,6 +227,8 @@ export class Locks {
     while (lock.first !== undefined) {
       const request = this.#get(lock.first);
       if (!isFree(lock, request.mode)) break;
+      // The line moves on when this overdue request is removed.
+      if (!this.#leases.isAlive(request.lease, moment.time)) break;
       this.#unlink(lock, request);
       this.#grant(lock, request, moment);
     }

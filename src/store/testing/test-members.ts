@@ -56,8 +56,8 @@ export class TestMembers {
     this.#random = random;
     this.#store = store;
     loop.onIdle = () => {
-      // The leader proposes one step of a build per heartbeat, and calls wait for its end.
-      if (loop.endsPauses && this.#leader?.agenda.isBuilding === true) this.pass(1);
+      // The leader needs heartbeats for this work, and calls wait for its end.
+      if (loop.endsPauses && this.#leader?.agenda.isBusy === true) this.pass(1);
       this.#announceCommit();
     };
   }
@@ -193,26 +193,31 @@ class Agenda {
     records: () => this.#memory.records(),
   };
 
-  get isBuilding(): boolean {
+  /** Whether things are overdue, or an index is being built. */
+  get isBusy(): boolean {
+    if (Object.hasOwn(this.#opened.get("budget")?.get("spending") ?? {}, "behindAt")) return true;
     const [, all = []] = (this.#opened.get("indexes")?.get("all") ?? []) as [number?, Index[]?];
     return all.some(({ state }) => state === "building");
   }
 
   async idleMs(time: number, wallTime: number): Promise<{ cluster: number; wall: number }> {
-    const deadlines = new Deadlines(this.tables);
-    const appointments = new Deadlines(this.tables, "appointments");
-    await deadlines.load(time + 1);
-    await appointments.load(wallTime + 1);
-    const keyEnds = new Deadlines(this.tables, "key-ends");
-    await keyEnds.load(wallTime + 1);
-    let first = appointments.next;
+    const nextIn = async (name: string, now: number, prefix?: string): Promise<number> => {
+      const list = new Deadlines(this.#opened.get(name) as StateTable<true>, prefix);
+      await list.load(now + 1);
+      return list.next - now;
+    };
+    const groups = [""];
+    for await (const [group] of this.#opened.get("key-groups")?.range() ?? []) groups.push(group);
+    const rests = await Promise.all([
+      ...["lease-deadlines", "job-delays", "queue-wake-ups"].map((name) => nextIn(name, time)),
+      ...groups.map((group) => nextIn("key-deadlines", time, `${group}\0c`)),
+      ...groups.map((group) => nextIn("key-deadlines", wallTime, `${group}\0w`)),
+    ]);
+    let first = wallTime + (await nextIn("job-appointments", wallTime));
     for await (const [, schedule] of this.#opened.get("schedules")?.range() ?? []) {
       const { next = 0 } = schedule as ScheduleStatus;
       if (next > wallTime) first = Math.min(first, next);
     }
-    return {
-      cluster: Math.min(deadlines.next - time, keyEnds.next - wallTime),
-      wall: first - wallTime,
-    };
+    return { cluster: Math.min(...rests), wall: first - wallTime };
   }
 }

@@ -54,7 +54,7 @@ function after<Value>(clock: ManualClock, delayMs: number, value: Value): Promis
   return new Promise((resolve) => clock.setTimer(delayMs, () => resolve(value)));
 }
 
-test("store rule 310: the log gets only the commands that a slow apply finishes in time", async () => {
+test("store rule 320: the log gets only the commands that a slow apply finishes in time", async () => {
   let applied = 0;
   const { clock, clientOf } = await start((time) => ({
     apply(commands) {
@@ -72,13 +72,13 @@ test("store rule 310: the log gets only the commands that a slow apply finishes 
   expect(applied).toBe(succeeded);
 });
 
-test("store rule 310: three times too many queries that block the member keep the full rate", async () => {
+test("store rule 320: three times too many queries that block the member keep the full rate", async () => {
   const { clock, clientOf } = await start((time) => ({ query: () => time.leap(COST_MS) }));
 
   expect(await expectToBear(clock, (at) => clientOf(at).read())).toBeGreaterThan(MIN_SUCCESSES);
 });
 
-test("store rule 310: three times too many queries that take turns at the disk keep the full rate", async () => {
+test("store rule 320: three times too many queries that take turns at the disk keep the full rate", async () => {
   const { clock, clientOf } = await start((time) => {
     const scans = new Scans(time, 1);
     return { query: () => scans.run(() => after(time, COST_MS, 0)) };
@@ -87,7 +87,7 @@ test("store rule 310: three times too many queries that take turns at the disk k
   expect(await expectToBear(clock, (at) => clientOf(at).read())).toBeGreaterThan(MIN_SUCCESSES);
 });
 
-test("store rule 311: the window of the log grows again if each command is slow because of the disk", () => {
+test("store rule 321: the window of the log grows again if each command is slow because of the disk", () => {
   const load = new CommandLoad(BOUNDS);
   load.queues.add({} as never);
 

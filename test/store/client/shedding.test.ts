@@ -46,7 +46,7 @@ test.each([
   ["ten clients", 10, 256],
   ["a client whose calls wait in its own queue", 1, 3],
 ])(
-  "store rule 310: three times too many commands of %s keep the full rate, and refused ones have no effect @slow",
+  "store rule 320: three times too many commands of %s keep the full rate, and refused ones have no effect @slow",
   async (_, count, maxInFlight) => {
     const { clock, db, clientOf } = await start(count, { maxInFlight });
 
@@ -59,7 +59,7 @@ test.each([
   },
 );
 
-test("store rule 310: three times too many queries of a machine keep the full rate", async () => {
+test("store rule 320: three times too many queries of a machine keep the full rate", async () => {
   const { clock, clientOf } = await start(3);
 
   expect(await expectToBear(clock, (at) => clientOf(at).use(slow).look())).toBeGreaterThan(
@@ -67,7 +67,7 @@ test("store rule 310: three times too many queries of a machine keep the full ra
   );
 });
 
-test("store rule 310: three times too many transactions on one key keep the full rate @slow", async () => {
+test("store rule 320: three times too many transactions on one key keep the full rate @slow", async () => {
   const { clock, db } = await start(1);
   diskMs = COST_MS;
 
@@ -78,7 +78,7 @@ test("store rule 310: three times too many transactions on one key keep the full
   expect((await clock.settle(db.get("n"))).value).toBe(succeeded);
 });
 
-test("store rule 311: a burst that takes half of timeoutMs is not refused, also next to impatient calls", async () => {
+test("store rule 321: a burst that takes half of timeoutMs is not refused, also next to impatient calls", async () => {
   const { clock, db } = await start(1, { maxInFlight: 15 });
   const length = TIMEOUT_MS / 2 / COST_MS;
 
@@ -89,7 +89,7 @@ test("store rule 311: a burst that takes half of timeoutMs is not refused, also 
   expect(await clock.settle(Promise.all(burst))).toHaveLength(length);
 });
 
-test("store rule 311: calls that have waited for a leader for most of their time are not refused", async () => {
+test("store rule 321: calls that have waited for a leader for most of their time are not refused", async () => {
   const { clock, db } = await start(1, { maxInFlight: 1, timeoutMs: 20_000 });
   const { ids, network } = world.cluster;
   for (const from of ids) for (const to of ids) network.cut(from, to);
@@ -101,7 +101,7 @@ test("store rule 311: calls that have waited for a leader for most of their time
   expect(await clock.settle(Promise.all(calls))).toHaveLength(40);
 });
 
-test("store rule 312: a full client keeps its lock, ends its job, and gets a status at once", async () => {
+test("store rule 322: a full client keeps its lock, ends its job, and gets a status at once", async () => {
   const { clock, db } = await start(1, { maxInFlight: 3, maxPending: 80, leaseTtlMs: 2000 });
   const lock = await clock.settle(db.lock("held").acquire());
   const queue = db.queue("jobs");

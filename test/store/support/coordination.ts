@@ -1,8 +1,10 @@
-/** Applies commands for leases, locks and jobs in the same way as the state machine: what is due expires first. */
+/** Applies commands for leases, locks and jobs in the same way as the state machine: all that is due expires first. */
 
 import type { Tables } from "../../../src/raft/interfaces/tables.ts";
 import { Notifier } from "../../../src/raft/interfaces/waiting.ts";
-import { Deadlines } from "../../../src/store/state/deadlines.ts";
+import { STORE_BOUNDS } from "../../../src/store/protocol/bounds.ts";
+import { Budget } from "../../../src/store/state/budget.ts";
+import { Expiry } from "../../../src/store/state/expiry.ts";
 import { systemClock } from "../../../src/raft/interfaces/clock.ts";
 import { JobDates } from "../../../src/store/member/jobs/dates.ts";
 import { JobAnswers } from "../../../src/store/member/jobs/answers.ts";
@@ -29,7 +31,8 @@ export class Coordination {
   time = 0;
   /** The requests that `Locks` has reported, with their states at that moment. */
   readonly changes: (RequestId & Pick<RequestState, "status">)[] = [];
-  readonly deadlines: Deadlines;
+  readonly budget: Budget;
+  readonly #expiry: Expiry;
   readonly leases: Leases;
   readonly locks: Locks;
   readonly keys: Keys;
@@ -38,11 +41,15 @@ export class Coordination {
   readonly #tables: UndoableTables;
 
   constructor(given: Tables = memoryTables()) {
-    const tables = new UndoableTables(given, () => Promise.resolve());
+    const tables = new UndoableTables(given, () => Promise.resolve(), {
+      ...STORE_BOUNDS,
+      duePerTick: 1e9,
+      smallLease: 1e9,
+    });
     this.#tables = tables;
-    this.deadlines = new Deadlines(tables);
-    this.leases = new Leases(tables, this.deadlines);
-    this.keys = new Keys(tables, this.deadlines, this.leases, ignore);
+    this.budget = new Budget(tables);
+    this.leases = new Leases(tables, this.budget);
+    this.keys = new Keys(tables, this.budget, this.leases, ignore);
     this.locks = new Locks(tables, this.leases, (request) => {
       this.changes.push({ ...request, status: this.locks.state(request).status });
     });
@@ -52,6 +59,11 @@ export class Coordination {
       onLoss: ignore,
       onQueue: ignore,
     });
+    const { budget, leases, locks, keys, jobs } = this;
+    this.#expiry = new Expiry(
+      { tables, budget, leases, locks, keys, jobs, reportChanges: ignore },
+      { pause: () => Promise.resolve(), onExpired: ignore },
+    );
     const dates = new JobDates(this.keys.expiries.wallTime, systemClock, () => this.time);
     this.answers = new JobAnswers(this.jobs, this.leases, new Notifier(), dates);
   }
@@ -60,11 +72,7 @@ export class Coordination {
   async apply<Result>(command: (moment: Moment) => Result | Promise<Result>): Promise<Result> {
     this.index += 1;
     const moment = { index: this.index, time: this.time };
-    for await (const { kind, id } of this.deadlines.takeDue(this.time)) {
-      if (kind === "job" || kind === "queue") this.jobs.onDeadline({ kind, id }, moment);
-      else await this.endLease(Number(id));
-    }
-    await this.#assignReleased(moment);
+    await this.#expiry.before(undefined, moment);
     const result = await command(moment);
     // The command may have ended a lease.
     await this.#assignReleased(moment);
@@ -148,7 +156,8 @@ export class Coordination {
     copy.index = this.index;
     copy.time = this.time;
     await copy.#tables.restore(this.#tables.snapshot());
-    await copy.deadlines.load();
+    for (const list of [copy.leases.deadlines, copy.jobs.delays, copy.jobs.wakeUps])
+      await list.load();
     return copy;
   }
 

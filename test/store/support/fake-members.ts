@@ -133,7 +133,8 @@ export class FakeMembers {
   /** Executes a command when the next lease may be due, as the leader does. */
   #scheduleTick(): void {
     this.#tick?.cancel();
-    const { next } = this.store.deadlines;
+    const { leases, jobs } = this.store;
+    const next = Math.min(leases.deadlines.next, jobs.delays.next, jobs.wakeUps.next);
     if (next === Infinity) return;
     this.#tick = this.clock.setTimer(Math.max(1, next - this.store.time), () =>
       this.whenLed(() => void this.execute(() => undefined)),

@@ -66,10 +66,10 @@ export class QueueStore {
     return this.store.time;
   }
 
-  /** Lets cluster time pass, then applies a command that does nothing. */
-  async pass(durationMs: number): Promise<void> {
+  /** Lets cluster time pass, then applies a tick with this budget. */
+  async pass(durationMs: number, limit: number = 1_000_000): Promise<void> {
     this.store.time += durationMs;
-    const applied = this.store.apply({ type: "tick" });
+    const applied = this.store.apply({ type: "tick", limit });
     // If very much expires, the machine pauses.
     await this.clock.settle();
     await applied;

@@ -8,6 +8,7 @@ import { indexes } from "./indexes/indexes.ts";
 import { jobs } from "./jobs/jobs.ts";
 import { ledger } from "./ledger/ledger.ts";
 import { elections, locks } from "./locks.ts";
+import { rushes } from "./rushes.ts";
 import { tours } from "./tours/tours.ts";
 import { transfers } from "./transfers.ts";
 import { twoPhase } from "./two-phase/two-phase.ts";
@@ -45,6 +46,7 @@ export const FEATURES: readonly Feature[] = [
   ...FURTHER_FEATURES,
   crowds,
   indexes,
+  rushes,
 ];
 
 export const PROGRAM_TYPES: readonly string[] = FEATURES.map(({ type }) => type);

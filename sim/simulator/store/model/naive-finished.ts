@@ -7,9 +7,11 @@ import type {
   QueueSettings,
 } from "../../../../src/store/protocol/jobs.ts";
 import type { JournalHead } from "../../../../src/store/protocol/journals.ts";
+import type { NaiveBudget } from "./naive-budget.ts";
 import { headOf } from "./naive-journals.ts";
 import type { NaiveJournal } from "./naive-journals.ts";
 
+type Queue = { readonly name: string; readonly settings: QueueSettings };
 type Named = { readonly queue: string; readonly id: string };
 type Shown = Named &
   Pick<JobStatus, "data" | "key" | "group" | "attempt" | "error"> &
@@ -31,6 +33,8 @@ type Kept = Omit<Shown, "journal"> &
 
 export class NaiveFinished {
   jobs: readonly Kept[] = [];
+  /** The cluster time at which each queue deletes its next job. */
+  deadlines: ReadonlyMap<string, number> = new Map();
 
   add(
     { keepBytes }: QueueSettings,
@@ -59,8 +63,9 @@ export class NaiveFinished {
   }
 
   /** Jobs are deleted as if there were no histories. Then the newest histories get the bytes that are left. */
-  trim({ name, settings }: { name: string; settings: QueueSettings }, time: number): void {
-    this.#trimJobs(name, settings, time);
+  trim({ name, settings }: Queue, time: number): void {
+    const isBehind = (this.deadlines.get(name) ?? Infinity) <= time;
+    this.#trimJobs({ name, settings }, time, isBehind ? 0 : Infinity);
     const own = this.jobs.filter(({ queue }) => queue === name);
     let room = own.reduce((left, job) => left - bytesOf(job), settings.keepBytes);
     const dropped = own
@@ -72,17 +77,29 @@ export class NaiveFinished {
       );
   }
 
-  /** The model never has so many jobs that the ten seconds would not count. */
-  #trimJobs(name: string, settings: QueueSettings, time: number): void {
+  deleteDue(queues: readonly Queue[], budget: NaiveBudget, now: number): void {
+    const due = queues
+      .map((queue) => ({ queue, id: queue.name, time: this.deadlines.get(queue.name) ?? Infinity }))
+      .filter(({ time }) => time <= now);
+    budget.work("finished", due, ({ queue }, left) => this.#trimJobs(queue, now, left));
+  }
+
+  /** Returns the number of deleted jobs. The model never has so many that the ten seconds would not count. */
+  #trimJobs({ name, settings }: Queue, time: number, limit: number): number {
     const { keepJobs, keepBytes, keepMs } = settings;
     const step = Math.ceil(keepMs / 10);
     const own = this.jobs.filter(({ queue }) => queue === name);
-    for (const [at, job] of own.entries()) {
-      if (job.time > time - (time % 10_000) - 10_000) return;
+    for (let at = 0; ; at += 1) {
+      const end = own[at]?.time ?? Infinity;
       const bytes = own.slice(at).reduce((sum, each) => sum + bytesOf(each), 0);
-      const isOld = job.time + keepMs <= time - (time % step);
-      if (!isOld && own.length - at <= keepJobs && bytes <= keepBytes) return;
-      this.jobs = this.jobs.filter((other) => other !== job);
+      const fits = own.length - at <= keepJobs && bytes <= keepBytes;
+      const due = Math.max(
+        Math.ceil(end / 10_000 + 1) * 10_000,
+        fits ? Math.ceil((end + keepMs) / step) * step : 0,
+      );
+      if (due !== this.deadlines.get(name)) this.deadlines = new Map(this.deadlines).set(name, due);
+      if (due > time || at === limit) return at;
+      this.jobs = this.jobs.filter((other) => other !== own[at]);
     }
   }
 }

@@ -28,6 +28,8 @@ export class NaiveIndexes {
   /** Oldest first. Each change replaces the list. */
   all: readonly NaiveIndex[] = [];
   created = 0;
+  /** The indexes while a list of writes, which they have already checked, is made without them. */
+  paused: readonly NaiveIndex[] = [];
   readonly #rowsOf: (prefix: string) => ReadonlyMap<string, StoredValue>;
 
   /** `rowsOf` returns the present keys with a prefix, in their order. */
@@ -56,7 +58,12 @@ export class NaiveIndexes {
       this.#update(index, { isUnused: !own.some((each) => isSame(each, index)) });
   }
 
-  build(id: string, { indexRows, indexBytes }: StoreBounds): void {
+  build(
+    id: string,
+    { indexRows, indexBytes }: StoreBounds,
+    mayBeOverdue: boolean,
+    onCounted: (key: string) => void,
+  ): void {
     const index = this.all.find((each) => each.id === id);
     if (index?.state !== "building") return;
     const all = [...this.#rowsOf(prefixOf(index))];
@@ -67,10 +74,12 @@ export class NaiveIndexes {
         return this.#update(index, { rows, border: key });
       const holder = holderIn(all.slice(0, at), index, value);
       if (holder !== undefined || isTooLong(index, value)) {
+        if (mayBeOverdue) return this.#update(index, { rows, border: key });
         const keys = holder === undefined ? [key] : [holder, key];
         const obstacles = keys.map((each) => each.slice(prefixOf(index).length));
         return this.#update(index, { rows, border: key, state: "stopped", obstacles });
       }
+      if (index.kind === "count") onCounted(key);
       rows += 1;
       bytes += key.length + lengthOf(value);
     }
@@ -104,6 +113,23 @@ export class NaiveIndexes {
           return { ...violation, problem: "duplicate" };
       }
     return undefined;
+  }
+
+  /** Returns the rows that have the unique values of a new row. */
+  rivalsOf(key: string, value: StoredValue | undefined): readonly string[] {
+    return this.#of(key).flatMap((index) => {
+      const covered = [...this.#rowsOf(prefixOf(index))].filter(([each]) => covers(index, each));
+      return holderIn(covered, index, value) ?? [];
+    });
+  }
+
+  /** Returns the prefix of a key's table if that has a count, and otherwise "". */
+  groupOf(key: string): string {
+    const count = [...this.all, ...this.paused].find(
+      (each) =>
+        each.kind === "count" && each.state !== "dropping" && key.startsWith(prefixOf(each)),
+    );
+    return count === undefined ? "" : prefixOf(count);
   }
 
   /** Continues the builds whose obstacles are about to change. */

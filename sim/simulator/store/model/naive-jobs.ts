@@ -29,6 +29,7 @@ import type { TransactionOperation } from "../../../../src/store/protocol/transa
 import { reasonOfSharedLoss } from "../../../../src/store/state/jobs/suspects.ts";
 import { digestOf } from "../../../../src/store/state/jobs/journals.ts";
 import type { Moment } from "../../../../src/store/state/moment.ts";
+import { NaiveBudget } from "./naive-budget.ts";
 import { refusalBy, stopGroups } from "./naive-capacity.ts";
 import { showDeath, tellParent } from "./naive-children.ts";
 import type { Origin } from "./naive-children.ts";
@@ -131,13 +132,6 @@ export interface NaiveWorker extends WorkerId {
   isAway?: boolean;
 }
 
-/** A lease that has ended. */
-interface EndedLease {
-  readonly id: LogIndex;
-  /** The first cluster time at which it has ended. */
-  readonly end: number;
-}
-
 export class NaiveJobs {
   queues: NaiveQueue[] = [];
   /** All jobs that have not finished, dead letters included. */
@@ -145,6 +139,7 @@ export class NaiveJobs {
   workers: NaiveWorker[] = [];
   subscriptions: { readonly topic: string; readonly queue: string }[] = [];
   finished: NaiveFinished = new NaiveFinished();
+  readonly budget: NaiveBudget = new NaiveBudget();
   promptEntries: number = Infinity;
   #order = 0;
   #journals = 0;
@@ -161,7 +156,8 @@ export class NaiveJobs {
     }));
     copy.workers = [...workers.values()];
     copy.subscriptions = [...this.subscriptions];
-    copy.finished.jobs = this.finished.jobs;
+    Object.assign(copy.finished, this.finished);
+    Object.assign(copy.budget, this.budget);
     copy.#journals = this.#journals;
     copy.#order = this.#order;
     copy.#removedDeaths = this.#removedDeaths;
@@ -339,14 +335,6 @@ export class NaiveJobs {
     return "ok";
   }
 
-  /** Returns the jobs that are delayed, in the order in which they were delayed. */
-  #delayed(moment: Moment) {
-    return this.jobs
-      .filter(({ state }) => state === "delayed")
-      .map((job) => ({ ...job, run: () => this.#addDue(job, moment) }))
-      .toSorted((left, right) => left.order - right.order);
-  }
-
   /** Changes a job that does not run. */
   #change(job: NaiveJob, order: NaiveOrder, moment: Moment): void {
     const { state, priority, group } = job;
@@ -469,25 +457,16 @@ export class NaiveJobs {
     return this.jobs.filter(({ worker }) => worker?.lease === lease).length;
   }
 
-  /** Handles everything that is due, in the order in which it became due. */
-  expire(leases: readonly EndedLease[], moment: Moment): void {
-    const jobs = this.#delayed(moment)
-      .filter(({ at, dueAt }) => at === undefined && dueAt <= moment.time)
-      .map(({ dueAt, run }) => ({ time: dueAt, run }));
-    const ended = leases
-      .toSorted((left, right) => (String(left.id) < String(right.id) ? -1 : 1))
-      .map(({ id, end }) => ({ time: end, run: () => this.endLease(id, moment) }));
-    // Jobs that are due at the same time as the end of a lease come first.
-    const due = [...jobs, ...ended].toSorted((left, right) => left.time - right.time);
-    for (const { run } of due) run();
-  }
-
-  /** Makes jobs due whose appointment has come by the wall clock. */
-  keepAppointments(wallTime: number, moment: Moment): void {
-    const due = this.#delayed(moment)
-      .flatMap(({ at, run }) => (at === undefined || at > wallTime ? [] : { at, run }))
-      .toSorted((left, right) => left.at - right.at);
-    for (const { run } of due) run();
+  /** Adds the jobs whose delay is over, or whose appointment has come by `wallTime`, in the order in which they became due. */
+  wakeDue(moment: Moment, wallTime: number = -1): void {
+    const due = this.jobs.flatMap((job) => {
+      const { state, at, dueAt, order } = job;
+      const time = at === undefined ? dueAt - moment.time : at - wallTime;
+      if (state !== "delayed" || time > 0) return [];
+      const kind = at === undefined ? "delay" : "appointment";
+      return { job, time, id: `${kind}${job.queue}\0${String(order).padStart(16, "0")}` };
+    });
+    this.budget.work("jobs", due, ({ job }) => this.#admit(job, moment));
   }
 
   redrive(
@@ -597,6 +576,20 @@ export class NaiveJobs {
 
   /** Adds a job that is due. */
   #addDue(job: NaiveJob, moment: Moment): void {
+    const isExpected = (other: NaiveJob): boolean =>
+      other !== job &&
+      other.queue === job.queue &&
+      other.key === job.key &&
+      other.state === "delayed" &&
+      !other.isFirst;
+    const needsPlace = job.key !== undefined && !job.isFirst;
+    if (!needsPlace || !this.budget.isBehind("jobs") || !this.jobs.some(isExpected))
+      return this.#admit(job, moment);
+    const { time } = moment;
+    Object.assign(job, { state: "delayed", since: time, dueAt: time, order: this.nextOrder() });
+  }
+
+  #admit(job: NaiveJob, moment: Moment): void {
     const order = (this.#order += 1);
     Object.assign(job, { state: "blocked", since: moment.time, at: undefined, order });
     this.#unblock(job.queue);

@@ -64,13 +64,13 @@ export class NaiveLocks {
     lease.lowest = Math.max(lease.lowest, lowestRequest);
   }
 
-  /** Ends all leases that were not renewed in time. Returns them, each with the first cluster time at which it has ended. */
-  expire(moment: Moment): readonly { readonly id: number; readonly end: number }[] {
-    const ended = this.leases
-      .map(({ id, renewedAt, ttlMs }) => ({ id, end: renewedAt + ttlMs + 1 }))
-      .filter(({ end }) => end <= moment.time);
-    this.#keepLeases(({ id }) => ended.every((each) => each.id !== id), moment);
-    return ended;
+  isAlive(id: number, time: number): boolean {
+    return this.leases.some((each) => each.id === id && time <= each.renewedAt + each.ttlMs);
+  }
+
+  /** Ends all leases that were not renewed in time, whatever it costs. */
+  expire(moment: Moment): void {
+    this.#keepLeases(({ id }) => this.isAlive(id, moment.time), moment);
   }
 
   end(id: number, moment: Moment): void {
@@ -101,7 +101,7 @@ export class NaiveLocks {
     if (mode === "read") this.#permits.set(name, permits);
     const { index, time: since } = moment;
     this.requests.push({ name, lease, request, mode, index, since, token: undefined });
-    this.#grantLocks(moment);
+    this.grantLocks(moment);
     const waiters = this.requests.filter((each) => each.name === name && each.token === undefined);
     const mayWait = wait && waiters.length <= this.bounds.lockWaiters;
     if (mayWait || this.state(command).status !== "waiting") return this.state(command);
@@ -112,7 +112,7 @@ export class NaiveLocks {
   release(id: RequestId, moment: Moment): void {
     this.useNumber(id.lease, id.request);
     this.requests = this.requests.filter((each) => each !== this.#find(id));
-    this.#grantLocks(moment);
+    this.grantLocks(moment);
   }
 
   state(id: RequestId): RequestState {
@@ -133,7 +133,7 @@ export class NaiveLocks {
     this.requests = this.requests.filter((each) =>
       this.leases.some((lease) => lease.id === each.lease),
     );
-    this.#grantLocks(moment);
+    this.grantLocks(moment);
   }
 
   #tokenAt(index: number): number {
@@ -143,7 +143,7 @@ export class NaiveLocks {
     return this.tokenFloor;
   }
 
-  #grantLocks({ index, time }: Moment): void {
+  grantLocks({ index, time }: Moment): void {
     for (const request of this.requests) {
       const others = this.requests.filter((each) => each.name === request.name);
       const holders = others.filter((each) => each.token !== undefined);
@@ -152,7 +152,8 @@ export class NaiveLocks {
         request.mode === "read" &&
         holders.every((holder) => holder.mode === "read") &&
         holders.length < (this.#permits.get(request.name) ?? Infinity);
-      if (!isFirst || (holders.length > 0 && !canShare)) continue;
+      if (!isFirst || !this.isAlive(request.lease, time) || (holders.length > 0 && !canShare))
+        continue;
       request.token = holders[0]?.token ?? this.#tokenAt(index);
       request.since = time;
     }

@@ -39,6 +39,8 @@ import type { Moment } from "../../../../src/store/state/moment.ts";
 import { isObject } from "../../../../src/raft/util/check-options.ts";
 import { deepEqual } from "../../util/deep-equal.ts";
 import type { Reading } from "./decoded-commands.ts";
+import { endDue, endLease, releaseRemains } from "./naive-expiry.ts";
+import type { End, Remains } from "./naive-expiry.ts";
 import { NaiveIndexes } from "./naive-indexes.ts";
 import { NaiveJobs } from "./naive-jobs.ts";
 import type { NaiveJob } from "./naive-jobs.ts";
@@ -56,9 +58,6 @@ interface Version {
   /** Whether the key was deleted because its lifetime or its lease has ended. */
   readonly hasEnded?: boolean;
 }
-
-/** The last cluster time and the last wall time at which a key exists, or the lease to which it belongs. */
-type End = { readonly time: number; readonly wallTime?: number } | { readonly lease: LogIndex };
 
 const OK: KeyOperationResult = { status: "ok", previous: undefined };
 const INVALID: KeyOperationResult = { status: "invalid-command", previous: undefined };
@@ -97,6 +96,8 @@ export class StoreModel {
     readonly version: number;
     readonly index: LogIndex;
   }[] = [];
+  /** The large leases that have ended, and may still have keys or locks. */
+  remains: readonly Remains[] = [];
   formatVersion = 1;
   bounds: StoreBounds = STORE_BOUNDS;
   /** The sender of the current command. */
@@ -154,6 +155,7 @@ export class StoreModel {
     const copy = new StoreModel(versions, new Map(this.ends), ...parts);
     copy.origin = this.origin;
     copy.bounds = this.bounds;
+    copy.remains = this.remains;
     copy.raised = this.raised;
     copy.indexes.all = this.indexes.all;
     copy.indexes.created = this.indexes.created;
@@ -171,15 +173,17 @@ export class StoreModel {
     this.locks.bounds = this.bounds;
     this.jobs.promptEntries = this.bounds.promptEntries;
     if (stamp !== undefined) this.origin = stamp.origin ?? NaN;
-    this.jobs.expire(this.locks.expire(moment), moment);
-    this.#removeEnded(moment);
+    this.jobs.budget.usualLimit = this.bounds.duePerTick;
+    endDue(this, command, moment);
     assignJobs(this.jobs, moment);
     const isOwnEnd = command?.type === "end-lease" && !this.#isForeign(command.lease);
-    const leased = isOwnEnd || command?.type === "compare-and-set" ? [...this.ends.keys()] : [];
+    const leased =
+      isOwnEnd || command?.type === "compare-and-set"
+        ? [...this.ends.keys()].filter((key) => !this.isOverdue(key, moment.time))
+        : [];
     const answer = command === undefined ? INVALID : this.#executeIfAllowed(command, moment);
-    // A command can end a lease, too.
-    this.#removeEnded(moment);
-    for (const key of leased) if (!this.ends.has(key)) this.givenUp.add(key);
+    for (const key of leased)
+      if (!this.ends.has(key) || this.isOverdue(key, moment.time)) this.givenUp.add(key);
     assignJobs(this.jobs, moment);
     return answer;
   }
@@ -259,8 +263,8 @@ export class StoreModel {
         return this.#hasLease(command.lease) ? OK : LOST;
       case "end-lease":
       case "revoke-lease":
-        this.locks.end(command.lease, moment);
-        this.jobs.endLease(command.lease, moment);
+        endLease(this, command.lease, moment);
+        releaseRemains(this, moment);
         return OK;
       case "raise-tokens":
         this.locks.tokenFloor = Math.max(this.locks.tokenFloor, command.above);
@@ -289,7 +293,7 @@ export class StoreModel {
         this.schedules.delete(command.name);
         return OK;
       case "clock":
-        this.jobs.keepAppointments(command.time, moment);
+        this.jobs.wakeDue(moment, command.time);
         for (const step of command.steps ?? [])
           this.schedules.carryOut(step, command.time, this.jobs, moment);
         return OK;
@@ -304,7 +308,10 @@ export class StoreModel {
   ): StoreResult {
     if (command.type === "declare-indexes")
       this.indexes.declare(command, (machine) => this.versionAt(machine, moment.index));
-    else if (command.type === "build-index") this.indexes.build(command.id, this.bounds);
+    else if (command.type === "build-index")
+      this.indexes.build(command.id, this.bounds, this.jobs.budget.isAnyBehind, (key) =>
+        this.relist(key),
+      );
     else if (command.type === "drop-index") this.indexes.drop(command.id, this.bounds);
     else return this.#executeForJobs(command, moment);
     return OK;
@@ -514,6 +521,8 @@ export class StoreModel {
     for (const read of entries) {
       const index = this.indexes.all.find(({ id }) => read.key.startsWith(id));
       if (index?.state !== "ready") return { status: "again" };
+      if (index.kind === "count" && this.#isBehind(`${index.machine}/${index.table}/`))
+        return { status: "again" };
       const found = this.indexes.scan(index).get(read.key);
       if (!deepEqual(read, readOf(read.key, found))) return { status: "again" };
     }
@@ -568,9 +577,9 @@ export class StoreModel {
     if (violation !== undefined) return { results: [], failedAt: -1, cause: violation };
     this.indexes.beforeWrites(writes);
     const { all } = this.indexes;
-    this.indexes.all = [];
+    Object.assign(this.indexes, { all: [], paused: all });
     const results = operations.map((each) => this.#operate(each, moment) as OperationResult);
-    this.indexes.all = all;
+    Object.assign(this.indexes, { all, paused: [] });
     return { results, failedAt: -1, cause: undefined };
   }
 
@@ -593,19 +602,19 @@ export class StoreModel {
   #operateOnKey(operation: KeyOperation, { index, time }: Moment): KeyOperationResult | Violation {
     const { key } = operation;
     const before = this.at(key, index);
+    const former = this.ends.get(key);
     const { status, value } = outcomeOf(operation, before);
     if (status !== "ok") return { status, previous: before };
     if (operation.type === "get") return { status, previous: before, ...this.#restOf(key, time) };
     if (operation.type === "expire") {
-      if (before !== undefined) this.#endAfter(key, time + operation.ttlMs);
+      if (before !== undefined) this.#endAfter(key, former, time, operation.ttlMs);
       return { ...OK, ...this.#restOf(key, time) };
     }
     const violation = this.indexes.violationBy(new Map([[key, value]]));
     if (violation !== undefined) return violation;
     const lease = "lease" in operation ? operation.lease?.id : undefined;
     if (lease !== undefined && !this.#hasLease(lease)) return LOST;
-    if (lease !== undefined && !deepEqual(this.ends.get(key), { lease }) && this.#isFull(lease))
-      return OVERLOADED;
+    if (lease !== undefined && leaseIn(former) !== lease && this.#isFull(lease)) return OVERLOADED;
     this.#write(key, { index, value });
     const keeps = ["append", "increment"].includes(operation.type);
     const isKept =
@@ -614,32 +623,57 @@ export class StoreModel {
       (keeps || ("keepTtl" in operation && operation.keepTtl === true));
     if (!isKept) this.ends.delete(key);
     if (!isKept && "ttlMs" in operation && operation.ttlMs !== undefined)
-      this.#endAfter(key, time + operation.ttlMs);
-    if (lease !== undefined) this.ends.set(key, { lease });
+      this.#endAfter(key, former, time, operation.ttlMs);
+    if (lease !== undefined) this.ends.set(key, { lease, group: this.indexes.groupOf(key) });
     if (operation.type === "increment")
       return { status, previous: before, ...this.#restOf(key, time) };
     return operation.previous === true ? { status, previous: before } : OK;
   }
 
-  #endAfter(key: string, last: number): void {
+  #endAfter(key: string, former: End | undefined, now: number, ttlMs: number): void {
     this.changed.push(key);
-    this.ends.set(key, { time: last, wallTime: this.origin + last });
+    const last = { time: now + ttlMs, wallTime: this.origin + now + ttlMs };
+    const staysListed =
+      former !== undefined &&
+      "listed" in former &&
+      former.listed.time + 1 >= now + ttlMs / 4 &&
+      former.listed.time <= last.time &&
+      (Number.isNaN(last.wallTime) || former.listed.wallTime <= last.wallTime);
+    const listing = staysListed ? former : { listed: last, group: this.indexes.groupOf(key) };
+    this.ends.set(key, { ...listing, ...last });
   }
 
   #restOf(key: string, time: number): Lifetime {
     const end = this.ends.get(key);
     if (end === undefined || "lease" in end) return {};
-    const rests = [end.time - time, (end.wallTime ?? NaN) - this.origin - time];
+    const rests = [end.time - time, end.wallTime - this.origin - time];
     return { expiresInMs: Math.max(1, Math.min(...rests.filter((rest) => !Number.isNaN(rest)))) };
   }
 
-  #removeEnded({ index, time }: Moment): void {
-    for (const [key, end] of this.ends) {
-      const isOverdue = "time" in end && this.origin + time > (end.wallTime ?? NaN);
-      if ("time" in end ? time <= end.time && !isOverdue : this.#hasLease(end.lease)) continue;
-      this.#write(key, { index, value: undefined, hasEnded: true });
-      this.ends.delete(key);
-    }
+  /** Returns whether a key still exists although its lifetime or its lease is over. */
+  isOverdue(key: string, time: number): boolean {
+    const end = this.ends.get(key);
+    if (end === undefined) return false;
+    if ("lease" in end) return !this.locks.isAlive(end.lease, time);
+    return time > end.time || this.origin + time > end.wallTime;
+  }
+
+  expire(key: string, { index }: Moment): void {
+    this.#write(key, { index, value: undefined, hasEnded: true });
+    this.ends.delete(key);
+  }
+
+  relist(key: string): void {
+    const end = this.ends.get(key);
+    const listing = end && "time" in end && { listed: { time: end.time, wallTime: end.wallTime } };
+    if (end !== undefined)
+      this.ends.set(key, { ...end, ...listing, group: this.indexes.groupOf(key) });
+  }
+
+  #isBehind(group: string): boolean {
+    const hasLeases = [...this.ends.values()].some((end) => end.group === group && "lease" in end);
+    const chores = [`keys/${group}`, ...(hasLeases ? ["leases", "lease-keys"] : [])];
+    return chores.some((chore) => this.jobs.budget.isBehind(chore));
   }
 
   #isFull(id: LogIndex): boolean {
@@ -674,6 +708,10 @@ export class StoreModel {
 /** Returns whether a client has received the data of a stored value. */
 export function isDataOf(stored: StoredValue | undefined, data: unknown): boolean {
   return typeof stored === "object" ? deepEqual(fromStored(stored), data) : stored === data;
+}
+
+function leaseIn(end: End | undefined): LogIndex | undefined {
+  return end && "lease" in end ? end.lease : undefined;
 }
 
 function isWrite(operation: TransactionOperation): operation is KeyOperation {

@@ -18,7 +18,7 @@ import type { RangeOptions } from "../../protocol/ranges.ts";
 import type { CallAnswer, CallOutcome } from "../../protocol/machine-calls.ts";
 import { keyIn, prefixOfTable } from "../../protocol/machines.ts";
 import type { Machine, QueryTable } from "../../protocol/machines.ts";
-import { endOfPrefix, fromStored, lengthOf } from "../../protocol/values.ts";
+import { fromStored, lengthOf } from "../../protocol/values.ts";
 import type { StoredValue } from "../../protocol/values.ts";
 import { readyIn } from "../../state/indexes.ts";
 import type { Index } from "../../state/indexes.ts";
@@ -107,15 +107,13 @@ export class QueryRunner {
     if (isKnown(machine, kind, target))
       return {
         type: "visit",
-        start: `${machine.name}/`,
-        end: endOfPrefix(`${machine.name}/`),
         overhead: QUERY_BYTES + overheadOf(target.arguments),
-        visit: (keys, views) => {
+        visit: (keys, openView) => {
           if (!deployment.has(machine.name)) throw OUTDATED;
           return this.#ask(
             machine,
             target,
-            views.open(machine.name),
+            openView(machine.name),
             keys.indexes.all,
             reader,
             patience,

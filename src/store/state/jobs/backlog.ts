@@ -1,8 +1,11 @@
 /** The jobs of all queues that do not run: they are delayed, wait for another job with the same key, or can start. */
 
+import type { StateTable, Tables } from "../../../raft/interfaces/tables.ts";
+import type { Budget } from "../budget.ts";
 import type { Deadline, Deadlines } from "../deadlines.ts";
 import { appendTo, removeFrom } from "../linked-records.ts";
 import type { Relink } from "../linked-records.ts";
+import { plainCodec } from "../record-codecs.ts";
 import { ReadyJobs } from "./ready.ts";
 import { keyOfJob } from "./records.ts";
 import type { DueTime, Job, JobContent, JobRecords, Queue } from "./records.ts";
@@ -11,42 +14,60 @@ import { hasStarted } from "../../protocol/journals.ts";
 /** Numbers are padded with zeros to this many digits, which is enough for every safe integer. */
 const ORDER_DIGITS = 16;
 
+/** The parts of `Jobs` that the backlog uses. */
+interface Context extends Readonly<Record<"delays" | "appointments", Deadlines>> {
+  readonly records: JobRecords;
+}
+
 export class Backlog {
   readonly #records: JobRecords;
   readonly #ready: ReadyJobs;
   readonly #deadlines: Deadlines;
   readonly #appointments: Deadlines;
+  readonly #budget: Budget;
+  /** For each key of jobs, the number of delayed jobs that have no place in its line yet. */
+  readonly #expected: StateTable<number>;
 
-  /** `deadlines` uses cluster time, and `appointments` uses wall-clock time. */
-  constructor(records: JobRecords, deadlines: Deadlines, appointments: Deadlines) {
+  constructor(tables: Tables, { records, delays, appointments }: Context, budget: Budget) {
+    this.#budget = budget;
+    this.#expected = tables.table("delayed-keys", plainCodec());
     this.#records = records;
     this.#ready = new ReadyJobs(records);
-    this.#deadlines = deadlines;
+    this.#deadlines = delays;
     this.#appointments = appointments;
   }
 
   /** Makes a job wait until a cluster time, or until its appointment. A job that holds its key keeps it. */
-  delay(queue: Queue, jobKey: string, job: Job, until: number): void {
+  delay(queue: Queue, job: Job, until: number): void {
     job.state = "delayed";
     job.worker = undefined;
     job.time = until;
     job.order = queue.order += 1;
-    queue.delayed += 1;
-    this.#deadlinesOf(job).add(deadlineOf(jobKey, job));
+    this.#countDelayed(queue, job, 1);
+    this.#budget.added += 1;
+    this.#deadlinesOf(job).add(deadlineOf(job));
   }
 
   /** Adds the job of a deadline that has passed. Returns its queue. */
   addDue(deadlineId: string, time: number): Queue {
-    const jobKey = deadlineId.slice(ORDER_DIGITS + 1);
+    const orderAt = deadlineId.indexOf("\0") + 1;
+    const jobKey = deadlineId.slice(0, orderAt) + deadlineId.slice(orderAt + ORDER_DIGITS + 1);
     const job = this.#records.jobs.linked(jobKey);
     const queue = this.#records.queues.linked(job.queue);
-    queue.delayed -= 1;
-    this.add(queue, jobKey, job, time);
+    this.#countDelayed(queue, job, -1);
+    this.#admit(queue, jobKey, job, time);
     return queue;
   }
 
   /** Adds a job that is due. It can start, unless another job holds its key. */
   add(queue: Queue, jobKey: string, job: Job, time: number): void {
+    const line = this.#budget.isBehind("jobs") ? awaitedLineOf(job) : undefined;
+    // An overdue job with the same key must get its place first.
+    if (line !== undefined && this.#expected.get(line) !== undefined) this.delay(queue, job, time);
+    else this.#admit(queue, jobKey, job, time);
+  }
+
+  #admit(queue: Queue, jobKey: string, job: Job, time: number): void {
     queue.waiting += 1;
     job.time = time;
     job.worker = undefined;
@@ -69,8 +90,8 @@ export class Backlog {
   /** Removes a job that does not run. It keeps its key. */
   remove(queue: Queue, jobKey: string, job: Job): void {
     if (job.state === "delayed") {
-      this.#deadlinesOf(job).delete(deadlineOf(jobKey, job));
-      queue.delayed -= 1;
+      this.#deadlinesOf(job).delete(deadlineOf(job));
+      this.#countDelayed(queue, job, -1);
       return;
     }
     if (job.state === "blocked") {
@@ -100,7 +121,7 @@ export class Backlog {
     if (!keepsKey) this.releaseKey(queue, job);
     Object.assign(job, content, { at, holdsKey: keepsKey && job.holdsKey });
     if (isDue) this.add(queue, jobKey, job, time);
-    else this.delay(queue, jobKey, job, dueAt);
+    else this.delay(queue, job, dueAt);
   }
 
   /** Returns whether another job waits behind this one for its key. A delayed job has no place in the line, unless it holds the key. */
@@ -130,6 +151,15 @@ export class Backlog {
     return blocked === undefined;
   }
 
+  #countDelayed(queue: Queue, job: Job, by: number): void {
+    queue.delayed += by;
+    const line = awaitedLineOf(job);
+    if (line === undefined) return;
+    const count = (this.#expected.get(line) ?? 0) + by;
+    if (count === 0) this.#expected.delete(line);
+    else this.#expected.set(line, count);
+  }
+
   #deadlinesOf({ at }: Pick<Job, "at">): Deadlines {
     return at === undefined ? this.#deadlines : this.#appointments;
   }
@@ -139,14 +169,16 @@ export class Backlog {
   };
 }
 
+/** Returns the key of the line that a job must join before it can start, if any. */
+function awaitedLineOf({ queue, key, holdsKey }: Job): string | undefined {
+  return key === undefined || holdsKey ? undefined : keyOfJob(queue, key);
+}
+
 /**
- * Returns the deadline of a delayed job. The deadlines of jobs that become due at the same time are in the order in which the jobs were
+ * Returns the deadline of a delayed job. The deadlines of a queue's jobs that become due at the same time are in the order in which the jobs were
  * added.
  */
-function deadlineOf(
-  jobKey: string,
-  { time, at = time, order }: Pick<Job, "time" | "at" | "order">,
-): Deadline {
+function deadlineOf({ queue, id, time, at = time, order }: Job): Deadline {
   const position = String(order).padStart(ORDER_DIGITS, "0");
-  return { time: at, kind: "job", id: `${position}/${jobKey}` };
+  return { time: at, id: `${queue}\0${position}/${id}` };
 }

@@ -138,8 +138,7 @@ export class Intake {
     job.index = index;
     job.addedAt = time;
     this.#records.jobs.add(jobKey, job);
-    if (dueAt > time || job.at !== undefined)
-      this.#context.backlog.delay(queue, jobKey, job, dueAt);
+    if (dueAt > time || job.at !== undefined) this.#context.backlog.delay(queue, job, dueAt);
     else this.#context.backlog.add(queue, jobKey, job, time);
   }
 
@@ -177,7 +176,7 @@ export class Intake {
     const queue = openQueue(job.queue, moment);
     if (dueAt > moment.time && dueAt >= job.time) return;
     backlog.remove(queue, jobKey, job);
-    if (dueAt > moment.time) backlog.delay(queue, jobKey, job, dueAt);
+    if (dueAt > moment.time) backlog.delay(queue, job, dueAt);
     else backlog.add(queue, jobKey, job, moment.time);
   }
 

@@ -57,7 +57,6 @@ export class Schedules {
 
   /** Must be called after the tables were opened or restored. */
   async load(): Promise<void> {
-    await this.#jobs.appointments.load();
     this.#names.clear();
     for await (const [name] of this.#table.range()) {
       this.#names.add(name);
@@ -101,19 +100,8 @@ export class Schedules {
     return OK;
   }
 
-  /**
-   * Adds the jobs that are due. The caller must then assign them to workers. `onDue` is called after each appointment, and can let the event
-   * loop handle other events.
-   */
-  async execute(
-    { time, steps = [] }: ClockCommand,
-    moment: Moment,
-    onDue: () => Promise<void> | undefined,
-  ): Promise<ResultOf<"clock">> {
-    for await (const due of this.#jobs.appointments.takeDue(time)) {
-      this.#jobs.onDeadline(due, moment);
-      await onDue();
-    }
+  /** Adds the jobs that are due. The caller must then assign them to workers. */
+  execute({ time, steps = [] }: ClockCommand, moment: Moment): ResultOf<"clock"> {
     for (const step of steps) this.#carryOut(step, time, moment);
     return OK;
   }

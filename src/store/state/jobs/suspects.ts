@@ -139,7 +139,7 @@ export class Suspects {
   #endOfWait(queue: string, jobKey: string, time: number): number {
     const { sharedLosses = 0 } = this.#context.records.jobs.read(jobKey);
     const until = time + FIRST_WAIT_MS * 2 ** (sharedLosses - SUSPECT_FROM);
-    this.#context.deadlines.set({ time: until, kind: "queue", id: queue });
+    this.#context.deadlines.set({ time: until, id: queue });
     return until;
   }
 }

@@ -204,7 +204,7 @@ export class Workers {
   #wake(queue: Queue, time: number): void {
     if (time === Infinity || time === queue.wakeAt) return;
     queue.wakeAt = time;
-    this.#context.deadlines.set({ time, kind: "queue", id: queue.name });
+    this.#context.deadlines.set({ time, id: queue.name });
   }
 
   #change(

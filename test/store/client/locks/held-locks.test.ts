@@ -444,7 +444,7 @@ test("a client without locks sends nothing and has no timers", async () => {
   };
   await clock.advance(60_000);
   expect(calls).toEqual([]);
-  expect(members.store.deadlines.next).toBe(Infinity);
+  expect(members.store.leases.deadlines.next).toBe(Infinity);
 });
 
 test("locks refuse invalid names and options", () => {

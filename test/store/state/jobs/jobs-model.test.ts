@@ -11,6 +11,7 @@ import { DEFAULT_SETTINGS } from "../../../../src/store/protocol/jobs.ts";
 import type { JobOperation } from "../../../../src/store/protocol/job-operations.ts";
 import type { JobEnd, JobStatus, WorkerId } from "../../../../src/store/protocol/jobs.ts";
 import type { JournalEntry } from "../../../../src/store/protocol/journals.ts";
+import { STORE_BOUNDS } from "../../../../src/store/protocol/bounds.ts";
 import { QueueStore, recordOf } from "../../support/queue-store.ts";
 
 const QUEUES = ["q", "q", "q", "r"];
@@ -243,13 +244,18 @@ type Compared = readonly [actual: unknown, expected: object];
 
 /** The store and the model. */
 class Run {
-  readonly actual: QueueStore = new QueueStore();
+  readonly actual: QueueStore;
   readonly model: StoreModel = new StoreModel();
   /** All workers so far. */
   readonly workers: WorkerId[] = [];
   #bursts = 0;
   /** Number of running jobs in each queue after the last command. */
   readonly #running = new Map<string, number>();
+
+  constructor(duePerTick: number = STORE_BOUNDS.duePerTick) {
+    this.model.bounds = { ...STORE_BOUNDS, duePerTick };
+    this.actual = new QueueStore(undefined, this.model.bounds);
+  }
 
   /** Registers three workers with this concurrency. */
   async start(concurrency: 1 | 3 | 20): Promise<void> {
@@ -481,8 +487,9 @@ test("queues have the same jobs, claims and dead letters as arrays that are sear
     fc.asyncProperty(
       fc.constantFrom<1 | 3 | 20>(1, 3, 20),
       history,
-      async (concurrency, actions) => {
-        const run = new Run();
+      fc.constantFrom(1, 3, undefined),
+      async (concurrency, actions, duePerTick) => {
+        const run = new Run(duePerTick);
         await run.start(concurrency);
         for (const each of actions)
           for (const [actual, expected] of await run.step(each))

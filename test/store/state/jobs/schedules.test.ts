@@ -346,7 +346,7 @@ test("the event loop handles other events while 5,000 appointments become due", 
   });
   while (jobs.length > 0)
     await store.apply({ type: "transaction", when: [], then: jobs.splice(0, 1_000), else: [] });
-  const applied = store.apply({ type: "clock", time: 1, steps: undefined });
+  const applied = store.apply({ type: "tick", limit: 5_000, wallTime: 1 });
   expect(await turnsUntil(applied)).toBeGreaterThanOrEqual(9);
 });
 

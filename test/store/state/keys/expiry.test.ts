@@ -190,7 +190,7 @@ test("a store on disk reports that much has changed if many keys expire at once"
   await machine.durable?.flush(store.index, []);
   expect(machine.durable?.unflushedBytes?.(0)).toBe(0);
   store.time = 101;
-  await store.apply({ type: "tick" });
+  await store.apply({ type: "tick", limit: 1_000 });
   expect(machine.durable?.unflushedBytes?.(0)).toBeGreaterThan(1_000 * 50);
   await machine.durable?.close();
 });
@@ -203,7 +203,7 @@ test("a tick takes the same time after 10,000 keys have expired in a store on di
   const turns = await turnsUntil(store.apply({ type: "tick" }));
   for (let n = 0; n < 10_000; n += 1) await store.apply(put(`k${n}`, 100));
   store.time = 101;
-  await store.apply({ type: "tick" });
+  await store.apply({ type: "tick", limit: 10_000 });
   expect(await turnsUntil(store.apply({ type: "tick" }))).toBeLessThanOrEqual(turns + 1);
   expect(machine.commandDue({ time: 1_000, formatVersion: 1 })).toBeUndefined();
   expect(machine.commandDue({ time: 1_001, formatVersion: 1 })).toEqual({ type: "tick" });

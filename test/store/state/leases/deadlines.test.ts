@@ -5,20 +5,19 @@ import { Deadlines } from "../../../../src/store/state/deadlines.ts";
 import type { Deadline } from "../../../../src/store/state/deadlines.ts";
 import { memoryTables } from "../../../../src/raft/tables/memory.ts";
 
-async function takeDue(deadlines: Deadlines, time: number): Promise<Deadline[]> {
-  const due: Deadline[] = [];
-  for await (const deadline of deadlines.takeDue(time)) due.push(deadline);
+/** Removes up to two deadlines. */
+async function takeDue(deadlines: Deadlines, time: number): Promise<readonly Deadline[]> {
+  const [first, second, third] = await deadlines.takeDue(time, 3);
+  const due = [first ?? [], second ?? []].flat();
+  for (const each of due) deadlines.delete(each);
+  if (third !== undefined) deadlines.putBack(third);
   return due;
 }
 
 async function open(tables: Tables = memoryTables()): Promise<Deadlines> {
-  const deadlines = new Deadlines(tables);
+  const deadlines = Deadlines.in(tables, "deadlines");
   await deadlines.load();
   return deadlines;
-}
-
-function nameOf({ kind, id }: Deadline): string {
-  return `${kind}/${id}`;
 }
 
 /** The table as an array. */
@@ -30,21 +29,23 @@ class NaiveDeadlines {
     this.all.push(deadline);
   }
 
-  delete({ time, kind, id }: Deadline): void {
-    this.all = this.all.filter((one) => one.time !== time || one.kind !== kind || one.id !== id);
+  delete({ time, id }: Deadline): void {
+    this.all = this.all.filter((one) => one.time !== time || one.id !== id);
   }
 
   takeDue(time: number): Deadline[] {
-    const due = this.all.filter((one) => one.time <= time);
-    this.all = this.all.filter((one) => one.time > time);
-    return due.toSorted((a, b) => a.time - b.time || (nameOf(a) < nameOf(b) ? -1 : 1));
+    const due = this.all
+      .filter((one) => one.time <= time)
+      .toSorted((a, b) => a.time - b.time || (a.id < b.id ? -1 : 1))
+      .slice(0, 2);
+    for (const one of due) this.delete(one);
+    return due;
   }
 }
 
 const time = fc.constantFrom(0, 1, 9, 10, 99, 1e9, 1e15);
 const deadline: fc.Arbitrary<Deadline> = fc.record({
   time,
-  kind: fc.constantFrom("key" as const, "lease" as const),
   id: fc.constantFrom("1", "10", "2", "a/b", "", "\0", "ü"),
 });
 const action = fc.oneof(
@@ -65,7 +66,7 @@ test("store rule 3: Deadlines returns what is due in the same order as a sorted 
           expect(await takeDue(deadlines, step.time)).toEqual(model.takeDue(step.time));
         } else if (step.type === "restore") {
           const restored = memoryTables();
-          const copy = new Deadlines(restored);
+          const copy = Deadlines.in(restored, "deadlines");
           await restored.restore(tables.snapshot());
           await copy.load();
           [tables, deadlines] = [restored, copy];
@@ -85,7 +86,7 @@ test("store rule 3: Deadlines returns what is due in the same order as a sorted 
 test("store rule 7: without deadlines, the next one is never", async () => {
   const deadlines = await open();
   expect(deadlines.next).toBe(Infinity);
-  const only = { time: 5, kind: "lease", id: "1" } as const;
+  const only = { time: 5, id: "1" } as const;
   deadlines.set(only);
   deadlines.delete(only);
   expect(await takeDue(deadlines, 5)).toEqual([]);
@@ -94,28 +95,19 @@ test("store rule 7: without deadlines, the next one is never", async () => {
 
 test("Deadlines finds the next one in restored tables when it is loaded", async () => {
   const tables = memoryTables();
-  new Deadlines(tables).set({ time: 5, kind: "key", id: "k" });
+  Deadlines.in(tables, "deadlines").set({ time: 5, id: "k" });
   const restored = memoryTables();
-  const deadlines = new Deadlines(restored);
+  const deadlines = Deadlines.in(restored, "deadlines");
   await restored.restore(tables.snapshot());
   await deadlines.load();
   expect(deadlines.next).toBe(5);
 });
 
-test("a deadline can be deleted or added while others are taken", async () => {
+test("a deadline that is added while others are taken is found by the next search", async () => {
   const deadlines = await open();
-  const [first, deleted, added] = ["1", "2", "3"].map(
-    (id) => ({ time: 5, kind: "key", id }) as const,
-  );
-  if (first === undefined || deleted === undefined || added === undefined) throw new TypeError();
-  deadlines.set(first);
-  deadlines.set(deleted);
-  const taken: Deadline[] = [];
-  for await (const each of deadlines.takeDue(5)) {
-    taken.push(each);
-    if (each.id !== first.id) continue;
-    deadlines.delete(deleted);
-    deadlines.set(added);
-  }
-  expect(taken).toEqual([first, added]);
+  deadlines.set({ time: 5, id: "2" });
+  const taking = takeDue(deadlines, 5);
+  deadlines.set({ time: 5, id: "1" });
+  expect(await taking).toEqual([{ time: 5, id: "2" }]);
+  expect(await takeDue(deadlines, 5)).toEqual([{ time: 5, id: "1" }]);
 });

@@ -35,7 +35,7 @@ test("store rule 4: a renewal after the end of the lease is refused and revives 
   store.time = 2_001;
   expect(await store.renew(lease)).toBe(false);
   expect(store.leases.get(lease)).toBeUndefined();
-  expect(store.deadlines.next).toBe(Infinity);
+  expect(store.leases.deadlines.next).toBe(Infinity);
 });
 
 test("store rule 5: the end of a lease returns all that belongs to it, and nothing of other leases", async () => {

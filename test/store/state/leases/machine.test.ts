@@ -148,7 +148,7 @@ test.each([
     for (let n = 0; n < 5_000; n += 1)
       await store.apply({ type: "put", key: `k${n}`, value: 1, ...options });
     store.time = 2_001;
-    expect(await turnsUntil(store.apply({ type: "tick" }))).toBeGreaterThanOrEqual(9);
+    expect(await turnsUntil(store.apply({ type: "tick", limit: 5_000 }))).toBeGreaterThanOrEqual(9);
     expect(store.get("k4999")).toBeUndefined();
   },
 );

@@ -1,0 +1,121 @@
+/** Section `due`: very many things become due at one moment, while another client makes calls that touch none of them. */
+
+import { setTimeout as sleep } from "node:timers/promises";
+import type { Client } from "../../src/index.ts";
+import type { Clusters } from "../clusters.ts";
+import { QuorateSystem } from "../quorate/cluster.ts";
+import type { Run } from "../run.ts";
+
+const PATIENT = { timeoutMs: 600_000 };
+const PART = 500;
+const PARTS_PER_LEASE = 40;
+
+/** A sample of this size shows how long it will take to add all things. */
+const SAMPLE = 20_000;
+
+interface Kind {
+  /** Returns a function that adds things which are due at `at`, in milliseconds since 1970. */
+  adder(db: Client, name: string, at: number): (ids: readonly string[]) => Promise<unknown>;
+  isLeft(db: Client, name: string): Promise<boolean>;
+}
+
+const KINDS: Readonly<Record<string, Kind>> = {
+  keys: {
+    adder: (db, name, at) => (ids) =>
+      Promise.all(ids.map((id) => db.put(name + id, 1, { ttlMs: msUntil(at) }))),
+    isLeft: hasKeys,
+  },
+  "keys of leases": {
+    adder(db, name, at) {
+      let parts = 0;
+      let granting: ReturnType<Client["grantLease"]>;
+      return async (ids) => {
+        const isNew = parts++ % PARTS_PER_LEASE === 0;
+        if (isNew) granting = db.grantLease({ ttlMs: PATIENT.timeoutMs });
+        const lease = await granting;
+        if (isNew) setTimeout(() => void lease.release(), msUntil(at)).unref();
+        await db.transaction((tx) => ids.forEach((id) => tx.put(name + id, 1, { lease })));
+      };
+    },
+    isLeft: hasKeys,
+  },
+  jobs: {
+    adder(db, name, at) {
+      const queue = db.queue(name);
+      const configured = queue.configure({ maxWaiting: 10_000_000 });
+      return (ids) =>
+        configured.then(() => queue.enqueueMany(ids.map(() => ({ data: 1, at: new Date(at) }))));
+    },
+    isLeft: async (db, name) => (await db.queue(name).status())?.delayed !== 0,
+  },
+};
+
+const CALLS: Readonly<Record<string, (db: Client) => Promise<unknown>>> = {
+  get: (db) => db.get("other/1"),
+  put: (db) => db.put("other/1", 1),
+  range: (db) => db.range({ prefix: "other/" }),
+};
+
+export async function measureDue(run: Run, clusters: Clusters): Promise<void> {
+  for (const [unit, kind] of Object.entries(KINDS))
+    for (const build of clusters.builds) {
+      for (const system of await clusters.add(QuorateSystem.start(build, 1)))
+        await measureKind(run, system, kind, { count: run.plan.entries.at(-1) ?? 0, unit });
+      await clusters.stop();
+    }
+}
+
+async function measureKind(
+  run: Run,
+  system: QuorateSystem,
+  kind: Kind,
+  load: { count: number; unit: string },
+): Promise<void> {
+  run.progress.step(`adding ${load.count} ${load.unit} to ${system.name}`);
+  await using db = system.connect(PATIENT);
+  await using other = system.connect(PATIENT);
+  const [startedAt, sample] = [Date.now(), Math.min(SAMPLE, load.count)];
+  await addAll(sample, kind.adder(db, "sample/", startedAt + 86_400_000));
+  const at = Date.now() + 3000 + Math.ceil((1.5 * (Date.now() - startedAt) * load.count) / sample);
+  await addAll(load.count, kind.adder(db, "due/", at));
+  if (Date.now() > at) throw new Error(`the ${load.unit} became due before all were added`);
+  await sleep(msUntil(at - 500));
+
+  run.progress.step(`ending ${load.count} ${load.unit}`);
+  const ended = new AbortController();
+  const time = async (name: string, call: () => Promise<unknown>): Promise<void> => {
+    let longestMs = 0;
+    while (!ended.signal.aborted) {
+      await sleep(10);
+      const sentAt = performance.now();
+      await call();
+      longestMs = Math.max(longestMs, performance.now() - sentAt);
+    }
+    run.record(system, { what: `longest ${name} in ms`, load }, longestMs);
+  };
+  const untilEnded = async (): Promise<void> => {
+    while (await kind.isLeft(db, "due/")) await sleep(1000);
+    ended.abort();
+    run.record(system, { what: "s until all have ended", load }, (Date.now() - at) / 1000);
+  };
+  await Promise.all([
+    untilEnded(),
+    ...Object.entries(CALLS).map(([name, call]) => time(name, () => call(other))),
+  ]);
+}
+
+async function addAll(count: number, add: ReturnType<Kind["adder"]>): Promise<void> {
+  for (let first = 0; first < count; first += PART)
+    await add(
+      Array.from({ length: Math.min(PART, count - first) }, (_, at) => String(1e9 + first + at)),
+    );
+}
+
+/** A local read also finds keys that are overdue. */
+async function hasKeys(db: Client, prefix: string): Promise<boolean> {
+  return (await db.range({ prefix, limit: 1 }, { consistency: "local" })).entries.length > 0;
+}
+
+function msUntil(at: number): number {
+  return Math.max(1, at - Date.now());
+}

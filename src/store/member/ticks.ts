@@ -1,0 +1,53 @@
+/** Decides as the leader when a tick is due, and how much work it allows (see `state/budget.ts`). */
+
+import type { LedCluster } from "../../raft/interfaces/state-machine.ts";
+import type { StoreCommand } from "../protocol/commands.ts";
+import type { StoreState } from "../state/store.ts";
+import type { OverdueReads } from "./overdue-reads.ts";
+
+/** Maximum time between two commands in milliseconds while something can expire. */
+const MAX_IDLE_MS = 60_000;
+
+/** Maximum budget of a tick, as a multiple of `duePerTick`. */
+const MAX_GROWTH = 32;
+
+export class Ticks {
+  readonly #state: StoreState;
+  readonly #reads: OverdueReads;
+  /** The value of `Budget.added` at the last tick of a series. `undefined` if no series is running. */
+  #added: number | undefined;
+  #hadTurn = false;
+
+  constructor(state: StoreState, reads: OverdueReads) {
+    this.#state = state;
+    this.#reads = reads;
+  }
+
+  /** Returns a tick, or the `other` command that is due. They take turns while much is due, because only a tick renews the budget. */
+  commandDue(
+    { time, wallTime, hurry }: Pick<LedCluster, "time" | "wallTime" | "hurry">,
+    idleMs: number,
+    other: () => StoreCommand | undefined,
+  ): StoreCommand | undefined {
+    const { budget, expiry, tables } = this.#state;
+    if (budget.busyChores === 0) {
+      this.#added = undefined;
+      const isDue =
+        expiry.isDue(time, wallTime ?? -1) || (idleMs >= MAX_IDLE_MS && expiry.hasDeadlines);
+      return other() ?? (isDue ? { type: "tick" } : undefined);
+    }
+    hurry?.();
+    const command = this.#hadTurn ? other() : undefined;
+    this.#hadTurn = command === undefined;
+    if (command !== undefined) return command;
+    const { duePerTick } = tables.bounds;
+    // Things must end faster than clients add them, or the backlog would grow forever.
+    const added = budget.added - (this.#added ?? budget.added);
+    this.#added = budget.added;
+    const limit = Math.min(
+      Math.ceil(duePerTick / budget.busyChores) + added,
+      MAX_GROWTH * duePerTick,
+    );
+    return { type: "tick", limit, wallTime, keys: this.#reads.awaitedKeys(duePerTick) };
+  }
+}

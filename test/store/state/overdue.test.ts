@@ -1,0 +1,231 @@
+import { describe, expect, test } from "vitest";
+import { Wait } from "../../../src/raft/interfaces/waiting.ts";
+import { rejection } from "../../../src/raft/errors.ts";
+import type { StoreQuery } from "../../../src/store/member/state-machine.ts";
+import { STORE_BOUNDS } from "../../../src/store/protocol/bounds.ts";
+import type { StoreCommand } from "../../../src/store/protocol/commands.ts";
+import { readOf } from "../../../src/store/protocol/machine-calls.ts";
+import { toStored } from "../../../src/store/protocol/values.ts";
+import { QueueStore } from "../support/queue-store.ts";
+
+const IDS = ["0", "1", "2", "3", "4", "5", "6", "7", "8", "9"];
+const LAST = "m/a/9";
+const OTHER = { type: "put", key: "other", value: 1 } as const;
+
+const countOf = (table: string) =>
+  ({ machine: "m", table, name: "all", kind: "count", fields: [] }) as const;
+const UNIQUE = { machine: "m", table: "a", name: "byId", kind: "unique", fields: ["id"] } as const;
+
+/** A store that may end two things of each kind per tick. */
+class Slow extends QueueStore {
+  constructor() {
+    super(undefined, { ...STORE_BOUNDS, duePerTick: 2, smallLease: 1 });
+  }
+
+  override pass(durationMs: number): Promise<void> {
+    return super.pass(durationMs, 2);
+  }
+
+  get rows(): number {
+    return IDS.filter((id) => this.store.get(`m/a/${id}`)).length;
+  }
+
+  /** Makes a linearizable read while the wall time is unknown. */
+  async read(query: StoreQuery): Promise<unknown> {
+    return await this.store.machine.query(query, this.index, () => undefined);
+  }
+
+  /** Applies the next command of the leader. Returns false if there is none. */
+  async lead(): Promise<boolean> {
+    const command = this.store.machine.commandDue({
+      time: this.time,
+      wallTime: this.time,
+      formatVersion: 1,
+    });
+    return command !== undefined && (await this.store.apply(command)).status === "ok";
+  }
+
+  async lock(name: string, lease: number, request: number): Promise<() => Promise<unknown>> {
+    await this.store.apply({ type: "acquire", name, lease, request, mode: "write", wait: true });
+    return () => this.read({ type: "request", name, lease, request });
+  }
+}
+
+describe.each(["lifetime", "outage", "expired lease", "revoked lease"])(
+  "ten rows that end by one %s",
+  (cause) => {
+    async function overdue(): Promise<Slow> {
+      const slow = new Slow();
+      const { store } = slow;
+      store.stamp = { origin: 0 };
+      const own = [countOf("a"), countOf("b"), UNIQUE].map((index) => ({ ...index, version: 0 }));
+      await store.apply({ type: "declare-indexes", own, others: [] });
+      const lease = await slow.grant(2000);
+      const expiry = cause.endsWith("lease") ? { lease: { id: lease } } : { ttlMs: 2000 };
+      for (const id of IDS)
+        await store.apply({ type: "put", key: `m/a/${id}`, value: toStored({ id }), ...expiry });
+      await store.apply({ type: "put", key: "m/b/0", value: 1, ttlMs: 60_000 });
+      if (cause === "revoked lease") await store.apply({ type: "revoke-lease", lease });
+      else if (cause === "outage") store.stamp = { origin: 3000 };
+      else store.time = 3000;
+      await store.apply(OTHER);
+      return slow;
+    }
+
+    test("store rule 310: other commands share one budget, and the leader works off the rest", async () => {
+      const slow = await overdue();
+      await slow.store.apply(OTHER);
+      expect(slow.rows).toBe(8);
+      await slow.lead();
+      expect(slow.rows).toBeGreaterThanOrEqual(6);
+      while (await slow.lead());
+      expect(slow.rows).toBe(0);
+    });
+
+    test.each<[string, StoreCommand]>([
+      ["an operation", { type: "increment", key: LAST, by: 1 }],
+      ["a unique check", { type: "put", key: "m/a/new", value: toStored({ id: "9" }) }],
+    ])("store rule 311: %s does not see an overdue row", async (_, command) => {
+      const { store } = await overdue();
+      expect(await store.apply(command)).toEqual({ status: "ok" });
+    });
+
+    test("store rule 311: a command that has read a count runs again if its table has overdue rows", async () => {
+      const { store } = await overdue();
+      const effects = {
+        type: "effects",
+        reads: [],
+        operations: [],
+        outcome: { type: "returned" },
+      } as const;
+      expect(await store.apply({ ...effects, entries: [readOf("m/#1/", 8)] })).toMatchObject({
+        status: "again",
+      });
+      expect(await store.apply({ ...effects, entries: [readOf("m/#2/", 1)] })).toMatchObject({
+        status: "ended",
+      });
+    });
+
+    test("store rule 312: only the reads that meet an overdue row wait, also after a restore", async () => {
+      const slow = new Slow();
+      await slow.store.machine.restore((await overdue()).store.machine.snapshot());
+      for (const table of ["a", "b"])
+        for (const query of [
+          { type: "get", key: `m/${table}/9` },
+          { type: "range", start: `m/${table}/`, end: `m/${table}0`, limit: 5, reverse: false },
+          { type: "index", ...countOf(table), equal: "" },
+        ] as const)
+          expect((await slow.read(query)) instanceof Wait, query.type).toBe(table === "a");
+    });
+
+    test("store rule 312: a view notices an overdue row that has ended since it was opened", async () => {
+      const slow = await overdue();
+      const answer = await slow.read({
+        type: "visit",
+        async visit(_, openView) {
+          const view = openView("m");
+          while (await slow.lead());
+          expect(view.get(LAST)).toBeDefined();
+          return { type: "get", found: undefined };
+        },
+      });
+      expect(answer).toBeInstanceOf(Wait);
+    });
+
+    test("store rule 312: a key for which a read waits ends with the next tick", async () => {
+      const slow = await overdue();
+      await slow.read({ type: "get", key: LAST });
+      await slow.lead();
+      expect(slow.store.get(LAST)).toBeUndefined();
+      expect(slow.rows).toBeGreaterThan(0);
+    });
+
+    test("store rule 312: a follower sends such a read to the leader", async () => {
+      const slow = await overdue();
+      slow.store.machine.redirect = () => rejection("RAFT_NOT_LEADER", "ask the leader");
+      await expect(slow.read({ type: "get", key: LAST })).rejects.toThrow("ask the leader");
+    });
+
+    test("store rule 310: a lease ends, and a delayed job starts, ahead of the rows", async () => {
+      const slow = await overdue();
+      const worker = await slow.worker();
+      await slow.enqueue("job", { delayMs: 1 });
+      await slow.lock("lock", await slow.grant(2000), 1);
+      const state = await slow.lock("lock", await slow.grant(), 1);
+      await slow.pass(3000);
+      expect(await state()).toMatchObject({ state: { status: "granted" } });
+      expect(await slow.running(worker)).toEqual(["job"]);
+      expect(slow.rows).toBe(6);
+    });
+  },
+);
+
+test("store rule 5: the locks of a large lease pass on in steps", async () => {
+  const slow = new Slow();
+  const lease = await slow.grant(2000);
+  for (const id of IDS) await slow.lock(id, lease, Number(id) + 1);
+  const state = await slow.lock("8", await slow.grant(), 1);
+  await slow.pass(3000);
+  expect(await state()).toBeInstanceOf(Wait);
+  while (await slow.lead());
+  expect(await state()).toMatchObject({ state: { status: "granted" } });
+});
+
+test("store rule 311: an overdue lease gets no lock, and cannot be renewed", async () => {
+  const slow = new Slow();
+  await slow.lock("lock", await slow.grant(2000), 1);
+  const lease = await slow.grant(2001);
+  const state = await slow.lock("lock", lease, 1);
+  await slow.pass(3000);
+  expect(await state()).toBeInstanceOf(Wait);
+  expect(await slow.store.apply({ type: "renew-lease", lease, lowestRequest: 1 })).toMatchObject({
+    status: "lost",
+  });
+});
+
+test("store rule 313: jobs with one key keep their order while they are overdue, and other keys do not wait", async () => {
+  const slow = new Slow();
+  for (const [at, id] of IDS.entries())
+    await slow.enqueue(id, {
+      key: "k",
+      ...(at > 2 && at % 2 === 1 ? { at: 10 * at } : { delayMs: 10 * at + 1 }),
+    });
+  const worker = await slow.worker();
+  await slow.pass(1000);
+  await slow.enqueue("new", { key: "k" });
+  await slow.enqueue("other", { key: "other" });
+  expect(await slow.status()).toMatchObject({ delayed: 9, running: 2 });
+
+  while (await slow.lead());
+
+  for (const id of [...IDS, "new"])
+    expect(await slow.done(worker, await slow.claimOf(worker, id))).toBe("ok");
+});
+
+test("store rule 310: finished jobs are deleted in steps", async () => {
+  const slow = new Slow();
+  await slow.configure({ keepMs: 1000 });
+  for (const id of IDS) {
+    await slow.enqueue(id);
+    await slow.store.apply({ type: "cancel-job", queue: "q", id });
+  }
+  const kept = async () =>
+    (
+      await Promise.all(IDS.map((id) => slow.query({ type: "job", queue: "q", id })))
+    ).filter(({ job }) => job).length;
+  await slow.pass(60_000);
+  expect(await kept()).toBe(8);
+  while (await slow.lead());
+  expect(await kept()).toBe(0);
+});
+
+test("store rule 310: the backlog shrinks although clients add more than one budget between two ticks", async () => {
+  const slow = new Slow();
+  for (let round = 0; round < 20; round += 1) {
+    for (const id of IDS)
+      await slow.store.apply({ type: "put", key: `${round}/${id}`, value: 1, ttlMs: 1000 });
+    slow.store.time += 2000;
+    await slow.lead();
+  }
+  expect(slow.store.get("18/9")).toBeUndefined();
+});
