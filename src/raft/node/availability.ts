@@ -75,17 +75,18 @@ export class Availability {
 
   /** The error for calls while this member may not serve. Clients then try another member. */
   get error(): RaftError | undefined {
-    return this.#errorFor(this.waitingFor);
+    const why = this.#loneliness;
+    // A client names the reason of this code when its call times out.
+    return (
+      this.backupError ?? (why === undefined ? undefined : rejection("RAFT_NOT_ADMITTED", why))
+    );
   }
 
   /** The error for a backup. A cluster with too few voters needs one most. */
   get backupError(): RaftError | undefined {
-    return this.#errorFor(this.#ownProblem);
-  }
-
-  #errorFor(why: string | undefined): RaftError | undefined {
     if (this.stopReason !== undefined) return this.#stoppedError;
     const { state, leaderHint } = this.#parts;
+    const why = this.#ownProblem;
     if (configurationOf(state).voters.length > 0) {
       if (why === undefined) return undefined;
       // A client that reaches only this member needs the name of the leader to be passed on.

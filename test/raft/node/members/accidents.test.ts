@@ -156,6 +156,7 @@ describe("rule 136: ephemeral disks", () => {
     expect(Math.max(...(await close("abcdef".replace(last, ""))))).toBeLessThan(10_000);
 
     await expect(write("lost")).rejects.toMatchObject({
+      code: "RAFT_NOT_ADMITTED",
       outcome: "rejected",
       message: expect.stringContaining("only one voter"),
     });
