@@ -16,7 +16,7 @@ export class Ticks {
   readonly #reads: OverdueReads;
   /** The value of `Budget.added` at the last tick of a series. `undefined` if no series is running. */
   #added: number | undefined;
-  #hadTurn = false;
+  #turns = 0;
 
   constructor(state: StoreState, reads: OverdueReads) {
     this.#state = state;
@@ -37,8 +37,8 @@ export class Ticks {
       return other() ?? (isDue ? { type: "tick" } : undefined);
     }
     hurry?.();
-    const command = this.#hadTurn ? other() : undefined;
-    this.#hadTurn = command === undefined;
+    // The period is odd, because the build of an index takes every second turn.
+    const command = (this.#turns += 1) % 3 === 0 ? other() : undefined;
     if (command !== undefined) return command;
     const { duePerTick } = tables.bounds;
     // Things must end faster than clients add them, or the backlog would grow forever.

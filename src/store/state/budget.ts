@@ -17,11 +17,15 @@ import type { UndoableTables } from "./undoable-tables.ts";
 export type Chore =
   "leases" | "lease-locks" | "lease-keys" | "jobs" | "finished" | `keys/${string}`;
 
+/** A cluster time, and the wall time of the same moment. */
+export type Times = Readonly<Record<"time" | "wallTime", number>>;
+
 interface Spending {
   readonly limit: number;
   readonly spent: Readonly<Partial<Record<Chore, number>>>;
   /** The cluster time of the last command. Only set while a chore is behind. */
   readonly behindAt?: number;
+  readonly jobsUntil?: Times;
 }
 
 /** Key of the only record. */
@@ -49,6 +53,16 @@ export class Budget {
     return this.#now.behindAt;
   }
 
+  /** The last known wall time while jobs are overdue. A new leader needs a moment to learn the wall time, and they must keep their order. */
+  get jobsUntil(): Times | undefined {
+    return this.#now.jobsUntil;
+  }
+
+  set jobsUntil(jobsUntil: Times | undefined) {
+    const { jobsUntil: former, ...rest } = this.#now;
+    if (jobsUntil !== former) this.#save({ ...rest, ...(jobsUntil && { jobsUntil }) });
+  }
+
   /** Number of chores that have spent more than half of their budget. */
   get busyChores(): number {
     return Object.values(this.#now.spent).filter((spent = 0) => 2 * spent > this.#now.limit).length;
@@ -70,7 +84,8 @@ export class Budget {
   }
 
   renew(limit: number = this.#unspent.limit): void {
-    this.#save({ limit, spent: {} });
+    const { jobsUntil } = this;
+    this.#save({ limit, spent: {}, ...(jobsUntil && { jobsUntil }) });
   }
 
   /** Must be called for each command. */

@@ -14,7 +14,7 @@ import type { LogIndex } from "../../raft/core/types.ts";
 import { OK } from "../protocol/results.ts";
 import { itemsIn, leaseOf, leasesIn } from "../protocol/commands.ts";
 import type { StoreCommand } from "../protocol/commands.ts";
-import type { Budget, Chore } from "./budget.ts";
+import type { Budget, Chore, Times } from "./budget.ts";
 import type { Deadline, Deadlines } from "./deadlines.ts";
 import type { Jobs } from "./jobs/jobs.ts";
 import type { Keys } from "./keys.ts";
@@ -106,10 +106,19 @@ export class Expiry {
   }
 
   /** Ends the delays of jobs, and their appointments up to `wallTime`. Both are one chore, so that jobs with one key keep their order. */
-  wakeJobs(moment: Moment, wallTime: number = -1): Promise<void> {
+  async wakeJobs(moment: Moment, wallTime?: number): Promise<void> {
+    const { budget } = this.#state;
+    const until = wallTime === undefined ? budget.jobsUntil : { time: moment.time, wallTime };
+    if (until !== undefined) await this.#wakeJobsUntil(until, moment);
+    budget.jobsUntil = budget.isBehind("jobs") ? until : undefined;
+    if (wallTime === undefined)
+      await this.#wakeJobsUntil({ time: moment.time, wallTime: -1 }, moment);
+  }
+
+  #wakeJobsUntil({ time, wallTime }: Times, moment: Moment): Promise<void> {
     const { jobs } = this.#state;
     const appointments: Source = [jobs.appointments, wallTime];
-    return this.#work("jobs", [appointments, [jobs.delays, moment.time]], moment, ({ id }) =>
+    return this.#work("jobs", [appointments, [jobs.delays, time]], moment, ({ id }) =>
       jobs.onDue(id, moment),
     );
   }

@@ -210,9 +210,9 @@ test("store rule 310: finished jobs are deleted in steps", async () => {
     await slow.store.apply({ type: "cancel-job", queue: "q", id });
   }
   const kept = async () =>
-    (
-      await Promise.all(IDS.map((id) => slow.query({ type: "job", queue: "q", id })))
-    ).filter(({ job }) => job).length;
+    (await Promise.all(IDS.map((id) => slow.query({ type: "job", queue: "q", id })))).filter(
+      ({ job }) => job,
+    ).length;
   await slow.pass(60_000);
   expect(await kept()).toBe(8);
   while (await slow.lead());
@@ -228,4 +228,43 @@ test("store rule 310: the backlog shrinks although clients add more than one bud
     await slow.lead();
   }
   expect(slow.store.get("18/9")).toBeUndefined();
+});
+
+test("store rule 313: a job with replace does not overtake an overdue job", async () => {
+  const slow = new Slow();
+  await slow.enqueue("a", { key: "k", replace: true, nonce: undefined });
+  for (const id of IDS) await slow.enqueue(id, { key: id === "9" ? "k" : id, delayMs: 10 });
+  await slow.pass(1000);
+
+  await slow.enqueue("c", { key: "k", replace: true, nonce: undefined });
+
+  expect((await slow.query({ type: "job", queue: "q", id: "c" })).job).toBeDefined();
+});
+
+test("store rule 313: overdue appointments keep their place while the wall time is unknown", async () => {
+  const slow = new Slow();
+  for (const id of IDS) await slow.enqueue(id, { key: "k", at: 10 });
+  const worker = await slow.worker();
+  await slow.pass(1000);
+  await slow.store.apply({ type: "tick", wallTime: slow.time });
+  await slow.enqueue("new", { key: "k" });
+
+  await slow.pass(1);
+  while (await slow.lead());
+
+  for (const id of [...IDS, "new"])
+    expect(await slow.done(worker, await slow.claimOf(worker, id))).toBe("ok");
+});
+
+test("store rule 311: the worker of an overdue lease gets no job", async () => {
+  const slow = new Slow();
+  for (let count = 0; count < 4; count += 1) {
+    const lease = await slow.grant(2000);
+    await slow.store.apply({ type: "work", lease, request: 1, queue: "q", concurrency: 1 });
+  }
+  await slow.enqueue("a", { delayMs: 2500 });
+
+  await slow.pass(3000);
+
+  expect(await slow.status()).toMatchObject({ waiting: 1, running: 0 });
 });

@@ -3,6 +3,10 @@
 export class NaiveBudget {
   /** The limit of the last tick, if it had one. */
   limit: number | undefined;
+  /** The last moment with a known wall time while jobs are overdue. */
+  jobsUntil: readonly [time: number, wallTime: number] | undefined;
+  /** The leases that have run out, but have not ended yet. */
+  overdueLeases: readonly number[] = [];
   usualLimit: number = Infinity;
   spent: Readonly<Record<string, number>> = {};
 

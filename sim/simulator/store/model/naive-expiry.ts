@@ -45,6 +45,7 @@ export function endDue(store: Store, command: StoreCommand | undefined, moment: 
   const leases = locks.leases
     .map(({ id, renewedAt, ttlMs }) => ({ id: String(id), time: renewedAt + ttlMs }))
     .filter(({ time }) => time < moment.time);
+  budget.overdueLeases = leases.map(({ id }) => Number(id));
   budget.work("leases", leases, ({ id }) => endLease(store, Number(id), moment));
   const parts = partsOf(command);
   for (const { lease, job } of parts) {

@@ -322,6 +322,7 @@ export class NaiveJobs {
   }
 
   #isFollowed(job: NaiveJob): boolean {
+    if ((job.isFirst || job.state === "blocked") && this.#mayOvertake(job)) return true;
     return this.jobs
       .filter(({ queue, key }) => queue === job.queue && key === job.key)
       .filter(({ state, isFirst }) => state === "blocked" && !isFirst)
@@ -458,10 +459,18 @@ export class NaiveJobs {
   }
 
   /** Adds the jobs whose delay is over, or whose appointment has come by `wallTime`, in the order in which they became due. */
-  wakeDue(moment: Moment, wallTime: number = -1): void {
+  wakeDue(moment: Moment, wallTime?: number): void {
+    const until =
+      wallTime === undefined ? this.budget.jobsUntil : ([moment.time, wallTime] as const);
+    if (until !== undefined) this.#wakeUntil(...until, moment);
+    this.budget.jobsUntil = this.budget.isBehind("jobs") ? until : undefined;
+    this.#wakeUntil(moment.time, -1, moment);
+  }
+
+  #wakeUntil(now: number, wallTime: number, moment: Moment): void {
     const due = this.jobs.flatMap((job) => {
       const { state, at, dueAt, order } = job;
-      const time = at === undefined ? dueAt - moment.time : at - wallTime;
+      const time = at === undefined ? dueAt - now : at - wallTime;
       if (state !== "delayed" || time > 0) return [];
       const kind = at === undefined ? "delay" : "appointment";
       return { job, time, id: `${kind}${job.queue}\0${String(order).padStart(16, "0")}` };
@@ -574,17 +583,21 @@ export class NaiveJobs {
     return (this.#order += 1);
   }
 
-  /** Adds a job that is due. */
-  #addDue(job: NaiveJob, moment: Moment): void {
+  /** Whether another job with the same key may be overdue. */
+  #mayOvertake(job: NaiveJob): boolean {
     const isExpected = (other: NaiveJob): boolean =>
       other !== job &&
       other.queue === job.queue &&
       other.key === job.key &&
       other.state === "delayed" &&
       !other.isFirst;
+    return this.budget.isBehind("jobs") && this.jobs.some(isExpected);
+  }
+
+  /** Adds a job that is due. */
+  #addDue(job: NaiveJob, moment: Moment): void {
     const needsPlace = job.key !== undefined && !job.isFirst;
-    if (!needsPlace || !this.budget.isBehind("jobs") || !this.jobs.some(isExpected))
-      return this.#admit(job, moment);
+    if (!needsPlace || !this.#mayOvertake(job)) return this.#admit(job, moment);
     const { time } = moment;
     Object.assign(job, { state: "delayed", since: time, dueAt: time, order: this.nextOrder() });
   }

@@ -16,7 +16,9 @@ export function assignJobs(model: NaiveJobs, { time }: Moment): void {
 
 function startAll(model: NaiveJobs, queue: NaiveQueue, time: number): void {
   for (;;) {
-    const [worker] = model.freeWorkers(queue.name);
+    const worker = model
+      .freeWorkers(queue.name)
+      .find(({ lease }) => !model.budget.overdueLeases.includes(lease));
     const job = worker && nextJob(model.jobs, queue);
     if (job === undefined || worker === undefined) return;
     const { rateLimit, maxRunning } = queue.settings;

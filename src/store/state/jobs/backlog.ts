@@ -126,6 +126,9 @@ export class Backlog {
 
   /** Returns whether another job waits behind this one for its key. A delayed job has no place in the line, unless it holds the key. */
   isFollowed({ queue, key = "", holdsKey, state, next }: Readonly<Job>): boolean {
+    const mayBeOverdue =
+      this.#budget.isBehind("jobs") && this.#expected.get(keyOfJob(queue, key)) !== undefined;
+    if (mayBeOverdue && (holdsKey || state === "blocked")) return true;
     if (holdsKey) return this.#records.keys.read(keyOfJob(queue, key)).first !== undefined;
     return state === "blocked" && next !== undefined;
   }

@@ -158,10 +158,15 @@ export class Workers {
   /** Starts the next ready job if a worker is free and the limits of the queue allow it. Returns whether a job was started. */
   startNext(queue: Queue, time: number): boolean {
     if (queue.free.length === 0 || !queue.ready.some(hasJobs)) return false;
+    // Many leases end in steps, so a worker can outlast its lease for a moment.
+    const at = queue.free.findIndex((key) =>
+      this.#context.leases.isAlive(Number.parseInt(key, 10), time),
+    );
+    if (at < 0) return false;
     const saved = queue.hold?.claim === undefined ? queue.hold?.until : undefined;
     if (this.startTime(queue, time, saved) > time) return false;
     const jobKey = this.#context.backlog.take(queue);
-    const workerKey = queue.free.shift();
+    const [workerKey] = queue.free.splice(at, 1);
     if (jobKey !== undefined && workerKey !== undefined) this.start(queue, jobKey, workerKey, time);
     return true;
   }
