@@ -12,7 +12,7 @@ export class TimeSlice {
   commands: number = FEW_COMMANDS;
   readonly #clock: Clock;
   readonly #sliceMs: number;
-  /** Duration of the last call with a single command. Smaller calls cannot save this time. */
+  /** Duration of the last call with a single command, or of a shorter one since. Smaller calls cannot save this time. */
   #singleMs = 0;
   #endsAt = 0;
 
@@ -38,7 +38,7 @@ export class TimeSlice {
     const startedAt = this.#clock.now();
     const results = apply();
     const tookMs = this.#clock.now() - startedAt;
-    if (count === 1) this.#singleMs = tookMs;
+    this.#singleMs = count === 1 ? tookMs : Math.min(this.#singleMs, tookMs);
     const factor = (this.#sliceMs + this.#singleMs) / tookMs;
     // A small count must change, too, or it would never show whether the time depends on it.
     const fitting = factor < 1 ? Math.floor(count * factor) : Math.ceil(count * factor);

@@ -54,8 +54,11 @@ export async function chooseAddress<Accepted extends { readonly clusterUid: stri
   if (knownUid !== "") await Promise.race([first, waiting.sleep(ALONE_STEPS * STEP_MS)]);
   if (!waiting.hasEnded) for (const attempt of attempts.slice(1)) void start(attempt);
   for (let steps = 0; steps < SILENT_STEPS && !waiting.hasEnded; await waiting.sleep(STEP_MS)) {
-    if (!attempts.some(({ accepted }) => accepted) && refusalIn(attempts) === undefined) continue;
-    steps += 1;
+    const isDecided =
+      attempts.some(({ accepted }) => accepted) || refusalIn(attempts) !== undefined;
+    if (!isDecided && !attempts.some(({ error }) => isRefusal(error))) continue;
+    // A single refusal may come from a stale record, so the others get longer. But a silent address must not hide it forever.
+    steps += isDecided ? 1 : 1 / 4;
     onProgress?.();
   }
   waiting.end();
@@ -68,7 +71,8 @@ export async function chooseAddress<Accepted extends { readonly clusterUid: stri
   const chosen = attempts.find(isKnown) ?? (clusters.size > 1 ? undefined : best);
   for (const attempt of attempts) if (attempt !== chosen) attempt.controller.abort();
   if (chosen?.accepted !== undefined) return chosen.accepted;
-  if (clusters.size === 0) throw refusalIn(attempts) ?? failureOf(attempts);
+  if (clusters.size === 0)
+    throw refusalIn(attempts) ?? failureOf(attempts.filter(({ error }) => error));
   const places = [...clusters].map(([uid, address]) => `${uid} at ${address}`).join(" and ");
   const text = `${name} leads to the clusters ${places}: remove the stale records, or stop the instances of one cluster`;
   throw new RaftError("RAFT_WRONG_CLUSTER", text);
@@ -76,14 +80,18 @@ export async function chooseAddress<Accepted extends { readonly clusterUid: stri
 
 type Outcome = LookupAddress & { readonly error?: Error };
 
-/** Returns a refusal only if all addresses of one family agree on it. Otherwise, the right cluster may just be starting. */
+/** Returns a refusal only if all addresses of the larger family agree on it. Otherwise, the right cluster may just be starting. */
 function refusalIn(outcomes: readonly Outcome[]): Error | undefined {
   return outcomes.find(
     ({ error, family }) =>
-      isRaftError(error) &&
-      error.code !== "RAFT_CONNECTION_LOST" &&
+      isRefusal(error) &&
+      2 * outcomes.filter((other) => other.family === family).length >= outcomes.length &&
       outcomes.every((other) => other.family !== family || isRaftError(other.error, error.code)),
   )?.error;
+}
+
+function isRefusal(error: unknown): error is RaftError {
+  return isRaftError(error) && error.code !== "RAFT_CONNECTION_LOST";
 }
 
 function failureOf(outcomes: readonly Outcome[]): RaftError {
