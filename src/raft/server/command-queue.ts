@@ -67,6 +67,8 @@ export class CommandLoad {
     if (loggedAt < this.#shrunkAt) return;
     const tookMs = now - loggedAt;
     if (tookMs < this.#baseMs || this.#window === this.#minWindow) this.#baseMs = tookMs;
+    // The window cannot be what has slowed down so few commands.
+    if (this.queues.size === 0 && this.logged <= this.#minWindow) return;
     const share = Math.max(TARGET_MS, 2 * this.#baseMs) / tookMs;
     if (share < 1) {
       this.#window = Math.max(this.#minWindow, share * Math.min(this.#window, this.logged));

@@ -7,6 +7,7 @@ import type { Clock } from "../../raft/interfaces/clock.ts";
 import { Scope } from "../../raft/util/scope.ts";
 import type { StoredValue } from "../protocol/values.ts";
 import type { GetResult } from "./calls.ts";
+import { loopOf } from "./event-loop.ts";
 import { PATIENCE, SHED, Shedder } from "../../raft/util/shedding.ts";
 import type { Patience } from "../../raft/util/shedding.ts";
 
@@ -68,7 +69,7 @@ export class Turns {
   /** Adds a place at the end of a line. Its wait also ends with `signal`, and after `timeoutMs`. The caller must call `leave`. */
   join(key: string, signal: AbortSignal | undefined, timeoutMs: number): Place {
     const wait = new Scope(this.#clock, signal).endAfter(timeoutMs);
-    const [since, patienceMs] = [this.#clock.now(), PATIENCE * timeoutMs];
+    const [since, patienceMs] = [this.#now(), PATIENCE * timeoutMs];
     const place = { key, wait, since, patienceMs, seen: undefined, isShed: false };
     const line = this.#lines.get(key) ?? new Set();
     this.#lines.set(key, line.add(place));
@@ -90,8 +91,13 @@ export class Turns {
     if (seen !== undefined) this.#shed();
   }
 
+  /** Leaves out the time in which the application blocks the process, which is no overload of the cluster. */
+  #now(): number {
+    return this.#clock.now() - loopOf(this.#clock).blockedMs;
+  }
+
   #shed(): void {
-    this.#shedder.search(this.#clock.now(), (isLate) => {
+    this.#shedder.search(this.#now(), (isLate) => {
       for (const line of this.#lines.values())
         for (const place of line) {
           place.isShed = !this.hasTurn(place) && isLate(place);
@@ -104,7 +110,7 @@ export class Turns {
     const limit = this.#clock.setTimer(MAX_TURN_MS, () => {
       // The line has stood still, for example without a leader. That time is no overload.
       for (const each of this.#lines.get(place.key) ?? []) {
-        const stillMs = Math.min(MAX_TURN_MS, this.#clock.now() - each.since);
+        const stillMs = Math.min(MAX_TURN_MS, this.#now() - each.since);
         each.since += stillMs;
         each.patienceMs -= PATIENCE * stillMs;
       }

@@ -99,3 +99,13 @@ test("store rule 321: the window of the log grows again if each command is slow 
   load.logged = 1000;
   expect(load.isLogFull).toBe(false);
 });
+
+test("store rule 321: one slow command does not shrink the window of an idle member", () => {
+  const load = new CommandLoad(BOUNDS);
+  load.logged = 1;
+
+  load.onApplied(0, 250, 1);
+
+  load.logged = 200;
+  expect(load.isLogFull).toBe(false);
+});

@@ -26,7 +26,7 @@ const NOT_SHRUNK = {
   "changes results in a way that the model of the store does not describe": `
     changes:INDEX_BYTES,ANSWER_BYTES jobs:KEPT_JOBS,KEPT_BYTES views:LENGTH`,
   "only cuts a list into pieces, in the same way whatever the faults are": `
-    log-state:SHARED_BYTES records:BLOCK_BYTES recovery:BATCH_BYTES responses:TARGET_FRAME_BYTES,ITEMS_PER_FRAME`,
+    event-loop:DEFERRED shedding:REFUSALS log-state:SHARED_BYTES records:BLOCK_BYTES recovery:BATCH_BYTES responses:TARGET_FRAME_BYTES,ITEMS_PER_FRAME`,
   "only forgets what can be learned or computed again": `
     cron:OFFSETS endpoints:HINT_FAILURES look-up:NAMES members:ANNOUNCED rate-limit:REMEMBERED`,
   "needs far more workers, failures, members or elections than a run has": `
@@ -51,7 +51,7 @@ const OTHERS = {
     healing:LAG health:BROKEN_TRANSFERS large-results:SMALL_BYTES locks:ATTEMPTS machine-calls:REPEATED_LENGTH
     memory:PAGE_RECORDS new-code:DRAFTS records:BLOCK_RECORDS requests:PART_BYTES retries-and-rates:FAILURES
     role:BACKOFF segments:PAGE_BYTES snapshots:KEPT_SIZES,REQUESTS_OF_REPAIR successor:ATTEMPTS suspects:SHARED_LOSSES text:SHORT
-    transfer:ATTEMPTS,PATIENCE views:KEPT_KEY_LENGTH write-and-sync:LAG`,
+    ticks:GROWTH transfer:ATTEMPTS,PATIENCE views:KEPT_KEY_LENGTH write-and-sync:LAG`,
   "only chooses the path of a single large value": `
     board:OWN_LENGTH connection:LARGE_BYTES durable-table:LARGE_BYTES keys:LEASED_LENGTH,PLAIN_LENGTH msgpack:SHARED_BYTES
     own-reads:ARGUMENTS_LENGTH recorded-effects:LARGE_LENGTH,GUESSED_LENGTH`,
