@@ -132,9 +132,8 @@ export function adviceFor(view: View, id: NodeId): LeavingAdvice {
   const missing = majority(voters.length) - staying.length;
   if (missing <= 0) return "stop";
   // A silent learner may be a successor that is cut off.
-  const mayStay = (each: Instance): boolean =>
-    each.role === "voter" ? isHere(each) : !each.isLeaving;
-  if (!instances.some(mayStay)) return "last";
+  if (!instances.some((each) => (each.role === "voter" ? isHere(each) : !each.isLeaving)))
+    return "last";
   // Voters that restart in place are their own successors, so they take turns. Each leader finds the same order.
   const before = working.filter((each) => each.isLeaving && each.id < id);
   const isSpare = before.length >= missing && !self.isEphemeral && self.leavingFor >= DEAD_AFTER;
@@ -211,8 +210,8 @@ function updateAddresses({ moved }: View): PlanStep | undefined {
 /** Demotes the voters that are not needed, as after a founding. Waits until each voter has caught up or counts as sick. */
 function demoteSurplus(view: View): PlanStep | undefined {
   const voters = withRole(view, "voter");
-  const isKnown = (each: Instance): boolean => isHere(each) && (!isBehind(each) || isSick(each));
-  if (voters.length <= view.voters || !voters.every(isKnown)) return undefined;
+  const areKnown = voters.every((each) => isHere(each) && (!isBehind(each) || isSick(each)));
+  if (voters.length <= view.voters || !areKnown) return undefined;
   const others = voters.filter(({ id }) => id !== view.leader);
   const leader = voters.filter(({ id }) => id === view.leader);
   const kept = fillUp(view, leader, others, 0, unprovenIn(view));

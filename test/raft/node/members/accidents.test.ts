@@ -41,10 +41,11 @@ function terminate(ids: string): void {
   }
 }
 
-async function expectService(): Promise<void> {
+/** Writes, and returns the commands that all instances have then. */
+async function writeAgain(): Promise<unknown> {
   await pass(2);
   await write("second");
-  expect(await commands()).toEqual(["first", "second"]);
+  return await commands();
 }
 
 describe("rule 135: the majority stays with the oldest instances", () => {
@@ -54,7 +55,7 @@ describe("rule 135: the majority stays with the oldest instances", () => {
     await start("e", { zone: "z" });
     await pass(15);
     for (const id of "de") kill(id);
-    await expectService();
+    expect(await writeAgain()).toEqual(["first", "second"]);
   });
 
   test("instances in a crash loop get no votes while older ones can take them", async () => {
@@ -73,7 +74,7 @@ describe("rule 135: the majority stays with the oldest instances", () => {
     await start(restarted);
     await pass(7);
     for (const id of restarted) kill(id);
-    await expectService();
+    expect(await writeAgain()).toEqual(["first", "second"]);
   });
 });
 
@@ -83,7 +84,7 @@ describe("rule 132: a needed voter waits", () => {
     expect((await close("c"))[0]).toBeLessThan(1_000);
     terminate("b");
     await pass(30);
-    await expectService();
+    expect(await writeAgain()).toEqual(["first", "second"]);
     expect(cluster.node("b").status().waitingFor).toContain("takes over its vote");
 
     await start("de");
@@ -115,7 +116,7 @@ describe("rule 132: a needed voter waits", () => {
       cluster.network.healAll();
       await pass(5);
       expect(running()).toBe("def");
-      await expectService();
+      expect(await writeAgain()).toEqual(["first", "second"]);
     },
   );
 
@@ -144,7 +145,7 @@ describe("rule 132: a needed voter waits", () => {
     await pass(20);
     for (const id of running()) kill(id);
     await start("ab");
-    await expectService();
+    expect(await writeAgain()).toEqual(["first", "second"]);
   });
 });
 
@@ -164,7 +165,7 @@ describe("rule 136: ephemeral disks", () => {
     expect(index).toBe(cluster.node(last).status().commitIndex);
     await start("gh");
     await pass(4);
-    await expectService();
+    expect(await writeAgain()).toEqual(["first", "second"]);
   });
 
   test("two of five voters acknowledge nothing, and keep their leader", async () => {
@@ -190,13 +191,13 @@ describe("rule 136: ephemeral disks", () => {
   });
 });
 
-describe("rule 137: sick voters", () => {
-  async function withDisks(): Promise<Disks> {
-    const disks = new Disks();
-    await founded("abcd", "", { ...using(), storage: disks.storage });
-    return disks;
-  }
+async function withDisks(): Promise<Disks> {
+  const disks = new Disks();
+  await founded("abcd", "", { ...using(), storage: disks.storage });
+  return disks;
+}
 
+describe("rule 137: sick voters", () => {
   test.each(["a", "b"])(
     "the voter %s becomes a learner if its disk is full, and stays ready",
     async (id) => {
@@ -204,7 +205,7 @@ describe("rule 137: sick voters", () => {
       await pass(12);
       expect(await learners()).toBe(id);
       await cluster.clock.settle(cluster.node(id).ready());
-      await expectService();
+      expect(await writeAgain()).toEqual(["first", "second"]);
     },
   );
 
