@@ -218,10 +218,16 @@ export function freePorts(): Promise<number> {
   return freeBasePort(MEMBER_IDS.length);
 }
 
+/** The members of the running test. They stop together, because a needed voter waits while another instance stays. */
+const started: Member[] = [];
+
 /** Starts a `Member` that is stopped at the end of the test. */
 export function startMember(...args: readonly string[]): Member {
   const member = new Member(...args);
-  onTestFinished(async () => void (await member.stop()));
+  started.push(member);
+  onTestFinished(
+    async () => void (await Promise.all(started.splice(0).map((each) => each.stop()))),
+  );
   return member;
 }
 
