@@ -51,7 +51,7 @@ async function redeploy(count, options) {
 /** Makes a voter sick, and returns when a learner has its vote and the cluster accepts data. */
 function swapSick(voter, harm, cure) {
   return disturb(async () => {
-    shell(harm);
+    await harm();
     const swapped = await until("the sick voter is a learner", async () => {
       await platform.db.put("large", "x".repeat(10_000));
       return (await learners()).includes(voter);
@@ -271,7 +271,17 @@ const DRILLS = {
     await stop([replaced]);
     await start().ready;
     assert((await voters()).includes(voter));
-    const result = await swapSick(voter, `fallocate -l 950m ${data}/other`, `rm ${data}/other`);
+    const fill = async () => {
+      shell(`fallocate -l 950m ${data}/other`);
+      // The load uses up the last megabytes.
+      await until("new data is refused", () =>
+        platform.db.put("small", 1).then(
+          () => false,
+          ({ code }) => code === "RAFT_NO_SPACE",
+        ),
+      );
+    };
+    const result = await swapSick(voter, fill, `rm ${data}/other`);
     await stop([voter]);
     shell(`umount --lazy ${data}`);
     return result;
@@ -283,7 +293,7 @@ const DRILLS = {
     const link = `ip link set ${voter.name} mtu`;
     // Otherwise the kernel passes large segments between the namespaces without looking at the MTU.
     for (const { name } of running) shell(`ip -n ${name} link set eth0 gso_max_segs 1`);
-    return await swapSick(voter, `${link} 1000`, `${link} 1500`);
+    return await swapSick(voter, () => shell(`${link} 1000`), `${link} 1500`);
   },
 
   "two voters are lost, and a new cluster begins with a backup of the survivors"() {
