@@ -18,6 +18,8 @@ import type { Simulation } from "./simulation.ts";
 const MIN_GRACE = 30;
 const WORKS_WITHIN = 80;
 const SWAPPED_WITHIN = 160;
+/** A leader stops after 20, the next one waits 120 for a dead learner, and then all wait another 20. */
+const STOPPED_WITHIN = 180;
 
 export class Accidents {
   readonly #simulation: Simulation;
@@ -134,7 +136,7 @@ export class Accidents {
     let voters = await this.#voters();
     // A learner that has died within the last minute may only be cut off, so the voters wait for it.
     const hasDead = this.#members()?.length !== instances.length;
-    const grace = isTogether && hasDead ? SWAPPED_WITHIN : MIN_GRACE;
+    const grace = isTogether && hasDead ? STOPPED_WITHIN : MIN_GRACE;
     for (const group of isTogether ? [instances] : rng.shuffled(instances).map((each) => [each])) {
       for (const each of group) this.#terminate(each, () => simulation.crash(each.slot));
       const haveStopped = await this.#pass(grace, () => {
