@@ -35,7 +35,7 @@ class Slow extends QueueStore {
     return await this.store.machine.query(query, this.index, () => undefined);
   }
 
-  /** Applies the next command of the leader. Returns false if there is none. */
+  /** Applies the next command of the leader. Returns false if no command is due. */
   async lead(): Promise<boolean> {
     const command = this.store.machine.commandDue({
       time: this.time,
