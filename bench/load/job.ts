@@ -13,8 +13,8 @@ export interface Job {
   readonly steps?: "plain" | "undoable";
   /** Whether `enqueue` of quorate gives each job a random id, which the queue must search among its finished jobs. */
   readonly withIds?: boolean;
-  /** If set, a `put` of quorate increments a number in this way. `command` and `row` need members with the machine `counter`. */
-  readonly incrementBy?: "command" | "row" | "increment" | "transaction";
+  /** If set, a `put` of quorate increments a number in this way. `command` and `row` need members with the machine `counter`. `seat` calls the command of the README instead. */
+  readonly incrementBy?: "command" | "row" | "seat" | "increment" | "transaction";
   /** The call of a service of the section `indexes`. `keys` is the number of rows. `fill` and `build` last until their work is done. */
   readonly tickets?:
     "plain" | "indexed" | "count" | "counter" | "fill" | "build" | "page by key" | "page by index";

@@ -2,6 +2,8 @@
 
 import { importFrom, THIS_BUILD } from "./build.ts";
 
+export { seats } from "./seats-machine.ts";
+
 // A service must load only the build that it measures.
 const build = process.env["BENCH_BUILD"] ?? THIS_BUILD.folder;
 const { defineMachine, table } = await importFrom(build, "quorate");

@@ -5,6 +5,7 @@ import type { Job } from "../load/job.ts";
 import { settle } from "../load/target.ts";
 import type { Outcome, Target } from "../load/target.ts";
 import { counter } from "./counter-machine.ts";
+import { orders, seats } from "./seats-machine.ts";
 import { JobClients } from "./job-clients.ts";
 import { startWorkflows } from "./workflow-clients.ts";
 import type { AddWorkflow } from "./workflow-clients.ts";
@@ -35,6 +36,8 @@ export class QuorateTarget implements Target {
     await Promise.all(gone.map((client) => client.close()));
     await Promise.all(this.#clients.map((client) => client.waitForLeader()));
     this.#increment = job.incrementBy && incrementing(this.#client(0), job.incrementBy);
+    if (job.incrementBy === "seat")
+      await this.#client(0).queue(orders).configure({ maxWaiting: 10_000_000 });
     this.#query = job.inMachine === true ? this.#client(0).use(counter).text : undefined;
     if (job.rows !== undefined) {
       const rows = this.#client(0).table(counter, "rows");
@@ -93,6 +96,10 @@ function incrementing(
 ): (key: string) => Promise<unknown> {
   if (by === "command") return client.use(counter).increment;
   if (by === "row") return client.use(counter).incrementRow;
+  if (by === "seat") {
+    const { reserve } = client.use(seats);
+    return (user) => reserve(crypto.randomUUID(), user);
+  }
   if (by === "increment") return (key) => client.increment(`n/${key}`);
   return (key) =>
     client.transaction(async (tx) =>

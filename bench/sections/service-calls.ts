@@ -33,10 +33,8 @@ export async function measureCommands(run: Run, clusters: Clusters): Promise<voi
   const hasRedis =
     typeof (await prepareRedis()) === "object" &&
     clusters.hasLibraries("compare with a Lua script", ["ioredis"]);
-  const systems = [
-    ...(await services(clusters, 3)),
-    ...(await clusters.add(hasRedis && IoredisServices.start())),
-  ];
+  const builds = await services(clusters, 3);
+  const systems = [...builds, ...(await clusters.add(hasRedis && IoredisServices.start()))];
   await compare(run, systems, {
     "command of 1,000 callers": { incrementBy: "row", concurrency: 1000, keys: 10_000 },
     command: { incrementBy: "row" },
@@ -44,6 +42,7 @@ export async function measureCommands(run: Run, clusters: Clusters): Promise<voi
     "command on one key": { incrementBy: "row", keys: 1 },
     "single command": { incrementBy: "row", concurrency: 1 },
   });
+  await compare(run, builds, { "command of the README": { incrementBy: "seat" } }, WARM_UP.later);
 }
 
 export async function measureChannels(run: Run, clusters: Clusters): Promise<void> {
@@ -80,6 +79,7 @@ async function compare(
   run: Run,
   systems: readonly System[],
   rows: Readonly<Record<string, Partial<Job>>>,
+  firstWarmUp = WARM_UP.first,
 ): Promise<void> {
   for (const [at, [name, row]] of Object.entries(rows).entries()) {
     const job = { ...JOB, ...row };
@@ -88,7 +88,7 @@ async function compare(
       const fill = { operations: JOB.keys, warmUpMs: 0, measureMs: UNLIMITED_MS };
       if (job.operation === "get")
         await run.measure(system, { ...job, ...JOB, ...fill, operation: "put" });
-      await run.warmUp(system, job, at === 0 && !isSingle ? WARM_UP.first : WARM_UP.later);
+      await run.warmUp(system, job, at === 0 && !isSingle ? firstWarmUp : WARM_UP.later);
     }
     run.progress.step(name);
     await run.inTurns(systems, run.plan.rounds, async (system) => {
