@@ -150,10 +150,7 @@ async function buildIndexes(client: Client, propose: Propose): Promise<void> {
   const entries = [{ key: "people/#2/", value: 1 }];
   await propose({
     type: "effects",
-    reads: [],
-    entries,
-    operations: [],
-    outcome: { type: "returned" },
+    parts: [{ reads: [], entries, operations: [], outcome: { type: "returned" } }],
   });
 }
 
@@ -187,9 +184,9 @@ async function sendRareCommands(propose: Propose): Promise<void> {
   const call = { machine: "seats", name: "reserve", arguments: [], id: "call" };
   await propose({ type: "finish-call", ...worker, end, ...call });
   const effects = { reads: [], operations: [], outcome: { type: "returned" } } as const;
-  await propose({ type: "effects", ...effects, job: { ...worker, end } });
+  await propose({ type: "effects", parts: [effects], job: { ...worker, end } });
   const failed = { ...effects, outcome: { type: "thrown", name: "E", message: "m" } } as const;
-  await propose({ type: "shared-effects", parts: [effects, failed] });
+  await propose({ type: "effects", parts: [effects, failed] });
   await propose({ type: "cancel-job", queue, id: "aborted" });
   await propose({ type: "renew-lease", lease, lowestRequest: 3 });
 

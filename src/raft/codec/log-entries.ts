@@ -14,7 +14,7 @@ import { RaftError } from "../errors.ts";
 import { oneOf, optional, trueOrFalse } from "../util/check-options.ts";
 import type { Rule } from "../util/check-options.ts";
 import { decode, encode } from "./msgpack.ts";
-import { appended, arrayOf, fields, pack, sparse, textOf, unpackChecked } from "./rules.ts";
+import { arrayOf, fields, pack, sparse, textOf, unpackChecked } from "./rules.ts";
 import { readInteger, readUint32, writeInteger, writeUint32 } from "./bytes.ts";
 
 /** Size of an encoded entry without its payload. */
@@ -47,7 +47,7 @@ export const configurationRule: Rule<Configuration> = sparse(
           state: oneOf("pending", "done", "cancelled"),
           add: arrayOf(fields({ member: memberRule, learner: trueOrFalse })),
           remove: arrayOf(memberId),
-          isAutomatic: appended(trueOrFalse),
+          isAutomatic: optional(trueOrFalse),
         }),
       ),
     ),

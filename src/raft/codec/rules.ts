@@ -5,15 +5,7 @@
  */
 
 import { messageOf } from "../errors.ts";
-import {
-  anything,
-  format,
-  integer,
-  isObject,
-  must,
-  NO_PROBLEMS,
-  optional,
-} from "../util/check-options.ts";
+import { anything, format, integer, isObject, must, NO_PROBLEMS } from "../util/check-options.ts";
 import type { Rule, Rules } from "../util/check-options.ts";
 import { arrayFrom, malformed } from "./msgpack.ts";
 
@@ -83,40 +75,41 @@ export function textOf(min: number, max: number): Rule<string> {
   );
 }
 
-/** Marks an optional field that a later version has appended to `fields`. An object without this field is packed as in earlier versions. */
-export function appended<Value>(rule: Rule<Value>): Rule<Value | undefined> {
-  return Object.assign(optional(rule), { isAppended: true });
-}
-
-/** Requires an object with these fields. They are packed in this order. */
+/**
+ * Requires an object with these fields. They are packed in this order, without the missing ones at the end. So a later version can append
+ * an optional field, and an object without it is packed as before.
+ */
 export function fields<All extends Rules>(rules: All): Rule<Fields<All>> {
-  const entries = Object.entries(rules).map(([field, rule]) => ({ field, rule }));
-  const minLength = entries.findLastIndex(({ rule }) => !("isAppended" in rule)) + 1;
+  const [names, all] = [Object.keys(rules), Object.values(rules)];
+  // Most programs use few of the rules.
+  let layout: Layout | undefined;
   const check = (name: string, value: unknown): readonly string[] => {
     if (!isObject(value)) return [`${name} must be an object, not ${format(value)}`];
-    for (const { field, rule } of entries) {
-      const problems = rule(field, value[field]);
+    const { toList, isOptional } = (layout ??= layoutOf(rules));
+    const values = toList(value);
+    for (let at = 0; at < values.length; at += 1) {
+      if (values[at] === undefined && isOptional[at]) continue;
+      const problems = (all[at] as Rule)(names[at] as string, values[at]);
       if (problems.length > 0) return problems;
     }
     return NO_PROBLEMS;
   };
+  const nested = all.flatMap((rule, at) => (rule.pack === undefined ? [] : { rule, at }));
   return Object.assign(check, {
     parts: { fields: rules },
-    pack(value: Record<string, unknown>) {
-      const values = entries.map(({ field, rule }) => pack(rule, value[field]));
-      while (values.length > minLength && values.at(-1) === undefined) values.pop();
+    pack(value: object) {
+      const values = (layout ??= layoutOf(rules)).toList(value);
+      for (const { rule, at } of nested) values[at] = pack(rule, values[at]);
+      while (endsEmpty(values)) values.pop();
       return values;
     },
     unpack(packed: unknown) {
-      const values = arrayFrom(packed);
-      const value: Record<string, unknown> = {};
-      let at = 0;
-      for (const { field, rule } of entries)
-        if (at < minLength || at < values.length) value[field] = unpack(rule, values[at++]);
+      const list = arrayFrom(packed);
       // An older version refuses a longer list, also if the rest is empty.
-      if (at !== values.length || (at > minLength && values[at - 1] === undefined))
-        throw malformed("list of fields");
-      return value;
+      if (list.length > all.length || endsEmpty(list)) throw malformed("list of fields");
+      const values = list.slice();
+      for (const { rule, at } of nested) if (at < list.length) values[at] = unpack(rule, list[at]);
+      return (layout ??= layoutOf(rules)).toObject(values);
     },
   });
 }
@@ -178,38 +171,6 @@ export function variants<Table extends Readonly<Record<string, Rules>>>(
   });
 }
 
-/** Code for the most common values of a rule. It is twice as fast as `fields`, which looks up each field by its name. */
-interface ShortForm<Value> {
-  /** Returns whether an object has no other fields than those of the short form. The object can be invalid. */
-  readonly fits: (value: Value) => boolean;
-  /** Returns whether an object that fits is valid. It may only say so if the general rule accepts it. */
-  readonly isValid: (value: Value) => boolean;
-  /** The list must differ from all lists of the general rule. */
-  readonly pack: (value: Value) => unknown[];
-  /** Returns `undefined` if the list is not a short form. The caller checks the fields. */
-  readonly unpack: (list: readonly unknown[]) => object | undefined;
-}
-
-/** Adds a short form to a rule for objects that are packed as lists. */
-export function withShortForm<Value>(rule: Rule<Value>, short: ShortForm<Value>): Rule<Value> {
-  const check: Rule = (name, value) =>
-    isObject(value) && short.fits(value as Value) && short.isValid(value as Value)
-      ? NO_PROBLEMS
-      : rule(name, value);
-  return Object.assign(check, rule, {
-    pack(value: Value) {
-      if (!short.fits(value)) return pack(rule, value);
-      const list = short.pack(value);
-      while (list.length > 0 && list.at(-1) === undefined) list.pop();
-      return list;
-    },
-    unpack(packed: unknown) {
-      const list = arrayFrom(packed);
-      return short.unpack(list) ?? unpack(rule, list);
-    },
-  });
-}
-
 /** Requires a list of at most `max` items. The error message gives the position of the invalid item. */
 export function arrayOf<Item>(rule: Rule<Item>, max = Infinity): Rule<readonly Item[]> {
   const check = (name: string, value: unknown): readonly string[] => {
@@ -252,4 +213,40 @@ export function ruleOf<Value>(check: (value: unknown) => Value): Rule<Value> {
       return [error.message];
     }
   };
+}
+
+/** Converts between an object and the list of its fields. */
+interface Layout {
+  readonly toList: (object: object) => unknown[];
+  readonly toObject: (list: readonly unknown[]) => object;
+  readonly isOptional: readonly boolean[];
+}
+
+/** V8 is several times faster if the code spells out the name of each field. So this code is generated, unless the process forbids that. */
+function layoutOf(rules: Rules): Layout {
+  const names = Object.keys(rules);
+  const isOptional = Object.values(rules).map((rule) => rule("", undefined).length === 0);
+  const quoted = names.map((name) => JSON.stringify(name));
+  return {
+    toList:
+      compiled(`[${quoted.map((name) => `given[${name}]`).join()}]`) ??
+      ((object) => names.map((name): unknown => Reflect.get(object, name))),
+    toObject:
+      compiled(`{${quoted.map((name, at) => `${name}: given[${at}]`).join()}}`) ??
+      ((list) => Object.fromEntries(names.map((name, at) => [name, list[at]]))),
+    isOptional,
+  };
+}
+
+function compiled(expression: string): ((given: unknown) => never) | undefined {
+  try {
+    // oxlint-disable-next-line typescript/no-implied-eval -- The text only has names from the declarations.
+    return new Function("given", `return ${expression}`) as (given: unknown) => never;
+  } catch {
+    return undefined;
+  }
+}
+
+function endsEmpty(list: readonly unknown[]): boolean {
+  return list.length > 0 && list[list.length - 1] === undefined;
 }

@@ -290,7 +290,7 @@ function fieldsOf({ handler, run }: TcpContext): readonly string[] {
 }
 
 function introducedBy(received: readonly string[]): Introduced {
-  const known = Object.keys(IDENTITY).map((_, at) => received[at]);
+  const known = received.slice(0, Object.keys(IDENTITY).length);
   const { keepAliveMs, run, ...peer } = unpackChecked(identityRule, "identity of a member", known);
   return { type: "peer", peer, keepAliveMs, run };
 }

@@ -4,7 +4,7 @@
  *
  * A query is a linearizable read, which satisfies each consistency. A command takes three steps:
  *
- * 1. The leader answers the call with `NEEDS_DRAFT`.
+ * 1. The leader answers the call with "not-yet", and the reason "draft".
  * 2. The own member runs the command without any effect, and returns its reads and writes as a draft.
  * 3. The client makes a new call with the draft. The leader proposes the writes if it reads the same values, and otherwise answers as in 1.
  *
@@ -20,9 +20,8 @@ import { isRaftError, rejection } from "../../raft/errors.ts";
 import type { DoneResponse } from "../../raft/protocol/responses.ts";
 import { statusFrom } from "../../raft/protocol/status.ts";
 import { Scope } from "../../raft/util/scope.ts";
-import { NEEDS_DRAFT } from "../protocol/machine-calls.ts";
-import type { CallAnswer, CallOutcome } from "../protocol/machine-calls.ts";
-import { fromStored } from "../protocol/values.ts";
+import { notYetIn } from "../protocol/machine-calls.ts";
+import type { CallAnswer } from "../protocol/machine-calls.ts";
 import type { MachineCalls, MachineCommand } from "./calls.ts";
 import { Turns } from "./turns.ts";
 import type { Place } from "./turns.ts";
@@ -57,7 +56,7 @@ export class NewCode implements MachineCalls {
     });
   }
 
-  /** If the result is still `NEEDS_DRAFT`, the caller repeats the call after a pause. */
+  /** If the result still asks for a draft, the caller repeats the call after a pause. */
   readonly call: MachineCalls["call"] = async (command, options, send) => {
     const { clock, timeoutMs } = this.#calls.settings;
     const startedAt = clock.now();
@@ -66,9 +65,8 @@ export class NewCode implements MachineCalls {
     let place: Place | undefined;
     try {
       for (let drafts = 0; drafts < MAX_DRAFTS; drafts += 1) {
-        const { outcome } = last.result as { readonly outcome?: CallOutcome };
-        if (outcome?.type !== "thrown" || outcome.name !== NEEDS_DRAFT) break;
-        const { key } = (outcome.fields ? fromStored(outcome.fields) : {}) as { key?: string };
+        const { reason, key } = notYetIn(last.result) ?? {};
+        if (reason !== "draft") break;
         // Calls that conflict on a key take turns. Otherwise they would read the same value again, and only one would succeed.
         if (key !== undefined && key !== place?.key) {
           this.#turns.leave(place);

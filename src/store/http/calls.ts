@@ -23,6 +23,7 @@ import type { Selection } from "../protocol/changes.ts";
 import type { WorkerId } from "../protocol/jobs.ts";
 import type { KeyOperation } from "../protocol/keys.ts";
 import type { AcquireCommand } from "../protocol/locks.ts";
+import { notYetError } from "../protocol/machine-calls.ts";
 import type { CallOutcome } from "../protocol/machine-calls.ts";
 import { dataIn, isDataText } from "../protocol/plain-data.ts";
 import { fromStored } from "../protocol/values.ts";
@@ -128,7 +129,7 @@ export async function acquire({ store, startPoll }: Context, command: AcquireCom
   if (status === "gone" || status === "refused") throw ended(request);
   if (status !== "overloaded") return { ...state, status };
   const text = `10,000 requests wait for the lock ${format(name)}, or 20,000 things belong to the lease`;
-  throw rejection("RAFT_OVERLOADED", `${text}: try again later, with the next request number`);
+  throw rejection("RAFT_FULL", `${text}: try again later, with the next request number`);
 }
 
 /** Returns the error for a request number that is used up. */
@@ -231,7 +232,7 @@ export async function callMachine(
   const text = `${machine}.${name}: ${result.reason}`;
   if (result.cause === "taken") throw rejection("RAFT_ID_IN_USE", text);
   throw result.cause === "full"
-    ? rejection("RAFT_OVERLOADED", text)
+    ? rejection("RAFT_FULL", text)
     : refusal(
         422,
         result.cause === "not-found" ? "RAFT_UNKNOWN_JOB" : "RAFT_INVALID_COMMAND",
@@ -242,6 +243,7 @@ export async function callMachine(
 function valueOf(outcome: CallOutcome): PlainValue | undefined {
   if (outcome.type === "returned")
     return outcome.value === undefined ? undefined : fromStored(outcome.value);
+  if (outcome.type === "not-yet") throw notYetError(outcome);
   const { name, message } = outcome;
   const fields = outcome.fields === undefined ? undefined : fromStored(outcome.fields);
   const own: unknown = isObject(fields) ? Reflect.get(fields, "code") : undefined;

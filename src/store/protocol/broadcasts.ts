@@ -3,7 +3,7 @@
 import { anyText, fields, natural } from "../../raft/codec/rules.ts";
 import type { Accepted } from "../../raft/codec/rules.ts";
 import { must, optional } from "../../raft/util/check-options.ts";
-import { command, resultOf } from "./declarations.ts";
+import { command, resultOf, SETTING } from "./declarations.ts";
 import type { Bare } from "./results.ts";
 import { isKey, MAX_VALUE_LENGTH, textUpTo } from "./values.ts";
 
@@ -29,6 +29,7 @@ export const broadcastCommands = {
       after: cursor,
       witness: optional(fields({ id: anyText, term: natural })),
     },
+    ...SETTING,
     result: resultOf<
       { readonly status: "sent"; readonly next: Cursor } | Bare<"invalid-command">
     >(),

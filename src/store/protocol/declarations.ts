@@ -1,6 +1,6 @@
 /**
  * Helpers for declaring the commands of the store. Each command is declared once, in the table of its feature. The command's type,
- * validation and encoding are derived from that declaration, and the compiler requires a handler for it.
+ * validation, encoding and rights are derived from that declaration, and the compiler requires a handler for it.
  */
 
 import type { FullDiskAdvice } from "../../raft/interfaces/state-machine.ts";
@@ -9,12 +9,46 @@ import type { Rule, Rules } from "../../raft/util/check-options.ts";
 import { refined, variants } from "../../raft/codec/rules.ts";
 import type { Accepted, Fields } from "../../raft/codec/rules.ts";
 
+/** Says who may send a command. `member/command-roles.ts` enforces it. */
+export type Role =
+  | "anyone"
+  /** Anyone, but an application can only use its own leases. A command that can name a lease needs this role, or a stricter one. */
+  | "holder"
+  /** Like "holder", and the log also names an operator. The command grants a lease, or takes something from its holder. */
+  | "owner"
+  /** Only operators. The text says what they do, for errors and the log. */
+  | { readonly operatorTo: string }
+  /** Only the leader. */
+  | "member";
+
+/** Common parts of declarations. */
+export const KEY_WRITE = { role: "anyone", writes: "key", isData: true } as const;
+export const OTHER_DATA = { role: "anyone", writes: "nothing", isData: true } as const;
+export const SETTING = { role: "anyone", writes: "nothing", isData: false } as const;
+export const OF_HOLDER = { role: "holder", writes: "nothing", isData: false } as const;
+export const OF_LEADER = { role: "member", writes: "nothing", isData: false } as const;
+
 /** Everything that clients and members know about a command. */
 export interface Declaration<All extends Rules = Rules, Result = unknown> {
   /** The rule of each field. Their order is a part of the format of the log. */
   readonly fields: All;
   /** Returns an error text if fields conflict with each other. It is only called if each field is valid on its own. */
   readonly problem?: (command: Fields<All>) => string | undefined;
+  readonly role: Role;
+  /** What the command can change, apart from keys that expire: no key, the key in its field `key`, or what these operations change. */
+  readonly writes: "nothing" | "key" | ((command: Fields<All>) => readonly { type: string }[]);
+  /** Returns the further keys on which its result depends. */
+  readonly reads?: (command: Fields<All>) => readonly { readonly key: string }[];
+  /** Whether the command is a sign of data. If not, even an unused service sends it, and a log with only such commands can be set aside. */
+  readonly isData: boolean | ((command: Fields<All>) => boolean);
+  /**
+   * The precedence of the command in a busy client. Each level includes those before it.
+   *
+   * - `"vital"`: An overload does not refuse it, because a lock or a job would stay taken.
+   * - `"internal"`: Its result never reaches application code, so it does not wait for a turn in the event loop.
+   * - `"urgent"`: It passes all other commands.
+   */
+  readonly priority?: "vital" | "internal" | "urgent";
   /** The type of the result. Write `result: resultOf<Type>()`. */
   readonly result: Rule<Result>;
   /**
@@ -24,7 +58,7 @@ export interface Declaration<All extends Rules = Rules, Result = unknown> {
   readonly whenDiskIsFull: FullDiskAdvice | ((command: Fields<All>) => FullDiskAdvice);
   /** Whether a member can delay the command for a short time, to write it together with others. Default false. */
   readonly canWait?: boolean;
-  /** The lowest format version that supports the command and the `appended` fields that it uses. Default 1. */
+  /** The lowest format version that supports the command and the later fields that it uses. Default 1. */
   readonly since?: number | ((command: Fields<All>) => number);
 }
 

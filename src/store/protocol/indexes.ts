@@ -8,7 +8,7 @@ import type { Accepted, Fields } from "../../raft/codec/rules.ts";
 import { rejection } from "../../raft/errors.ts";
 import type { RaftError } from "../../raft/errors.ts";
 import { anything, format, must, oneOf, optional } from "../../raft/util/check-options.ts";
-import { command, resultOf } from "./declarations.ts";
+import { command, OF_LEADER, resultOf } from "./declarations.ts";
 import type { IndexRangeOptions, IndexScanOptions, Row } from "./index-types.ts";
 import { keyQueries } from "./keys.ts";
 import { isValidDate } from "./plain-data.ts";
@@ -59,13 +59,24 @@ export const indexCommands = {
   /** Adds the indexes that are new. `own` are all indexes of the leader's code, and `others` are some of other members. */
   "declare-indexes": command({
     fields: { own: declarationsRule, others: declarationsRule },
+    ...OF_LEADER,
     result,
     whenDiskIsFull: "accept",
   }),
   /** Adds the next rows to an index. */
-  "build-index": command({ fields: { id: entryRule }, result, whenDiskIsFull: "refuse" }),
+  "build-index": command({
+    fields: { id: entryRule },
+    ...OF_LEADER,
+    result,
+    whenDiskIsFull: "refuse",
+  }),
   /** Takes an index out of use, and deletes its next entries. */
-  "drop-index": command({ fields: { id: entryRule }, result, whenDiskIsFull: "accept" }),
+  "drop-index": command({
+    fields: { id: entryRule },
+    ...OF_LEADER,
+    result,
+    whenDiskIsFull: "accept",
+  }),
 };
 
 const { limit, reverse } = keyQueries.range;
@@ -119,12 +130,6 @@ export interface Violation extends Pick<IndexInfo, "name" | "fields" | "isUnused
   /** The key of the store that was written. */
   readonly key: string;
 }
-
-/**
- * The name of the error for an index that is not ready. It travels as the outcome of a call, which the client then repeats by itself. An
- * error of the member would make the client hold back all its other calls, too.
- */
-export const UNREADY = "QuorateIndexNotReady";
 
 export function isViolation(given: { readonly status: string } | undefined): given is Violation {
   return given?.status === "violation";

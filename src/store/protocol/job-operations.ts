@@ -9,9 +9,9 @@ import {
   optional,
   trueOrFalse,
 } from "../../raft/util/check-options.ts";
-import { appended, fields } from "../../raft/codec/rules.ts";
+import { fields } from "../../raft/codec/rules.ts";
 import type { Fields } from "../../raft/codec/rules.ts";
-import { command, resultOf } from "./declarations.ts";
+import { command, OTHER_DATA, resultOf } from "./declarations.ts";
 import type { CommandIn } from "./declarations.ts";
 import { MAX_KEY_TTL_MS } from "./keys.ts";
 import type { Bare, Existing, OperationResult, Taken } from "./results.ts";
@@ -94,7 +94,7 @@ const nonce = optional(jobIdRule);
  * A trace context: `traceparent` of W3C Trace Context, the number of attempts that have led to it, and `tracestate`, with spaces between
  * them. Members only pass it on. It is no part of the data, and needs no byte if it is absent.
  */
-export const traceRule = appended(
+export const traceRule = optional(
   must<string>("a trace context", (value) => typeof value === "string" && TRACE.test(value)),
 );
 
@@ -122,6 +122,7 @@ export const jobOperations = {
       trace: traceRule,
     },
     problem: problemOfJob,
+    ...OTHER_DATA,
     result: resultOf<
       Bare<"added" | "full"> | Existing | Taken | (Bare<"replaced"> & { readonly id: string })
     >(),
@@ -130,6 +131,7 @@ export const jobOperations = {
   /** Adds a job with this id to each queue that is subscribed to a topic, and does not have the job yet. The status is "exists" if all have it. */
   publish: command({
     fields: { topic: queueRule, id: jobIdRule, data: dataRule, nonce, trace: traceRule },
+    ...OTHER_DATA,
     result: resultOf<
       Bare<"ok" | "exists"> | ((Bare<"full"> | Taken) & { readonly queue: string })
     >(),
@@ -146,6 +148,7 @@ export const jobOperations = {
       ifExists: optional(trueOrFalse),
       trace: traceRule,
     },
+    ...OTHER_DATA,
     result: resultOf<Bare<"ok" | "not-found" | "full">>(),
     whenDiskIsFull: "refuse",
   }),
@@ -199,7 +202,7 @@ export function noReceiverText({ queue, job }: SendOperation): string {
 
 /** Returns whether this is an operation for jobs, and not one on a key. */
 export function isJobOperation(operation: { readonly type: string }): operation is JobOperation {
-  return operation.type === "enqueue" || operation.type === "publish" || operation.type === "send";
+  return Object.hasOwn(jobOperations, operation.type);
 }
 
 export function problemOfTime({

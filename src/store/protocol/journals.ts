@@ -3,8 +3,8 @@
  * log. Workers decide what it means, from the cluster time of each entry.
  */
 
-import { appended, arrayOf, fields, withShortForm } from "../../raft/codec/rules.ts";
-import type { Accepted, Fields } from "../../raft/codec/rules.ts";
+import { arrayOf, fields } from "../../raft/codec/rules.ts";
+import type { Accepted } from "../../raft/codec/rules.ts";
 import type { RaftErrorCode } from "../../raft/errors.ts";
 import { integer, must, oneOf, optional, trueOrFalse } from "../../raft/util/check-options.ts";
 import { commandIn } from "./declarations.ts";
@@ -78,30 +78,12 @@ const entryRules = {
   /** Time in milliseconds for which the attempt has run. It is for display only. */
   tookMs: optional(integer(0)),
   /** The job of a child that starts or is cancelled. */
-  child: appended(fields({ queue: queueRule, id: jobIdRule, hasUndo: optional(trueOrFalse) })),
+  child: optional(fields({ queue: queueRule, id: jobIdRule, hasUndo: optional(trueOrFalse) })),
   /** The job that the members must add as a child. They do not store this field. */
-  job: appended(childRule),
+  job: optional(childRule),
 };
 
-/** Returns whether an entry only says that a step has started or succeeded. Most entries do. */
-export function isPlainStep(entry: Fields<typeof entryRules>): boolean {
-  const { kind, type, delayMs, at, signals, error, child, job } = entry;
-  if (kind !== "step" || (type !== "started" && type !== "done")) return false;
-  return [delayMs, at, signals, error, child, job].every((each) => each === undefined);
-}
-
-export const entryRule = withShortForm(fields(entryRules), {
-  fits: isPlainStep,
-  isValid: ({ name, value, tookMs }) =>
-    entryRules.name("", name).length === 0 &&
-    entryRules.value("", value).length === 0 &&
-    entryRules.tookMs("", tookMs).length === 0,
-  pack: ({ type, name, value, tookMs }) => [type === "done", name, value, tookMs],
-  unpack([isDone, name, value, tookMs, ...rest]) {
-    if (typeof isDone !== "boolean" || rest.length > 0) return undefined;
-    return { kind: "step", name, type: isDone ? "done" : "started", value, tookMs };
-  },
-});
+export const entryRule = fields(entryRules);
 
 /** The waits of a suspended workflow. `name` has no number of a repeat. `since` is a cluster time, but milliseconds since 1970 in answers. */
 export const waitsRule = arrayOf(

@@ -5,7 +5,7 @@ import type { FullDiskAdvice } from "../../raft/interfaces/state-machine.ts";
 import { integer, must, optional, trueOrFalse } from "../../raft/util/check-options.ts";
 import type { Rule } from "../../raft/util/check-options.ts";
 import { fields, ruleOf, variants } from "../../raft/codec/rules.ts";
-import { command, resultOf } from "./declarations.ts";
+import { command, KEY_WRITE, OTHER_DATA, resultOf } from "./declarations.ts";
 import type { KeyOperationResult } from "./results.ts";
 import { appendableFrom, isWellFormed, keyFrom, lengthOf, valueFrom } from "./values.ts";
 import type { StoredValue } from "./values.ts";
@@ -150,32 +150,49 @@ const MAX_LEASED_LENGTH = 1024;
  * inferred.
  */
 export const keyOperations = {
-  get: command({ fields: { key }, result, whenDiskIsFull: "accept" }),
+  get: command({
+    fields: { key },
+    ...OTHER_DATA,
+    reads: (given) => [given],
+    result,
+    whenDiskIsFull: "accept",
+  }),
   put: command({
     fields: { key, value, previous, ...expiry },
     problem: problemOfExpiry,
+    ...KEY_WRITE,
+    role: "holder",
     result,
     whenDiskIsFull: adviceForWrite,
   }),
-  delete: command({ fields: { key, previous }, result, whenDiskIsFull: "accept" }),
+  delete: command({ fields: { key, previous }, ...KEY_WRITE, result, whenDiskIsFull: "accept" }),
   "compare-and-set": command({
     fields: { key, expected, value: optional(value), previous, ...expiry },
     problem: problemOfExpiry,
+    ...KEY_WRITE,
+    role: "holder",
     result,
     whenDiskIsFull: adviceForWrite,
   }),
   append: command({
     fields: { key, value: ruleOf(appendableFrom), previous },
+    ...KEY_WRITE,
     result,
     whenDiskIsFull: "refuse",
   }),
   increment: command({
     fields: { key, by: safeInteger, ttlMs: expiry.ttlMs },
+    ...KEY_WRITE,
     result,
     whenDiskIsFull: "refuse",
   }),
   // It can make room, and adds little.
-  expire: command({ fields: { key, ttlMs: ttl }, result, whenDiskIsFull: "use-reserve" }),
+  expire: command({
+    fields: { key, ttlMs: ttl },
+    ...KEY_WRITE,
+    result,
+    whenDiskIsFull: "use-reserve",
+  }),
 };
 
 /** The fields of an operation that sets a key, or deletes it if there is no value. */

@@ -4,7 +4,7 @@ import { arrayOf } from "../../raft/codec/rules.ts";
 import type { Variant } from "../../raft/codec/rules.ts";
 import type { LogIndex } from "../../raft/core/types.ts";
 import { integer, optional } from "../../raft/util/check-options.ts";
-import { command, resultOf } from "./declarations.ts";
+import { command, OF_HOLDER, OF_LEADER, resultOf } from "./declarations.ts";
 import type { CommandIn } from "./declarations.ts";
 import type { Bare } from "./results.ts";
 import { keyOperations, MAX_RANGE_LIMIT } from "./keys.ts";
@@ -26,6 +26,15 @@ export const leaseRequest = {
   request: integer(1, Number.MAX_SAFE_INTEGER - 1),
 };
 
+const tick = {
+  /** The new budget. Default `duePerTick`. */
+  limit: optional(integer(1)),
+  /** The agreed time in milliseconds since 1970, up to which appointments are due. */
+  wallTime: optional(integer(0)),
+  /** Keys for which reads wait. Those that are overdue end ahead of all others. */
+  keys: optional(arrayOf(keyOperations.get.fields.key, MAX_RANGE_LIMIT)),
+};
+
 export const leaseCommands = {
   /** Creates a lease. Its id is the log index of this command. */
   "grant-lease": command({
@@ -37,6 +46,9 @@ export const leaseCommands = {
       /** The id of the process that holds the lease, for operators. */
       process: integer(0),
     },
+    ...OF_HOLDER,
+    role: "owner",
+    priority: "internal",
     result: resultOf<Bare<"ok">>(),
     whenDiskIsFull: "accept",
   }),
@@ -50,6 +62,8 @@ export const leaseCommands = {
        */
       lowestRequest: integer(1),
     },
+    ...OF_HOLDER,
+    priority: "urgent",
     result: resultOf<Bare<"ok" | "lost">>(),
     whenDiskIsFull: "accept",
     // Each client renews its lease now and then. A write of its own for each renewal would delay all other writes.
@@ -58,25 +72,25 @@ export const leaseCommands = {
   /** Ends a lease before its deadline. Has no effect if it has ended. */
   "end-lease": command({
     fields: { lease: integer(1) },
+    ...OF_HOLDER,
+    role: "owner",
+    priority: "internal",
     result: resultOf<Bare<"ok">>(),
     whenDiskIsFull: "accept",
   }),
   /** Like `end-lease`, for the lease of any client. Only operators may send it, and the leader logs it. */
   "revoke-lease": command({
     fields: { lease: integer(1) },
+    ...OF_HOLDER,
+    role: { operatorTo: "force the release of a lease and its locks" },
     result: resultOf<Bare<"ok">>(),
     whenDiskIsFull: "accept",
   }),
   /** Renews the budget for ending things that are due (see `state/budget.ts`). Only the leader sends it. */
   tick: command({
-    fields: {
-      /** The new budget. Default `duePerTick`. */
-      limit: optional(integer(1)),
-      /** The agreed time in milliseconds since 1970, up to which appointments are due. */
-      wallTime: optional(integer(0)),
-      /** Keys for which reads wait. Those that are overdue end ahead of all others. */
-      keys: optional(arrayOf(keyOperations.get.fields.key, MAX_RANGE_LIMIT)),
-    },
+    fields: tick,
+    ...OF_LEADER,
+    reads: ({ keys = [] }) => keys.map((key) => ({ key })),
     result: resultOf<Bare<"ok">>(),
     whenDiskIsFull: "accept",
   }),

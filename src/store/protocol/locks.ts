@@ -4,7 +4,7 @@ import type { LogIndex } from "../../raft/core/types.ts";
 import { integer, oneOf, optional, trueOrFalse } from "../../raft/util/check-options.ts";
 import { fields } from "../../raft/codec/rules.ts";
 import type { Fields } from "../../raft/codec/rules.ts";
-import { command, resultOf } from "./declarations.ts";
+import { command, OTHER_DATA, resultOf } from "./declarations.ts";
 import type { CommandIn } from "./declarations.ts";
 import { leaseRequest } from "./leases.ts";
 import type { Bare } from "./results.ts";
@@ -28,14 +28,25 @@ export const lockCommands = {
       /** Whether to wait if the lock is taken. */
       wait: trueOrFalse,
     },
+    ...OTHER_DATA,
+    role: "holder",
     result: resultOf<{ readonly status: "requested"; readonly state: RequestState }>(),
     whenDiskIsFull: "accept",
   }),
   /** Releases a lock or stops waiting for it. If the `acquire` has not arrived yet, it will be refused. */
-  release: command({ fields: requestId, result: resultOf<Bare<"ok">>(), whenDiskIsFull: "accept" }),
+  release: command({
+    fields: requestId,
+    ...OTHER_DATA,
+    role: "owner",
+    priority: "vital",
+    result: resultOf<Bare<"ok">>(),
+    whenDiskIsFull: "accept",
+  }),
   /** Makes all later fencing tokens higher than `above`. The maximum leaves room for 10^15 grants. */
   "raise-tokens": command({
     fields: { above: integer(0, 8e15) },
+    ...OTHER_DATA,
+    role: { operatorTo: "raise the fencing tokens" },
     result: resultOf<Bare<"ok">>(),
     whenDiskIsFull: "accept",
   }),

@@ -3,7 +3,7 @@
 import { integer, oneOf, optional } from "../../raft/util/check-options.ts";
 import { arrayOf, fields } from "../../raft/codec/rules.ts";
 import type { Fields } from "../../raft/codec/rules.ts";
-import { command, resultOf } from "./declarations.ts";
+import { command, OF_LEADER, resultOf, SETTING } from "./declarations.ts";
 import type { CommandIn } from "./declarations.ts";
 import { dataRule, MAX_DELAY_MS, queueRule } from "./job-operations.ts";
 import { nameAfter, textUpTo } from "./values.ts";
@@ -43,17 +43,23 @@ const step = {
   missed: optional(integer(0, MAX_TIME)),
 };
 
+const clock = { time: integer(0), steps: optional(arrayOf(fields(step), 10_000)) };
+
 export const scheduleCommands = {
   /** Creates or changes a schedule. Has no effect if the settings are unchanged. Returns "full" if this would exceed 10,000 schedules. */
   "set-schedule": command({
     fields: { name, ...settings },
     problem: problemOfTimes,
+    ...SETTING,
+    // A service sets its cron jobs at each start, but the data of a schedule may exist only here.
+    isData: ({ data }) => data !== "{}",
     result: resultOf<Bare<"ok" | "full">>(),
     whenDiskIsFull: "refuse",
   }),
   /** Deletes a schedule. Its jobs remain. */
   "delete-schedule": command({
     fields: { name },
+    ...SETTING,
     result: resultOf<Bare<"ok">>(),
     whenDiskIsFull: "accept",
   }),
@@ -61,7 +67,9 @@ export const scheduleCommands = {
    * Makes the appointments due that have passed at the wall-clock `time`, and applies the `steps` of schedules. Only the leader sends it.
    */
   clock: command({
-    fields: { time: integer(0), steps: optional(arrayOf(fields(step), 10_000)) },
+    fields: clock,
+    ...OF_LEADER,
+    isData: ({ steps = [] }) => steps.some(({ occurrence }) => occurrence !== undefined),
     result: resultOf<Bare<"ok">>(),
     whenDiskIsFull: "use-reserve",
   }),

@@ -41,6 +41,10 @@ export const transactionCommands = {
   transaction: command({
     fields: branches,
     problem: (lists) => excessOf(lists.when.length + lists.then.length + lists.else.length),
+    role: "holder",
+    isData: true,
+    reads: ({ when }) => when,
+    writes: (lists) => [...lists.then, ...lists.else],
     result: resultOf<TransactionOutcome>(),
     whenDiskIsFull: (lists) => adviceForAll([...lists.then, ...lists.else]),
   }),

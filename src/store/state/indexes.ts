@@ -21,11 +21,10 @@ import {
   labelOf,
   MAX_FIELD_LENGTH,
   partOf,
-  UNREADY,
 } from "../protocol/indexes.ts";
 import type { IndexTarget, IndexInfo, Violation } from "../protocol/indexes.ts";
-import { isCurrent } from "../protocol/machine-calls.ts";
-import type { Read } from "../protocol/machine-calls.ts";
+import { isCurrent, notYet } from "../protocol/machine-calls.ts";
+import type { NotYet, Read } from "../protocol/machine-calls.ts";
 import { dataIn, isPlainObject } from "../protocol/plain-data.ts";
 import type { VersionedValue } from "../protocol/results.ts";
 import { endOfPrefix, isStoredText, lengthOf } from "../protocol/values.ts";
@@ -280,14 +279,14 @@ export function indexIn(all: readonly Index[], target: IndexTarget): Index | und
   return all.find((index) => isSameIndex(index, target) && index.state !== "dropping");
 }
 
-/** Like `indexIn`, but returns an error if the index cannot be read yet. */
-export function readyIn(all: readonly Index[], target: IndexTarget): Index | Error {
+/** Like `indexIn`, but says why if the index cannot be read yet. */
+export function readyIn(all: readonly Index[], target: IndexTarget): Index | NotYet {
   const index = indexIn(all, target);
   if (index?.state === "ready") return index;
-  const text = index
-    ? describeIndex(index)
-    : `the cluster lacks the index ${labelOf(target)}: no member has declared it yet, or newer code has dropped it`;
-  return Object.assign(new Error(text), { name: UNREADY });
+  const text =
+    (index && describeIndex(index)) ??
+    `the cluster lacks the index ${labelOf(target)}: no member has declared it yet, or newer code has dropped it`;
+  return notYet("index", text);
 }
 
 /** Returns a move for each of the indexes, also if the entry stays. `undefined` stands for a row that does not exist. */

@@ -1,7 +1,7 @@
 /** The versions of machines that are in force. Versions only increase. `member/machines/deployment.ts` decides when to raise them. */
 
 import type { StateTable, Tables } from "../../raft/interfaces/tables.ts";
-import type { StoreCommand } from "../protocol/commands.ts";
+import type { Effects } from "../protocol/machine-calls.ts";
 import { textOfVersions, versionsIn } from "../protocol/machine-versions.ts";
 import type { Versions } from "../protocol/machine-versions.ts";
 import { plainCodec } from "./record-codecs.ts";
@@ -39,7 +39,7 @@ export class VersionsInForce {
   }
 
   /** Returns whether the code that has computed these effects is in force. */
-  allow({ by }: Pick<StoreCommand<"effects">, "by">): boolean {
+  allow({ by }: Effects): boolean {
     if (by === undefined) return this.all.size === 0;
     return by.version === this.of(by.machine);
   }

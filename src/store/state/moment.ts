@@ -1,8 +1,7 @@
 /** The position and the time of a command, and the functions that execute commands. */
 
 import type { LogIndex } from "../../raft/core/types.ts";
-import type { CommandType, StoreCommand, ResultOf } from "../protocol/commands.ts";
-import type { Violation } from "../protocol/indexes.ts";
+import type { CommandType, Obstacle, StoreCommand, ResultOf } from "../protocol/commands.ts";
 
 /** The log index and the time of a command. Both are the same on every member. */
 export interface Moment {
@@ -16,7 +15,7 @@ export type Handlers<Types extends CommandType = CommandType> = {
   readonly [Type in Types]: (
     command: StoreCommand<Type>,
     moment: Moment,
-  ) => ResultOf<Type> | Violation | Promise<ResultOf<Type> | Violation>;
+  ) => ResultOf<Type> | Obstacle | Promise<ResultOf<Type> | Obstacle>;
 };
 
 /**

@@ -184,7 +184,7 @@ const COMMAND_ROWS: Record<CommandType, string> = {
   ...all(FORCE, "revoke-lease"),
   ...all("Raise the fencing tokens", "raise-tokens"),
   ...all(LEADER, "format", "tick", "clock", "attendance", "effects", "raise-versions"),
-  ...all(LEADER, "declare-indexes", "build-index", "drop-index", "shared-effects"),
+  ...all(LEADER, "declare-indexes", "build-index", "drop-index"),
 };
 
 const QUERY_ROWS: Record<MachineQuery["type"], string> = {

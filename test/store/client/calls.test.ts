@@ -189,7 +189,7 @@ test("the result of an aborted transaction names the queue that is full", () => 
 
 test.each([
   [500, "RAFT_TIMEOUT"],
-  [1_000, "RAFT_OVERLOADED"],
+  [1_000, "RAFT_NOT_READY"],
 ])(
   "a call with a limit of 1,000 ms ends in time if its pause for an index takes %i ms",
   async (pauseMs, code) => {

@@ -7,7 +7,7 @@ import { createRequire } from "node:module";
 import { join } from "node:path";
 import { build } from "esbuild";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
-import { defineMachine, embed } from "../../../src/index.ts";
+import { defineMachine, embed, table } from "../../../src/index.ts";
 import type { Embedded } from "../../../src/index.ts";
 import { systemClock } from "../../../src/raft/interfaces/clock.ts";
 import { readNote } from "../../../src/store/embed/notes.ts";
@@ -106,10 +106,11 @@ describe("a cluster of one that gets peers (embedding rule 25)", () => {
     expect([readFileSync(join(aside ?? "", "guard")), others]).toEqual([guard, []]);
   });
 
-  test("an unused one is moved aside although a version of a machine has come into force", async () => {
+  test("an unused one is moved aside although its machine has a version and an index", async () => {
     const { optionsOf } = await threeMembers();
     const [{ data }, logger] = [optionsOf(1), new Lines()];
-    const shop = defineMachine("shop", { version: 1 });
+    const users = table<{ mail: string }>().unique("byMail", "mail");
+    const shop = defineMachine("shop", { version: 1, tables: { users } });
     const alone = await start({ data, machines: [shop] });
     await alone.waitForVersion(shop);
     await alone.close();

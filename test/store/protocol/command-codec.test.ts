@@ -7,9 +7,13 @@ import {
   decodeCommand,
   encodeCommand,
   FORMAT_VERSION,
+  isPlain,
   versionIn,
 } from "../../../src/store/protocol/commands.ts";
 import type { StoreCommand } from "../../../src/store/protocol/commands.ts";
+import { command as declared, commandIn } from "../../../src/store/protocol/declarations.ts";
+import { MAX_DEPTH } from "../../../src/raft/codec/msgpack-reader.ts";
+import type { Rule } from "../../../src/raft/util/check-options.ts";
 import { StoreMachine } from "../../../src/store/member/state-machine.ts";
 import { machineQueryFrom } from "../../../src/store/protocol/queries.ts";
 import { encode } from "../../../src/raft/codec/msgpack.ts";
@@ -46,16 +50,34 @@ test.each([
   expect(decodeCommand(from(`09 ${lifetime} 02 0001 6b 00000001 76`), 1)).toBeUndefined();
 });
 
-test.each([
-  "0a 0000 0001 69 0002 7b7d 0000",
-  "0a 0001 00 0001 69 0002 7b7d 0000",
-  "0a 0001 71 0000 0002 7b7d 0000",
-  "0a 0001 71 0001 ff 0002 7b7d 0000",
-  "0a 0001 71 0001 69 0002 7b7d",
-  "0a 0001 71 0001 69 0002 7b7d 0000 00",
-])("the plain job %s is invalid", (bytes) => {
-  expect(decodeCommand(from(bytes), 1)).toBeUndefined();
+test("the layout of a plain put drops no declared option", () => {
+  const plainFields = Object.keys(commands.put.fields).filter((name) =>
+    isPlain({ ...put, [name]: 1 }),
+  );
+  expect(plainFields).toEqual(["key", "value", "ttlMs"]);
 });
+
+test("a declaration does not compile without its role, its writes, or whether it is data", () => {
+  const { role, writes, isData, ...rest } = commands.put;
+  // @ts-expect-error -- The role is missing.
+  declared({ ...rest, writes, isData });
+  // @ts-expect-error -- The writes are missing.
+  declared({ ...rest, role, isData });
+  // @ts-expect-error -- isData is missing.
+  declared({ ...rest, role, writes });
+  expect(declared({ ...rest, role, writes, isData })).toEqual(commands.put);
+});
+
+test("the decoder reads the deepest command that the declarations allow", () => {
+  expect(depthOf(commandIn(commands))).toBeLessThanOrEqual(MAX_DEPTH);
+});
+
+function depthOf({ parts }: Rule): number {
+  if (parts === undefined) return 0;
+  if ("item" in parts) return 1 + depthOf(parts.item);
+  const all = "fields" in parts ? [parts.fields] : Object.values(parts.types);
+  return 1 + Math.max(...all.flatMap((rules) => Object.values(rules).map(depthOf)));
+}
 
 test("each put of a pack keeps its own lifetime", () => {
   const pack = {
@@ -133,7 +155,9 @@ const done = (count: number) => ({
 
 function packed(value: unknown): unknown {
   const isNested = typeof value === "object" && value !== null && !(value instanceof Uint8Array);
-  return isNested ? Object.values(value).map(packed) : value;
+  if (!isNested) return value;
+  const list = Object.values(value).map(packed);
+  return list.slice(0, list.findLastIndex((each) => each !== undefined) + 1);
 }
 
 const entryOf = (given: object): Uint8Array =>
@@ -248,7 +272,8 @@ test.each<[string, Uint8Array]>([
   ["no bytes", from("")],
   ["an unknown kind", from("04 92 a3676574 a16b")],
   ["an additional field", entryOf({ ...get, more: 1 })],
-  ["a missing optional field", entryOf({ type: "delete", key: "k" })],
+  ["a missing field", entryOf({ type: "delete" })],
+  ["an empty field at the end", from("00 93 a664656c657465 a16b d40000")],
   ["a map instead of the array", Buffer.concat([Uint8Array.of(0), encode(get)])],
   ["a type that every object has", entryOf({ type: "constructor" })],
   ["a plain put with an empty key", from("02 0000 00000001 76")],

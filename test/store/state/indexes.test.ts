@@ -229,10 +229,7 @@ describe("store rules 237 and 238: builds and drops are a part of the state", ()
     const entries = [{ key: id + partOf("z") }];
     const effects = {
       type: "effects",
-      reads: [],
-      entries,
-      operations: [],
-      outcome: { type: "returned" },
+      parts: [{ reads: [], entries, operations: [], outcome: { type: "returned" } }],
     } as const;
     expect(await store.apply(effects)).toMatchObject({ status: "ended" });
 

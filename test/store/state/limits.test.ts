@@ -63,7 +63,7 @@ describe.each<readonly [string, StoreCommand]>([
   ],
   [
     "the write of a machine",
-    { type: "effects", reads: [], operations: [...deletes, last], outcome },
+    { type: "effects", parts: [{ reads: [], operations: [...deletes, last], outcome }] },
   ],
 ])("a command whose last key is in %s", (_, command) => {
   test("store rule 113: the command can touch 16 MiB", async () => {
@@ -82,7 +82,7 @@ describe.each<readonly [string, StoreCommand]>([
 test("store rule 113: the reads of a machine count, and a key that is named twice counts once", async () => {
   const { store } = await storeWith(1);
   const reads = [{ key: "last", value: "v" }];
-  const effects = { type: "effects", reads, operations: deletes, outcome } as const;
+  const effects = { type: "effects", parts: [{ reads, operations: deletes, outcome }] } as const;
 
   expect(await store.apply(effects)).toEqual({ status: "excessive" });
   expect(await store.apply(transaction([...deletes, ...deletes]))).toMatchObject({
@@ -389,7 +389,7 @@ test("store rule 124: the leader refuses a new worker if there are 100,000, but 
   const { store } = queues;
   await store.applyAll(times(6, () => [0, grant]));
   const check = (command: StoreCommand) => () => store.machine.checkCommand(encodeCommand(command));
-  const refusal = expect.objectContaining({ code: "RAFT_OVERLOADED" }) as Error;
+  const refusal = expect.objectContaining({ code: "RAFT_FULL" }) as Error;
   await store.applyAll(times(MAX_WORKERS - 1, (n) => [0, work(n)]));
   expect(check(work(MAX_WORKERS))).not.toThrow();
 

@@ -92,16 +92,21 @@ describe.each(["lifetime", "outage", "expired lease", "revoked lease"])(
 
     test("store rule 311: a command that has read a count runs again if its table has overdue rows", async () => {
       const { store } = await overdue();
-      const effects = {
-        type: "effects",
-        reads: [],
-        operations: [],
-        outcome: { type: "returned" },
-      } as const;
-      expect(await store.apply({ ...effects, entries: [readOf("m/#1/", 8)] })).toMatchObject({
+      const effects = { reads: [], operations: [], outcome: { type: "returned" } } as const;
+      expect(
+        await store.apply({
+          type: "effects",
+          parts: [{ ...effects, entries: [readOf("m/#1/", 8)] }],
+        }),
+      ).toMatchObject({
         status: "again",
       });
-      expect(await store.apply({ ...effects, entries: [readOf("m/#2/", 1)] })).toMatchObject({
+      expect(
+        await store.apply({
+          type: "effects",
+          parts: [{ ...effects, entries: [readOf("m/#2/", 1)] }],
+        }),
+      ).toMatchObject({
         status: "ended",
       });
     });

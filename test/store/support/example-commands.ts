@@ -2,7 +2,6 @@
 
 import type { CommandType, StoreCommand } from "../../../src/store/protocol/commands.ts";
 
-/** The fast encodings of plain calls and jobs have no place for a context. */
 const TRACE = `00-${"a".repeat(32)}-${"b".repeat(16)}-01 0 `;
 
 export const put = { type: "put", key: "k", value: "v" } as const;
@@ -55,7 +54,7 @@ export const EXAMPLES: {
       { ...put, value: -1.5, ttlMs: 300 },
       "09 000000000000012c 06 0001 6b 00000008 bff8000000000000",
     ],
-    [{ ...put, previous: true, lease: { id: 7 } }, "00 97 a3707574 a16ba176c3d400009107d40000"],
+    [{ ...put, previous: true, lease: { id: 7 } }, "00 96 a3707574 a16ba176c3d400009107"],
     [{ ...put, keepTtl: true }, "00 97 a3707574 a16ba176d40000d40000d40000c3"],
     [{ ...put, value: { json: "[]" } }, "05 0001 6b 00000002 5b5d"],
     [{ ...put, value: -1.5 }, "06 0001 6b 00000008 bff8000000000000"],
@@ -70,25 +69,25 @@ export const EXAMPLES: {
   "compare-and-set": [
     [
       { type: "compare-and-set", ...absent, value: "", ttlMs: 1 },
-      "00 98 af636f6d706172652d616e642d736574 a16b91a6616273656e74a0d4000001d40000d40000",
+      "00 96 af636f6d706172652d616e642d736574 a16b91a6616273656e74a0d4000001",
     ],
     [
       { type: "compare-and-set", key: "k", expected: { type: "index", modifiedIndex: 9 } },
-      "00 98 af636f6d706172652d616e642d736574 a16b92a5696e64657809d40000d40000d40000d40000d40000",
+      "00 93 af636f6d706172652d616e642d736574 a16b92a5696e64657809",
     ],
     [
       { type: "compare-and-set", key: "k", expected: { type: "value", value: 1 }, value: 2 },
-      "00 98 af636f6d706172652d616e642d736574 a16b92a576616c75650102d40000d40000d40000d40000",
+      "00 94 af636f6d706172652d616e642d736574 a16b92a576616c75650102",
     ],
   ],
-  append: [[{ type: "append", key: "k", value: "v" }, "00 94 a6617070656e64 a16ba176d40000"]],
+  append: [[{ type: "append", key: "k", value: "v" }, "00 93 a6617070656e64 a16ba176"]],
   increment: [
     [{ type: "increment", key: "k", by: -1, ttlMs: 5 }, "00 94 a9696e6372656d656e74 a16bff05"],
   ],
   transaction: [
     [
       { type: "transaction", when: [absent], then: [put], else: [get] },
-      "00 94 ab7472616e73616374696f6e 9192a16b91a6616273656e749197a3707574a16ba176d40000d40000d40000d400009192a3676574a16b",
+      "00 94 ab7472616e73616374696f6e 9192a16b91a6616273656e749193a3707574a16ba1769192a3676574a16b",
     ],
   ],
   "grant-lease": [[grant, "00 94 ab6772616e742d6c65617365 cd07d0a16801"]],
@@ -102,7 +101,10 @@ export const EXAMPLES: {
   acquire: [[acquire, "00 97 a761637175697265 a16c0502a47265616404c3"]],
   release: [[{ type: "release", name: "l", ...worker }, "00 94 a772656c65617365 a16c0502"]],
   enqueue: [
-    [{ ...enqueue, nonce: "n" }, "0a 0001 71 0001 69 0002 7b7d 0001 6e"],
+    [
+      { ...enqueue, nonce: "n" },
+      "00 9a a7656e7175657565 a171a169a27b7dd40000d40000d40000d40000d40000a16e",
+    ],
     [
       { ...enqueue, key: "k", priority: "high", delayMs: 300, group: "g", replace: true },
       "00 9c a7656e7175657565 a171a169a27b7da16ba468696768cd012cd40000 a167d40000d40000c3",
@@ -114,13 +116,13 @@ export const EXAMPLES: {
         nonce: "n",
         limits: { maxAttempts: 1, baseMs: 2, maxMs: 3, timeoutMs: 4 },
       },
-      "00 9c a7656e7175657565 a171a169a27b7dd40000d40000d4000005 d40000a16e9401020304d40000",
+      "00 9b a7656e7175657565 a171a169a27b7dd40000d40000d4000005d40000a16e9401020304",
     ],
   ],
   "job-pack": [
     [
       { type: "job-pack", jobs: [undefined, enqueue] },
-      "08 0002 00000000 0000000d 0a 0001 71 0001 69 0002 7b7d 0000",
+      "08 0002 00000000000000110094a7656e7175657565a171a169a27b7d",
     ],
   ],
   publish: [
@@ -216,7 +218,7 @@ export const EXAMPLES: {
     ],
     [
       { ...finish, ends: [{ type: "done", claim: 7, operations: [get], result: "1" }] },
-      "00 94 a666696e697368 05029195a4646f6e65079192a3676574a16b a131d40000",
+      "00 94 a666696e697368 05029194a4646f6e65079192a3676574a16ba131",
     ],
     [
       { ...finish, ends: [{ type: "failed", claim: 7, reason: "r" }] },
@@ -256,7 +258,7 @@ export const EXAMPLES: {
   reschedule: [
     [
       { type: "reschedule", queue: "q", id: "i", delayMs: 1 },
-      "00 95 aa72657363686564756c65 a171a16901d40000",
+      "00 94 aa72657363686564756c65 a171a16901",
     ],
   ],
   "delete-job": [
@@ -284,7 +286,7 @@ export const EXAMPLES: {
   "set-schedule": [
     [
       { type: "set-schedule", name: "s", ...schedule },
-      "00 99 ac7365742d7363686564756c65 a173a163a17aa171a131a4736b697007d40000",
+      "00 98 ac7365742d7363686564756c65 a173a163a17aa171a131a4736b697007",
     ],
   ],
   "delete-schedule": [
@@ -303,7 +305,7 @@ export const EXAMPLES: {
         arguments: [],
         id: "i",
       },
-      "04 98 ab66696e6973682d63616c6c 0102 95a4646f6e650390d40000d40000 a16d a16e 90 a169",
+      "04 98 ab66696e6973682d63616c6c 010293a4646f6e650390a16da16e90a169",
     ],
   ],
   broadcast: [
@@ -341,47 +343,27 @@ export const EXAMPLES: {
         canDraft: true,
         draft: { reads: [], operations: [], outcome: { type: "returned", value: 2 } },
       },
-      "04 98 a463616c6c a16d a16e 90 a169 d40000 c3 94 90 90 92a872657475726e656402 d40000",
+      "04 98 a463616c6c a16da16e90a169d40000c393909092a872657475726e656402",
     ],
   ],
   effects: [
     [
       {
         type: "effects",
-        reads: [
-          { key: "k", value: 1 },
-          { key: "l", index: 7 },
+        parts: [
+          {
+            reads: [{ key: "k", value: 1 }],
+            entries: [{ key: "e", value: 1 }],
+            operations: [],
+            outcome: { type: "not-yet", reason: "index", message: "m" },
+          },
         ],
-        operations: [],
-        outcome: { type: "returned", value: 2 },
       },
-      "00 96 a765666665637473 92 94a16b01d40000d40000 94a16cd40000d4000007 90 92a872657475726e656402d40000d40000",
+      "00 92 a765666665637473 91959192a16b019093a76e6f742d796574a5696e646578a16dd400009192a16501",
     ],
     [
       {
         type: "effects",
-        by: { machine: "m", version: 2 },
-        reads: [],
-        operations: [],
-        outcome: { type: "returned", value: 2 },
-      },
-      "00 96 a765666665637473 90 90 92a872657475726e656402 d40000 92a16d02",
-    ],
-    [
-      {
-        type: "effects",
-        reads: [],
-        entries: [{ key: "e", value: 1 }],
-        operations: [],
-        outcome: { type: "returned", value: 2 },
-      },
-      "00 97 a765666665637473 90 90 92a872657475726e656402 d40000 d40000 9194a16501d40000d40000",
-    ],
-  ],
-  "shared-effects": [
-    [
-      {
-        type: "shared-effects",
         parts: [
           {
             reads: [{ key: "k", index: 7 }],
@@ -392,7 +374,7 @@ export const EXAMPLES: {
           { reads: [], operations: [], outcome: { type: "thrown", name: "E", message: "m" } },
         ],
       },
-      "00 92 ae7368617265642d65666665637473 92 98 01 02 92a16d03 a16bd4000007 a16b01 94 90 90 94a67468726f776ea145a16dd40000 d40000",
+      "00 92 a765666665637473 92949194a16bd40000d40000079193a3707574a16b0192a872657475726e65640292a16d0393909093a67468726f776ea145a16d",
     ],
   ],
   "declare-indexes": [

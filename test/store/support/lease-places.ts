@@ -29,7 +29,9 @@ export function commandsWithLease(lease: number, own: number): ReadonlyMap<strin
       const command = fill(lease, own) as StoreCommand;
       // A transaction only executes this branch if a condition fails.
       const when = [{ key: "k", expected: { type: "index", modifiedIndex: 1 } }];
-      return [path.join("."), path[1] === "else" ? { ...command, when } : command] as const;
+      const parts = [{ reads: [], operations: [], outcome: { type: "returned" } }];
+      const needed = { else: { when }, job: { parts } }[path[1] ?? ""];
+      return [path.join("."), { ...command, ...needed }] as const;
     }),
   ) as ReadonlyMap<string, StoreCommand>;
 }

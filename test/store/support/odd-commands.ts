@@ -10,10 +10,7 @@ const one = { json: "1" };
 
 /** Returns a put of the key "k" whose value has these bytes of MessagePack. */
 export function putOf(value: string): Uint8Array {
-  return Buffer.from(
-    `00 97 a3707574 a16b ${value} c2 d40000 d40000 d40000`.replaceAll(" ", ""),
-    "hex",
-  );
+  return Buffer.from(`00 94 a3707574 a16b ${value} c2`.replaceAll(" ", ""), "hex");
 }
 
 /** Returns a JSON value that has one more field with this content. */

@@ -19,7 +19,7 @@ import type { Ghost } from "../../safety/ghost.ts";
 import { readingOf } from "../model/decoded-commands.ts";
 
 /** The leader appends these commands again after a conflict, so one attempt can have several entries. */
-const REWRITTEN = ["call", "finish-call", "effects", "shared-effects"];
+const REWRITTEN = ["call", "finish-call", "effects"];
 
 /** The attempts of all clients, compared with the log. */
 export class Attempts {

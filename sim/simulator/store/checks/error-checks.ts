@@ -48,21 +48,21 @@ const ALLOWED: Readonly<Partial<Record<RaftErrorCode, (failure: Failure) => bool
     (shrinks(failure.schedule, "maxPending") ||
       // Slow disks and tiny limits cause overloads, but no call is shed without a wait.
       (failure.error.message.endsWith(SHED.message) && failure.hasWaited) ||
-      failure.method.includes("enqueue") ||
-      // The member that makes the drafts can be down.
-      (failure.method === "use.amend" && failure.error.message.includes("the caller's member")) ||
-      /^(the cluster lacks )?the index /.test(failure.error.message) ||
-      (failure.method === "transaction" && /^the queue .* is full/.test(failure.error.message)) ||
       // `AwkwardCalls` and `rangeBytes` shorten the pages of a watch's state, so a short history can end between two of them.
       (failure.error.message.startsWith("the store changes faster") &&
         limitsOf(failure.schedule).historyBytes <=
           (shrinks(failure.schedule, "rangeBytes") ? 1024 : 256)) ||
+      (failure.method === "channel.publish" && shrinks(failure.schedule, "waitingMessagesLength"))),
+  RAFT_FULL: (failure) =>
+    isCertain(failure) &&
+    (failure.method.includes("enqueue") ||
+      (failure.method === "transaction" && /^the queue .* is full/.test(failure.error.message)) ||
       (failure.method === "schedule" && shrinks(failure.schedule, "schedules")) ||
       (failure.method === "topic.subscribe" && shrinks(failure.schedule, "subscriptions")) ||
-      (failure.method === "channel.publish" &&
-        shrinks(failure.schedule, "waitingMessagesLength")) ||
       (failure.method === "queue.send" && shrinks(failure.schedule, "unreadSignals")) ||
       (hasLease(failure) && shrinks(failure.schedule, "leaseReferences", "lockWaiters"))),
+  RAFT_NOT_READY: (failure) => isCertain(failure) && /^(use|table)\./.test(failure.method),
+  RAFT_CONFLICT: (failure) => isCertain(failure) && failure.method.startsWith("use."),
   RAFT_NO_SPACE: ({ method, schedule }) => !READS.test(method) && measuresDisks(schedule),
   RAFT_SESSION_EXPIRED: (failure) =>
     (failure.error.outcome === "unknown" || hasLease(failure)) &&

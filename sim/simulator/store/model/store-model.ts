@@ -19,7 +19,7 @@ import type { Violation } from "../../../../src/store/protocol/indexes.ts";
 import { JOURNAL_IS_FULL, markOf } from "../../../../src/store/protocol/journals.ts";
 import type { Expectation, KeyOperation } from "../../../../src/store/protocol/keys.ts";
 import { readOf } from "../../../../src/store/protocol/machine-calls.ts";
-import type { CallResult } from "../../../../src/store/protocol/machine-calls.ts";
+import type { CallResult, Effects } from "../../../../src/store/protocol/machine-calls.ts";
 import { versionsIn } from "../../../../src/store/protocol/machine-versions.ts";
 import type {
   KeyOperationResult,
@@ -189,9 +189,9 @@ export class StoreModel {
   }
 
   #executeIfAllowed(command: StoreCommand, moment: Moment): StoreResult {
-    if (command.type === "shared-effects") {
-      const execute = (part: object): StoreResult => {
-        const result = this.#executeIfAllowed({ ...part, type: "effects" } as StoreCommand, moment);
+    if (command.type === "effects" && command.parts.length !== 1) {
+      const execute = (part: Effects): StoreResult => {
+        const result = this.#executeIfAllowed({ type: "effects", parts: [part] }, moment);
         assignJobs(this.jobs, moment);
         return result;
       };
@@ -229,10 +229,7 @@ export class StoreModel {
     return OK;
   }
 
-  #execute(
-    command: Exclude<StoreCommand, { type: "shared-effects" }>,
-    moment: Moment,
-  ): StoreResult {
+  #execute(command: StoreCommand, moment: Moment): StoreResult {
     switch (command.type) {
       case "format":
         if (command.version !== this.formatVersion + 1) return INVALID;
@@ -512,7 +509,8 @@ export class StoreModel {
   }
 
   #effects(command: StoreCommand<"effects">, moment: Moment): CallResult | EndResult | Violation {
-    const { reads, entries = [], operations, outcome, job, by } = command;
+    const { reads, entries = [], operations, outcome, by } = command.parts[0] as Effects;
+    const { job } = command;
     const isInForce =
       by === undefined
         ? this.raised.length === 0

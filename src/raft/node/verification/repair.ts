@@ -100,10 +100,10 @@ class Repair {
     return `${this.#context.name} is being repaired with the state of ${this.#names.join(" or ")}`;
   }
 
-  /** Lets another caller wait for this repair. Throws `RAFT_OVERLOADED` if the repair may use a member that is not in `from`. */
+  /** Lets another caller wait for this repair. Throws `RAFT_CONFLICT` if the repair may use a member that is not in `from`. */
   join(from: readonly string[] = this.#names): Promise<Repaired> {
     if (this.#names.every((name) => from.includes(name))) return this.result;
-    throw rejection("RAFT_OVERLOADED", `${this.waitingFor}: wait until that has ended`);
+    throw rejection("RAFT_CONFLICT", `${this.waitingFor}: wait until that has ended`);
   }
 
   /** Starts the repair. The state machine must be idle. Rejects only with errors that must stop the node. */

@@ -15,7 +15,8 @@ import { equalTo, rangesOf, rowFrom } from "../../protocol/indexes.ts";
 import type { IndexTarget } from "../../protocol/indexes.ts";
 import { allPages, pageOf, rangeQuery } from "../../protocol/ranges.ts";
 import type { RangeOptions } from "../../protocol/ranges.ts";
-import type { CallAnswer, CallOutcome } from "../../protocol/machine-calls.ts";
+import { notYet, notYetError } from "../../protocol/machine-calls.ts";
+import type { CallAnswer, CallOutcome, NotYet } from "../../protocol/machine-calls.ts";
 import { keyIn, prefixOfTable } from "../../protocol/machines.ts";
 import type { Machine, QueryTable } from "../../protocol/machines.ts";
 import { fromStored, lengthOf } from "../../protocol/values.ts";
@@ -48,15 +49,15 @@ const QUERY_BYTES = 768;
 
 const CROWDED = rejection("RAFT_OVERLOADED", "the running queries have read too much together");
 
-/** The error for a query whose machine changed its version after the query arrived. The client retries the query. */
-const OUTDATED = rejection("RAFT_OVERLOADED", "the version of the machine has just changed");
+/** The outcome of a query whose machine changed its version after the query arrived. */
+const OUTDATED = notYet("deployment", "the version of the machine has just changed");
 
 interface Query extends Task {
   allowance: Allowance;
   /** Whether this query was stopped because the running queries together have read too much. */
   isCrowded?: boolean;
-  /** The error for an index that is not ready. It is kept here because the query could catch it. */
-  unready?: Error;
+  /** Set if an index is not ready. It is kept here because the query could catch an error. */
+  notYet?: NotYet;
   readonly machine: Machine;
   readonly target: Target;
   readonly view: View;
@@ -103,13 +104,15 @@ export class QueryRunner {
     if (kind === "commands" && !(isKnown(machine, kind, target) && deployment.has(machine.name)))
       throw rejection("RAFT_INVALID_COMMAND", "this member cannot run the command");
     const refusal = deployment.refusalOf(target.machine, host);
-    if (refusal !== undefined) throw refusal;
+    if (isError(refusal)) throw refusal;
+    if (refusal !== undefined)
+      return { type: "visit", visit: () => ({ type: "call", outcome: refusal }) };
     if (isKnown(machine, kind, target))
       return {
         type: "visit",
         overhead: QUERY_BYTES + overheadOf(target.arguments),
         visit: (keys, openView) => {
-          if (!deployment.has(machine.name)) throw OUTDATED;
+          if (!deployment.has(machine.name)) return { type: "call", outcome: OUTDATED };
           return this.#ask(
             machine,
             target,
@@ -147,8 +150,7 @@ export class QueryRunner {
         this.#release(query);
         query.timer?.cancel();
         reader.onGone.delete(abandon);
-        const own = query.unready === undefined ? value : thrown(query.unready);
-        resolve(query.isCrowded === true ? CROWDED : (own ?? SHED));
+        resolve(query.isCrowded === true ? CROWDED : (query.notYet ?? value ?? SHED));
       };
       const abandon = (): void => end(thrown(rejection("RAFT_ABORTED", "the client has gone")));
       const allowance = new Allowance(label);
@@ -409,7 +411,7 @@ export class QueryRunner {
   #indexOf(target: IndexTarget, query: Query, view: () => View): object {
     const ready = (): Index => {
       const index = readyIn(query.indexes, target);
-      if (isError(index)) throw (query.unready ??= index);
+      if ("reason" in index) throw notYetError((query.notYet ??= index));
       return index;
     };
     const get = (...values: unknown[]): unknown => {

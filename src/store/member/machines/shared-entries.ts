@@ -6,12 +6,12 @@
 import { isNextInSession } from "../../../raft/protocol/sessions.ts";
 import { atLimit } from "../../../raft/util/bounds.ts";
 import type { Bounds } from "../../../raft/util/bounds.ts";
-import type { StoreCommand } from "../../protocol/commands.ts";
 import { isJobOperation } from "../../protocol/job-operations.ts";
+import type { Effects } from "../../protocol/machine-calls.ts";
 
 interface Candidate {
   readonly call: { readonly from: { readonly bytes: Uint8Array }; readonly isAlone: boolean };
-  readonly effects: StoreCommand<"effects">;
+  readonly effects: Effects;
   /** Approximate size of the effects in bytes. */
   readonly size: number;
 }

@@ -99,7 +99,7 @@ export class Children {
     const result = intake.enqueue({ ...job, replace: undefined, parent }, moment, extra);
     if (result.status === "full") {
       atLimit("surplusJobs", mayExceed);
-      const error = recordedError("RAFT_OVERLOADED", fullQueueText(job, result));
+      const error = recordedError("RAFT_FULL", fullQueueText(job, result));
       return { kind, name, type: "retried", error };
     }
     if (result.status !== "added") {

@@ -152,7 +152,7 @@ test("a call during a repair shares its result, unless it asks for the state of 
   expect(results).toMatchObject([
     { status: "fulfilled" },
     { status: "fulfilled" },
-    { reason: { code: "RAFT_OVERLOADED", outcome: "rejected" } },
+    { reason: { code: "RAFT_CONFLICT", outcome: "rejected" } },
   ]);
 });
 

@@ -127,7 +127,7 @@ test("store rule 49: calls that share a log entry get their own results, also fr
   expect(all).toMatchObject([
     { value: { status: "added" } },
     { value: { status: "exists", state: "waiting" } },
-    { reason: { code: "RAFT_OVERLOADED" } },
+    { reason: { code: "RAFT_FULL" } },
     { reason: IN_USE },
   ]);
 });

@@ -574,7 +574,7 @@ test("store rule 225: invalid, large and too many signals are rejected", async (
   await db.transaction((tx) => {
     for (let at = 0; at < 1_000; at += 1) tx.send("q", "a", "s", at);
   });
-  await expect(send("s")).rejects.toMatchObject({ code: "RAFT_OVERLOADED" });
+  await expect(send("s")).rejects.toMatchObject({ code: "RAFT_FULL" });
   await deploy((flow) => flow.receive("s").then(() => flow.receive("end")));
   await send("end", "x".repeat(16_382));
   await expectJob({ state: "done" });

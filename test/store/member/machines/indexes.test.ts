@@ -487,7 +487,7 @@ describe("store rule 237: declaring an index builds it", () => {
       () => users.total.get({ timeoutMs: 100 }),
     ])
       expect(await done(failure(call()))).toMatchObject({
-        code: "RAFT_OVERLOADED",
+        code: "RAFT_NOT_READY",
         outcome: "rejected",
         message: expect.stringMatching(/people.users.total is being built: \d+ rows so far/),
       });

@@ -157,13 +157,16 @@ describe("store rule 154: apply refuses the effects of a version that is not in 
   test("an entry that was in flight while the version changed must run again", async () => {
     const store = new TestStore();
     const statusOf = async (machine: string, version: number) =>
-      (await store.apply({ type: "effects", by: { machine, version }, ...effects })).status;
-    expect(await store.apply({ type: "effects", ...effects })).toMatchObject({ status: "ended" });
+      (await store.apply({ type: "effects", parts: [{ by: { machine, version }, ...effects }] }))
+        .status;
+    expect(await store.apply({ type: "effects", parts: [effects] })).toMatchObject({
+      status: "ended",
+    });
 
     await store.apply({ type: "raise-versions", versions: "a=2" });
     await store.apply({ type: "raise-versions", versions: "a=1" });
 
-    expect(await store.apply({ type: "effects", ...effects })).toEqual({ status: "again" });
+    expect(await store.apply({ type: "effects", parts: [effects] })).toEqual({ status: "again" });
     expect([await statusOf("a", 0), await statusOf("a", 1), await statusOf("a", 3)]).toEqual([
       "again",
       "again",

@@ -115,7 +115,7 @@ test("store rule 93: a command that throws, breaks a unique index or finds a que
     undefined,
     "RAFT_INVALID_COMMAND",
     undefined,
-    "RAFT_OVERLOADED",
+    "RAFT_FULL",
     "g=1",
   ]);
   const indexes = await indexesOf(client, "a", "b", "c", "d", "e", "f", "g");
@@ -253,7 +253,7 @@ test.each(["command", "enqueue"])(
 
     const results = await outcomesOf(["a", "b", "c", "d", "e"].map(add));
 
-    expect(results).toEqual([undefined, undefined, undefined, undefined, "RAFT_OVERLOADED"]);
+    expect(results).toEqual([undefined, undefined, undefined, undefined, "RAFT_FULL"]);
     ending.abort();
     await done(working);
   },

@@ -241,7 +241,7 @@ test("a member asks for a flush after 131,072 parts of shared entries, even if t
   const ends = parts.map(() => ({ claim: 1, type: "done", operations: [] }) as const);
   await durable?.flush(store.index, []);
   await store.store.applyAll([
-    [0, { type: "shared-effects", parts }],
+    [0, { type: "effects", parts }],
     [0, { type: "finish", ...worker, ends }],
   ]);
   expect(durable?.unflushedBytes?.(0)).toBe((128 / 131_072) * BOUNDS.flushBytes);

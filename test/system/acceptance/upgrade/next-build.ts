@@ -24,11 +24,10 @@ const PATCH: readonly (readonly [module: string, old: string, replacement: strin
     decrement: { ...keyOperations.increment, fields: { key: keyRule }, since: ${NEXT} },
     increment: {
       ...keyOperations.increment,
-      fields: { ...keyOperations.increment.fields, times: appended(integer(1)) },
+      fields: { ...keyOperations.increment.fields, times: optional(integer(1)) },
       since: ({ times }) => (times === undefined ? 1 : ${NEXT}),
     },`,
   ],
-  ["protocol/commands", "import { arrayOf,", "import { appended, arrayOf,"],
   [
     "state/store",
     "increment: operate,",

@@ -165,8 +165,8 @@ export class IndexChecks {
   #checkCommands(at: LogIndex): void {
     const { store } = this.#machines.model;
     const command = this.#machines.readings.at(at)?.command;
-    if (command?.type !== "effects" && command?.type !== "shared-effects") return;
-    const parts = command.type === "effects" ? [command] : command.parts;
+    if (command?.type !== "effects") return;
+    const { parts } = command;
     let rows: Map<string, Guest> | undefined;
     for (const operation of parts.flatMap(({ operations }) => operations)) {
       if (operation.type !== "put" || !operation.key.startsWith(RECEIPT_PREFIX)) continue;
