@@ -66,10 +66,12 @@ export class CommandLoad {
     // This command says nothing about the smaller window.
     if (loggedAt < this.#shrunkAt) return;
     const tookMs = now - loggedAt;
-    if (tookMs < this.#baseMs || this.#window === this.#minWindow) this.#baseMs = tookMs;
     // The window cannot be what has slowed down so few commands.
-    if (this.queues.size === 0 && this.logged <= this.#minWindow) return;
-    const share = Math.max(TARGET_MS, 2 * this.#baseMs) / tookMs;
+    const isLight = this.queues.size === 0 && this.logged <= this.#minWindow;
+    if (isLight || tookMs < this.#baseMs || this.#window === this.#minWindow) this.#baseMs = tookMs;
+    if (isLight) return;
+    // Even without an overload, a command can wait for two earlier writes of the log.
+    const share = Math.max(TARGET_MS, 4 * this.#baseMs) / tookMs;
     if (share < 1) {
       this.#window = Math.max(this.#minWindow, share * Math.min(this.#window, this.logged));
       this.#shrunkAt = now;

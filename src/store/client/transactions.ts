@@ -210,6 +210,8 @@ export class TransactionCall {
   readonly #number: number;
   readonly #signal: AbortSignal | undefined;
   readonly #timeoutMs: number;
+  /** Whether the caller has set the time limit. */
+  readonly #isStrict: boolean;
   /** Returns the time that counts for the time limit, in milliseconds. */
   readonly #now: () => number;
   readonly #deadline: number;
@@ -225,10 +227,11 @@ export class TransactionCall {
     this.#number = shared.turns.started;
     this.#signal = options.signal;
     this.#timeoutMs = options.timeoutMs ?? shared.settings.timeoutMs;
+    this.#isStrict = options.timeoutMs !== undefined;
     const { clock } = shared.settings;
     const loop = loopOf(clock);
     // Each read waits for its turn at the event loop. Ten handlers that block for a second each would use up the default limit.
-    this.#now = () => clock.now() - (options.timeoutMs === undefined ? loop.blockedMs : 0);
+    this.#now = () => clock.now() - (this.#isStrict ? 0 : loop.blockedMs);
     this.#deadline = this.#now() + this.#timeoutMs;
   }
 
@@ -345,7 +348,7 @@ export class TransactionCall {
     const { turns } = this.#shared;
     const { signal, timeoutMs } = this.#rest();
     turns.leave(this.#place);
-    this.#place = turns.join(key, signal, timeoutMs);
+    this.#place = turns.join(key, signal, timeoutMs, this.#isStrict);
     return this.#place;
   }
 }

@@ -28,6 +28,8 @@ export interface Seen {
 export interface Place extends Patience {
   since: number;
   patienceMs: number;
+  /** When too little of a time limit is left that also counts blocked time. */
+  readonly latest: number;
   readonly key: string;
   /** Ends when the transaction need not wait any longer. */
   readonly wait: Scope;
@@ -66,11 +68,12 @@ export class Turns {
     return this.#limits.has(place);
   }
 
-  /** Adds a place at the end of a line. Its wait also ends with `signal`, and after `timeoutMs`. The caller must call `leave`. */
-  join(key: string, signal: AbortSignal | undefined, timeoutMs: number): Place {
+  /** Adds a place at the end of a line. Its wait also ends with `signal`, and after `timeoutMs`. `isStrict` says that the limit counts blocked time, too. The caller must call `leave`. */
+  join(key: string, signal: AbortSignal | undefined, timeoutMs: number, isStrict = false): Place {
     const wait = new Scope(this.#clock, signal).endAfter(timeoutMs);
     const [since, patienceMs] = [this.#now(), PATIENCE * timeoutMs];
-    const place = { key, wait, since, patienceMs, seen: undefined, isShed: false };
+    const latest = isStrict ? this.#clock.now() + 0.9 * timeoutMs : Infinity;
+    const place = { key, wait, latest, since, patienceMs, seen: undefined, isShed: false };
     const line = this.#lines.get(key) ?? new Set();
     this.#lines.set(key, line.add(place));
     if (line.size === 1) this.#begin(place, undefined);
@@ -100,7 +103,8 @@ export class Turns {
     this.#shedder.search(this.#now(), (isLate) => {
       for (const line of this.#lines.values())
         for (const place of line) {
-          place.isShed = !this.hasTurn(place) && isLate(place);
+          place.isShed =
+            !this.hasTurn(place) && (isLate(place) || this.#clock.now() > place.latest);
           if (place.isShed) this.leave(place);
         }
     });

@@ -54,8 +54,8 @@ export function clusterOf(timeline: string = ""): string {
 }
 
 /** Resolves when a leader has confirmed that the client's member is up to date. Rejects like a read. */
-export function confirm(client: Client, timeoutMs?: number): Promise<unknown> {
-  return client.get("_ready", { timeoutMs });
+function confirm(client: Client): Promise<unknown> {
+  return client.get("_ready");
 }
 
 /**

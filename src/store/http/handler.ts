@@ -13,11 +13,12 @@ import { traceOf, withTrace } from "../client/traces.ts";
 import { encodeAsApplication } from "../member/command-roles.ts";
 import { checkOptions, format, listOf, must, NO_PROBLEMS } from "../../raft/util/check-options.ts";
 import type { Rules } from "../../raft/util/check-options.ts";
+import { PATIENCE, SHED } from "../../raft/util/shedding.ts";
 import { Scope } from "../../raft/util/scope.ts";
 import { handlerOf } from "../util/exchange.ts";
 import type { Exchange } from "../util/exchange.ts";
 import { hasOwnHost, matcherOf, readBody } from "../util/web.ts";
-import { confirm, isOwnCluster } from "./calls.ts";
+import { isOwnCluster } from "./calls.ts";
 import type { Context } from "./calls.ts";
 import { FAILURE, failureOf, refusal } from "./failures.ts";
 import type { Failure } from "./failures.ts";
@@ -87,6 +88,9 @@ const MAX_STATES = 8;
 
 const READY_WITHIN_MS = 2000;
 
+/** The calls without which a lease would end, or a lock or a job would stay taken. */
+const VITAL = /^\/v1\/(?:leases\/re|locks\/release|workers\/)/;
+
 const PATHS = new Map(Object.entries(ROUTES).map(([name, route]) => [`/v1/${name}`, route]));
 
 /**
@@ -115,6 +119,8 @@ interface Held {
 export class Front {
   /** Called for each request whose caller is allowed to use the store. */
   onAdmitted: (socket: Socket) => void = () => undefined;
+  /** Number of unanswered requests beyond which only those of holders and workers are accepted. */
+  maxCalls: number = Infinity;
   readonly #client: Client;
   readonly #parts: ClientParts;
   readonly #store: StoreCalls;
@@ -195,7 +201,14 @@ export class Front {
   }
 
   async #readiness(): Promise<string> {
-    this.#ready ??= confirm(this.#client, READY_WITHIN_MS).finally(() => (this.#ready = undefined));
+    // An overload does not refuse a poll. Otherwise a balancer would remove all busy servers at once.
+    this.#ready ??= this.#store
+      .wait(
+        { type: "get", key: "_ready" },
+        { timeoutMs: READY_WITHIN_MS, consistency: "linearizable" },
+        undefined,
+      )
+      .finally(() => (this.#ready = undefined));
     await this.#ready.catch((error: unknown) => {
       // The message of the error has the addresses of the members.
       throw refusal(503, isRaftError(error) ? error.code : "RAFT_INTERNAL", "no leader answers");
@@ -205,6 +218,7 @@ export class Front {
 
   async #call(exchange: Exchange, held: Held): Promise<string> {
     const route = routeOf(exchange);
+    if (this.#requests > this.maxCalls && !VITAL.test(exchange.url)) throw SHED;
     const body = await readBody(exchange, this.#clock, (length) => {
       this.#bytes += length - held.bytes;
       held.bytes = length;
@@ -253,7 +267,11 @@ export class Front {
 
   readonly #inTurn: Context["inTurn"] = (read) => {
     const before = this.#turns.length === MAX_STATES ? this.#turns.shift() : undefined;
-    const turn = Promise.resolve(before).then(read);
+    // A read that begins just before the end of its poll would be wasted.
+    const latest = this.#clock.now() + PATIENCE * POLL_MS;
+    const turn = Promise.resolve(before).then(() =>
+      this.#clock.now() > latest ? Promise.reject(SHED) : read(),
+    );
     // The line must not keep the result in memory.
     this.#turns.push(Promise.allSettled([turn]).then(() => undefined));
     return turn;

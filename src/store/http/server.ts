@@ -76,6 +76,8 @@ export async function serveHttp(client: Client, options: HttpServerOptions): Pro
   const strangers = new WaitingRoom({ clock: systemClock, size, timeoutMs: REQUEST_WITHIN_MS });
   const admitted = new WeakSet<Socket>();
   server.maxConnections = Math.min(MAX_CONNECTIONS, clients + size);
+  // Each waiting call holds a connection. Some must stay free, so that further callers get the status 429, and renewals get through.
+  front.maxCalls = 0.9 * Math.min(MAX_CONNECTIONS, clients);
   server.on("connection", (socket: Socket) => strangers.enter(socket));
   server.on(tls === undefined ? "connection" : "secureConnection", (socket: Socket) =>
     limitToOneRequest(socket, admitted),

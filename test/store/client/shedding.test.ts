@@ -1,8 +1,10 @@
 /** More calls than three real members can serve. Disks, network and time are simulated, and work takes simulated time. */
 
-import { afterEach, expect, test } from "vitest";
+import { afterEach, expect, test, vi } from "vitest";
 import { defineMachine, table } from "../../../src/index.ts";
 import type { Client } from "../../../src/index.ts";
+import { loopOf } from "../../../src/store/client/event-loop.ts";
+import { httpHandler } from "../../../src/store/http/index.ts";
 import { COST_MS, expectToBear, MIN_SUCCESSES, TIMEOUT_MS } from "../../support/overload.ts";
 import { World } from "../support/world.ts";
 
@@ -120,4 +122,56 @@ test("store rule 322: a full client keeps its lock, ends its job, and gets a sta
   await clock.settle(queue.result("job"));
   expect(statusMs).toBeLessThan(500);
   expect([runs, lock.signal.aborted]).toEqual([1, false]);
+});
+
+test("store rule 320: transactions on one key are refused in time in a process that often blocks @slow", async () => {
+  const { clock, db } = await start(1);
+  diskMs = COST_MS;
+  vi.spyOn(loopOf(clock), "blockedMs", "get").mockImplementation(() => clock.now() / 2);
+  const add = () =>
+    db.transaction(async (tx) => tx.put("n", Number((await tx.get("n")) ?? 0) + 1), {
+      timeoutMs: TIMEOUT_MS,
+    });
+
+  const results = await clock.settle(Promise.allSettled(Array.from({ length: 400 }, add)));
+
+  const failed = results.filter((each) => each.status === "rejected");
+  expect(new Set(failed.map(({ reason }) => (reason as { code: string }).code))).toEqual(
+    new Set(["RAFT_OVERLOADED"]),
+  );
+});
+
+test("store rule 321: a burst keeps its window if the disks are slow", async () => {
+  const { clock, db } = await start(1, { maxInFlight: 256, timeoutMs: 10_000 });
+  diskMs = 125;
+  await clock.settle(db.increment("n"));
+  const startedAt = clock.now();
+
+  await clock.settle(Promise.all(Array.from({ length: 1280 }, () => db.increment("n"))));
+
+  // Five windows, each of which takes about three writes.
+  expect(clock.now() - startedAt).toBeLessThan(5 * 4 * diskMs);
+});
+
+test("store rule 322: an HTTP server with a full client still says ready", async () => {
+  const { clock, db } = await start(1, { maxPending: 5 });
+  const calls = Array.from({ length: 5 }, (_, at) => db.use(slow).mark(`k${at}`));
+
+  const answer = await clock.settle(httpHandler(db).fetch(new Request("http://localhost/readyz")));
+
+  expect(answer.status).toBe(200);
+  await clock.settle(Promise.all(calls));
+});
+
+test("store rule 322: a member is removed while the cluster is overloaded @slow", async () => {
+  const { clock, db } = await start(1);
+  const { id: leader } = (await world.cluster.leader()).status();
+  const remove = world.cluster.ids.filter((id) => id !== leader).slice(0, 1);
+  let change: Promise<unknown> | undefined;
+  clock.setTimer(3000, () => void (change = db.changeMembers({ remove })));
+
+  await expectToBear(clock, (at) => db.use(slow).mark(`k${at}`));
+
+  await change;
+  expect((await clock.settle(db.status())).members).toHaveLength(2);
 });

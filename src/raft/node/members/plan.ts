@@ -147,7 +147,10 @@ function replaceVoters(view: View): PlanStep | undefined {
   const staying = voters.filter((each) => !going.includes(each));
   const steadyFor = going.some((each) => each.isLeaving) ? 0 : STEADY_AFTER;
   const successors = withRole(view, "learner").filter((each) => maySucceed(view, each));
-  const promoted = fillUp(view, staying, successors, steadyFor, youngerIn(view));
+  // In an overload, a learner may never apply as fast as the leader. But the log is enough for voting.
+  const isUrgent = going.some((each) => Math.max(each.leavingFor, each.silence / 2) >= DEAD_AFTER);
+  const isReady: Test = (each) => hasKeptUp(each, steadyFor) || (isUrgent && each.hasLog);
+  const promoted = fillUp(view, staying, successors, isReady, youngerIn(view));
   const removed = going.slice(0, Math.max(0, voters.length + promoted.length - view.voters));
   const why = going.length === 0 ? `there are fewer than ${view.voters} voters` : describe(going);
   return changeOfVoters(view, why, { promoted, removed });
@@ -214,7 +217,7 @@ function demoteSurplus(view: View): PlanStep | undefined {
   if (voters.length <= view.voters || !areKnown) return undefined;
   const others = voters.filter(({ id }) => id !== view.leader);
   const leader = voters.filter(({ id }) => id === view.leader);
-  const kept = fillUp(view, leader, others, 0, unprovenIn(view));
+  const kept = fillUp(view, leader, others, (each) => !isBehind(each), unprovenIn(view));
   if (leader.length + kept.length < view.voters) return undefined;
   const demoted = others.filter((each) => !kept.includes(each));
   return changeOfVoters(view, `${view.voters} voters are enough`, { demoted });
@@ -327,7 +330,7 @@ function fillUp(
   view: View,
   voters: readonly Instance[],
   candidates: readonly Instance[],
-  steadyFor: number,
+  isReady: Test,
   isNew: Test,
 ): readonly Instance[] {
   const allowed = candidates.filter(
@@ -335,10 +338,10 @@ function fillUp(
   );
   const withCode = allowed.filter((each) => each.hasCode && !(isBehind(each) && isSick(each)));
   const ranked = bestFirst(withCode.length > 0 ? withCode : allowed, voters);
-  const best = ranked.find((each) => hasKeptUp(each, steadyFor));
+  const best = ranked.find(isReady);
   if (voters.length >= view.voters || best === undefined) return [];
   const rest = candidates.filter((each) => each !== best);
-  return [best, ...fillUp(view, [...voters, best], rest, steadyFor, isNew)];
+  return [best, ...fillUp(view, [...voters, best], rest, isReady, isNew)];
 }
 
 /** Sorts the candidates for a vote next to `voters`: the healthiest, from the emptiest zone, and then the oldest. */

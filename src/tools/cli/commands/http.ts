@@ -7,7 +7,6 @@ import { openApiDocument, serveHttp } from "../../../store/http/index.ts";
 import type { HttpServer, HttpServerOptions } from "../../../store/http/index.ts";
 import { connect } from "../../../index.ts";
 import { createToken } from "../../../raft/index.ts";
-import { connectionLimits } from "../../../raft/util/ports.ts";
 import { TcpClientLink } from "../../../raft/client/index.ts";
 import { lineLogger } from "../../../raft/util/logging.ts";
 import { withEnvironment } from "../../../raft/util/environment.ts";
@@ -98,9 +97,7 @@ async function serve(
 ): Promise<void> {
   const stop = abortOn("SIGINT", "SIGTERM");
   const link = new TcpClientLink(files.forCluster());
-  // Each waiting call holds a connection. Some must stay free, so that further callers get the status 429, and renewals get through.
-  const maxPending = Math.ceil(0.9 * Math.min(10_000, connectionLimits().clients));
-  const client = connect({ ...settings, link, maxPending });
+  const client = connect({ ...settings, link });
   try {
     const starting = serveHttp(client, { ...options, ...files.forCallers() });
     const reloadAll = (server: HttpServer): void => {

@@ -181,3 +181,10 @@ test.each(["full", "broken"] as const)(
     expect(votersAmong(...old, ...inNewZones(HOUR))).toBe("023");
   },
 );
+
+test("a learner that stores all entries, but applies them late, replaces a voter in the end", () => {
+  const slow = { current: undefined, sickFor: DEAD_AFTER };
+  expect(votersAmong({}, {}, { silence: DEAD_AFTER }, slow)).toBe("012");
+  expect(votersAmong({}, {}, { silence: 2 * DEAD_AFTER }, slow)).toBe("013");
+  expect(votersAmong({}, {}, { isLeaving: true, leavingFor: DEAD_AFTER }, slow)).toBe("013");
+});
