@@ -94,7 +94,9 @@ export function fields<All extends Rules>(rules: All): Rule<Fields<All>> {
     }
     return NO_PROBLEMS;
   };
-  const nested = all.flatMap((rule, at) => (rule.pack === undefined ? [] : { rule, at }));
+  const nested = all.flatMap((rule, at) =>
+    "pack" in rule || "unpack" in rule ? { rule, at } : [],
+  );
   return Object.assign(check, {
     parts: { fields: rules },
     pack(value: object) {

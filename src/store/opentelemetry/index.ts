@@ -14,6 +14,7 @@ import type { Client } from "../client/client.ts";
 import { givenNameOf } from "../client/jobs/journal.ts";
 import { isCommandCall, partsOfTrace, traceOf, withTrace } from "../client/traces.ts";
 import type { AttemptSpan, Request, Tracer, Writes } from "../client/traces.ts";
+import { commands } from "../protocol/commands.ts";
 import { isJobOperation } from "../protocol/job-operations.ts";
 import type { ClaimedJob } from "../protocol/jobs.ts";
 
@@ -33,7 +34,9 @@ const HOPS_PER_TRACE = 100;
 const HOPS = Symbol("the number of attempts that have led to a span");
 
 /** The requests that a client sends on its own. */
-const UPKEEP = /^(?:(?:grant|renew|end)-lease|work|finish.*|report.*|leave)$/;
+const UPKEEP = Object.entries(commands).flatMap(([type, { priority }]) =>
+  priority && type !== "release" ? type : [],
+);
 
 /** The statuses with which a call or an attempt has failed. */
 const FAILURE =
@@ -63,7 +66,7 @@ const tracer: Tracer = {
   async call(request, send) {
     const parent = context.active();
     const isWanted = trace.getSpan(parent) !== undefined || canAddJobs(request);
-    if (!isWanted || UPKEEP.test(request.type)) return await tracer.detach(() => send(request));
+    if (!isWanted || UPKEEP.includes(request.type)) return await tracer.detach(() => send(request));
     const own = open(parent, describe(request));
     try {
       const value = await tracer.detach(() => send(withTrace(request, textOf(own))));

@@ -214,7 +214,14 @@ describe("the context", () => {
     `${TRACEPARENT.replace(TRACE_ID, "0".repeat(32))} 0 `,
     "",
   ])("a member refuses a command with an invalid context (%#)", (invalid) => {
-    const job = { type: "enqueue", queue: "q", id: "i", data: "1", key: "k" } as const;
+    const job = {
+      type: "enqueue",
+      queue: "q",
+      id: "i",
+      data: "1",
+      key: "k",
+      replace: true,
+    } as const;
     const plain = Buffer.from(encodeCommand(job));
     const withText = (text: string): Buffer => {
       const head = Buffer.of(0xda, 0, 0);

@@ -8,10 +8,12 @@ import {
   encodeCommand,
   FORMAT_VERSION,
   isPlain,
+  itemsIn,
   versionIn,
 } from "../../../src/store/protocol/commands.ts";
 import type { StoreCommand } from "../../../src/store/protocol/commands.ts";
 import { command as declared, commandIn } from "../../../src/store/protocol/declarations.ts";
+import { keyOperations } from "../../../src/store/protocol/keys.ts";
 import { MAX_DEPTH } from "../../../src/raft/codec/msgpack-reader.ts";
 import type { Rule } from "../../../src/raft/util/check-options.ts";
 import { StoreMachine } from "../../../src/store/member/state-machine.ts";
@@ -67,6 +69,13 @@ test("a declaration does not compile without its role, its writes, or whether it
   declared({ ...rest, role, writes });
   expect(declared({ ...rest, role, writes, isData })).toEqual(commands.put);
 });
+
+test.each(Object.keys(keyOperations))(
+  "the operation %s declares that it reads or writes its key",
+  (type) => {
+    expect(itemsIn({ type, key: "k" } as StoreCommand)).toMatchObject([{ key: "k" }]);
+  },
+);
 
 test("the decoder reads the deepest command that the declarations allow", () => {
   expect(depthOf(commandIn(commands))).toBeLessThanOrEqual(MAX_DEPTH);

@@ -23,6 +23,8 @@ interface Failure extends StartedCall {
   readonly error: RaftError;
   readonly schedule: Schedule;
   readonly isLate: boolean;
+  /** Whether too little time is left to repeat the call after a pause. */
+  readonly isNearlyLate: boolean;
   readonly hasWaited: boolean;
   readonly isClosed: boolean;
 }
@@ -61,8 +63,10 @@ const ALLOWED: Readonly<Partial<Record<RaftErrorCode, (failure: Failure) => bool
       (failure.method === "topic.subscribe" && shrinks(failure.schedule, "subscriptions")) ||
       (failure.method === "queue.send" && shrinks(failure.schedule, "unreadSignals")) ||
       (hasLease(failure) && shrinks(failure.schedule, "leaseReferences", "lockWaiters"))),
-  RAFT_NOT_READY: (failure) => isCertain(failure) && /^(use|table)\./.test(failure.method),
-  RAFT_CONFLICT: (failure) => isCertain(failure) && failure.method.startsWith("use."),
+  RAFT_NOT_READY: (failure) =>
+    isCertain(failure) && failure.isNearlyLate && /^(use|table)\./.test(failure.method),
+  RAFT_CONFLICT: (failure) =>
+    isCertain(failure) && failure.isNearlyLate && failure.method.startsWith("use."),
   RAFT_NO_SPACE: ({ method, schedule }) => !READS.test(method) && measuresDisks(schedule),
   RAFT_SESSION_EXPIRED: (failure) =>
     (failure.error.outcome === "unknown" || hasLease(failure)) &&
@@ -108,8 +112,17 @@ export function checkErrors(
       const tookMs = settings.clock.now() - startedAt;
       // Timers have whole milliseconds.
       const isLate = tookMs + 1 >= (options.timeoutMs ?? settings.timeoutMs);
+      const isNearlyLate =
+        tookMs + 1 + 2 * Math.max(20, settings.retryMaxMs) >=
+        (options.timeoutMs ?? settings.timeoutMs);
       const hasWaited = tookMs >= Math.min(200, (options.timeoutMs ?? settings.timeoutMs) / 8);
-      const situation = { schedule: world.schedule, isLate, hasWaited, isClosed: closing.aborted };
+      const situation = {
+        schedule: world.schedule,
+        isLate,
+        isNearlyLate,
+        hasWaited,
+        isClosed: closing.aborted,
+      };
       const isAllowed = ALLOWED[error.code]?.({ method, options, error, ...situation }) === true;
       if (isAllowed && (error.outcome !== "unknown" || !READS.test(method))) throw error;
       const text = `${method} fails after ${Math.round(tookMs)} ms with ${error.code} (${error.outcome}), which nothing explains: ${error.message}`;

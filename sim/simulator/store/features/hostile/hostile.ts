@@ -60,7 +60,17 @@ const HOST = "hostile";
 const NAMES = ["http", "http", "", ...HOSTILE_CALLERS.map(({ name }) => name)];
 
 /** These lists follow `SECURITY.md`, and do not use the tables of the store. */
-const OF_LEADER = ["format", "tick", "clock", "attendance", "effects", "raise-versions"];
+const OF_LEADER = [
+  "format",
+  "tick",
+  "clock",
+  "attendance",
+  "declare-indexes",
+  "build-index",
+  "drop-index",
+  "effects",
+  "raise-versions",
+];
 const OF_OPERATORS: readonly RequestBody[] = [
   { type: "backup", part: 0 },
   { type: "diagnose" },
