@@ -12,7 +12,7 @@ import { Worker } from "node:worker_threads";
 import { PRIVATE_FILE } from "../../util/folders.ts";
 
 /** The functions of `node:fs` that are in use, with their results. A result loses its methods on the way. */
-interface Results extends Record<"close" | "fsync" | "fdatasync" | "rename" | "rm", void> {
+interface Results extends Record<"close" | "fsync" | "fdatasync" | "rename" | "unlink", void> {
   open: number;
   read: number;
   write: number;
