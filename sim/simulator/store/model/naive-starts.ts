@@ -16,9 +16,7 @@ export function assignJobs(model: NaiveJobs, { time }: Moment): void {
 
 function startAll(model: NaiveJobs, queue: NaiveQueue, time: number): void {
   for (;;) {
-    const worker = model
-      .freeWorkers(queue.name)
-      .find(({ lease }) => !model.budget.overdueLeases.includes(lease));
+    const worker = nextWorker(model, queue);
     const job = worker && nextJob(model.jobs, queue);
     if (job === undefined || worker === undefined) return;
     const { rateLimit, maxRunning } = queue.settings;
@@ -58,6 +56,10 @@ function start(
   job.stack = undefined;
 }
 
+function nextWorker(model: NaiveJobs, { name }: NaiveQueue): NaiveWorker | undefined {
+  return model.freeWorkers(name).find(({ lease }) => !model.budget.overdueLeases.includes(lease));
+}
+
 function suspectOf(model: NaiveJobs, { name }: NaiveQueue): NaiveJob | undefined {
   return model.jobs
     .filter((job) => job.queue === name && job.state === "ready" && isSuspect(job))
@@ -68,7 +70,7 @@ function suspectOf(model: NaiveJobs, { name }: NaiveQueue): NaiveJob | undefined
 function isolate(model: NaiveJobs, queue: NaiveQueue, time: number): boolean {
   const { hold } = queue;
   const job = suspectOf(model, queue);
-  const worker = hold === undefined ? model.freeWorkers(queue.name)[0] : model.worker(hold);
+  const worker = hold === undefined ? nextWorker(model, queue) : model.worker(hold);
   const canStart = job && worker && hold?.claim === undefined && model.isAvailable(worker);
   const until = time + 15_000 * 2 ** (job?.sharedLosses ?? 0);
   const isBusy = hold?.claim
@@ -80,7 +82,8 @@ function isolate(model: NaiveJobs, queue: NaiveQueue, time: number): boolean {
     !isStopped(model, queue) &&
     isAtLimit(queue.counted, rateLimit, time) &&
     !isAtLimit(queue.counted, rateLimit, hold?.until ?? time);
-  const waits = hold !== undefined && time < hold.until && (isBusy || isPaced);
+  const isOverdue = worker !== undefined && model.budget.overdueLeases.includes(worker.lease);
+  const waits = isOverdue || (hold !== undefined && time < hold.until && (isBusy || isPaced));
   if (!waits && canStart && mayStart(model, queue, time, hold !== undefined)) {
     if (hold !== undefined) start(model, queue, job, worker, time);
     const { lease, request, claims } = worker;

@@ -92,8 +92,9 @@ export class Suspects {
   *#step(name: string, time: number): Steps<boolean> {
     const queue = this.#context.records.queues.linked(name);
     const { hold } = queue;
-    const [jobKey, worker] = [queue.suspects?.first, queue.free[0]];
+    const jobKey = queue.suspects?.first;
     if (hold === undefined) {
+      const worker = queue.free.find((key) => !this.#workers.isOverdue(key, time));
       if (jobKey === undefined || worker === undefined) return false;
       if (this.#workers.startTime(queue, time) > time) return false;
       yield this.#begin(name, worker, this.#endOfWait(name, jobKey, time));
@@ -125,6 +126,8 @@ export class Suspects {
 
   /** Returns whether the queue must keep waiting for the held process to finish its other jobs or, after that, the suspect. */
   #waits({ suspects }: Queue, hold: Hold, time: number): boolean {
+    // The end of the lease will release the process.
+    if (this.#workers.isOverdue(hold.worker, time)) return true;
     if (time >= hold.until) return false;
     if (hold.claim !== undefined) return this.#workers.jobOf(hold.worker, hold.claim) !== undefined;
     return hold.running > 0 && suspects?.first !== undefined && this.#canStart(hold);

@@ -155,13 +155,16 @@ export class Workers {
     return this.#records.workers.range({ start: `${lease}/`, end: `${lease}0` });
   }
 
+  /** Returns whether a worker has outlasted its lease. That happens for a moment if many leases end in steps. */
+  isOverdue(workerKey: string, time: number): boolean {
+    const isAlive = this.#context.leases.isAlive(Number.parseInt(workerKey, 10), time);
+    return !isAlive && this.#records.workers.get(workerKey) !== undefined;
+  }
+
   /** Starts the next ready job if a worker is free and the limits of the queue allow it. Returns whether a job was started. */
   startNext(queue: Queue, time: number): boolean {
     if (queue.free.length === 0 || !queue.ready.some(hasJobs)) return false;
-    // Many leases end in steps, so a worker can outlast its lease for a moment.
-    const at = queue.free.findIndex((key) =>
-      this.#context.leases.isAlive(Number.parseInt(key, 10), time),
-    );
+    const at = queue.free.findIndex((key) => !this.isOverdue(key, time));
     if (at < 0) return false;
     const saved = queue.hold?.claim === undefined ? queue.hold?.until : undefined;
     if (this.startTime(queue, time, saved) > time) return false;

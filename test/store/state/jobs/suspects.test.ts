@@ -53,6 +53,24 @@ async function withSuspects(): Promise<QueueStore> {
   return store;
 }
 
+test.each(["free", "held"])(
+  "store rule 311: a suspect does not go to a %s process whose lease is overdue",
+  async (state) => {
+    const store = await withSuspects();
+    await store.grant(2000);
+    const overdue = await store.worker({ lease: await store.grant(2001) });
+    await store.enqueue("busy");
+    const alive = await store.worker();
+    if (state === "held") await store.pass(1000);
+
+    await store.pass(70_000, 1);
+
+    expect(await store.running(overdue)).toEqual(["busy"]);
+    if (state === "held") await store.pass(0);
+    expect(await store.running(alive)).toEqual(["a"]);
+  },
+);
+
 test.each([
   { poison: ["poison"], queue: "q", maxAttempts: 5, durationMs: 20_000 },
   { poison: ["poison"], queue: "q", maxAttempts: 2, durationMs: 20_000 },
