@@ -14,8 +14,8 @@ const MAX_GROWTH = 32;
 export class Ticks {
   readonly #state: StoreState;
   readonly #reads: OverdueReads;
-  /** The value of `Budget.added` at the last tick of a series. `undefined` if no series is running. */
-  #added: number | undefined;
+  /** The counters of the budget when the latest tick of a series was planned, and the growth of `added` since the plan before. */
+  #plan: Readonly<Record<"ticks" | "added" | "growth", number>> | undefined;
   #turns = 0;
 
   constructor(state: StoreState, reads: OverdueReads) {
@@ -31,7 +31,7 @@ export class Ticks {
   ): StoreCommand | undefined {
     const { budget, expiry, tables } = this.#state;
     if (budget.busyChores === 0) {
-      this.#added = undefined;
+      this.#plan = undefined;
       const isDue =
         expiry.isDue(time, wallTime ?? -1) || (idleMs >= MAX_IDLE_MS && expiry.hasDeadlines);
       return other() ?? (isDue ? { type: "tick" } : undefined);
@@ -41,11 +41,13 @@ export class Ticks {
     const command = (this.#turns += 1) % 3 === 0 ? other() : undefined;
     if (command !== undefined) return command;
     const { duePerTick } = tables.bounds;
+    const { ticks, added } = budget;
+    // A plan holds until a tick is applied, because the step of an index can take the place of this one.
+    if (this.#plan?.ticks !== ticks)
+      this.#plan = { ticks, added, growth: added - (this.#plan?.added ?? added) };
     // Things must end faster than clients add them, or the backlog would grow forever.
-    const added = budget.added - (this.#added ?? budget.added);
-    this.#added = budget.added;
     const limit = Math.min(
-      Math.ceil(duePerTick / budget.busyChores) + added,
+      Math.ceil(duePerTick / budget.busyChores) + this.#plan.growth,
       MAX_GROWTH * duePerTick,
     );
     return { type: "tick", limit, wallTime, keys: this.#reads.awaitedKeys(duePerTick) };

@@ -34,6 +34,8 @@ const KEY = "spending";
 export class Budget {
   /** Number of keys, jobs and leases that have got a deadline since this member has started. No result depends on it. */
   added = 0;
+  /** Number of ticks since this member has started. No result depends on it. */
+  ticks = 0;
   readonly #table: StateTable<Spending>;
   readonly #unspent: Spending;
   #now: Spending;
@@ -84,6 +86,7 @@ export class Budget {
   }
 
   renew(limit: number = this.#unspent.limit): void {
+    this.ticks += 1;
     const { jobsUntil } = this;
     this.#save({ limit, spent: {}, ...(jobsUntil && { jobsUntil }) });
   }

@@ -1,12 +1,15 @@
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 import { Wait } from "../../../src/raft/interfaces/waiting.ts";
 import { rejection } from "../../../src/raft/errors.ts";
+import type { StateTable } from "../../../src/raft/interfaces/tables.ts";
+import { memoryTables } from "../../../src/raft/tables/memory.ts";
+import { IndexSteps } from "../../../src/store/member/machines/index-steps.ts";
 import type { StoreQuery } from "../../../src/store/member/state-machine.ts";
 import { STORE_BOUNDS } from "../../../src/store/protocol/bounds.ts";
 import type { StoreCommand } from "../../../src/store/protocol/commands.ts";
 import { readOf } from "../../../src/store/protocol/machine-calls.ts";
 import { toStored } from "../../../src/store/protocol/values.ts";
-import { QueueStore } from "../support/queue-store.ts";
+import { QueueStore, recordOf } from "../support/queue-store.ts";
 
 const IDS = ["0", "1", "2", "3", "4", "5", "6", "7", "8", "9"];
 const LAST = "m/a/9";
@@ -19,7 +22,7 @@ const UNIQUE = { machine: "m", table: "a", name: "byId", kind: "unique", fields:
 /** A store that may end two things of each kind per tick. */
 class Slow extends QueueStore {
   constructor() {
-    super(undefined, { ...STORE_BOUNDS, duePerTick: 2, smallLease: 1 });
+    super(undefined, { ...STORE_BOUNDS, duePerTick: 2, smallLease: 1, indexRows: 1 });
   }
 
   override pass(durationMs: number): Promise<void> {
@@ -69,6 +72,7 @@ describe.each(["lifetime", "outage", "expired lease", "revoked lease"])(
       else if (cause === "outage") store.stamp = { origin: 3000 };
       else store.time = 3000;
       await store.apply(OTHER);
+      expect(store.get(LAST)).toBeDefined();
       return slow;
     }
 
@@ -272,4 +276,73 @@ test("store rule 311: the worker of an overdue lease gets no job", async () => {
   await slow.pass(3000);
 
   expect(await slow.status()).toMatchObject({ waiting: 1, running: 0 });
+});
+
+test("store rule 314: ticks, the steps of an index and other commands of the leader take turns, and the ticks keep up with the clients", async () => {
+  const slow = new Slow();
+  const { store } = slow;
+  for (let id = 0; id < 100; id += 1)
+    await store.apply({ type: "put", key: `m/a/${id}`, value: 1 });
+  await store.apply({
+    type: "declare-indexes",
+    own: [],
+    others: [{ ...countOf("a"), version: 0 }],
+  });
+  const indexes = new IndexSteps([], store.machine);
+  const types: string[] = [];
+
+  for (let round = 0; round < 60; round += 1) {
+    for (const id of IDS)
+      await store.apply({ type: "put", key: `${round}/${id}`, value: 1, ttlMs: 1000 });
+    if (round === 30) await slow.worker();
+    const time = (store.time += 2000);
+    const cluster = { term: 1, time, wallTime: time, formatVersion: 1 };
+    const command = indexes.commandDue(cluster, store.machine.commandDue(cluster));
+    types.push(command?.type ?? "");
+    if (command !== undefined) await store.apply(command);
+  }
+
+  expect(new Set(types.slice(30))).toEqual(new Set(["build-index", "tick", "attendance"]));
+  expect(store.get("50/9")).toBeUndefined();
+});
+
+test.each([{ until: 1000 }, { at: 1000 }])(
+  "store rule 310: workflows that sleep with %o wake in steps",
+  async (end) => {
+    const slow = new Slow();
+    const worker = await slow.worker();
+    for (const id of IDS) {
+      await slow.enqueue(id);
+      const claim = await slow.claimOf(worker, id);
+      await slow.finish(worker, recordOf(claim), { type: "suspended", claim, seen: 1, ...end });
+    }
+    await slow.store.apply({ type: "leave", ...worker });
+    slow.store.time = 2000;
+
+    await slow.lead();
+
+    expect(await slow.status()).toMatchObject({ delayed: 8, waiting: 2 });
+    while (await slow.lead());
+    expect(await slow.status()).toMatchObject({ delayed: 0, waiting: 10 });
+  },
+);
+
+test("a new maxDeadLetters does not rewrite the groups that it leaves running, and a higher one does not read them", async () => {
+  const tables = memoryTables();
+  const opened = vi.spyOn(tables, "table");
+  const store = new QueueStore(tables);
+  const worker = await store.worker();
+  for (const id of IDS) {
+    await store.enqueue(id, { group: id, limits: { maxAttempts: 1 } });
+    await store.fail(worker, await store.claimOf(worker, id));
+  }
+  const at = opened.mock.calls.findIndex(([name]) => name === "dead-letter-groups");
+  const groups = opened.mock.results[at]?.value as StateTable<unknown>;
+  const [range, set] = [vi.spyOn(groups, "range"), vi.spyOn(groups, "set")];
+
+  for (const maxDeadLetters of [2, 3])
+    await store.store.apply({ type: "configure-queue", queue: "q", maxDeadLetters });
+
+  expect(range).toHaveBeenCalledOnce();
+  expect(set).not.toHaveBeenCalled();
 });

@@ -46,13 +46,20 @@ export class Capacities {
     const before = capacityOf(queue);
     for (const [limit, value] of Object.entries(changes))
       if (value !== undefined) queue.capacity = { ...queue.capacity, [limit]: value ?? undefined };
-    if (capacityOf(queue).maxDeadLetters !== before.maxDeadLetters) return this.#checkGroups(name);
+    const { maxDeadLetters } = capacityOf(queue);
+    const mayStop = maxDeadLetters < before.maxDeadLetters && queue.dead >= maxDeadLetters;
+    const mayResume = maxDeadLetters > before.maxDeadLetters && (queue.stoppedGroups ?? 0) > 0;
+    if (mayStop || mayResume) return this.#checkGroups(name, maxDeadLetters);
   }
 
-  async #checkGroups(name: string): Promise<void> {
+  async #checkGroups(name: string, maxDeadLetters: number): Promise<void> {
     const { queues, deadGroups } = this.#records;
     const start = keyOfJob(name, "");
-    for await (const [key] of deadGroups.range({ start, end: `${name}\x01` })) {
+    for await (const [key, { dead, isStopped }] of deadGroups.range({
+      start,
+      end: `${name}\x01`,
+    })) {
+      if (isStopped === dead >= maxDeadLetters) continue;
       this.countDead(queues.linked(name), key.slice(start.length) || undefined, 0);
       await this.#tables.makeRoom();
     }
