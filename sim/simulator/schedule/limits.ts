@@ -95,6 +95,7 @@ const GENTLE = {
   draftBytes: [0, 2000],
   bytesPerTurn: [100, 1000],
   expiredPerTurn: [1, 2],
+  deadlinesLength: [1, 60, 200],
   agendaNames: [1],
   duePerTick: [1, 1, 2, 4],
   smallLease: [0, 1],

@@ -1,6 +1,14 @@
-/** The moments at which something expires, in order of time. They are replicated state. */
+/**
+ * The moments at which something expires, in order of time. They are replicated state.
+ *
+ * A search of LevelDB waits for libuv's thread pool, which the application can keep full, and all later commands would wait behind it.
+ * So the earliest deadlines are also in memory, and the next ones are read in the background. The look-up of one key needs no pool.
+ */
 
 import type { StateTable, Tables } from "../../raft/interfaces/tables.ts";
+import { newLayer } from "../../raft/tables/memory.ts";
+import { atLimit } from "../../raft/util/bounds.ts";
+import type { StoreBounds } from "../protocol/bounds.ts";
 import { keyOnlyCodec } from "./record-codecs.ts";
 
 /** Something that expires. */
@@ -19,28 +27,33 @@ const TIME_DIGITS = 16;
 /** Sorts after the keys of all deadlines. */
 const END = ":";
 
-/** Number of records in the first read of a search. Usually, only a few are due. */
-const FIRST_RECORDS = 64;
+/** Number of records in one read of the table. */
+const READ_RECORDS = 256;
 
 export class Deadlines {
   readonly #table: StateTable<true>;
+  readonly #maxLength: number;
   readonly #prefix: string;
-  /**
-   * A lower bound for the first key. It need not be exact, so `delete` need not search, and changes of the table can be undone. Each search
-   * starts here, because a database is slow to skip recently deleted records.
-   */
-  #first = END;
+  /** All keys before `#unread`. A deleted key stays until a search meets it, because its deletion can be undone. */
+  readonly #earliest = newLayer<true>();
+  /** Total length of the keys in `#earliest`. */
+  #length = 0;
+  /** A lower bound for the keys that are only in the table. */
+  #unread = END;
+  /** The read in flight. Until it is done, `#earliest` is only complete before `start`. */
+  #reading: { readonly start: string; readonly done: Promise<void> } | undefined;
   #next = Infinity;
 
-  /** Several lists can share a table if no prefix begins with another one. */
-  constructor(table: StateTable<true>, prefix: string = "") {
+  /** `maxLength` limits the keys in memory. Several lists can share a table if no prefix begins with another one. */
+  constructor(table: StateTable<true>, maxLength: number, prefix: string = "") {
     this.#table = table;
+    this.#maxLength = maxLength;
     this.#prefix = prefix;
   }
 
   /** Returns a list with a table of its own. */
-  static in(tables: Tables, name: string): Deadlines {
-    return new Deadlines(tables.table(name, keyOnlyCodec));
+  static in(tables: Tables & { readonly bounds: StoreBounds }, name: string): Deadlines {
+    return new Deadlines(tables.table(name, keyOnlyCodec), tables.bounds.deadlinesLength);
   }
 
   /**
@@ -52,14 +65,21 @@ export class Deadlines {
   }
 
   /** Finds the next deadline. Must be called after the tables were opened or restored, because otherwise `next` could be too late. Ignores deadlines before `from`. */
-  load(from: number = 0): Promise<void> {
-    [this.#first, this.#next] = [keyOf({ time: from, id: "" }), from];
-    return this.refresh();
+  async load(from: number = 0): Promise<void> {
+    await this.#reading?.done.catch(() => undefined);
+    this.#earliest.clear();
+    [this.#length, this.#unread, this.#next] = [0, keyOf({ time: from, id: "" }), from];
+    while (this.#isLow) {
+      const start = this.#unread;
+      await this.#readAhead();
+      // The next key is too long to fit.
+      if (this.#unread === start) break;
+    }
+    await this.refresh();
   }
 
   /** Makes `next` exact. */
   async refresh(): Promise<void> {
-    if (this.#first === END || this.#table.get(this.#prefix + this.#first) !== undefined) return;
     await this.takeDue(-1, 0);
   }
 
@@ -79,26 +99,82 @@ export class Deadlines {
     this.#table.delete(this.#prefix + keyOf(deadline));
   }
 
-  /** Returns up to `limit` deadlines that have passed at `time`, in order of time and id. The caller must `delete` or `putBack` each. */
+  /**
+   * Returns up to `limit` deadlines that have passed at `time`, in order of time and id. The caller must `delete` or `putBack` each.
+   * It must not be called while changes can be undone, because a read would miss the deadlines that come back.
+   */
   async takeDue(time: number, limit: number): Promise<readonly Deadline[]> {
     const due: Deadline[] = [];
-    const [start, end] = [this.#prefix + this.#first, this.#prefix + END];
-    [this.#first, this.#next] = [END, Infinity];
-    for await (const [key] of this.#table.range({ start, end, expected: FIRST_RECORDS })) {
-      const deadline = deadlineFrom(key.slice(this.#prefix.length));
-      if (deadline.time > time || due.length === limit) {
-        this.putBack(deadline);
-        break;
+    if (this.#isLow) void this.#readAhead();
+    for (;;) {
+      const key = this.#earliest.minKey() ?? END;
+      const unknown = this.#reading?.start ?? this.#unread;
+      if (key >= unknown && unknown !== END) await this.#readAhead();
+      else if (key !== END && this.#table.get(this.#prefix + key) === undefined) this.#forget(key);
+      else {
+        const deadline = key === END ? undefined : deadlineFrom(key);
+        this.#next = deadline?.time ?? Infinity;
+        if (deadline === undefined || deadline.time > time || due.length === limit) return due;
+        due.push(deadline);
+        this.#forget(key);
       }
-      due.push(deadline);
     }
-    return due;
   }
 
   /** Makes the next search find a deadline that is in the table. */
   putBack(deadline: Deadline): void {
-    if (deadline.time > this.#next || keyOf(deadline) >= this.#first) return;
-    [this.#first, this.#next] = [keyOf(deadline), deadline.time];
+    this.#next = Math.min(this.#next, deadline.time);
+    this.#remember(keyOf(deadline));
+  }
+
+  get #isLow(): boolean {
+    return this.#unread !== END && 2 * this.#length < this.#maxLength;
+  }
+
+  /** Starts a read unless one is in flight. If it fails in the background, a later search repeats it. */
+  #readAhead(): Promise<void> {
+    if (this.#reading !== undefined) return this.#reading.done;
+    const start = this.#unread;
+    // The read does not see the deadlines that are set from now on.
+    this.#unread = END;
+    const done = this.#read(start);
+    done.catch(() => undefined);
+    this.#reading = { start, done };
+    return done;
+  }
+
+  async #read(start: string): Promise<void> {
+    const range = { start: this.#prefix + start, end: this.#prefix + END, expected: READ_RECORDS };
+    let count = 0;
+    try {
+      for await (const [path] of this.#table.range(range)) {
+        const key = path.slice(this.#prefix.length);
+        if ((count += 1) === READ_RECORDS) this.#forgetFrom(key);
+        if (key >= this.#unread) return;
+        this.#remember(key);
+      }
+    } catch (error) {
+      this.#forgetFrom(start);
+      throw error;
+    } finally {
+      this.#reading = undefined;
+    }
+  }
+
+  #remember(key: string): void {
+    if (key < this.#unread && this.#earliest.set(key, true)) this.#length += key.length;
+    while (this.#earliest.size > 1 && atLimit("deadlinesLength", this.#length > this.#maxLength))
+      this.#forgetFrom(this.#earliest.maxKey() ?? END);
+  }
+
+  #forgetFrom(start: string): void {
+    if (start < this.#unread) this.#unread = start;
+    for (let key; (key = this.#earliest.maxKey() ?? "") >= start;) this.#forget(key);
+  }
+
+  #forget(key: string): void {
+    this.#earliest.delete(key);
+    this.#length -= key.length;
   }
 }
 

@@ -202,7 +202,7 @@ class Agenda {
 
   async idleMs(time: number, wallTime: number): Promise<{ cluster: number; wall: number }> {
     const nextIn = async (name: string, now: number, prefix?: string): Promise<number> => {
-      const list = new Deadlines(this.#opened.get(name) as StateTable<true>, prefix);
+      const list = new Deadlines(this.#opened.get(name) as StateTable<true>, 0, prefix);
       await list.load(now + 1);
       return list.next - now;
     };

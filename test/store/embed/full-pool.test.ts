@@ -48,7 +48,7 @@ describe("rule 65: a full thread pool (only Linux: needs mkfifo)", () => {
     await expect.poll(() => storage.diskUsage).not.toBe(diskUsage);
   });
 
-  test("members write and read beyond a flush without an election, and their log names the cause", async () => {
+  test("members write and read beyond a flush and an expiry without an election, and their log names the cause", async () => {
     const [{ optionsOf }, logger] = [await threeMembers(), new Lines()];
     const options = { logger, electionTimeoutMs: 3000 };
     const member = (n: number) => start({ ...optionsOf(n), ...options });
@@ -62,6 +62,12 @@ describe("rule 65: a full thread pool (only Linux: needs mkfifo)", () => {
         await db.put(`${n}/${at}`, "x".repeat(200_000));
         expect((await db.get(`${n}/${at}`)).value).toHaveLength(200_000);
       }
+
+    await all[0].put("brief", 1, { ttlMs: 1000 });
+    await expect
+      .poll(async () => (await all[0].get("brief")).value, { timeout: 10_000 })
+      .toBeUndefined();
+    await all[0].put("later", 1);
 
     await logger.shows(/thread pool of Node is full.*UV_THREADPOOL_SIZE/);
     expect(await all[0].waitForLeader()).toMatchObject({ currentTerm });

@@ -1,8 +1,10 @@
+import { setImmediate } from "node:timers/promises";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import type { Tables } from "../../../../src/raft/interfaces/tables.ts";
 import { Deadlines } from "../../../../src/store/state/deadlines.ts";
 import type { Deadline } from "../../../../src/store/state/deadlines.ts";
+import { keyOnlyCodec } from "../../../../src/store/state/record-codecs.ts";
 import { memoryTables } from "../../../../src/raft/tables/memory.ts";
 
 /** Removes up to two deadlines. */
@@ -14,10 +16,8 @@ async function takeDue(deadlines: Deadlines, time: number): Promise<readonly Dea
   return due;
 }
 
-async function open(tables: Tables = memoryTables()): Promise<Deadlines> {
-  const deadlines = Deadlines.in(tables, "deadlines");
-  await deadlines.load();
-  return deadlines;
+function listIn(tables: Tables = memoryTables(), maxLength: number = 1000): Deadlines {
+  return new Deadlines(tables.table("deadlines", keyOnlyCodec), maxLength);
 }
 
 /** The table as an array. */
@@ -57,34 +57,38 @@ const action = fc.oneof(
 
 test("store rule 3: Deadlines returns what is due in the same order as a sorted array", async () => {
   await fc.assert(
-    fc.asyncProperty(fc.array(action, { maxLength: 40 }), async (actions) => {
-      let tables = memoryTables();
-      let deadlines = await open(tables);
-      const model = new NaiveDeadlines();
-      for (const step of actions) {
-        if (step.type === "take") {
-          expect(await takeDue(deadlines, step.time)).toEqual(model.takeDue(step.time));
-        } else if (step.type === "restore") {
-          const restored = memoryTables();
-          const copy = Deadlines.in(restored, "deadlines");
-          await restored.restore(tables.snapshot());
-          await copy.load();
-          [tables, deadlines] = [restored, copy];
-        } else {
-          deadlines[step.type](step.deadline);
-          model[step.type](step.deadline);
+    fc.asyncProperty(
+      fc.array(action, { maxLength: 40, size: "max" }),
+      fc.nat(120),
+      async (actions, maxLength) => {
+        let tables = memoryTables();
+        let deadlines = listIn(tables, maxLength);
+        const model = new NaiveDeadlines();
+        for (const step of actions) {
+          if (step.type === "take") {
+            expect(await takeDue(deadlines, step.time)).toEqual(model.takeDue(step.time));
+          } else if (step.type === "restore") {
+            const restored = memoryTables();
+            const copy = listIn(restored, maxLength);
+            await restored.restore(tables.snapshot());
+            await copy.load();
+            [tables, deadlines] = [restored, copy];
+          } else {
+            deadlines[step.type](step.deadline);
+            model[step.type](step.deadline);
+          }
+          const earliest = Math.min(...model.all.map((one) => one.time));
+          expect(deadlines.next).toBeLessThanOrEqual(earliest);
+          if (step.type === "restore") expect(deadlines.next).toBe(earliest);
         }
-        const earliest = Math.min(...model.all.map((one) => one.time));
-        expect(deadlines.next).toBeLessThanOrEqual(earliest);
-        if (step.type === "restore") expect(deadlines.next).toBe(earliest);
-      }
-    }),
+      },
+    ),
     { numRuns: 500 },
   );
 });
 
 test("store rule 7: without deadlines, the next one is never", async () => {
-  const deadlines = await open();
+  const deadlines = listIn();
   expect(deadlines.next).toBe(Infinity);
   const only = { time: 5, id: "1" } as const;
   deadlines.set(only);
@@ -95,19 +99,80 @@ test("store rule 7: without deadlines, the next one is never", async () => {
 
 test("Deadlines finds the next one in restored tables when it is loaded", async () => {
   const tables = memoryTables();
-  Deadlines.in(tables, "deadlines").set({ time: 5, id: "k" });
+  listIn(tables).set({ time: 5, id: "k" });
   const restored = memoryTables();
-  const deadlines = Deadlines.in(restored, "deadlines");
+  const deadlines = listIn(restored);
   await restored.restore(tables.snapshot());
   await deadlines.load();
   expect(deadlines.next).toBe(5);
 });
 
 test("a deadline that is added while others are taken is found by the next search", async () => {
-  const deadlines = await open();
+  const deadlines = listIn();
   deadlines.set({ time: 5, id: "2" });
   const taking = takeDue(deadlines, 5);
   deadlines.set({ time: 5, id: "1" });
   expect(await taking).toEqual([{ time: 5, id: "2" }]);
   expect(await takeDue(deadlines, 5)).toEqual([{ time: 5, id: "1" }]);
+});
+
+test("a deadline whose deletion was undone in the table is still found", async () => {
+  const table = memoryTables().table("deadlines", keyOnlyCodec);
+  const deadlines = new Deadlines(table, 1000);
+  deadlines.set({ time: 5, id: "k" });
+  for await (const [key] of table.range()) {
+    deadlines.delete({ time: 5, id: "k" });
+    table.set(key, true);
+  }
+  expect(await takeDue(deadlines, 5)).toEqual([{ time: 5, id: "k" }]);
+});
+
+/** Returns 1,000 deadlines at the times from 0 on, of which 600 fit into memory. A read of their table waits until `endReads` is called. */
+function withSlowReads(): { deadlines: Deadlines; endReads: (error?: Error) => Promise<void> } {
+  const table = memoryTables().table("deadlines", keyOnlyCodec);
+  const range = table.range.bind(table);
+  const waiting: ((error?: Error) => void)[] = [];
+  table.range = async function* (keys) {
+    const ended = new Promise<Error | undefined>((resolve) => waiting.push(resolve));
+    for await (const record of range(keys)) {
+      const error = await ended;
+      if (error !== undefined) throw error;
+      yield record;
+    }
+  };
+  const deadlines = new Deadlines(table, 600 * 18);
+  for (let at = 0; at < 1000; at += 1) deadlines.set({ time: at, id: "k" });
+  const endReads = (error?: Error): Promise<void> => {
+    for (const end of waiting.splice(0)) end(error);
+    return setImmediate();
+  };
+  return { deadlines, endReads };
+}
+
+test.each([undefined, new Error("failed")])(
+  "store rule 315: no search waits for the table or misses a change, if the first read ends with %s",
+  async (error) => {
+    const { deadlines, endReads } = withSlowReads();
+
+    for (let at = 0; at < 1000; at += 1) {
+      if (at === 350) {
+        for (const added of [700, 900]) deadlines.set({ time: added, id: "n" });
+        deadlines.delete({ time: 701, id: "k" });
+      }
+      if (at % 100 === 0) await endReads(at === 400 ? error : undefined);
+
+      expect(await takeDue(deadlines, at)).toHaveLength({ 700: 2, 701: 0, 900: 2 }[at] ?? 1);
+    }
+  },
+);
+
+test("store rule 315: a search that overtakes the read in the background waits for it", async () => {
+  const { deadlines, endReads } = withSlowReads();
+  for (let at = 0; at < 500; at += 1) await takeDue(deadlines, at);
+  deadlines.set({ time: 700, id: "n" });
+
+  const taking = deadlines.takeDue(650, 1000);
+  await endReads();
+
+  expect(await taking).toHaveLength(151);
 });
