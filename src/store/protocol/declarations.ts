@@ -35,7 +35,7 @@ export interface Declaration<All extends Rules = Rules, Result = unknown> {
   /** Returns an error text if fields conflict with each other. It is only called if each field is valid on its own. */
   readonly problem?: (command: Fields<All>) => string | undefined;
   readonly role: Role;
-  /** What the command can change, apart from keys that expire: no key, the key in its field `key`, or what these operations change. */
+  /** The keys that the command can change, apart from those that expire: none, the one in its field `key`, or those of these operations. */
   readonly writes: "nothing" | "key" | ((command: Fields<All>) => readonly { type: string }[]);
   /** Returns the further keys on which its result depends. */
   readonly reads?: (command: Fields<All>) => readonly { readonly key: string }[];

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { encodeCommand } from "../../../src/store/protocol/commands.ts";
 import type { StoreCommand, StoreResult } from "../../../src/store/protocol/commands.ts";
-import type { CallAnswer, Draft } from "../../../src/store/protocol/machine-calls.ts";
+import type { CallAnswer, Effects } from "../../../src/store/protocol/machine-calls.ts";
 import { proposal, times } from "./small-heap.ts";
 import type { Clients } from "./small-heap.ts";
 
@@ -16,7 +16,7 @@ export const call = (name: string, ...all: number[]): StoreCommand => ({
 });
 
 /** Returns a call of a command that the member lacks. */
-export const withDraft = (draft: Partial<Draft>): StoreCommand => ({
+export const withDraft = (draft: Partial<Effects>): StoreCommand => ({
   ...target("unknown"),
   id: "i",
   canDraft: true,

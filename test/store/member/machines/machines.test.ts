@@ -7,7 +7,7 @@ import { partsOf } from "../../../../src/store/client/client.ts";
 import type { Client } from "../../../../src/store/client/client.ts";
 import type { StoreOptions } from "../../../../src/store/member/index.ts";
 import { encodeCommand } from "../../../../src/store/protocol/commands.ts";
-import type { Draft } from "../../../../src/store/protocol/machine-calls.ts";
+import type { Effects } from "../../../../src/store/protocol/machine-calls.ts";
 import type { CommandJobs } from "../../../../src/store/protocol/machines.ts";
 import { World } from "../../support/world.ts";
 
@@ -364,8 +364,12 @@ describe("versions", () => {
   test("a leader follows a draft only if it is current and does what a command can do (embedding rule 7)", async () => {
     const client = await start();
     const put = { type: "put", key: "shop/counts/n", value: 5 } as const;
-    const valid: Draft = { reads: [], operations: [put], outcome: { type: "returned", value: 5 } };
-    const send = async (changes: Partial<Draft>, name = "new") => {
+    const valid: Effects = {
+      reads: [],
+      operations: [put],
+      outcome: { type: "returned", value: 5 },
+    };
+    const send = async (changes: Partial<Effects>, name = "new") => {
       const target = { machine: "shop", name, arguments: ["n"], id: "i", canDraft: true };
       const command = { type: "call", ...target, draft: { ...valid, ...changes } } as const;
       const sent = partsOf(client).leases.calls.call(command, { timeoutMs: 500 });
