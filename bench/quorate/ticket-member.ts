@@ -87,7 +87,7 @@ async function run(job: Job): Promise<LoadResult> {
   if (name === "fill") return await repeat(call, concurrency, () => added === rows);
   if (name === "build") {
     let isBuilt = false;
-    void db.waitForVersion(desk).finally(() => (isBuilt = true));
+    void db.waitForRelease().finally(() => (isBuilt = true));
     return await repeat(call, concurrency, () => isBuilt);
   }
   const target: Target = {

@@ -27,7 +27,7 @@ const db = await embed({
 });
 process.send?.(["started"]);
 await db.ready();
-await db.waitForVersion(tickets);
+await db.waitForRelease();
 // `embed` replaces a thread that has crashed, which would hide both the crash and a leak.
 process.on("worker", () => assert.fail("the member was restarted"));
 // This keeps the read lease between two rounds.

@@ -23,7 +23,7 @@ const bank = defineMachine("bank", {
 const pages = defineQueue("migrate-balances");
 
 async function migrate() {
-  await db.waitForVersion(bank);
+  await db.waitForRelease();
   await db.queue(pages).enqueue({}, { id: "version-2" });
   await db.queue(pages).work(async (job, tx) => {
     const { entries, next } = await db.table(bank, "balances").range(job.data);

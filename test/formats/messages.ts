@@ -139,6 +139,8 @@ const peerMessages = format<PeerMessage>(
     SpaceReport: [
       { ...head, level: "low", windowBytes: 900, lastApplied: 38, refusesSnapshots: true },
     ],
+    Announcement: [{ ...route, text: "{}" }],
+    AnnouncementResponse: [{ ...route, text: "{}" }],
     ClockQuestion: [{ ...route, askedAt: -8 }],
     ClockReport: [{ ...route, askedAt: -8, wallTime: 1_900_000_000_000 }],
     Presence: [{ ...route, zone: "east", uptimeMs: 9, leavingMs: 7, isEphemeral: true }],

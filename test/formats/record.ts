@@ -55,7 +55,10 @@ type Full<Query> = { readonly [Name in Exclude<keyof Query, "type">]-?: NonNulla
 /** For each type of query, an example with all fields, and any others. */
 type QueryExamples = {
   readonly [
-    Each in Exclude<MachineQuery, { readonly type: "call" | "broadcasts" }> as Each["type"]
+    Each in Exclude<
+      MachineQuery,
+      { readonly type: "call" | "broadcasts" | "releases" }
+    > as Each["type"]
   ]: readonly [Full<Each>, ...Omit<Each, "type">[]];
 };
 
@@ -63,7 +66,7 @@ type QueryExamples = {
 const CALLS: readonly MachineQuery[] = [
   { type: "call", machine: "seats", name: "owner", arguments: ["A1"] },
   { type: "call", machine: "seats", name: "price", arguments: [] },
-  { type: "call", machine: "seats", name: "reserve", arguments: ["B2", "bo"], draftFor: "call" },
+  { type: "releases", waitFor: "" },
   { type: "broadcasts", channel: "news", after: { stream: "past", offset: 1 } },
 ];
 
@@ -214,7 +217,6 @@ function queriesAfter(commands: Commands): readonly (readonly [kind: string, que
     journal: [{ id: 1, after: 0, wait: false, withDates: true }],
     schedules: [{ after: "rarely", name: "yearly", limit }, { after: "rarely", limit }, { limit }],
     subscriptions: [{ after: "news" }, {}],
-    version: [{ machine: "versioned", atLeast: 0, indexes: [{ ...byCity, version: 0 }] }],
     index: [
       { ...byCity, equal: "", range: { start: "a", end: "t", after: "b", limit, reverse: false } },
     ],

@@ -7,10 +7,13 @@ import { defineQueue } from "../../src/index.ts";
 import { workflow } from "../../src/store/client/jobs/workflow.ts";
 import type { StoreCommand } from "../../src/store/protocol/commands.ts";
 import type { JobEnd } from "../../src/store/protocol/jobs.ts";
+import { releaseOf } from "../../src/store/protocol/releases.ts";
 import { FakeSource, hang, refuse } from "../store/support/fake-source.ts";
 import { RECORDED_AT, seats } from "./recording.ts";
 import type { Recording } from "./recording.ts";
 import { twoPhase } from "../../src/store/two-phase/index.ts";
+
+const { id: release } = releaseOf([seats]);
 
 /** Writes a command to the log without a client, and returns its index. */
 export type Propose = (command: StoreCommand) => Promise<number>;
@@ -45,8 +48,7 @@ export async function fillStore(client: Client, propose: Propose): Promise<Recor
   await failJobs(client, propose);
   await buildIndexes(client, propose);
   await exhaustRate(client, propose);
-  await propose({ type: "raise-versions", versions: "versioned=2" });
-  // From now on, the effects of each machine name its version.
+  await propose({ type: "steer-release", action: "accept", id: release });
   await client.use(seats).reserve("A2", "bob");
   await addTracedJob(propose);
   const ids = {
@@ -150,6 +152,7 @@ async function buildIndexes(client: Client, propose: Propose): Promise<void> {
   const entries = [{ key: "people/#2/", value: 1 }];
   await propose({
     type: "effects",
+    release,
     parts: [{ reads: [], entries, operations: [], outcome: { type: "returned" } }],
   });
 }
@@ -184,9 +187,9 @@ async function sendRareCommands(propose: Propose): Promise<void> {
   const call = { machine: "seats", name: "reserve", arguments: [], id: "call" };
   await propose({ type: "finish-call", ...worker, end, ...call });
   const effects = { reads: [], operations: [], outcome: { type: "returned" } } as const;
-  await propose({ type: "effects", parts: [effects], job: { ...worker, end } });
+  await propose({ type: "effects", release, parts: [effects], job: { ...worker, end } });
   const failed = { ...effects, outcome: { type: "thrown", name: "E", message: "m" } } as const;
-  await propose({ type: "effects", parts: [effects, failed] });
+  await propose({ type: "effects", release, parts: [effects, failed] });
   await propose({ type: "cancel-job", queue, id: "aborted" });
   await propose({ type: "renew-lease", lease, lowestRequest: 3 });
 

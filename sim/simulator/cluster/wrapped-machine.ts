@@ -9,12 +9,11 @@ import { MISREAD_TABLE } from "../safety/messages.ts";
 export function wrapped<Result, Query, Answer>(
   machine: StateMachine<Result, Query, Answer>,
 ): Required<StateMachine<Result, Query, Answer>> {
-  const { name, formatVersion, handshakeLabel, acceptsLabel, durable, stopsEarly } = machine;
+  const { name, formatVersion, announcer, durable, stopsEarly } = machine;
   return {
     name,
     formatVersion,
-    handshakeLabel,
-    acceptsLabel,
+    announcer,
     durable,
     stopsEarly,
     apply: (commands, maxBytes) => machine.apply(commands, maxBytes),

@@ -297,6 +297,8 @@ export function textOf(message: PeerMessage): string {
     case "Invitation":
       return message.members.map(({ id }) => id).join(", ");
     case "TimeoutNow":
+    case "Announcement":
+    case "AnnouncementResponse":
     case "ClockQuestion":
     case "ClockReport":
       return "";

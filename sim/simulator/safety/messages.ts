@@ -48,7 +48,8 @@ export class MessageChecks {
     if (message.type === "ClockQuestion" || message.type === "ClockReport") return;
     // The same holds for the comparison of states. Its terms only name a check.
     if (message.type === "ChecksumRequest" || message.type === "ChecksumReport") return;
-    // And for the messages of `discover`.
+    // And for announcements, and the messages of `discover`.
+    if ("text" in message) return;
     if (message.type === "Presence" || message.type === "PresenceResponse") return;
     if (message.type === "Invitation") return;
     if (message.type === "Verdict") return this.#checkVerdict(view, message.verification);

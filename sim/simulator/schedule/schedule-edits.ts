@@ -230,7 +230,7 @@ export function plainer(schedule: Schedule): readonly Schedule[] {
     { ...schedule, servicesReadEveryMs: undefined },
     { ...schedule, backupEveryMs: undefined },
     { ...schedule, resumesWatches: undefined },
-    { ...schedule, hasDrafts: undefined },
+    { ...schedule, callsNewCode: undefined },
     { ...schedule, limits: undefined },
     ...Object.keys(limits).map((name) => ({ ...schedule, limits: without(limits, name) })),
     { ...schedule, clocks },
@@ -281,7 +281,7 @@ function oddities({
     Number(rest.servicesReadEveryMs !== undefined) +
     Number(rest.backupEveryMs !== undefined) +
     Number(rest.resumesWatches === true) +
-    Number(rest.hasDrafts === true) +
+    Number(rest.callsNewCode === true) +
     clocks.reduce((sum, clock) => sum + differences(clock, PLAIN_CLOCK), 0) +
     clients.reduce((sum, client) => sum + 1 + differences(client, PLAIN_CLIENT), 0) +
     rest.operations.reduce((sum, each) => sum + differences(each, plainOperation(each)), 0) +

@@ -65,8 +65,8 @@ export interface Schedule {
   readonly backupEveryMs?: number | undefined;
   /** Whether watches resume on each member of the store that has restarted. */
   readonly resumesWatches?: boolean | undefined;
-  /** Whether programs get drafts from a member if the leader lacks a command, as after `embed`. Hostile clients then forge drafts. */
-  readonly hasDrafts?: boolean | undefined;
+  /** Whether programs prefer the command that only some releases have, and fall back on a member for queries, as after `embed`. */
+  readonly callsNewCode?: boolean | undefined;
   /** The clocks, one per node. */
   readonly clocks: readonly ClockModel[];
   readonly clients: readonly ClientPlan[];

@@ -349,6 +349,7 @@ const ADVICE: Partial<Record<RaftErrorCode, Advice>> = {
   RAFT_QUERY_FAILED: "give up",
   RAFT_FORBIDDEN: "give up",
   RAFT_LOST: "give up",
+  RAFT_OTHER_RELEASE: "give up",
   RAFT_FULL: "give up",
   RAFT_CONFLICT: "give up",
   RAFT_OVERLOADED: "wait",

@@ -81,7 +81,6 @@ export class Node {
       address,
       formatVersion: 7,
       revision: 5,
-      label: "shop=2",
       stateMachine: "counter",
     };
   }
@@ -335,6 +334,8 @@ export function messagesOfEveryType(from: string, to: string): readonly PeerMess
   };
   return [
     ...messages.map((message, at) => ({ ...message, term: large + at })),
+    { type: "Announcement", from, to, text: "{}" },
+    { type: "AnnouncementResponse", from, to, text: "" },
     { type: "ClockQuestion", from, to, askedAt: large },
     { type: "ClockReport", from, to, askedAt: 1, wallTime: large },
     { type: "Founding", from, to, state },

@@ -66,6 +66,14 @@ export interface SpaceReport {
   readonly refusesSnapshots: boolean;
 }
 
+/** Carries a text from the state machine of a member to that of the leader, or back. The store announces its release in this way. */
+export interface Announcement {
+  readonly type: "Announcement" | "AnnouncementResponse";
+  readonly from: NodeId;
+  readonly to: NodeId;
+  readonly text: string;
+}
+
 /** Asks a member for the time of its wall clock. */
 export interface ClockQuestion {
   readonly type: "ClockQuestion";
@@ -177,6 +185,7 @@ export type PeerMessage =
   | StateRequest
   | RepairRequest
   | SpaceReport
+  | Announcement
   | ClockQuestion
   | ClockReport
   | VerificationMessage
@@ -199,8 +208,6 @@ export interface PeerIdentity {
   readonly stateMachine: string;
   /** The protocol revision, which a later version raises to say that it understands further messages. Default 1. */
   readonly revision?: number | undefined;
-  /** The `handshakeLabel` of the member's state machine, if there is one. */
-  readonly label?: string | undefined;
 }
 
 /** A member to which the transport keeps a connection. */

@@ -4,42 +4,27 @@
  */
 
 import { nameOf } from "../core/founding.ts";
-import { has, isVoter, membersOf } from "../core/membership.ts";
-import type { Progress } from "../core/progress.ts";
-import { hasQuorum } from "../core/quorum.ts";
+import { has, membersOf } from "../core/membership.ts";
 import { configurationOf } from "../core/state.ts";
-import type { Leadership } from "../core/state.ts";
 import { successorOf } from "../core/transfer.ts";
-import type { NodeId } from "../core/types.ts";
 import { isRaftError, RaftError, rejection } from "../errors.ts";
-import type { Voters } from "../interfaces/state-machine.ts";
-import { QUARANTINE_STRIKES } from "../interfaces/verification.ts";
 import { format } from "../util/check-options.ts";
 import { NodeCall, withUnknownOutcome } from "./call.ts";
 import type { Driver } from "./driver.ts";
 import type { Settings } from "./options.ts";
 import { NO_QUERY } from "./reads.ts";
-import { verdictFor } from "./verification/verdict.ts";
 import type { Waiters } from "./call.ts";
 import { Scope } from "../util/scope.ts";
 
 type HandoverDriver = Pick<
   Driver<never, never, never>,
-  "raft" | "availability" | "turns" | "report" | "submitRead" | "proposals" | "members" | "verifier"
+  "raft" | "availability" | "turns" | "report" | "submitRead" | "proposals"
 >;
-
-/**
- * Minimum number of election timeouts between two transfers that the state machine requests to the same voter. A failed transfer blocks
- * writes for one election timeout.
- */
-const TIMEOUTS_BETWEEN_TRANSFERS = 4;
 
 export class Handover {
   readonly #settings: Settings;
   readonly #driver: HandoverDriver;
   readonly #waiters: Waiters;
-  /** When `voters` has last started a transfer to each member in this term. */
-  readonly #askedAt = new WeakMap<Progress, number>();
 
   constructor(settings: Settings, driver: HandoverDriver, waiters: Waiters) {
     this.#settings = settings;
@@ -91,44 +76,6 @@ export class Handover {
     await transfer.catch(withUnknownOutcome);
   }
 
-  /** Implements `LedCluster.voters`. */
-  voters(leadership: Leadership): Voters {
-    const { progress, transfer } = leadership;
-    const { state } = this.#driver.raft;
-    const { now, options } = state;
-    const configuration = configurationOf(state);
-    const all = membersOf(configuration).filter(({ id }) => isVoter(configuration, id));
-    const labels = new Map<NodeId, string>();
-    const peerOf = (id: NodeId) =>
-      id === options.id ? this.#settings : this.#driver.members.introductionOf(id);
-    for (const { id } of all) {
-      const peer = peerOf(id);
-      const heardAt = id === options.id ? now : (progress.get(id)?.heardAt ?? -Infinity);
-      // A member in quarantine runs no code for clients, and would give the leadership back.
-      if ((verdictFor(id, this.#driver.verifier.last)?.strikes ?? 0) >= QUARANTINE_STRIKES)
-        continue;
-      if (peer !== undefined && now - heardAt < options.electionTimeoutMs)
-        labels.set(id, peer.label ?? "");
-    }
-    const passes = (id: NodeId, test: (label: string) => boolean): boolean =>
-      labels.has(id) && test(labels.get(id) ?? "");
-    const pauseMs = TIMEOUTS_BETWEEN_TRANSFERS * options.electionTimeoutMs;
-    return {
-      labels: [...labels.values()],
-      memberLabels: membersOf(configuration).map(({ id }) => peerOf(id)?.label ?? ""),
-      areAllHere: labels.size === all.length,
-      isQuorum: (test) => hasQuorum(configuration, (id) => passes(id, test)),
-      handOver: (test) => {
-        const isDue = (peer: Progress) => now >= (this.#askedAt.get(peer) ?? -Infinity) + pauseMs;
-        const best = successorOf(state, leadership, (peer) => passes(peer.id, test) && isDue(peer));
-        if (best === undefined || transfer !== undefined) return undefined;
-        this.#askedAt.set(best, now);
-        this.#driver.report({ type: "transfer", target: best.id });
-        return nameOf(best.id);
-      },
-    };
-  }
-
   /** Whether this member leads and another voter could take over now. */
   get hasSuccessor(): boolean {
     const { state } = this.#driver.raft;
@@ -163,6 +110,7 @@ export class Handover {
       const mayRead = (): boolean =>
         this.#driver.availability.error === undefined &&
         state.leader !== undefined &&
+        this.#settings.stateMachine.announcer?.isReady !== false &&
         has(membersOf(configurationOf(state)), state.options.id) &&
         this.#driver.turns > turn;
       await this.#waiters.until(signal, () => mayRead() || undefined);

@@ -5,19 +5,17 @@ import type { CompletionHandler } from "../interfaces/results.ts";
 import type { LedCluster } from "../interfaces/state-machine.ts";
 import type { Driver } from "./driver.ts";
 import { applyError } from "./failures.ts";
-import type { Handover } from "./handover.ts";
 import type { Settings } from "./options.ts";
 import { clusterTimeNow } from "../core/cluster-time.ts";
 
 type TaskDriver = Pick<
   Driver<unknown, never, never>,
-  "raft" | "members" | "clocks" | "submit" | "availability"
+  "raft" | "members" | "clocks" | "submit" | "availability" | "announcements"
 >;
 
 export class LeaderTaskCaller {
   readonly #settings: Settings;
   readonly #driver: TaskDriver;
-  readonly #handover: Handover;
   /** When `whileLeading` was last called. */
   #calledAt = -Infinity;
   #calledInTerm = 0;
@@ -33,9 +31,8 @@ export class LeaderTaskCaller {
     failed: () => void (this.#isWaiting = false),
   };
 
-  constructor(settings: Settings, driver: TaskDriver, handover: Handover) {
+  constructor(settings: Settings, driver: TaskDriver) {
     this.#settings = settings;
-    this.#handover = handover;
     this.#driver = driver;
   }
 
@@ -61,7 +58,7 @@ export class LeaderTaskCaller {
       formatVersion: members.lowestFormatVersion(leadership, heardSince),
       wallTime: clocks.agreedTime(),
       logger: this.#settings.logger,
-      voters: this.#handover.voters(leadership),
+      members: this.#driver.announcements.membersOf(leadership),
       hurry: () => void (this.#isHurried = true),
     });
     if (command === undefined) return;

@@ -178,7 +178,6 @@ export interface Settings<Result = unknown, Query = unknown, Answer = unknown> {
   readonly stateMachineName: string;
   /** The highest format version that the state machine supports. */
   readonly formatVersion: number;
-  readonly label: string | undefined;
   readonly whileLeading: LeaderTask;
   readonly storage: Storage;
   readonly transport: Transport;
@@ -351,7 +350,6 @@ export function settingsOf<Result, Query, Answer>(
     stateMachine: options.stateMachine,
     stateMachineName: options.stateMachine.name ?? UNNAMED,
     formatVersion: options.stateMachine.formatVersion ?? 1,
-    label: options.stateMachine.handshakeLabel,
     whileLeading: options.whileLeading ?? (() => undefined),
     storage: options.storage,
     transport: options.transport,

@@ -74,6 +74,7 @@ export function statusOf(
     | "clocks"
     | "members"
     | "leaderHint"
+    | "announcements"
     | "availability"
     | "verifier"
     | "discovery"
@@ -113,6 +114,7 @@ export function statusOf(
     waitingFor:
       driver.availability.waitingFor ??
       whyNoLeader(driver.raft.state) ??
+      driver.announcements.waitingFor ??
       (waitsFor && describeObstacle(waitsFor)) ??
       driver.discovery?.waitingFor ??
       (isOutside(driver.raft.state) ? outside : undefined),

@@ -52,7 +52,6 @@ const IDENTITY = {
   /** Random id that the transport creates when it starts. Peers use it to tell apart two processes with the same node id. */
   run: anyText,
   revision: optional(digits),
-  label: optional(anyText),
 };
 
 // The certificate proves only the name. Without this check, a member could act as a store of another member.

@@ -23,6 +23,7 @@ import type { Expectation, KeyOperation } from "../protocol/keys.ts";
 import type { RangeOptions, ScanOptions } from "../protocol/ranges.ts";
 import { leaseTtlRule } from "../protocol/leases.ts";
 import { fromStored } from "../protocol/values.ts";
+import type { ReleaseInfo } from "../protocol/releases.ts";
 import type { PlainValue, Plain, PlainResult, Writable } from "../protocol/values.ts";
 import type { IndexesIn, InputIn, Machine, MachineClient, ValueIn } from "../protocol/machines.ts";
 import { parserOf } from "../protocol/schemas.ts";
@@ -72,7 +73,7 @@ import { listLeases, listLocks, listQueues, listSchedules, listSubscriptions } f
 import type { LockInfo, QueueInfo, ScheduleInfo, ListLocksOptions, ListOptions } from "./lists.ts";
 import { Lock, lockFrom, LockRequests, semaphoreFrom } from "./locks.ts";
 import type { LockOptions, SemaphoreOptions } from "./locks.ts";
-import { machineClient, waitForVersion } from "./machines.ts";
+import { machineClient, waitForRelease } from "./machines.ts";
 import type { Shortcuts } from "./machines.ts";
 import { deletePrefix, readRange, scanRange } from "./ranges.ts";
 import type { RangeResult } from "./ranges.ts";
@@ -417,13 +418,17 @@ export class Client implements AsyncDisposable {
   }
 
   /**
-   * Waits until the machine's `version` or a higher version is active, and resolves with the active version. From then on, no older version
-   * runs, so a migration can begin. Unless a higher version is active, it also waits until the indexes of the machine are ready.
-   * Do not let the readiness of a service depend on this call, because the old voters must be replaced first.
-   * The call has no time limit by default. Rejects like a read.
+   * Waits until the code of this instance is in force, and its indexes are complete. A release that only has more commands counts, too. A
+   * client without a member waits for all instances that respond. Do not await this before your service says ready, because the rollout
+   * must go on first. The call has no time limit by default. Rejects like a read.
    */
-  waitForVersion(machine: Machine, options: CallOptions = {}): Promise<number> {
-    return waitForVersion(this.#store, machine, options);
+  waitForRelease(options: CallOptions = {}): Promise<void> {
+    return waitForRelease(this.#store, "", options);
+  }
+
+  /** Lists the release in force, and then the other releases that instances have. Rejects like a read. */
+  async listReleases(options?: CallOptions): Promise<readonly ReleaseInfo[]> {
+    return (await this.#store.ask({ type: "releases" }, options)).answer.releases;
   }
 
   /**

@@ -17,7 +17,8 @@ import { validateOptions } from "../../raft/util/check-options.ts";
 import { isPromise } from "../../raft/util/promises.ts";
 import type { OwnAnswers, OwnRequest, Port, Board } from "../protocol/board.ts";
 import type { CallOutcome } from "../protocol/machine-calls.ts";
-import { VERSIONS_KEY, versionsIn } from "../protocol/machine-versions.ts";
+import { mayAnswer, RELEASE_KEY } from "../protocol/releases.ts";
+import type { ReleaseRecord } from "../protocol/releases.ts";
 import { keyIn, prefixOfTable } from "../protocol/machines.ts";
 import type { Machine, QueryTable } from "../protocol/machines.ts";
 import { fromStored, isKey, lengthOf, toStored } from "../protocol/values.ts";
@@ -61,8 +62,8 @@ export class OwnReads implements Shortcuts {
   /** Whether the last read was alone, and has found no long value. Reads that come together share one message of the local member. */
   #wasLight = false;
   #directPausedUntil = -Infinity;
-  /** The last value of `VERSIONS_KEY`, as text and parsed. */
-  #inForce = { text: "", versions: versionsIn("") };
+  /** The last value of `RELEASE_KEY`, as text and parsed. */
+  #inForce: { readonly text: string; readonly record: ReleaseRecord } | undefined;
 
   /** Takes over the reads of this client. */
   constructor(client: Client) {
@@ -93,7 +94,7 @@ export class OwnReads implements Shortcuts {
     const isValid = options === NO_OPTIONS || validateOptions("", options, readRules).length === 0;
     const member = isValid ? this.#memberFor(options) : undefined;
     const consistency = member && (options.consistency ?? this.#calls.settings.consistency);
-    if (member === undefined || consistency === "local" || key === VERSIONS_KEY)
+    if (member === undefined || consistency === "local" || key === RELEASE_KEY)
       return this.#store.get(key, fromStored, options);
     const now = this.#clock.now();
     const isLeaseRead = consistency === "lease";
@@ -234,9 +235,9 @@ export class OwnReads implements Shortcuts {
     // An interruption would reject each promise that the query has started, and one that it has not awaited yet would end the process.
     if (types.isAsyncFunction(query) || this.#asynchronous.has(query)) return undefined;
     if (!member.hasReadLease(now)) return undefined;
-    const inForce = member.kept(VERSIONS_KEY);
-    if (inForce === undefined || !member.isCurrent(inForce, now)) return VERSIONS_KEY;
-    if (!this.#isIn(inForce.value as string, machine)) return undefined;
+    const inForce = member.kept(RELEASE_KEY);
+    if (inForce === undefined || !member.isCurrent(inForce, now)) return RELEASE_KEY;
+    if (!mayAnswer(this.#recordIn(inForce.value as string), machine, call.name)) return undefined;
     let readsLeft = this.#store.bounds.ownReads;
     // The query can catch the interruption.
     let end: { readonly run: Run } | undefined;
@@ -275,10 +276,11 @@ export class OwnReads implements Shortcuts {
     return end.run;
   }
 
-  /** Returns whether the caller's machine has the version that is active according to `text`, the value of `VERSIONS_KEY`. */
-  #isIn(text: string, { name, version }: Machine): boolean {
-    if (text !== this.#inForce.text) this.#inForce = { text, versions: versionsIn(text) };
-    return this.#inForce.versions.get(name) === version;
+  /** Parses the value of `RELEASE_KEY`. */
+  #recordIn(text: string): ReleaseRecord {
+    if (text !== this.#inForce?.text)
+      this.#inForce = { text, record: JSON.parse(text) as ReleaseRecord };
+    return this.#inForce.record;
   }
 
   #deadlineOf({ timeoutMs = this.#calls.settings.timeoutMs }: ReadOptions, now: number): number {

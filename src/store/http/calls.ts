@@ -221,12 +221,11 @@ export async function callMachine(
   const query = await store.tracing
     .detach(() => store.ask(call))
     .catch((error: unknown) => {
-      if (isRaftError(error, "RAFT_INVALID_COMMAND") || isRaftError(error, "RAFT_TOO_LARGE"))
-        return;
+      if (isRaftError(error) && NO_QUERY.includes(error.code)) return;
       throw error;
     });
   if (query !== undefined) return { index: query.index, value: valueOf(query.answer.outcome) };
-  const { index, result } = await store.call({ ...call, id: ids.next() });
+  const { index, result } = await store.call({ ...call, id: ids.next(), isUntyped: true });
   if (result.status === "ended") return { index, value: valueOf(result.outcome) };
   if (result.status === "again") throw rejection("RAFT_INTERNAL", "the command has not run");
   const text = `${machine}.${name}: ${result.reason}`;
@@ -239,6 +238,9 @@ export async function callMachine(
         text,
       );
 }
+
+/** The errors which suggest that a name is that of a command. */
+const NO_QUERY = ["RAFT_INVALID_COMMAND", "RAFT_OTHER_RELEASE", "RAFT_TOO_LARGE"];
 
 function valueOf(outcome: CallOutcome): PlainValue | undefined {
   if (outcome.type === "returned")

@@ -30,14 +30,14 @@ import { unpackQuery } from "../protocol/queries.ts";
 import { TOUCHES_TOO_MUCH } from "../protocol/transactions.ts";
 import { Broadcasts, notLeading } from "./broadcasts.ts";
 import { storeRights } from "./command-roles.ts";
-import { overheadOf } from "./machines/allowance.ts";
 import { CommandRunner } from "./machines/command-runner.ts";
-import { Deployment } from "./machines/deployment.ts";
 import { IndexSteps } from "./machines/index-steps.ts";
 import { QueryRunner } from "./machines/query-runner.ts";
 import { runWithTimeLimit, TimeLimit } from "./machines/time-limit.ts";
 import type { RunCommands } from "./machines/time-limit.ts";
 import { describeFormat } from "./raise-format-version.ts";
+import { OwnRelease } from "./releases/own-release.ts";
+import { Rollout } from "./releases/rollout.ts";
 
 /** Options for `kvStore`. */
 export interface StoreOptions extends ServerOptions {
@@ -113,10 +113,11 @@ export function storeOfBuild(
   throwIfInvalid(duplicatesIn("machines", names));
   const timeLimit = new TimeLimit(clock, commandTimeoutMs, runCommands);
   const machine = new StoreMachine(tables, { formatVersion, clock, bounds });
-  const deployment = new Deployment(machines, machine);
-  const indexes = new IndexSteps([...byName.values()], machine);
-  machine.handshakeLabel = (deployment.label ?? "") + indexes.label || undefined;
-  machine.acceptsLabel = (label) => deployment.accepts(label);
+  const own = new OwnRelease([...byName.values()], clock);
+  const rollout = new Rollout(own, machine);
+  const indexes = new IndexSteps(rollout, machine);
+  machine.announcer = own;
+  machine.onDecision = (command) => rollout.onDecision(command);
   const { stateMachine, onClient } = withHooks(
     machine,
     { ...server, tables },
@@ -128,25 +129,34 @@ export function storeOfBuild(
       applyEach: (next, maxBytes) => machine.applyEach(next, maxBytes),
       serverOf(host) {
         machine.redirect = () => (host.isLeader ? undefined : notLeading(host));
-        const runner = { host, machines: byName, clock, timeLimit, deployment, bounds };
+        host.on("role", () => host.isLeader || rollout.onStepDown());
+        const runner = { host, machines: byName, clock, timeLimit, rollout, bounds };
         const queries = new QueryRunner(runner);
         const broadcasts = new Broadcasts(host, clock, bounds);
         const rewriters = [broadcasts, new CommandRunner(runner)];
         return {
           rights: storeRights,
           note() {
-            const all = [describeFormat(machine.format, formatVersion), deployment.describe()];
+            const all = [describeFormat(machine.format, formatVersion), rollout.describe()];
             const notes = [...all, host.isLeader && indexes.describe()];
             return notes.filter(Boolean).join("; ") || undefined;
           },
           errorIn,
           rewriters: [indexes.rewriter(host, rewriters), ...rewriters],
           overheadOf: overheadOfQuery,
-          parseQuery(value, reader, patience) {
+          parseQuery(value, reader, patience): StoreQuery {
             const query = unpackQuery(value);
             const needsLeader = query.type === "worker" || query.type === "broadcasts";
             if (needsLeader && !host.isLeader) throw notLeading(host);
             if (query.type === "broadcasts") return broadcasts.queryFor(query);
+            if (query.type === "releases")
+              return {
+                type: "aside",
+                answer() {
+                  if (!host.isLeader) throw notLeading(host);
+                  return rollout.answer(query.waitFor);
+                },
+              };
             return query.type === "call" ? queries.queryFor(query, reader, patience) : query;
           },
         };
@@ -159,14 +169,13 @@ export function storeOfBuild(
     whileLeading: (cluster) => {
       machine.onLeading(cluster.term);
       const command =
-        deployment.commandDue(cluster) ?? indexes.commandDue(cluster, machine.commandDue(cluster));
+        rollout.commandDue(cluster) ?? indexes.commandDue(cluster, machine.commandDue(cluster));
       return command && encodeCommand(command);
     },
   });
 }
 
 function overheadOfQuery(query: StoreQuery): number | undefined {
-  if (query.type === "version") return overheadOf(query.indexes);
   return query.type === "visit" ? query.overhead : 0;
 }
 

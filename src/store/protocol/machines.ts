@@ -6,7 +6,6 @@ import {
   checkOptions,
   duplicatesIn,
   format,
-  integer,
   isObject,
   must,
   throwIfInvalid,
@@ -17,7 +16,7 @@ import { definitionRules, MAX_INDEXES, nameRule } from "./indexes.ts";
 import type { IndexDeclaration, IndexDefinition } from "./indexes.ts";
 import type { Expiry } from "./keys.ts";
 import type { RangeOptions, RangePage, ScanOptions } from "./ranges.ts";
-import { keyFrom, orInvalid } from "./values.ts";
+import { keyFrom, orInvalid, textUpTo } from "./values.ts";
 import type { JobOptions, MessageOptions, QueueOf, SendSignal } from "./new-jobs.ts";
 import type { Plain, PlainResult, Writable } from "./plain-types.ts";
 import { parserOf } from "./schemas.ts";
@@ -39,6 +38,8 @@ export interface TableDefinition<Value = unknown, Input = Value, Indexes = unkno
   readonly parse?: Parse | undefined;
   /** @internal */
   readonly indexes: readonly IndexDefinition[];
+  /** @internal */
+  readonly migrations: readonly { readonly name: string }[];
 }
 
 /**
@@ -155,7 +156,7 @@ export interface Machine<
   Queries = Functions<never>,
 > {
   readonly name: string;
-  readonly version?: number | undefined;
+  readonly version?: string | undefined;
   readonly tables: Tables;
   readonly commands: Commands;
   readonly queries: Queries;
@@ -252,14 +253,14 @@ export function table(schema?: StandardSchema): TableDefinition {
  * });
  * ```
  *
- * **A command** usually runs on the leader. Its writes and jobs take effect atomically. It may use the clock and randomness. If it throws, the call
+ * **A command** runs on the leader. Its writes and jobs take effect atomically. It may use the clock and randomness. If it throws, the call
  * rejects with this error, and nothing changes. A command can run more than once, so it must have no other side effects. It must be
  * synchronous. Its reads, writes and jobs are limited to 1,024 items and 4 MiB in total.
  *
  * **A query** only reads, on any member. It can be `async` for up to 5 seconds.
  *
- * **`version`** is a whole number from 1 to 10^14. Raise it when old code must not run after new code. A higher version comes into force
- * when a majority of the voters has it, and only the version in force runs. A missing version counts as 0. See docs/guides/machines.md.
+ * **`version`** is a number or any text of up to 128 characters, such as the id of the build. With it, a change that only affects the bodies of functions
+ * counts as a new release. See docs/guides/releases.md.
  *
  * Arguments, results and values are plain data of at most 1 MiB each. The arguments of a query have at most 16 KiB together. The tables are
  * keys of the store with the prefix `MACHINE/TABLE/`.
@@ -271,7 +272,7 @@ export function defineMachine<
 >(
   name: string,
   definition: {
-    readonly version?: number | undefined;
+    readonly version?: string | number | undefined;
     readonly tables?: Tables;
     readonly commands?: Commands & Checked<Commands, false>;
     readonly queries?: Queries & Checked<Queries, true>;
@@ -279,12 +280,13 @@ export function defineMachine<
 ): Machine<Tables, Declared<Commands>, Declared<Queries>> {
   throwIfInvalid(nameRule("the name of a machine", name));
   checkOptions(definition, {
-    version: integer(1, 10 ** 14),
+    version: (field, given) => (Number.isFinite(given) ? [] : textUpTo(128)(field, given)),
     tables: entriesOf(must("a result of table()", isTable), RESERVED_TABLES),
     commands: entriesOf(anyFunction, RESERVED_CALLS),
     queries: entriesOf(anyFunction, RESERVED_CALLS),
   });
-  const { version, tables = {}, commands = {}, queries = {} } = definition;
+  const { tables = {}, commands = {}, queries = {} } = definition;
+  const version = definition.version?.toString();
   const twice = Object.keys(commands).filter((each) => Object.hasOwn(queries, each));
   throwIfInvalid(twice.map((each) => `${name}.${each} cannot be both a command and a query`));
   const machine = Object.freeze({ [MARK]: true, name, version, tables, commands, queries });
@@ -302,13 +304,9 @@ export function machinesIn(exported: object): readonly Machine[] {
 export const machineRule = must<Machine>("a result of defineMachine", isMachine);
 
 /** Returns the indexes of all tables of a machine. */
-export function indexesOf({
-  name: machine,
-  version = 0,
-  tables,
-}: Machine): readonly IndexDeclaration[] {
+export function indexesOf({ name: machine, tables }: Machine): readonly IndexDeclaration[] {
   return Object.entries(tables).flatMap(([name, { indexes }]) =>
-    indexes.map((index) => ({ machine, table: name, ...index, version })),
+    indexes.map((index) => ({ machine, table: name, ...index, version: 0 })),
   );
 }
 
@@ -360,7 +358,7 @@ function tableWith(parse: Parse | undefined, indexes: readonly IndexDefinition[]
       return tableWith(parse, all);
     };
   const methods = { index: adding("index"), unique: adding("unique"), count: adding("count") };
-  return { parse, indexes, ...methods } as unknown as TableDefinition;
+  return { parse, indexes, migrations: [], ...methods } as unknown as TableDefinition;
 }
 
 function isTable(value: unknown): boolean {

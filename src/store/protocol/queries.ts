@@ -21,7 +21,9 @@ import type { AnswerOfLeases } from "./leases.ts";
 import { lockQueries } from "./locks.ts";
 import type { AnswerOfLocks } from "./locks.ts";
 import { machineQueries } from "./machine-calls.ts";
-import type { CallAnswer, VersionAnswer } from "./machine-calls.ts";
+import type { CallAnswer } from "./machine-calls.ts";
+import { releaseQueries } from "./releases.ts";
+import type { AnswerOfReleases } from "./releases.ts";
 import type { KeyAnswer } from "./results.ts";
 import { copyOf } from "./values.ts";
 import type { StoredValue } from "./values.ts";
@@ -33,6 +35,7 @@ export const queries = {
   ...jobQueries,
   ...changeQueries,
   ...machineQueries,
+  ...releaseQueries,
   ...indexQueries,
   ...broadcastQueries,
 };
@@ -51,7 +54,7 @@ export type MachineAnswer =
   | ChangesAnswer
   | CallAnswer
   | BroadcastsAnswer
-  | VersionAnswer;
+  | AnswerOfReleases;
 
 /** The answer to a query of this type. */
 export type AnswerTo<Query extends MachineQuery> = Extract<MachineAnswer, Pick<Query, "type">>;

@@ -29,7 +29,6 @@ import { dataIn, isPlainObject } from "../protocol/plain-data.ts";
 import type { VersionedValue } from "../protocol/results.ts";
 import { endOfPrefix, isStoredText, lengthOf } from "../protocol/values.ts";
 import type { StoredValue } from "../protocol/values.ts";
-import type { VersionsInForce } from "./machine-versions.ts";
 import { plainCodec, versionedValueCodec } from "./record-codecs.ts";
 import type { UndoableTables } from "./undoable-tables.ts";
 
@@ -164,14 +163,10 @@ export class Indexes {
     this.carryOut({ moves, changes: new Map(), violation: undefined });
   }
 
-  /** Adds the indexes that are new. Ignores outdated code, which would otherwise build again what newer code has dropped. */
-  async declare(
-    { own, others }: StoreCommand<"declare-indexes">,
-    versions: VersionsInForce,
-  ): Promise<void> {
+  /** Adds the indexes that are new. */
+  async declare({ own, others }: Omit<StoreCommand<"declare-indexes">, "type">): Promise<void> {
     const all = [...this.all];
     for (const { machine, table, name, kind, fields, version } of [...others, ...own]) {
-      if (version < versions.of(machine)) continue;
       const target = { machine, table, name, kind, fields: [...fields] };
       const known = indexIn(all, target);
       if (known === undefined) all.push(await this.#create(target, version));

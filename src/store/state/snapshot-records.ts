@@ -4,8 +4,7 @@ import { decode } from "../../raft/codec/msgpack.ts";
 import { decodeKey, decodeSnapshot, splitPath } from "../../raft/tables/records.ts";
 import type { TableRecord } from "../../raft/tables/records.ts";
 import { FORMAT_VERSION } from "../protocol/commands.ts";
-import { versionsIn } from "../protocol/machine-versions.ts";
-import type { Versions } from "../protocol/machine-versions.ts";
+import type { ReleaseRecord } from "../protocol/releases.ts";
 import { RaftError } from "../../raft/errors.ts";
 
 /** A function that returns the chunks of a snapshot. Each call starts again at the first chunk. */
@@ -27,9 +26,9 @@ export async function* recordsOf(snapshot: Snapshot, name: string): AsyncGenerat
   }
 }
 
-/** A summary of a snapshot: the machine versions, the origin of the wall time, and the number of records in each table. */
+/** A summary of a snapshot: the releases, the origin of the wall time, and the number of records in each table. */
 export interface Overview {
-  readonly versions: Versions;
+  readonly releases: ReleaseRecord;
   /** The wall time minus the cluster time, if the clocks agreed. */
   readonly origin: number | undefined;
   /** The number that all later fencing tokens exceed, whatever the log index is. */
@@ -45,7 +44,7 @@ export async function overviewOf(snapshot: Snapshot): Promise<Overview> {
     for (const [path, value] of records) {
       const [table] = splitPath(path);
       counts.set(table, (counts.get(table) ?? 0) + 1);
-      if (["format", "machine-versions", "wall-time", "token-floor"].includes(table))
+      if (["format", "releases", "wall-time", "token-floor"].includes(table))
         small.set(table, decode(value));
     }
   const version = Number(small.get("format") ?? 1);
@@ -53,7 +52,7 @@ export async function overviewOf(snapshot: Snapshot): Promise<Overview> {
     const text = `the store has format version ${version}, and this version of quorate supports only ${FORMAT_VERSION}`;
     throw new RaftError("RAFT_FORMAT_VERSION", text);
   }
-  const versions = versionsIn((small.get("machine-versions") as string | undefined) ?? "");
+  const releases = (small.get("releases") as ReleaseRecord | undefined) ?? { begun: [] };
   const tokenFloor = Number(small.get("token-floor") ?? 0);
-  return { versions, origin: small.get("wall-time") as number | undefined, tokenFloor, counts };
+  return { releases, origin: small.get("wall-time") as number | undefined, tokenFloor, counts };
 }

@@ -24,6 +24,7 @@ export class TestLoop {
   endsPauses = false;
   /** Called when there is nothing else to do. It can defer callbacks. */
   onIdle: () => void = () => undefined;
+  onPauseEnd: () => void = () => undefined;
   #deferred: (() => void)[] = [];
   #running: Promise<void> | undefined;
 
@@ -53,7 +54,9 @@ export class TestLoop {
   }
 
   #endPause(): boolean {
-    return this.endsPauses && [...this.clocks].some((clock) => clock.endPause());
+    const hasEnded = this.endsPauses && [...this.clocks].some((clock) => clock.endPause());
+    if (hasEnded) this.onPauseEnd();
+    return hasEnded;
   }
 }
 

@@ -62,7 +62,7 @@ export interface TestCluster extends Client {
   killLeader(): Promise<void>;
   /**
    * Restarts the members one after the other with these machines, like `killLeader`. `members` (1 to 3) limits how many are restarted,
-   * always starting with the same member. A new `version` becomes active with `members: 2`, but not with `members: 1`. Rejects with
+   * always starting with the same member. `members: 1` is a canary, and with `members: 2` a release usually comes into force. To roll back, deploy the former machines. Rejects with
    * `RAFT_INVALID_OPTION`.
    */
   deploy(machines: readonly Machine[], options?: { readonly members?: number }): Promise<void>;

@@ -55,6 +55,10 @@ export class TestMembers {
     this.#loop = loop;
     this.#random = random;
     this.#store = store;
+    // A call may wait for another release, about which the leader only decides when time passes.
+    loop.onPauseEnd = () => {
+      if (new Set(MEMBERS.map(({ id }) => this.#deployed.get(id))).size > 1) this.pass(1);
+    };
     loop.onIdle = () => {
       // The leader needs heartbeats for this work, and calls wait for its end.
       if (loop.endsPauses && this.#leader?.agenda.isBusy === true) this.pass(1);
@@ -64,7 +68,7 @@ export class TestMembers {
 
   async start(): Promise<void> {
     for (const { id } of MEMBERS) await this.#start(id, new MemoryDisk());
-    await this.#elect();
+    await this.#settle();
   }
 
   async killLeader(): Promise<void> {
@@ -90,9 +94,12 @@ export class TestMembers {
     this.network.crash(node.id);
     await this.#elect();
     await this.#start(node.id, disk);
-    await this.#elect();
-    // The leader looks at the versions of the new member only after time has passed.
-    await this.#elect();
+    await this.#settle();
+  }
+
+  /** The leader needs a heartbeat to hear of a new member, one to let it pass, and one to count it. */
+  async #settle(): Promise<void> {
+    for (let step = 0; step < 3; step += 1) await this.#elect();
   }
 
   /**

@@ -69,17 +69,13 @@ export async function* exportBackup(
   }
   const snapshot = (): AsyncIterable<Uint8Array> => chunksIn(path);
   const {
-    versions,
     origin = createdAt - time,
     tokenFloor,
     counts: sizes,
   }: Overview = await overviewOf(snapshot);
   const counts = { keys: 0, jobs: 0, deadLetters: 0, schedules: 0, leasedKeys: 0, workflows: 0 };
   const source = { snapshot, origin, counts };
-  const isExported = ([name]: [string, number]): boolean =>
-    jobs || `${name}/`.startsWith(prefix) || prefix.startsWith(`${name}/`);
-  const machines = Object.fromEntries([...versions].filter(isExported));
-  const header = { format: EXPORT_FORMAT, index, createdAt: dateOf(createdAt), prefix, machines };
+  const header = { format: EXPORT_FORMAT, index, createdAt: dateOf(createdAt), prefix };
   const lastToken = Math.max(index, tokenFloor);
   yield JSON.stringify({ type: "header", ...header, clusterUid, lastToken });
   yield* keysIn(source, prefix);

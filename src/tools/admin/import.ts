@@ -10,7 +10,6 @@ import {
   checkOptions,
   format,
   integer,
-  isObject,
   throwIfInvalid,
 } from "../../raft/util/check-options.ts";
 import { partialFailure } from "../../store/client/calls.ts";
@@ -21,7 +20,6 @@ import type { ScheduleOptions } from "../../store/client/jobs/schedules.ts";
 import type { TransactionClient } from "../../store/client/transactions.ts";
 import { encodeCommand } from "../../store/protocol/commands.ts";
 import { MAX_KEY_TTL_MS } from "../../store/protocol/keys.ts";
-import { defineMachine } from "../../store/protocol/machines.ts";
 import { enqueueOperation } from "../../store/protocol/new-jobs.ts";
 import type { JobOptions } from "../../store/protocol/new-jobs.ts";
 import { keyFrom, toStored } from "../../store/protocol/values.ts";
@@ -64,7 +62,7 @@ interface Item {
 
 /**
  * Checks the whole file, and then imports it. Rejects with `RAFT_INVALID_COMMAND` and changes nothing if a line is invalid, if the file is
- * incomplete, or if it has a newer version of a machine than the cluster. Later failures reject like a write, and you can call `importFile`
+ * incomplete. Later failures reject like a write, and you can call `importFile`
  * again to resume. The `outcome` is `"unknown"` if a part was imported. The export of another cluster also raises the fencing tokens, which
  * needs the operator role.
  */
@@ -76,7 +74,6 @@ export async function importFile(
   const { header, lines } = await checkFile(path);
   // This comes first, because it has a time limit if the cluster does not answer.
   const schedules = new Set((await db.listSchedules()).map(({ name }) => name));
-  await checkVersions(db, Object(header["machines"]));
   await raiseTokens(db, header);
   const counts = {
     keys: 0,
@@ -149,23 +146,8 @@ function checkHeader({ type, fields }: Line): void {
   if (type !== "header") throw new TypeError('the first line must have the type "header"');
   if (fields["format"] !== EXPORT_FORMAT)
     throw new TypeError(`format must be ${EXPORT_FORMAT}, not ${format(fields["format"])}`);
-  const { machines = {}, index = 0, lastToken = index } = fields;
+  const { index = 0, lastToken = index } = fields;
   throwIfInvalid(integer(0, 7e15)("lastToken, or else index,", lastToken));
-  if (!isObject(machines)) throw new TypeError("machines must be an object");
-  for (const [name, version] of Object.entries(machines))
-    defineMachine(name, { version: version as number });
-}
-
-/** Rejects if the file has a newer version of a machine than the cluster, because old code could misread the newer data. */
-async function checkVersions(db: Client, machines: object): Promise<void> {
-  for (const [name, version] of Object.entries(machines)) {
-    const inForce = await db.waitForVersion(defineMachine(name, {}));
-    if (inForce >= Number(version)) continue;
-    const text = `the file has version ${version} of the machine ${format(name)}, but the cluster has ${inForce || "none"}`;
-    const advice =
-      "deploy this version first, or delete the machine from line 1 if you no longer use it";
-    throw rejection("RAFT_INVALID_COMMAND", `${text}: ${advice}`);
-  }
 }
 
 /** Makes the fencing tokens higher than those of the file's cluster, also those from after the export, in the same way as a restore. */

@@ -182,8 +182,9 @@ const COMMAND_ROWS: Record<CommandType, string> = {
   ...all(STORE, "report-stacks", "expire", "finish-call", "broadcast"),
   ...all(STORE, "reschedule", "cancel-job", "delete-job", "delete-dead-letters"),
   ...all(FORCE, "revoke-lease"),
+  ...all("Promote or accept a release", "steer-release"),
   ...all("Raise the fencing tokens", "raise-tokens"),
-  ...all(LEADER, "format", "tick", "clock", "attendance", "effects", "raise-versions"),
+  ...all(LEADER, "format", "tick", "clock", "attendance", "effects", "begin-release"),
   ...all(LEADER, "declare-indexes", "build-index", "drop-index"),
 };
 
@@ -200,7 +201,7 @@ const QUERY_ROWS: Record<MachineQuery["type"], string> = {
     "worker",
     "journal",
   ),
-  ...all(STORE, "dead-letters", "queues", "jobs", "job", "schedules", "subscriptions", "version"),
+  ...all(STORE, "dead-letters", "queues", "jobs", "job", "schedules", "subscriptions", "releases"),
   ...all(STORE, "broadcasts", "index", "indexes"),
 };
 
@@ -360,7 +361,7 @@ describe("the lease of an application", () => {
     ])(
       "store rules 95 and 122: %s cannot use the lease of %o in any place",
       async (_, holder, sender, encode) => {
-        for (const place of places.filter((each) => !each.includes(".draft."))) {
+        for (const place of places) {
           const { world, leases, foreign, own } = await start(holder, sender);
           const command = commandsWithLease(foreign, own).get(place) as StoreCommand;
           // The server for HTTP sends no commands of operators and members.
@@ -377,22 +378,9 @@ describe("the lease of an application", () => {
       },
     );
 
-    test.each(places.filter((each) => each.includes(".draft.")))(
-      "store rule 122: the leader gives no key the lease in %s",
-      async (place) => {
-        const { world, leases, foreign, own } = await start(shop, blog);
-        const command = commandsWithLease(foreign, own).get(place) as StoreCommand<"call">;
-        const before = await leases();
-
-        await world.command(blog, { ...command, name: "unknown", canDraft: true });
-
-        expect(await leases()).toEqual(before);
-      },
-    );
-
     test("store rule 122: an application can give its own lease to a key in each place", async () => {
       for (const place of commandsWithLease(1, 1).keys()) {
-        if (!place.endsWith(".id") || /^(shared-)?effects|\.draft\./.test(place)) continue;
+        if (!place.endsWith(".id") || place.startsWith("effects")) continue;
         const { world, leases, own } = await start(shop, blog);
 
         await world.command(blog, commandsWithLease(own, own).get(place) as StoreCommand);

@@ -44,6 +44,8 @@ const ROWS: Record<PeerMessage["type"], string> = {
   StateRequest: "Speak Raft",
   RepairRequest: "Speak Raft",
   SpaceReport: "Speak Raft",
+  Announcement: "Speak Raft",
+  AnnouncementResponse: "Speak Raft",
   ClockQuestion: "Speak Raft",
   ClockReport: "Speak Raft",
   ChecksumRequest: "Speak Raft",

@@ -207,7 +207,7 @@ describe("refused handshakes", () => {
     const socket = RawSocket.dial(node);
     socket.sendJson([...HELLO, "3", "shop=2", "a new field"]);
     expect(JSON.parse(await socket.frames.until())).toContain("welcome");
-    expect(node.admissions.items).toEqual([{ ...PEER, revision: 3, label: "shop=2" }]);
+    expect(node.admissions.items).toEqual([{ ...PEER, revision: 3 }]);
 
     const address = await listenAsN9((dialled) => {
       void dialled.frames
@@ -216,7 +216,7 @@ describe("refused handshakes", () => {
     });
     node.join({ name: "n9", address });
     await node.admissions.until(() => node.admissions.items.length === 2);
-    expect(node.admissions.items[1]).toEqual({ ...PEER, revision: 3, label: "shop=2" });
+    expect(node.admissions.items[1]).toEqual({ ...PEER, revision: 3 });
   });
 
   test("a member refuses a peer that answers with another name than expected", async () => {

@@ -112,7 +112,7 @@ describe("a cluster of one that gets peers (embedding rule 25)", () => {
     const users = table<{ mail: string }>().unique("byMail", "mail");
     const shop = defineMachine("shop", { version: 1, tables: { users } });
     const alone = await start({ data, machines: [shop] });
-    await alone.waitForVersion(shop);
+    await alone.waitForRelease();
     await alone.close();
 
     await start({ ...optionsOf(1), logger });

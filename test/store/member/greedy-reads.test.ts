@@ -194,7 +194,7 @@ describe.each(["key", "index"] as const)("a query that scans by %s and stops ear
     const world = await World.start({}, () => ({ machines: [peeking], commandTimeoutMs: 60_000 }));
     onTestFinished(async () => void (await world.stop()));
     const [client, { clock }] = [world.client("n1"), world.cluster];
-    await clock.settle(client.waitForVersion(peeking));
+    await clock.settle(client.waitForRelease());
     const rows = client.table(peeking, "rows");
     // With its key and its JSON, a row counts as a little less than 4 KiB.
     const put = (n: number) => rows.put(String(1000 + n), { n, text: "x".repeat(4035) });

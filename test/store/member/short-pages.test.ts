@@ -37,7 +37,7 @@ test("a page by key or by index tells its table how many records it needs", asyn
   }));
   onTestFinished(async () => void (await world.stop()));
   const [client, { clock }] = [world.client("n1"), world.cluster];
-  await clock.settle(client.waitForVersion(people));
+  await clock.settle(client.waitForRelease());
   const [users, { byKey, byAge }] = [client.table(people, "users"), client.use(people)];
   await clock.settle(users.put("ann", { age: 30 }));
   expected.length = 0;

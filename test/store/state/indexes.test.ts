@@ -246,15 +246,6 @@ describe("store rules 237 and 238: builds and drops are a part of the state", ()
     ]).toEqual([[], []]);
   });
 
-  test("code with an outdated version declares nothing", async () => {
-    const { store, declare } = newStore();
-    await store.apply({ type: "raise-versions", versions: "m=1" });
-
-    await declare(COUNT);
-
-    expect(store.machine.indexes.all).toEqual([]);
-  });
-
   test("a full disk pauses builds, but not drops", () => {
     expect(adviceFor({ type: "build-index", id: "" })).toBe("refuse");
     expect(adviceFor({ type: "drop-index", id: "" })).toBe("accept");

@@ -330,26 +330,15 @@ export const EXAMPLES: {
       `04 96 a463616c6c a16d a16e 90 a169 d93a${Buffer.from(TRACE).toString("hex")}`,
     ],
     [
-      { type: "call", machine: "m", name: "n", arguments: [], id: "i", canDraft: true },
+      { type: "call", machine: "m", name: "n", arguments: [], id: "i", isUntyped: true },
       "04 97 a463616c6c a16d a16e 90 a169 d40000 c3",
-    ],
-    [
-      {
-        type: "call",
-        machine: "m",
-        name: "n",
-        arguments: [],
-        id: "i",
-        canDraft: true,
-        draft: { reads: [], operations: [], outcome: { type: "returned", value: 2 } },
-      },
-      "04 98 a463616c6c a16da16e90a169d40000c393909092a872657475726e656402",
     ],
   ],
   effects: [
     [
       {
         type: "effects",
+        release: "r",
         parts: [
           {
             reads: [{ key: "k", value: 1 }],
@@ -359,7 +348,7 @@ export const EXAMPLES: {
           },
         ],
       },
-      "00 92 a765666665637473 91959192a16b019093a76e6f742d796574a5696e646578a16dd400009192a16501",
+      "00 93 a765666665637473 91949192a16b019093a76e6f742d796574a5696e646578a16d9192a16501a172",
     ],
     [
       {
@@ -369,12 +358,11 @@ export const EXAMPLES: {
             reads: [{ key: "k", index: 7 }],
             operations: [{ type: "put", key: "k", value: 1 }],
             outcome: { type: "returned", value: 2 },
-            by: { machine: "m", version: 3 },
           },
           { reads: [], operations: [], outcome: { type: "thrown", name: "E", message: "m" } },
         ],
       },
-      "00 92 a765666665637473 92949194a16bd40000d40000079193a3707574a16b0192a872657475726e65640292a16d0393909093a67468726f776ea145a16d",
+      "00 92 a765666665637473 92939194a16bd40000d40000079193a3707574a16b0192a872657475726e65640293909093a67468726f776ea145a16d",
     ],
   ],
   "declare-indexes": [
@@ -393,9 +381,25 @@ export const EXAMPLES: {
   "drop-index": [
     [{ type: "drop-index", id: "m/#1/" }, "00 92 aa64726f702d696e646578 a56d2f23312f"],
   ],
-  "raise-versions": [
-    [{ type: "raise-versions", versions: "m=2" }, "00 92 ae72616973652d76657273696f6e73 a36d3d32"],
+  "begin-release": [
+    [
+      {
+        type: "begin-release",
+        release: {
+          id: "r",
+          machines: [{ name: "m", version: "2" }],
+          commands: ["m/c"],
+          queries: [],
+          tables: [{ prefix: "m/t/", migrations: ["a"] }],
+          indexes: [],
+        },
+        after: "q",
+        isLost: true,
+      },
+      "00 94 ad626567696e2d72656c65617365 96a1729192a16da13291a36d2f63909192a46d2f742f91a16190a171c3",
+    ],
   ],
+  "steer-release": [[{ type: "steer-release", action: "promote", id: "r" }, "00 93 ad73746565722d72656c65617365 a770726f6d6f7465a172"]],
   clock: [
     [
       {

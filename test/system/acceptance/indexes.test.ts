@@ -144,7 +144,7 @@ test(`indexes are built through nine kills, while rows are written, swapped and 
     if (Object.values(await statesIn(db)).includes("building")) killsDuringBuilds += 1;
     await restart((await db.waitForLeader()).id, 2, "SIGKILL");
   }
-  await db.waitForVersion(people);
+  await db.waitForRelease();
   over.abort();
   await Promise.all(writing);
   await users.put("last", userOf(fresh + 1), { ttlMs: 1000 });

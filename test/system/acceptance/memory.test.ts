@@ -34,7 +34,6 @@ import {
   manyParts,
   manyQueries,
   target,
-  withDraft,
 } from "../process/greedy-calls.ts";
 import { Clients, forEach, long, MIB, plain, SmallMember, times } from "../process/small-heap.ts";
 import type { Request, StartOptions } from "../process/small-heap.ts";
@@ -522,56 +521,15 @@ describe("machines", () => {
     attack(`100,000 slow queries with ${count} small arguments`, (clients) =>
       manyQueries(clients, count),
     );
-
-  attack("80,000 queries that wait for small indexes", async (clients) => {
-    const index = { machine: "ma", table: "ta", name: "na", kind: "index", version: 1 } as const;
-    const indexes = times(7, () => ({ ...index, fields: ["aa", "bb", "cc", "dd"] }));
-    const query = { type: "version", machine: "ma", atLeast: 1, indexes } as const;
-    await clients.flood(
-      80,
-      reads(1000, () => query),
-    );
-  });
 });
 
 const keyOf = (n: number) => `greedy/values/${n}`;
 const largePuts = (count: number) => times(count, (n) => largePut(keyOf(n), "ж"));
 
-describe("drafts", () => {
-  attack("requests for large drafts", async (clients) => {
-    await clients.sendEach(3, (n) => largePut(keyOf(n), "ж"));
-    for (const [command, count] of [
-      [target("fill", 0, 3), 300],
-      [target("take", 0, 3), 300],
-      [target("take", 100, 1000), 3000],
-    ] as const) {
-      const query = { ...command, draftFor: "i" };
-      const { answer } = await clients.raw.read(query);
-      expectOutcome(answer, "returned");
-      await askAllWays(
-        clients,
-        reads(count, () => query),
-      );
-    }
-  });
-
-  attack("calls with large drafts", async (clients) => {
-    await clients.sendEach(3, (n) => largePut(keyOf(n), "ж"));
-    const message = long(0, 7 * MIB);
-    for (const [draft, type] of [
-      [{ reads: largePuts(3).map(({ key, value }) => readOf(key, value)) }, "returned"],
-      [{ operations: largePuts(1) }, "returned"],
-      [{ operations: largePuts(3) }, "thrown"],
-      [{ outcome: { type: "thrown", name: "Error", message } }, "thrown"],
-    ] as const) {
-      expectOutcome(await clients.send(withDraft(draft)), type);
-      await callOnMany(clients, 50, Array<StoreCommand>(2).fill(withDraft(draft)));
-    }
-  });
-
+describe("calls that end jobs", () => {
   // Below 1 KiB, a command need not wait for its turn among the large ones.
   for (const count of [80, 1000])
-    attack(`calls whose drafts have ${count} small parts`, (clients) => manyParts(clients, count));
+    attack(`calls with ${count} small parts`, (clients) => manyParts(clients, count));
 });
 
 /** Returns the put of a row. An index needs two characters for each character of its fields. */

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { encodeCommand } from "../../../src/store/protocol/commands.ts";
 import type { StoreCommand, StoreResult } from "../../../src/store/protocol/commands.ts";
-import type { CallAnswer, Effects } from "../../../src/store/protocol/machine-calls.ts";
+import type { CallAnswer } from "../../../src/store/protocol/machine-calls.ts";
 import { proposal, times } from "./small-heap.ts";
 import type { Clients } from "./small-heap.ts";
 
@@ -13,14 +13,6 @@ export const target = (name: string, ...all: number[]) =>
 export const call = (name: string, ...all: number[]): StoreCommand => ({
   ...target(name, ...all),
   id: "i",
-});
-
-/** Returns a call of a command that the member lacks. */
-export const withDraft = (draft: Partial<Effects>): StoreCommand => ({
-  ...target("unknown"),
-  id: "i",
-  canDraft: true,
-  draft: { reads: [], operations: [], outcome: { type: "returned" }, ...draft },
 });
 
 export function expectOutcome(result: unknown, type: string): void {
@@ -70,14 +62,20 @@ export async function manyQueries(clients: Clients, count: number): Promise<void
   );
 }
 
-/** Sends 16 to 20 MB of calls whose drafts have `count` reads each. */
+/** Sends 16 to 20 MB of calls that end a job with `count` writes each. */
 export async function manyParts(clients: Clients, count: number): Promise<void> {
   const empty = new Uint8Array();
-  const command = {
-    ...withDraft({ reads: times(count, () => ({ key: "k", value: empty, digest: empty })) }),
+  const operations = times(count, () => ({ type: "put", key: "k", value: empty }) as const);
+  const command: StoreCommand = {
+    ...target("unknown"),
+    type: "finish-call",
+    id: "i",
+    lease: 1,
+    request: 1,
+    end: { type: "done", claim: 1, operations },
     arguments: times(64, () => empty),
   };
-  expectOutcome(await clients.send(command), "thrown");
+  expectOutcome(await clients.send(command), "not-yet");
   // Slow commands make the calls wait.
   await callOnMany(clients, 20, [
     ...times(10, () => call("fill", 0, 3)),

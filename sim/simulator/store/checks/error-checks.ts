@@ -65,6 +65,8 @@ const ALLOWED: Readonly<Partial<Record<RaftErrorCode, (failure: Failure) => bool
       (hasLease(failure) && shrinks(failure.schedule, "leaseReferences", "lockWaiters"))),
   RAFT_NOT_READY: (failure) =>
     isCertain(failure) && failure.isNearlyLate && /^(use|table)\./.test(failure.method),
+  RAFT_OTHER_RELEASE: (failure) =>
+    isCertain(failure) && failure.isNearlyLate && failure.method.startsWith("use."),
   RAFT_CONFLICT: (failure) =>
     isCertain(failure) && failure.isNearlyLate && failure.method.startsWith("use."),
   RAFT_NO_SPACE: ({ method, schedule }) => !READS.test(method) && measuresDisks(schedule),
@@ -75,12 +77,9 @@ const ALLOWED: Readonly<Partial<Record<RaftErrorCode, (failure: Failure) => bool
     hasLease(failure) ||
     isReplaced(failure) ||
     (failure.method === "channel.publish" && !isCertain(failure)),
-  // Half of the members lack the command `amend`.
   RAFT_INVALID_COMMAND: (failure) =>
     isCertain(failure) &&
     (failure.error.issues !== undefined ||
-      failure.method === "use.amend" ||
-      (failure.method.startsWith("use.") && failure.schedule.deployAtMs !== undefined) ||
       (/pause|resume/.test(failure.method) && isReplaced(failure))),
   RAFT_COMMAND_FAILED: (failure) => isCertain(failure) && failure.method.startsWith("use."),
   // A member measures the time of a query with its own clock.

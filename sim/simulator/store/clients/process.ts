@@ -58,8 +58,8 @@ export interface Process extends Handles {
   readonly bears: Bearable;
   /** Whether all wall clocks are correct. */
   readonly hasCorrectClocks: boolean;
-  /** See `Schedule.hasDrafts`. */
-  readonly hasDrafts: boolean;
+  /** See `Schedule.callsNewCode`. */
+  readonly callsNewCode: boolean;
   /** Aborts when the faults have ended. */
   readonly ending: AbortSignal;
   /** Returns a link on which the process has another role. Every address leads to the leader. */

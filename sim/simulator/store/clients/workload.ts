@@ -359,7 +359,7 @@ export class StoreWorkload implements Workload<KeyOperation> {
       rng: new Rng(schedule.seed, `program ${id}`),
       timeoutMs,
       hasCorrectClocks: this.#hasCorrectClocks,
-      hasDrafts: schedule.hasDrafts === true,
+      callsNewCode: schedule.callsNewCode === true,
       ending: this.#ending.signal,
       linkAs: (caller) => linkToLeader(this.#world, client.actor, caller),
       embedded: () => this.#services.pick(),

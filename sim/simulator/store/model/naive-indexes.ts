@@ -37,13 +37,9 @@ export class NaiveIndexes {
     this.#rowsOf = rowsOf;
   }
 
-  declare(
-    { own, others }: StoreCommand<"declare-indexes">,
-    inForce: (machine: string) => number,
-  ): void {
+  declare({ own, others }: Omit<StoreCommand<"declare-indexes">, "type">): void {
     for (const declared of [...others, ...own]) {
       const { machine, name, version } = declared;
-      if (version < inForce(machine)) continue;
       const known = this.all.find((each) => isSame(each, declared) && each.state !== "dropping");
       if (known !== undefined) {
         this.#update(known, { name, version: Math.max(version, known.version) });

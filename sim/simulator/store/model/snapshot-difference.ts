@@ -10,7 +10,7 @@ import { pageCodec } from "../../../../src/store/state/jobs/finished.ts";
 import type { FinishedJob } from "../../../../src/store/state/jobs/finished.ts";
 import { partCodec } from "../../../../src/store/state/jobs/journals.ts";
 import { JobRecords } from "../../../../src/store/state/jobs/records.ts";
-import { VersionsInForce } from "../../../../src/store/state/machine-versions.ts";
+import { Releases } from "../../../../src/store/state/releases.ts";
 import { plainCodec, versionedValueCodec } from "../../../../src/store/state/record-codecs.ts";
 import { UndoableTables } from "../../../../src/store/state/undoable-tables.ts";
 import type { StoreResult } from "../../../../src/store/protocol/commands.ts";
@@ -62,7 +62,7 @@ export async function differenceFrom(
   const tables = memoryTables();
   const saved = savedSessionsIn<StoreResult>(tables);
   const format = new Format(tables, Infinity);
-  const versions = new VersionsInForce(tables);
+  const releases = new Releases(tables);
   const { queues, jobs, workers } = new JobRecords(
     new UndoableTables(tables, () => Promise.resolve()),
   );
@@ -98,10 +98,9 @@ export async function differenceFrom(
   format.load();
   if (format.version !== model.store.formatVersion)
     return `has format version ${format.version}, expected ${model.store.formatVersion}`;
-  versions.load();
-  const raised = new Map(model.store.raised.map(({ machine, version }) => [machine, version]));
-  if (!deepEqual(Object.fromEntries(versions.all), Object.fromEntries(raised)))
-    return "differs from the log in the versions of machines";
+  releases.load();
+  if (!deepEqual(releases.record.inForce, model.store.releases.at(-1)?.release))
+    return "differs from the log in the release in force";
 
   if ((floors.get("floor") ?? 0) !== model.store.locks.tokenFloor)
     return "differs from the log in the floor of the fencing tokens";

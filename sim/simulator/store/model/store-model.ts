@@ -20,7 +20,7 @@ import { JOURNAL_IS_FULL, markOf } from "../../../../src/store/protocol/journals
 import type { Expectation, KeyOperation } from "../../../../src/store/protocol/keys.ts";
 import { readOf } from "../../../../src/store/protocol/machine-calls.ts";
 import type { CallResult, Effects } from "../../../../src/store/protocol/machine-calls.ts";
-import { versionsIn } from "../../../../src/store/protocol/machine-versions.ts";
+import type { Release } from "../../../../src/store/protocol/releases.ts";
 import type {
   KeyOperationResult,
   Lifetime,
@@ -90,12 +90,8 @@ export class StoreModel {
   readonly changed: string[] = [];
   /** The wall time minus the cluster time. `NaN` if the clocks do not agree. */
   origin: number = NaN;
-  /** Each version of a machine that has come into force, in the order of the log. */
-  raised: readonly {
-    readonly machine: string;
-    readonly version: number;
-    readonly index: LogIndex;
-  }[] = [];
+  /** Each release that has come into force, in the order of the log. */
+  releases: readonly { readonly release: Release; readonly index: LogIndex }[] = [];
   /** The large leases that have ended, and may still have keys or locks. */
   remains: readonly Remains[] = [];
   formatVersion = 1;
@@ -143,9 +139,8 @@ export class StoreModel {
 
   /** Returns the version of a machine that is in force after all entries up to `index`, or 0. */
   versionAt(machine: string, index: LogIndex): number {
-    return (
-      this.raised.findLast((each) => each.machine === machine && each.index <= index)?.version ?? 0
-    );
+    const { machines } = this.releases.findLast((each) => each.index <= index)?.release ?? {};
+    return Number(machines?.find(({ name }) => name === machine)?.version ?? 0);
   }
 
   /** Returns an independent copy with the latest version of each key. */
@@ -156,7 +151,7 @@ export class StoreModel {
     copy.origin = this.origin;
     copy.bounds = this.bounds;
     copy.remains = this.remains;
-    copy.raised = this.raised;
+    copy.releases = this.releases;
     copy.indexes.all = this.indexes.all;
     copy.indexes.created = this.indexes.created;
     copy.formatVersion = this.formatVersion;
@@ -191,7 +186,7 @@ export class StoreModel {
   #executeIfAllowed(command: StoreCommand, moment: Moment): StoreResult {
     if (command.type === "effects" && command.parts.length !== 1) {
       const execute = (part: Effects): StoreResult => {
-        const result = this.#executeIfAllowed({ type: "effects", parts: [part] }, moment);
+        const result = this.#executeIfAllowed({ ...command, parts: [part] }, moment);
         assignJobs(this.jobs, moment);
         return result;
       };
@@ -222,10 +217,17 @@ export class StoreModel {
     );
   }
 
-  #raiseVersions(versions: string, moment: Moment): StoreResult {
-    for (const [machine, version] of versionsIn(versions))
-      if (version > this.versionAt(machine, moment.index))
-        this.raised = [...this.raised, { machine, version, index: moment.index }];
+  #beginRelease({ release, after }: StoreCommand<"begin-release">, { index }: Moment): StoreResult {
+    const former = this.releases.flatMap((each) => each.release.tables);
+    const lacksMigration = release.tables.some(({ prefix, migrations }) =>
+      former.some(
+        (each) =>
+          each.prefix === prefix && each.migrations.some((name, at) => name !== migrations[at]),
+      ),
+    );
+    if (lacksMigration || after !== this.releases.at(-1)?.release.id) return OK;
+    this.releases = [...this.releases, { release, index }];
+    this.indexes.declare({ own: release.indexes, others: [] });
     return OK;
   }
 
@@ -236,6 +238,7 @@ export class StoreModel {
         this.formatVersion = command.version;
         return OK;
       case "tick":
+      case "steer-release":
         return OK;
       case "pack":
         return this.#putAll(command, moment);
@@ -250,8 +253,8 @@ export class StoreModel {
         return { status: "again" };
       case "effects":
         return this.#effects(command, moment);
-      case "raise-versions":
-        return this.#raiseVersions(command.versions, moment);
+      case "begin-release":
+        return this.#beginRelease(command, moment);
       case "grant-lease":
         this.locks.grant(command, moment, this.#sender);
         return OK;
@@ -303,8 +306,7 @@ export class StoreModel {
     command: StoreCommand<"declare-indexes" | "build-index" | "drop-index"> | JobCommand,
     moment: Moment,
   ): StoreResult {
-    if (command.type === "declare-indexes")
-      this.indexes.declare(command, (machine) => this.versionAt(machine, moment.index));
+    if (command.type === "declare-indexes") this.indexes.declare(command);
     else if (command.type === "build-index")
       this.indexes.build(command.id, this.bounds, this.jobs.budget.isAnyBehind, (key) =>
         this.relist(key),
@@ -509,13 +511,9 @@ export class StoreModel {
   }
 
   #effects(command: StoreCommand<"effects">, moment: Moment): CallResult | EndResult | Violation {
-    const { reads, entries = [], operations, outcome, by } = command.parts[0] as Effects;
-    const { job } = command;
-    const isInForce =
-      by === undefined
-        ? this.raised.length === 0
-        : by.version === this.versionAt(by.machine, moment.index);
-    if (!isInForce) return { status: "again" };
+    const { reads, entries = [], operations, outcome } = command.parts[0] as Effects;
+    const { job, release } = command;
+    if (release !== this.releases.at(-1)?.release.id) return { status: "again" };
     for (const read of entries) {
       const index = this.indexes.all.find(({ id }) => read.key.startsWith(id));
       if (index?.state !== "ready") return { status: "again" };

@@ -18,6 +18,7 @@ import type { ChangeAnswer, Input } from "../../core/ready.ts";
 import { configurationOf } from "../../core/state.ts";
 import type { Leadership } from "../../core/state.ts";
 import type { LogIndex, Member, NodeId } from "../../core/types.ts";
+import type { VoteAdvice } from "../../interfaces/state-machine.ts";
 import type { LeavingAdvice, Presence } from "../../interfaces/transport.ts";
 import type { Space } from "../disk-space.ts";
 import type { Settings } from "../options.ts";
@@ -31,6 +32,7 @@ export interface HealingDriver {
   readonly raft: Raft;
   readonly members: Members;
   readonly space: Space;
+  readonly announcements: { readonly advice: VoteAdvice };
   requestChange(
     input: Input & { type: "changeMembers" | "cancelChange" },
     onAnswer: (answer: ChangeAnswer) => void,
@@ -178,7 +180,7 @@ export class Healing {
 
   #instanceOf(member: Member, isListed: boolean): Instance {
     const { raft, members } = this.#driver;
-    const { clock, stateMachine, label } = this.#settings;
+    const { clock } = this.#settings;
     const { state } = raft;
     const { id } = member;
     const [configuration, now] = [configurationOf(state), clock.now()];
@@ -188,7 +190,7 @@ export class Healing {
     const peer = isListed ? this.leadership.progress.get(id) : undefined;
     // A member that died before the election has never responded to this leader.
     const heardAt = Math.max(this.leadership.startedAt, peer?.heardAt ?? 0, report?.at ?? 0);
-    const announced = isSelf ? label : members.introductionOf(id)?.label;
+    const { needed, held } = this.#driver.announcements.advice;
     return {
       id,
       address: members.hint(id, configuration)?.address ?? member.address,
@@ -204,7 +206,8 @@ export class Healing {
       health: isListed ? this.#healthOf(id) : "ok",
       sickFor: since(this.#sickSince.get(id) ?? now),
       wasSick: this.#failedAt.has(id),
-      hasCode: stateMachine.acceptsLabel?.(announced ?? "") ?? true,
+      hasCode: needed.some((each) => each.id === id),
+      isHeld: held.some((each) => each.id === id),
     };
   }
 

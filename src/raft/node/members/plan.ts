@@ -67,8 +67,10 @@ export interface Instance extends Member {
   readonly sickFor: number;
   /** Whether it has recently been a sick voter. */
   readonly wasSick: boolean;
-  /** Whether it has the code that the cluster needs. */
+  /** Whether it has the code that a leader needs. One such instance should have a vote. */
   readonly hasCode: boolean;
+  /** Whether its code is refused, so that it will probably be rolled back. */
+  readonly isHeld: boolean;
 }
 
 /** The cluster as its leader sees it. */
@@ -224,7 +226,7 @@ function demoteSurplus(view: View): PlanStep | undefined {
 }
 
 /**
- * Swaps one voter for a better learner. Health counts first, then an old majority, and then the zones. No swap undoes one with a higher
+ * Swaps one voter for a better learner. Health counts first, then one vote for the needed code, an old majority, and then the zones. No swap undoes one with a higher
  * rank, so the votes cannot go round in a circle.
  */
 function improveVoters(view: View): PlanStep | undefined {
@@ -236,7 +238,12 @@ function improveVoters(view: View): PlanStep | undefined {
   );
   const reasonFor = (voter: Instance, learner: Instance): string | undefined => {
     if (isSick(voter)) return describe([voter]);
-    if (!voters.every((each) => isHere(each) && !isBehind(each))) return undefined;
+    const others = voters.filter((each) => each !== voter);
+    if (learner.isHeld || !others.every(isWorking)) return undefined;
+    if (learner.hasCode && !voters.some((each) => each.hasCode && isStaying(each)))
+      return "no voter has the code that the leader needs";
+    const takesCode = voter.hasCode && ![...others, learner].some((each) => each.hasCode);
+    if (takesCode || !isWorking(voter)) return undefined;
     for (const isNew of [isUnproven, isMuchYounger])
       if (isNew(voter) && !isNew(learner) && isMajority(view, voters, isNew))
         return "most voters are much younger than other instances";
@@ -257,7 +264,7 @@ function improveVoters(view: View): PlanStep | undefined {
           isMajority(view, [...others, learner], isNew),
       );
       const why = reasonFor(voter, learner);
-      if (why !== undefined && !isRisky && (learner.hasCode || !voter.hasCode))
+      if (why !== undefined && !isRisky)
         return changeOfVoters(view, why, { promoted: [learner], demoted: [voter] });
     }
   }
@@ -324,7 +331,7 @@ type Test = (each: Instance) => boolean;
 
 /**
  * Chooses the missing voters next to `voters`, so that the instances that pass `isNew` get no majority. Among the candidates that this allows,
- * one without the right code counts only if none has it.
+ * one that is held or sick counts only if all are.
  */
 function fillUp(
   view: View,
@@ -336,8 +343,8 @@ function fillUp(
   const allowed = candidates.filter(
     (each) => !isNew(each) || !isMajority(view, [...voters, each], isNew),
   );
-  const withCode = allowed.filter((each) => each.hasCode && !(isBehind(each) && isSick(each)));
-  const ranked = bestFirst(withCode.length > 0 ? withCode : allowed, voters);
+  const fit = allowed.filter((each) => !each.isHeld && !(isBehind(each) && isSick(each)));
+  const ranked = bestFirst(fit.length > 0 ? fit : allowed, voters);
   const best = ranked.find(isReady);
   if (voters.length >= view.voters || best === undefined) return [];
   const rest = candidates.filter((each) => each !== best);
@@ -404,6 +411,7 @@ function isStaying({ isLeaving, silence }: Instance): boolean {
 const isHere: Test = (each) => isStaying(each) && each.zone !== undefined;
 const isSick: Test = ({ sickFor }) => sickFor >= DEAD_AFTER;
 const isBehind: Test = ({ current }) => current === undefined;
+const isWorking: Test = (each) => isHere(each) && !isBehind(each);
 const hasRoom: Test = ({ health }) => health === "ok" || health === "low";
 
 function hasKeptUp({ current = -1 }: Instance, time: number): boolean {

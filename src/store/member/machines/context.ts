@@ -5,14 +5,14 @@ import type { ClientHost } from "../../../raft/server/server.ts";
 import type { StoreBounds } from "../../protocol/bounds.ts";
 import type { StoreQuery } from "../state-machine.ts";
 import type { Machine } from "../../protocol/machines.ts";
-import type { Deployment } from "./deployment.ts";
+import type { Rollout } from "../releases/rollout.ts";
 import type { TimeLimit } from "./time-limit.ts";
 
 export interface Runner {
   readonly host: ClientHost<StoreQuery>;
   /** The machines of this member, by name. */
   readonly machines: ReadonlyMap<string, Machine>;
-  readonly deployment: Deployment;
+  readonly rollout: Rollout;
   readonly clock: Clock;
   readonly timeLimit: TimeLimit;
   readonly bounds: StoreBounds;

@@ -1,7 +1,5 @@
 /** Converts the result or the exception of a command or a query to plain data. */
 
-import { rejection } from "../../../raft/errors.ts";
-import type { RaftError } from "../../../raft/errors.ts";
 import { format, isObject } from "../../../raft/util/check-options.ts";
 import { attempt, fieldsOf, MAX_ERROR_LENGTH } from "../../protocol/error-fields.ts";
 import type { CallOutcome } from "../../protocol/machine-calls.ts";
@@ -15,7 +13,6 @@ export interface Target {
   readonly machine: string;
   readonly name: string;
   readonly arguments: readonly (StoredValue | undefined)[];
-  readonly draftFor?: string | undefined;
 }
 
 /** Returns whether the member has the code of this call. */
@@ -25,15 +22,6 @@ export function isKnown(
   { name }: Target,
 ): machine is Machine {
   return machine !== undefined && Object.hasOwn(machine[kind], name);
-}
-
-/** Returns the error for a call whose code the leader does not have. */
-export function unknownError(target: Target, hasMachine: boolean, leader: string): RaftError {
-  const { machine, name } = target;
-  const text = hasMachine
-    ? `does not know ${machine}.${name}: it runs another version of the machine, so deploy a new command or query before the code that calls it`
-    : `does not know the machine ${format(machine)}: start all members with it in the option machines`;
-  return rejection("RAFT_INVALID_COMMAND", `the leader ${leader} ${text}`);
 }
 
 /** Calls a function of a machine with copies of the arguments. */

@@ -6,6 +6,7 @@ import { repeated } from "../../../raft/interfaces/waiting.ts";
 import type { Wait } from "../../../raft/interfaces/waiting.ts";
 import type { Reader } from "../../../raft/server/server.ts";
 import { isPromise } from "../../../raft/util/promises.ts";
+import { notLeading } from "../broadcasts.ts";
 import { readRows, rowOf } from "../index-reads.ts";
 import type { Fits } from "../index-reads.ts";
 import type { VisitQuery } from "../state-machine.ts";
@@ -15,10 +16,11 @@ import { equalTo, rangesOf, rowFrom } from "../../protocol/indexes.ts";
 import type { IndexTarget } from "../../protocol/indexes.ts";
 import { allPages, pageOf, rangeQuery } from "../../protocol/ranges.ts";
 import type { RangeOptions } from "../../protocol/ranges.ts";
-import { notYet, notYetError } from "../../protocol/machine-calls.ts";
+import { notYetError } from "../../protocol/machine-calls.ts";
 import type { CallAnswer, CallOutcome, NotYet } from "../../protocol/machine-calls.ts";
 import { keyIn, prefixOfTable } from "../../protocol/machines.ts";
 import type { Machine, QueryTable } from "../../protocol/machines.ts";
+import { mayAnswer } from "../../protocol/releases.ts";
 import { fromStored, lengthOf } from "../../protocol/values.ts";
 import type { StoredValue } from "../../protocol/values.ts";
 import { readyIn } from "../../state/indexes.ts";
@@ -26,10 +28,8 @@ import type { Index } from "../../state/indexes.ts";
 import { Allowance, overheadOf } from "./allowance.ts";
 import { AsyncQueries } from "./async-queries.ts";
 import type { Runner } from "./context.ts";
-import { bugIn, invoke, isKnown, returned, thrown, unknownError } from "./outcomes.ts";
+import { bugIn, invoke, isKnown, returned, thrown } from "./outcomes.ts";
 import type { Target } from "./outcomes.ts";
-import { Run } from "./recorded-effects.ts";
-import type { RunState } from "./recorded-effects.ts";
 import type { Task } from "./time-limit.ts";
 import { atLimit } from "../../../raft/util/bounds.ts";
 import { SHED, Shedder } from "../../../raft/util/shedding.ts";
@@ -49,9 +49,6 @@ const QUERY_BYTES = 768;
 
 const CROWDED = rejection("RAFT_OVERLOADED", "the running queries have read too much together");
 
-/** The outcome of a query whose machine changed its version after the query arrived. */
-const OUTDATED = notYet("deployment", "the version of the machine has just changed");
-
 interface Query extends Task {
   allowance: Allowance;
   /** Whether this query was stopped because the running queries together have read too much. */
@@ -63,8 +60,6 @@ interface Query extends Task {
   readonly view: View;
   /** The indexes at the log index of the view. */
   readonly indexes: readonly Index[];
-  /** The draft, if the query runs a command. */
-  readonly draft: CallAnswer["draft"];
   readonly patience: Patience;
   /** Ends the query. Without an outcome, it is refused because it has waited too long. */
   readonly end: (outcome?: CallOutcome) => void;
@@ -98,35 +93,27 @@ export class QueryRunner {
 
   /** Returns the query for the state machine. A member without the code sends the client to the leader, which refuses the call. */
   queryFor(target: Target, reader: Reader, patience: Patience): VisitQuery {
-    const { machines, deployment, host } = this.#runner;
+    const { machines, rollout, host } = this.#runner;
     const machine = machines.get(target.machine);
-    const kind = target.draftFor === undefined ? "queries" : "commands";
-    if (kind === "commands" && !(isKnown(machine, kind, target) && deployment.has(machine.name)))
-      throw rejection("RAFT_INVALID_COMMAND", "this member cannot run the command");
-    const refusal = deployment.refusalOf(target.machine, host);
-    if (isError(refusal)) throw refusal;
-    if (refusal !== undefined)
-      return { type: "visit", visit: () => ({ type: "call", outcome: refusal }) };
-    if (isKnown(machine, kind, target))
-      return {
-        type: "visit",
-        overhead: QUERY_BYTES + overheadOf(target.arguments),
-        visit: (keys, openView) => {
-          if (!deployment.has(machine.name)) return { type: "call", outcome: OUTDATED };
-          return this.#ask(
-            machine,
-            target,
-            openView(machine.name),
-            keys.indexes.all,
-            reader,
-            patience,
-          );
-        },
-      };
-    const { id, role, leaderHint: leader } = host.status();
-    if (role === "leader") throw unknownError(target, machine !== undefined, id);
-    const text = `this member does not know ${target.machine}.${target.name}`;
-    throw rejection("RAFT_NOT_LEADER", text, { leader });
+    const visit: VisitQuery["visit"] = (keys, openView) => {
+      const hasCode = isKnown(machine, "queries", target) && rollout.own.waitingFor === undefined;
+      if (hasCode && mayAnswer(rollout.record, machine, target.name))
+        return this.#ask(
+          machine,
+          target,
+          openView(machine.name),
+          keys.indexes.all,
+          reader,
+          patience,
+        );
+      if (!host.isLeader) throw notLeading(host);
+      return { type: "call", outcome: rollout.waiting };
+    };
+    if (host.isLeader && rollout.isInForce && !isKnown(machine, "queries", target)) {
+      const text = `the release in force lacks the query ${target.machine}.${target.name}: deploy it in the option machines of the members`;
+      throw rejection(machines.size > 0 ? "RAFT_OTHER_RELEASE" : "RAFT_INVALID_COMMAND", text);
+    }
+    return { type: "visit", overhead: QUERY_BYTES + overheadOf(target.arguments), visit };
   }
 
   async #ask(
@@ -138,10 +125,6 @@ export class QueryRunner {
     patience: Patience,
   ): Promise<CallAnswer | Wait> {
     const label = `${target.machine}.${target.name}`;
-    const draft =
-      target.draftFor === undefined
-        ? undefined
-        : { reads: [], operations: [], by: this.#runner.deployment.authorOf(machine.name) };
     const outcome = await new Promise<CallOutcome | Error>((resolve) => {
       const end = (value?: CallOutcome): void => {
         query.hasEnded = true;
@@ -161,7 +144,6 @@ export class QueryRunner {
         indexes,
         label,
         allowance,
-        draft,
         patience,
         end,
         wasSlow: false,
@@ -176,7 +158,7 @@ export class QueryRunner {
     view.close();
     if (view.failure !== undefined && !view.isOutdated) throw view.failure.error;
     if (isError(outcome)) throw outcome;
-    if (!view.isOutdated) return { type: "call", outcome, ...(draft && { draft }) };
+    if (!view.isOutdated) return { type: "call", outcome };
     return repeated();
   }
 
@@ -228,7 +210,6 @@ export class QueryRunner {
 
   #run(query: Query): CallOutcome | Promise<CallOutcome> {
     const { machine, target, label } = query;
-    if (target.draftFor !== undefined) return this.#runCommand(query, target.draftFor);
     const failed = (error: unknown): CallOutcome => {
       const bug = bugIn(label, error);
       if (bug !== undefined) this.#runner.clock.soon(() => this.#runner.host.logger.warn(bug));
@@ -252,25 +233,6 @@ export class QueryRunner {
     } catch (error) {
       return failed(error);
     }
-  }
-
-  /** Runs a command on the view, and fills the draft. Its reads have no log indexes, so the leader can compare them with writes in flight. */
-  #runCommand({ machine, target, view, indexes, draft }: Query, id: string): CallOutcome {
-    const { clock, host, timeLimit } = this.#runner;
-    const state: RunState = {
-      indexes: {
-        all: indexes,
-        of: (key) => indexes.filter(({ prefix }) => key.startsWith(prefix)),
-      },
-      get: (key) => ({ value: view.get(key) }),
-      checkTime: () => timeLimit.check(),
-    };
-    const run = new Run({ ...target, type: "call", id }, state);
-    run.execute(machine);
-    const [{ reads, entries, operations, outcome }, { bug }] = [run.effectsBy(undefined), run];
-    if (bug !== undefined) clock.soon(() => host.logger.warn(bug));
-    Object.assign(draft ?? {}, { reads, entries, operations });
-    return outcome;
   }
 
   /** Counts a value that a query has read. Throws if this query, or all queries together, have read too much. */

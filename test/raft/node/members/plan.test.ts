@@ -27,6 +27,7 @@ const anyInstance = fc.record({
   sickFor: fc.constantFrom(0, DEAD_AFTER),
   wasSick: mostly.map((wasWell) => !wasWell),
   hasCode: mostly,
+  isHeld: mostly.map((passes) => !passes),
 });
 
 const anyView = fc
@@ -119,7 +120,14 @@ const [MINUTE, HOUR] = [120, 7200];
 
 /** Returns the numbers of the voters in the end. The first three instances vote at the start. */
 function votersAmong(...given: readonly Partial<Instance>[]): string {
-  const well = { health: "ok", current: 100, silence: 0, sickFor: 0, wasSick: false } as const;
+  const well = {
+    health: "ok",
+    current: 100,
+    silence: 0,
+    sickFor: 0,
+    wasSick: false,
+    isHeld: false,
+  } as const;
   const usual = { zone: "x", uptime: 24 * HOUR, hasCode: true, hasLog: true, isEphemeral: false };
   const instances = given.map((each, at): Instance => {
     const place = {
@@ -147,6 +155,17 @@ test.each([MINUTE, HOUR, 23 * HOUR])(
     expect(votersAmong({}, { silence: DEAD_AFTER }, y, z, { hasCode: false })).toBe("024");
   },
 );
+
+test("a release that must lead gets one vote, and keeps it", () => {
+  const [old, canary] = [{ hasCode: false }, { uptime: 10 }];
+  expect(votersAmong(old, old, old, canary, canary, { ...old, zone: "y" })).toMatch(/^[012]35$/);
+});
+
+test("a held instance gets a vote only if no other one can take it", () => {
+  const [dead, held] = [{ silence: DEAD_AFTER }, { isHeld: true, zone: "y" }];
+  expect(votersAmong({}, {}, dead, held, {})).toBe("014");
+  expect(votersAmong({}, {}, dead, held)).toBe("013");
+});
 
 test("proven instances of about the same age are spread over the zones", () => {
   expect(votersAmong({}, {}, {}, ...inNewZones(24 * HOUR - MINUTE))).toBe("034");

@@ -498,7 +498,7 @@ describe("store rule 237: declaring an index builds it", () => {
       );
     }
     expect(await states()).toContain("total building");
-    await done(db.waitForVersion(people));
+    await done(db.waitForRelease());
 
     const { total, listed, rows } = await done(db.use(people).audit());
     expect([total, listed, await states()]).toEqual([54, rows, READY]);
@@ -509,7 +509,7 @@ describe("store rule 237: declaring an index builds it", () => {
     await fill(3);
 
     await addLearner("n4", [people]);
-    await done(db.waitForVersion(people));
+    await done(db.waitForRelease());
 
     expect(await done(users.perCity.get("Oslo"))).toBe(3);
     expect(cluster.log.join()).not.toContain("raise the version");
@@ -608,7 +608,7 @@ describe("store rule 238: an index is dropped when no code that has it can come 
     await clock.advance(2000);
     expect(await states()).toEqual([]);
     await done(users.put("z", { email: "e0" }));
-    expect(await done(db.waitForVersion(people))).toBe(1);
+    expect(await done(db.waitForRelease())).toBe(1);
   });
 
   test("a higher version that has the index keeps it, also under another name", async () => {
@@ -665,7 +665,7 @@ describe("store rule 239: the limits of a declaration", () => {
     for (const name of names) expect(() => users.count(name), name).toThrow("reserved");
   });
 
-  test("the most indexes that a member accepts fit into the query of waitForVersion", async () => {
+  test("the most indexes that a member accepts fit into the query of waitForRelease", async () => {
     const eight = "abcdefgh".split("").reduce((all, name) => all.count(name), users);
     const machineOf = (count: number) =>
       defineMachine("m", {
@@ -677,7 +677,7 @@ describe("store rule 239: the limits of a declaration", () => {
 
     const { db } = await open([machineOf(34)]);
 
-    expect(await db.waitForVersion(machineOf(34))).toBe(0);
+    expect(await db.waitForRelease()).toBe(0);
   });
 
   test("the name of a field cannot raise the version of a machine", async () => {
@@ -686,7 +686,7 @@ describe("store rule 239: the limits of a declaration", () => {
     });
     const { db } = await open([odd]);
 
-    expect(await db.waitForVersion(odd)).toBe(0);
+    expect(await db.waitForRelease()).toBe(0);
     expect(await db.listIndexes()).toMatchObject([{ fields: [",odd=5,", "__proto__"] }]);
   });
 });

@@ -3,11 +3,9 @@
 import { afterEach, describe, expect, test } from "vitest";
 import { defineMachine, defineQueue, table } from "../../../../src/index.ts";
 import type { Machine, QueryTable } from "../../../../src/index.ts";
-import { partsOf } from "../../../../src/store/client/client.ts";
 import type { Client } from "../../../../src/store/client/client.ts";
 import type { StoreOptions } from "../../../../src/store/member/index.ts";
 import { encodeCommand } from "../../../../src/store/protocol/commands.ts";
-import type { Effects } from "../../../../src/store/protocol/machine-calls.ts";
 import type { CommandJobs } from "../../../../src/store/protocol/machines.ts";
 import { World } from "../../support/world.ts";
 
@@ -348,48 +346,11 @@ describe("versions", () => {
   test("a leader that does not know a call rejects it with its name (embedding rule 7)", async () => {
     const old = defineMachine("shop", {});
     const client = await start(() => ({ machines: [old] }));
-    const { id } = await world.cluster.leader();
 
-    const { add, count } = client.use(shop);
+    const { add, count } = client.use(shop, { timeoutMs: 500 });
 
-    for (const each of [add, count])
-      expect(String(await failure(each("n")))).toMatch(
-        new RegExp(`the leader ${id} does not know shop\\..* before the code that calls it`),
-      );
-    expect(String(await failure(call(client, untyped({ a: () => 1 }), "a")))).toContain(
-      'does not know the machine "odd"',
-    );
-  });
-
-  test("a leader follows a draft only if it is current and does what a command can do (embedding rule 7)", async () => {
-    const client = await start();
-    const put = { type: "put", key: "shop/counts/n", value: 5 } as const;
-    const valid: Effects = {
-      reads: [],
-      operations: [put],
-      outcome: { type: "returned", value: 5 },
-    };
-    const send = async (changes: Partial<Effects>, name = "new") => {
-      const target = { machine: "shop", name, arguments: ["n"], id: "i", canDraft: true };
-      const command = { type: "call", ...target, draft: { ...valid, ...changes } } as const;
-      const sent = partsOf(client).leases.calls.call(command, { timeoutMs: 500 });
-      return done(sent.then(({ result }) => JSON.stringify(result), String));
-    };
-
-    for (const stale of [
-      { reads: [{ key: "session" }] },
-      { reads: [{ key: "session", value: "closed" }] },
-      { entries: [{ key: "shop/#9/a" }] },
-      { by: { machine: "shop", version: 1 } },
-    ])
-      expect(await send(stale)).toContain("other writes change what it reads");
-    for (const odd of [{ ...put, lease: { id: 1 } }, { type: "get", key: "a" } as const])
-      expect(await send({ operations: [put, odd] })).toContain(`cannot make this ${odd.type}`);
-    expect(await send({ operations: [{ ...put, value: { json: "{" } }] })).toContain("JSON");
-
-    expect(await send({}, "add")).toContain('"value":1');
-    expect(await send({ reads: [{ key: put.key, value: 1 }] })).toContain('"value":5');
-    expect(await done(client.use(shop).count("n"))).toBe(5);
+    expect(String(await failure(add("n")))).toContain("no instance has the command shop.add");
+    expect(String(await failure(count("n")))).toContain("lacks the query shop.count");
   });
 
   test("members without the code have the same state, and redirect queries (embedding rule 7)", async () => {

@@ -51,7 +51,7 @@ afterEach(async () => void (await world.stop()));
 async function start(options: Parameters<typeof World.start>[0] = {}): Promise<Client> {
   world = await World.start(options, () => ({ machines: [shop] }));
   const client = world.client("n1");
-  await done(client.waitForVersion(shop));
+  await done(client.waitForRelease());
   await done(client.put("session", "open"));
   runs = [];
   return client;

@@ -69,7 +69,7 @@ const OF_LEADER = [
   "build-index",
   "drop-index",
   "effects",
-  "raise-versions",
+  "begin-release",
 ];
 const OF_OPERATORS: readonly RequestBody[] = [
   { type: "backup", part: 0 },
@@ -128,7 +128,7 @@ async function* visit(
   who: number,
   isCalm: boolean,
 ): AsyncGenerator<Step, Step | undefined> {
-  const { rng, ending, hasDrafts } = process;
+  const { rng, ending } = process;
   const caller = HOSTILE_CALLERS[who] as Caller;
   const scope = new Scope(process.clock);
   try {
@@ -142,7 +142,7 @@ async function* visit(
     for (let sent = 0; sent < REQUESTS; sent += 1) {
       if (sent % 20 === 0) leases = [lease, ...(await victims(process, send, caller, lease))];
       const workers = [{ lease, request: 21 }];
-      const material = { rng, leases, workers, names: NAMES, maxLength: 17_000, hasDrafts };
+      const material = { rng, leases, workers, names: NAMES, maxLength: 17_000 };
       const body = oddRequest(material, caller, session);
       const reply = await send(body);
       if (reply.type === "lost" && !isCalm) break;

@@ -33,8 +33,6 @@ export interface Material {
   readonly names: readonly string[];
   /** Maximum length of a text, and maximum number of nested arrays. At least 500. */
   readonly maxLength: number;
-  /** Whether calls of machines can have the fields for drafts. Default true. */
-  readonly hasDrafts?: boolean;
 }
 
 const commandRule = commandIn(commands);
@@ -107,7 +105,7 @@ function usual(material: Material, rule: Rule, path: string): unknown {
   if ("item" in parts)
     return Array.from({ length: rng.below(4) }, () => usual(material, parts.item, path));
   const type = "types" in parts ? { type: rng.pick(Object.keys(parts.types)) } : {};
-  const fields = fieldsOf(material, rule, type);
+  const fields = fieldsOf(rule, type);
   const values = fields.map(([name, each]) => [name, usual(material, each, `${path}.${name}`)]);
   return { ...type, ...Object.fromEntries(values) };
 }
@@ -131,7 +129,7 @@ function changed(material: Material, rule: Rule, path: string, value: unknown): 
       return value.toSpliced(at, 1, item);
     return Array.from({ length: Math.min(parts.max, 1024) + rng.below(2) }, () => item);
   }
-  const fields = fieldsOf(material, rule, value);
+  const fields = fieldsOf(rule, value);
   if (fields.length === 0) return value;
   const [name, each] = rng.pick(fields);
   return { ...value, [name]: changed(material, each, `${path}.${name}`, value[name]) };
@@ -174,10 +172,10 @@ function acceptedOne(rule: Rule, draw: () => unknown, attempts: number): unknown
   return attempts === 1 || accepts(rule, value) ? value : acceptedOne(rule, draw, attempts - 1);
 }
 
-function fieldsOf({ hasDrafts = true }: Material, { parts }: Rule, { type }: { type?: unknown }) {
+function fieldsOf({ parts }: Rule, { type }: { type?: unknown }) {
   if (parts === undefined || "item" in parts) return [];
   const all: Rules = "fields" in parts ? parts.fields : (parts.types[String(type)] ?? {});
-  return Object.entries(all).filter(([name]) => hasDrafts || !/draft/i.test(name));
+  return Object.entries(all);
 }
 
 function accepts(rule: Rule, value: unknown): boolean {

@@ -214,7 +214,7 @@ function write(each: Visit): Promise<Step> {
 async function read(each: Visit, expired?: string): Promise<void> {
   const { rng, hotel, options, clock } = each;
   const client = (rng.chance(600_000) ? each.embedded() : undefined) ?? each.store;
-  const way = rng.pick(["table", "table", "query", "query", "query", "list", "version"]);
+  const way = rng.pick(["table", "table", "query", "query", "query", "list"]);
   const others = [questionOf(rng, false), questionOf(rng, true)].slice(rng.below(3));
   const send = async (question: Question): Promise<readonly (Answer | null | undefined)[]> => {
     if (way === "table") return [await ask(client.table(hotel, "guests"), question, options)];
@@ -222,8 +222,7 @@ async function read(each: Visit, expired?: string): Promise<void> {
     if (question.range === undefined) return [await machine.get(question)];
     return await machine.ask([question, ...others], rng.below(20));
   };
-  if (way === "list" || way === "version")
-    return void (await attempt(each, way, () => look(each, way)));
+  if (way === "list") return void (await attempt(each, way, () => look(each)));
   let next: Question | undefined = questionOf(rng, expired !== undefined || rng.chance(600_000));
   for (let pages = 0; next !== undefined && pages < KEYS.length; pages += 1) {
     const questions: readonly [Question, ...Question[]] = [next, ...others];
@@ -249,18 +248,11 @@ async function read(each: Visit, expired?: string): Promise<void> {
 }
 
 /** Asks for the state of the indexes. */
-async function look({ store, hotel, options }: Visit, way: "list" | "version"): Promise<Step> {
-  if (way === "list") {
-    const listed = await store.listIndexes(options);
-    return claims(`finds ${JSON.stringify(listed)}`, (state) =>
-      deepEqual(listed, state.indexes.map(listingOf)),
-    );
-  }
-  const version = await store.waitForVersion(hotel, options);
-  return claims(`finds version ${version} with its indexes`, (then) => {
-    const ready = then.indexes.filter(({ state }) => state === "ready");
-    return version > (hotel.version ?? 0) || ready.length === INDEXES.length;
-  });
+async function look({ store, options }: Visit): Promise<Step> {
+  const listed = await store.listIndexes(options);
+  return claims(`finds ${JSON.stringify(listed)}`, (state) =>
+    deepEqual(listed, state.indexes.map(listingOf)),
+  );
 }
 
 /** L22: when the rows that stop a build are deleted, each index gets ready, or is dropped if only former versions have it. */
@@ -268,11 +260,10 @@ async function complete(process: Process): Promise<Step> {
   const { store, clock, timeoutMs } = process;
   const deadline = clock.now() + (2 * timeoutMs) / 3;
   const advance = async (): Promise<readonly IndexInfo[]> => {
-    const inForce = await store.waitForVersion(hotelOf(clock, []));
     const all = await store.listIndexes();
     for (const key of all.flatMap(({ obstacles }) => obstacles.slice(-1)))
       await store.delete(GUEST_PREFIX + key);
-    return all.filter(({ state, version }) => state !== "ready" || version < inForce);
+    return all.filter(({ state }) => state !== "ready");
   };
   for (; ; await pause(clock, 250)) {
     const left = await advance().catch(ignoreFault);

@@ -51,7 +51,7 @@ function withLedgers(schedule: Schedule): Schedule {
   const operations = schedule.operations.map((each) =>
     chosen.has(each) ? { ...each, type: "ledger" } : each,
   );
-  return { ...schedule, operations, ...(rng.chance(200_000) && { hasDrafts: true }) };
+  return { ...schedule, operations, ...(rng.chance(200_000) && { callsNewCode: true }) };
 }
 
 /** The step of one call. */
@@ -92,9 +92,14 @@ async function loseAnswers(process: Process, nextId: () => string): Promise<void
   const write = plainWrite(process, nextId(), 2000);
   const plan = { writes: [], addsJob: true, throws: "never" } as const;
   const commands = [CELLS, someCells(rng, [0, 1]), []].map((reads) =>
-    change(process, { id: nextId(), reads, ...plan }, 2000, process.hasDrafts ? "amend" : "change"),
+    change(
+      process,
+      { id: nextId(), reads, ...plan },
+      2000,
+      process.callsNewCode ? "amend" : "change",
+    ),
   );
-  clock.setTimer(rng.between(1, process.hasDrafts ? 30 : 4), disconnect);
+  clock.setTimer(rng.between(1, process.callsNewCode ? 30 : 4), disconnect);
   await Promise.all([write, ...commands]);
 }
 
@@ -147,7 +152,7 @@ function command(process: Process, id: string, timeoutMs: number): Promise<CallS
     addsJob: rng.chance(200_000),
     throws: rng.pick(["never", "never", "never", "if taken", "always"] as const),
   };
-  const isNew = rng.chance(process.hasDrafts ? 700_000 : 150_000);
+  const isNew = rng.chance(process.callsNewCode ? 700_000 : 150_000);
   return change(process, plan, timeoutMs, isNew ? "amend" : "change");
 }
 

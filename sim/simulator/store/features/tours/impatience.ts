@@ -53,7 +53,6 @@ export const impatience: Tour = async ({ store, clock, rng }, name, signal) => {
   const waits: Readonly<Record<string, (options: CallOptions) => Promise<unknown>>> = {
     reached: (options) => cache.reached(2 ** 50, options),
     result: (options) => queue.result(id, options),
-    waitForVersion: (options) => store.waitForVersion({ ...shop, version: 9 }, options),
   };
   for (const [method, wait] of Object.entries(waits)) {
     await failureOf(method, wait({ timeoutMs: 30 }), "RAFT_TIMEOUT");

@@ -1,14 +1,6 @@
 /**
- * Runs a query or a command on the caller's own member if the leader lacks it. With `embed`, a machine is deployed together with its callers,
- * so during a deployment that member has the new code before the leader has it. It is often a learner, so it cannot become the leader.
- *
- * A query is a linearizable read, which satisfies each consistency. A command takes three steps:
- *
- * 1. The leader answers the call with "not-yet", and the reason "draft".
- * 2. The own member runs the command without any effect, and returns its reads and writes as a draft.
- * 3. The client makes a new call with the draft. The leader proposes the writes if it reads the same values, and otherwise answers as in 1.
- *
- * Each answer passes the log, and the session keeps it. So no copy of a call can take effect after the client has made the next call.
+ * Runs a query on the caller's own member if the release in force lacks it. With `embed`, a machine is deployed together with its callers,
+ * so that member has the code. The query is a linearizable read, which satisfies each consistency.
  */
 
 import { queryBytes } from "../../raft/client/calls.ts";
@@ -20,19 +12,10 @@ import { isRaftError, rejection } from "../../raft/errors.ts";
 import type { DoneResponse } from "../../raft/protocol/responses.ts";
 import { statusFrom } from "../../raft/protocol/status.ts";
 import { Scope } from "../../raft/util/scope.ts";
-import { notYetIn } from "../protocol/machine-calls.ts";
-import type { CallAnswer } from "../protocol/machine-calls.ts";
-import type { MachineCalls, MachineCommand } from "./calls.ts";
-import { Turns } from "./turns.ts";
-import type { Place } from "./turns.ts";
 
-/** Maximum number of drafts that a call sends without a pause. */
-const MAX_DRAFTS = 4;
-
-export class NewCode implements MachineCalls {
+export class NewQueries {
   readonly #calls: Calls;
   readonly #address: string;
-  readonly #turns: Turns;
   /** The connection to the own member, once a call has needed it. The client's other calls must stay with the leader. */
   #connection: Promise<MemberConnection> | undefined;
 
@@ -40,66 +23,23 @@ export class NewCode implements MachineCalls {
   constructor(calls: Calls, address: string) {
     this.#calls = calls;
     this.#address = address;
-    this.#turns = new Turns(calls.settings.clock);
   }
 
   /** Like `Calls.read`. Rejects with the leader's refusal if the own member lacks the query, too, or cannot read. */
   read<Value>(query: unknown, accept: Accept<Value>, options?: ReadOptions): Promise<Value> {
     const startedAt = this.#calls.settings.clock.now();
     return this.#calls.read(query, accept, options).catch(async (refusal: unknown) => {
-      if (!isRaftError(refusal, "RAFT_INVALID_COMMAND")) throw refusal;
+      if (
+        !isRaftError(refusal, "RAFT_OTHER_RELEASE") &&
+        !isRaftError(refusal, "RAFT_INVALID_COMMAND")
+      )
+        throw refusal;
       const done = await this.#ask(query, options, startedAt).catch((error: unknown) => {
         throw isRaftError(error, "RAFT_NOT_LEADER") ? refusal : error;
       });
       if (done === undefined) throw refusal;
       return accept(done.index, done.value);
     });
-  }
-
-  /** If the result still asks for a draft, the caller repeats the call after a pause. */
-  readonly call: MachineCalls["call"] = async (command, options, send) => {
-    const { clock, timeoutMs } = this.#calls.settings;
-    const startedAt = clock.now();
-    let last = await send({ canDraft: true, ...command }, options);
-    const leftMs = () => Math.max(0, startedAt + (options?.timeoutMs ?? timeoutMs) - clock.now());
-    let place: Place | undefined;
-    try {
-      for (let drafts = 0; drafts < MAX_DRAFTS; drafts += 1) {
-        const { reason, key } = notYetIn(last.result) ?? {};
-        if (reason !== "draft") break;
-        // Calls that conflict on a key take turns. Otherwise they would read the same value again, and only one would succeed.
-        if (key !== undefined && key !== place?.key) {
-          this.#turns.leave(place);
-          place = this.#turns.join(key, options?.signal, leftMs());
-          await place.wait.ended();
-        }
-        const next = await this.#withDraft(command, options, startedAt);
-        const restMs = leftMs();
-        if (next === undefined || restMs < 1) break;
-        last = await send(next, { ...options, timeoutMs: restMs });
-      }
-      return last;
-    } finally {
-      this.#turns.leave(place);
-    }
-  };
-
-  /** Returns the command to send next, or `undefined` if the member cannot make a draft now. */
-  async #withDraft(command: MachineCommand, options: CallOptions | undefined, startedAt: number) {
-    const { machine, name, id: draftFor } = command;
-    const query = { type: "call", machine, name, arguments: command.arguments, draftFor };
-    try {
-      const done = await this.#ask(query, options, startedAt);
-      if (done === undefined) return undefined;
-      const { draft, outcome } = done.value as Required<CallAnswer>;
-      return { ...command, canDraft: true, draft: { ...draft, outcome } };
-    } catch (error) {
-      if (!isRaftError(error) || this.#calls.closing.aborted || options?.signal?.aborted)
-        throw error;
-      // The member lacks the command, or the arguments do not fit into a query. The leader's refusal also ends the attempt of a job.
-      if (error.code === "RAFT_INVALID_COMMAND" || error.code === "RAFT_TOO_LARGE") return command;
-      return undefined;
-    }
   }
 
   /** Like `#send`, within the limits of a call. */

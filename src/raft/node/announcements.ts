@@ -1,0 +1,114 @@
+/** Carries the announcement of each member's state machine to the leader, and the leader's answers back. See `Announcer`. */
+
+import { nameOf } from "../core/founding.ts";
+import { isVoter, membersOf } from "../core/membership.ts";
+import type { Progress } from "../core/progress.ts";
+import { configurationOf } from "../core/state.ts";
+import type { Leadership, RaftState } from "../core/state.ts";
+import { successorOf } from "../core/transfer.ts";
+import type { NodeId } from "../core/types.ts";
+import type { LedMember, LedMembers, VoteAdvice } from "../interfaces/state-machine.ts";
+import type { Announcement } from "../interfaces/transport.ts";
+import type { NodeContext } from "./context.ts";
+import { ABSENT_AFTER } from "./members/plan.ts";
+
+/**
+ * Number of election timeouts between two repetitions of an announcement, and between two transfers to the same voter. A failed transfer
+ * blocks writes for one election timeout.
+ */
+const REPEAT_AFTER = 4;
+
+export class Announcements {
+  /** The last advice of the state machine while this member led. */
+  advice: VoteAdvice = { needed: [], held: [] };
+  readonly #context: NodeContext;
+  readonly #state: Readonly<RaftState>;
+  #sent = { term: 0, text: "", firstAt: 0, nextAt: 0 };
+  /** What each member has announced in this leadership, and when it was last asked to take over. */
+  readonly #texts = new WeakMap<Progress, string>();
+  readonly #askedAt = new WeakMap<Progress, number>();
+  #listedAt = 0;
+
+  constructor(context: NodeContext, state: Readonly<RaftState>) {
+    this.#context = context;
+    this.#state = state;
+  }
+
+  /** See `Announcer.waitingFor`. */
+  get waitingFor(): string | undefined {
+    return this.#context.stateMachine.announcer?.waitingFor;
+  }
+
+  /** Sends the announcement if it or the leader has changed. Repeats it with growing pauses, because messages can be lost. */
+  onTurn(): void {
+    const text = this.#context.stateMachine.announcer?.announcement;
+    const { leader: to, currentTerm: term, now, options } = this.#state;
+    if (text === undefined || to === undefined || to === options.id) return;
+    if (term !== this.#sent.term || text !== this.#sent.text)
+      this.#sent = { term, text, firstAt: now, nextAt: now };
+    if (now < this.#sent.nextAt) return;
+    const pauseMs = Math.min(now - this.#sent.firstAt, REPEAT_AFTER * options.electionTimeoutMs);
+    this.#sent.nextAt = now + options.heartbeatIntervalMs + pauseMs;
+    this.#context.transport.send({ type: "Announcement", from: options.id, to, text });
+  }
+
+  receive({ type, from, text }: Announcement): void {
+    const { stateMachine, logger } = this.#context;
+    const peer = this.#state.leadership?.progress.get(from);
+    if (type === "Announcement" && peer !== undefined) this.#texts.set(peer, text);
+    if (type === "AnnouncementResponse" && from === this.#state.leader)
+      stateMachine.announcer?.onAnswer(text, logger);
+  }
+
+  /** Implements `LedCluster.members`. */
+  membersOf(leadership: Leadership): LedMembers | undefined {
+    const { stateMachine, transport } = this.#context;
+    const { now, options } = this.#state;
+    if (stateMachine.announcer === undefined) return undefined;
+    const configuration = configurationOf(this.#state);
+    // Silence counts until the previous call. After a pause of this leader, all members would otherwise seem silent.
+    const silentBefore = this.#listedAt - ABSENT_AFTER * options.electionTimeoutMs;
+    this.#listedAt = now;
+    const all = membersOf(configuration).map(({ id }): LedMember => {
+      const [isSelf, peer] = [id === options.id, leadership.progress.get(id)];
+      const heardAt = isSelf ? now : (peer?.heardAt ?? -Infinity);
+      const isFit = now - heardAt < options.electionTimeoutMs && peer?.health.isUnfit !== true;
+      return {
+        id,
+        name: nameOf(id),
+        announcement: isSelf ? stateMachine.announcer?.announcement : peer && this.#texts.get(peer),
+        isSilent: Math.max(heardAt, leadership.startedAt) < silentBefore,
+        canLead: isFit && isVoter(configuration, id),
+        answer: (text) => {
+          const answer = { type: "AnnouncementResponse", from: options.id, to: id, text } as const;
+          if (isSelf) this.receive(answer);
+          else transport.send(answer);
+        },
+      };
+    });
+    return {
+      all,
+      advise: (advice) => void (this.advice = advice),
+      handOver: (to) =>
+        this.#handOver(
+          leadership,
+          to.flatMap((each) => (each.canLead ? each.id : [])),
+        ),
+    };
+  }
+
+  #handOver(leadership: Leadership, ids: readonly NodeId[]): string | undefined {
+    const { now, options } = this.#state;
+    const isDue = (peer: Progress): boolean =>
+      now >= (this.#askedAt.get(peer) ?? -Infinity) + REPEAT_AFTER * options.electionTimeoutMs;
+    const best = successorOf(
+      this.#state,
+      leadership,
+      (peer) => ids.includes(peer.id) && isDue(peer),
+    );
+    if (best === undefined || leadership.transfer !== undefined) return undefined;
+    this.#askedAt.set(best, now);
+    this.#context.report({ type: "transfer", target: best.id });
+    return nameOf(best.id);
+  }
+}

@@ -1,0 +1,100 @@
+/**
+ * Says which release should be in force: a pure function of what the leader sees. Safety does not depend on it, because `apply` refuses the
+ * effects of every other release.
+ *
+ * Simpler designs fail:
+ *
+ * - If each leader runs its own code, a new command `freeze` is acknowledged, and then an old `withdraw` ignores it.
+ * - If a number must rise, the rollback button of a platform stops the service.
+ * - If a simple majority decides, new commands fail for half of a rollout, and one restart tips blue-green into a migration.
+ */
+
+import { isDeepStrictEqual } from "node:util";
+import { missingIn, newMigrationsIn } from "../../protocol/releases.ts";
+import type { Release, ReleaseRecord } from "../../protocol/releases.ts";
+
+/** Time in milliseconds for which a release that fell silent cannot return through its new commands. It may be in a crash loop. */
+const DISTRUST_MS = 600_000;
+
+/** A member that has machines, or may have some. */
+export interface Instance {
+  /** `undefined` if it has not told this leader. */
+  readonly release: Release | undefined;
+  readonly isReady: boolean;
+  readonly isSilent: boolean;
+}
+
+export interface View extends ReleaseRecord {
+  /** Cluster time in milliseconds. */
+  readonly time: number;
+  readonly instances: readonly Instance[];
+  /** The commands that were called just now, and that the release in force lacks. */
+  readonly called: readonly string[];
+  /** The id of the release that an operator has just promoted. */
+  readonly promoted: string | undefined;
+  /** Whether the instances of the release in force have been unable to lead for a long time. */
+  readonly isStuck: boolean;
+}
+
+/** A release that may follow the one in force. `why` is a text for operators. */
+export interface Successor {
+  readonly release: Release;
+  readonly why: string;
+  readonly isLost?: boolean;
+}
+
+/** Returns the releases that should follow the one in force, the best one first. The list is usually empty. */
+export function successorsIn(view: View): readonly Successor[] {
+  const { inForce, begun, instances } = view;
+  const ready = instances.flatMap((each) => (each.isReady && !each.isSilent && each.release) || []);
+  const countOf = ({ id }: Release): number => ready.filter((each) => each.id === id).length;
+  const migrates = (release: Release): boolean => newMigrationsIn(release, begun).length > 0;
+  const others = [...new Map(ready.map((each) => [each.id, each])).values()]
+    .filter(({ id, tables }) => id !== inForce?.id && missingIn(tables, begun) === undefined)
+    .toSorted((a, b) => countOf(b) - countOf(a) || Number(migrates(a)) - Number(migrates(b)));
+  const holders = instances.filter(({ release }) => !release || release.id === inForce?.id);
+  if (inForce === undefined || holders.every(({ isSilent }) => isSilent)) {
+    const why = inForce ? `no instance of ${inForce.id} responds` : "it is the first one";
+    // A migration cannot be taken back, so it is never the second choice.
+    const fit = others.filter((each, at) => at === 0 || !migrates(each));
+    return fit.map((release) => ({ release, why, isLost: holders.length > 0 }));
+  }
+  // Starting instances have no say yet, unless they speak for the release in force: a restart must not tip the balance.
+  const total = instances.filter((each) => each.isReady || each.isSilent || holders.includes(each));
+  return others.flatMap((release): Successor | [] => {
+    const why = reasonFor(release, inForce, countOf(release) / total.length, view);
+    if (why !== undefined) return { release, why };
+    if (!view.isStuck || migrates(release)) return [];
+    return { release, why: `no instance of ${inForce.id} can lead`, isLost: true };
+  });
+}
+
+/** Returns whether `release` has all commands of `base` and at least one more, and the same migrations for the tables of `base`. */
+export function isExtension(release: Release, base: Release): boolean {
+  const commands = new Set(release.commands);
+  const migrations = new Map(release.tables.map((each) => [each.prefix, each.migrations]));
+  return (
+    commands.size > base.commands.length &&
+    base.commands.every((name) => commands.has(name)) &&
+    base.tables.every((each) =>
+      isDeepStrictEqual(migrations.get(each.prefix) ?? each.migrations, each.migrations),
+    )
+  );
+}
+
+function reasonFor(
+  release: Release,
+  inForce: Release,
+  share: number,
+  view: View,
+): string | undefined {
+  const { called, promoted, lost, time } = view;
+  if (release.id === promoted && share >= 1 / 2) return "an operator has promoted it";
+  // The remaining instances may still call a command that this release has removed.
+  if (share >= 2 / 3 && !isExtension(inForce, release))
+    return "two thirds of the instances have it";
+  const command = called.find((name) => release.commands.includes(name));
+  const isDistrusted = release.id === lost?.id && time < lost.time + DISTRUST_MS;
+  if (command === undefined || isDistrusted || !isExtension(release, inForce)) return undefined;
+  return `its new command ${command.replace("/", ".")} was called. It now runs all commands, until its instances stop`;
+}

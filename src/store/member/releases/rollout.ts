@@ -1,0 +1,252 @@
+/**
+ * Carries out `plan.ts` on the leader. It lets starting instances pass, brings the next release into force as soon as one of its instances
+ * has a vote, and hands over if its own code is not in force.
+ */
+
+import { rejection } from "../../../raft/errors.ts";
+import type { RaftError } from "../../../raft/errors.ts";
+import type { LedCluster, LedMember } from "../../../raft/interfaces/state-machine.ts";
+import { Notifier } from "../../../raft/interfaces/waiting.ts";
+import type { Wait } from "../../../raft/interfaces/waiting.ts";
+import type { StoreCommand } from "../../protocol/commands.ts";
+import { labelOf } from "../../protocol/indexes.ts";
+import { notYet } from "../../protocol/machine-calls.ts";
+import type { NotYet } from "../../protocol/machine-calls.ts";
+import { callName, missingIn } from "../../protocol/releases.ts";
+import type { AnswerOfReleases, Release, ReleaseInfo } from "../../protocol/releases.ts";
+import { indexIn } from "../../state/indexes.ts";
+import type { Index } from "../../state/indexes.ts";
+import type { StoreMachine } from "../state-machine.ts";
+import { announcementIn } from "./own-release.ts";
+import type { Announcement, OwnRelease, Verdict } from "./own-release.ts";
+import { isExtension, successorsIn } from "./plan.ts";
+import type { Instance } from "./plan.ts";
+
+/** Time in milliseconds for which the call of a new command, or the decision of an operator, counts. */
+const WISH_MS = 10_000;
+
+/** Time in milliseconds after which a release whose instances cannot take over the leadership is replaced. */
+const STUCK_MS = 8000;
+
+/** An instance as this leader knows it. */
+export interface KnownInstance extends Instance {
+  readonly member: LedMember;
+  readonly announced: Announcement | undefined;
+  /** The reasons why it is held. */
+  readonly findings: readonly string[];
+}
+
+export class Rollout {
+  readonly own: OwnRelease;
+  /** The instances at the last call of `commandDue`. `undefined` before the first call of a leadership. */
+  instances: readonly KnownInstance[] | undefined;
+  readonly #state: Pick<StoreMachine, "releases" | "indexes">;
+  readonly #notifier = new Notifier();
+  /** The state at the time of `instances`. Waiting queries only look at this, so that they need no other wake-up. */
+  #seen: { readonly inForce?: Release | undefined; readonly indexes: readonly Index[] } = {
+    indexes: [],
+  };
+  #term = 0;
+  #time = 0;
+  /** The last cluster time at which this leader could run commands, or had just been elected. */
+  #servedAt = 0;
+  /** When each command was last called that only other releases have. */
+  readonly #calledAt = new Map<string, number>();
+  #promoted: { readonly id: string; readonly time: number } | undefined;
+
+  constructor(own: OwnRelease, state: Pick<StoreMachine, "releases" | "indexes">) {
+    this.own = own;
+    this.#state = state;
+  }
+
+  get record() {
+    return this.#state.releases.record;
+  }
+
+  /** Whether this member may run commands. */
+  get isInForce(): boolean {
+    return this.own.isReady && this.own.release?.id === this.record.inForce?.id;
+  }
+
+  /** Returns the outcome of a call that must wait for a leader with the release in force. */
+  get waiting(): NotYet {
+    const why = this.own.waitingFor ?? `it ${this.describe() ?? "is starting"}`;
+    return notYet("release", `the leader cannot run the call, because ${why}`);
+  }
+
+  /** Notes the call of a command that the release in force lacks. Returns an error if waiting is pointless. */
+  onUnknownCommand(call: StoreCommand<"call" | "finish-call">): NotYet | RaftError {
+    const [name, { inForce }] = [callName(call), this.record];
+    const other = this.instances?.find(({ release }) => release?.commands.includes(name))?.release;
+    const label = `${call.machine}.${call.name}`;
+    if (other === undefined) {
+      const text = `no instance has the command ${label}: pass its machine to the members in the option machines`;
+      // The member of the caller may not have announced itself yet.
+      const mayCome = call.isUntyped !== true && (inForce ?? this.instances?.[0]) !== undefined;
+      return mayCome || !this.instances
+        ? notYet("release", text)
+        : rejection("RAFT_INVALID_COMMAND", text);
+    }
+    this.#calledAt.set(name, this.#time);
+    const text = `${label} belongs to the release ${other.id}, but ${inForce?.id ?? "none"} is in force`;
+    return notYet("release", `${text}: go on with the rollout, or see "quorate release"`);
+  }
+
+  onDecision({ action, id }: StoreCommand<"steer-release">): void {
+    if (action === "promote") this.#promoted = { id, time: this.#time };
+  }
+
+  /** Must be called when this member no longer leads. */
+  onStepDown(): void {
+    this.instances = undefined;
+    this.#notifier.notify("");
+  }
+
+  /** Describes the own release for an operator, unless it is in force. */
+  describe(): string | undefined {
+    const [own, inForce] = [this.own.release?.id, this.record.inForce?.id];
+    if (own === inForce || inForce === undefined) return undefined;
+    return `has ${own ? `the release ${own}` : "no machines"}, while ${inForce} is in force`;
+  }
+
+  /** Returns the command that brings another release into force, if one is due. */
+  commandDue({ term, time, members, logger, hurry }: LedCluster): StoreCommand | undefined {
+    if (members === undefined) return undefined;
+    if (term !== this.#term || this.isInForce) this.#servedAt = time;
+    // A member also applies old decisions, for example after a restart.
+    if (term !== this.#term) this.#promoted = undefined;
+    [this.#term, this.#time] = [term, time];
+    for (const [name, at] of this.#calledAt)
+      if (time > at + WISH_MS || this.record.inForce?.commands.includes(name))
+        this.#calledAt.delete(name);
+    const instances = (this.instances = members.all.flatMap((each) => this.#instanceOf(each)));
+    this.#seen = { inForce: this.record.inForce, indexes: this.#state.indexes.all };
+    this.#notifier.notify("");
+    const successors = successorsIn({
+      ...this.record,
+      time,
+      instances,
+      called: [...this.#calledAt.keys()],
+      promoted:
+        this.#promoted && time <= this.#promoted.time + WISH_MS ? this.#promoted.id : undefined,
+      isStuck: time > this.#servedAt + STUCK_MS,
+    });
+    const { inForce } = this.record;
+    const membersWith = (wanted: Release | undefined): LedMember[] =>
+      instances.flatMap(({ member, release, isReady }) =>
+        isReady && release?.id === wanted?.id ? member : [],
+      );
+    members.advise({
+      needed: membersWith(successors[0]?.release ?? inForce),
+      held: instances.flatMap(({ member, findings }) => (findings.length > 0 ? member : [])),
+    });
+    const next = successors.find(({ release }) =>
+      membersWith(release).some((each) => each.canLead),
+    );
+    if (next !== undefined) {
+      logger?.info(`the release ${next.release.id} comes into force, because ${next.why}`);
+      this.#servedAt = time;
+      hurry?.();
+      return {
+        type: "begin-release",
+        release: next.release,
+        after: inForce?.id,
+        isLost: next.isLost,
+      };
+    }
+    const successor = this.isInForce ? undefined : members.handOver(membersWith(inForce));
+    if (successor !== undefined)
+      logger?.info(
+        `hands over to ${successor}, because this member ${this.describe() ?? "is not ready"}`,
+      );
+    return undefined;
+  }
+
+  /** Answers the query `releases`. */
+  answer(waitFor: string | undefined): AnswerOfReleases | Wait {
+    const [{ instances }, { inForce }] = [this, this.record];
+    if (instances === undefined || (waitFor !== undefined && !this.#hasArrived(instances, waitFor)))
+      return this.#notifier.wait("");
+    const all = [inForce, ...instances.map(({ release }) => release)].filter(
+      (each) => each !== undefined,
+    );
+    const releases = [...new Map(all.map((each) => [each.id, each])).values()].map(
+      (release): ReleaseInfo => ({
+        id: release.id,
+        isInForce: release.id === inForce?.id,
+        machines: release.machines,
+        changes: changesBetween(inForce ?? release, release),
+        instances: instances
+          .filter((each) => each.release?.id === release.id)
+          .map((each) => ({ id: each.member.name, state: stateOf(each), findings: each.findings })),
+      }),
+    );
+    return { type: "releases", releases };
+  }
+
+  #hasArrived(instances: readonly KnownInstance[], name: string): boolean {
+    const { inForce, indexes } = this.#seen;
+    const meant = instances.filter((each) => (name ? each.member.name === name : !each.isSilent));
+    return meant.every(
+      ({ release, isReady }) =>
+        isReady &&
+        release !== undefined &&
+        inForce !== undefined &&
+        (release.id === inForce.id || isExtension(inForce, release)) &&
+        release.indexes.every((each) => indexIn(indexes, each)?.state === "ready"),
+    );
+  }
+
+  /** Returns a member as an instance, unless it has no machines. Tells a starting one whether it may say ready. */
+  #instanceOf(member: LedMember): KnownInstance | [] {
+    const { announcement: text, isSilent } = member;
+    const former = this.instances?.find((each) => each.member.announcement === text);
+    const announced = text === undefined ? undefined : (former?.announced ?? announcementIn(text));
+    const { release, isReady = false, run = 0 } = announced ?? {};
+    if (announced !== undefined && release === undefined) return [];
+    const instance = { member, announced, release, isReady, isSilent, findings: [] };
+    if (release === undefined || isReady || isSilent) return instance;
+    const findings = this.#findingsFor(release);
+    member.answer(JSON.stringify({ run, findings } satisfies Verdict));
+    return { ...instance, findings };
+  }
+
+  #findingsFor({ tables }: Release): readonly string[] {
+    const missing = missingIn(tables, this.record.begun);
+    if (missing === undefined) return [];
+    const text = `the table ${tableName(missing.prefix)} lacks the migration "${missing.name}", which has changed its rows`;
+    return [`${text}: keep that migration, and append one that reverses it`];
+  }
+}
+
+function stateOf({ isSilent, isReady, findings }: KnownInstance) {
+  if (isSilent || isReady) return isSilent ? "silent" : "ready";
+  return findings.length > 0 ? "held" : "starting";
+}
+
+function changesBetween(before: Release, after: Release): readonly string[] {
+  const [former, next] = [partsOf(before), partsOf(after)];
+  return [
+    ...[...next].filter((part) => !former.has(part)).map((part) => `adds the ${part}`),
+    ...[...former].filter((part) => !next.has(part)).map((part) => `lacks the ${part}`),
+  ];
+}
+
+function partsOf({ commands, queries, tables, indexes }: Release): ReadonlySet<string> {
+  return new Set([
+    ...commands.map((name) => `command ${name.replace("/", ".")}`),
+    ...queries.map((name) => `query ${name.replace("/", ".")}`),
+    ...tables.flatMap(({ prefix, migrations }) => [
+      `table ${tableName(prefix)}`,
+      ...migrations.map((name) => `migration "${name}" of ${tableName(prefix)}`),
+    ]),
+    ...indexes.map(
+      (each) =>
+        `${each.kind.replace("unique", "$& index")} ${labelOf(each)} (${each.fields.join(", ")})`,
+    ),
+  ]);
+}
+
+function tableName(prefix: string): string {
+  return prefix.slice(0, -1).replace("/", ".");
+}

@@ -1,0 +1,166 @@
+/**
+ * A release describes the code of an instance: the names of its commands, queries, tables and migrations, its indexes and its versions.
+ * One release is in force, and only it runs commands. `member/releases/plan.ts` says which one.
+ *
+ * Schemas and the bodies of functions are no part of it. Schema libraries cannot describe all of a schema, and a bundler changes the text
+ * of a function without changing its meaning.
+ */
+
+import { createHash } from "node:crypto";
+import { anyText, arrayOf, fields } from "../../raft/codec/rules.ts";
+import type { Accepted } from "../../raft/codec/rules.ts";
+import type { LogIndex } from "../../raft/core/types.ts";
+import { oneOf, optional, trueOrFalse } from "../../raft/util/check-options.ts";
+import { command, OF_LEADER, resultOf } from "./declarations.ts";
+import { declarationsRule, nameRule } from "./indexes.ts";
+import { indexesOf, prefixOfTable } from "./machines.ts";
+import type { Machine } from "./machines.ts";
+import type { Bare } from "./results.ts";
+import { textUpTo } from "./values.ts";
+
+export const releaseIdRule = textUpTo(16);
+
+export const releaseRule = fields({
+  /** The beginning of a hash of all other fields. */
+  id: releaseIdRule,
+  machines: arrayOf(fields({ name: nameRule, version: anyText })),
+  /** The names have the form of `callName`. */
+  commands: arrayOf(anyText),
+  queries: arrayOf(anyText),
+  tables: arrayOf(fields({ prefix: anyText, migrations: arrayOf(anyText) })),
+  indexes: declarationsRule,
+});
+
+export type Release = Accepted<typeof releaseRule>;
+
+/** A migration that has begun at the log index `index`, in the table with this prefix. */
+export interface BegunMigration {
+  readonly prefix: string;
+  readonly name: string;
+  readonly index: LogIndex;
+}
+
+/** What the replicated state knows about releases. */
+export interface ReleaseRecord {
+  readonly inForce?: Release | undefined;
+  /** Oldest first. */
+  readonly begun: readonly BegunMigration[];
+  /** The last release whose instances fell silent while it was in force, and the cluster time of its end. */
+  readonly lost?: { readonly id: string; readonly time: number } | undefined;
+}
+
+/**
+ * A pseudo key for the `ReleaseRecord` as JSON. A client uses it to read the record from the member in its process, and on the `Board` that
+ * both share. It cannot collide with a real key, because real keys are never empty.
+ */
+export const RELEASE_KEY = "";
+
+export const releaseCommands = {
+  /**
+   * Brings a release into force, with its indexes and its new migrations. Has no effect unless the release `after` is in force, or if the
+   * release lacks a migration that has begun. `isLost` says that the instances of `after` have fallen silent.
+   */
+  "begin-release": command({
+    fields: { release: releaseRule, after: optional(releaseIdRule), isLost: optional(trueOrFalse) },
+    ...OF_LEADER,
+    writes: () => [{ type: "delete", key: RELEASE_KEY }],
+    result: resultOf<Bare<"ok">>(),
+    whenDiskIsFull: "accept",
+  }),
+  /** Passes the decision of an operator to the present leader. It does not change the state. */
+  "steer-release": command({
+    fields: { action: oneOf("promote", "accept"), id: releaseIdRule },
+    ...OF_LEADER,
+    role: { operatorTo: "promote or accept a release" },
+    result: resultOf<Bare<"ok">>(),
+    whenDiskIsFull: "accept",
+  }),
+};
+
+export const releaseQueries = {
+  /** Asks the leader for the releases. With `waitFor`, waits for that of the instance with this name, or of all instances if it is empty. */
+  releases: { waitFor: optional(textUpTo(256)) },
+};
+
+/** A release that is in force, or that an instance has. */
+export interface ReleaseInfo {
+  /** A hash of the names in the code, of its indexes and of its versions. */
+  readonly id: string;
+  readonly isInForce: boolean;
+  /** The `version` of a machine is `""` if it declares none. */
+  readonly machines: readonly { readonly name: string; readonly version: string }[];
+  /** The differences to the release in force, such as `"adds the command shop.refund"`. */
+  readonly changes: readonly string[];
+  readonly instances: readonly {
+    readonly id: string;
+    /** A `"held"` instance does not say ready, because of its `findings`. */
+    readonly state: "starting" | "held" | "ready" | "silent";
+    readonly findings: readonly string[];
+  }[];
+}
+
+export interface AnswerOfReleases {
+  readonly type: "releases";
+  readonly releases: readonly ReleaseInfo[];
+}
+
+/** Returns the release of some machines. The order of their declarations does not count, except for that of migrations. */
+export function releaseOf(machines: readonly Machine[]): Release {
+  const listOf = <Item>(itemsOf: (machine: Machine) => readonly Item[]): Item[] =>
+    machines.flatMap(itemsOf).toSorted((a, b) => (JSON.stringify(a) < JSON.stringify(b) ? -1 : 1));
+  const callsOf = (kind: "commands" | "queries"): string[] =>
+    listOf((each) => Object.keys(each[kind]).map((name) => callName({ machine: each.name, name })));
+  const parts = {
+    machines: listOf(({ name, version = "" }) => [{ name, version }]),
+    commands: callsOf("commands"),
+    queries: callsOf("queries"),
+    tables: listOf(tablesOf),
+    indexes: listOf(indexesOf),
+  };
+  const id = createHash("sha256").update(JSON.stringify(parts)).digest("hex").slice(0, 12);
+  return { id, ...parts };
+}
+
+/** Joins the names of a machine and of a command or a query. Both can contain dots. */
+export function callName(call: { readonly machine: string; readonly name: string }): string {
+  return `${call.machine}/${call.name}`;
+}
+
+/** Returns the first migration that has begun, but that its table lacks or has at another position. */
+export function missingIn(
+  tables: Release["tables"],
+  begun: readonly BegunMigration[],
+): BegunMigration | undefined {
+  return tables.flatMap(({ prefix, migrations }) =>
+    begun
+      .filter((each) => each.prefix === prefix)
+      .filter(({ name }, at) => name !== migrations[at]),
+  )[0];
+}
+
+/** Returns the migrations of a release that have not begun. */
+export function newMigrationsIn({ tables }: Release, begun: readonly BegunMigration[]) {
+  return tables.flatMap(({ prefix, migrations }) => {
+    const { length } = begun.filter((each) => each.prefix === prefix);
+    return migrations.slice(length).map((name) => ({ prefix, name }));
+  });
+}
+
+/** Returns whether this code may answer a query: it can read all rows, and the release in force has no other version of the query. */
+export function mayAnswer(
+  { inForce, begun }: ReleaseRecord,
+  machine: Machine,
+  name: string,
+): boolean {
+  if (begun.length > 0 && missingIn(tablesOf(machine), begun) !== undefined) return false;
+  const { version = "" } = inForce?.machines.find((each) => each.name === machine.name) ?? {};
+  if (version === (machine.version ?? "")) return true;
+  return inForce?.queries.includes(callName({ machine: machine.name, name })) === false;
+}
+
+function tablesOf(machine: Machine): Release["tables"] {
+  return Object.entries(machine.tables).map(([name, { migrations }]) => ({
+    prefix: prefixOfTable(machine, name),
+    migrations: migrations.map((each) => each.name),
+  }));
+}

@@ -1,0 +1,57 @@
+/** Real members with a simulated network and clock, whose machines a test replaces. */
+
+import { onTestFinished } from "vitest";
+import type { Machine } from "../../../src/index.ts";
+import { MemoryDisk } from "../../../src/raft/storage/memory.ts";
+import { Client } from "../../../src/store/client/client.ts";
+import { kvStore } from "../../../src/store/member/kv-store.ts";
+import { Cluster } from "../../support/cluster.ts";
+import type { JournalOptions } from "../../support/cluster.ts";
+import { seededRandom } from "../../support/random.ts";
+
+/** Starts members with these machines. */
+export async function start(machines: readonly Machine[], { size = 3 } = {}) {
+  /** The types of messages that never arrive. */
+  const lost = new Set<string>();
+  const cluster = Cluster.prepare({ size, policy: ({ type }) => (lost.has(type) ? [] : [2]) });
+  const { clock, network } = cluster;
+  const optionsOf = (own: readonly Machine[]) =>
+    kvStore({ clock, machines: own, runCommands: (run) => run() }) as unknown as JournalOptions;
+  for (const id of cluster.ids) await cluster.boot(id, undefined, optionsOf(machines));
+  const clients: Client[] = [];
+  const connect = (id: string): Client => {
+    const link = network.clientLink(`client ${clients.length}`);
+    const client = Client.connect({
+      endpoints: [`${id}:1`],
+      link,
+      clock,
+      random: seededRandom(1),
+    });
+    clients.push(client);
+    return client;
+  };
+  onTestFinished(async () => {
+    for (const client of clients) await clock.settle(client.close());
+    await cluster.stop();
+  });
+  const db = connect("n1");
+  const done = <Value>(call: Promise<Value>) => clock.settle(call);
+  const failure = (call: Promise<unknown>) => done(call.catch((error: unknown) => error));
+  const deploy = async (id: string, own: readonly Machine[], downMs = 0): Promise<void> => {
+    if (cluster.server(id).isUp) await cluster.shutDown(id);
+    await clock.advance(downMs);
+    await cluster.boot(id, undefined, optionsOf(own));
+    await clock.advance(1000);
+  };
+  const lead = async (id: string): Promise<void> => {
+    await failure((await cluster.leader()).transferLeadership(id));
+  };
+  const join = async (id: string, own: readonly Machine[], learner: boolean): Promise<void> => {
+    const place = { members: undefined, join: ["n1:1"], address: `${id}:1` };
+    await cluster.boot(id, new MemoryDisk(), { ...optionsOf(own), ...place });
+    await done(db.changeMembers({ add: [{ id, address: `${id}:1`, learner }] }));
+  };
+  /** Returns the version of the first machine of the release in force. */
+  const inForce = async () => Number((await done(db.listReleases()))[0]?.machines[0]?.version);
+  return { cluster, clock, db, connect, done, failure, deploy, lead, join, inForce, lost };
+}
