@@ -134,18 +134,18 @@ async function endJobs(client: Client): Promise<void> {
 }
 
 /** Sends the commands that a client sends only at certain moments, or never. */
-/** Leaves an index, a count, and a unique index whose build has stopped. */
+/** Leaves an index, a count, and a unique index with a duplicate. */
 async function buildIndexes(client: Client, propose: Propose): Promise<void> {
   const user = { email: "ann@example.com", city: "Oslo", since: new Date(0), age: 30, isNew: true };
   for (const id of ["ann", "bob"]) await client.put(`people/users/${id}`, user);
-  const table = { machine: "people", table: "users", version: 0 };
-  const others = [
+  const table = { machine: "people", table: "users", isEnforced: true, awaitsMigration: false };
+  const indexes = [
     { ...table, name: "byCity", kind: "index", fields: ["city"] },
     { ...table, name: "perAge", kind: "count", fields: ["age", "since", "isNew"] },
     { ...table, name: "byEmail", kind: "unique", fields: ["email"] },
     { ...table, name: "dropped", kind: "count", fields: [] },
   ] as const;
-  await propose({ type: "declare-indexes", own: [], others });
+  await propose({ type: "declare-indexes", indexes, release });
   for (const number of [1, 2, 3]) await propose({ type: "build-index", id: `people/#${number}/` });
   await propose({ type: "drop-index", id: "people/#4/" });
   await client.put(`people/${table.table}/visitor`, {}, { ttlMs: YEAR_MS });

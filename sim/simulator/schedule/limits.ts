@@ -90,6 +90,7 @@ const GENTLE = {
   jobsPerPage: [1, 3],
   promptEntries: [3],
   wallPeriods: [2, 3],
+  unusedIndexMs: [1, 300],
   indexRows: [1, 2, 3],
   indexBytes: [1, 100],
   draftBytes: [0, 2000],

@@ -285,7 +285,8 @@ export class Reads<Query, Answer> {
   #onQueryFailed(read: Read<Query, Answer>, cause: unknown): void {
     if (isRaftError(cause, "RAFT_OVERLOADED"))
       return this.#fail([read], cause === SHED ? SHED : rejection(cause.code, cause.message));
-    if (isRaftError(cause, "RAFT_NOT_LEADER")) return this.#fail([read], cause);
+    if (isRaftError(cause, "RAFT_NOT_LEADER") || isRaftError(cause, "RAFT_CONFLICT"))
+      return this.#fail([read], cause);
     const isDisk = isRaftError(cause, "RAFT_STORAGE_FAILED");
     if (!isDisk && !isRaftError(cause, "RAFT_CORRUPT"))
       return this.#fail([read], queryError(cause));

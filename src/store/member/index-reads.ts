@@ -1,9 +1,11 @@
 /** Reads rows through an index, for the queries of machines and for the tables of clients. */
 
+import { rejection } from "../../raft/errors.ts";
 import { repeated } from "../../raft/interfaces/waiting.ts";
 import type { Wait } from "../../raft/interfaces/waiting.ts";
 import { atLimit } from "../../raft/util/bounds.ts";
 import type { Row } from "../protocol/index-types.ts";
+import { labelOf } from "../protocol/indexes.ts";
 import type { AnswerOfIndexes, EntryRange, RowPage } from "../protocol/indexes.ts";
 import type { MachineQuery } from "../protocol/queries.ts";
 import { boundsOf } from "../protocol/ranges.ts";
@@ -18,15 +20,20 @@ const ROWS_PER_TURN = 100;
 /** Returns whether a row still belongs to the page that is being read. It must accept the first row. */
 export type Fits = (row: Row<StoredValue>) => boolean;
 
-/** Returns the row that an entry names, if the entry exists. */
+/** Returns the row that an entry names, if the entry exists. Throws `RAFT_CONFLICT` if several rows have its unique values. */
 export function rowOf(
-  { prefix }: Index,
+  index: Index,
   key: StoredValue | undefined,
   get: (key: string) => StoredValue | undefined,
 ): Row<StoredValue> | undefined {
+  if (typeof key === "object")
+    throw rejection(
+      "RAFT_CONFLICT",
+      `several rows have these values in the unique index ${labelOf(index)}: see "quorate release"`,
+    );
   if (typeof key !== "string") return undefined;
   // A command can see an entry without its row if it runs on wrong guesses. It then runs again.
-  const value = get(prefix + key);
+  const value = get(index.prefix + key);
   return value === undefined ? undefined : { key, value };
 }
 

@@ -31,7 +31,7 @@ import { TOUCHES_TOO_MUCH } from "../protocol/transactions.ts";
 import { Broadcasts, notLeading } from "./broadcasts.ts";
 import { storeRights } from "./command-roles.ts";
 import { CommandRunner } from "./machines/command-runner.ts";
-import { IndexSteps } from "./machines/index-steps.ts";
+import { IndexSteps } from "./releases/index-steps.ts";
 import { QueryRunner } from "./machines/query-runner.ts";
 import { runWithTimeLimit, TimeLimit } from "./machines/time-limit.ts";
 import type { RunCommands } from "./machines/time-limit.ts";
@@ -115,7 +115,7 @@ export function storeOfBuild(
   const machine = new StoreMachine(tables, { formatVersion, clock, bounds });
   const own = new OwnRelease([...byName.values()], clock);
   const rollout = new Rollout(own, machine);
-  const indexes = new IndexSteps(rollout, machine);
+  const indexes = new IndexSteps(rollout, machine, bounds.unusedIndexMs);
   machine.announcer = own;
   machine.onDecision = (command) => rollout.onDecision(command);
   const { stateMachine, onClient } = withHooks(

@@ -3,11 +3,18 @@
  * and no function, so each member can derive its entries; see `state/indexes.ts`.
  */
 
-import { arrayOf, fields, natural } from "../../raft/codec/rules.ts";
+import { arrayOf, fields } from "../../raft/codec/rules.ts";
 import type { Accepted, Fields } from "../../raft/codec/rules.ts";
 import { rejection } from "../../raft/errors.ts";
 import type { RaftError } from "../../raft/errors.ts";
-import { anything, format, must, oneOf, optional } from "../../raft/util/check-options.ts";
+import {
+  anything,
+  format,
+  must,
+  oneOf,
+  optional,
+  trueOrFalse,
+} from "../../raft/util/check-options.ts";
 import { command, OF_LEADER, resultOf } from "./declarations.ts";
 import type { IndexRangeOptions, IndexScanOptions, Row } from "./index-types.ts";
 import { keyQueries } from "./keys.ts";
@@ -47,8 +54,14 @@ const targetRules = { machine: nameRule, table: nameRule, ...definitionRules };
 /** An index with its table. Its name is no part of its identity. */
 export type IndexTarget = Fields<typeof targetRules>;
 
-/** The rule for the indexes of some code. `version` is that of the machine. */
-export const declarationsRule = arrayOf(fields({ ...targetRules, version: natural }), 1024);
+/** The rule for the indexes of some code. */
+export const targetsRule = arrayOf(fields(targetRules), 1024);
+
+/** The rule for the indexes that the cluster should have. `IndexInfo` explains the fields. */
+export const declarationsRule = arrayOf(
+  fields({ ...targetRules, isEnforced: trueOrFalse, awaitsMigration: trueOrFalse }),
+  4096,
+);
 
 export type IndexDeclaration = Accepted<typeof declarationsRule>[number];
 
@@ -56,9 +69,9 @@ const result = resultOf<Bare<"ok">>();
 
 /** Only the leader sends these commands. Each one has no effect if its work is done already. */
 export const indexCommands = {
-  /** Adds the indexes that are new. `own` are all indexes of the leader's code, and `others` are some of other members. */
+  /** Adds these indexes or changes their settings, if this `release` is still in force. */
   "declare-indexes": command({
-    fields: { own: declarationsRule, others: declarationsRule },
+    fields: { indexes: declarationsRule, release: optional(entryRule) },
     ...OF_LEADER,
     result,
     whenDiskIsFull: "accept",
@@ -111,28 +124,41 @@ export interface IndexInfo {
   readonly name: string;
   readonly kind: "index" | "unique" | "count";
   readonly fields: readonly string[];
-  /** The highest version of the machine that has declared the index. */
-  readonly version: number;
-  /** Calls can only read an index that is `"ready"`. A build that is `"stopped"` goes on when one of its `obstacles` is corrected. */
-  readonly state: "building" | "stopped" | "ready" | "dropping";
+  /** Calls can only read an index that is `"ready"`, and does not await a migration. */
+  readonly state: "building" | "ready" | "dropping";
+  /** Whether a migration of its table has yet to give the rows their values in this index. */
+  readonly awaitsMigration: boolean;
+  /** Whether it refuses duplicates and long strings. It does while the release in force or a ready instance declares it. */
+  readonly isEnforced: boolean;
   /** Number of rows that the build has passed. */
   readonly rows: number;
-  /** The keys of the rows that stop the build: two rows with the same unique values, or one row with a string that is too long. */
+  /** Number of rows that the index would refuse, because they repeat unique values or have a string that is too long. */
+  readonly conflicts: number;
+  /** One example of the `conflicts`, until it is corrected: the keys of two rows with the same values, or that of one with a long string. */
   readonly obstacles: readonly string[];
-  /** Whether the code of the leader lacks the index. The store keeps it until a higher `version` is in force. */
-  readonly isUnused: boolean;
 }
 
 /** The result of a command whose writes an index has refused. Nothing has changed. The client gets an error instead. */
-export interface Violation extends Pick<IndexInfo, "name" | "fields" | "isUnused"> {
+export interface Violation extends Pick<IndexInfo, "name" | "fields"> {
   readonly status: "violation";
-  readonly problem: "duplicate" | "too-long";
+  /** With `"incomplete"`, a unique index cannot decide yet, and the client repeats the write. */
+  readonly problem: "duplicate" | "too-long" | "incomplete";
   /** The key of the store that was written. */
   readonly key: string;
 }
 
 export function isViolation(given: { readonly status: string } | undefined): given is Violation {
   return given?.status === "violation";
+}
+
+/** Returns a text that is the same for two indexes if `isSameIndex` is true. */
+export function identityOf(index: IndexTarget): string {
+  return prefixOf(index) + index.kind + JSON.stringify(index.fields);
+}
+
+/** Returns the prefix of the rows of an index. */
+export function prefixOf({ machine, table }: Pick<IndexTarget, "machine" | "table">): string {
+  return `${machine}/${table}/`;
 }
 
 export function isSameIndex(left: IndexTarget, right: IndexTarget): boolean {
@@ -215,8 +241,7 @@ export function rowFrom({ key, value }: Row<StoredValue>): Row<unknown> {
 
 /** Says why a write was refused. The text is replicated as the reason of a failed job. It does not name the other row, because users may see it. */
 export function violationText(violation: Violation): string {
-  const advice = violation.isUnused ? `. ${UNUSED}` : "";
-  return `cannot write ${format(violation.key)}: ${problemIn(violation)}${advice}`;
+  return `cannot write ${format(violation.key)}: ${problemIn(violation)}`;
 }
 
 export function violationError(violation: Violation): RaftError {
@@ -225,27 +250,34 @@ export function violationError(violation: Violation): RaftError {
   return rejection("RAFT_INVALID_COMMAND", violationText(violation), { issues, statusCode });
 }
 
-/** Describes an index for an operator. Returns `undefined` if the index is ready and in use. */
+/** Describes an index for an operator. Returns `undefined` if the index is complete and has no conflicts. */
 export function describeIndex(index: IndexInfo): string | undefined {
   const subject = `the index ${labelOf(index)}`;
   const keys = index.obstacles.map((key) => JSON.stringify(key)).join(" and ");
   if (index.state === "dropping") return `${subject} is being dropped`;
-  const unused = index.isUnused ? `. ${UNUSED}` : "";
-  if (index.state === "ready") return index.isUnused ? `${subject} is unused${unused}` : undefined;
   if (index.state === "building") return `${subject} is being built: ${index.rows} rows so far`;
-  return index.obstacles.length > 1
-    ? `${subject} has stopped at the rows ${keys}, which have the same ${index.fields.join(" and ")}: change or delete one${unused}`
-    : `${subject} has stopped at the row ${keys}, which has a string of more than ${MAX_FIELD_LENGTH} characters: change or delete it${unused}`;
+  if (index.awaitsMigration) return `${subject} waits for the migration of its table`;
+  if (index.conflicts === 0) return undefined;
+  const example = [
+    '"quorate release check" names them',
+    `${keys} has a string of more than ${MAX_FIELD_LENGTH} characters`,
+    `${keys} have the same ${index.fields.join(" and ")}`,
+  ][index.obstacles.length];
+  const rows = index.conflicts === 1 ? "1 row" : `${index.conflicts} rows`;
+  return `${subject} refuses ${rows}, which you must change or delete: ${example}`;
+}
+
+/** Returns whether an index has the entries of all rows. */
+export function isComplete(index: IndexInfo | undefined): boolean {
+  return index?.state === "ready" && !index.awaitsMigration;
 }
 
 export function labelOf({ machine, table, name }: IndexTarget): string {
   return `${machine}.${table}.${name}`;
 }
 
-const UNUSED =
-  "The code of the leader lacks this index: if you have removed it, raise the version of the machine to drop it";
-
 function problemIn({ problem, name, fields: names }: Violation): string {
+  if (problem === "incomplete") return `the unique index ${name} is not complete yet`;
   return problem === "duplicate"
     ? `another row has the same ${names.join(" and ")} in the unique index ${name}`
     : `a string in the index ${name} (${names.join(", ")}) must have at most ${MAX_FIELD_LENGTH} characters`;

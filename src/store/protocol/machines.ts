@@ -13,7 +13,7 @@ import {
 import type { Rule } from "../../raft/util/check-options.ts";
 import type { CommandIndexes, FieldOf, NamedIndex, QueryIndexes } from "./index-types.ts";
 import { definitionRules, MAX_INDEXES, nameRule } from "./indexes.ts";
-import type { IndexDeclaration, IndexDefinition } from "./indexes.ts";
+import type { IndexDefinition, IndexTarget } from "./indexes.ts";
 import type { Expiry } from "./keys.ts";
 import type { RangeOptions, RangePage, ScanOptions } from "./ranges.ts";
 import { keyFrom, orInvalid, textUpTo } from "./values.ts";
@@ -304,9 +304,9 @@ export function machinesIn(exported: object): readonly Machine[] {
 export const machineRule = must<Machine>("a result of defineMachine", isMachine);
 
 /** Returns the indexes of all tables of a machine. */
-export function indexesOf({ name: machine, tables }: Machine): readonly IndexDeclaration[] {
+export function indexesOf({ name: machine, tables }: Machine): readonly IndexTarget[] {
   return Object.entries(tables).flatMap(([name, { indexes }]) =>
-    indexes.map((index) => ({ machine, table: name, ...index, version: 0 })),
+    indexes.map((index) => ({ machine, table: name, ...index })),
   );
 }
 

@@ -7,12 +7,14 @@
  */
 
 import { createHash } from "node:crypto";
+import { isDeepStrictEqual } from "node:util";
 import { anyText, arrayOf, fields } from "../../raft/codec/rules.ts";
 import type { Accepted } from "../../raft/codec/rules.ts";
 import type { LogIndex } from "../../raft/core/types.ts";
 import { oneOf, optional, trueOrFalse } from "../../raft/util/check-options.ts";
 import { command, OF_LEADER, resultOf } from "./declarations.ts";
-import { declarationsRule, nameRule } from "./indexes.ts";
+import { declarationsRule, nameRule, prefixOf, targetsRule } from "./indexes.ts";
+import type { IndexTarget } from "./indexes.ts";
 import { indexesOf, prefixOfTable } from "./machines.ts";
 import type { Machine } from "./machines.ts";
 import type { Bare } from "./results.ts";
@@ -28,7 +30,7 @@ export const releaseRule = fields({
   commands: arrayOf(anyText),
   queries: arrayOf(anyText),
   tables: arrayOf(fields({ prefix: anyText, migrations: arrayOf(anyText) })),
-  indexes: declarationsRule,
+  indexes: targetsRule,
 });
 
 export type Release = Accepted<typeof releaseRule>;
@@ -61,7 +63,12 @@ export const releaseCommands = {
    * release lacks a migration that has begun. `isLost` says that the instances of `after` have fallen silent.
    */
   "begin-release": command({
-    fields: { release: releaseRule, after: optional(releaseIdRule), isLost: optional(trueOrFalse) },
+    fields: {
+      release: releaseRule,
+      indexes: declarationsRule,
+      after: optional(releaseIdRule),
+      isLost: optional(trueOrFalse),
+    },
     ...OF_LEADER,
     writes: () => [{ type: "delete", key: RELEASE_KEY }],
     result: resultOf<Bare<"ok">>(),
@@ -126,6 +133,11 @@ export function callName(call: { readonly machine: string; readonly name: string
   return `${call.machine}/${call.name}`;
 }
 
+/** Returns the name of a table for people. */
+export function tableName(prefix: string): string {
+  return prefix.slice(0, -1).replace("/", ".");
+}
+
 /** Returns the first migration that has begun, but that its table lacks or has at another position. */
 export function missingIn(
   tables: Release["tables"],
@@ -144,6 +156,19 @@ export function newMigrationsIn({ tables }: Release, begun: readonly BegunMigrat
     const { length } = begun.filter((each) => each.prefix === prefix);
     return migrations.slice(length).map((name) => ({ prefix, name }));
   });
+}
+
+/** Returns whether a release has exactly those migrations for the table of an index that have begun. */
+export function hasRowsOf(
+  { tables }: Release,
+  index: IndexTarget,
+  { begun }: ReleaseRecord,
+): boolean {
+  const names = begun.filter(({ prefix }) => prefix === prefixOf(index)).map(({ name }) => name);
+  return isDeepStrictEqual(
+    tables.find(({ prefix }) => prefix === prefixOf(index))?.migrations,
+    names,
+  );
 }
 
 /** Returns whether this code may answer a query: it can read all rows, and the release in force has no other version of the query. */

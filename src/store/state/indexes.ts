@@ -3,7 +3,7 @@
  *
  * ```
  * index:   MACHINE/#NUMBER/ fields key-of-row  ->  key of the row
- * unique:  MACHINE/#NUMBER/ fields             ->  key of the row
+ * unique:  MACHINE/#NUMBER/ fields             ->  key of the row, or a tally of duplicates
  * count:   MACHINE/#NUMBER/ fields             ->  number of rows
  * ```
  *
@@ -16,16 +16,16 @@
 import type { StateTable } from "../../raft/interfaces/tables.ts";
 import { atLimit } from "../../raft/util/bounds.ts";
 import type { Steps } from "../../raft/util/promises.ts";
-import type { StoreCommand } from "../protocol/commands.ts";
 import {
   describeIndex,
+  isComplete,
   isSameIndex,
   labelOf,
   MAX_FIELD_LENGTH,
   MISSING,
   partOf,
 } from "../protocol/indexes.ts";
-import type { IndexTarget, IndexInfo, Violation } from "../protocol/indexes.ts";
+import type { IndexDeclaration, IndexTarget, IndexInfo, Violation } from "../protocol/indexes.ts";
 import { isCurrent, notYet } from "../protocol/machine-calls.ts";
 import type { NotYet, Read } from "../protocol/machine-calls.ts";
 import { dataIn, isPlainObject } from "../protocol/plain-data.ts";
@@ -55,7 +55,8 @@ export interface Move {
 
 /** The effect of some moves. */
 export interface Plan {
-  readonly moves: readonly Move[];
+  /** The new records of the indexes whose conflicts change. */
+  readonly troubled: readonly Index[];
   /** The new values of entries. `undefined` stands for a deletion. */
   readonly changes: ReadonlyMap<string, StoredValue | undefined>;
   /** If this is set, the writes must not take effect. */
@@ -117,7 +118,7 @@ export class Indexes {
 
   /** Returns whether an entry still has the value that a command has read. */
   isCurrent(read: Read): boolean {
-    const isReady = this.#withId(prefixOf(read.key))?.state === "ready";
+    const isReady = isComplete(this.#withId(prefixOf(read.key)));
     return isReady && isCurrent(read, this.#entries.get(read.key));
   }
 
@@ -151,58 +152,48 @@ export class Indexes {
   }
 
   /** Changes the entries. Must not be called within an `attempt`. */
-  carryOut({ moves, changes }: Plan): void {
+  carryOut({ changes, troubled }: Plan): void {
     for (const [entry, value] of changes) this.#change(entry, value);
-    for (const { index, row } of moves)
-      if (index.obstacles.includes(row)) this.#update(index, { state: "building", obstacles: [] });
+    for (const index of troubled) this.#update(index);
   }
 
   /** Like `carryOut`, for a plan with many rows. */
-  *carryOutInSteps({ moves, changes }: Plan): Steps {
+  *carryOutInSteps({ changes, troubled }: Plan): Steps {
     for (const [entry, value] of changes) {
       this.#change(entry, value);
       yield this.#tables.makeRoom();
     }
-    this.carryOut({ moves, changes: new Map(), violation: undefined });
+    for (const index of troubled) this.#update(index);
   }
 
-  /** Adds the indexes that are new. */
-  async declare({ own, others }: Omit<StoreCommand<"declare-indexes">, "type">): Promise<void> {
+  /** Adds the indexes that are new, and changes the names and settings of the others. */
+  async declare(declarations: readonly IndexDeclaration[]): Promise<void> {
     const all = [...this.all];
-    for (const { machine, table, name, kind, fields, version } of [...others, ...own]) {
-      const target = { machine, table, name, kind, fields: [...fields] };
-      const known = indexIn(all, target);
-      if (known === undefined) all.push(await this.#create(target, version));
-      else all[all.indexOf(known)] = { ...known, name, version: Math.max(version, known.version) };
+    for (const declared of declarations) {
+      const known = indexIn(all, declared);
+      if (known === undefined) all.push(await this.#create(declared));
+      else all[all.indexOf(known)] = { ...known, ...declared };
     }
-    this.#save(
-      all.map((each) => ({ ...each, isUnused: !own.some((one) => isSameIndex(one, each)) })),
-    );
+    this.#save(all);
   }
 
-  /** Covers the next rows. Stops at a row that the index must refuse, but only waits there if rows may be overdue. */
-  async build(id: string, mayBeOverdue: boolean, onCounted: (key: string) => void): Promise<void> {
-    const index = this.#withId(id);
-    if (index?.state !== "building") return;
+  /** Covers the next rows. */
+  async build(id: string, onCounted: (key: string) => void): Promise<void> {
+    const found = this.#withId(id);
+    if (found?.state !== "building") return;
     const { indexRows, indexBytes } = this.#tables.bounds;
-    const complete = [{ ...index, state: "ready" } as const];
+    let index: Index = { ...found, state: "ready", next: "" };
     let [rows, bytes] = [0, 0];
-    let end: Partial<Index> = { state: "ready", next: "" };
     for await (const [next, { value }] of this.#rows.range({
-      start: index.next,
-      end: endOfPrefix(index.prefix),
+      start: found.next,
+      end: endOfPrefix(found.prefix),
     })) {
       if (atLimit("indexRows", rows === indexRows) || atLimit("indexBytes", bytes >= indexBytes)) {
-        end = { next };
+        index = { ...index, state: "building", next };
         break;
       }
-      const { moves, changes, violation } = this.#planOf(movesOf(complete, next, undefined, value));
-      if (violation !== undefined) {
-        const { row, to = TOO_LONG } = moves[0] as Move;
-        const other = to === TOO_LONG ? [] : [this.#entries.get(to)?.value as string];
-        end = mayBeOverdue ? { next } : { next, state: "stopped", obstacles: [...other, row] };
-        break;
-      }
+      const { changes, troubled } = this.#planOf(movesOf([index], next, undefined, value));
+      index = troubled[0] ?? index;
       // No query reads these entries yet, so no view needs their former values.
       for (const [entry, content] of changes)
         this.#entries.set(entry, { value: content as StoredValue, modifiedIndex: 0 });
@@ -212,7 +203,7 @@ export class Indexes {
       const pause = this.#tables.makeRoom();
       if (pause !== undefined) await pause;
     }
-    this.#update(index, { ...end, rows: index.rows + rows });
+    this.#update({ ...index, rows: index.rows + rows });
   }
 
   /** Deletes the next entries of an index, and the index itself after the last one. */
@@ -223,7 +214,7 @@ export class Indexes {
     let count = 0;
     for await (const [next] of this.#entries.range({ start, end: endOfPrefix(id) })) {
       if (atLimit("indexRows", count === this.#tables.bounds.indexRows))
-        return this.#update(index, { state: "dropping", obstacles: [], next });
+        return this.#update({ ...index, state: "dropping", conflicts: 0, obstacles: [], next });
       count += 1;
       this.#change(next, undefined);
       await this.#tables.makeRoom();
@@ -231,14 +222,14 @@ export class Indexes {
     this.#save(this.all.filter((each) => each !== index));
   }
 
-  async #create(target: IndexTarget, version: number): Promise<Index> {
+  async #create(target: IndexDeclaration): Promise<Index> {
     const prefix = `${target.machine}/${target.table}/`;
     const rows = this.#rows.range({ start: prefix, end: endOfPrefix(prefix) });
     const state = (await rows.next()).done === true ? "ready" : "building";
     await rows.return?.();
     const id = `${target.machine}/#${(this.#created += 1)}/`;
-    const progress = { state, rows: 0, obstacles: [] } as const;
-    return { ...target, version, ...progress, isUnused: false, id, prefix, next: prefix };
+    const progress = { state, rows: 0, conflicts: 0, obstacles: [] } as const;
+    return { ...target, ...progress, id, prefix, next: prefix };
   }
 
   #planOf(moves: readonly Move[]): Plan {
@@ -255,8 +246,8 @@ export class Indexes {
     else this.#entries.set(entry, { value, modifiedIndex: 0 });
   }
 
-  #update({ id }: Index, change: Partial<Index>): void {
-    this.#save(this.all.map((index) => (index.id === id ? { ...index, ...change } : index)));
+  #update(changed: Index): void {
+    this.#save(this.all.map((index) => (index.id === changed.id ? changed : index)));
   }
 
   #save(all: readonly Index[]): void {
@@ -280,7 +271,7 @@ export function indexIn(all: readonly Index[], target: IndexTarget): Index | und
 /** Like `indexIn`, but says why if the index cannot be read yet. */
 export function readyIn(all: readonly Index[], target: IndexTarget): Index | NotYet {
   const index = indexIn(all, target);
-  if (index?.state === "ready") return index;
+  if (index !== undefined && isComplete(index)) return index;
   const text =
     (index && describeIndex(index)) ??
     `the cluster lacks the index ${labelOf(target)}: no member has declared it yet, or newer code has dropped it`;
@@ -301,39 +292,77 @@ export function movesOf(
   });
 }
 
-/**
- * Computes the effect of moves, of which each row has one per index. A row that a build has not reached gets no entry, but it must not
- * take the unique values of a row that has one.
- */
+/** Computes the effect of moves, of which each row has one per index. A row that a build has not reached gets no entry. */
 export function planOf(
   all: readonly Move[],
   get: (entry: string) => StoredValue | undefined,
 ): Plan {
-  const moves = all.filter(({ from, to }) => from !== to || to === TOO_LONG);
-  const covered = moves.filter(
-    ({ index, row }) => index.state === "ready" || index.prefix + row < index.next,
-  );
+  const moves = all.filter(({ from, to }) => from !== to);
   const changes = new Map<string, StoredValue | undefined>();
-  const current = (entry: string) => (changes.has(entry) ? changes.get(entry) : get(entry));
-  const counted = (entry: string, by: number) => Number(current(entry) ?? 0) + by || undefined;
-  for (const { index, from } of covered)
-    if (from) changes.set(from, index.kind === "count" ? counted(from, -1) : undefined);
-  for (const { index, row, to } of covered) {
-    if (!to) continue;
-    if (index.kind === "count") changes.set(to, counted(to, 1));
-    else changes.set(to, index.kind === "unique" ? (current(to) ?? row) : row);
+  let troubled: Map<string, Index> | undefined;
+  let violation: Violation | undefined;
+  /** Adds a row to an entry, or takes it away. Returns whether that changes the number of conflicts. */
+  const change = ({ index, row }: Move, entry: string, by: 1 | -1): boolean => {
+    if (index.state !== "ready" && index.prefix + row >= index.next) return false;
+    const isSimple =
+      index.kind === "index" || (index.kind === "unique" && by < 0 && index.conflicts === 0);
+    const known =
+      isSimple || entry === TOO_LONG
+        ? undefined
+        : changes.has(entry)
+          ? changes.get(entry)
+          : get(entry);
+    const isShared = index.kind === "unique" && known !== undefined && known !== row;
+    if (isShared) changes.set(entry, tallied(known, row, by));
+    else if (entry !== TOO_LONG) {
+      const plain = by > 0 ? row : undefined;
+      changes.set(entry, index.kind === "count" ? Number(known ?? 0) + by || undefined : plain);
+      return false;
+    }
+    const { conflicts, obstacles } = troubled?.get(index.id) ?? index;
+    const example = typeof known === "string" ? [known, row] : isShared ? obstacles : [row];
+    const kept = obstacles.includes(row) ? [] : obstacles;
+    (troubled ??= new Map()).set(index.id, {
+      ...index,
+      conflicts: conflicts + by,
+      obstacles: by > 0 ? example : kept,
+    });
+    return true;
+  };
+  for (const move of moves) if (move.from !== undefined) change(move, move.from, -1);
+  for (const move of moves) {
+    if (move.to === undefined) continue;
+    const isConflict = change(move, move.to, 1);
+    if (move.index.isEnforced) violation ??= violationBy(move, isConflict);
   }
-  const refused = moves.find(
-    ({ index, row, to }) =>
-      to === TOO_LONG ||
-      (to !== undefined && index.kind === "unique" && (current(to) ?? row) !== row),
-  );
-  return { moves, changes, violation: refused && violationBy(refused) };
+  return { changes, troubled: troubled ? [...troubled.values()] : NONE, violation };
 }
 
-function violationBy({ index: { name, fields, isUnused, prefix }, row, to }: Move): Violation {
-  const problem = to === TOO_LONG ? "too-long" : "duplicate";
-  return { status: "violation", problem, key: prefix + row, name, fields, isUnused };
+function violationBy({ index, row, to }: Move, isConflict: boolean): Violation | undefined {
+  const mustWait = index.kind === "unique" && !isComplete(index);
+  if (to !== TOO_LONG && !mustWait && !isConflict) return undefined;
+  const problem = to === TOO_LONG ? "too-long" : mustWait ? "incomplete" : "duplicate";
+  const { name, fields, prefix } = index;
+  return { status: "violation", problem, key: prefix + row, name, fields };
+}
+
+/**
+ * Adds a row to a unique entry that has others, or takes it away. Such an entry has their number, and the XOR of their keys. So it stays
+ * small, and still yields the key of the last row without a scan.
+ */
+function tallied(known: StoredValue, row: string, by: number): StoredValue {
+  const [count, digits] = isStoredText(known)
+    ? (JSON.parse(known.json) as [number, string])
+    : [1, digitsOf(known as string)];
+  const next = (BigInt(`0x${digits}`) ^ BigInt(`0x${digitsOf(row)}`)).toString(16);
+  return count + by > 1
+    ? { json: JSON.stringify([count + by, next]) }
+    : Buffer.from(next.slice(1), "hex").toString();
+}
+
+/** The first digit keeps the zeros at the start of a key. */
+function digitsOf(row: string): string {
+  return `1${Buffer.from(row).toString("hex")}`;
 }
 
 type RowFields = Readonly<Record<string, unknown>>;
@@ -347,18 +376,18 @@ function fieldsIn(value: StoredValue | undefined): RowFields | undefined {
 
 function entryOf(index: Index, row: string, fields: RowFields | undefined): string | undefined {
   if (fields === undefined) return undefined;
-  let [entry, isTooLong, isComplete] = [index.id, false, true];
+  let [entry, isTooLong, hasAll] = [index.id, false, true];
   for (const name of index.fields) {
     const value = Object.hasOwn(fields, name) ? fields[name] : undefined;
     const isLong = typeof value === "string" && value.length > MAX_FIELD_LENGTH;
     const part = isLong ? "" : partOf(value);
-    isComplete &&= part !== undefined;
-    if (!isComplete && (name === index.fields[0] || index.kind === "count")) return undefined;
+    hasAll &&= part !== undefined;
+    if (!hasAll && (name === index.fields[0] || index.kind === "count")) return undefined;
     isTooLong ||= isLong;
     entry += part ?? MISSING;
   }
   if (isTooLong) return TOO_LONG;
-  return index.kind === "index" || !isComplete ? entry + row : entry;
+  return index.kind === "index" || !hasAll ? entry + row : entry;
 }
 
 /** Returns a key up to its second slash: the prefix of a table, or the id of an index. */

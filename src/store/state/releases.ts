@@ -40,8 +40,12 @@ export class Releases {
     return true;
   }
 
-  /** Returns whether the code that has computed these effects is in force. */
-  allow({ release }: StoreCommand<"effects">): boolean {
+  isMigrating(prefix: string): boolean {
+    return this.record.begun.some((each) => each.prefix === prefix);
+  }
+
+  /** Returns whether the release that a command names is in force. */
+  allow({ release }: StoreCommand<"effects" | "declare-indexes">): boolean {
     return release === this.record.inForce?.id;
   }
 }

@@ -181,7 +181,7 @@ export interface Index {
   readonly fields: readonly string[];
   /** Whether rows can be listed in its order. */
   readonly listsRows: boolean;
-  /** A sentence about an index that is not ready or not in use. */
+  /** A sentence about an index that is incomplete or has conflicts. */
   readonly remark: string | undefined;
   readonly obstacles: readonly string[];
 }

@@ -35,7 +35,7 @@ function compareAll(left: readonly unknown[], right: readonly unknown[]): number
   return left.map((value, at) => compare(value, right[at])).find((order) => order !== 0) ?? 0;
 }
 
-const target = { machine: "m", table: "t", version: 0 };
+const target = { machine: "m", table: "t", isEnforced: true, awaitsMigration: false };
 const LISTED: IndexDeclaration = { ...target, name: "listed", kind: "index", fields: ["a", "b"] };
 const COUNT: IndexDeclaration = { ...target, name: "count", kind: "count", fields: ["a"] };
 const UNIQUE: IndexDeclaration = { ...target, name: "unique", kind: "unique", fields: ["b"] };
@@ -56,7 +56,7 @@ function newStore() {
       get(value: IndexValue): Promise<unknown>;
     };
   const declare = (...own: IndexDeclaration[]) =>
-    store.apply({ type: "declare-indexes", own, others: [] });
+    store.apply({ type: "declare-indexes", indexes: own });
   const step = async (): Promise<void> => {
     for (const { id } of store.machine.indexes.all) await store.apply({ type: "build-index", id });
   };
@@ -188,6 +188,38 @@ describe("store rule 235: a unique index decides like a scan", () => {
         }
         for (const [b, key] of valuesIn(rows))
           expect(await read(UNIQUE).get(b)).toMatchObject({ key });
+      }),
+      { numRuns: 100 },
+    );
+  });
+
+  test("an index that is not enforced counts duplicates, and finds the row that is left", async () => {
+    await fc.assert(
+      fc.asyncProperty(transactions, async (all) => {
+        const { store, read, declare } = newStore();
+        await declare({ ...UNIQUE, isEnforced: false });
+
+        for (const writes of all)
+          await store.apply({
+            type: "transaction",
+            when: [],
+            then: writes.map(operationOf),
+            else: [],
+          });
+
+        const rows = [...new Map(all.flat())]
+          .map(([key, data]) => ({ key, b: data?.["b"] as IndexValue }))
+          .filter(({ b }) => isIndexed(b));
+        expect(store.machine.indexes.all[0]?.conflicts).toBe(
+          rows.length - new Set(rows.map(({ b }) => partOf(b))).size,
+        );
+        for (const { key, b } of rows) {
+          const isAlone = rows.every((other) => other.key === key || compare(b, other.b) !== 0);
+          const found = await read(UNIQUE)
+            .get(b)
+            .catch((error: unknown) => error);
+          expect(found).toMatchObject(isAlone ? { key } : { code: "RAFT_CONFLICT" });
+        }
       }),
       { numRuns: 100 },
     );

@@ -61,8 +61,12 @@ describe.each(["lifetime", "outage", "expired lease", "revoked lease"])(
       const slow = new Slow();
       const { store } = slow;
       store.stamp = { origin: 0 };
-      const own = [countOf("a"), countOf("b"), UNIQUE].map((index) => ({ ...index, version: 0 }));
-      await store.apply({ type: "declare-indexes", own, others: [] });
+      const own = [countOf("a"), countOf("b"), UNIQUE].map((index) => ({
+        ...index,
+        isEnforced: true,
+        awaitsMigration: false,
+      }));
+      await store.apply({ type: "declare-indexes", indexes: own });
       const lease = await slow.grant(2000);
       const expiry = cause.endsWith("lease") ? { lease: { id: lease } } : { ttlMs: 2000 };
       for (const id of IDS)

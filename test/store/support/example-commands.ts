@@ -369,10 +369,20 @@ export const EXAMPLES: {
     [
       {
         type: "declare-indexes",
-        own: [{ machine: "m", table: "t", name: "n", kind: "unique", fields: ["f"], version: 2 }],
-        others: [],
+        indexes: [
+          {
+            machine: "m",
+            table: "t",
+            name: "n",
+            kind: "unique",
+            fields: ["f"],
+            isEnforced: true,
+            awaitsMigration: false,
+          },
+        ],
+        release: "r",
       },
-      "00 93 af6465636c6172652d696e6465786573 9196a16da174a16ea6756e6971756591a16602 90",
+      "00 93 af6465636c6172652d696e6465786573 9197a16da174a16ea6756e6971756591a166c3c2a172",
     ],
   ],
   "build-index": [
@@ -393,13 +403,19 @@ export const EXAMPLES: {
           tables: [{ prefix: "m/t/", migrations: ["a"] }],
           indexes: [],
         },
+        indexes: [],
         after: "q",
         isLost: true,
       },
-      "00 94 ad626567696e2d72656c65617365 96a1729192a16da13291a36d2f63909192a46d2f742f91a16190a171c3",
+      "00 95 ad626567696e2d72656c65617365 96a1729192a16da13291a36d2f63909192a46d2f742f91a1619090a171c3",
     ],
   ],
-  "steer-release": [[{ type: "steer-release", action: "promote", id: "r" }, "00 93 ad73746565722d72656c65617365 a770726f6d6f7465a172"]],
+  "steer-release": [
+    [
+      { type: "steer-release", action: "promote", id: "r" },
+      "00 93 ad73746565722d72656c65617365 a770726f6d6f7465a172",
+    ],
+  ],
   clock: [
     [
       {

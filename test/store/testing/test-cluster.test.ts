@@ -310,5 +310,5 @@ test("deploy runs two versions side by side, and calls take no time (store rule 
   expect(seen.at(-1)?.total).toBe(800);
   await expect(db.deploy([old, next])).rejects.toMatchObject({ code: "RAFT_INVALID_OPTION" });
   await db.deploy([old]);
-  await expect(add(1)).rejects.toThrow("deploy the old code as version 3");
+  expect(await db.use(old).total()).toMatchObject({ code: "old" });
 });

@@ -392,7 +392,7 @@ test("a table is listed by an index, and a notice leads to the rows that have st
   await shows(page, "19995");
   await fits(page, "index");
 
-  await shows(page, "The index shop.orders.oneTotal has stopped at the rows");
+  await shows(page, "The index shop.orders.oneTotal refuses");
   await follow(page, `Open ${idOf(20_000)}`);
   await shows(page, "Written by log entry");
   expect(await page.locator("#panel-title").innerText()).toBe(`shop/orders/${idOf(20_000)}`);

@@ -63,12 +63,12 @@ const ALLOWED: Readonly<Partial<Record<RaftErrorCode, (failure: Failure) => bool
       (failure.method === "topic.subscribe" && shrinks(failure.schedule, "subscriptions")) ||
       (failure.method === "queue.send" && shrinks(failure.schedule, "unreadSignals")) ||
       (hasLease(failure) && shrinks(failure.schedule, "leaseReferences", "lockWaiters"))),
-  RAFT_NOT_READY: (failure) =>
-    isCertain(failure) && failure.isNearlyLate && /^(use|table)\./.test(failure.method),
+  RAFT_NOT_READY: (failure) => isCertain(failure) && failure.isNearlyLate,
   RAFT_OTHER_RELEASE: (failure) =>
     isCertain(failure) && failure.isNearlyLate && failure.method.startsWith("use."),
   RAFT_CONFLICT: (failure) =>
-    isCertain(failure) && failure.isNearlyLate && failure.method.startsWith("use."),
+    isCertain(failure) &&
+    (failure.isNearlyLate || failure.error.message.startsWith("several rows")),
   RAFT_NO_SPACE: ({ method, schedule }) => !READS.test(method) && measuresDisks(schedule),
   RAFT_SESSION_EXPIRED: (failure) =>
     (failure.error.outcome === "unknown" || hasLease(failure)) &&

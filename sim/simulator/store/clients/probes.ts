@@ -1,43 +1,30 @@
 /**
- * Calls that go straight to a member, at moments that real clients rarely hit. S71: a version of a machine comes into force only if a
- * quorum has it. S72: a read with a true witness misses no earlier commit.
+ * Calls that go straight to a member, at moments that real clients rarely hit.
+ * S72: a read with a true witness misses no earlier commit.
  */
 
-import type { NodeId } from "../../../../src/raft/core/types.ts";
 import type { StartedMember, WorkloadWorld } from "../../cluster/application.ts";
-import { isQuorum } from "../../safety/ghost.ts";
-import { isDeployed } from "../../schedule/deployment.ts";
-import { DEPLOYED } from "../features/ledger/machine.ts";
 
 const PROBE_EVERY_MS = 100;
 
 export class Probes {
   readonly #world: WorkloadWorld<never>;
-  readonly #deployed = new Set<NodeId>();
 
   constructor(world: WorkloadWorld<never>) {
     this.#world = world;
   }
 
   onStarted(member: StartedMember): void {
-    const { schedule, scheduler } = this.#world;
     const { node, clock, isForeign } = member;
     if (isForeign) return;
-    if (isDeployed(schedule, scheduler.nowUs)) this.#deployed.add(node.state.options.id);
-    node.once("leader", () => clock.setTimer(0, () => this.#awaitVersion(member)));
+    node.once("leader", () => clock.setTimer(0, () => this.#sleep(member)));
     node.on("role", () => node.isLeader && clock.setTimer(0, () => this.#readWithWitness(member)));
   }
 
-  /** Waits for the deployment. So each member also has a query that sleeps when a snapshot arrives (L20). */
-  #awaitVersion({ node, slot }: StartedMember): void {
-    const completed = (): void => {
-      const { configurations, report } = this.#world.ghost();
-      const has = (id: NodeId): boolean => this.#deployed.has(id);
-      if (!configurations.some(({ configuration }) => isQuorum(configuration, has)))
-        report("S71", `a version is in force that only ${[...this.#deployed].join()} have`, slot);
-    };
-    const query = { type: "version", machine: "ledger", atLeast: DEPLOYED };
-    node.submitRead(query, { completed, failed: () => undefined }, 0, "local");
+  /** Gives each member a query that sleeps when a snapshot arrives (L20). */
+  #sleep({ node }: StartedMember): void {
+    const query = { type: "dead-letters", queue: "unused", after: 0, wait: true };
+    node.submitRead(query, { completed: () => undefined, failed: () => undefined }, 0, "local");
   }
 
   /** Reads whenever a leader is behind: it is new, slow or deposed. Each member is a witness. */

@@ -3,15 +3,22 @@
 import { isDate } from "node:util/types";
 import { isObject } from "../../../../src/raft/util/check-options.ts";
 import type { StoreBounds } from "../../../../src/store/protocol/bounds.ts";
-import type { StoreCommand } from "../../../../src/store/protocol/commands.ts";
 import type { IndexValue } from "../../../../src/store/protocol/index-types.ts";
 import { MISSING, partOf } from "../../../../src/store/protocol/indexes.ts";
-import type { IndexTarget, IndexInfo, Violation } from "../../../../src/store/protocol/indexes.ts";
+import type {
+  IndexDeclaration,
+  IndexTarget,
+  IndexInfo,
+  Violation,
+} from "../../../../src/store/protocol/indexes.ts";
 import { fromStored, lengthOf } from "../../../../src/store/protocol/values.ts";
 import type { StoredValue } from "../../../../src/store/protocol/values.ts";
 import { deepEqual } from "../../util/deep-equal.ts";
 
-interface NaiveIndex extends IndexInfo {
+/** The model does not say which example the store must choose. */
+export type Listing = Omit<IndexInfo, "obstacles">;
+
+interface NaiveIndex extends Omit<Listing, "conflicts"> {
   readonly id: string;
   /** The first row that a build does not cover. */
   readonly border: string;
@@ -40,44 +47,43 @@ export class NaiveIndexes {
     this.#rowsOf = rowsOf;
   }
 
-  declare({ own, others }: Omit<StoreCommand<"declare-indexes">, "type">): void {
-    for (const declared of [...others, ...own]) {
-      const { machine, name, version } = declared;
+  declare(declarations: readonly IndexDeclaration[]): void {
+    for (const declared of declarations) {
       const known = this.all.find((each) => isSame(each, declared) && each.state !== "dropping");
       if (known !== undefined) {
-        this.#update(known, { name, version: Math.max(version, known.version) });
+        this.#update(known, declared);
         continue;
       }
-      const id = `${machine}/#${(this.created += 1)}/`;
+      const id = `${declared.machine}/#${(this.created += 1)}/`;
       const state = this.#rowsOf(prefixOf(declared)).size === 0 ? "ready" : "building";
-      const progress = { state, border: "", rows: 0, obstacles: [], isUnused: false } as const;
-      this.all = [...this.all, { ...declared, ...progress, id }];
+      this.all = [...this.all, { ...declared, state, border: "", rows: 0, id }];
     }
-    for (const index of this.all)
-      this.#update(index, { isUnused: !own.some((each) => isSame(each, index)) });
+  }
+
+  /** The indexes as `listIndexes` shows them. */
+  get listing(): readonly Listing[] {
+    return this.all.map((index) => {
+      const rows = [...this.#rowsOf(prefixOf(index))].filter(([key]) => covers(index, key));
+      const refused = rows.filter(
+        ([key, value]) => isTooLong(index, value) || (holderIn(rows, index, value) ?? key) !== key,
+      );
+      return listingOf({ ...index, conflicts: index.state === "dropping" ? 0 : refused.length });
+    });
   }
 
   build(
     id: string,
     { indexRows, indexBytes }: StoreBounds,
-    mayBeOverdue: boolean,
     onCounted: (key: string) => void,
   ): void {
     const index = this.all.find((each) => each.id === id);
     if (index?.state !== "building") return;
     const all = [...this.#rowsOf(prefixOf(index))];
     let [{ rows }, bytes] = [index, 0];
-    for (const [at, [key, value]] of all.entries()) {
+    for (const [key, value] of all) {
       if (key < index.border) continue;
       if (rows - index.rows === indexRows || bytes >= indexBytes)
         return this.#update(index, { rows, border: key });
-      const holder = holderIn(all.slice(0, at), index, value);
-      if (holder !== undefined || isTooLong(index, value)) {
-        if (mayBeOverdue) return this.#update(index, { rows, border: key });
-        const keys = holder === undefined ? [key] : [holder, key];
-        const obstacles = keys.map((each) => each.slice(prefixOf(index).length));
-        return this.#update(index, { rows, border: key, state: "stopped", obstacles });
-      }
       if (index.kind === "count") onCounted(key);
       rows += 1;
       bytes += key.length + lengthOf(value);
@@ -89,7 +95,7 @@ export class NaiveIndexes {
     const index = this.all.find((each) => each.id === id);
     if (index === undefined) return;
     const left = (index.left ?? this.scan(index).size) - indexRows;
-    if (left > 0) this.#update(index, { state: "dropping", obstacles: [], left });
+    if (left > 0) this.#update(index, { state: "dropping", left });
     else this.all = this.all.filter((each) => each !== index);
   }
 
@@ -97,15 +103,19 @@ export class NaiveIndexes {
   violationBy(writes: Writes): Violation | undefined {
     for (const [key, value] of writes)
       for (const index of this.#of(key)) {
-        const { name, fields, isUnused } = index;
-        const violation = { status: "violation", key, name, fields, isUnused } as const;
+        const { name, fields, isEnforced } = index;
+        const rows = this.#rowsOf(prefixOf(index));
+        const staysLong = isTooLong(index, value) && isTooLong(index, rows.get(key));
+        if (!isEnforced || staysLong || storedValuesIn(index, value) === undefined) continue;
+        const violation = { status: "violation", key, name, fields } as const;
         if (isTooLong(index, value)) return { ...violation, problem: "too-long" };
         if (index.kind !== "unique") continue;
-        const rows = this.#rowsOf(prefixOf(index));
         const moved = new Map(
           [...writes].filter(([each, next]) => !haveSameValues(index, rows.get(each), next)),
         );
         if (!moved.has(key)) continue;
+        if (index.state !== "ready" || index.awaitsMigration)
+          return { ...violation, problem: "incomplete" };
         const after = [...[...rows].filter(([each]) => !moved.has(each)), ...moved];
         const covered = after.filter(([each]) => covers(index, each));
         if ((holderIn(covered, index, value) ?? key) !== key)
@@ -118,7 +128,8 @@ export class NaiveIndexes {
   rivalsOf(key: string, value: StoredValue | undefined): readonly string[] {
     return this.#of(key).flatMap((index) => {
       const covered = [...this.#rowsOf(prefixOf(index))].filter(([each]) => covers(index, each));
-      return holderIn(covered, index, value) ?? [];
+      const holders = covered.flatMap((row) => holderIn([row], index, value) ?? []);
+      return holders.length === 1 && !isTooLong(index, value) ? holders : [];
     });
   }
 
@@ -131,27 +142,22 @@ export class NaiveIndexes {
     return count === undefined ? "" : prefixOf(count);
   }
 
-  /** Continues the builds whose obstacles are about to change. */
-  beforeWrites(writes: Writes): void {
-    for (const [key, value] of writes)
-      for (const index of this.#of(key)) {
-        const prefix = prefixOf(index);
-        if (!index.obstacles.includes(key.slice(prefix.length))) continue;
-        if (!haveSameValues(index, this.#rowsOf(prefix).get(key), value))
-          this.#update(index, { state: "building", obstacles: [] });
-      }
-  }
-
   /** Returns the entries that the store must have for an index that is not being dropped. */
   scan(index: NaiveIndex): ReadonlyMap<string, StoredValue> {
     const entries = new Map<string, StoredValue>();
+    const holders = new Map<string, readonly string[]>();
     for (const [key, value] of this.#rowsOf(prefixOf(index))) {
       const values = valuesIn(index, fromStored(value));
-      if (values === undefined || !covers(index, key)) continue;
+      if (values === undefined || !covers(index, key) || isTooLong(index, value)) continue;
       const row = key.slice(prefixOf(index).length);
       const parts = values.map((each) => partOf(each) ?? MISSING).join("");
       const entry = index.id + parts + (index.kind === "index" || !isComplete(values) ? row : "");
-      entries.set(entry, index.kind === "count" ? Number(entries.get(entry) ?? 0) + 1 : row);
+      const rows = [...(holders.get(entry) ?? []), row];
+      holders.set(entry, rows);
+      entries.set(
+        entry,
+        index.kind === "count" ? rows.length : rows.length > 1 ? tallyOf(rows) : row,
+      );
     }
     return entries;
   }
@@ -172,9 +178,37 @@ export class NaiveIndexes {
 }
 
 /** Returns the fields of an index that `listIndexes` shows. */
-export function listingOf(index: IndexInfo): IndexInfo {
-  const { machine, table, name, kind, fields, version, state, rows, obstacles, isUnused } = index;
-  return { machine, table, name, kind, fields, version, state, rows, obstacles, isUnused };
+export function listingOf(index: Listing): Listing {
+  const {
+    machine,
+    table,
+    name,
+    kind,
+    fields,
+    state,
+    rows,
+    conflicts,
+    isEnforced,
+    awaitsMigration,
+  } = index;
+  return {
+    machine,
+    table,
+    name,
+    kind,
+    fields,
+    state,
+    rows,
+    conflicts,
+    isEnforced,
+    awaitsMigration,
+  };
+}
+
+/** Returns the entry for several rows with the same unique values. */
+function tallyOf(rows: readonly string[]): StoredValue {
+  const xor = rows.reduce((all, row) => all ^ BigInt(`0x1${Buffer.from(row).toString("hex")}`), 0n);
+  return { json: JSON.stringify([rows.length, xor.toString(16)]) };
 }
 
 /** Returns the values that a row has in an index, or `undefined` if it is not in the index. */

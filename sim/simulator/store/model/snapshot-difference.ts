@@ -107,7 +107,7 @@ export async function differenceFrom(
 
   const { all } = model.store.indexes;
   const defined = indexes.get("all")?.[1] ?? [];
-  if (!deepEqual(defined.map(listingOf), all.map(listingOf)))
+  if (!deepEqual(defined.map(listingOf), model.store.indexes.listing))
     return "differs from the log in the definitions of indexes";
   for await (const [key, entry] of entries.range())
     if (!all.some(({ id, state }) => state === "dropping" && key.startsWith(id)))

@@ -217,7 +217,10 @@ export class StoreModel {
     );
   }
 
-  #beginRelease({ release, after }: StoreCommand<"begin-release">, { index }: Moment): StoreResult {
+  #beginRelease(
+    { release, indexes, after }: StoreCommand<"begin-release">,
+    { index }: Moment,
+  ): StoreResult {
     const former = this.releases.flatMap((each) => each.release.tables);
     const lacksMigration = release.tables.some(({ prefix, migrations }) =>
       former.some(
@@ -227,7 +230,7 @@ export class StoreModel {
     );
     if (lacksMigration || after !== this.releases.at(-1)?.release.id) return OK;
     this.releases = [...this.releases, { release, index }];
-    this.indexes.declare({ own: release.indexes, others: [] });
+    this.indexes.declare(indexes);
     return OK;
   }
 
@@ -306,11 +309,12 @@ export class StoreModel {
     command: StoreCommand<"declare-indexes" | "build-index" | "drop-index"> | JobCommand,
     moment: Moment,
   ): StoreResult {
-    if (command.type === "declare-indexes") this.indexes.declare(command);
-    else if (command.type === "build-index")
-      this.indexes.build(command.id, this.bounds, this.jobs.budget.isAnyBehind, (key) =>
-        this.relist(key),
+    if (command.type === "declare-indexes")
+      this.indexes.declare(
+        command.release === this.releases.at(-1)?.release.id ? command.indexes : [],
       );
+    else if (command.type === "build-index")
+      this.indexes.build(command.id, this.bounds, (key) => this.relist(key));
     else if (command.type === "drop-index") this.indexes.drop(command.id, this.bounds);
     else return this.#executeForJobs(command, moment);
     return OK;
@@ -516,7 +520,7 @@ export class StoreModel {
     if (release !== this.releases.at(-1)?.release.id) return { status: "again" };
     for (const read of entries) {
       const index = this.indexes.all.find(({ id }) => read.key.startsWith(id));
-      if (index?.state !== "ready") return { status: "again" };
+      if (index?.state !== "ready" || index.awaitsMigration) return { status: "again" };
       if (index.kind === "count" && this.#isBehind(`${index.machine}/${index.table}/`))
         return { status: "again" };
       const found = this.indexes.scan(index).get(read.key);
@@ -571,7 +575,6 @@ export class StoreModel {
     }
     const violation = this.indexes.violationBy(writes);
     if (violation !== undefined) return { results: [], failedAt: -1, cause: violation };
-    this.indexes.beforeWrites(writes);
     const { all } = this.indexes;
     Object.assign(this.indexes, { all: [], paused: all });
     const results = operations.map((each) => this.#operate(each, moment) as OperationResult);
@@ -693,7 +696,6 @@ export class StoreModel {
   }
 
   #write(key: string, version: Version): void {
-    this.indexes.beforeWrites(new Map([[key, version.value]]));
     this.changed.push(key);
     const versions = this.#versions.get(key);
     if (versions === undefined) this.#versions.set(key, [version]);

@@ -9,14 +9,15 @@ import type { LedCluster, LedMember } from "../../../raft/interfaces/state-machi
 import { Notifier } from "../../../raft/interfaces/waiting.ts";
 import type { Wait } from "../../../raft/interfaces/waiting.ts";
 import type { StoreCommand } from "../../protocol/commands.ts";
-import { labelOf } from "../../protocol/indexes.ts";
+import { isComplete, labelOf, prefixOf } from "../../protocol/indexes.ts";
 import { notYet } from "../../protocol/machine-calls.ts";
 import type { NotYet } from "../../protocol/machine-calls.ts";
-import { callName, missingIn } from "../../protocol/releases.ts";
+import { callName, hasRowsOf, tableName } from "../../protocol/releases.ts";
 import type { AnswerOfReleases, Release, ReleaseInfo } from "../../protocol/releases.ts";
 import { indexIn } from "../../state/indexes.ts";
 import type { Index } from "../../state/indexes.ts";
 import type { StoreMachine } from "../state-machine.ts";
+import { findingsFor } from "./admission.ts";
 import { announcementIn } from "./own-release.ts";
 import type { Announcement, OwnRelease, Verdict } from "./own-release.ts";
 import { isExtension, successorsIn } from "./plan.ts";
@@ -34,6 +35,8 @@ export interface KnownInstance extends Instance {
   readonly announced: Announcement | undefined;
   /** The reasons why it is held. */
   readonly findings: readonly string[];
+  /** Whether it has passed its check, but has not said ready yet. */
+  readonly mayPass: boolean;
 }
 
 export class Rollout {
@@ -53,6 +56,8 @@ export class Rollout {
   /** When each command was last called that only other releases have. */
   readonly #calledAt = new Map<string, number>();
   #promoted: { readonly id: string; readonly time: number } | undefined;
+  /** The starts of members that an operator has last accepted. */
+  #accepted: ReadonlySet<string> = new Set();
 
   constructor(own: OwnRelease, state: Pick<StoreMachine, "releases" | "indexes">) {
     this.own = own;
@@ -94,6 +99,13 @@ export class Rollout {
 
   onDecision({ action, id }: StoreCommand<"steer-release">): void {
     if (action === "promote") this.#promoted = { id, time: this.#time };
+    else {
+      const held =
+        this.instances?.filter((each) => each.release?.id === id && each.findings.length > 0) ?? [];
+      this.#accepted = new Set(
+        held.map(({ member, announced }) => `${member.id} ${announced?.run}`),
+      );
+    }
   }
 
   /** Must be called when this member no longer leads. */
@@ -119,7 +131,8 @@ export class Rollout {
     for (const [name, at] of this.#calledAt)
       if (time > at + WISH_MS || this.record.inForce?.commands.includes(name))
         this.#calledAt.delete(name);
-    const instances = (this.instances = members.all.flatMap((each) => this.#instanceOf(each)));
+    const known = members.all.flatMap((each) => this.#instanceOf(each));
+    const instances = (this.instances = known.map((each) => this.#judge(each, known)));
     this.#seen = { inForce: this.record.inForce, indexes: this.#state.indexes.all };
     this.#notifier.notify("");
     const successors = successorsIn({
@@ -147,12 +160,7 @@ export class Rollout {
       logger?.info(`the release ${next.release.id} comes into force, because ${next.why}`);
       this.#servedAt = time;
       hurry?.();
-      return {
-        type: "begin-release",
-        release: next.release,
-        after: inForce?.id,
-        isLost: next.isLost,
-      };
+      return { ...this.beginning(next.release), isLost: next.isLost };
     }
     const successor = this.isInForce ? undefined : members.handOver(membersWith(inForce));
     if (successor !== undefined)
@@ -160,6 +168,21 @@ export class Rollout {
         `hands over to ${successor}, because this member ${this.describe() ?? "is not ready"}`,
       );
     return undefined;
+  }
+
+  /** Returns the command that brings a release into force now. */
+  beginning(release: Release): StoreCommand<"begin-release"> {
+    const {
+      releases,
+      indexes: { all },
+    } = this.#state;
+    const indexes = release.indexes.map((index) => {
+      const isMigrating =
+        releases.isMigrating(prefixOf(index)) || !hasRowsOf(release, index, this.record);
+      const awaitsMigration = isMigrating && indexIn(all, index)?.awaitsMigration !== false;
+      return { ...index, isEnforced: true, awaitsMigration };
+    });
+    return { type: "begin-release", release, indexes, after: this.record.inForce?.id };
   }
 
   /** Answers the query `releases`. */
@@ -193,29 +216,36 @@ export class Rollout {
         release !== undefined &&
         inForce !== undefined &&
         (release.id === inForce.id || isExtension(inForce, release)) &&
-        release.indexes.every((each) => indexIn(indexes, each)?.state === "ready"),
+        release.indexes.every((each) => isComplete(indexIn(indexes, each))),
     );
   }
 
-  /** Returns a member as an instance, unless it has no machines. Tells a starting one whether it may say ready. */
+  /** Returns a member as an instance, unless it has no machines. */
   #instanceOf(member: LedMember): KnownInstance | [] {
     const { announcement: text, isSilent } = member;
     const former = this.instances?.find((each) => each.member.announcement === text);
     const announced = text === undefined ? undefined : (former?.announced ?? announcementIn(text));
-    const { release, isReady = false, run = 0 } = announced ?? {};
+    const { release, isReady = false } = announced ?? {};
     if (announced !== undefined && release === undefined) return [];
-    const instance = { member, announced, release, isReady, isSilent, findings: [] };
-    if (release === undefined || isReady || isSilent) return instance;
-    const findings = this.#findingsFor(release);
-    member.answer(JSON.stringify({ run, findings } satisfies Verdict));
-    return { ...instance, findings };
+    return { member, announced, release, isReady, isSilent, findings: [], mayPass: false };
   }
 
-  #findingsFor({ tables }: Release): readonly string[] {
-    const missing = missingIn(tables, this.record.begun);
-    if (missing === undefined) return [];
-    const text = `the table ${tableName(missing.prefix)} lacks the migration "${missing.name}", which has changed its rows`;
-    return [`${text}: keep that migration, and append one that reverses it`];
+  /** Tells a starting instance whether it may say ready, as soon as that is decided. */
+  #judge(instance: KnownInstance, all: readonly KnownInstance[]): KnownInstance {
+    const { member, announced, release, isReady, isSilent } = instance;
+    if (announced === undefined || release === undefined || isReady || isSilent) return instance;
+    const { record } = this;
+    const indexes = this.#state.indexes.all;
+    const isAccepted = this.#accepted.has(`${member.id} ${announced.run}`);
+    const findings = findingsFor(release, { ...record, instances: all, indexes, isAccepted });
+    if (findings === undefined) return instance;
+    // Its first write must already meet its constraints.
+    const isGuarded = release.indexes.every(
+      (each) => indexIn(indexes, each)?.isEnforced || !hasRowsOf(release, each, record),
+    );
+    if (findings.length > 0 || isGuarded)
+      member.answer(JSON.stringify({ run: announced.run, findings } satisfies Verdict));
+    return { ...instance, findings, mayPass: findings.length === 0 };
   }
 }
 
@@ -245,8 +275,4 @@ function partsOf({ commands, queries, tables, indexes }: Release): ReadonlySet<s
         `${each.kind.replace("unique", "$& index")} ${labelOf(each)} (${each.fields.join(", ")})`,
     ),
   ]);
-}
-
-function tableName(prefix: string): string {
-  return prefix.slice(0, -1).replace("/", ".");
 }

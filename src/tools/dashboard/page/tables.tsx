@@ -94,7 +94,7 @@ function Names({ selected }: { selected: string }) {
   );
 }
 
-/** Shows the progress of a build, with links to the rows that have stopped it. */
+/** Shows the progress of a build, with links to rows that the index refuses. */
 function Remark({ index: { table, remark, obstacles } }: { index: Index }) {
   if (remark === undefined) return null;
   return (

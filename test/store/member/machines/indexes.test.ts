@@ -111,7 +111,7 @@ async function open(machines: readonly Machine[] = [people]) {
 async function start(machines: readonly Machine[], size = 3, options: JournalOptions = {}) {
   const cluster = Cluster.prepare({ size, policy: () => [2] });
   const { clock, network } = cluster;
-  const bounds = { ...STORE_BOUNDS, indexRows: 2 };
+  const bounds = { ...STORE_BOUNDS, indexRows: 2, unusedIndexMs: 6000 };
   const optionsOf = (own: readonly Machine[]): JournalOptions => ({
     ...(storeOfBuild(
       FORMAT_VERSION,
@@ -158,7 +158,7 @@ async function start(machines: readonly Machine[], size = 3, options: JournalOpt
   };
 }
 
-const READY = ["byEmail ready", "byCity ready", "perCity ready", "total ready"];
+const READY = ["byCity ready", "byEmail ready", "perCity ready", "total ready"];
 
 describe("store rule 233: an index equals a scan of its table", () => {
   test("each way to write or remove a row changes the indexes", async () => {
@@ -495,11 +495,9 @@ describe("store rule 236: commands read unique indexes and counts", () => {
 });
 
 describe("store rule 237: declaring an index builds it", () => {
-  test("the index of an empty table is complete before the first write", async () => {
-    const { users, done, deploy } = await start([plainOf()], 1);
-    await done(users.delete("a"));
+  test("the indexes of a new cluster are complete before the first write", async () => {
+    const { users, done } = await start([people]);
 
-    await deploy("n1", [peopleOf(1)], 0);
     const ends = await done(
       Promise.all(["a", "b"].map((id) => failure(users.put(id, { email: "x" })))),
     );
@@ -564,136 +562,139 @@ describe("store rule 237: declaring an index builds it", () => {
     await fill(3);
 
     await addLearner("n4", [people]);
-    await done(db.waitForRelease());
+    await done(cluster.node("n4").ready());
 
     expect(await done(users.perCity.get("Oslo"))).toBe(3);
-    expect(cluster.log.join()).not.toContain("raise the version");
     expect((await done(db.waitForLeader())).note).toBeUndefined();
   });
 
-  test("a duplicate stops only its own index, is named, and the build goes on after its correction", async () => {
-    const { cluster, clock, db, users, done, deploy, fill, states } = await start([plainOf()], 1);
+  test("an old duplicate holds the first instance with the index, until it is corrected", async () => {
+    const { cluster, db, users, done, deploy, fill } = await start([plainOf()]);
     await fill(5);
     await done(users.put("u3", { email: "e1" }));
 
-    await deploy("n1", [people], 3000);
-    const { lastIndex, note } = await done(db.status());
-    await clock.advance(1000);
+    await deploy("n3", [people], 3000);
 
     const text =
-      'people.users.byEmail has stopped at the rows "u1" and "u3", which have the same email';
-    expect(await states()).toEqual(READY.with(0, "byEmail stopped"));
-    expect(note).toContain(text);
-    expect(cluster.log.filter((line) => line.includes(text))).toHaveLength(1);
-    expect((await done(db.status())).lastIndex).toBe(lastIndex);
-    expect(await done(failure(users.put("z", { email: "e0" })))).toMatchObject(DUPLICATE);
-    await done(users.put("u3", { email: "e1", age: 5 }));
+      'byEmail refuses 1 row, which you must change or delete: "u1" and "u3" have the same email';
+    expect(cluster.node("n3").status().waitingFor).toContain(text);
+    expect((await done(db.listReleases()))[1]?.instances).toMatchObject([{ state: "held" }]);
     await done(users.put("u1", { email: "other" }));
+    await done(cluster.node("n3").ready());
     expect(await done(users.byEmail.get("e1"))).toMatchObject({ key: "u3" });
+    expect(await done(failure(users.put("z", { email: "e0" })))).toMatchObject(DUPLICATE);
   });
 
-  test("calls and jobs that wait for an index hold up no other call, and end when it is ready", async () => {
-    const { db, users, join } = await open([plainOf()]);
-    await Promise.all(["a", "b"].map((id) => users.put(id, { email: "x" })));
-    await db.deploy([people]);
-    const { claim, withEmail } = db.use(people);
-    const queue = db.queue("claims");
-    await queue.configure({ maxAttempts: 1 });
-    void queue.work((_, tx) => tx.use(people).claim("d", "z"));
-    await queue.enqueue(1, { id: "j" });
-
-    const waiting = Promise.all([claim("c", "y"), withEmail("x")]);
-    await join("e", "Oslo", 1);
-    expect(await queue.get("j")).toMatchObject({ state: "running" });
-    await users.delete("a");
-
-    expect(await waiting).toMatchObject(["c", { key: "b" }]);
-    await db.advance(5000);
-    expect(await withEmail("z")).toMatchObject({ key: "d" });
-  });
-
-  test("a command that waits for an index holds up no other command of its entry, and takes effect once", async () => {
-    const { db, users, join, claim } = await open([plainOf()]);
-    await Promise.all(["a", "b"].map((id) => users.put(id, { email: "x" })));
-    await db.deploy([people]);
-    await join("first", "Rome", 1);
-
-    const calls = [join("c", "Oslo", 1), claim("d", "y"), join("e", "Bern", 1)] as const;
-    await Promise.all([calls[0], calls[2]]);
-    const { entries } = await users.range({ start: "c", end: "f" });
-    await users.delete("a");
-
-    expect(keysIn({ entries })).toEqual(["c", "e"]);
-    expect(entries[0]?.modifiedIndex).toBe(entries[1]?.modifiedIndex);
-    expect(await calls[1]).toBe("d");
-    expect(await users.total.get()).toBe(5);
-  });
-
-  test("a string that is too long stops a build until its row is deleted", async () => {
-    const { db, users, done, deploy } = await start([plainOf()], 1);
-    await done(users.put("a", { email: "x".repeat(257) }));
-
-    await deploy("n1", [people]);
-    expect((await done(db.listIndexes()))[0]).toMatchObject({ state: "stopped", obstacles: ["a"] });
-    await done(users.delete("a"));
-
-    expect(await done(users.byEmail.get("x"))).toBeUndefined();
-  });
-});
-
-describe("store rule 238: an index is dropped when no code that has it can come into force", () => {
-  test("a rollback keeps the index and says so, and a higher version drops it", async () => {
-    const { clock, db, users, done, deploy, lead, fill, states } = await start([people]);
+  test("a cluster of one starts with old conflicts, names them, and admits no new ones", async () => {
+    const { db, users, done, deploy, fill } = await start([plainOf()], 1);
+    const long = "x".repeat(257);
     await fill(5);
+    await done(Promise.all([users.put("u3", { email: "e1" }), users.put("v", { email: long })]));
 
-    for (const id of ["n1", "n2", "n3"]) await deploy(id, [plainOf()]);
-    expect(await done(failure(users.put("z", { email: "e0" })))).toMatchObject({
-      message: expect.stringContaining("raise the version"),
-    });
-    expect((await done(db.waitForLeader())).note).toMatch(
-      /reports that .*the index people\.users\.total is unused/,
-    );
-    await deploy("n1", [people]);
-    for (const id of ["n1", "n2", "n1"]) await lead(id);
-    expect((await done(db.listIndexes())).map(({ state, rows }) => [state, rows])).toEqual(
-      READY.map(() => ["ready", 0]),
-    );
+    await deploy("n1", [people], 3000);
 
-    for (const id of ["n2", "n3"]) await deploy(id, [plainOf(1)]);
-    await clock.advance(2000);
-    expect(await states()).toEqual([]);
-    await done(users.put("z", { email: "e0" }));
-    expect(await done(db.waitForRelease())).toBe(1);
+    expect((await done(db.status())).note).toContain(
+      '2 rows, which you must change or delete: "v"',
+    );
+    for (const email of ["e1", "e4"])
+      expect(await done(failure(users.put("z", { email })))).toMatchObject(DUPLICATE);
+    expect(await done(failure(users.byEmail.get("e1")))).toMatchObject({ code: "RAFT_CONFLICT" });
+    await done(
+      Promise.all([
+        users.put("u3", { email: "e1", age: 5 }),
+        users.put("v", { email: long, age: 5 }),
+      ]),
+    );
   });
 
-  test("a higher version that has the index keeps it, also under another name", async () => {
-    const renamed = defineMachine("people", {
-      version: 2,
-      tables: { users: table<User>().unique("mail", "email") },
-    });
-    const { clock, db, done, deploy, fill } = await start([peopleOf(1)]);
-    await fill(5);
+  test("writes and commands wait for an incomplete unique index, and hold up no other call", async () => {
+    const { db, users, done, deploy, fill, states } = await start([plainOf()], 1);
+    await fill(20);
+    await deploy("n1", [people], 300);
 
-    for (const id of ["n1", "n2", "n3"]) await deploy(id, [renamed]);
-    await clock.advance(2000);
+    const [twin, fresh] = [
+      failure(users.put("a", { email: "e9" })),
+      users.put("b", { email: "x" }),
+    ];
+    const claimed = db.use(people).claim("c", "y");
+    await done(users.put("u1", { email: "e1", age: 5 }));
 
-    expect(await done(db.listIndexes())).toMatchObject([
-      { name: "mail", version: 2, rows: 0, isUnused: false },
+    expect(await states()).toContain("byEmail building");
+    expect(await done(Promise.all([twin, fresh, claimed]))).toMatchObject([
+      DUPLICATE,
+      { status: "ok" },
+      "c",
     ]);
   });
 
-  test("a cluster of one drops an index that its machine lacks, but not one of a missing machine", async () => {
-    const { users, done, deploy, fill, states } = await start([people], 1);
+  test("no duplicate gets in while a unique index is widened", async () => {
+    const [narrow, wide] = [uniqueBy("email"), uniqueBy("email", "city")];
+    const { clock, users, done, deploy, fill } = await start([narrow]);
+    await fill(40);
+
+    for (const id of ["n1", "n2", "n3"]) {
+      await deploy(id, [wide], 0);
+      for (const _ of numbers(5)) {
+        expect(await done(failure(users.put("a", { email: "e9", city: "Oslo" })))).toMatchObject({
+          statusCode: 409,
+        });
+        await clock.advance(100);
+      }
+    }
+
+    await clock.advance(1000);
+    await done(users.put("a", { email: "e9", city: "Rome" }));
+  });
+});
+
+function uniqueBy(...fields: [keyof User, ...(keyof User)[]]) {
+  return defineMachine("people", { tables: { users: table<User>().unique("mail", ...fields) } });
+}
+
+describe("store rule 238: an index follows the code that declares it", () => {
+  test("the index of a canary refuses writes until the canary is withdrawn, and is dropped later", async () => {
+    const { clock, users, done, deploy, fill, states } = await start([plainOf()]);
     await fill(5);
 
-    await deploy("n1", [], 2000);
-    expect(await states()).toEqual(READY);
-    await deploy("n1", [plainOf()], 2000);
-    expect(await states()).toEqual([]);
-    await done(users.delete("u0"));
-    await deploy("n1", [people]);
+    await deploy("n3", [uniqueBy("email")]);
+    expect(await done(failure(users.put("z", { email: "e0" })))).toMatchObject({ statusCode: 409 });
+    await deploy("n3", [plainOf()]);
+    await done(users.put("z", { email: "e0" }));
 
-    expect(await done(users.total.get())).toBe(4);
+    expect(await states()).toEqual(["mail ready"]);
+    await clock.advance(7000);
+    expect(await states()).toEqual([]);
+  });
+
+  test("an index that a canary has removed is still enforced", async () => {
+    const { users, done, deploy, lead, fill } = await start([uniqueBy("email")]);
+    await fill(5);
+
+    await deploy("n3", [plainOf()], 7000);
+    await lead("n3");
+
+    expect(await done(failure(users.put("z", { email: "e0" })))).toMatchObject({ statusCode: 409 });
+  });
+
+  test("a renamed index is not built again", async () => {
+    const { clock, db, done, deploy, fill } = await start([peopleOf(1)]);
+    await fill(5);
+
+    for (const id of ["n1", "n2", "n3"]) await deploy(id, [uniqueBy("email")]);
+    await clock.advance(8000);
+
+    expect(await done(db.listIndexes())).toMatchObject([
+      { name: "mail", rows: 0, isEnforced: true },
+    ]);
+  });
+
+  test("a member that starts without machines drops no index", async () => {
+    const { deploy, fill, states } = await start([people], 1);
+    await fill(5);
+
+    await deploy("n1", [], 8000);
+
+    expect(await states()).toEqual(READY);
   });
 });
 
@@ -720,28 +721,12 @@ describe("store rule 239: the limits of a declaration", () => {
     for (const name of names) expect(() => users.count(name), name).toThrow("reserved");
   });
 
-  test("the most indexes that a member accepts fit into the query of waitForRelease", async () => {
+  test("a member refuses more than 1,024 indexes", () => {
     const eight = "abcdefgh".split("").reduce((all, name) => all.count(name), users);
-    const machineOf = (count: number) =>
-      defineMachine("m", {
-        tables: Object.fromEntries(numbers(count).map((at) => [`t${at}`, eight])),
-      });
-    expect(() => storeOfBuild(FORMAT_VERSION, { machines: [machineOf(35)] })).toThrow(
-      "at most 10000 bytes",
-    );
+    const tables = Object.fromEntries(numbers(129).map((at) => [`t${at}`, eight]));
 
-    const { db } = await open([machineOf(34)]);
-
-    expect(await db.waitForRelease()).toBe(0);
-  });
-
-  test("the name of a field cannot raise the version of a machine", async () => {
-    const odd = defineMachine("odd", {
-      tables: { rows: users.index("a", ",odd=5,", "__proto__") },
-    });
-    const { db } = await open([odd]);
-
-    expect(await db.waitForRelease()).toBe(0);
-    expect(await db.listIndexes()).toMatchObject([{ fields: [",odd=5,", "__proto__"] }]);
+    expect(() =>
+      storeOfBuild(FORMAT_VERSION, { machines: [defineMachine("m", { tables })] }),
+    ).toThrow("at most 1024");
   });
 });

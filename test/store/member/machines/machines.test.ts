@@ -1,6 +1,7 @@
 /** Commands and queries of machines, on three real members with a simulated network and clock. */
 
 import { afterEach, describe, expect, test } from "vitest";
+import { partsOf } from "../../../../src/store/client/client.ts";
 import { defineMachine, defineQueue, table } from "../../../../src/index.ts";
 import type { Machine, QueryTable } from "../../../../src/index.ts";
 import type { Client } from "../../../../src/store/client/client.ts";

@@ -105,10 +105,10 @@ describe("store rule 154: apply refuses the effects of a release that is not in 
 
   test("an entry that was in flight while the release changed must run again", async () => {
     const store = new TestStore();
-    await store.apply({ type: "begin-release", release: first });
-    await store.apply({ type: "begin-release", release: second, after: first.id });
+    await store.apply({ type: "begin-release", indexes: [], release: first });
+    await store.apply({ type: "begin-release", indexes: [], release: second, after: first.id });
     // This leader has missed the change.
-    await store.apply({ type: "begin-release", release: first });
+    await store.apply({ type: "begin-release", indexes: [], release: first });
 
     const statusOf = async (release?: string) =>
       (await store.apply({ type: "effects", parts, release })).status;

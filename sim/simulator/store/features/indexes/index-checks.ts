@@ -1,14 +1,13 @@
 /**
  * S82: the entries of each member equal a scan of the rows. S83: each read through an index equals filtering and sorting the rows, at one
- * moment of its call, or inside its command. S84: commands that obey a count never exceed it, and no ready unique index has a duplicate.
- * S85: an index is only dropped after all versions that have declared it. S17: a write has taken effect if its caller is told so.
+ * moment of its call, or inside its command. S84: commands that obey a count never exceed it, and no unique index of the release in force gets a duplicate.
+ * S85: no index of that release is dropped. S17: a write has taken effect if its caller is told so.
  */
 
 import type { LogIndex } from "../../../../../src/raft/core/types.ts";
 import type { Tables } from "../../../../../src/raft/interfaces/tables.ts";
-import { membersOf } from "../../../../../src/raft/core/membership.ts";
 import type { IndexValue } from "../../../../../src/store/protocol/index-types.ts";
-import type { IndexDefinition } from "../../../../../src/store/protocol/indexes.ts";
+import type { IndexDefinition, IndexTarget } from "../../../../../src/store/protocol/indexes.ts";
 import type { VersionedValue } from "../../../../../src/store/protocol/results.ts";
 import { fromStored } from "../../../../../src/store/protocol/values.ts";
 import type { StoredValue } from "../../../../../src/store/protocol/values.ts";
@@ -37,6 +36,7 @@ type Rows = ReadonlyMap<string, Guest>;
 export interface State {
   readonly rows: Rows;
   readonly indexes: NaiveIndexes["all"];
+  readonly listing: NaiveIndexes["listing"];
   readonly entries: ReadonlyMap<string, StoredValue>;
 }
 
@@ -72,22 +72,22 @@ export class IndexChecks {
   readonly #ghost: Ghost;
   readonly #machines: MachineChecks;
   /** By log index. */
-  readonly #states: State[] = [{ rows: new Map(), indexes: [], entries: new Map() }];
+  readonly #states: State[] = [{ rows: new Map(), indexes: [], listing: [], entries: new Map() }];
   /** The last committed index when an operation began, by operation. */
   readonly #atStart = new Map<number, LogIndex>();
   /** The ids of the calls that have taken effect, and of those that were rejected. */
   readonly #taken = new Set<string>();
   readonly #rejected = new Set<string>();
-  #wasAlone = false;
 
   constructor(ghost: Ghost, machines: MachineChecks) {
     this.#ghost = ghost;
     this.#machines = machines;
-    machines.listeners.push((entry) => {
-      this.#wasAlone ||=
-        entry.kind === "configuration" && membersOf(entry.configuration).length === 1;
-      this.#follow(entry.index);
-    });
+    machines.listeners.push((entry) => this.#follow(entry.index));
+  }
+
+  /** The indexes of the release in force. */
+  get inForce(): readonly IndexTarget[] {
+    return this.#machines.model.store.releases.at(-1)?.release.indexes ?? [];
   }
 
   onInvoke({ id, type }: KeyOperation): void {
@@ -104,7 +104,11 @@ export class IndexChecks {
     for (const key of [...written.keys(), ...before.entries.keys(), ...after.entries.keys()]) {
       const index = after.indexes.find(({ id }) => key.startsWith(id));
       const found = (written.has(key) ? written : before.entries).get(key);
-      if (index === undefined || index.state === "dropping" || found === after.entries.get(key))
+      if (
+        index === undefined ||
+        index.state === "dropping" ||
+        deepEqual(found, after.entries.get(key))
+      )
         continue;
       const text = `the entry ${JSON.stringify(key)} of ${index.name} is ${JSON.stringify(found)} at index ${last}`;
       return this.#report(
@@ -143,21 +147,26 @@ export class IndexChecks {
     if (deepEqual(indexes, before.indexes) && !KEYS.some(hasChanged))
       return void (this.#states[at] = before);
     const rows = rowsOf((key) => store.at(key, at));
-    this.#states[at] = { rows, indexes, entries: store.indexes.scanAll() };
+    this.#states[at] = {
+      rows,
+      indexes,
+      listing: store.indexes.listing,
+      entries: store.indexes.scanAll(),
+    };
     for (const { id } of rows.values()) this.#onEffect(id);
     if (select(rows, { name: "perRoom", equal: [SUITE] }).length > SUITE_BEDS)
       this.#report("S84", `the suite has more than ${SUITE_BEDS} guests at index ${at}`);
-    for (const index of indexes.filter(({ kind, state }) => kind === "unique" && state === "ready"))
-      for (const { equal } of select(rows, { name: index.name, equal: [] }))
-        if (isComplete(equal) && select(rows, { name: index.name, equal }).length > 1)
-          this.#report("S84", `${index.name} has ${JSON.stringify(equal)} twice at index ${at}`);
-    for (const { id, name, version } of before.indexes) {
-      const isKept = indexes.some((each) => each.id === id && each.state !== "dropping");
-      if (!isKept && !this.#wasAlone && version >= store.versionAt("hotel", at))
-        this.#report(
-          "S85",
-          `${name} is dropped at index ${at}, but version ${version} can still run`,
-        );
+    for (const { name, kind, machine } of this.inForce) {
+      if (machine !== "hotel") continue;
+      if (!indexes.some((each) => each.name === name && each.state !== "dropping"))
+        this.#report("S85", `${name} is dropped at index ${at}, but its release is in force`);
+      if (kind !== "unique") continue;
+      for (const { equal } of select(rows, { name, equal: [] })) {
+        const countIn = (all: Rows): number =>
+          isComplete(equal) ? select(all, { name, equal }).length : 0;
+        if (countIn(rows) > Math.max(1, countIn(before.rows)))
+          this.#report("S84", `${name} gets ${JSON.stringify(equal)} again at index ${at}`);
+      }
     }
   }
 
@@ -234,7 +243,8 @@ function select(rows: Rows, question: Question) {
   const { equal, range: { start, end, reverse = false } = {}, last } = question;
   const placed = (key: string, value: Guest) => {
     const values = valuesIn(definitionOf(question), value);
-    return values === undefined ? [] : [{ row: { key, value }, equal: values }];
+    const isTooLong = values?.some((each) => typeof each === "string" && each.length > 256);
+    return values === undefined || isTooLong ? [] : [{ row: { key, value }, equal: values }];
   };
   type Placed = ReturnType<typeof placed>[number];
   // In a unique index, a row that takes the values of a cursor also takes its position.

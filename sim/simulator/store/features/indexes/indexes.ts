@@ -3,7 +3,7 @@
 import type { RaftError } from "../../../../../src/raft/errors.ts";
 import { pause } from "../../../../../src/raft/util/scope.ts";
 import type { IndexValue } from "../../../../../src/store/protocol/index-types.ts";
-import type { IndexInfo } from "../../../../../src/store/protocol/indexes.ts";
+import type { IndexDefinition, IndexInfo } from "../../../../../src/store/protocol/indexes.ts";
 import { withDeployment } from "../../../schedule/deployment.ts";
 import type { Fault, Schedule } from "../../../schedule/schedule.ts";
 import { deepEqual } from "../../../util/deep-equal.ts";
@@ -251,19 +251,27 @@ async function read(each: Visit, expired?: string): Promise<void> {
 async function look({ store, options }: Visit): Promise<Step> {
   const listed = await store.listIndexes(options);
   return claims(`finds ${JSON.stringify(listed)}`, (state) =>
-    deepEqual(listed, state.indexes.map(listingOf)),
+    deepEqual(listed.map(listingOf), state.listing),
   );
 }
 
-/** L22: when the rows that stop a build are deleted, each index gets ready, or is dropped if only former versions have it. */
+/** L22: each index gets ready or is dropped, and refuses writes only while the release in force or a ready instance has it. */
 async function complete(process: Process): Promise<Step> {
   const { store, clock, timeoutMs } = process;
   const deadline = clock.now() + (2 * timeoutMs) / 3;
   const advance = async (): Promise<readonly IndexInfo[]> => {
     const all = await store.listIndexes();
-    for (const key of all.flatMap(({ obstacles }) => obstacles.slice(-1)))
-      await store.delete(GUEST_PREFIX + key);
-    return all.filter(({ state }) => state !== "ready");
+    const releases = await store.listReleases();
+    const isAlone = releases.every(
+      (each) => each.isInForce || each.instances.every(({ state }) => state !== "ready"),
+    );
+    let inForce: readonly IndexDefinition[] = [];
+    await process.track("look at the log", async () =>
+      says("has looked", (scene) => void (inForce = scene.checksOf(IndexChecks).inForce)),
+    );
+    const isStale = ({ name, isEnforced }: IndexInfo) =>
+      isAlone && isEnforced && !inForce.some((each) => each.name === name);
+    return all.filter((each) => each.state !== "ready" || isStale(each));
   };
   for (; ; await pause(clock, 250)) {
     const left = await advance().catch(ignoreFault);
