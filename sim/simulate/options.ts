@@ -191,6 +191,7 @@ export interface Settings {
   readonly callsPerSecond: number;
   readonly shrinkRuns: number;
   readonly deploys: boolean;
+  readonly rollsBack: boolean;
 }
 
 const rules: Rules<keyof CustomOptions> = {
@@ -217,6 +218,7 @@ const rulesForStore: Rules = {
   ...rulesOfRuns,
   machines: listOf("machines", machineRule),
   deploy: listOf("machines", machineRule),
+  rollBack: must("true or false", (value) => typeof value === "boolean"),
   jobs: must("an object with a handler for each queue", (value) => {
     const handlers = isObject(value) ? Object.values(value) : [];
     return handlers.length > 0 && handlers.every((handler) => typeof handler === "function");
@@ -246,6 +248,7 @@ export function settingsOf(options: CustomOptions, seedVariable: string | undefi
     callsPerSecond,
     shrinkRuns,
     deploys: Reflect.get(options, "deploy") !== undefined,
+    rollsBack: Reflect.get(options, "rollBack") === true,
   };
 }
 

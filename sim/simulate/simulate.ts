@@ -133,7 +133,9 @@ function scheduleOf(settings: Settings, seed: number): Schedule {
   const own = { ...schedule, snapshot, faults };
   if (!settings.deploys) return own;
   // A deployment does its harm without any fault, and faults often stop the calls that would show it.
-  return withCallsBetweenSteps(withDeployment(seed % 4 === 0 ? own : { ...own, faults: [] }));
+  return withCallsBetweenSteps(
+    withDeployment(seed % 4 === 0 ? own : { ...own, faults: [] }, settings.rollsBack),
+  );
 }
 
 interface Run {

@@ -26,6 +26,8 @@ export interface SimulateStoreOptions<Model = undefined> extends Omit<
    * incompatibility.
    */
   readonly deploy?: readonly Machine[] | undefined;
+  /** Whether each run goes back to `machines` after some or all members have got those of `deploy`. Default false. */
+  readonly rollBack?: boolean | undefined;
   /**
    * The handlers of your queues, by the name of the queue. A handler can be a `workflow`. Use the same code as in production, but replace
    * external services by fakes, for example in `model`: promises must settle without timers and I/O, because simulated time has neither.

@@ -68,7 +68,9 @@ function generateDrills(seed: number, profile: Profile, { nodes }: GenerateOptio
 /** Deploys a version of the machine in a fifth of the seeds. */
 function withVersions(schedule: Schedule): Schedule {
   const rng = new Rng(schedule.seed, "generate versions");
-  return rng.chance(170_000) ? withSteadyCalls(withDeployment(schedule)) : schedule;
+  return rng.chance(170_000)
+    ? withSteadyCalls(withDeployment(schedule, rng.chance(300_000)))
+    : schedule;
 }
 
 /** Lets services read through their members, most often if they can use leases. */

@@ -9,25 +9,29 @@ export const STEADY_LEDGER = 1000;
 
 /**
  * Restarts one node after the other, from `deployAtMs` on. After each restart, the leadership goes to that node and then to the last one, because
- * old code does its harm when it runs after new code.
+ * old code does its harm when it runs after new code. With `rollsBack`, some or all nodes get the new code, and then the old code again.
  */
-export function withDeployment(schedule: Schedule): Schedule {
+export function withDeployment(schedule: Schedule, rollsBack = false): Schedule {
   const { seed, nodes, durationMs, faults } = schedule;
   const rng = new Rng(seed, "generate deployment");
   const deployAtMs = Math.floor((durationMs * rng.between(20, 40)) / 100);
   const order = rng.shuffled(Array.from({ length: nodes }, (_, slot) => slot));
-  const actions = order.flatMap((slot): Action[] => [
-    { type: "crash", target: slot, downMs: rng.pick([1, 20, 100]) },
-    { type: "transfer", to: slot },
-    { type: "transfer", to: order.at(-1) ?? slot },
-  ]);
+  const deployed = rollsBack ? order.slice(0, rng.between(1, nodes)) : order;
+  const actions = [...deployed, ...(rollsBack ? rng.shuffled(deployed) : [])].flatMap(
+    (slot): Action[] => [
+      { type: "crash", target: slot, downMs: rng.pick([1, 20, 100]) },
+      { type: "transfer", to: slot },
+      { type: "transfer", to: order.at(-1) ?? slot },
+    ],
+  );
   const stepMs = (durationMs - deployAtMs) / actions.length;
   const firstId = Math.max(0, ...faults.map(({ id }) => id)) + 1;
   const added = actions.map((action, at) => {
     const atMs = deployAtMs + Math.floor((at + rng.fraction()) * stepMs);
     return { id: firstId + at, when: { type: "at", atMs }, action } as const;
   });
-  return { ...schedule, deployAtMs, faults: [...faults, ...added] };
+  const back = rollsBack && { rollBackAtMs: Math.floor((deployAtMs + durationMs) / 2) };
+  return { ...schedule, ...back, deployAtMs, faults: [...faults, ...added] };
 }
 
 /** Adds calls of the ledger to a deployment, from the restart that gives the new version its majority on. */
@@ -59,6 +63,9 @@ export function withCallsBetweenSteps(schedule: Schedule): Schedule {
 }
 
 /** Returns whether a member that starts at this time gets the new machines. */
-export function isDeployed({ deployAtMs = Infinity }: Schedule, nowUs: number): boolean {
-  return nowUs >= 1000 * deployAtMs;
+export function isDeployed(
+  { deployAtMs = Infinity, rollBackAtMs = Infinity }: Schedule,
+  nowUs: number,
+): boolean {
+  return nowUs >= 1000 * deployAtMs && nowUs < 1000 * rollBackAtMs;
 }

@@ -59,8 +59,13 @@ export function windowOf(
 }
 
 /** A deployment must move together with its restarts. */
-function deployedAt({ deployAtMs }: Schedule, move: (ms: number) => number): Partial<Schedule> {
-  return deployAtMs === undefined ? {} : { deployAtMs: move(deployAtMs) };
+function deployedAt(
+  { deployAtMs, rollBackAtMs }: Schedule,
+  move: (ms: number) => number,
+): Partial<Schedule> {
+  return deployAtMs === undefined
+    ? {}
+    : { deployAtMs: move(deployAtMs), ...(rollBackAtMs && { rollBackAtMs: move(rollBackAtMs) }) };
 }
 
 function shifted(when: When, fromMs: number, untilMs: number, leadMs: number): When | undefined {

@@ -55,6 +55,8 @@ export interface Schedule {
   readonly upgrades?: boolean | undefined;
   /** Members that start from this time on have a higher version of the machines. */
   readonly deployAtMs?: number | undefined;
+  /** From this time on, they get the former machines again. */
+  readonly rollBackAtMs?: number | undefined;
   /** Whether transports report a crashed peer as gone, as after the end of a process. Otherwise it is only silent, like a dead machine. */
   readonly reportsCrashes?: boolean | undefined;
   /** Time between two comparisons of the members' states. Without it, there are none. */

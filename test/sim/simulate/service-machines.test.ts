@@ -221,6 +221,12 @@ function deploymentOf(version?: number): SimulateStoreOptions {
   };
 }
 
+test("simulate with rollBack finds old code that misreads the values of new code @slow", async () => {
+  const { message } = await violationOf({ ...deploymentOf(2), rollBack: true });
+
+  expect(message).toContain("the total has fallen");
+});
+
 test("simulate with deploy finds a deployment that loses writes, and passes it with a version @slow", async () => {
   const { message, seed } = await violationOf(deploymentOf());
 

@@ -54,7 +54,7 @@ function withIndexes(given: Schedule): Schedule {
   const rng = new Rng(given.seed, "generate indexes");
   if (given.seed % 16 !== 8 && given.profile !== "indexes") return given;
   const deploys = given.deployAtMs === undefined && rng.chance(700_000);
-  const schedule = deploys ? withDeployment(given) : given;
+  const schedule = deploys ? withDeployment(given, given.seed % 3 === 0) : given;
   const { nodes, operations, faults, durationMs, deployAtMs = durationMs } = schedule;
   const firstId = Math.max(0, ...[...operations, ...faults].map(({ id }) => id)) + 1;
   const program = { type: "index", atMs: 0, client: 0, key: 0, deadlineMs: durationMs };
