@@ -21,6 +21,7 @@ const OUTPUTS: Readonly<Record<string, readonly string[]>> = {
     "old values after the deployment: 0",
     "{ cents: 700 }",
   ],
+  "schema-change": ["{ cents: 100, currency: 'EUR' }", "{ cents: 50, currency: 'NOK' }"],
   "delete-user": ["the user does not exist", "shop/orders/70/1", "shop/users/70"],
   live: ["data: []", 'data: ["A1"]', 'data: ["A1","A2"]'],
   lock: [

@@ -3,7 +3,7 @@
 import { dataIn } from "../../../src/store/protocol/plain-data.ts";
 import { fromStored } from "../../../src/store/protocol/values.ts";
 import { messageOf } from "../../../src/raft/errors.ts";
-import { prefixOfTable } from "../../../src/store/protocol/machines.ts";
+import { tablesIn as declaredIn } from "../../../src/store/protocol/machines.ts";
 import type { Machine } from "../../../src/store/protocol/machines.ts";
 import { runWithTimeLimit } from "../../../src/store/member/machines/time-limit.ts";
 import { kvStore } from "../../../src/store/member/kv-store.ts";
@@ -263,8 +263,7 @@ function tablesIn<Definition extends Machine>(
   keys: StoreSeen["keys"],
   machine: Definition,
 ): TablesSeen<Definition> {
-  const tables = Object.keys(machine.tables).map((name) => {
-    const prefix = prefixOfTable(machine, name);
+  const tables = declaredIn(machine).map(({ name, prefix }) => {
     const own = [...keys].filter(([key]) => key.startsWith(prefix));
     return [name, new Map(own.map(([key, value]) => [key.slice(prefix.length), value]))];
   });

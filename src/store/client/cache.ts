@@ -21,6 +21,7 @@ import { callScope } from "./calls.ts";
 import { ChangeReader } from "./watch.ts";
 import type { Position, Step } from "./watch.ts";
 import { onAbort, pause } from "../../raft/util/scope.ts";
+import type { ReadRow } from "../protocol/rows.ts";
 
 /** Options for `cache`. `timeoutMs` limits each request for a part of the state, and not the whole call. */
 export interface CacheOptions extends CallOptions {
@@ -37,10 +38,11 @@ export async function loadCache<Value>(
   logger: Logger | undefined,
   options: CacheOptions,
   base: string = "",
+  read?: ReadRow,
 ): Promise<Cache<Value>> {
   checkOptions(options, { ...callRules, prefix: prefixRule }, ["prefix"]);
   const { prefix, signal, timeoutMs = calls.settings.timeoutMs } = options;
-  const reader = new ChangeReader(calls, { isPrefix: true, text: prefix }, base);
+  const reader = new ChangeReader(calls, { isPrefix: true, text: prefix }, base, true, read);
   const state = await reader.state({ signal, timeoutMs });
   return new Cache(calls, reader, state, (problem) =>
     logger?.warn(`the cache of ${format(base + prefix)} keeps its last values: ${problem}`),
@@ -218,5 +220,6 @@ function forReader<Value>(value: Value): Value {
   if (isDate(value)) return new Date(value) as Value;
   if (Array.isArray(value)) return Object.freeze(value.map(forReader)) as Value;
   const fields = Object.entries(value as object).map(([name, part]) => [name, forReader(part)]);
-  return Object.freeze(Object.fromEntries(fields)) as Value;
+  // The spread keeps hidden fields.
+  return Object.freeze({ ...value, ...Object.fromEntries(fields) }) as Value;
 }

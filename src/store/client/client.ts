@@ -26,13 +26,12 @@ import { fromStored } from "../protocol/values.ts";
 import type { ReleaseInfo } from "../protocol/releases.ts";
 import type { PlainValue, Plain, PlainResult, Writable } from "../protocol/values.ts";
 import type { IndexesIn, InputIn, Machine, MachineClient, ValueIn } from "../protocol/machines.ts";
-import { parserOf } from "../protocol/schemas.ts";
 import type { StandardSchema } from "../protocol/schemas.ts";
 import { streamBackup } from "./backup.ts";
 import { loadCache } from "./cache.ts";
 import type { CacheOptions, Cache } from "./cache.ts";
 import { plainPuts, storeCalls } from "./calls.ts";
-import type { GetResult, StoreCalls } from "./calls.ts";
+import type { Convert, GetResult, StoreCalls } from "./calls.ts";
 import { Broadcaster } from "./broadcasts.ts";
 import { Channels } from "./channels.ts";
 import type { ChannelOptions, Channel } from "./channels.ts";
@@ -79,7 +78,8 @@ import { deletePrefix, readRange, scanRange } from "./ranges.ts";
 import type { RangeResult } from "./ranges.ts";
 import { Service, prefixOf, register } from "./registry.ts";
 import type { Registration, RegisterOptions } from "./registry.ts";
-import { clientIndex, Table, nameIn } from "./table.ts";
+import { Table, tableIn, tableNamed } from "./table.ts";
+import type { KeyCalls } from "./table.ts";
 import { TransactionCall } from "./transactions.ts";
 import type { TransactionClient } from "./transactions.ts";
 import { Turns } from "./turns.ts";
@@ -187,10 +187,21 @@ export class Client implements AsyncDisposable {
 
   /** Returns the value of a key, which is `undefined` if the key does not exist. A key has 1 to 1,024 UTF-16 code units. */
   get(key: string, options?: ReadOptions): Promise<GetResult> {
+    return this.#get(key, fromStored, options);
+  }
+
+  #get<Value>(
+    key: string,
+    convert: Convert<Value>,
+    options?: ReadOptions,
+  ): Promise<GetResult<Value>> {
     const own = this.#own;
-    if (own === undefined) return this.#store.get(key, fromStored, options);
+    if (own === undefined) return this.#store.get(key, convert, options);
     const { tracer } = this.#store.tracing;
-    return tracer?.call({ type: "get", key }, () => own.get(key, options)) ?? own.get(key, options);
+    return (
+      tracer?.call({ type: "get", key }, () => own.get(key, convert, options)) ??
+      own.get(key, convert, options)
+    );
   }
 
   /**
@@ -316,7 +327,7 @@ export class Client implements AsyncDisposable {
    * ```
    */
   table<Value extends Plain<Value> = PlainValue>(name: string): Table<Value>;
-  /** Returns a table that validates its writes with a schema, as `table(schema)` does in a machine. */
+  /** Returns a table that validates its rows with a schema, as `table(schema)` does in a machine. */
   table<Value extends Plain<Value>, Input = Value>(
     name: string,
     schema: StandardSchema<Input, Value>,
@@ -332,17 +343,14 @@ export class Client implements AsyncDisposable {
       ReadOptions
     >;
   table(owner: string | Machine, second?: string | StandardSchema): Table<unknown> {
-    const [name, parse] =
-      typeof second === "string"
-        ? [nameIn(owner, second), (owner as Machine).tables[second]?.parse]
-        : [owner as string, parserOf(second)];
-    const { logger } = this.#leases.settings;
-    const view = new Table(this, this.#calls, this.#store, logger, { name, parse });
-    if (typeof second !== "string") return view;
-    const { name: machine, tables } = owner as Machine;
-    for (const index of tables[second]?.indexes ?? [])
-      Reflect.set(view, index.name, clientIndex(this.#store, { machine, table: second, ...index }));
-    return view;
+    const type =
+      typeof second === "string" ? tableIn(owner, second) : tableNamed(owner as string, second);
+    const keys: KeyCalls = {
+      get: (key, convert, options) => this.#get(key, convert, options),
+      putPlain: this.#putPlain,
+      expire: (key, ttlMs, options) => this.expire(key, ttlMs, options),
+    };
+    return new Table(keys, this.#calls, this.#store, this.#leases.settings.logger, type);
   }
 
   /**

@@ -30,6 +30,7 @@ import { isRefusal, refusalError, withLifetime } from "./calls.ts";
 import type { Refusal } from "./calls.ts";
 import { jobOperation, jobRules, messageRules } from "../protocol/new-jobs.ts";
 import type { JobIds, JobWrite } from "../protocol/new-jobs.ts";
+import type { ReadRow } from "../protocol/rows.ts";
 
 /** Options for a single write. */
 export interface WriteOptions extends CallOptions {
@@ -129,12 +130,13 @@ function resultFrom(result: OperationResult): OperationResult<PlainValue> {
   return { ...result, previous: decoded(result.previous) };
 }
 
-/** Converts the value of an entry, a change or a result to the data of the application. */
-export function decoded<Item extends Pick<VersionedValue, "value">>(
-  item: Item,
-): Omit<Item, "value"> & { readonly value: PlainValue } {
-  return { ...item, value: fromStored(item.value) };
+/** Converts the value in a result to the data of the application. */
+function decoded({ value, modifiedIndex }: VersionedValue): VersionedValue<PlainValue> {
+  return { value: fromStored(value), modifiedIndex };
 }
+
+/** Reads a key that belongs to no table. */
+export const readUntyped: ReadRow = (_, value) => fromStored(value);
 
 /** Converts data for a command that is encoded at once. Throws `RAFT_INVALID_COMMAND`. */
 export function stored(data: unknown): StoredValue {
@@ -147,15 +149,15 @@ export function stored(data: unknown): StoredValue {
 export const leasesOfHandles: WeakMap<object, { readonly isReplaced: boolean }> = new WeakMap();
 
 /** Converts the values in an operation. Throws `RAFT_LOST` for a lease of a former cluster. `encodeCommand` rejects malformed operations. */
-export function storedOperation(operation: KeyOperation<unknown>): KeyOperation {
+export function storedOperation(operation: KeyOperation<unknown>, encode = stored): KeyOperation {
   if (!isObject(operation)) return operation as never;
   // In another timeline, the same id can belong to the lease of another client.
   const { lease } = operation as Expiry;
   if (lease !== undefined && leasesOfHandles.get(lease)?.isReplaced === true)
     throw refusalError("lost", operation);
-  if (operation.type === "put") return { ...operation, value: stored(operation.value) };
+  if (operation.type === "put") return { ...operation, value: encode(operation.value) };
   if (operation.type !== "compare-and-set") return operation;
-  const value = operation.value === undefined ? undefined : stored(operation.value);
+  const value = operation.value === undefined ? undefined : encode(operation.value);
   return { ...operation, expected: storedExpectation(operation.expected), value };
 }
 

@@ -19,11 +19,11 @@ import type { OwnAnswers, OwnRequest, Port, Board } from "../protocol/board.ts";
 import type { CallOutcome } from "../protocol/machine-calls.ts";
 import { mayAnswer, RELEASE_KEY } from "../protocol/releases.ts";
 import type { ReleaseRecord } from "../protocol/releases.ts";
-import { keyIn, prefixOfTable } from "../protocol/machines.ts";
+import { keyIn, tablesIn } from "../protocol/machines.ts";
 import type { Machine, QueryTable } from "../protocol/machines.ts";
 import { fromStored, isKey, lengthOf, toStored } from "../protocol/values.ts";
 import type { StoredValue } from "../protocol/values.ts";
-import type { GetResult, StoreCalls } from "./calls.ts";
+import type { Convert, GetResult, StoreCalls } from "./calls.ts";
 import { partsOf } from "./client.ts";
 import type { Client } from "./client.ts";
 import { loopOf } from "./event-loop.ts";
@@ -32,6 +32,8 @@ import { OwnMember } from "./own-member.ts";
 import type { Found } from "./own-member.ts";
 import { withLifetime } from "./calls.ts";
 import { atLimit } from "../../raft/util/bounds.ts";
+import { readRow } from "../protocol/rows.ts";
+import type { RowType } from "../protocol/rows.ts";
 
 /** A query with longer arguments runs on a member, because it could exceed the members' limits. */
 const MAX_ARGUMENTS_LENGTH = 4096;
@@ -90,28 +92,33 @@ export class OwnReads implements Shortcuts {
     return this.#member?.witness();
   }
 
-  get(key: string, options: ReadOptions = NO_OPTIONS): Promise<GetResult> {
+  get<Value>(
+    key: string,
+    convert: Convert<Value>,
+    options: ReadOptions = NO_OPTIONS,
+  ): Promise<GetResult<Value>> {
     const isValid = options === NO_OPTIONS || validateOptions("", options, readRules).length === 0;
     const member = isValid ? this.#memberFor(options) : undefined;
     const consistency = member && (options.consistency ?? this.#calls.settings.consistency);
     if (member === undefined || consistency === "local" || key === RELEASE_KEY)
-      return this.#store.get(key, fromStored, options);
+      return this.#store.get(key, convert, options);
     const now = this.#clock.now();
     const isLeaseRead = consistency === "lease";
     if (isLeaseRead && member.hasReadLease(now)) {
       const { committed } = member.board;
       const kept = member.kept(key);
       if (kept !== undefined && member.isCurrent(kept, now))
-        return this.#loop.pass(readFrom(kept, committed, now - kept.askedAt), now);
+        return this.#loop.pass(readFrom(kept, convert, committed, now - kept.askedAt), now);
     }
-    if (!isKey(key)) return this.#store.get(key, fromStored, options);
+    if (!isKey(key)) return this.#store.get(key, convert, options);
     const isAlone = !isLeaseRead && member.isIdle && this.#calls.isIdle;
     const deadline = this.#deadlineOf(options, now);
     const mayTry = now >= this.#directPausedUntil && now + 3 * this.#patienceMs < deadline;
     const witness = isAlone && this.#wasLight && mayTry ? member.witness() : undefined;
     this.#wasLight = isAlone;
-    if (witness !== undefined) return this.#askLeader(member, key, witness, options, deadline);
-    return this.#ask(member, key, isLeaseRead, options, deadline);
+    if (witness !== undefined)
+      return this.#askLeader(member, key, convert, witness, options, deadline);
+    return this.#ask(member, key, convert, isLeaseRead, options, deadline);
   }
 
   queryAtOnce(
@@ -154,30 +161,32 @@ export class OwnReads implements Shortcuts {
   }
 
   /** A leader that has no room for this client, or whose state machine is busy, still confirms the reads of the local member. */
-  #askLeader(
+  #askLeader<Value>(
     member: OwnMember,
     key: string,
+    convert: Convert<Value>,
     witness: Witness,
     options: ReadOptions,
     deadline: number,
-  ): Promise<GetResult> {
+  ): Promise<GetResult<Value>> {
     const brief = { ...options, timeoutMs: Math.ceil(this.#patienceMs) };
     return this.#store
-      .get(key, (value) => fromStored(this.#weigh(value)), brief, witness)
+      .get(key, (value) => convert(this.#weigh(value)), brief, witness)
       .catch((error: unknown) => {
         if (options.signal?.aborted === true) throw error;
         this.#directPausedUntil = this.#clock.now() + DIRECT_PAUSE_MS;
-        return this.#ask(member, key, false, options, deadline);
+        return this.#ask(member, key, convert, false, options, deadline);
       });
   }
 
-  async #ask(
+  async #ask<Value>(
     member: OwnMember,
     key: string,
+    convert: Convert<Value>,
     isLeaseRead: boolean,
     options: ReadOptions,
     deadline: number,
-  ): Promise<GetResult> {
+  ): Promise<GetResult<Value>> {
     let found = isLeaseRead ? await this.#load(member, key, deadline, options) : undefined;
     if (found === undefined) {
       found = await member.ask(
@@ -190,8 +199,8 @@ export class OwnReads implements Shortcuts {
     }
     if (found?.value !== undefined) this.#weigh(found.value);
     if (found !== undefined && this.#memberFor(options) === member)
-      return await this.#loop.admit(readFrom(found, 0, 0));
-    return await this.#store.get(key, fromStored, this.#rest(options, deadline));
+      return await this.#loop.admit(readFrom(found, convert, 0, 0));
+    return await this.#store.get(key, convert, this.#rest(options, deadline));
   }
 
   #weigh(value: StoredValue): StoredValue {
@@ -253,9 +262,9 @@ export class OwnReads implements Shortcuts {
     const context: Record<string, QueryTable<unknown>> = {};
     // The log does not name the entries of indexes, so the board cannot tell whether they are current.
     const stop = () => interrupt();
-    for (const [name, { indexes }] of Object.entries(machine.tables)) {
-      const table = (context[name] = tableOf(prefixOfTable(machine, name), read, interrupt));
-      for (const index of indexes)
+    for (const type of tablesIn(machine)) {
+      const table = (context[type.name] = tableOf(type, read, stop));
+      for (const index of type.indexes)
         Reflect.set(table, index.name, { get: stop, range: stop, scan: stop });
     }
     try {
@@ -293,9 +302,18 @@ export class OwnReads implements Shortcuts {
   }
 }
 
-function readFrom(found: Found, unchangedUpTo: LogIndex, ageMs: number): GetResult {
+function readFrom<Value>(
+  found: Found,
+  convert: Convert<Value>,
+  unchangedUpTo: LogIndex,
+  ageMs: number,
+): GetResult<Value> {
   const { index, value, modifiedIndex, expiresInMs } = found;
-  const read = { index: Math.max(index, unchangedUpTo), value: dataOf(value), modifiedIndex };
+  const read = {
+    index: Math.max(index, unchangedUpTo),
+    value: value === undefined ? value : convert(value),
+    modifiedIndex,
+  };
   return withLifetime(read, expiresInMs && Math.ceil(expiresInMs - ageMs));
 }
 
@@ -310,13 +328,17 @@ function areShort(values: MachineCall["arguments"]): boolean {
 }
 
 function tableOf(
-  prefix: string,
+  type: RowType,
   read: (key: string) => StoredValue | undefined,
   interrupt: () => never,
 ): QueryTable<unknown> {
   return {
-    get: (key) => dataOf(read(keyIn(prefix, key))),
-    has: (key) => read(keyIn(prefix, key)) !== undefined,
+    get(key) {
+      const found = read(keyIn(type.prefix, key));
+      // The member reports a misfit.
+      return found === undefined ? found : readRow(type, key, found, interrupt);
+    },
+    has: (key) => read(keyIn(type.prefix, key)) !== undefined,
     range: () => interrupt(),
     scan: () => interrupt(),
   };

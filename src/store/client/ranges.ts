@@ -11,7 +11,7 @@ import type { KeyEntry } from "../protocol/results.ts";
 import type { PlainValue } from "../protocol/values.ts";
 import { partialFailure } from "./calls.ts";
 import type { StoreCalls } from "./calls.ts";
-import { decoded } from "./keys.ts";
+import { readUntyped } from "./keys.ts";
 
 /** The result of `range`. A page has fewer keys than its `limit` if it would exceed about 256 KiB. */
 export interface RangeResult<Value = PlainValue> extends RangePage<KeyEntry<Value>> {
@@ -24,9 +24,14 @@ export async function readRange(
   base: string,
   range: RangeOptions,
   options: ReadOptions | undefined,
+  read = readUntyped,
 ): Promise<RangeResult> {
   const { index, answer } = await store.ask(rangeQuery(range, base), options);
-  return { index, ...pageOf(answer.entries.map(decoded), answer.more, base) };
+  const entries = answer.entries.map((entry) => {
+    const key = entry.key.slice(base.length);
+    return { ...entry, key, value: read(key, entry.value) as PlainValue };
+  });
+  return { index, ...pageOf(entries, answer.more) };
 }
 
 export function scanRange(
@@ -34,9 +39,10 @@ export function scanRange(
   base: string,
   range: ScanOptions,
   options: ReadOptions | undefined,
+  read = readUntyped,
 ): AsyncIterableIterator<KeyEntry<PlainValue>> {
   return allPages(range, store.bounds.itemsPerPart, (page) =>
-    readRange(store, base, page, options),
+    readRange(store, base, page, options, read),
   );
 }
 

@@ -8,18 +8,30 @@ import type { Logger } from "../../raft/interfaces/logger.ts";
 import { format, isObject, must, oneOf, throwIfInvalid } from "../../raft/util/check-options.ts";
 import { equalTo, rangesOf, rowFrom } from "../protocol/indexes.ts";
 import type { IndexTarget } from "../protocol/indexes.ts";
-import type { Expectation, Expiry } from "../protocol/keys.ts";
+import type { Expectation, Expiry, KeyOperation } from "../protocol/keys.ts";
 import type { RangeOptions, ScanOptions } from "../protocol/ranges.ts";
 import type { KeyEntry } from "../protocol/results.ts";
-import { keyIn, outputFor, prefixOfTable } from "../protocol/machines.ts";
-import type { Machine } from "../protocol/machines.ts";
+import { keyIn, tablesIn } from "../protocol/machines.ts";
+import type { Machine, MachineTable } from "../protocol/machines.ts";
 import { isPlainObject } from "../protocol/plain-data.ts";
-import type { Parse } from "../protocol/schemas.ts";
-import { isKey } from "../protocol/values.ts";
-import type { PlainValue } from "../protocol/values.ts";
+import { withHidden } from "../protocol/hidden-fields.ts";
+import { lenientReader, rowToStore } from "../protocol/rows.ts";
+import type { ReadRow, RowType } from "../protocol/rows.ts";
+import { parserOf } from "../protocol/schemas.ts";
+import { copyOf, isKey, sameValue } from "../protocol/values.ts";
+import type { StoredValue } from "../protocol/values.ts";
 import { loadCache } from "./cache.ts";
 import type { Cache } from "./cache.ts";
-import type { GetResult, StoreCalls } from "./calls.ts";
+import type { GetResult, plainPuts, StoreCalls } from "./calls.ts";
+import {
+  changeFrom,
+  putRules,
+  readUntyped,
+  stored,
+  storedOperation,
+  writeFrom,
+  writeRules,
+} from "./keys.ts";
 import type { ExpireResult, WriteResult, PutOptions, WriteOptions } from "./keys.ts";
 import { deletePrefix, readRange, scanRange } from "./ranges.ts";
 import type { RangeResult } from "./ranges.ts";
@@ -55,30 +67,25 @@ export interface TableInTransaction<Value, Input = Value> extends TableWrites<In
 }
 
 /** The calls of a `Client` for keys. */
-interface KeyCalls {
-  get(key: string, options?: ReadOptions): Promise<GetResult<unknown>>;
-  put(key: string, value: PlainValue, options?: PutOptions): Promise<WriteResult<unknown>>;
-  delete(key: string, options?: WriteOptions): Promise<WriteResult<unknown>>;
+export interface KeyCalls extends Pick<StoreCalls, "get"> {
+  readonly putPlain: ReturnType<typeof plainPuts>;
   expire(key: string, ttlMs: number, options?: CallOptions): Promise<ExpireResult>;
-  compareAndSet(
-    key: string,
-    expected: Expectation<PlainValue>,
-    value: PlainValue | undefined,
-    options?: PutOptions,
-  ): Promise<WriteResult<unknown>>;
 }
+
+type ClientTable = RowType & Pick<MachineTable, "indexes">;
 
 const nameRule = must("a text of 1 to 512 characters", (name) => isKey(name) && name.length <= 512);
 
 /**
  * A typed view of the keys that begin with `NAME/`. The methods work as in `Client`, but keys in arguments and results omit this prefix.
  * If the table has a schema, a write stores the schema's output, and an invalid write rejects with `RAFT_INVALID_COMMAND` and `issues`.
- * `Input` is the type that the schema accepts. Reads are not validated, and other programs can write values of other types.
+ * `Input` is the type that the schema accepts. Reads return the schema's output. They log a row that does not fit, and return it as it is stored.
  */
 export class Table<Value, Input = Value> {
   readonly name: string;
   /** @internal */
-  readonly parse: Parse | undefined;
+  readonly rowType: RowType;
+  readonly #read: ReadRow;
   readonly #prefix: string;
   readonly #keys: KeyCalls;
   readonly #calls: Calls;
@@ -86,7 +93,7 @@ export class Table<Value, Input = Value> {
   readonly #logger: Logger | undefined;
 
   /**
-   * Use `Client.table` instead. Throws `RAFT_INVALID_OPTION`.
+   * Use `Client.table` instead.
    *
    * @hidden
    */
@@ -95,31 +102,37 @@ export class Table<Value, Input = Value> {
     calls: Calls,
     store: StoreCalls,
     logger: Logger | undefined,
-    { name, parse }: { readonly name: string; readonly parse: Parse | undefined },
+    type: ClientTable,
   ) {
-    throwIfInvalid(nameRule("the name of a table", name));
-    this.name = name;
-    this.parse = parse;
-    this.#prefix = `${name}/`;
+    this.name = type.prefix.slice(0, -1);
+    this.rowType = type;
+    this.#read = lenientReader(type, logger);
+    this.#prefix = type.prefix;
     this.#keys = keys;
     this.#calls = calls;
     this.#store = store;
     this.#logger = logger;
+    for (const index of type.indexes)
+      Reflect.set(this, index.name, clientIndex(store, index, this.#read));
   }
 
   /** Returns the value of a key, like `Client.get`. */
   async get(key: string, options?: ReadOptions): Promise<GetResult<Value>> {
-    return (await this.#keys.get(keyIn(this.#prefix, key), options)) as GetResult<Value>;
+    const found = await this.#keys.get(keyIn(this.#prefix, key), copyOf, options);
+    const value = found.value === undefined ? undefined : this.#read(key, found.value);
+    return { ...found, value: value as Value };
   }
 
   /** Returns a page of the table, like `Client.range`. */
   range(range: RangeOptions = {}, options?: ReadOptions): Promise<RangeResult<Value>> {
-    return readRange(this.#store, this.#prefix, range, options) as Promise<RangeResult<Value>>;
+    return readRange(this.#store, this.#prefix, range, options, this.#read) as Promise<
+      RangeResult<Value>
+    >;
   }
 
   /** Delivers the entries of all pages, like `Client.scan`. */
   scan(range: ScanOptions = {}, options?: ReadOptions): AsyncIterableIterator<KeyEntry<Value>> {
-    const entries = scanRange(this.#store, this.#prefix, range, options);
+    const entries = scanRange(this.#store, this.#prefix, range, options, this.#read);
     return entries as AsyncIterableIterator<KeyEntry<Value>>;
   }
 
@@ -131,13 +144,18 @@ export class Table<Value, Input = Value> {
   /** Sets the value of a key, like `Client.put`. */
   async put(key: string, value: Input, options?: PutOptions): Promise<WriteResult<Value>> {
     const full = keyIn(this.#prefix, key);
-    const output = outputFor(this, full, value) as PlainValue;
-    return (await this.#keys.put(full, output, options)) as WriteResult<Value>;
+    if (options === undefined && this.#store.tracing.tracer === undefined)
+      return await this.#keys.putPlain(full, rowToStore(this.rowType, full, value));
+    return await this.#write(
+      this.#encoded({ type: "put", key: full, value, ...changeFrom(options) }),
+      options,
+    );
   }
 
   /** Deletes a key, like `Client.delete`. */
   async delete(key: string, options?: WriteOptions): Promise<WriteResult<Value>> {
-    return (await this.#keys.delete(keyIn(this.#prefix, key), options)) as WriteResult<Value>;
+    const full = keyIn(this.#prefix, key);
+    return await this.#write({ type: "delete", key: full, previous: options?.previous }, options);
   }
 
   /** Changes the lifetime of a key, like `Client.expire`. */
@@ -145,22 +163,53 @@ export class Table<Value, Input = Value> {
     return await this.#keys.expire(keyIn(this.#prefix, key), ttlMs, options);
   }
 
-  /** Sets or deletes a key if its state matches `expected`, like `Client.compareAndSet`. */
+  /** Sets or deletes a key if its state matches `expected`, like `Client.compareAndSet`. An expected value is compared with the result of a read. */
   async compareAndSet(
     key: string,
     expected: Expectation<Value>,
     value: Input | undefined,
     options?: PutOptions,
   ): Promise<WriteResult<Value>> {
-    const [full, before] = [keyIn(this.#prefix, key), expected as Expectation<PlainValue>];
-    const after = value === undefined ? undefined : (outputFor(this, full, value) as PlainValue);
-    return (await this.#keys.compareAndSet(full, before, after, options)) as WriteResult<Value>;
+    const fields = { key: keyIn(this.#prefix, key), expected, value, ...changeFrom(options) };
+    const operation = this.#encoded({ type: "compare-and-set", ...fields });
+    if (expected?.type !== "value" || this.rowType.parse === undefined)
+      return await this.#write(operation, options);
+    const whole = (data: unknown): StoredValue => stored(withHidden(this.#prefix, data, data));
+    const wanted = whole(expected.value);
+    // Members compare stored values, which can differ from what a read returns.
+    let next: Expectation = { type: "value", value: wanted };
+    for (let conflicts = 0; conflicts <= this.#store.bounds.conflicts; conflicts += 1) {
+      const result = await this.#write({ ...operation, expected: next } as KeyOperation, options);
+      const { status, previous } = result;
+      if (status !== "mismatch" || !previous || !sameValue(whole(previous.value), wanted))
+        return result;
+      next = { type: "index", modifiedIndex: previous.modifiedIndex };
+    }
+    throw rejection("RAFT_CONFLICT", `other writes keep changing ${format(fields.key)}`);
+  }
+
+  #encoded(operation: KeyOperation<unknown>): KeyOperation {
+    return storedOperation(operation, (data) => rowToStore(this.rowType, operation.key, data));
+  }
+
+  async #write(operation: KeyOperation, options?: CallOptions): Promise<WriteResult<Value>> {
+    const rules = operation.type === "delete" ? writeRules : putRules;
+    const applied = await this.#store.call(operation, options, rules);
+    const [result, { previous }] = [
+      writeFrom(applied, operation) as WriteResult<Value>,
+      applied.result,
+    ];
+    if (previous === undefined) return result;
+    const value = this.#read(operation.key.slice(this.#prefix.length), previous.value) as Value;
+    return { ...result, previous: { value, modifiedIndex: previous.modifiedIndex } };
   }
 
   /** Delivers the state of keys of the table, and then every change, like `Client.watch`. */
   watch(options: TableWatchOptions = {}): AsyncIterableIterator<WatchEvent<Value>> {
     const all = options.key === undefined ? { ...options, prefix: options.prefix ?? "" } : options;
-    return watch(this.#calls, all, this.#prefix) as AsyncIterableIterator<WatchEvent<Value>>;
+    return watch(this.#calls, all, this.#prefix, this.#read) as AsyncIterableIterator<
+      WatchEvent<Value>
+    >;
   }
 
   /** Resolves with a `Map` that follows the table, like `Client.cache`. Without `prefix`, it has the whole table. */
@@ -168,7 +217,7 @@ export class Table<Value, Input = Value> {
     options: CallOptions & { readonly prefix?: string | undefined } = {},
   ): Promise<Cache<Value>> {
     const all = { ...options, prefix: options.prefix ?? "" };
-    return loadCache(this.#calls, this.#logger, all, this.#prefix);
+    return loadCache(this.#calls, this.#logger, all, this.#prefix, this.#read);
   }
 }
 
@@ -176,6 +225,7 @@ export class Table<Value, Input = Value> {
 export function clientIndex(
   store: StoreCalls,
   { machine, table, name, kind, fields }: IndexTarget,
+  read = readUntyped,
 ) {
   const index = { type: "index", machine, table, name, kind, fields } as const;
   const get = async (...given: unknown[]): Promise<unknown> => {
@@ -183,24 +233,31 @@ export function clientIndex(
     const hasOptions = given.length > fields.length && (last === undefined || isPlainObject(last));
     const options = hasOptions ? (given.pop() as ReadOptions | undefined) : undefined;
     const { answer } = await store.ask({ ...index, equal: equalTo(index, given) }, options);
-    return kind === "count" ? answer.count : answer.rows.map(rowFrom)[0];
+    return kind === "count" ? answer.count : answer.rows.map((row) => rowFrom(row, read))[0];
   };
   const ranges = rangesOf(
     index,
     store.bounds.itemsPerPart,
+    read,
     async ({ equal, ...range }, options?: ReadOptions) =>
       (await store.ask({ ...index, equal, range }, options)).answer,
   );
   return { ...(kind !== "index" && { get }), ...(kind !== "count" && ranges) };
 }
 
-/** Returns the name of the view for a table of a machine. Throws `RAFT_INVALID_OPTION`. */
-export function nameIn(machine: Machine | string, table: string): string {
+/** Returns a table that belongs to no machine. Throws `RAFT_INVALID_OPTION`. */
+export function tableNamed(name: string, schema: unknown): ClientTable {
+  throwIfInvalid(nameRule("the name of a table", name));
+  return { prefix: `${name}/`, parse: parserOf(schema), indexes: [] };
+}
+
+/** Returns a table of a machine. Throws `RAFT_INVALID_OPTION`. */
+export function tableIn(machine: Machine | string, table: string): ClientTable {
   if (typeof machine === "string" || !isObject(machine?.tables))
     throw rejection(
       "RAFT_INVALID_OPTION",
       `expected a result of defineMachine, not ${format(machine)}`,
     );
   throwIfInvalid(oneOf(...Object.keys(machine.tables))("the name of the table", table));
-  return prefixOfTable(machine, table).slice(0, -1);
+  return tablesIn(machine).find(({ name }) => name === table) as MachineTable;
 }

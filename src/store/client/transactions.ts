@@ -17,7 +17,7 @@ import { decodeCommand, encodeCommand, FORMAT_VERSION } from "../protocol/comman
 import type { ResultOf } from "../protocol/commands.ts";
 import { isJobOperation, noReceiverText, TOO_MANY_COPIES } from "../protocol/job-operations.ts";
 import type { Condition, Expiry, KeyOperation } from "../protocol/keys.ts";
-import { keyIn, outputFor } from "../protocol/machines.ts";
+import { keyIn } from "../protocol/machines.ts";
 import { changeBy } from "../protocol/new-value.ts";
 import type { OperationResult } from "../protocol/results.ts";
 import { checkSize } from "../protocol/transactions.ts";
@@ -25,7 +25,7 @@ import type { TransactionCommand, TransactionOperation } from "../protocol/trans
 import { fromStored } from "../protocol/values.ts";
 import type { PlainValue, StoredValue, Writable } from "../protocol/values.ts";
 import { refusedJobError, isRefusal, refusalError } from "./calls.ts";
-import type { GetResult, StoreCalls } from "./calls.ts";
+import type { Convert, GetResult, StoreCalls } from "./calls.ts";
 import { loopOf } from "./event-loop.ts";
 import {
   enqueueOperation,
@@ -49,6 +49,7 @@ import { turnOf } from "./turns.ts";
 import type { Place, Seen, Turns } from "./turns.ts";
 import { pause } from "../../raft/util/scope.ts";
 import { expiryIn } from "../protocol/keys.ts";
+import { readRow, rowToStore } from "../protocol/rows.ts";
 
 /**
  * Writes that take effect together after your transaction function or job handler has returned, or not at all. All methods throw
@@ -141,13 +142,15 @@ export class CollectedWrites implements TransactionWrites {
     this.#add(sendOperation(queue, job, name, data, options));
   }
 
-  table<Value, Input>(table: Table<Value, Input>): TableWrites<Input> {
+  table<Value, Input>({ rowType }: Table<Value, Input>): TableWrites<Input> {
     return {
-      put: (key, value, expiry) => {
-        const full = keyIn(`${table.name}/`, key);
-        this.put(full, outputFor(table, full, value), expiry);
+      put: (given, value, expiry = {}) => {
+        checkOptions(expiry, expiryRules);
+        const key = keyIn(rowType.prefix, given);
+        const put = { type: "put", key, value, ...expiryIn(expiry) } as const;
+        this.#add(storedOperation(put, (data) => rowToStore(rowType, key, data)));
       },
-      delete: (key) => this.delete(keyIn(`${table.name}/`, key)),
+      delete: (key) => this.delete(keyIn(rowType.prefix, key)),
     };
   }
 
@@ -377,10 +380,14 @@ class Attempt {
     this.#writes = new CollectedWrites(ids);
     const writesTo = this.#writes.table.bind(this.#writes);
     this.tx = Object.assign(this.#writes, {
-      get: async (key: string) => this.#get(key),
+      get: async (key: string) => this.#get(key, fromStored),
       table: <Value, Input>(table: Table<Value, Input>): TableInTransaction<Value, Input> => ({
         ...writesTo(table),
-        get: async (key) => (await this.#get(keyIn(`${table.name}/`, key))) as Value | undefined,
+        get: async (key) =>
+          this.#get(
+            keyIn(table.rowType.prefix, key),
+            (value) => readRow(table.rowType, key, value) as Value,
+          ),
       }),
     });
   }
@@ -396,13 +403,13 @@ class Attempt {
     return { type: "transaction", when: [...this.#conditions], then: writes, else: [] };
   }
 
-  async #get(key: string): Promise<PlainValue | undefined> {
+  async #get<Value>(key: string, convert: Convert<Value>): Promise<Value | undefined> {
     this.#writes.checkNotEnded();
     const writes = this.#writes.operations.filter(isChange).filter((write) => write.key === key);
     const replacedAt = writes.findLastIndex(({ type }) => type === "put" || type === "delete");
     let value = replacedAt === -1 ? await this.#read(key) : undefined;
     for (const write of writes.slice(Math.max(0, replacedAt))) value = valueAfter(write, value);
-    return value === undefined ? undefined : fromStored(value);
+    return value === undefined ? undefined : convert(value);
   }
 
   #read(key: string): Promise<StoredValue | undefined> {

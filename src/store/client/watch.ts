@@ -23,7 +23,8 @@ import { endOfPrefix, isKey, MAX_KEY_LENGTH } from "../protocol/values.ts";
 import type { PlainValue } from "../protocol/values.ts";
 import { loopOf } from "./event-loop.ts";
 import { Events } from "./events.ts";
-import { decoded } from "./keys.ts";
+import { readUntyped } from "./keys.ts";
+import type { ReadRow } from "../protocol/rows.ts";
 
 /** Options for `watch`: either a `key` or a `prefix`, and when the watch begins and ends. */
 export type WatchOptions = (
@@ -64,6 +65,7 @@ export function watch(
   options: Partial<Record<"key" | "prefix", string | undefined>> &
     Pick<WatchOptions, "after" | "state" | "signal">,
   base: string = "",
+  read?: ReadRow,
 ): AsyncIterableIterator<WatchEvent> {
   checkOptions(options, rules);
   const { key, prefix, after, signal } = options;
@@ -71,7 +73,7 @@ export function watch(
     throwIfInvalid(["a watch needs either a key or a prefix"]);
   if (calls.closing.aborted) throw rejection("RAFT_STOPPED", "the client is closed");
   const selection = { isPrefix: key === undefined, text: key ?? prefix ?? "" };
-  const reader = new ChangeReader(calls, selection, base, options.state);
+  const reader = new ChangeReader(calls, selection, base, options.state, read);
   return new Events(calls.closing, signal, (ending) => eventsOf(reader, after, ending));
 }
 
@@ -144,14 +146,22 @@ export class ChangeReader {
   readonly #selection: Selection;
   readonly #base: string;
   readonly #hasState: boolean;
+  readonly #read: ReadRow;
 
   /** The keys in `selection` and in all events are relative to the prefix `base`. Throws `RAFT_INVALID_OPTION`. */
-  constructor(calls: Calls, { isPrefix, text }: Selection, base: string, hasState: boolean = true) {
+  constructor(
+    calls: Calls,
+    { isPrefix, text }: Selection,
+    base: string,
+    hasState: boolean = true,
+    read = readUntyped,
+  ) {
     throwIfInvalid(prefixRule("the key with the name of its table", base + text));
     this.#calls = calls;
     this.#selection = { isPrefix, text: base + text };
     this.#base = base;
     this.#hasState = hasState;
+    this.#read = read;
   }
 
   /**
@@ -259,7 +269,8 @@ export class ChangeReader {
   /** Converts a change to the form that the application gets. */
   #delivered(change: KeyChange): KeyChange<PlainValue> {
     const key = change.key.slice(this.#base.length);
-    return change.type === "put" ? { ...decoded(change), key } : { ...change, key };
+    if (change.type !== "put") return { ...change, key };
+    return { ...change, key, value: this.#read(key, change.value) as PlainValue };
   }
 
   /** Returns the position of an answer that has just arrived. */

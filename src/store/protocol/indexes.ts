@@ -22,8 +22,9 @@ import { isValidDate } from "./plain-data.ts";
 import { allPages, checkRange } from "./ranges.ts";
 import type { RangePage } from "./ranges.ts";
 import type { Bare } from "./results.ts";
-import { fromStored, textUpTo } from "./values.ts";
+import { textUpTo } from "./values.ts";
 import type { StoredValue } from "./values.ts";
+import type { ReadRow } from "./rows.ts";
 
 /** Maximum number of indexes per table, and of fields per index. */
 export const MAX_INDEXES = 8;
@@ -213,6 +214,7 @@ const scanRules = {
 export function rangesOf<Rest extends readonly unknown[]>(
   index: IndexDefinition,
   rowsPerPage: number,
+  readRow: ReadRow,
   read: (range: EntryRange, ...rest: Rest) => Promise<RowPage>,
 ) {
   const readPage = async (
@@ -222,7 +224,11 @@ export function rangesOf<Rest extends readonly unknown[]>(
     const { rows, next } = await read(entryRangeOf(index, options), ...rest);
     // An empty cursor would be the beginning. One character alone decodes to the empty text.
     const cursor = next === undefined ? next : Buffer.from(next).toString("base64url") || "A";
-    return { entries: rows.map(rowFrom), next: cursor, more: next !== undefined };
+    return {
+      entries: rows.map((row) => rowFrom(row, readRow)),
+      next: cursor,
+      more: next !== undefined,
+    };
   };
   const range = (given: IndexRangeOptions = {}, ...rest: Rest) => {
     const page = readPage(given, rest);
@@ -235,8 +241,8 @@ export function rangesOf<Rest extends readonly unknown[]>(
   return { range, scan };
 }
 
-export function rowFrom({ key, value }: Row<StoredValue>): Row<unknown> {
-  return { key, value: fromStored(value) };
+export function rowFrom({ key, value }: Row<StoredValue>, readRow: ReadRow): Row<unknown> {
+  return { key, value: readRow(key, value) };
 }
 
 /** Says why a write was refused. The text is replicated as the reason of a failed job. It does not name the other row, because users may see it. */

@@ -1,6 +1,5 @@
 /** Defines machines: the tables, commands and queries of an application. The types of their calls follow from the definition. */
 
-import { rejection } from "../../raft/errors.ts";
 import {
   anyFunction,
   checkOptions,
@@ -21,6 +20,7 @@ import type { JobOptions, MessageOptions, QueueOf, SendSignal } from "./new-jobs
 import type { Plain, PlainResult, Writable } from "./plain-types.ts";
 import { parserOf } from "./schemas.ts";
 import type { Parse, StandardSchema } from "./schemas.ts";
+import type { RowType } from "./rows.ts";
 
 declare const VALUE: unique symbol;
 
@@ -40,10 +40,19 @@ export interface TableDefinition<Value = unknown, Input = Value, Indexes = unkno
   readonly indexes: readonly IndexDefinition[];
   /** @internal */
   readonly migrations: readonly { readonly name: string }[];
+  /** @internal */
+  readonly storedName?: string;
+}
+
+/** A table within its machine. `name` is its name in the code. */
+export interface MachineTable extends RowType {
+  readonly name: string;
+  readonly indexes: readonly IndexTarget[];
+  readonly migrations: TableDefinition["migrations"];
 }
 
 /**
- * The result of `table`. Each method returns a table with one more index, which the store keeps right for every kind of write.
+ * The result of `table`. Each method returns a new table. The store keeps its indexes right for every kind of write.
  *
  * ```ts
  * table<User>().unique("byEmail", "email").index("byCity", "city", "since").count("perCity", "city")
@@ -76,6 +85,8 @@ export interface TableBuilder<Value, Input = Value, Indexes = unknown> extends T
     name: Name,
     ...fields: Fields
   ): TableBuilder<Value, Input, Indexes & NamedIndex<Name, "count", Value, Fields>>;
+  /** Keeps the rows under this name in the store, so that you can rename the table in your code. */
+  storedAs(name: string): TableBuilder<Value, Input, Indexes>;
 }
 
 /** The indexes of a table, by name. */
@@ -220,21 +231,21 @@ const RESERVED_TABLES: readonly (keyof CommandJobs)[] = ["enqueue", "publish", "
 /** Names that indexes must not have, because the tables of commands, queries or clients have such properties. */
 const RESERVED_INDEXES = [
   ...RESERVED_CALLS,
-  ..."get has set put delete range scan name parse".split(" "),
+  ..."get has set put delete range scan name rowType".split(" "),
   ..."expire compareAndSet deletePrefix watch cache".split(" "),
 ];
 
 /** Declares a table of a machine, whose values have the type `Value`. Its keys are strings. */
 export function table<Value extends Plain<Value>>(): TableBuilder<Value>;
 /**
- * Declares a table whose writes are checked by a schema. It stores the output of the schema, and reads are not checked. A write that fails
- * the check throws `RAFT_INVALID_COMMAND` with `issues`. Throws `RAFT_INVALID_OPTION` if the schema is invalid.
+ * Declares a table with a schema. Writes store its output, or throw `RAFT_INVALID_COMMAND` with `issues`. Reads return its output, too, so
+ * defaults hold for old rows. See docs/guides/schema-changes.md. Throws `RAFT_INVALID_OPTION` if the schema is invalid.
  */
 export function table<Value extends Plain<Value>, Input = Value>(
   schema: StandardSchema<Input, Value>,
 ): TableBuilder<Value, Input>;
 export function table(schema?: StandardSchema): TableDefinition {
-  return tableWith(parserOf(schema), []);
+  return tableWith({ parse: parserOf(schema), indexes: [], migrations: [] });
 }
 
 /**
@@ -290,6 +301,8 @@ export function defineMachine<
   const twice = Object.keys(commands).filter((each) => Object.hasOwn(queries, each));
   throwIfInvalid(twice.map((each) => `${name}.${each} cannot be both a command and a query`));
   const machine = Object.freeze({ [MARK]: true, name, version, tables, commands, queries });
+  const prefixes = tablesIn(machine).map(({ prefix }) => prefix);
+  throwIfInvalid(duplicatesIn("the stored names of the tables", prefixes));
   return machine as unknown as Machine<Tables, Declared<Commands>, Declared<Queries>>;
 }
 
@@ -304,15 +317,27 @@ export function machinesIn(exported: object): readonly Machine[] {
 export const machineRule = must<Machine>("a result of defineMachine", isMachine);
 
 /** Returns the indexes of all tables of a machine. */
-export function indexesOf({ name: machine, tables }: Machine): readonly IndexTarget[] {
-  return Object.entries(tables).flatMap(([name, { indexes }]) =>
-    indexes.map((index) => ({ machine, table: name, ...index })),
-  );
+export function indexesOf(machine: Machine): readonly IndexTarget[] {
+  return tablesIn(machine).flatMap(({ indexes }) => indexes);
 }
 
-/** Returns the prefix that the keys of a table have in the store. */
-export function prefixOfTable(machine: Pick<Machine, "name">, name: string): string {
-  return `${machine.name}/${name}/`;
+const listedTables = new WeakMap<Machine, readonly MachineTable[]>();
+
+/** Lists the tables of a machine. It remembers the list, because each call of a command or a query needs it. */
+export function tablesIn(machine: Machine): readonly MachineTable[] {
+  const known = listedTables.get(machine);
+  if (known !== undefined) return known;
+  const all = Object.entries(machine.tables).map(
+    ([name, { parse, indexes, migrations, storedName = name }]) => ({
+      name,
+      prefix: `${machine.name}/${storedName}/`,
+      parse,
+      indexes: indexes.map((index) => ({ machine: machine.name, table: storedName, ...index })),
+      migrations,
+    }),
+  );
+  listedTables.set(machine, all);
+  return all;
 }
 
 /** Converts a key of a table to a key of the store by adding the table's prefix. Throws `RAFT_INVALID_COMMAND`. */
@@ -321,27 +346,12 @@ export function keyIn(prefix: string, key: unknown): string {
   return orInvalid(() => keyFrom(prefix + keyFrom(key)), `${prefix}: `);
 }
 
-/**
- * Returns the value to store for a write: the output of the table's schema, or `data` if there is no schema. Throws `RAFT_INVALID_COMMAND`.
- */
-export function outputFor(
-  { parse }: { readonly parse?: Parse | undefined },
-  key: string,
-  data: unknown,
-): unknown {
-  if (parse === undefined) return data;
-  const output = parse(`the value of ${format(key)}`, data);
-  if (output !== undefined) return output;
-  // `compareAndSet` would delete the key.
-  throw rejection("RAFT_INVALID_COMMAND", `the schema of ${format(key)} has returned undefined`);
-}
-
-function tableWith(parse: Parse | undefined, indexes: readonly IndexDefinition[]): TableDefinition {
+function tableWith(parts: Pick<TableDefinition, keyof TableDefinition & string>): TableDefinition {
   const adding =
     (kind: IndexDefinition["kind"]) =>
     (name: string, ...fields: string[]) => {
       throwIfInvalid(nameRule("the name of an index", name));
-      const all = [...indexes, { name, kind, fields }];
+      const all = [...parts.indexes, { name, kind, fields }];
       throwIfInvalid([
         ...definitionRules.fields(`the fields of ${name}`, fields),
         ...duplicatesIn(`the fields of ${name}`, fields),
@@ -355,10 +365,14 @@ function tableWith(parse: Parse | undefined, indexes: readonly IndexDefinition[]
           : []),
         ...(all.length > MAX_INDEXES ? [`a table must have at most ${MAX_INDEXES} indexes`] : []),
       ]);
-      return tableWith(parse, all);
+      return tableWith({ ...parts, indexes: all });
     };
+  const storedAs = (storedName: string) => {
+    throwIfInvalid(nameRule("the stored name of a table", storedName));
+    return tableWith({ ...parts, storedName });
+  };
   const methods = { index: adding("index"), unique: adding("unique"), count: adding("count") };
-  return { parse, indexes, migrations: [], ...methods } as unknown as TableDefinition;
+  return { ...parts, ...methods, storedAs } as unknown as TableDefinition;
 }
 
 function isTable(value: unknown): boolean {

@@ -15,7 +15,7 @@ import { oneOf, optional, trueOrFalse } from "../../raft/util/check-options.ts";
 import { command, OF_LEADER, resultOf } from "./declarations.ts";
 import { declarationsRule, nameRule, prefixOf, targetsRule } from "./indexes.ts";
 import type { IndexTarget } from "./indexes.ts";
-import { indexesOf, prefixOfTable } from "./machines.ts";
+import { indexesOf, tablesIn } from "./machines.ts";
 import type { Machine } from "./machines.ts";
 import type { Bare } from "./results.ts";
 import { textUpTo } from "./values.ts";
@@ -184,8 +184,8 @@ export function mayAnswer(
 }
 
 function tablesOf(machine: Machine): Release["tables"] {
-  return Object.entries(machine.tables).map(([name, { migrations }]) => ({
-    prefix: prefixOfTable(machine, name),
+  return tablesIn(machine).map(({ prefix, migrations }) => ({
+    prefix,
     migrations: migrations.map((each) => each.name),
   }));
 }

@@ -1,4 +1,4 @@
-/** Checks data with the schema of an application. Only the sender and the worker do this, never `apply`. */
+/** Checks data with the schema of an application. `apply` never does this. */
 
 import { rejection } from "../../raft/errors.ts";
 import type { DataIssue } from "../../raft/errors.ts";

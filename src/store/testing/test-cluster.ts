@@ -28,6 +28,7 @@ import type { Rules } from "../../raft/util/check-options.ts";
 import { withTimeAndRandom } from "./replaced-globals.ts";
 import { resolvesWithin, TestClock, TestLoop } from "./test-clock.ts";
 import { MEMBERS, TestMembers } from "./test-members.ts";
+import { escaping } from "../../raft/util/logging.ts";
 
 /** Options for `testCluster`. */
 export interface TestClusterOptions extends Pick<StoreOptions, "commandTimeoutMs"> {
@@ -228,7 +229,7 @@ class Instance extends Client implements TestInstance {
     };
     const calls = new Calls(options, {}, STORE_NAME);
     const leases = new Set<number>();
-    const settings = { ...calls.settings, leaseTtlMs: MAX_LEASE_TTL_MS, logger: console };
+    const settings = { ...calls.settings, leaseTtlMs: MAX_LEASE_TTL_MS, logger: escaping(console) };
     super(calls, new ClientLeases(observed(storeCalls(calls), world, leases), settings));
     this.clock = clock;
     this.#world = world;

@@ -11,7 +11,7 @@ import { testCluster } from "../../../src/store/testing/index.ts";
 
 interface Input {
   at: Date;
-  items: { price: string }[];
+  items: { price: string | number }[];
 }
 interface Output {
   at: Date;
@@ -21,22 +21,24 @@ interface Output {
 
 const ofZod = z.object({
   at: z.date(),
-  items: z.array(z.object({ price: z.string().transform(Number) })),
+  items: z.array(z.object({ price: z.string().or(z.number()).transform(Number) })),
   state: z.string().default("open"),
 });
 const ofValibot = v.object({
   at: v.date(),
-  items: v.array(v.object({ price: v.pipe(v.string(), v.transform(Number)) })),
+  items: v.array(
+    v.object({ price: v.pipe(v.union([v.string(), v.number()]), v.transform(Number)) }),
+  ),
   state: v.optional(v.string(), "open"),
 });
 const ofArk = type({
   at: "Date",
-  items: type({ price: "string.numeric.parse" }).array(),
+  items: type({ price: type("string | number").pipe((price) => Number(price)) }).array(),
   state: "string = 'open'",
 });
 const ofZod3 = z3.object({
   at: z3.date(),
-  items: z3.array(z3.object({ price: z3.string().transform(Number) })),
+  items: z3.array(z3.object({ price: z3.string().or(z3.number()).transform(Number) })),
   state: z3.string().default("open"),
 });
 
@@ -146,7 +148,7 @@ test("store rule 174: an asynchronous schema, an output of undefined and a value
 
   await expect(db.table("t", late).put("k", "a")).rejects.toThrow("schema is asynchronous");
   await expect(db.table("t", none).compareAndSet("k", { type: "absent" }, 1)).rejects.toThrow(
-    "has returned undefined",
+    "not undefined",
   );
   expect(() => table({ parse: String } as never)).toThrow("must be a Standard Schema");
 });

@@ -18,10 +18,10 @@ import { allPages, pageOf, rangeQuery } from "../../protocol/ranges.ts";
 import type { RangeOptions } from "../../protocol/ranges.ts";
 import { notYetError } from "../../protocol/machine-calls.ts";
 import type { CallAnswer, CallOutcome, NotYet } from "../../protocol/machine-calls.ts";
-import { keyIn, prefixOfTable } from "../../protocol/machines.ts";
-import type { Machine, QueryTable } from "../../protocol/machines.ts";
+import { keyIn, tablesIn } from "../../protocol/machines.ts";
+import type { Machine, MachineTable, QueryTable } from "../../protocol/machines.ts";
 import { mayAnswer } from "../../protocol/releases.ts";
-import { fromStored, lengthOf } from "../../protocol/values.ts";
+import { lengthOf } from "../../protocol/values.ts";
 import type { StoredValue } from "../../protocol/values.ts";
 import { readyIn } from "../../state/indexes.ts";
 import type { Index } from "../../state/indexes.ts";
@@ -34,6 +34,8 @@ import type { Task } from "./time-limit.ts";
 import { atLimit } from "../../../raft/util/bounds.ts";
 import { SHED, Shedder } from "../../../raft/util/shedding.ts";
 import type { Patience } from "../../../raft/util/shedding.ts";
+import { lenientReader } from "../../protocol/rows.ts";
+import type { ReadRow } from "../../protocol/rows.ts";
 
 /** Maximum duration of an `async` query in milliseconds. */
 const MAX_QUERY_MS = 5000;
@@ -216,7 +218,7 @@ export class QueryRunner {
       return thrown(error);
     };
     const context: Record<string, unknown> = {};
-    for (const name of Object.keys(machine.tables)) context[name] = this.#tableOf(name, query);
+    for (const table of tablesIn(machine)) context[table.name] = this.#tableOf(table, query);
     try {
       // The query may have run before, until it was interrupted.
       this.#release(query);
@@ -316,10 +318,10 @@ export class QueryRunner {
     return scan;
   }
 
-  #tableOf(name: string, query: Query): QueryTable<unknown> {
-    const { machine } = query;
-    const prefix = prefixOfTable(machine, name);
-    const { bounds, clock, timeLimit } = this.#runner;
+  #tableOf(type: MachineTable, query: Query): QueryTable<unknown> {
+    const { prefix } = type;
+    const { bounds, clock, timeLimit, host } = this.#runner;
+    const read = lenientReader(type, host.logger);
     const deadline = clock.now() + MAX_QUERY_MS;
     let reads = 0;
     const view = (): View => {
@@ -342,14 +344,16 @@ export class QueryRunner {
       });
       // The member must get a turn between the ranges of a query.
       await timeLimit.pause();
-      const rows = entries.map(([key, value]) => rowFrom({ key: key.slice(prefix.length), value }));
+      const rows = entries.map(([key, value]) =>
+        rowFrom({ key: key.slice(prefix.length), value }, read),
+      );
       return pageOf(rows, more);
     };
     const table: QueryTable<unknown> = {
       get: (key) => {
         const found = view().get(keyIn(prefix, key));
         this.#take(query, found);
-        return found === undefined ? undefined : fromStored(found);
+        return found === undefined ? undefined : read(key, found);
       },
       has: (key) => view().get(keyIn(prefix, key)) !== undefined,
       range: (options) => {
@@ -363,14 +367,12 @@ export class QueryRunner {
           allPages(options, this.#firstRows, (page) => range(page, fits)),
         ),
     };
-    for (const index of machine.tables[name]?.indexes ?? []) {
-      const target = { machine: machine.name, table: name, ...index };
-      Reflect.set(table, index.name, this.#indexOf(target, query, view));
-    }
+    for (const index of type.indexes)
+      Reflect.set(table, index.name, this.#indexOf(index, query, view, read));
     return table;
   }
 
-  #indexOf(target: IndexTarget, query: Query, view: () => View): object {
+  #indexOf(target: IndexTarget, query: Query, view: () => View, read: ReadRow): object {
     const ready = (): Index => {
       const index = readyIn(query.indexes, target);
       if ("reason" in index) throw notYetError((query.notYet ??= index));
@@ -382,7 +384,7 @@ export class QueryRunner {
       if (index.kind === "count") return entry ?? 0;
       const row = rowOf(index, entry, (key) => view().get(key));
       this.#take(query, row?.value);
-      return row && rowFrom(row);
+      return row && rowFrom(row, read);
     };
     if (target.kind === "count") return { get };
     const pause = () => this.#runner.timeLimit.pause();
@@ -390,7 +392,7 @@ export class QueryRunner {
       this.#take(query, value, key);
       return true;
     };
-    const { range, scan } = rangesOf(target, this.#firstRows, async (entries, fits: Fits) => {
+    const { range, scan } = rangesOf(target, this.#firstRows, read, async (entries, fits: Fits) => {
       const [open, index] = [view(), ready()];
       const page = await this.#inTurn(async () =>
         query.hasEnded ? { rows: [] } : readRows(open, index, entries, fits, pause),

@@ -1,0 +1,121 @@
+/**
+ * Keeps the fields of a row that a schema strips, so that old code does not erase what newer code has written. They travel under a symbol on
+ * their object. A spread copies the symbol, and JSON cannot forge it.
+ *
+ * Merging the fields into the stored row by their path would fail: a `put` reads nothing, and code reorders arrays.
+ */
+
+import { isDeepStrictEqual } from "node:util";
+import { isPlainObject } from "./plain-data.ts";
+
+const HIDDEN = Symbol.for("quorate.hidden");
+
+type Path = readonly string[];
+type Fields = readonly (readonly [name: string, value: unknown])[];
+
+/** An array or an object. The mark is a function, so that `console.log` prints no hidden value. */
+type Container = Readonly<Record<string, unknown>> & {
+  readonly [HIDDEN]?: (prefix: string, written: Container) => Fields;
+};
+
+const isContainer: (data: unknown) => data is Container = isPlainObject;
+
+/** The differences between the input and the output of a schema. */
+export class Comparison {
+  /** A copy of the output that carries the stripped fields, for writes to the table with this prefix. */
+  readonly marked: unknown;
+  /** The first value that the schema has changed. */
+  changed: Path | undefined;
+  readonly defaults: [path: Path, value: unknown][] = [];
+  hasHidden = false;
+  readonly #prefix: string;
+
+  constructor(prefix: string, input: unknown, output: unknown) {
+    this.#prefix = prefix;
+    this.marked = this.#visit(input, output, []);
+  }
+
+  #visit(input: unknown, output: unknown, path: Path): unknown {
+    if (input === output) return output;
+    if (input === undefined) this.defaults.push([path, output]);
+    else if (isContainer(input) && isContainer(output) && lengthOf(input) === lengthOf(output)) {
+      const copy = mapped(output, (part, name) =>
+        this.#visit(fieldOf(input, name), part, [...path, name]),
+      );
+      const hidden = Object.entries(input).filter(([name]) => fieldOf(output, name) === undefined);
+      this.hasHidden ||= hidden.length > 0;
+      return hidden.length === 0 ? copy : mark(copy, this.#prefix, () => hidden);
+    } else if (output !== undefined && !isSame(input, output)) this.changed ??= path;
+    return output;
+  }
+}
+
+/** Returns whether a schema has returned its input, which has neither hidden fields nor `undefined`. This is the common case. */
+export function isSame(input: unknown, output: unknown): boolean {
+  if (typeof output !== "object") return input === output && output !== undefined;
+  if (!isContainer(input) || !isContainer(output)) return isDeepStrictEqual(input, output);
+  if (HIDDEN in input || lengthOf(input) !== lengthOf(output)) return false;
+  if (Array.isArray(output)) return output.every((item, at) => isSame(input[at], item));
+  const names = Object.keys(output);
+  for (const name of names) if (!isSame(input[name], output[name])) return false;
+  return names.length === Object.keys(input).length;
+}
+
+/** Marks a row that its schema refuses. Any of its fields may be unknown, so a write keeps all that the caller passes on. */
+export function markedMisfit(prefix: string, data: unknown): unknown {
+  if (!isContainer(data)) return data;
+  const copy = mapped(data, (part) => markedMisfit(prefix, part));
+  if (Array.isArray(data)) return copy;
+  return mark(copy, prefix, (written) =>
+    Object.entries(data).filter(([name]) => isDeepStrictEqual(bare(written[name]), data[name])),
+  );
+}
+
+/** Returns the output of a schema with the hidden fields of its input. Throws a `TypeError` if their place is uncertain. */
+export function withHidden(prefix: string, input: unknown, output: unknown): unknown {
+  if (!isContainer(input) || !isContainer(output)) return output;
+  const copy = mapped(output, (part, name) => withHidden(prefix, fieldOf(input, name), part));
+  if (!Array.isArray(input) && !Array.isArray(output)) {
+    const hidden = input[HIDDEN]?.(prefix, input) ?? [];
+    const missing = hidden.filter(([name]) => fieldOf(output, name) === undefined);
+    return { ...copy, ...Object.fromEntries(missing) };
+  }
+  const moved = Object.values(input).filter(
+    (item, at) => output[at] === undefined || new Comparison("", item, output[at]).changed,
+  );
+  // A single item has no other place to go to.
+  const isInPlace = moved.length === 1 && lengthOf(input) === lengthOf(output);
+  if (isInPlace || !moved.some(isMarked)) return copy;
+  throw new TypeError(
+    "the schema moves or changes the items of an array, which have fields of another release: do that before you write",
+  );
+}
+
+/** Returns whether plain data carries hidden fields at any depth. */
+export function isMarked(data: unknown): boolean {
+  return isContainer(data) && (HIDDEN in data || Object.values(data).some(isMarked));
+}
+
+/** Returns a copy of plain data without its hidden fields. */
+export function bare(data: unknown): unknown {
+  return isContainer(data) ? mapped(data, bare) : data;
+}
+
+function mark(copy: object, own: string, fieldsFor: (written: Container) => Fields): object {
+  return Object.assign(copy, {
+    [HIDDEN]: (prefix: string, written: Container) => (prefix === own ? fieldsFor(written) : []),
+  });
+}
+
+function mapped(data: Container, convert: (part: unknown, name: string) => unknown): object {
+  if (Array.isArray(data)) return data.map((item, at) => convert(item, String(at)));
+  return Object.fromEntries(Object.keys(data).map((name) => [name, convert(data[name], name)]));
+}
+
+function fieldOf(data: Container, name: string): unknown {
+  return Object.hasOwn(data, name) ? data[name] : undefined;
+}
+
+function lengthOf(data: Container): number | undefined {
+  return Array.isArray(data) ? data.length : undefined;
+}
