@@ -4,7 +4,7 @@ export { twoPhase } from "./coordinator.ts";
 export { listTwoPhase } from "./records.ts";
 export type { TwoPhase, TwoPhaseResult, TwoPhaseTransaction } from "./coordinator.ts";
 export type { TwoPhaseInfo } from "./records.ts";
-export type { RecoverOptions } from "./recovery.ts";
+export type { RecoverOptions } from "./abandoned-transactions.ts";
 export type { TwoPhaseSource, TwoPhaseSources } from "./source.ts";
 export { postgresSource } from "./postgres.ts";
 export type { PostgresConnection, PostgresPool } from "./postgres.ts";

@@ -15,7 +15,7 @@ import { verify } from "../checks.ts";
 import { bodyIn, encodeBlock } from "../../codec/blocks.ts";
 import { publish, UNFINISHED, withFile } from "./folder.ts";
 import type { LogFile, LogFolder } from "./folder.ts";
-import type { RecoveredLog } from "./recovery.ts";
+import type { RecoveredLog } from "./read-segments.ts";
 
 export const GUARD = "guard";
 /** Size of a slot in bytes. It is at least one disk sector, so writing one slot never touches the other slot. */

@@ -11,7 +11,7 @@ import { entriesIn } from "./entry-reader.ts";
 import type { LogFolder } from "./folder.ts";
 import { GUARD, Guard } from "./guard.ts";
 import { LogState } from "./log-state.ts";
-import { LogReader, recoverLog } from "./recovery.ts";
+import { LogReader, recoverLog } from "./read-segments.ts";
 import { SLOT_BYTES, snapshotName, Snapshots } from "./snapshots.ts";
 
 /** A damaged place in a file of a data folder. */

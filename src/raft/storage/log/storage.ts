@@ -20,7 +20,7 @@ import { UNFINISHED_NAME } from "./folder.ts";
 import type { LogFolder } from "./folder.ts";
 import { Guard } from "./guard.ts";
 import type { LogState } from "./log-state.ts";
-import { recoverLog } from "./recovery.ts";
+import { recoverLog } from "./read-segments.ts";
 import { Segments, verifyLogVersion } from "./segments.ts";
 import { Snapshots } from "./snapshots.ts";
 import { Writer } from "./write-and-sync.ts";
