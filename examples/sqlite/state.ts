@@ -37,6 +37,7 @@ export class SqliteState implements DurableState {
   #storeId = "";
   /** The subfolder that `current` names. */
   #current: string | undefined;
+  #isForeign = false;
   #flushedRows = 0;
 
   /** `onFile` is called whenever `file` is another one. */
@@ -56,10 +57,14 @@ export class SqliteState implements DurableState {
     mkdirSync(this.#folder, { recursive: true });
     sync(dirname(this.#folder));
     const flushed = this.#openCurrent();
-    const kept = flushed === undefined ? [] : ["current", this.#current];
+    const kept = this.#current === undefined ? [] : ["current", this.#current];
     for (const name of readdirSync(this.#folder)) if (!kept.includes(name)) rmSync(join(this.#folder, name), { recursive: true });
     this.#use(flushed ?? new SqliteFile(this.#newPath()));
     return Number(this.file.sql("SELECT log_index FROM _raft_index").pluck().get() ?? 0);
+  }
+
+  hasForeignState(): boolean {
+    return this.#isForeign;
   }
 
   /** Commits before its first `await`, so that no later command becomes a part of this flush. */
@@ -86,7 +91,7 @@ export class SqliteState implements DurableState {
     for (const path of [next, join(this.#folder, name), this.#folder]) sync(path);
     renameSync(next, join(this.#folder, "current"));
     sync(this.#folder);
-    this.#current = name;
+    [this.#current, this.#isForeign] = [name, false];
     if (former !== undefined) await rm(join(this.#folder, former), { recursive: true });
   }
 
@@ -118,7 +123,12 @@ export class SqliteState implements DurableState {
     const pointer = join(this.#folder, "current");
     const [name, storeId] = existsSync(pointer) ? readFileSync(pointer, "utf8").split(" ") : [""];
     const path = join(this.#folder, name, "data.db");
-    if (storeId !== this.#storeId || !existsSync(path)) return undefined;
+    if (!existsSync(path)) return undefined;
+    // It may be the only copy, so it stays until the next flush.
+    if (storeId !== this.#storeId) {
+      [this.#current, this.#isForeign] = [name, true];
+      return undefined;
+    }
     try {
       const file = new SqliteFile(path);
       this.#current = name;

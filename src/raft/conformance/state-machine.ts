@@ -520,6 +520,8 @@ const DURABLE_TESTS: Tests<Subject> = {
     assert.equal(other.index, 0);
     assert.deepStrictEqual(await other.machine.notes(), {}, "notes of another storage");
     await subject.assertStateAt(other.machine, 0, "state of another storage");
+    const { index } = await subject.open();
+    assert.notEqual(index, 0, "the state of another storage must be kept until the next flush");
   },
 };
 

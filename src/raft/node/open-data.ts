@@ -1,6 +1,8 @@
 /** Opens and closes the data of a member: its storage, and the state of a durable state machine. */
 
+import { activeConfiguration, membersOf } from "../core/membership.ts";
 import type { LogIndex, StoredState } from "../core/types.ts";
+import { RaftError } from "../errors.ts";
 import type { OpenedStorage } from "../interfaces/storage.ts";
 import type { Settings } from "./options.ts";
 import { VERIFIER_NOTE } from "./verification/verifier.ts";
@@ -23,8 +25,8 @@ export async function openData({
   name,
   newStoreId,
   stateMachineName,
-}: Data &
-  Pick<Settings, "clusterId" | "name" | "newStoreId" | "stateMachineName">): Promise<OpenedMember> {
+  addresses,
+}: Settings): Promise<OpenedMember> {
   // If this rejects, do not close the storage: another node may be using it.
   const opened = await storage.open({
     clusterId,
@@ -37,12 +39,21 @@ export async function openData({
   let stateIndex: LogIndex | undefined;
   try {
     stateIndex = await durable.open(opened.storeId);
+    const members = membersOf(activeConfiguration(opened.state.configurations));
+    if ((members.length || addresses.size) === 1) refuseForeignState({ stateMachine });
     const note = new Map(await durable.readNotes()).get(VERIFIER_NOTE);
     return { ...opened, state: withCommit(opened.state, stateIndex), stateIndex, note };
   } catch (error) {
     await (stateIndex === undefined ? storage.close() : closeData({ storage, stateMachine }));
     throw error;
   }
+}
+
+/** Throws `RAFT_CORRUPT` if the state belongs to another log. Call it if no other member can send a state in its place. */
+export function refuseForeignState({ stateMachine }: Pick<Data, "stateMachine">): void {
+  if (stateMachine.durable?.hasForeignState?.() !== true) return;
+  const text = `the state on this disk belongs to another log, and may be the only copy of the data. Start with the log that belongs to it, in place of the present one. To go on without this state, move it away`;
+  throw new RaftError("RAFT_CORRUPT", text);
 }
 
 /**

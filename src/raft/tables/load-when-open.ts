@@ -20,6 +20,7 @@ export function loadWhenOpen(
       }
       return index;
     },
+    hasForeignState: () => durable.hasForeignState?.() ?? false,
     flush: (index, notes) => durable.flush(index, notes),
     readNotes: () => durable.readNotes(),
     readsFlushedState: durable.readsFlushedState,

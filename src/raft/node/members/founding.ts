@@ -16,6 +16,7 @@ import type { FoundingMessage, PeerIdentity, PeerMessage } from "../../interface
 import { randomId } from "../../util/random.ts";
 import { otherStateMachine } from "./members.ts";
 import type { NodeContext } from "../context.ts";
+import { refuseForeignState } from "../open-data.ts";
 import type { Snapshots } from "../snapshots/snapshots.ts";
 import { Scope } from "../../util/scope.ts";
 
@@ -291,6 +292,7 @@ export class Founder {
   }
 
   async #record(record: FoundingRecord): Promise<void> {
+    refuseForeignState(this.#context);
     await this.#context.storage.recordFounding(record);
     if (this.#stage !== "recording") return;
     this.#stage = "running";
