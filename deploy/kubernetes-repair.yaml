@@ -1,4 +1,4 @@
-# A pod with the data of quorate-0, for "quorate recover". No member may run at the same time.
+# A pod with the data of quorate-0, for "quorate backup --data". No member may run at the same time.
 apiVersion: v1
 kind: Pod
 metadata:

@@ -1,4 +1,4 @@
-# Creates the volume of quorate-0 from a snapshot. Do not start a member with it before "quorate recover --copies" has run: see
+# Creates the volume of quorate-0 from a snapshot. Do not start a member with it, but make a backup of it: see
 # docs/guides/kubernetes.md#volume-snapshots.
 apiVersion: v1
 kind: PersistentVolumeClaim

@@ -9,7 +9,7 @@
 // To restore a backup, start empty instances, and pipe it from any client of S3. The names sort by time:
 //
 //   rclone lsf s3:shop-backups
-//   rclone cat s3:shop-backups/NAME | npx quorate found shop.internal:7000 --backup -
+//   rclone cat s3:shop-backups/NAME | npx quorate found shop.internal:7000 --jobs run --backup -
 
 import { createHash } from "node:crypto";
 import type { Hash } from "node:crypto";

@@ -172,6 +172,7 @@ const member: Required<MemberStatus> = {
   clockErrorMs: -3,
 };
 const status: Required<RemoteStatus> = {
+  terms: [{ term: 2, firstIndex: 3 }],
   id: "n1",
   address: "n1:1",
   version: "1.2.3",
@@ -225,7 +226,7 @@ export const FORMATS: Readonly<Record<string, Format>> = {
       change: [{ change: { add: [{ ...leader, learner: true }], remove: ["n3"] }, repeated: true }],
       cancel: [{}],
       found: [{}],
-      restore: [{ stateMachine: "counter", index: 41, term: 3, time: 900 }],
+      restore: [{ stateMachine: "counter", index: 41, term: 3, time: 900, logBytes: 33 }],
       ready: [{}],
       transfer: [{ target: "n2", from: "n1" }],
       verify: [{}],

@@ -9,7 +9,7 @@ import { syncBuiltinESMExports } from "node:module";
 import os from "node:os";
 import { join } from "node:path";
 import { readBackup, writeBackup } from "../../src/raft/storage/backup-file.ts";
-import { foundCluster } from "../../src/tools/admin/recovery.ts";
+import { foundCluster } from "../../src/tools/admin/found.ts";
 import { MemberClient } from "../../src/raft/client/member-client.ts";
 import { encode } from "../../src/raft/codec/msgpack.ts";
 import { storeIn } from "../../src/store/embed/member.ts";

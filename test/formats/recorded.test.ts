@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { afterEach, describe, expect, onTestFinished, test } from "vitest";
 import { readBackup } from "../../src/raft/storage/backup-file.ts";
 import { verifyLog } from "../../src/tools/admin/log.ts";
-import { foundCluster } from "../../src/tools/admin/recovery.ts";
+import { foundCluster } from "../../src/tools/admin/found.ts";
 import { storeIn } from "../../src/store/embed/member.ts";
 import type { Tables } from "../../src/raft/interfaces/tables.ts";
 import { TO_MEMBER } from "../../src/raft/interfaces/transport.ts";
@@ -16,7 +16,8 @@ import { workflow } from "../../src/store/client/jobs/workflow.ts";
 import { commands } from "../../src/store/protocol/commands.ts";
 import { queries } from "../../src/store/protocol/queries.ts";
 import { kvStore } from "../../src/store/member/kv-store.ts";
-import { stateAtEnd } from "../../src/raft/node/members/recovery.ts";
+import { backupOfStorage } from "../../src/raft/node/members/survivors.ts";
+import { restoreBackup } from "../../src/raft/node/backup-log.ts";
 import { RaftNode } from "../../src/raft/node/node.ts";
 import { BackupSender } from "../../src/raft/server/backup-sender.ts";
 import { fileStorage } from "../../src/raft/storage/file-storage.ts";
@@ -177,10 +178,12 @@ describe.each(versions)("the recording of %s", (version) => {
       });
 
       const { state, storeId } = await storage.open(IDENTITY);
-      const stateIndex = await stateMachine.durable?.open(storeId);
-      const { chunks } = await stateAtEnd(storage, state, stateMachine, stateIndex);
+      const index = (await stateMachine.durable?.open(storeId)) ?? 0;
+      const backup = await backupOfStorage(storage, state, "", { machine: stateMachine, index });
+      const restored = kvStore().stateMachine;
+      await restoreBackup(restored, backup);
 
-      expect(await recordsIn(chunks)).toEqual(await recordsOf(version));
+      expect(await recordsIn(restored.snapshot())).toEqual(await recordsOf(version));
     },
   );
 
@@ -253,7 +256,7 @@ describe("the formats that are too small for a recording", () => {
     const parts = [await sender.part(0), await sender.part(1), await sender.part(2)];
 
     expect(parts).toEqual(
-      [[7, 5000, "counter", "u"], chunk, null].map((value) => ({ index: 41, value })),
+      [[7, 5000, "counter", "u", 0], chunk, null].map((value) => ({ index: 41, value })),
     );
   });
 

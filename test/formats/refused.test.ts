@@ -3,7 +3,7 @@
  * Its member was killed, and the zeros at the end of its segments were cut off. `export.test.ts` imports its export.
  */
 
-import { cpSync, mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
+import { cpSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, expect, test } from "vitest";
 import { verifyFormat } from "../../src/store/embed/data-folder.ts";
@@ -57,7 +57,7 @@ const OPENERS: Readonly<Record<string, (data: string) => Promise<unknown>>> = {
     return (await startMember("node", "--id", "n1", "--peers", peers, "--data", data).ended).stderr;
   },
   "quorate start": (data) => errorOf("start", "--data", join(data, "..")),
-  "quorate recover": (data) => errorOf("recover", data, "--copies"),
+  "quorate backup": (data) => errorOf("backup", `${data}.backup`, "--data", data, "--copies"),
   "quorate log": (data) => errorOf("log", data),
   "quorate log --verify": (data) => errorOf("log", data, "--verify"),
 };
@@ -74,19 +74,6 @@ test.each(Object.entries(OPENERS))(
   },
 );
 
-test("quorate recover and restore do not finish a recovery that 0.3.0 has begun", async () => {
-  const folder = join(await temporaryFolder(), "n1");
-  cpSync(join(ROOT, "refused/member/log"), join(folder, "recovery/log"), { recursive: true });
-  mkdirSync(join(folder, "before-recovery"));
-  const before = contentAround(folder);
-
-  expect(await errorOf("recover", folder, "--copies")).toMatch(REFUSAL);
-  const place = ["--id", "n1", "--address", "127.0.0.1:1", "--data", folder];
-  expect(await errorOf("restore", join(ROOT, "0.4.0/quorate.backup"), ...place)).toMatch(REFUSAL);
-
-  expect(contentAround(folder)).toEqual(before);
-});
-
 test("a log that cannot be read gets a code, not an error of the system", async () => {
   const folder = await temporaryFolder();
   writeFileSync(join(folder, "log"), "");
@@ -94,16 +81,16 @@ test("a log that cannot be read gets a code, not an error of the system", async 
   await expect(verifyFormat(folder)).rejects.toMatchObject({ code: "RAFT_STORAGE_FAILED" });
 });
 
-test("quorate restore refuses a backup of 0.3.0, names the way across, and writes nothing", async () => {
+test("quorate found refuses a backup of 0.3.0, names the way across, and writes nothing", async () => {
   const folder = join(await temporaryFolder(), "n1");
   const place = ["--id", "n1", "--address", "127.0.0.1:1", "--data", folder];
 
-  expect(await errorOf("restore", OLD_BACKUP, ...place)).toMatch(REFUSAL);
+  expect(await errorOf("found", "--backup", OLD_BACKUP, ...place)).toMatch(REFUSAL);
 
   expect(contentAround(folder)).toEqual([]);
 });
 
-test.each(["export --backup", "restore --check"])(
+test.each(["export --backup", "backup --check"])(
   "quorate %s refuses a backup of 0.3.0, and names the way across",
   async (command) => {
     const ended = await quorate(...command.split(" "), OLD_BACKUP);

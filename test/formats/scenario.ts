@@ -167,6 +167,7 @@ async function sendRareCommands(propose: Propose): Promise<void> {
   await propose({ type: "put", key: "revoked", value: "v", lease: { id: revoked } });
   await propose({ type: "revoke-lease", lease: revoked });
   await propose({ type: "raise-tokens", above: 7 });
+  await propose({ type: "pause-jobs", isPaused: false });
   await propose({ type: "broadcast", channel: "c", lines: "1", after: { stream: "s", offset: 0 } });
   await propose({ type: "renew-lease", lease: revoked, lowestRequest: 1 });
 

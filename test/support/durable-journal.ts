@@ -42,16 +42,17 @@ export class DurableJournal extends Journal {
     const { readsFlushedState = false } = options;
     if (readsFlushedState)
       this.records = () => (this.#assertFlushed(), [["journal/all", this.commands.join()]]);
+    const own = () => (disk.saved?.storeId === storeId ? disk.saved : undefined);
     this.durable = {
+      hasForeignState: () => own() !== disk.saved,
       readsFlushedState,
       open: async (id) => {
         storeId = id;
         this.isOpen = true;
-        if (disk.saved?.storeId !== id) disk.saved = undefined;
-        this.commands.push(...(disk.saved?.commands ?? []));
-        return disk.saved?.index ?? 0;
+        this.commands.push(...(own()?.commands ?? []));
+        return own()?.index ?? 0;
       },
-      readNotes: () => disk.saved?.notes ?? [],
+      readNotes: () => own()?.notes ?? [],
       flush: async (index, changes) => {
         if (this.#isFlushing) throw new Error("two flushes run at once");
         this.#needsFlush = false;
@@ -65,7 +66,7 @@ export class DurableJournal extends Journal {
           this.#isFlushing = false;
         }
         this.#flushed = Math.max(this.#flushed, count);
-        const notes = new Map(disk.saved?.notes);
+        const notes = new Map(own()?.notes);
         for (const [key, bytes] of changes) {
           if (bytes === undefined) notes.delete(key);
           else notes.set(key, bytes);

@@ -1,5 +1,5 @@
 /**
- * An operator who creates a new cluster from the disks that are left, or from a backup, with the code that ships (`src/raft/node/members/recovery.ts`).
+ * An operator who creates a new cluster from the disks that are left, or from a backup, with the code that ships (`src/raft/node/members/`).
  * All nodes are down meanwhile, and the disks take no time, so that no other fault interferes. The other nodes then start with empty disks.
  *
  * If the checks of the application cannot follow it into a new cluster, the operator only asks for the verdicts or takes the backup, and
@@ -12,8 +12,10 @@ import { UNNAMED } from "../../../src/raft/interfaces/state-machine.ts";
 import type { CapturedState } from "../../../src/raft/interfaces/state-machine.ts";
 import type { Storage } from "../../../src/raft/interfaces/storage.ts";
 import { idOf } from "../../../src/raft/node/members/members.ts";
-import { foundFrom, mostRecent, stateAtEnd } from "../../../src/raft/node/members/recovery.ts";
-import type { Survivor } from "../../../src/raft/node/members/recovery.ts";
+import { foundFrom } from "../../../src/raft/node/members/first-snapshot.ts";
+import { restoreBackup } from "../../../src/raft/node/backup-log.ts";
+import { backupOfStorage, mostRecent } from "../../../src/raft/node/members/survivors.ts";
+import type { Survivor } from "../../../src/raft/node/members/survivors.ts";
 import { causesOf } from "../engine/recorder.ts";
 import type { Actor } from "../engine/scheduler.ts";
 import type { NodeView } from "../safety/ghost.ts";
@@ -59,9 +61,8 @@ export function recover(
       const chosen = world.isRecoverable && accepted.length > 0 ? rng.pick(accepted) : undefined;
       const source = disks.find(({ view }) => view === chosen);
       if (source !== undefined) {
-        const { storage, state, stateMachine, storeId, process, view } = source;
-        const stateIndex = (await stateMachine.durable?.open(storeId)) ?? 0;
-        const captured = await stateAtEnd(storage, state, stateMachine, stateIndex);
+        const { process, view } = source;
+        const captured = await rescue(source);
         const entries = entriesOf(world.ghost(), view);
         await found(world, actor, { process, captured, entries }, rng);
       }
@@ -69,6 +70,22 @@ export function recover(
     }),
   );
   return { nodes: all(world) };
+}
+
+/** Makes a backup of a disk, and applies the log in it, as the command line does for the store. */
+async function rescue({
+  storage,
+  state,
+  stateMachine: machine,
+  storeId,
+}: OpenedDisk): Promise<CapturedState> {
+  const flushed = machine.durable && { machine, index: await machine.durable.open(storeId) };
+  const { captured, chunks } = await readBackup(
+    await backupOfStorage(storage, state, machine.name ?? UNNAMED, flushed),
+  );
+  await restoreBackup(machine, { ...captured, chunks: inTurn(chunks) });
+  if (machine.durable?.readsFlushedState === true) await machine.durable.flush(captured.index, []);
+  return { ...captured, logBytes: 0, chunks: machine.snapshot() };
 }
 
 /** Takes a backup from a member. Some time later all disks are lost, and the backup is restored on the same node. */

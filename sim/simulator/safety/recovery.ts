@@ -1,5 +1,5 @@
 /**
- * S39: `recover` and `restore` are safe and possible.
+ * S39: a new cluster from a backup, also from one of stopped members, is safe and possible.
  *
  * - A recovery is refused if the survivors can elect a leader, or if a member is neither given nor declared lost. Otherwise it is accepted.
  * - It keeps the most recent log, with all committed entries that the survivors can know to be committed.

@@ -99,7 +99,7 @@ export class MemberClient implements AsyncDisposable {
    * rejects in the same way. The member holds the captured state until the last chunk is read, the caller stops reading, or the client is
    * closed.
    *
-   * With `withoutLeader`, the backup has only the writes that this member knows to be committed, so it can be arbitrarily old.
+   * With `withoutLeader`, the backup has this member's state and the rest of its log. It can be arbitrarily old, and can have uncommitted writes.
    */
   async backup(
     id?: string,
@@ -138,7 +138,7 @@ export class MemberClient implements AsyncDisposable {
     const connection = await connectOnce(this.#address, this.#calls.settings, undefined, true);
     try {
       const query = encodeMemberRequest(
-        backup ? { ...backup, type: "restore" } : { type: "found" },
+        backup ? { ...backup, type: "restore", logBytes: backup.logBytes ?? 0 } : { type: "found" },
       );
       const founding = connection.request({ type: "members", query });
       const [{ value }] = await Promise.all([
@@ -241,7 +241,7 @@ export async function backupOn(
   const first: RequestBody = isLocal ? { type: "local-backup" } : { type: "backup", part: 0 };
   try {
     const { index, value } = await connection.request(first);
-    const [term, time, name, uid] = arrayFrom(value);
+    const [term, time, name, uid, logBytes] = arrayFrom(value);
     const chunks = chunksFrom(connection);
     return {
       stateMachine: stringFrom(name),
@@ -249,6 +249,7 @@ export async function backupOn(
       index,
       term: naturalFrom(term),
       time: naturalFrom(time),
+      logBytes: naturalFrom(logBytes),
       chunks,
     };
   } catch (error) {

@@ -16,8 +16,8 @@ export function encodeBackup(backup: Backup): AsyncIterable<Uint8Array> {
 }
 
 async function* bodiesOf(backup: Backup): AsyncGenerator<Uint8Array> {
-  const { createdAt, index, term, time, stateMachine, clusterUid, chunks } = backup;
-  yield encode([FORMAT, VERSION, createdAt, index, term, time, stateMachine, clusterUid]);
+  const { createdAt, index, term, time, stateMachine, clusterUid, logBytes = 0, chunks } = backup;
+  yield encode([FORMAT, VERSION, createdAt, index, term, time, stateMachine, clusterUid, logBytes]);
   for await (const chunk of chunks) if (chunk.length > 0) yield chunk;
   yield new Uint8Array();
 }

@@ -11,6 +11,7 @@ import { isPromise } from "../util/promises.ts";
 import type { EntryRange, Storage } from "../interfaces/storage.ts";
 import { applyError, storageError } from "./failures.ts";
 import type { NoteChange, StateMachine } from "../interfaces/state-machine.ts";
+import { logBytesOf, restoreBackup } from "./backup-log.ts";
 import type { TimeSlice } from "./time-slice.ts";
 
 /** Memory limit of an apply task, as a multiple of `maxBytes`. The task ends early at the limit: small commands can have large results. */
@@ -273,14 +274,14 @@ export class Applier<Result> {
     const { machine, storage } = this.#options;
     let failure: unknown;
     // The error of the disk is the cause, whatever the state machine makes of it.
-    const chunks = snapshotChunks(
+    const chunks = storedChunks(
       storage,
       id,
       () => this.#isStopped,
       (cause) => (failure = cause),
     );
     try {
-      await machine.restore(chunks);
+      await restoreBackup(machine, { chunks, logBytes: logBytesOf(id) });
     } catch (cause) {
       failure ??= applyError(`the state machine cannot restore snapshot ${id}`, cause);
     }
@@ -312,23 +313,23 @@ export async function storedEntries(
 }
 
 /** Reads the chunks of a snapshot. An empty state is stored as one empty chunk, which is left out here. */
-async function* snapshotChunks(
+export async function* storedChunks(
   storage: Storage,
   id: string,
-  isStopped: () => boolean,
-  onFailure: (cause: unknown) => void,
+  isStopped?: () => boolean,
+  onFailure?: (cause: unknown) => void,
 ): AsyncGenerator<Uint8Array> {
   for (let chunk = 0; ; chunk += 1) {
     let bytes: Uint8Array | undefined;
     try {
-      if (isStopped()) throw rejection("RAFT_STOPPED", "this node has stopped");
+      if (isStopped?.() === true) throw rejection("RAFT_STOPPED", "this node has stopped");
       bytes = await storage.readChunk(id, chunk);
       if (bytes === undefined && chunk === 0) {
         const text = `snapshot ${id} has no content, because a durable state machine has kept it`;
         throw new RaftError("RAFT_CORRUPT", text);
       }
     } catch (cause) {
-      onFailure(cause);
+      onFailure?.(cause);
       throw cause;
     }
     if (bytes === undefined) return;

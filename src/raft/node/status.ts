@@ -19,8 +19,9 @@ import type { RaftOptions } from "../core/options.ts";
 import { version } from "../util/version.ts";
 import type { PastEvent } from "./events.ts";
 import { isStalled } from "../core/health.ts";
+import { logEndOf } from "./members/survivors.ts";
 import { majority } from "../core/quorum.ts";
-import type { Member, NodeId } from "../core/types.ts";
+import type { Member, NodeId, TermRun } from "../core/types.ts";
 import type { Logger } from "../interfaces/logger.ts";
 
 /** Result of `RaftNode.status`. */
@@ -28,6 +29,12 @@ export interface NodeStatus extends Omit<RaftStatus, "configuration" | "waitsFor
   readonly clusterId: string;
   /** Random id of the cluster, or `""` if this member has none yet. Two clusters with the same name have different ids. */
   readonly clusterUid: string;
+  /**
+   * The terms of the entries from `commitIndex` on, for the choice of a survivor.
+   *
+   * @internal
+   */
+  readonly terms?: readonly TermRun[] | undefined;
   /** Name of the state machine. */
   readonly stateMachine: string;
   /** Address of this member. */
@@ -100,6 +107,7 @@ export function statusOf(
     peers: peers.map((peer) => ({ ...peer, id: nameOf(peer.id) })),
     clusterId,
     clusterUid: configuration.clusterUid,
+    terms: logEndOf(driver.raft.state.log, status.commitIndex).terms,
     stateMachine: stateMachineName,
     address,
     members: driver.members.list(configuration, peers, (id) => ({

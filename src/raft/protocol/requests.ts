@@ -181,7 +181,13 @@ const memberRequestRule = variants({
   /** Founds a cluster of the instances that the member finds. */
   found: {},
   /** Like `found`, with the state of a backup, whose bytes follow in requests of the type `upload`. */
-  restore: { stateMachine: anyText, index: natural, term: natural, time: natural },
+  restore: {
+    stateMachine: anyText,
+    index: natural,
+    term: natural,
+    time: natural,
+    logBytes: natural,
+  },
   /** Waits until the member has caught up. */
   ready: {},
   /**

@@ -1,6 +1,6 @@
 /** The status of a node as clients see it, and its encoding. It is sent as a map, so later versions can add fields. */
 
-import type { LogIndex, Role, Term } from "../core/types.ts";
+import type { LogIndex, Role, Term, TermRun } from "../core/types.ts";
 import type { MemberStatus } from "../interfaces/members.ts";
 import { SPACE_LEVELS } from "../interfaces/storage.ts";
 import type { DiskUsage, SpaceLevel } from "../interfaces/storage.ts";
@@ -34,6 +34,12 @@ export interface RemoteStatus {
   /** Index of the first entry that is still in the log. */
   readonly firstIndex: LogIndex;
   readonly lastIndex: LogIndex;
+  /**
+   * The terms of the entries from `commitIndex` on, for the choice of a survivor.
+   *
+   * @internal
+   */
+  readonly terms?: readonly TermRun[] | undefined;
   /** Index of the last entry that the snapshot includes, or 0 without a snapshot. */
   readonly snapshotIndex: LogIndex;
   /** The members of the cluster. Empty if the node has no cluster yet. */
@@ -107,6 +113,7 @@ const statusRule = namedFields({
   lastApplied: natural,
   firstIndex: natural,
   lastIndex: natural,
+  terms: optional(arrayOf(namedFields({ term: natural, firstIndex: natural }))),
   snapshotIndex: natural,
   members: membersRule,
   waitingFor: optional(anyText),

@@ -13,7 +13,7 @@ const MAX_IDLE_MS = 60_000;
 
 interface Part {
   readonly index: LogIndex;
-  /** The content of the part: `[term, time, name of the state machine, id of the cluster]` in part 0, bytes in later parts, and `null` at the end. */
+  /** The content of the part: `[term, time, name of the state machine, id of the cluster, size of the log]` in part 0, bytes in later parts, and `null` at the end. */
   readonly value: unknown;
 }
 
@@ -59,12 +59,13 @@ export class BackupSender {
 
   async #begin(isLocal: boolean): Promise<Part> {
     this.#release();
-    const { index, term, time, stateMachine, clusterUid, chunks } = await this.#capture(isLocal);
+    const captured = await this.#capture(isLocal);
+    const { index, term, time, stateMachine, clusterUid, logBytes = 0, chunks } = captured;
     this.#chunks = chunks[Symbol.asyncIterator]();
     this.#index = index;
     this.#next = 1;
     if (this.#isClosed) this.#release();
-    return { index, value: [term, time, stateMachine, clusterUid] };
+    return { index, value: [term, time, stateMachine, clusterUid, logBytes] };
   }
 
   #release(): void {

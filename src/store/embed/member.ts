@@ -17,7 +17,7 @@ import { RaftNode } from "../../raft/node/node.ts";
 import type { MemberOptions } from "../../raft/node/options.ts";
 import { fileStorage } from "../../raft/storage/file-storage.ts";
 import type { FileStorageOptions } from "../../raft/storage/file-storage.ts";
-import { assertNotHalfReplaced, STATE } from "./data-folder.ts";
+import { STATE } from "./data-folder.ts";
 import type { HealthServer } from "./health-server.ts";
 import { addressFor, nameFor } from "./identity.ts";
 import { boardOf } from "./own-channel.ts";
@@ -78,7 +78,6 @@ export async function runMember(settings: MemberSettings, host: MemberHost): Pro
   const { data, commandTimeoutMs, watchHistoryBytes } = settings;
   const machines = await load(settings.machines);
   const store = { machines, commandTimeoutMs, watchHistoryBytes };
-  assertNotHalfReplaced(data);
   const { discover, id = await nameFor(data) } = settings.member;
   host.onNamed(id);
   const { address = discover && (await addressFor(discover)) } = settings.member;

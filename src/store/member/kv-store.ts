@@ -136,7 +136,7 @@ export function storeOfBuild(
           rights: storeRights,
           note() {
             const all = [describeFormat(machine.format, formatVersion), deployment.describe()];
-            const notes = [...all, host.isLeader && indexes.describe()];
+            const notes = [...all, machine.pauseNote, host.isLeader && indexes.describe()];
             return notes.filter(Boolean).join("; ") || undefined;
           },
           errorIn,

@@ -7,7 +7,7 @@
  * | characters | content |
  * |---|---|
  * | 4 | hash of the name |
- * | 32 | random id of the cluster, which changes with `restore` and `recover` |
+ * | 32 | random id of the cluster, which changes with a founding from a backup |
  * | 13 | 64 random bits |
  * | 11 + 4 | log index of the record and its fingerprint, which changes if members are started from older copies; not a part of the key |
  */
@@ -178,7 +178,7 @@ export class Records {
   }
 
   /**
-   * Returns whether a source may have aborted a transaction in spite of its decision. `quorate recover` keeps a member's whole log,
+   * Returns whether a source may have aborted a transaction in spite of its decision. A backup from a survivor keeps a member's whole log,
    * including entries that the old cluster never committed. If any source has confirmed its commit, the old cluster did commit the
    * decision.
    */

@@ -32,7 +32,7 @@ export interface ExportOptions {
 
 /** The description of a backup. */
 export interface BackupSummary extends Omit<Backup, "chunks"> {
-  /** The number of records of each kind, or `undefined` if this is not a backup of the key-value store. */
+  /** The number of records of each kind, or `undefined` if this is not a backup of the key-value store, or if it has `logBytes`. */
   readonly content:
     Readonly<Record<"keys" | "jobs" | "deadLetters" | "schedules", number>> | undefined;
   /** The time of the last log entry in milliseconds since 1970. Only the store has it, and only if the clocks of its members agreed. */
@@ -42,7 +42,8 @@ export interface BackupSummary extends Omit<Backup, "chunks"> {
 /** Verifies all checksums of a backup. For the key-value store, also verifies the order of the records. Rejects like `readBackup`. */
 export async function checkBackup(path: string): Promise<BackupSummary> {
   const { chunks, ...description } = await readBackup(path);
-  if (description.stateMachine !== STORE_NAME) return { ...description, content: undefined };
+  if (description.stateMachine !== STORE_NAME || description.logBytes)
+    return { ...description, content: undefined };
   const { counts, origin } = await overviewOf(() => chunks);
   const [keys = 0, jobs = 0, deadLetters = 0, schedules = 0] = [
     counts.get("keys"),
@@ -62,11 +63,13 @@ export async function* exportBackup(
   path: string,
   { prefix = "", jobs = prefix === "" }: ExportOptions = {},
 ): AsyncGenerator<string, ExportCounts> {
-  const { stateMachine, clusterUid, index, createdAt, time } = await readBackup(path);
+  const { stateMachine, clusterUid, index, createdAt, time, logBytes } = await readBackup(path);
   if (stateMachine !== STORE_NAME) {
     const text = `only the key-value store can be exported, but the backup belongs to ${JSON.stringify(stateMachine)}`;
     throw rejection("RAFT_WRONG_CLUSTER", text);
   }
+  if (logBytes)
+    throw rejection("RAFT_UNSUPPORTED", 'this backup has a log, so use "quorate export --backup"');
   const snapshot = (): AsyncIterable<Uint8Array> => chunksIn(path);
   const {
     versions,

@@ -4,7 +4,7 @@
  */
 
 import { isRaftError, messageOf, RaftError, rejection } from "../../raft/errors.ts";
-import { firstIndexAfter } from "../../raft/node/members/recovery.ts";
+import { firstIndexAfter } from "../../raft/node/members/first-snapshot.ts";
 import {
   anything,
   checkOptions,

@@ -19,7 +19,7 @@ export const DEFAULT_ENDPOINTS: readonly string[] = [0, 1, 2].map(
   (offset) => `127.0.0.1:${DEFAULT_BASE_PORT + offset}`,
 );
 
-export const DEFAULT_CLUSTER_ID = "quorate";
+const DEFAULT_CLUSTER_ID = "quorate";
 
 const DEFAULT_TIMEOUT_MS = 5000;
 

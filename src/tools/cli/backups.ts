@@ -1,9 +1,17 @@
-/** Helpers for the backup and export commands: download the state of a cluster, and copy the standard input to a file. */
+/** Helpers for the commands that write or read backups. */
 
 import { lookup } from "node:dns";
-import { createReadStream, createWriteStream, existsSync, mkdtempSync, statSync } from "node:fs";
+import {
+  constants,
+  cpSync,
+  createReadStream,
+  createWriteStream,
+  existsSync,
+  mkdtempSync,
+  statSync,
+} from "node:fs";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { setTimeout as delay } from "node:timers/promises";
 import { promisify } from "node:util";
@@ -13,23 +21,36 @@ import { isRaftError, RaftError, storageFailure } from "../../raft/errors.ts";
 import { formatAddress, parseAddress } from "../../raft/util/address.ts";
 import { removeAtExit, rm } from "../../raft/util/folders.ts";
 import { onAbort } from "../../raft/util/scope.ts";
-import { encodeBackup, writeBackup } from "../admin/index.ts";
+import { STORE_NAME } from "../../index.ts";
+import { STATE } from "../../store/embed/data-folder.ts";
+import { storeIn } from "../../store/embed/member.ts";
+import {
+  describeBackup,
+  encodeBackup,
+  readBackup,
+  rescueRunning,
+  rescueStopped,
+  restoreBackup,
+  writeBackup,
+} from "../admin/index.ts";
+import type { RescueSource } from "../admin/index.ts";
 import { clientSettings } from "./arguments.ts";
 import type { ClientFlags } from "./arguments.ts";
 import { describeFailure, Exit, UsageError } from "./failures.ts";
-import { captureSurvivor } from "./survivors.ts";
-import type { Clients, Source } from "./survivors.ts";
 import { printError, showProgress, withStop, writeAll } from "./terminal.ts";
 
 /** The file name that stands for the standard input or output. */
 export const STANDARD = "-";
 
+/** A client for each address to ask. */
+type Clients = ReadonlyMap<string, MemberClient>;
+
 /** A backup that was written. */
 export interface Saved extends Pick<CapturedState, "stateMachine" | "clusterUid" | "index"> {
   readonly createdAt: number;
   readonly bytes: number;
-  /** Only with `--without-leader`. */
-  readonly source: Source | undefined;
+  /** Only for a backup from survivors. */
+  readonly source: RescueSource | undefined;
 }
 
 /**
@@ -61,16 +82,11 @@ export async function saveState(
       };
       const given = reach(endpoints);
       const others = async () => reach(await addressesBehind(endpoints, timeoutMs));
-      const { chunks, source, ...captured } = flags.withoutLeader
-        ? await captureSurvivor(new Map([...(await others()), ...given]))
-        : { ...(await captureAt([() => given, others])), source: undefined };
+      const captured = flags.withoutLeader
+        ? await rescueRunning(new Map([...(await others()), ...given]))
+        : await captureAt([() => given, others]);
       await makeRoom?.(captured.clusterUid);
-      const backup = { ...captured, chunks: withProgress(chunks), createdAt: Date.now() };
-      const bytes = await (path === STANDARD
-        ? writeAll(encodeBackup(backup))
-        : writeBackup(path, backup, { force }));
-      const { stateMachine, clusterUid, index, createdAt } = backup;
-      return { stateMachine, clusterUid, index, createdAt, bytes, source };
+      return await write(captured, path, force);
     } catch (error) {
       if (!stop.aborted) throw error;
       printError("The backup was interrupted.");
@@ -78,6 +94,67 @@ export async function saveState(
     } finally {
       await close();
     }
+  });
+}
+
+/** Like `saveState`, but reads the data folders of stopped members. */
+export function saveFolders(
+  folders: readonly string[],
+  lost: readonly string[] | "all",
+  path: string,
+  force = false,
+): Promise<Saved> {
+  return withTemporaryFile((copy) => {
+    const machineOf = (folder: string, name: string) => {
+      if (name !== STORE_NAME) return undefined;
+      // LevelDB changes its files when it opens them.
+      const options = { recursive: true, dereference: true, mode: constants.COPYFILE_FICLONE };
+      if (existsSync(join(folder, STATE))) cpSync(join(folder, STATE), join(copy, STATE), options);
+      return storeIn(copy).stateMachine;
+    };
+    return rescueStopped(folders, { lost, machineOf }, (state) => write(state, path, force)).catch(
+      (error: unknown) => {
+        throw storageFailure(
+          error,
+          `cannot copy the state to ${tmpdir()}, which TMPDIR can change`,
+        );
+      },
+    );
+  });
+}
+
+async function write(
+  captured: CapturedState & Partial<Pick<Saved, "source">>,
+  path: string,
+  force: boolean,
+): Promise<Saved> {
+  const backup = { ...captured, chunks: withProgress(captured.chunks), createdAt: Date.now() };
+  const bytes = await (path === STANDARD
+    ? writeAll(encodeBackup(backup))
+    : writeBackup(path, backup, { force }));
+  const { stateMachine, clusterUid, index, createdAt, source } = backup;
+  return { stateMachine, clusterUid, index, createdAt, bytes, source };
+}
+
+/** Like `withInput`. If a backup of the store has log entries, passes a copy in which they are applied, so that all its records show. */
+export function withBackup<Value>(
+  file: string,
+  use: (path: string) => Promise<Value>,
+): Promise<Value> {
+  return withInput(file, async (path) => {
+    const { logBytes, ...description } = await describeBackup(path);
+    if (!logBytes || description.stateMachine !== STORE_NAME) return await use(path);
+    return await withTemporaryFile(async (copy) => {
+      const { stateMachine: store } = storeIn(dirname(copy));
+      await store.durable?.open("backup");
+      try {
+        await restoreBackup(store, await readBackup(path));
+        await writeBackup(copy, { ...description, chunks: store.snapshot() });
+      } finally {
+        await store.durable?.close();
+      }
+      return await use(copy);
+    });
   });
 }
 

@@ -42,7 +42,7 @@ export const COMMANDS: Readonly<
     async () => (await import("./commands/status.ts")).status,
   ],
   found: [
-    "found the cluster of instances that run with the option discover",
+    "restore a backup as a new cluster, or found an empty one with the option discover",
     async () => (await import("./commands/found.ts")).found,
   ],
   members: [
@@ -86,7 +86,7 @@ export const COMMANDS: Readonly<
     async () => (await import("./commands/status.ts")).report,
   ],
   backup: [
-    "write the state of a cluster to a file",
+    "save a cluster to a file, recover what is left of a lost one, or check such a file",
     async () => (await import("./commands/backup.ts")).backup,
   ],
   export: [
@@ -96,14 +96,6 @@ export const COMMANDS: Readonly<
   import: [
     "read an export into a running cluster",
     async () => (await import("./commands/export.ts")).importData,
-  ],
-  restore: [
-    "create a new cluster from a backup, or only check the backup",
-    async () => (await import("./commands/backup.ts")).restore,
-  ],
-  recover: [
-    "create a new cluster from what is left after a majority was lost, or from volume snapshots",
-    async () => (await import("./commands/recover.ts")).recover,
   ],
 };
 

@@ -483,3 +483,34 @@ describe("a member that needs the state of another one", () => {
     },
   );
 });
+
+describe("rule 146: the state of another log", () => {
+  test("a single member with an empty log refuses each start, and goes on with its own log", async () => {
+    const { cluster } = await start(1);
+    await write(cluster, 1, 25);
+    await cluster.shutDown("n1");
+    const [{ disk }, empty] = [cluster.server("n1"), new MemoryDisk()];
+
+    for (const _ of [1, 2])
+      await expect(cluster.boot("n1", empty)).rejects.toMatchObject({ code: "RAFT_CORRUPT" });
+
+    await cluster.boot("n1", disk);
+    await write(cluster, 26, 26);
+    expect(textsOf(await cluster.agreement())).toEqual(numbers(26));
+    await cluster.stop();
+  });
+
+  test("three members with empty logs found no cluster", async () => {
+    const { cluster } = await start(3);
+    await write(cluster, 1, 25);
+    await cluster.stop();
+
+    const nodes = [];
+    for (const id of cluster.ids) nodes.push((await cluster.boot(id, new MemoryDisk())).node);
+    await cluster.clock.advance(10_000);
+
+    expect(nodes.map((node) => node.status().lastIndex)).toEqual([0, 0, 0]);
+    expect(nodes.map((node) => node.failure?.code)).toContain("RAFT_CORRUPT");
+    await cluster.stop();
+  });
+});

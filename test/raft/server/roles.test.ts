@@ -166,7 +166,10 @@ const MEMBER_REQUESTS: Record<MemberRequest["type"], Attempt> = {
   change: [MEMBERS, members({ type: "change", change: { remove: ["n1"] }, repeated: false })],
   cancel: [MEMBERS, members({ type: "cancel" })],
   found: [MEMBERS, members({ type: "found" })],
-  restore: [MEMBERS, members({ type: "restore", stateMachine: "", index: 1, term: 1, time: 0 })],
+  restore: [
+    MEMBERS,
+    members({ type: "restore", stateMachine: "", index: 1, term: 1, time: 0, logBytes: 0 }),
+  ],
   transfer: [MEMBERS, members({ type: "transfer", target: "n2", from: "" })],
   verify: [VERIFY, members({ type: "verify" })],
   repair: [VERIFY, members({ type: "repair", from: undefined })],
@@ -183,6 +186,7 @@ const COMMAND_ROWS: Record<CommandType, string> = {
   ...all(STORE, "reschedule", "cancel-job", "delete-job", "delete-dead-letters"),
   ...all(FORCE, "revoke-lease"),
   ...all("Raise the fencing tokens", "raise-tokens"),
+  ...all("Resume the jobs of a restored cluster", "pause-jobs"),
   ...all(LEADER, "format", "tick", "clock", "attendance", "effects", "raise-versions"),
   ...all(LEADER, "declare-indexes", "build-index", "drop-index"),
 };
@@ -552,6 +556,7 @@ test("an application sees the members and the leader, but no diagnostics", async
   expect(seen).toEqual({
     ...full,
     members: visible,
+    terms: undefined,
     traffic,
     version: undefined,
     disk: undefined,

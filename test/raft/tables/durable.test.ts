@@ -169,7 +169,7 @@ test.each([
     },
     "log",
   ],
-])("a state that %s is deleted and counts as missing", async (_, damage, storeId) => {
+])("a state that %s counts as missing", async (_, damage, storeId) => {
   const disk = new TestDisk();
   const opened = await openOn(disk);
   await flushBoth(opened, 1);
@@ -179,6 +179,24 @@ test.each([
   const found = await openOn(disk, storeId);
   expect(found.index).toBe(0);
   expect(valuesOf(found)).toEqual(new Set([undefined]));
+});
+
+test("rule 146: the state of another log is kept during a restore, and replaced by the next flush", async () => {
+  const [disk, source] = [new TestDisk(), await openOn(new TestDisk())];
+  await flushBoth(source, 7);
+  const first = await openOn(disk);
+  await flushBoth(first, 2);
+  const values = valuesOf(first);
+
+  await (await openOn(disk, "other")).tables.restore(source.tables.snapshot());
+  expect(valuesOf(await openOn(disk))).toEqual(values);
+  const { tables } = await openOn(disk, "other");
+  expect(tables.durable?.hasForeignState?.()).toBe(true);
+  await tables.restore(source.tables.snapshot());
+  await tables.durable?.flush(7, []);
+
+  expect(tables.durable?.hasForeignState?.()).toBe(false);
+  expect(valuesOf(await openOn(disk, "other"))).toEqual(valuesOf(source));
 });
 
 test("a state with another version of the format is refused and not deleted", async () => {
@@ -331,14 +349,15 @@ test("a damaged LevelDB database is kept until another state is written", async 
   const table = tableIn(folder);
   expect(table).toBeDefined();
 
+  rmSync(join(folder, "CURRENT"));
   const damaged = join(folder, "damaged");
   for (let start = 0; start < 2; start += 1) {
-    const found = await open(levelTables(folder), "another log");
+    const found = await open(levelTables(folder));
     expect(found.index).toBe(0);
     expect(tableIn(damaged)).toBe(table);
     await found.tables.durable?.close();
   }
-  const last = await open(levelTables(folder), "another log");
+  const last = await open(levelTables(folder));
   await flushBoth(last, 2);
   expect(existsSync(damaged)).toBe(false);
   await last.tables.durable?.close();

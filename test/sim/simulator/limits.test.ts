@@ -26,7 +26,7 @@ const NOT_SHRUNK = {
   "changes results in a way that the model of the store does not describe": `
     changes:INDEX_BYTES,ANSWER_BYTES jobs:KEPT_JOBS,KEPT_BYTES views:LENGTH`,
   "only cuts a list into pieces, in the same way whatever the faults are": `
-    event-loop:DEFERRED shedding:REFUSALS log-state:SHARED_BYTES records:BLOCK_BYTES recovery:BATCH_BYTES responses:TARGET_FRAME_BYTES,ITEMS_PER_FRAME`,
+    event-loop:DEFERRED shedding:REFUSALS log-state:SHARED_BYTES records:BLOCK_BYTES responses:TARGET_FRAME_BYTES,ITEMS_PER_FRAME`,
   "only forgets what can be learned or computed again": `
     cron:OFFSETS endpoints:HINT_FAILURES look-up:NAMES members:ANNOUNCED rate-limit:REMEMBERED`,
   "needs far more workers, failures, members or elections than a run has": `

@@ -96,7 +96,7 @@ describe("discover (embedding rule 30)", () => {
     const logger = { info: lines.info, warn: warnings.warn, error: warnings.error };
     const [db] = await Promise.all([0, 1, 2].map((n) => start({ ...optionsOf(n), logger })));
 
-    await quorate("found", optionsOf(0).address ?? "", "--backup", file);
+    await quorate("found", optionsOf(0).address ?? "", "--backup", file, "--jobs=run");
     await Promise.race([lines.shows(/the job "a"/), warnings.shows(/the job "a"/)]);
 
     expect(warnings.text).not.toContain('the job "a"');

@@ -158,29 +158,18 @@ describe("a cluster of one that gets peers (embedding rule 25)", () => {
     await expect(start(optionsOf(1))).rejects.toMatchObject({ code: "RAFT_WRONG_CLUSTER" });
   });
 
-  test.each(["restore", "recover"])(
-    "one from quorate %s is refused, also without the old data next to it",
-    async (command) => {
-      const backup = join(await temporaryFolder(), "backup");
-      const optionsOf = await foundedAlone(async (db) => {
-        await db.put("key", 1);
-        await quorate("backup", backup, "--endpoints", (await db.member.status()).address);
-      });
-      const { data } = optionsOf(1);
-      if (command === "restore")
-        for (const name of ["guard", "log", "state"]) rmSync(join(data, name), { recursive: true });
-      const operands =
-        command === "restore"
-          ? [backup, "--id", "n1", "--data", data, "--address", "127.0.0.1:7000"]
-          : [data, "--copies"];
-      expect(await quorate(command, ...operands)).toMatchObject({
-        code: 0,
-      });
-      rmSync(join(data, "before-recovery"), { recursive: true, force: true });
+  test("one that was founded from a backup is refused", async () => {
+    const backup = join(await temporaryFolder(), "backup");
+    const optionsOf = await foundedAlone(async (db) => {
+      await db.put("key", 1);
+      await quorate("backup", backup, "--endpoints", (await db.member.status()).address);
+    });
+    const { data } = optionsOf(1);
+    rmSync(data, { recursive: true });
+    expect(await quorate("found", "--data", data, "--backup", backup)).toMatchObject({ code: 0 });
 
-      await expect(start(optionsOf(1))).rejects.toMatchObject({ code: "RAFT_WRONG_CLUSTER" });
-    },
-  );
+    await expect(start(optionsOf(1))).rejects.toMatchObject({ code: "RAFT_WRONG_CLUSTER" });
+  });
 });
 
 describe("preloads (embedding rule 26)", () => {

@@ -137,7 +137,17 @@ test("after a restore, an old lease gets 410 although its index has a lease, and
   expect((await quorate("backup", file, "--endpoints", address)).code).toBe(0);
   await first.stop();
 
-  await quorate("restore", file, "--id", "n1", "--address", address, "--data", join(folder, "new"));
+  await quorate(
+    "found",
+    "--backup",
+    file,
+    "--id",
+    "n1",
+    "--address",
+    address,
+    "--data",
+    join(folder, "new"),
+  );
   await launch("new");
 
   const { index: _, ...state } = await front.call("watch/next", { key: "k", after });

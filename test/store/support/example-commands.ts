@@ -150,6 +150,7 @@ export const EXAMPLES: {
       "00 9e af636f6e6669677572652d7175657565 a1710501020392060704d40000d40000d400000809c0",
     ],
   ],
+  "pause-jobs": [[{ type: "pause-jobs", isPaused: true }, "00 92 aa70617573652d6a6f6273 c3"]],
   "pause-queue": [
     [{ type: "pause-queue", queue: "q", isPaused: true }, "00 93 ab70617573652d7175657565 a171c3"],
   ],

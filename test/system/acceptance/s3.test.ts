@@ -106,7 +106,9 @@ test("the recipe uploads backups of more than 5 MiB, keeps the last two of each 
   const fresh = await Promise.all(
     discover.map((address, n) => start({ data: join(folder, `${n}`), address, discover })),
   );
-  expect(await quorate("found", `127.0.0.1:${port}`, "--backup", file)).toMatchObject({ code: 0 });
+  expect(await quorate("found", `127.0.0.1:${port}`, "--backup", file, "--jobs=run")).toMatchObject(
+    { code: 0 },
+  );
   for (const [at, value] of values.entries())
     expect(value.equals((await fresh[at % 3]?.get(`${at}`))?.value as Uint8Array)).toBe(true);
 });

@@ -305,11 +305,14 @@ const DRILLS = {
       const output = await quorate("backup", file, "--without-leader", "--endpoints", NAME);
       const [survivors, fresh] = [[...running], startMany(3)];
       await allRun(fresh);
-      await assert.rejects(quorate("found", NAME, "--backup", file), /there is a cluster already/);
+      await assert.rejects(
+        quorate("found", NAME, "--backup", file, "--jobs=run"),
+        /there is a cluster already/,
+      );
       await kill(survivors);
       orders.acknowledged = kept;
       await assertNoCluster(fresh);
-      await quorate("found", NAME, "--backup", file);
+      await quorate("found", NAME, "--backup", file, "--jobs=run");
       await Promise.all([allReady(fresh), platform.reconnect()]);
       return `\n${output.trimEnd().replaceAll(/^/gm, "    ")}`;
     });

@@ -3,11 +3,11 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { onTestFinished } from "vitest";
+import { expect, onTestFinished } from "vitest";
 import { freeBasePort } from "../../../src/tools/cli/local-cluster/cluster.ts";
 import { isRaftError } from "../../../src/raft/errors.ts";
 import type { MemberChange, MembersChanged } from "../../../src/raft/interfaces/members.ts";
-import { PATIENCE_MS, temporaryFolder } from "../../tools/cli/support.ts";
+import { PATIENCE_MS, quorate, temporaryFolder } from "../../tools/cli/support.ts";
 import { Member } from "./member.ts";
 import type { MemberSettings } from "./member.ts";
 import { Workload } from "./workload.ts";
@@ -198,4 +198,19 @@ export class Machines {
     await member.started;
     return member;
   }
+}
+
+/** Saves stopped members with these options of `quorate backup`, and founds a cluster on a new disk of `id`. Returns the first output. */
+export async function comeBack(
+  machines: Machines,
+  id: string,
+  ...options: readonly string[]
+): Promise<string> {
+  const file = join(await temporaryFolder(), "backup");
+  const saved = await quorate("backup", file, ...options);
+  expect(saved).toMatchObject({ code: 0, stderr: "" });
+  machines.insertDisk(id, "founded");
+  const member = ["--id", id, "--address", machines.address(id), "--data", machines.folder(id)];
+  expect(await quorate("found", "--backup", file, ...member)).toMatchObject({ code: 0 });
+  return saved.stdout;
 }

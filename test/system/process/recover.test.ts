@@ -13,7 +13,7 @@ import {
   temporaryFolder,
   TIMING,
 } from "../../tools/cli/support.ts";
-import { Machines } from "./machines.ts";
+import { comeBack, Machines } from "./machines.ts";
 
 const DISTANCE = 2 ** 32;
 
@@ -56,9 +56,10 @@ test("a backup under load contains every acknowledged write and no half transfer
 
   const address = `127.0.0.1:${await freeBasePort(1)}`;
   const place = ["--id", "b1", "--data", join(folder, "restored")];
-  const restored = await new Program("restore", file, ...place, "--address", address).ended;
+  const restored = await new Program("found", "--backup", file, ...place, "--address", address)
+    .ended;
   expect(restored).toMatchObject({ code: 0, stderr: "" });
-  const again = await quorate("restore", file, ...place, "--address", address);
+  const again = await quorate("found", "--backup", file, ...place, "--address", address);
   expect(again.stderr).toContain("has data");
   const member = startMember("node", ...place, "--peers", `b1=${address}`, ...TIMING);
   await member.shows(/leader in term/);
@@ -74,13 +75,13 @@ test("a backup under load contains every acknowledged write and no half transfer
 test("after the loss of a majority, one member keeps all data, refuses an old member, and the cluster grows again", async () => {
   const machines = await Machines.cluster(MEMBER_IDS, { killable: ["n3"] });
   await machines.underLoad(MEMBER_IDS, async () => undefined);
-  const recover = ["recover", `n3=${machines.folder("n3")}`, "--lost", "n1,n2"];
-  const tooEarly = await quorate(...recover);
+  const left = ["--data", machines.folder("n3"), "--lost", "n1,n2"];
+  const tooEarly = await quorate("backup", join(await temporaryFolder(), "backup"), ...left);
   expect(tooEarly).toMatchObject({ code: 1, stdout: "" });
   expect(tooEarly.stderr).toMatch(/^RAFT_DATA_IN_USE: .* in use/);
   await machines.member("n3").kill();
   for (const id of ["n1", "n2"]) await machines.member(id).stop();
-  expect(await new Program(...recover).ended).toMatchObject({ code: 0, stderr: "" });
+  await comeBack(machines, "n3", ...left);
 
   const survivor = await machines.start("n3", ...MEMBER_IDS);
   await survivor.until(({ role, commitIndex }) => role === "leader" && commitIndex > DISTANCE);

@@ -10,7 +10,7 @@ import { createSecret, createToken } from "../../../src/raft/transport/tokens.ts
 import { PATIENCE_MS, quorate, temporaryFolder } from "../../tools/cli/support.ts";
 import { FakeSource, Gate, refuse } from "../../store/support/fake-source.ts";
 import { loggerFor, order } from "../../store/two-phase/shop.ts";
-import { Machines } from "./machines.ts";
+import { comeBack, Machines } from "./machines.ts";
 import { listTwoPhase, twoPhase } from "../../../src/store/two-phase/index.ts";
 
 const PATIENT = { timeout: PATIENCE_MS, interval: 20 };
@@ -25,15 +25,22 @@ const WAYS: Record<string, (machines: Machines, path: string) => Promise<() => P
     const address = machines.address("n1");
     await succeed("backup", path, "--endpoints", address);
     return () =>
-      succeed("restore", path, "--id", "n1", "--address", address, "--data", machines.folder("n1"));
+      succeed(
+        "found",
+        "--backup",
+        path,
+        "--id",
+        "n1",
+        "--address",
+        address,
+        "--data",
+        machines.folder("n1"),
+      );
   },
-  async "recover --copies"(machines, path) {
+  async "a rescue from a copy"(machines, path) {
     const folder = machines.folder("n1");
     await machines.member("n1").frozen(() => cpSync(folder, path, { recursive: true }));
-    return () => {
-      cpSync(path, folder, { recursive: true });
-      return succeed("recover", `n1=${folder}`, "--copies");
-    };
+    return async () => void (await comeBack(machines, "n1", "--data", path, "--copies"));
   },
 };
 
@@ -72,7 +79,7 @@ test.each(Object.entries(WAYS))(
   },
 );
 
-test("two-phase rule 9: after recover, a decision that may never have been committed is only finished if no source has aborted it", async () => {
+test("two-phase rule 9: after a rescue, a decision that may never have been committed is only finished if no source has aborted it", async () => {
   const machines = await Machines.cluster(["n1"], { killable: ["n1"] });
   const warnings: string[] = [];
   const endpoints = [machines.address("n1")];
@@ -85,7 +92,7 @@ test("two-phase rule 9: after recover, a decision that may never have been commi
   await machines.member("n1").kill();
   // Other members would have done this if only n1 had stored the decision.
   await a.abort(id);
-  await succeed("recover", `n1=${machines.folder("n1")}`, "--copies");
+  await comeBack(machines, "n1", "--data", machines.folder("n1"), "--copies");
   await machines.start("n1", "n1");
   await client.get("orders");
   [a.before, b.before] = [{}, {}];
@@ -109,7 +116,7 @@ test("two-phase rule 9: after the loss of a majority, recovery only reports a ch
   b.before.commit = refuse;
   const { id } = await twoPhase(old, "orders", { a, b }).run(order);
   await Promise.all(["n1", "n2"].map((name) => machines.member(name).end()));
-  await succeed("recover", `n3=${machines.folder("n3")}`, "--lost", "n1,n2");
+  await comeBack(machines, "n3", "--data", machines.folder("n3"), "--lost", "n1,n2");
   await machines.start("n3", "n1", "n2", "n3");
   const warnings: string[] = [];
   const logger = loggerFor(warnings);

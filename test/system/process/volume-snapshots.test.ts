@@ -6,12 +6,12 @@ import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { MEMBER_IDS } from "../../../src/tools/cli/local-cluster/cluster.ts";
 import { Client } from "../../../src/store/client/client.ts";
-import { PATIENCE_MS, quorate, temporaryFolder } from "../../tools/cli/support.ts";
-import { Machines } from "./machines.ts";
+import { PATIENCE_MS, temporaryFolder } from "../../tools/cli/support.ts";
+import { comeBack, Machines } from "./machines.ts";
 
 const PATIENT = { timeout: PATIENCE_MS };
 
-test("store rule 77: clients refuse a cluster that was started from copies, and go on with higher tokens after recover --copies", async () => {
+test("store rule 77: clients refuse a cluster that was started from copies, and go on with higher tokens in a cluster from their backup", async () => {
   const snapshots = await temporaryFolder();
   const machines = await Machines.cluster(MEMBER_IDS, { killable: MEMBER_IDS });
   const endpoints = MEMBER_IDS.map((id) => machines.address(id));
@@ -44,10 +44,8 @@ test("store rule 77: clients refuse a cluster that was started from copies, and 
   await expect.poll(() => [...cache.keys()], PATIENT).toEqual(["a/last-copy"]);
 
   await putCopiesBack();
-  const folders = MEMBER_IDS.map((id) => `${id}=${machines.folder(id)}`);
-  const recovered = await quorate("recover", ...folders, "--copies");
-  expect(recovered).toMatchObject({ code: 0, stderr: "" });
-  expect(recovered.stdout).toContain("n2 is the only member of a new cluster");
+  const folders = MEMBER_IDS.map((id) => machines.folder(id));
+  expect(await comeBack(machines, "n2", "--data", ...folders, "--copies")).toContain("state of n2");
   for (const id of ["n1", "n3"]) machines.insertDisk(id, "new");
   await Promise.all(MEMBER_IDS.map((id) => machines.start(id, ...MEMBER_IDS)));
   expect(await machines.change({ add: machines.addressesOf("n1", "n3") })).toEqual(MEMBER_IDS);

@@ -7,7 +7,7 @@ import {
   foundCluster,
   readBackup,
   readLog,
-  Survivor,
+  rescueStopped,
   verifyLog,
   writeBackup,
 } from "../../../src/tools/admin/index.ts";
@@ -15,8 +15,6 @@ import { MemberClient, RaftClient, withClients } from "../../../src/raft/client/
 import { fileStorage, jsonCommand, jsonState, RaftNode } from "../../../src/raft/index.ts";
 import { TcpTransport } from "../../../src/raft/transport/tcp.ts";
 import { freePorts, temporaryFolder } from "../cli/support.ts";
-
-const IDENTITY = { clusterId: "quorate", id: "n1", stateMachine: "counter" };
 
 const apply = (state: { total: number }, add: number): number => (state.total += add);
 
@@ -65,13 +63,13 @@ test("the folder of a stopped member can be checked, and becomes a new cluster",
   await node.stop();
   expect(await verifyLog(old)).toMatchObject({ id: "n1", damage: [], failure: undefined });
 
-  const survivor = await Survivor.open(fileStorage(old), IDENTITY);
-  onTestFinished(() => survivor.close());
-  expect(() => Survivor.mostRecent([survivor], [])).toThrow("a majority still exists");
-  await Survivor.mostRecent([survivor], "all").recoverTo(
-    fileStorage(join(folder, "new")),
-    counter().stateMachine,
-  );
+  const founder = { clusterId: "quorate", id: "n1", address };
+  const rescue = (lost: [] | "all") =>
+    rescueStopped([old], { lost }, (backup) =>
+      foundCluster(fileStorage(join(folder, "new")), founder, backup),
+    );
+  await expect(rescue([])).rejects.toThrow("a majority still exists");
+  await rescue("all");
 
   expect(await addAt(address, join(folder, "new"))).toMatchObject({ total: 10 });
 });

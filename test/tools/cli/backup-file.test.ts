@@ -1,5 +1,6 @@
 /** The file of a backup: any damage is found before anything is restored. */
 
+import { execSync } from "node:child_process";
 import { once } from "node:events";
 import { existsSync, watch } from "node:fs";
 import { readdir, readFile, writeFile } from "node:fs/promises";
@@ -103,29 +104,50 @@ test("a damaged backup is not restored, and no data folder is created", async ()
   await writeBackup(path, sample(), { force: false });
   await writeFile(path, (await readFile(path)).subarray(0, -1));
   const data = join(folder, "data");
-  const restore = ["restore", path, "--id", "n1", "--address", "localhost:7000", "--data", data];
+  const restore = [
+    "found",
+    "--backup",
+    path,
+    "--id",
+    "n1",
+    "--address",
+    "localhost:7000",
+    "--data",
+    data,
+  ];
   await expect(run(restore)).rejects.toMatchObject({ code: "RAFT_CORRUPT" });
   expect(existsSync(data)).toBe(false);
 });
 
-test("restore --check writes nothing, also with the options of a real restore", async () => {
+test("backup --check writes nothing, also with --force", async () => {
   await writeBackup(path, sample(), { force: false });
-  const member = ["--id", "n1", "--address", "localhost:7000", "--data", join(folder, "data")];
-  await run(["restore", path, ...member, "--check"]);
-  expect(await readdir(folder)).toEqual(["backup"]);
+  await run(["backup", path, "--force", "--check"]);
+  expect(await readBackup(path)).toMatchObject(FACTS);
 });
 
 test.each([
-  ["--id n1 --data data", "restore needs --id, --address and --data, or else --check"],
-  ["--id n1 --data data --address localhost:7000 --json", "--json needs --check"],
-  // An unset variable in a script must not turn a check into a restore.
-  ["--id n1 --address localhost:7000 --data --check", "--data needs a value"],
-  ["--id n1 --data data --address --check", "--address must be host:port"],
-  ["--data data --address localhost:7000 --id --check", "--id needs a value"],
-  ["--id n1 --data data --address localhost:7000 --cluster-id --check", "--cluster-id needs"],
-])("restore refuses the options %s", async (options, message) => {
-  await expect(run(["restore", path, ...options.split(" ")])).rejects.toThrow(message);
+  ["--id n1 --data data", "give both --id and --address"],
+  ["localhost:7000 --data data", "found needs either"],
+  ["--id n1 --address localhost:7000", "found needs either"],
+  // An unset variable in a script must not swallow the next option.
+  ["--data --json", "--data needs a value"],
+  ["--id n1 --data data --address --json", "--address must be host:port"],
+  ["--data data --address localhost:7000 --id --json", "--id needs a value"],
+  ["--data data --cluster-id --json", "--cluster-id needs"],
+])("found refuses the options %s", async (options, message) => {
+  await expect(run(["found", "--backup", path, ...options.split(" ")])).rejects.toThrow(message);
 });
+
+test.each(["mkfifo", "mkdir", "ln -s /dev/null", "ln -s missing"])(
+  "a backup does not replace the result of %s, even with force (only Linux: special files) @slow",
+  async (command) => {
+    execSync(`${command} backup`, { cwd: folder });
+
+    await expect(writeBackup(path, sample(), { force: true })).rejects.toThrow("not a plain file");
+
+    expect(await readdir(folder)).toEqual(["backup"]);
+  },
+);
 
 test("a backup that fails leaves no file behind and keeps the former one", async () => {
   await writeFile(path, "former");

@@ -91,9 +91,11 @@ describe("the documented commands for machines", () => {
       const wipe = (id: string): void => rmSync(join(folder, id), { recursive: true });
       /** The tasks in the table of the guide that have not been tested yet, with their commands. */
       const tasks = new Map(
-        [...operations.matchAll(/^\| \*\*(.*?)\*\*.*?\| `(quorate .*?)`/gm)].map(
-          ([, ...row]) => row as [string, string],
-        ),
+        [
+          ...(operations + textOf("docs/guides/restore.md")).matchAll(
+            /^\| \*\*(.*?)\*\*.*?\| `(quorate .*?)`/gm,
+          ),
+        ].map(([, ...row]) => row as [string, string]),
       );
       const documented = (task: string): string => {
         const command = tasks.get(task) ?? "";
@@ -148,19 +150,17 @@ describe("the documented commands for machines", () => {
 
       expect(await execute(documented("check the data"))).toContain("were equal");
       await execute(documented("back up"));
-      await Promise.all(["n1", "n2", "n4"].map(stop));
-      expect(await execute(documented("go on after a majority is lost"))).toContain("Next steps:");
-      await launch("n1", "124");
-      expect(await execute("quorate kv get greeting")).toBe("hello\n");
-      await stop("n1");
-      expect(await execute(documented("start from volume snapshots"))).toContain("Next steps:");
-      await launch("n1", "124");
-      expect(await execute("quorate kv get greeting")).toBe("hello\n");
-      await stop("n1");
-      wipe("n1");
-      expect(await execute(documented("restore"))).toContain("or the certificates, as before");
-      await launch("n1", "124");
-      expect(await execute("quorate kv get greeting")).toBe("hello\n");
+      await Promise.all(["n2", "n4"].map(stop));
+      const found = documented("fixed members");
+      for (const source of ["running members", "stopped members", "volume snapshots"]) {
+        if (source !== "running members") await stop("n1");
+        await execute(`${documented(source).replace("n3", "n4")} --force`);
+        if (source === "running members") continue;
+        wipe("n1");
+        expect(await execute(found)).toContain("quorate members add");
+        await launch("n1", "124");
+        expect(await execute("quorate kv get greeting")).toBe("hello\n");
+      }
       expect([...tasks.keys()]).toEqual([]);
     },
     2 * MINUTE,
@@ -307,7 +307,7 @@ describe("the documented commands for Kubernetes", () => {
       await follow("create secret generic quorate");
       await pods.kubectl("quorate kv put greeting hello");
 
-      for (const text of ["--without-leader", "quorate recover"]) {
+      for (const text of ["--without-leader", "--copies"]) {
         await follow(text);
         expect(await pods.kubectl("quorate kv get greeting")).toBe("hello\n");
       }

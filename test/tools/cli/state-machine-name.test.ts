@@ -158,7 +158,8 @@ test("a restored backup and its folder only open with their own state machine", 
   await node.stop();
 
   const restored = await quorate(
-    "restore",
+    "found",
+    "--backup",
     file,
     "--id",
     "n1",
@@ -168,7 +169,7 @@ test("a restored backup and its folder only open with their own state machine", 
     data,
   );
 
-  expect(restored.stdout).toContain('The data belongs to the state machine "counter"');
+  expect(restored.stdout).toContain("n1 is the only member");
   expect(restored.stdout).not.toContain("quorate node");
   const [args = []] = clusterArguments(folder, port, ["n1"]);
   expect((await startMember(...args).ended).stderr).toContain(

@@ -267,8 +267,6 @@ test("each command has a help page", async () => {
     "backup",
     "export",
     "import",
-    "restore",
-    "recover",
     "kv",
     "locks",
     "jobs",

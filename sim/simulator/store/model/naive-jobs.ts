@@ -133,6 +133,8 @@ export interface NaiveWorker extends WorkerId {
 }
 
 export class NaiveJobs {
+  /** The last `pause-jobs`. */
+  pause: { readonly isPaused: boolean } | undefined;
   queues: NaiveQueue[] = [];
   /** All jobs that have not finished, dead letters included. */
   jobs: NaiveJob[] = [];
@@ -159,6 +161,7 @@ export class NaiveJobs {
     Object.assign(copy.finished, this.finished);
     Object.assign(copy.budget, this.budget);
     copy.#journals = this.#journals;
+    copy.pause = this.pause;
     copy.#order = this.#order;
     copy.#removedDeaths = this.#removedDeaths;
     return copy;

@@ -102,7 +102,8 @@ function countRunning(model: NaiveJobs, { name }: NaiveQueue): number {
 function isStopped(model: NaiveJobs, queue: NaiveQueue): boolean {
   const { maxDeadLetters = 1_000, maxTotalDeadLetters = 10 * maxDeadLetters } = queue.settings;
   const isFull = countRunning(model, queue) >= queue.settings.maxRunning;
-  return queue.isPaused || isFull || model.letters(queue.name).length >= maxTotalDeadLetters;
+  const isPaused = model.pause?.isPaused === true || queue.isPaused;
+  return isPaused || isFull || model.letters(queue.name).length >= maxTotalDeadLetters;
 }
 
 function mayStart(model: NaiveJobs, queue: NaiveQueue, time: number, isSaved = false): boolean {

@@ -63,7 +63,7 @@ export async function differenceFrom(
   const saved = savedSessionsIn<StoreResult>(tables);
   const format = new Format(tables, Infinity);
   const versions = new VersionsInForce(tables);
-  const { queues, jobs, workers } = new JobRecords(
+  const { queues, jobs, workers, pause } = new JobRecords(
     new UndoableTables(tables, () => Promise.resolve()),
   );
   const found = {
@@ -79,6 +79,7 @@ export async function differenceFrom(
     signalIds: tables.table("signal-ids", anyCodec),
     letters: tables.table("dead-letters", plainCodec<object>()),
     finished: memoryTables().table("finished", plainCodec<object>()),
+    pause,
     topics: tables.table("topics", topicCodec),
     schedules: tables.table("schedules", plainCodec<object>()),
   };
@@ -102,10 +103,8 @@ export async function differenceFrom(
   const raised = new Map(model.store.raised.map(({ machine, version }) => [machine, version]));
   if (!deepEqual(Object.fromEntries(versions.all), Object.fromEntries(raised)))
     return "differs from the log in the versions of machines";
-
   if ((floors.get("floor") ?? 0) !== model.store.locks.tokenFloor)
     return "differs from the log in the floor of the fencing tokens";
-
   const { all } = model.store.indexes;
   const defined = indexes.get("all")?.[1] ?? [];
   if (!deepEqual(defined.map(listingOf), all.map(listingOf)))
@@ -117,6 +116,7 @@ export async function differenceFrom(
   const expected = {
     ...recordsOf(model.store, model.lastIndex),
     ...jobRecordsOf(model.store.jobs),
+    pause: new Map(model.store.jobs.pause && [["all", model.store.jobs.pause]]),
     schedules: model.store.schedules.records,
   };
   for (const name of Object.keys(expected) as (keyof typeof expected)[]) {

@@ -334,6 +334,9 @@ export class StoreModel {
       case "configure-queue":
         jobs.configure(command, moment);
         return OK;
+      case "pause-jobs":
+        jobs.pause = { isPaused: command.isPaused };
+        return OK;
       case "pause-queue": {
         const found = jobs.queues.find(({ name }) => name === command.queue);
         if (found === undefined) return { status: "not-found", previous: undefined };

@@ -29,7 +29,7 @@ import type { HealingDriver } from "./healing.ts";
 import { Leaving } from "./leaving.ts";
 import { otherStateMachine } from "./members.ts";
 import { ABSENT_AFTER, DEAD_AFTER } from "./plan.ts";
-import { firstSnapshot } from "./recovery.ts";
+import { firstSnapshot } from "./first-snapshot.ts";
 
 interface DiscoveryDriver extends HealingDriver {
   readonly founder: Founder;

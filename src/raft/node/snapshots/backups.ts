@@ -1,5 +1,6 @@
 /** Captures the state of a running member for a backup. Only one backup runs at a time, because a captured state takes up memory. */
 
+import { termAt } from "../../core/log.ts";
 import { clusterUidOf } from "../../core/state.ts";
 import type { RaftState } from "../../core/state.ts";
 import type { LogIndex } from "../../core/types.ts";
@@ -8,6 +9,7 @@ import type { CapturedState } from "../../interfaces/state-machine.ts";
 import type { NodeContext } from "../context.ts";
 import { NO_QUERY } from "../reads.ts";
 import type { Read } from "../reads.ts";
+import { entriesAfter, withEntries } from "../backup-log.ts";
 import { bytesOf, inChunks } from "./chunks.ts";
 
 /** The rest of the node, as far as a backup needs it. */
@@ -46,7 +48,9 @@ export class Backups {
         // After a restart, a durable state can be ahead of the entries that were applied.
         const time = Math.max(appliedTime(), index > state.lastApplied ? state.log.lastTime : 0);
         const moment = { clusterUid: clusterUidOf(state), index, term: state.currentTerm, time };
-        resolve({ stateMachine: stateMachineName, ...moment, chunks });
+        const captured = { stateMachine: stateMachineName, ...moment, chunks };
+        // A state from another member can be ahead of a log that does not lead to it.
+        resolve(isLocal && index <= state.commitIndex ? this.#withLog(captured) : captured);
       };
       const failed = (_: number, error: RaftError): void => {
         this.#isDue = false;
@@ -55,6 +59,20 @@ export class Backups {
       const handler = { completed, failed };
       read({ query: NO_QUERY, handler, requestId: 0 }, isLocal ? state.commitIndex : undefined);
     });
+  }
+
+  /** Adds the rest of the log. It can have acknowledged writes, because a member learns late of a commit, and forgets it in a restart. */
+  async #withLog(captured: CapturedState & { chunks: BackupChunks }): Promise<CapturedState> {
+    const { log } = this.#host.state;
+    try {
+      const entries = await entriesAfter(this.#context.storage, captured.index, log.durableIndex);
+      if (entries.some(({ index, term }) => term > captured.term || termAt(log, index) !== term))
+        throw rejection("RAFT_ABORTED", "a leader has changed the log of this member: try again");
+      return await withEntries<CapturedState>(captured, entries);
+    } catch (error) {
+      await captured.chunks.return();
+      throw error;
+    }
   }
 
   /** Makes the backup in progress fail, because the state machine restores another state or the node stops. */

@@ -280,6 +280,9 @@ export class JobRecords {
   readonly groups: Drafts<Lane & Links>;
   /** The groups that have dead letters. The jobs without a group have the name "". */
   readonly deadGroups: StateTable<DeadGroup>;
+  /** Whether `pause-jobs` is in force. Each start of a job reads it, so it is also in memory. */
+  areAllPaused = false;
+  readonly pause: StateTable<{ readonly isPaused: boolean }>;
 
   constructor(tables: UndoableTables) {
     this.bounds = tables.bounds;
@@ -290,6 +293,17 @@ export class JobRecords {
     this.replaceable = tables.table("replaceable-jobs", plainCodec());
     this.groups = tables.drafts("job-groups", plainCodec<Lane & Links>());
     this.deadGroups = tables.table("dead-letter-groups", plainCodec());
+    this.pause = tables.table("jobs-paused", plainCodec());
+  }
+
+  /** Must be called after the tables were opened or restored. */
+  load(): void {
+    this.areAllPaused = this.pause.get("all")?.isPaused ?? false;
+  }
+
+  pauseAll(isPaused: boolean): void {
+    this.areAllPaused = isPaused;
+    this.pause.set("all", { isPaused });
   }
 }
 

@@ -179,6 +179,7 @@ export class Workers {
    * deadline for it.
    */
   startTime(queue: Queue, time: number, saved?: SavedStart): number {
+    if (this.#records.areAllPaused) return Infinity;
     if (queue.dead >= capacityOf(queue).maxTotalDeadLetters) return Infinity;
     const startAt = nextStart(queue, time, saved);
     if (startAt > time) this.#wake(queue, startAt);

@@ -1,30 +1,26 @@
-/** `quorate backup` writes the state of a cluster to a file, and `restore` checks it or creates a new cluster from it. */
+/** `quorate backup` writes the state of a cluster or of its survivors to a file, or checks such a file. */
 
-import { createReadStream, existsSync, readdirSync, statSync } from "node:fs";
+import { existsSync, readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
 import type { Command } from "commander";
-import { checkBackup, describeBackup, foundCluster, readBackup } from "../../admin/index.ts";
+import { checkBackup, describeBackup, readBackup } from "../../admin/index.ts";
 import { TcpClientLink } from "../../../raft/client/index.ts";
-import { messageOf, RaftError } from "../../../raft/errors.ts";
+import { messageOf } from "../../../raft/errors.ts";
 import { connect, STORE_NAME } from "../../../index.ts";
-import { fileStorage } from "../../../raft/index.ts";
-import { identifier, throwIfInvalid } from "../../../raft/util/check-options.ts";
 import {
-  addresses,
   asClient,
   assertAbsent,
   clientSettings,
-  clusterIdOption,
-  DEFAULT_CLUSTER_ID,
   fileFrom,
   integerOption,
+  itemsOf,
   textOption,
 } from "../arguments.ts";
 import type { ClientFlags } from "../arguments.ts";
-import { finishReplacement, hasData, replaceData } from "../../../store/embed/data-folder.ts";
-import { saveState, STANDARD, withInput, withTemporaryFile } from "../backups.ts";
+import { saveFolders, saveState, STANDARD, withBackup } from "../backups.ts";
+import type { Saved } from "../backups.ts";
 import { UsageError } from "../failures.ts";
-import { counted, print, printError, writeAll } from "../terminal.ts";
+import { counted, print, printError } from "../terminal.ts";
 import { rm } from "../../../raft/util/folders.ts";
 
 /** Matches the names of the files that `--keep` writes. Sorting them by name also sorts them by time. */
@@ -39,88 +35,82 @@ export function backup(command: Command): void {
     .description(
       `Writes the state of a running cluster to a file: every write that was acknowledged before, and none of them in part. The
 cluster continues to work. The file gets its name when it is complete. The timeout applies to each part of the state, not to
-the whole command. Afterwards, the key _backup of the store has the time of the backup, for the metrics.`,
+the whole command. Afterwards, the key _backup of the store has the time of the backup, for the metrics.
+
+If the majority is lost, save what is left: with --without-leader from members that still run, or with --data from stopped ones.
+The command takes the member with the most recent log, and changes no member. Writes that only lost members had are missing,
+even if they were acknowledged. Then check the file, and see "quorate help found".`,
     )
     .argument("<FILE>", "file to write, or - for the standard output", fileFrom)
     .option("--force", "replace the file if it exists")
-    .addOption(integerOption("--keep <N>", keep, { min: 1 }))
+    .addOption(integerOption("--keep <N>", keep, { min: 1 }).conflicts(["withoutLeader", "data"]))
+    .option("--without-leader", "ask the members that answer, although they have no leader")
     .option(
-      "--without-leader",
-      "take the most recent state of the members that answer; later writes are missing",
+      "--data <DIR...>",
+      "read the folders of all members that are left, which must be stopped",
     )
-    .action((file, flags) => (flags.withoutLeader ? rescue(file, flags) : save(file, flags)));
-}
-
-export function restore(command: Command): void {
-  command
-    .description(
-      `Creates a new cluster from a backup. It has one member, whose data is written to DIR. The backup is checked first: if it is
-incomplete or damaged, nothing is written. The members and the clients of the old cluster cannot use the new one by mistake.`,
+    .addOption(
+      textOption("--lost <LIST>", "with --data: ids of all other members, id,id,...").conflicts(
+        "copies",
+      ),
     )
-    .usage("<FILE> (--id <ID> --address <HOST:PORT> --data <DIR> | --check) [options]")
-    .argument("<FILE>", "the backup, or - for the standard input", fileFrom)
-    .addOption(textOption("--id <ID>", "id of the member"))
-    .option("--address <HOST:PORT>", "address at which members and clients reach it")
-    .addOption(textOption("--data <DIR>", "folder for its data; it must not contain data yet"))
-    .addOption(clusterIdOption())
-    .option("--check", "write nothing: check the whole backup, and say what it contains")
-    .option("--json", "with --check, print JSON")
-    .action((file, { check, json, id, address, data, clusterId }) => {
-      if (check) return describe(file, json);
-      if (json) throw new UsageError("--json needs --check");
-      if (id === undefined || address === undefined || data === undefined)
-        throw new UsageError("restore needs --id, --address and --data, or else --check");
-      return withInput(file, (path) => load(path, { id, address, data, clusterId }));
+    .option(
+      "--copies",
+      "with --data: the folders are copies, such as volume snapshots; one is enough",
+    )
+    .option("--check", "write nothing: check FILE or the standard input, and say what it contains")
+    .action(async (file, { data, lost, copies, check, ...flags }) => {
+      if (check) return describe(file, flags.json);
+      if (data === undefined && (copies || lost !== undefined))
+        throw new UsageError("--lost and --copies need --data");
+      if (file === STANDARD && (process.stdout.isTTY || flags.keep !== undefined))
+        throw new UsageError(
+          "with -, the standard output must be a file or a pipe, and --keep is not possible",
+        );
+      if (!flags.force && flags.keep === undefined && file !== STANDARD) assertAbsent(file);
+      if (data === undefined && !flags.withoutLeader) return save(file, flags);
+      // Such a backup can be old, so it neither counts for the metrics nor takes the place of another one.
+      const others = lost === undefined ? [] : itemsOf(lost);
+      const saving = data
+        ? saveFolders(data, copies ? "all" : others, file, flags.force)
+        : saveState(flags, file, flags.force);
+      return reportRescue(file, await saving, flags.json);
     });
 }
 
 /** Implements `--check`. */
 async function describe(file: string, json = false): Promise<void> {
-  const { stateMachine, index, createdAt, content } = await withInput(file, checkBackup);
-  if (json) return print(JSON.stringify({ stateMachine, index, createdAt, ...content }));
+  const summary = await withBackup(file, checkBackup);
+  const { stateMachine, index, createdAt, lastWriteAt, content } = summary;
+  if (json)
+    return print(JSON.stringify({ stateMachine, index, createdAt, lastWriteAt, ...content }));
   const { keys = 0, jobs = 0, deadLetters = 0, schedules = 0 } = content ?? {};
   const has = `${counted(keys, "key")}, ${counted(jobs, "job")}, ${counted(deadLetters, "dead letter")} and ${counted(schedules, "schedule")}`;
   print(`The backup of ${new Date(createdAt).toISOString()} at log index ${index} is intact.
 It has ${content === undefined ? `the state of ${JSON.stringify(stateMachine)}` : has}.`);
+  if (lastWriteAt !== undefined)
+    print(`Its last write was at ${new Date(lastWriteAt).toISOString()}.`);
 }
 
 type SaveFlags = ClientFlags & { readonly force?: true; readonly keep?: number };
 
-/** Implements `--without-leader`. Such a backup can be old, so it neither counts for the metrics nor takes the place of another one. */
-async function rescue(file: string, flags: SaveFlags): Promise<void> {
-  if (flags.keep !== undefined) throw new UsageError("--without-leader excludes --keep");
-  if (file === STANDARD && process.stdout.isTTY)
-    throw new UsageError("with -, the standard output must be a file or a pipe");
-  if (!flags.force && file !== STANDARD) assertAbsent(file);
-  const saveTo = async (path: string): Promise<void> => {
-    const { source, ...saved } = await saveState(flags, path, flags.force);
-    const { lastWriteAt } = await checkBackup(path);
-    if (file === STANDARD) await writeAll(createReadStream(path));
-    const [report, place] = file === STANDARD ? [printError, "the standard output"] : [print, file];
-    if (flags.json) return report(JSON.stringify({ file, ...saved, ...source, lastWriteAt }));
-    const time =
-      lastWriteAt === undefined ? "an unknown time" : new Date(lastWriteAt).toISOString();
-    report(`Wrote the state of ${source?.member} at log index ${saved.index} to ${place} (${saved.bytes} bytes).
-Its last write was at ${time}. Later writes are missing, even if they were acknowledged.
-Silent members: ${source?.silent.join(", ") || "none"}.`);
-    for (const reason of source?.refused ?? []) report(`Left out ${reason}`);
-  };
-  await (file === STANDARD ? withTemporaryFile(saveTo) : saveTo(file));
+function reportRescue(file: string, { source, ...saved }: Saved, json = false): void {
+  const [report, place] = file === STANDARD ? [printError, "the standard output"] : [print, file];
+  if (json) return report(JSON.stringify({ file, ...saved, ...source }));
+  report(`Wrote the state of ${source?.member} at log index ${saved.index} to ${place} (${saved.bytes} bytes).
+Later writes are missing, even if they were acknowledged. "quorate backup FILE --check" shows what it contains.`);
+  if (source?.silent.length) report(`Silent members: ${source.silent.join(", ")}.`);
+  for (const reason of source?.refused ?? []) report(`Left out ${reason}`);
 }
 
 async function save(given: string, flags: SaveFlags): Promise<void> {
   const { force = false, keep } = flags;
-  if (given === STANDARD && (process.stdout.isTTY || keep !== undefined))
-    throw new UsageError(
-      "with -, the standard output must be a file or a pipe, and --keep is not possible",
-    );
   if (keep !== undefined && !(existsSync(given) && statSync(given).isDirectory()))
     throw new UsageError(
       `with --keep, FILE must be a folder that exists, got ${JSON.stringify(given)}`,
     );
   const name = `quorate-${new Date().toISOString().replaceAll(/[-:.]/g, "")}.backup`;
   const file = keep === undefined ? given : join(given, name);
-  if (!force && file !== STANDARD) assertAbsent(file);
   // The list comes first. Otherwise two backups that run at the same time could delete each other.
   const found = keep === undefined ? [] : backupsIn(given).filter((path) => path !== file);
   const report = file === STANDARD ? printError : print;
@@ -187,54 +177,4 @@ async function noteTime(flags: ClientFlags, createdAt: number): Promise<void> {
     printError(`The metrics do not show this backup: ${messageOf(error)}`);
   });
   await db.close();
-}
-
-async function load(
-  path: string,
-  flags: Readonly<Record<"id" | "address" | "data" | "clusterId", string>>,
-): Promise<void> {
-  const { id: name, data: folder, clusterId } = flags;
-  throwIfInvalid(identifier("--id", name));
-  const [address = ""] = addresses("--address", flags.address);
-
-  const { createdAt, ...captured } = await readBackup(path);
-  if (!(await finishReplacement(folder))) {
-    if (hasData(folder)) {
-      throw new RaftError(
-        "RAFT_INVALID_OPTION",
-        `--data must be an empty folder: ${folder} has data`,
-      );
-    }
-    const founder = { clusterId, id: name, address };
-    const steps = replaceData(folder, (place) =>
-      foundCluster(fileStorage(place), founder, captured),
-    );
-    for await (const _ of steps);
-  }
-  if (Date.now() < createdAt) {
-    print(`The clock of this machine is wrong, or was wrong when the backup was made. If it is behind, and you have restored the backup before,
-correct the clock, empty ${folder} and restore again. Otherwise, fencing tokens can be lower than before.
-`);
-  }
-  const restored = `Restored the state of ${new Date(createdAt).toISOString()}. ${name} is the only member of a new cluster.
-Do not restore the backup on other machines: their members receive the data when you add them.`;
-  if (captured.stateMachine !== STORE_NAME) {
-    print(`${restored}
-
-The data belongs to the state machine "${captured.stateMachine}", so only your own program can use it. Next steps:
-  1. Start it with the id ${name}, the address ${address} and fileStorage(${JSON.stringify(folder)}).
-  2. Start new members with empty folders and the option join: ["${address}"].
-  3. Add them: quorate members add ID=HOST:PORT ... --endpoints ${address}
-  4. Add them to the option members of ${name}, too. Otherwise it founds a second, empty cluster if it loses its disk.`);
-    return;
-  }
-  const options = clusterId === DEFAULT_CLUSTER_ID ? "" : ` --cluster-id ${clusterId}`;
-  print(`${restored}
-
-Next steps:
-  1. Start it:           quorate node --id ${name} --peers ${name}=${address} --data ${folder}${options}
-  2. Start new members:  quorate node --id ID --join ${address} --address HOST:PORT --data DIR${options}
-  3. Add them:           quorate members add ID=HOST:PORT ... --endpoints ${address}
-  4. Add them to --peers of ${name}, too. Otherwise it founds a second, empty cluster if it loses its disk.
-Steps 1 and 2 also need the secret or the certificates, as before.`);
 }

@@ -5,7 +5,7 @@ import { connect } from "../../../index.ts";
 import { exportBackup, importFile } from "../../admin/index.ts";
 import type { ExportCounts, ExportOptions } from "../../admin/index.ts";
 import { asClient, connecting, fileFrom, textOption, timeoutOption } from "../arguments.ts";
-import { saveState, withInput, withTemporaryFile } from "../backups.ts";
+import { saveState, withBackup, withInput, withTemporaryFile } from "../backups.ts";
 import { call } from "../call.ts";
 import { counted, printError, showProgress, writeAll } from "../terminal.ts";
 
@@ -27,7 +27,7 @@ a file in TMPDIR, also with --prefix.`,
     )
     .action(({ backup, prefix, jobs, ...flags }) => {
       const write = (path: string): Promise<void> => writeLines(path, { prefix, jobs });
-      if (backup !== undefined) return withInput(backup, write);
+      if (backup !== undefined) return withBackup(backup, write);
       return withTemporaryFile(async (path) => {
         await saveState(flags, path);
         await write(path);

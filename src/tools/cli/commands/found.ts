@@ -1,14 +1,41 @@
-/** `quorate found`: founds the cluster of instances with the option `discover`. */
+/** `quorate found`: founds a cluster in running instances with the option `discover`, or in the data folder of its first member. */
 
+import { existsSync } from "node:fs";
+import { writeFile } from "node:fs/promises";
+import { join, resolve } from "node:path";
+import { Option } from "commander";
 import type { Command } from "commander";
 import { MemberClient, TcpClientLink } from "../../../raft/client/index.ts";
-import { isRaftError } from "../../../raft/errors.ts";
-import { systemClock } from "../../../raft/index.ts";
+import type { CapturedState } from "../../../raft/client/index.ts";
+import { isRaftError, RaftError, storageFailure } from "../../../raft/errors.ts";
+import { fileStorage, systemClock } from "../../../raft/index.ts";
+import { identifier, throwIfInvalid } from "../../../raft/util/check-options.ts";
+import {
+  createFolder,
+  lockFolder,
+  PRIVATE_FILE,
+  rename,
+  rm,
+  syncFolder,
+} from "../../../raft/util/folders.ts";
 import { pause } from "../../../raft/util/scope.ts";
-import { checkBackup, readBackup } from "../../admin/index.ts";
-import { addresses, asClient, clientSettings, fileFrom } from "../arguments.ts";
-import { withInput, withProgress } from "../backups.ts";
-import { print, printError, tableWithHeadings } from "../terminal.ts";
+import { GUARD, hasData, STATE } from "../../../store/embed/data-folder.ts";
+import { ALONE } from "../../../store/embed/notes.ts";
+import { checkBackup, foundCluster, readBackup, withJobs } from "../../admin/index.ts";
+import type { Founder } from "../../admin/index.ts";
+import {
+  addresses,
+  asClient,
+  clientSettings,
+  clusterIdOption,
+  DEFAULT_BASE_PORT,
+  fileFrom,
+  textOption,
+} from "../arguments.ts";
+import type { ClientFlags } from "../arguments.ts";
+import { withBackup, withProgress } from "../backups.ts";
+import { UsageError } from "../failures.ts";
+import { counted, print, printError, tableWithHeadings } from "../terminal.ts";
 
 /** Maximum time for the instances to start, and for each answer, unless `--timeout` is given. */
 const FOUND_TIMEOUT_MS = 60_000;
@@ -16,56 +43,146 @@ const FOUND_TIMEOUT_MS = 60_000;
 /** Time in milliseconds between two attempts while the instances start. */
 const RETRY_MS = 500;
 
+/** Reads the backup from its beginning. */
+type ReadBackup = () => Promise<CapturedState>;
+
+type FolderFlags = ClientFlags & Pick<Founder, "clusterId"> & Partial<Founder>;
+
 export function found(command: Command): void {
+  const choice = "run or pause the jobs and schedules of the backup; required if it has any";
   asClient(command, `, and ${FOUND_TIMEOUT_MS} for this command`)
     .description(
-      `Founds the cluster of instances that run with the option discover. Run it once in the life of the cluster, and never in a
-deployment script: after a loss of all instances, it would silently start an empty cluster.
+      `Founds a cluster. Run it once in the life of the cluster, on one machine, and never in a deployment script: after a loss of
+all instances, it would silently start an empty cluster.
 
-The command asks one instance, which finds the others. It waits while an address is silent or there are fewer instances than
-voters. It changes nothing if one of them has a cluster. After an interruption, repeat it.
+With --backup, the cluster begins with the state of a backup, and fencing tokens keep rising. Stop all members of the old cluster
+first. The backup is checked before anything changes.
 
-With --backup, the cluster begins with the state of a backup, and fencing tokens keep rising. Stop all instances of the old cluster
-first. The backup is checked before anything changes. The command succeeds when all voters have the data. The timeout
-applies to the wait and to each answer of the instance, not to the whole command.`,
+For instances with the option discover, give HOST:PORT. The command asks one instance, which finds the others. It waits while an
+address is silent or there are fewer instances than voters, and ends when all voters have the data. It changes nothing if one of
+them has a cluster. After an interruption, repeat it. The timeout applies to the wait and to each answer.
+
+For a cluster of one, give --data and --backup. The command writes the folder, and you start the member afterwards. For the first
+of several fixed members, also give --id and --address.`,
     )
-    .argument("<HOST:PORT>", "the value of discover, or the address of one instance")
+    .usage("(<HOST:PORT> | --data <DIR>) [options]")
+    .argument("[HOST:PORT]", "the value of discover, or the address of one instance")
     .option("--backup <FILE>", "the backup to begin with, or - for the standard input", fileFrom)
-    .action(async (name, flags) => {
-      const { credentials, timeoutMs } = clientSettings({ timeout: FOUND_TIMEOUT_MS, ...flags });
-      const [address = ""] = addresses("the address", name);
-      const link = new TcpClientLink(credentials);
-      const members = await foundWith(
-        MemberClient.connect(address, { link, timeoutMs }),
-        flags.backup,
-        timeoutMs,
-      );
-      const rows = members.map((member) => [member.id, member.address]);
-      const table = tableWithHeadings(["INSTANCE", "ADDRESS"], rows);
-      const text = `${table}\n\nFounded a cluster of ${members.length} instances${flags.backup === undefined ? "" : " from the backup"}. From now on, it adds and replaces members by itself.`;
-      print(flags.json ? JSON.stringify({ members }) : text);
+    .addOption(new Option("--jobs <CHOICE>", choice).choices(["run", "pause"] as const))
+    .addOption(textOption("--data <DIR>", "folder of the first member; it must have no data yet"))
+    .addOption(textOption("--id <ID>", "with --data: id of the member"))
+    .option("--address <HOST:PORT>", "with --data: address at which members and clients reach it")
+    .addOption(clusterIdOption())
+    .action(async (name, { backup, jobs, data, ...flags }) => {
+      if (name !== undefined && (data ?? flags.id ?? flags.address) === undefined) {
+        if (backup !== undefined)
+          return withChecked(backup, jobs, (read) => foundAt(name, flags, read));
+        if (jobs !== undefined) throw new UsageError("--jobs needs --backup");
+        return foundAt(name, flags);
+      }
+      if (name !== undefined || data === undefined || backup === undefined)
+        throw new UsageError("found needs either HOST:PORT, or --data and --backup");
+      return foundIn(data, backup, jobs, flags);
     });
 }
 
-/** Founds the cluster, and closes the client. */
-async function foundWith(
-  client: MemberClient,
-  file: string | undefined,
-  timeoutMs: number,
-): ReturnType<MemberClient["found"]> {
+/** Checks a backup, and demands a decision about its jobs: on a copy of production, they would act a second time. */
+function withChecked(
+  file: string,
+  choice: "run" | "pause" | undefined,
+  use: (read: ReadBackup) => Promise<void>,
+): Promise<void> {
+  return withBackup(file, async (path) => {
+    const { content, createdAt } = await checkBackup(path);
+    const { jobs = 0, schedules = 0 } = content ?? {};
+    if (choice === undefined && jobs + schedules > 0)
+      throw new UsageError(
+        `the backup has ${counted(jobs, "job")} and ${counted(schedules, "schedule")}: add "--jobs run" if the new cluster replaces the old one, or "--jobs pause" for a copy, or to look at them first`,
+      );
+    if (Date.now() < createdAt)
+      printError(
+        "The clock of this machine is wrong, or was wrong when the backup was made. If it is behind, and you have restored the backup before, correct it and found the cluster again. Otherwise, fencing tokens can be lower than before.",
+      );
+    // Another state machine has nothing to resume.
+    const given = content === undefined && choice === "run" ? undefined : choice;
+    await use(() => readBackup(path).then((state) => (given ? withJobs(state, given) : state)));
+    if (choice === "pause")
+      printError('All jobs and schedules are paused until "quorate jobs resume --restored".');
+  });
+}
+
+async function foundAt(name: string, flags: ClientFlags, read?: ReadBackup): Promise<void> {
+  const { credentials, timeoutMs } = clientSettings({ timeout: FOUND_TIMEOUT_MS, ...flags });
+  const [address = ""] = addresses("the address", name);
+  const client = MemberClient.connect(address, { link: new TcpClientLink(credentials), timeoutMs });
   try {
-    if (file === undefined) return await whenStarted(() => client.found(), timeoutMs);
-    return await withInput(file, async (path) => {
-      await checkBackup(path);
-      return await whenStarted(async () => {
-        const backup = await readBackup(path);
-        return await client.found({
-          backup: { ...backup, chunks: withProgress(backup.chunks, "sent") },
-        });
-      }, timeoutMs);
-    });
+    const members = await whenStarted(async () => {
+      const state = await read?.();
+      const backup = state && { ...state, chunks: withProgress(state.chunks, "sent") };
+      return await client.found({ backup });
+    }, timeoutMs);
+    const rows = members.map((member) => [member.id, member.address]);
+    const table = tableWithHeadings(["INSTANCE", "ADDRESS"], rows);
+    const text = `${table}\n\nFounded a cluster of ${members.length} instances${read === undefined ? "" : " from the backup"}. From now on, it adds and replaces members by itself.`;
+    print(flags.json ? JSON.stringify({ members }) : text);
   } finally {
     await client.close();
+  }
+}
+
+function foundIn(
+  folder: string,
+  file: string,
+  jobs: "run" | "pause" | undefined,
+  flags: FolderFlags,
+): Promise<void> {
+  // A cluster of one replaces this address at its start.
+  const { clusterId, id = "n1", address: given = `127.0.0.1:${DEFAULT_BASE_PORT}` } = flags;
+  const isAlone = flags.address === undefined;
+  if (isAlone !== (flags.id === undefined))
+    throw new UsageError("give both --id and --address, or neither for a cluster of one");
+  throwIfInvalid(identifier("--id", id));
+  const [address = ""] = addresses("--address", given);
+  return withChecked(file, jobs, async (read) => {
+    await writeFolder(folder, { clusterId, id, address }, isAlone, read).catch((error: unknown) => {
+      throw storageFailure(error, `cannot write the data to ${folder}`);
+    });
+    if (flags.json) return print(JSON.stringify({ members: [{ id, address }] }));
+    print(
+      `${id} is the only member of a new cluster, with the data in ${folder}. Start it as before.`,
+    );
+    if (isAlone) return;
+    print(`To add the other members, do not repeat this command. Instead:
+  1. Move their old data away. Two members with old data would form the old cluster again.
+  2. Start them with empty folders. List all members in the peers of each one, also of ${id}.
+  3. Run: quorate members add ID=HOST:PORT ... --endpoints ${address}`);
+  });
+}
+
+/** Writes the log to a subfolder first. After an interruption, the folder has no data, or a log without a guard, which no member accepts. */
+async function writeFolder(
+  folder: string,
+  founder: Founder,
+  isAlone: boolean,
+  read: ReadBackup,
+): Promise<void> {
+  const draft = join(folder, "quorate-found.incomplete");
+  await createFolder(resolve(folder));
+  const unlock =
+    hasData(folder) || existsSync(join(folder, STATE)) ? undefined : lockFolder(folder);
+  if (unlock === undefined) {
+    const text = `--data must be an empty folder, but ${folder} has data or is in use: stop its member, and move the data away`;
+    throw new RaftError("RAFT_INVALID_OPTION", text);
+  }
+  try {
+    await rm(draft, { recursive: true, force: true });
+    await foundCluster(fileStorage(draft), founder, await read());
+    if (isAlone) await writeFile(join(folder, ALONE), "", { mode: PRIVATE_FILE });
+    else await rm(join(folder, ALONE), { force: true });
+    for (const name of ["log", GUARD]) await rename(join(draft, name), join(folder, name));
+    await syncFolder(folder);
+  } finally {
+    await rm(draft, { recursive: true, force: true }).finally(unlock);
   }
 }
 

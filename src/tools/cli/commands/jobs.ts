@@ -8,9 +8,11 @@ import type { JobState, Client, JobInfo, QueueInfo } from "../../../index.ts";
 import type { StepInfo, PlainValue } from "../../../index.ts";
 import { holderOf } from "../../../store/util/holders.ts";
 import { visible } from "../../../raft/util/logging.ts";
+import { resumeJobs } from "../../admin/index.ts";
 import { asClient, dataFrom } from "../arguments.ts";
 import { call } from "../call.ts";
 import type { Answer } from "../call.ts";
+import { UsageError } from "../failures.ts";
 import { addUpkeep } from "./jobs-upkeep.ts";
 import { counted, durationOf, printError, tableWithHeadings } from "../terminal.ts";
 
@@ -87,9 +89,10 @@ The exit code is 1 if the queue does not exist, or has no job or dead letter wit
     .description('start no more jobs until "quorate jobs resume QUEUE"')
     .action((queue) => run(queue, (client) => pause(client, queue, true)));
   parent
-    .command("resume <QUEUE>")
+    .command("resume [QUEUE]")
     .description("start jobs again")
-    .action((queue) => run(queue, (client) => pause(client, queue, false)));
+    .option("--restored", 'instead of QUEUE: lift the pause of "quorate found --jobs pause"')
+    .action((queue = "", { restored }) => run(queue, (client) => resume(client, queue, restored)));
   addUpkeep(parent, run);
 }
 
@@ -254,6 +257,14 @@ async function removeDead(client: Client, queue: string, workflows: boolean): Pr
   };
 }
 
+async function resume(client: Client, queue: string, restored = false): Promise<Output> {
+  if (restored === (queue !== "")) throw new UsageError("resume needs either QUEUE or --restored");
+  if (!restored) return await pause(client, queue, false);
+  await resumeJobs(client);
+  const text = "Jobs and schedules run again, except in queues that were paused by name.";
+  return { text, json: { isPaused: false } };
+}
+
 async function pause(client: Client, queue: string, isPaused: boolean): Promise<Output> {
   try {
     await (isPaused ? client.queue(queue).pause() : client.queue(queue).resume());
@@ -264,6 +275,10 @@ async function pause(client: Client, queue: string, isPaused: boolean): Promise<
     throw error;
   }
   const name = `The queue ${JSON.stringify(queue)}`;
+  if (!isPaused && (await client.queue(queue).status()).isPaused) {
+    const problem = `${name} still waits for "quorate jobs resume --restored".`;
+    return { problem, json: { isPaused: true } };
+  }
   const text = isPaused
     ? `${name} starts no more jobs. Those that are running continue.`
     : `${name} starts jobs again.`;

@@ -5,7 +5,7 @@ import { readLog, verifyLog } from "../../admin/index.ts";
 import type { Damage, DescribedEntry, LogContent, LogVerdict } from "../../admin/index.ts";
 import type { RaftError } from "../../../raft/errors.ts";
 import { integerOption } from "../arguments.ts";
-import { assertNotHalfReplaced, hasData } from "../../../store/embed/data-folder.ts";
+import { hasData } from "../../../store/embed/data-folder.ts";
 import { describeFailure, Exit, UsageError } from "../failures.ts";
 import { counted, print, printError, table, tableWithHeadings } from "../terminal.ts";
 
@@ -47,7 +47,6 @@ and the exit code is 1.`,
 
 async function show(path: string, { from, limit, ...flags }: LogFlags): Promise<void> {
   if (!hasData(path)) throw new UsageError(`${path} contains no data of a member`);
-  assertNotHalfReplaced(path);
 
   if (flags.verify) return showVerdict(await verifyLog(path), flags.json);
   const content = await readLog(path, { from, limit });
@@ -107,7 +106,7 @@ function adviceFor(name: string, failure: RaftError | undefined): readonly strin
     "",
     effect,
     "The data cannot be repaired. If a majority of the members still works, nothing is lost: delete this folder, start the",
-    `member again, and run "quorate members replace ${name || "ID"}". Otherwise, see "quorate help recover".`,
+    `member again, and run "quorate members replace ${name || "ID"}". Otherwise, see "quorate help backup".`,
   ];
 }
 

@@ -4,8 +4,9 @@ import { describe, expect, test } from "vitest";
 import type { Configuration, EntryId, LogIndex, Term } from "../../../../src/raft/core/types.ts";
 import { emptySnapshot } from "../../../../src/raft/interfaces/storage.ts";
 import { NodeCall } from "../../../../src/raft/node/call.ts";
-import { foundFrom, mostRecent, stateAtEnd } from "../../../../src/raft/node/members/recovery.ts";
-import type { Survivor } from "../../../../src/raft/node/members/recovery.ts";
+import { foundFrom } from "../../../../src/raft/node/members/first-snapshot.ts";
+import { backupOfStorage, mostRecent } from "../../../../src/raft/node/members/survivors.ts";
+import type { Survivor } from "../../../../src/raft/node/members/survivors.ts";
 import { MemoryDisk, memoryStorage } from "../../../../src/raft/storage/memory.ts";
 import { encodeSessionCommand } from "../../../../src/raft/protocol/sessions.ts";
 import type { SessionCommand, SessionResult } from "../../../../src/raft/protocol/sessions.ts";
@@ -15,6 +16,8 @@ import { RaftNode } from "../../../../src/raft/node/node.ts";
 import { MemoryNetwork } from "../../../../src/raft/transport/memory.ts";
 import { ManualClock } from "../../../support/manual-clock.ts";
 import { Cluster } from "../../../support/cluster.ts";
+import { DurableJournal } from "../../../support/durable-journal.ts";
+import type { StateDisk } from "../../../support/durable-journal.ts";
 import { Journal } from "../../../support/journal.ts";
 import { seededRandom } from "../../../support/random.ts";
 import { membersNamed } from "../support/members.ts";
@@ -164,7 +167,7 @@ async function recoveredFrom(old: Cluster, name: string, seed = 9): Promise<Memo
     stateMachine: "unnamed",
     newStoreId: "",
   });
-  const captured = await stateAtEnd(storage, state, new Journal());
+  const captured = await backupOfStorage(storage, state, "unnamed");
   const disk = new MemoryDisk();
   const founder = { clusterId: "quorate", name, address: `${name}:1` };
   const options = { wallTime: WALL_TIME, random: seededRandom(seed) };
@@ -233,6 +236,47 @@ describe("a new cluster", () => {
       await cluster.stop();
     },
   );
+
+  test.each([5, 1000])(
+    "rule 145: a new cluster is rescued while its first snapshot still has a log, with snapshots every %i entries",
+    async (everyEntries) => {
+      const { disk, commands } = await recovered(everyEntries);
+      const cluster = Cluster.prepare();
+      await cluster.boot("n3", disk);
+      const { index } = await cluster.clock.settle(
+        (await cluster.leader()).propose(Buffer.from("new")),
+      );
+      await cluster.shutDown("n3");
+
+      const { machine, node } = await cluster.boot("n3", await recoveredFrom(cluster, "n3", 10));
+      await cluster.clock.settle(node.ready());
+
+      expect(machine.commands).toEqual([...commands, `${index}:new`]);
+      await cluster.stop();
+    },
+  );
+
+  test("rule 145: a durable member that crashes before it has flushed the log of a backup applies that log once", async () => {
+    const { disk, commands } = await recovered(10);
+    const state: StateDisk = { saved: undefined };
+    let hasHung = false;
+    const onFlush = (_: string, index: number): Promise<void> | undefined => {
+      if (index < DISTANCE || hasHung) return undefined;
+      hasHung = true;
+      return new Promise(() => undefined);
+    };
+    const cluster = Cluster.prepare({ machine: () => new DurableJournal(state, { onFlush }) });
+    await cluster.boot("n3", disk);
+    await cluster.clock.until(() => hasHung);
+    expect(state.saved?.commands.length).toBeLessThan(commands.length);
+    cluster.crash("n3");
+
+    const { node } = await cluster.boot("n3");
+    await cluster.clock.settle(node.ready());
+
+    expect(state.saved?.commands).toEqual(commands);
+    await cluster.stop();
+  });
 
   test("a new cluster refuses an old member that returns, and neither of them stops", async () => {
     const { old, disk } = await recovered(1000);

@@ -6,7 +6,7 @@ import { MemberClient } from "../../../../src/raft/client/index.ts";
 import { ServedConnection } from "../../../../src/raft/server/served-connection.ts";
 import { ClientServer } from "../../../../src/raft/server/server.ts";
 import type { CapturedState } from "../../../../src/raft/interfaces/state-machine.ts";
-import { captureSurvivor } from "../../../../src/tools/cli/survivors.ts";
+import { rescueRunning, restoreBackup } from "../../../../src/tools/admin/index.ts";
 import { Cluster } from "../../../support/cluster.ts";
 import { Journal } from "../../../support/journal.ts";
 import { ManualClock } from "../../../support/manual-clock.ts";
@@ -41,9 +41,9 @@ async function write(...commands: readonly string[]): Promise<void> {
   for (const command of commands) await cluster.clock.settle(leader.propose(Buffer.from(command)));
 }
 
-async function commandsIn({ chunks }: CapturedState): Promise<readonly string[]> {
+async function commandsIn(backup: CapturedState): Promise<readonly string[]> {
   const machine = new Journal({ ballastBytes: BALLAST });
-  await machine.restore(chunks);
+  await restoreBackup(machine, backup);
   return machine.commands;
 }
 
@@ -137,14 +137,47 @@ test("rule 134: a backup without a leader has the most recent state of the membe
     }),
   );
 
-  const first = await clock.settle(captureSurvivor(clients));
-  const second = await clock.settle(captureSurvivor(clients));
+  const first = await clock.settle(rescueRunning(clients));
+  const second = await clock.settle(rescueRunning(clients));
 
   expect(first.source).toEqual({ member: leader.id, silent: [lost], refused: [] });
   expect(await clock.settle(commandsIn(first))).toHaveLength(2);
   const refused = [`${leader.id}: this member already has a backup in progress`];
   expect(second.source).toEqual({ member: behind, silent: [lost], refused });
   expect(await clock.settle(commandsIn(second))).toHaveLength(1);
+});
+
+test("rule 145: a backup of a restarted survivor has the acknowledged commands that it cannot apply, and leaves it unchanged", async () => {
+  await write(...Array.from({ length: 15 }, (_, number) => `${number}`));
+  const expected = [...(await cluster.agreement())];
+  for (const id of cluster.ids) cluster.crash(id);
+  const { node, machine } = await cluster.boot("n1");
+  await stepsOf(await cluster.clock.settle(node.capture(true))).return?.();
+
+  const backup = await cluster.clock.settle(node.capture(true));
+
+  expect(await commandsIn(backup)).toEqual(expected);
+  expect(machine.commands.length).toBeLessThan(expected.length);
+});
+
+test("rule 134: of two running survivors that know the same commits, the one with the longer log is saved", async () => {
+  const { clock, network } = cluster;
+  await write("a");
+  await cluster.agreement();
+  const leader = await cluster.leader();
+  const [behind = "", lost = ""] = cluster.ids.filter((id) => id !== leader.id);
+  cluster.crash(lost);
+  network.cut(leader.id, behind);
+  leader.propose(Buffer.from("b")).catch(() => undefined);
+  await clock.advance(5000);
+  const connect = (id: string) =>
+    MemberClient.connect(`${id}:1`, { link: network.clientLink("client"), clock, timeoutMs: 1000 });
+
+  const backup = await clock.settle(
+    rescueRunning(new Map([behind, leader.id].map((id) => [id, connect(id)]))),
+  );
+
+  expect(await clock.settle(commandsIn(backup))).toHaveLength(2);
 });
 
 test("a member releases the state if the client requests nothing for a minute", async () => {
@@ -166,7 +199,7 @@ test("a member releases the state if the client requests nothing for a minute", 
     chunks: chunks(),
   });
   const sender = new BackupSender(capture, clock);
-  expect(await sender.part(0)).toEqual({ index: 5, value: [2, 30, "c", "u"] });
+  expect(await sender.part(0)).toEqual({ index: 5, value: [2, 30, "c", "u", 0] });
   expect(await sender.part(1)).toEqual({ index: 5, value: new Uint8Array(1) });
   await clock.advance(59_000);
   await sender.part(2);

@@ -179,6 +179,10 @@ const action = fc.oneof(
       until: fc.constantFrom(undefined, undefined, 0, 2, 6),
     }),
   },
+  {
+    weight: 1,
+    arbitrary: fc.record({ type: of("pause-jobs"), isPaused: fc.constantFrom(false, false, true) }),
+  },
   { weight: 1, arbitrary: fc.record({ type: of("pause-queue"), queue, isPaused: fc.boolean() }) },
   {
     weight: 3,

@@ -227,7 +227,9 @@ test("the new build restores a backup of the old one, and raises its format vers
   rmSync(data, { recursive: true });
 
   const place = ["--id", "n1", "--address", address, "--data", data];
-  expect(await deployment.quorate("new", "restore", file, ...place)).toMatchObject({ code: 0 });
+  expect(
+    await deployment.quorate("new", "found", "--jobs=run", "--backup", file, ...place),
+  ).toMatchObject({ code: 0 });
   void deployment.start("n1", "new", ["n1"]);
 
   const client = await clientOf("new", [address]);

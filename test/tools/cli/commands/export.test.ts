@@ -2,7 +2,7 @@
 
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdirSync, readdirSync, readFileSync, statSync, utimesSync, writeFileSync } from "node:fs";
+import { readdirSync, readFileSync, statSync, utimesSync, writeFileSync } from "node:fs";
 import { createConnection, createServer } from "node:net";
 import { join } from "node:path";
 import { pipeline } from "node:stream";
@@ -342,17 +342,17 @@ test("a backup goes through pipes, and can be checked @slow", async () => {
   const [folder, port] = [await temporaryFolder(), await freePorts()];
   const path = join(folder, "backup");
   writeFileSync(path, backup);
-  expect((await quorate("restore", "--check", path)).stdout).toMatch(
+  expect((await quorate("backup", "--check", path)).stdout).toMatch(
     /intact\.\nIt has 1 key, 0 jobs/,
   );
   writeFileSync(path, backup.subarray(0, -1));
-  expect(await quorate("restore", "--check", path)).toMatchObject({ code: 1, stdout: "" });
-  expect((await piped("", "restore", "--check", "-")).stderr).toContain(
+  expect(await quorate("backup", "--check", path)).toMatchObject({ code: 1, stdout: "" });
+  expect((await piped("", "backup", "--check", "-")).stderr).toContain(
     "the backup (0 bytes from the standard input) is incomplete",
   );
 
   const member = ["--id", "n1", "--address", `127.0.0.1:${port}`, "--data", join(folder, "n1")];
-  expect(await piped(backup, "restore", "-", ...member)).toMatchObject({ code: 0 });
+  expect(await piped(backup, "found", "--backup", "-", ...member)).toMatchObject({ code: 0 });
   const restored = await startStore(folder, port);
   expect((await restored.db.get("greeting")).value).toBe("hello");
 });
@@ -410,30 +410,6 @@ test("--keep counts and deletes only intact and killed backups of the same clust
     `Deleted ${join(folder, oldest)}.`,
     expect.stringContaining("Left 5 foreign files"),
   ]);
-});
-
-test("restore refuses to move or delete foreign files in subfolders that have its names", async () => {
-  const path = join(await temporaryFolder(), "backup");
-  writeFileSync(path, await backupOf(await startStore()));
-  for (const name of ["recovery", "recovery-incomplete", "before-recovery"]) {
-    const data = await temporaryFolder();
-    mkdirSync(join(data, name));
-    writeFileSync(join(data, name, "notes"), "");
-
-    const { stderr } = await quorate(
-      "restore",
-      path,
-      "--id",
-      "n1",
-      "--address",
-      "127.0.0.1:1",
-      "--data",
-      data,
-    );
-
-    expect(stderr).toContain("has not written notes");
-    expect(readdirSync(join(data, name))).toEqual(["notes"]);
-  }
 });
 
 async function tokenIn({ db }: Store): Promise<number> {

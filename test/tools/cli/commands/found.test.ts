@@ -130,7 +130,8 @@ describe.runIf(process.platform === "linux")("the worst case", () => {
     expect(code).toBe(0);
     expect(stdout).toContain("Later writes are missing");
     expect(stdout).toContain(`Silent members: ${lost.map((n) => `i${n}`).join(", ")}.`);
-    const lastWriteAt = Date.parse(/last write was at (\S+)\./.exec(stdout)?.[1] ?? "");
+    const { stdout: checked } = await run("backup", file, "--check");
+    const lastWriteAt = Date.parse(/last write was at (\S+)\./.exec(checked)?.[1] ?? "");
     // Cluster time can differ a little from the wall clock.
     expect(lastWriteAt).toBeGreaterThan(writtenAfter - 1000);
     expect(lastWriteAt).toBeLessThan(writtenBefore + 1000);

@@ -260,7 +260,7 @@ No member leads, according to n1. A majority must run with its data, and reach e
   n2 at [::1]:1 does not answer
   n3 at ${empty} runs with an empty folder
 If the data of a majority is lost, first save what is left: quorate backup FILE --without-leader
-Then see "quorate help found" if the instances use discover, and "quorate help recover" otherwise.
+Then see "quorate help found".
 `);
     expect(code).toBe(1);
   });

@@ -244,7 +244,7 @@ function isForbidden({ role }: Caller, body: RequestBody): boolean {
   const type = decodeCommand(payload, 1)?.type ?? "";
   return (
     OF_LEADER.includes(type) ||
-    (["revoke-lease", "raise-tokens"].includes(type) && role === "application")
+    (["revoke-lease", "raise-tokens", "pause-jobs"].includes(type) && role === "application")
   );
 }
 

@@ -1,0 +1,171 @@
+/** Makes a backup of a cluster without a leader, from the running or stopped member with the most recent log. No member is changed. */
+
+import { existsSync } from "node:fs";
+import { join } from "node:path";
+import type { MemberClient, RemoteStatus } from "../../raft/client/index.ts";
+import { isRaftError, messageOf, RaftError } from "../../raft/errors.ts";
+import type { CapturedState, StateMachine } from "../../raft/interfaces/state-machine.ts";
+import type { Storage, StorageIdentity } from "../../raft/interfaces/storage.ts";
+import { idOf } from "../../raft/node/members/members.ts";
+import {
+  backupOfStorage,
+  mostRecent,
+  mostRecentCopy,
+  withLatestLog,
+} from "../../raft/node/members/survivors.ts";
+import { readOnlyFolder } from "../../raft/storage/log/file-folder.ts";
+import { LogStorage } from "../../raft/storage/log/storage.ts";
+import { randomId, systemRandom } from "../../raft/util/random.ts";
+import { readLog } from "./log.ts";
+
+/** The member whose state is in a backup, and the members that may have a later one. */
+export interface RescueSource {
+  readonly member: string;
+  readonly silent: readonly string[];
+  /** The members that have refused, for example because they are in quarantine, each with its reason. */
+  readonly refused: readonly string[];
+}
+
+/** A backup from a survivor. It can lack the last acknowledged writes, and can have writes that were never committed. */
+export interface Rescued extends CapturedState {
+  readonly source: RescueSource;
+}
+
+/** The data folder of a stopped member, or a storage of your own with the names that it was opened with. */
+export type StoppedMember =
+  string | (Omit<StorageIdentity, "newStoreId"> & { readonly storage: Storage });
+
+/** Options for `rescueStopped`. */
+export interface RescueOptions<Member> {
+  /** The ids of all other members, or `"all"` if the given data are older copies. */
+  readonly lost: readonly string[] | "all";
+  /**
+   * Creates the state machine of the chosen member, as for its start. Only needed if it is durable. It is opened and read, but never flushed.
+   * If you use `withClients`, return its `stateMachine`: otherwise the backup is unusable.
+   */
+  readonly machineOf?: (member: Member, stateMachine: string) => StateMachine | undefined;
+}
+
+/** Number of attempts to reach a member through another one. */
+const RELAY_ATTEMPTS = 3;
+
+/** A member that has answered, and a client that reaches it. */
+interface Survivor extends RemoteStatus {
+  readonly client: MemberClient;
+}
+
+/**
+ * Passes a backup from stopped members to `save`, which must read it before it resolves. Rejects like `Storage.open`, and with
+ * `RAFT_CHANGE_UNSAFE` if the members belong to different clusters or the state is lost. If `lost` is a list, it also rejects if the members
+ * can still elect a leader, or if a member is in neither list. `members` must not be empty.
+ */
+export async function rescueStopped<Member extends StoppedMember, Value>(
+  members: readonly Member[],
+  { lost, machineOf }: RescueOptions<Member>,
+  save: (backup: Rescued) => Promise<Value>,
+): Promise<Value> {
+  const opened: { close(): Promise<void> }[] = [];
+  try {
+    const survivors = [];
+    for (const member of members) {
+      const { storage, ...identity } = await storageOf(member);
+      const found = await storage.open({ ...identity, newStoreId: randomId(systemRandom) });
+      opened.push(storage);
+      const id = idOf(identity.name, found.storeId);
+      survivors.push({ ...identity, ...found, id, member, storage });
+    }
+    const best = lost === "all" ? mostRecentCopy(survivors) : mostRecent(survivors, lost);
+    const machine = machineOf?.(best.member, best.stateMachine);
+    const flushed = machine?.durable && {
+      machine,
+      index: await machine.durable.open(best.storeId),
+    };
+    if (machine?.durable) opened.unshift(machine.durable);
+    const captured = await backupOfStorage(best.storage, best.state, best.stateMachine, flushed);
+    const silent = lost === "all" ? [] : lost;
+    return await save({ ...captured, source: { member: best.name, silent, refused: [] } });
+  } finally {
+    for (const each of opened) await each.close();
+  }
+}
+
+/**
+ * Starts a backup from running members. `clients` has a client for each address to ask. Rejects with `RAFT_WRONG_CLUSTER` if they lead to
+ * several clusters, and with `RAFT_CONNECTION_LOST` if no member has a state.
+ */
+export async function rescueRunning(clients: ReadonlyMap<string, MemberClient>): Promise<Rescued> {
+  const problems: string[] = [];
+  const survivors = await survivorsAt(clients, problems);
+  const refused: string[] = [];
+  for (let left = survivors; left.length > 0;) {
+    const { id, client, members } = withLatestLog(left, ({ terms = [], ...end }) => ({
+      ...end,
+      terms,
+    }));
+    left = left.filter((each) => each.id !== id);
+    try {
+      const silent = members.map((each) => each.id).filter((name) => !has(survivors, name));
+      const captured = await client.backup(id, { withoutLeader: true });
+      return { ...captured, source: { member: id, silent, refused } };
+    } catch (error) {
+      if (!isRaftError(error) || error.code === "RAFT_FORBIDDEN") throw error;
+      refused.push(`${id}: ${error.message}`);
+    }
+  }
+  const text = `no member has a state for a backup: ${[...refused, ...problems].join("; ")}`;
+  throw new RaftError("RAFT_CONNECTION_LOST", text);
+}
+
+async function storageOf(member: StoppedMember): Promise<Exclude<StoppedMember, string>> {
+  if (typeof member !== "string") return member;
+  const log = existsSync(join(member, "log")) ? await readLog(member, { limit: 1 }) : undefined;
+  if (log === undefined || (log.id === "" && log.damage.length === 0))
+    throw new RaftError("RAFT_CHANGE_UNSAFE", `${member} contains no data of a member`);
+  const { clusterId, id: name, stateMachine } = log;
+  const storage = new LogStorage(readOnlyFolder(member), { segmentBytes: 0 });
+  return { clusterId, name, stateMachine, storage };
+}
+
+/** Returns the members that answer. Adds a line to `problems` for each other address. */
+async function survivorsAt(
+  clients: ReadonlyMap<string, MemberClient>,
+  problems: string[],
+): Promise<readonly Survivor[]> {
+  const asking = [...clients].map(([address, client]) =>
+    ask(client).catch((error: unknown) => {
+      problems.push(`${address}: ${messageOf(error)}`);
+      return [];
+    }),
+  );
+  const direct = (await Promise.all(asking)).flat();
+  // The addresses in the log may be stale or out of reach, but the members have found each other.
+  const relaying = direct.flatMap(({ client, members }) =>
+    members.filter(({ id }) => !has(direct, id)).map(({ id }) => askThrough(client, id)),
+  );
+  const all = [...direct, ...(await Promise.all(relaying)).flat()];
+  const other = all.find(({ clusterUid }) => clusterUid !== all[0]?.clusterUid);
+  if (other !== undefined) {
+    const text = `${all[0]?.address} and ${other.address} belong to different clusters: name the members of one in --endpoints`;
+    throw new RaftError("RAFT_WRONG_CLUSTER", text);
+  }
+  return all;
+}
+
+async function ask(client: MemberClient, id?: string): Promise<Survivor> {
+  const status = await client.status(id);
+  if (status.clusterUid === "") throw new Error(`${status.id} has no data`);
+  return { ...status, client };
+}
+
+/** Asks a member through another one. That one waits only a second for the connection, so a busy member gets several chances. */
+async function askThrough(client: MemberClient, id: string): Promise<readonly Survivor[]> {
+  for (let attempt = 0; attempt < RELAY_ATTEMPTS; attempt += 1) {
+    const survivor = await ask(client, id).catch(() => undefined);
+    if (survivor !== undefined) return [survivor];
+  }
+  return [];
+}
+
+function has(survivors: readonly Survivor[], name: string): boolean {
+  return survivors.some(({ id }) => id === name);
+}

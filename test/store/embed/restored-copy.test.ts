@@ -1,0 +1,56 @@
+/** Tests a copy of production that was restored as a cluster of one. */
+// @module-tag slow
+
+import { existsSync } from "node:fs";
+import { join } from "node:path";
+import { expect, test } from "vitest";
+import { PATIENCE_MS, quorate, temporaryFolder } from "../../tools/cli/support.ts";
+import { start } from "./members.ts";
+
+const PATIENT = { timeout: PATIENCE_MS };
+
+/** Saves a stopped cluster whose jobs are only in its log. */
+async function production() {
+  const folder = await temporaryFolder();
+  const [old, file, data] = [join(folder, "old"), join(folder, "backup"), join(folder, "copy")];
+  const db = await start({ data: old, thread: false });
+  for (const name of ["charges", "held"]) await db.queue(name).enqueue(null);
+  await db.queue("held").pause();
+  await db.schedule("often", { everyMs: 1000, queue: "reports", overlap: "allow" });
+  await db.close();
+  await quorate("backup", file, "--data", old, "--copies");
+  const found = (...flags: string[]) =>
+    quorate("found", "--data", data, "--backup", file, ...flags);
+  return { data, found };
+}
+
+test("store rules 330 and 331: a paused copy starts no job and no schedule until one command, which leaves a paused queue paused", async () => {
+  const { data, found } = await production();
+  expect((await found()).stderr).toMatch(/jobs and 1 schedule: add "--jobs run"/);
+  expect(existsSync(data)).toBe(false);
+  await found("--jobs", "pause");
+  const db = await start({ data, thread: false });
+  const at = ["--endpoints", (await db.member.status()).address];
+  const schedules = await db.listSchedules();
+  const ran = new Set<string>();
+  await db.queue("new").enqueue(null);
+  for (const name of ["charges", "held", "new"]) void db.queue(name).work(() => void ran.add(name));
+  await db.put("period", 1, { ttlMs: 1500 });
+  await expect.poll(async () => (await db.get("period")).value, PATIENT).toBeUndefined();
+  expect((await quorate("jobs", "resume", "charges", ...at)).stderr).toContain("still waits");
+  expect([[...ran], await db.listSchedules()]).toEqual([[], schedules]);
+
+  await quorate("jobs", "resume", "--restored", ...at);
+
+  await expect.poll(() => ran, PATIENT).toEqual(new Set(["charges", "new"]));
+  await expect.poll(() => db.listSchedules(), PATIENT).not.toEqual(schedules);
+  expect(await db.queue("held").status()).toMatchObject({ isPaused: true, waiting: 1 });
+});
+
+test("store rule 332: embed without options refuses a folder that was restored for a fixed member", async () => {
+  const { data, found } = await production();
+
+  await found("--jobs", "run", "--id", "n1", "--address", "127.0.0.1:7000");
+
+  await expect(start({ data, thread: false })).rejects.toThrow("not belong to a cluster of one");
+});
