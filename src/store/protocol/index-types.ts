@@ -26,13 +26,13 @@ type ValueOf<Value, Field> = Value extends unknown
     : never
   : never;
 
-/** One index under its name, with the types of its fields. A row in which a field is missing or `null` is not in the index. */
+/** One index under its name, with the types of its fields. A row whose first field is missing or `null` is not in the index. */
 export type NamedIndex<Name extends string, Kind, Value, Fields> = Record<
   Name,
   IndexType<Kind, { [At in keyof Fields]: ValueOf<Value, Fields[At]> }>
 >;
 
-/** Selects rows in the order of an index. Rows with equal fields sort by their keys. */
+/** Selects rows in the order of an index. A missing field sorts last, and matches no `start` or `end`. Rows with equal fields sort by their keys. */
 export type IndexScanOptions<Values = readonly IndexValue[]> = Bounds<Values> & {
   /** The value of `next` in the previous page of the same range. */
   readonly after?: string | undefined;

@@ -148,6 +148,9 @@ export function isSameIndex(left: IndexTarget, right: IndexTarget): boolean {
 // oxlint-disable-next-line no-control-regex -- These characters are the point.
 const SPECIAL = /[\0\x01\ud7ff-\uffff]/g;
 
+/** The part for a field that a row lacks. It sorts after those of all values. */
+export const MISSING = "z\0";
+
 const bits = new DataView(new ArrayBuffer(8));
 
 /**
@@ -251,14 +254,16 @@ function problemIn({ problem, name, fields: names }: Violation): string {
 function entryRangeOf(index: IndexDefinition, options: IndexRangeOptions): EntryRange {
   checkRange(options, { ...scanRules, limit });
   const { equal = [], start, end, after } = options;
-  if (equal.length + ((start ?? end) === undefined ? 0 : 1) > index.fields.length)
+  if (equal.length + (start === undefined && end === undefined ? 0 : 1) > index.fields.length)
     throw tooManyValues(index);
-  const next = (value: unknown) =>
-    value === undefined ? value : partFor(index, equal.length, value);
+  const [low, high] = [start, end].map((value) =>
+    value === undefined ? value : partFor(index, equal.length, value),
+  );
   return {
     equal: Array.from(equal, (value, at) => partFor(index, at, value)).join(""),
-    start: next(start),
-    end: next(end),
+    // As in SQL, no comparison with `null` or with a missing field is true.
+    start: start === null ? MISSING : low,
+    end: high ?? (low && MISSING),
     // A forged cursor is only another position. An empty one, as in a URL without a value, is the beginning.
     after: after ? Buffer.from(after, "base64url").toString() : undefined,
     limit: options.limit ?? 100,
@@ -267,6 +272,8 @@ function entryRangeOf(index: IndexDefinition, options: IndexRangeOptions): Entry
 }
 
 function partFor(index: IndexDefinition, at: number, value: unknown): string {
+  // No entry has this part, or a lower one.
+  if (value === null) return "\0";
   // The rest of a longer string changes no comparison with the strings in the index.
   const part = partOf(typeof value === "string" ? value.slice(0, MAX_FIELD_LENGTH + 1) : value);
   if (part !== undefined) return part;

@@ -7,6 +7,8 @@
  * count:   MACHINE/#NUMBER/ fields             ->  number of rows
  * ```
  *
+ * A row that lacks a field after the first one is not counted. Its entry in a unique index also ends with its key, so it collides with none.
+ *
  * At every log index, the entries are those of the rows that the index covers. A build moves the border of these rows, one log entry at a
  * time. So it cannot race with writes, and any leader can continue it.
  */
@@ -20,6 +22,7 @@ import {
   isSameIndex,
   labelOf,
   MAX_FIELD_LENGTH,
+  MISSING,
   partOf,
 } from "../protocol/indexes.ts";
 import type { IndexTarget, IndexInfo, Violation } from "../protocol/indexes.ts";
@@ -349,17 +352,18 @@ function fieldsIn(value: StoredValue | undefined): RowFields | undefined {
 
 function entryOf(index: Index, row: string, fields: RowFields | undefined): string | undefined {
   if (fields === undefined) return undefined;
-  let [entry, isTooLong] = [index.id, false];
+  let [entry, isTooLong, isComplete] = [index.id, false, true];
   for (const name of index.fields) {
     const value = Object.hasOwn(fields, name) ? fields[name] : undefined;
     const isLong = typeof value === "string" && value.length > MAX_FIELD_LENGTH;
     const part = isLong ? "" : partOf(value);
-    if (part === undefined) return undefined;
+    isComplete &&= part !== undefined;
+    if (!isComplete && (name === index.fields[0] || index.kind === "count")) return undefined;
     isTooLong ||= isLong;
-    entry += part;
+    entry += part ?? MISSING;
   }
   if (isTooLong) return TOO_LONG;
-  return index.kind === "index" ? entry + row : entry;
+  return index.kind === "index" || !isComplete ? entry + row : entry;
 }
 
 /** Returns a key up to its second slash: the prefix of a table, or the id of an index. */

@@ -25,6 +25,8 @@ const fewValues = fc.oneof(fc.constantFrom<IndexValue>("a", "a\0", 0, -0), oddVa
 const rankOf = (value: unknown) => ["boolean", "object", "number", "string"].indexOf(typeof value);
 
 function compare(left: unknown, right: unknown): number {
+  if (!isIndexed(left) || !isIndexed(right))
+    return Number(isIndexed(right)) - Number(isIndexed(left));
   const [first, second] = [left as number, right as number];
   return rankOf(left) - rankOf(right) || Number(first > second) - Number(first < second);
 }
@@ -132,7 +134,8 @@ describe("store rules 233 and 234: an index answers like filtering and sorting",
         const lists = [...rows].map(([row, data]) => [data?.["a"], data?.["b"], row] as const);
         for (const { equal, start, end, reverse, limit } of asked) {
           const expected = lists
-            .filter((list) => list.every(isIndexed) && compareAll(equal, list) === 0)
+            .filter((list) => isIndexed(list[0]) && compareAll(equal, list) === 0)
+            .filter((list) => (start ?? end) === undefined || isIndexed(list[equal.length]))
             .filter((list) => start === undefined || compare(list[equal.length], start) >= 0)
             .filter((list) => end === undefined || compare(list[equal.length], end) < 0)
             .toSorted((left, right) => compareAll(left, right) * (reverse ? -1 : 1));

@@ -5,7 +5,7 @@ import { isObject } from "../../../../src/raft/util/check-options.ts";
 import type { StoreBounds } from "../../../../src/store/protocol/bounds.ts";
 import type { StoreCommand } from "../../../../src/store/protocol/commands.ts";
 import type { IndexValue } from "../../../../src/store/protocol/index-types.ts";
-import { partOf } from "../../../../src/store/protocol/indexes.ts";
+import { MISSING, partOf } from "../../../../src/store/protocol/indexes.ts";
 import type { IndexTarget, IndexInfo, Violation } from "../../../../src/store/protocol/indexes.ts";
 import { fromStored, lengthOf } from "../../../../src/store/protocol/values.ts";
 import type { StoredValue } from "../../../../src/store/protocol/values.ts";
@@ -21,6 +21,9 @@ interface NaiveIndex extends IndexInfo {
 
 /** Values by their keys. `undefined` stands for a deletion. */
 export type Writes = ReadonlyMap<string, StoredValue | undefined>;
+
+/** The values of a row in an index. `undefined` stands for a missing field. */
+type Values = readonly (IndexValue | undefined)[];
 
 const MAX_STRING_LENGTH = 256;
 
@@ -147,10 +150,11 @@ export class NaiveIndexes {
   scan(index: NaiveIndex): ReadonlyMap<string, StoredValue> {
     const entries = new Map<string, StoredValue>();
     for (const [key, value] of this.#rowsOf(prefixOf(index))) {
-      const parts = valuesIn(index, fromStored(value))?.map(partOf);
-      if (parts === undefined || !covers(index, key)) continue;
+      const values = valuesIn(index, fromStored(value));
+      if (values === undefined || !covers(index, key)) continue;
       const row = key.slice(prefixOf(index).length);
-      const entry = index.id + parts.join("") + (index.kind === "index" ? row : "");
+      const parts = values.map((each) => partOf(each) ?? MISSING).join("");
+      const entry = index.id + parts + (index.kind === "index" || !isComplete(values) ? row : "");
       entries.set(entry, index.kind === "count" ? Number(entries.get(entry) ?? 0) + 1 : row);
     }
     return entries;
@@ -179,18 +183,26 @@ export function listingOf(index: IndexInfo): IndexInfo {
 
 /** Returns the values that a row has in an index, or `undefined` if it is not in the index. */
 export function valuesIn(
-  { fields }: Pick<IndexTarget, "fields">,
+  { kind, fields }: Pick<IndexTarget, "kind" | "fields">,
   row: unknown,
-): readonly IndexValue[] | undefined {
+): Values | undefined {
   const hasFields = isObject(row) && !Array.isArray(row) && !(row instanceof Uint8Array);
-  const values = fields.map((name) => (hasFields ? row[name] : undefined));
-  return values.every((value): value is IndexValue => rankOf(value) >= 0) ? values : undefined;
+  const values = fields.map((name) =>
+    hasFields && rankOf(row[name]) >= 0 ? (row[name] as IndexValue) : undefined,
+  );
+  return isComplete(kind === "count" ? values : values.slice(0, 1)) ? values : undefined;
+}
+
+export function isComplete(values: Values | undefined): values is readonly IndexValue[] {
+  return values?.includes(undefined) === false;
 }
 
 /** Compares the first values of two lists, as far as the right one goes. */
-export function compareValues(left: readonly IndexValue[], right: readonly IndexValue[]): number {
+export function compareValues(left: Values, right: Values): number {
   const orders = right.map((other, at) => {
-    const value = left[at] as IndexValue;
+    const value = left[at];
+    if (value === undefined || other === undefined)
+      return Number(value === undefined) - Number(other === undefined);
     return rankOf(value) - rankOf(other) || Number(value > other) - Number(value < other);
   });
   return orders.find((order) => order !== 0) ?? 0;
@@ -220,7 +232,7 @@ function holderIn(
   index: NaiveIndex,
   row: StoredValue | undefined,
 ): string | undefined {
-  if (index.kind !== "unique" || storedValuesIn(index, row) === undefined) return undefined;
+  if (index.kind !== "unique" || !isComplete(storedValuesIn(index, row))) return undefined;
   return rows.find(([, other]) => haveSameValues(index, other, row))?.[0];
 }
 

@@ -186,7 +186,7 @@ describe("store rule 233: an index equals a scan of its table", () => {
     expect(await users.perCity.get("Oslo")).toBe(3);
   });
 
-  test("a value that is no object, or lacks a field, is only in a count without fields", async () => {
+  test("a value that is no object, or lacks the first field, is only in a count without fields", async () => {
     const { db, users } = await open();
     const values = [
       "text",
@@ -222,6 +222,61 @@ describe("store rule 233: an index equals a scan of its table", () => {
     for (const { total, listed, rows } of audits)
       expect([listed, total]).toEqual([rows, rows.length]);
     expect(audits[0]).not.toEqual(audits[2]);
+  });
+});
+
+describe("store rule 335: rows that lack a later field of an index", () => {
+  const planner = defineMachine("planner", {
+    tables: {
+      tasks: table<{ owner?: string; dueAt?: number | null }>()
+        .index("listed", "owner", "dueAt")
+        .unique("single", "owner", "dueAt")
+        .count("counted", "owner", "dueAt"),
+    },
+  });
+
+  async function sixTasks() {
+    const tasks = (await open([planner])).db.table(planner, "tasks");
+    const times = {
+      a: {},
+      b: { dueAt: 3 },
+      c: { dueAt: null },
+      d: { dueAt: 1 },
+      e: {},
+      f: { dueAt: 2 },
+    };
+    for (const [key, time] of Object.entries(times))
+      await tasks.put(key, { owner: "ann", ...time });
+    await tasks.put("no owner", { dueAt: 1 });
+    return tasks;
+  }
+
+  test.each(["listed", "single"] as const)(
+    "%s has them last, and within no bounds of that field",
+    async (name) => {
+      const index = (await sixTasks())[name];
+      const keysOf = async (range: object) => keysIn(await index.range(range)).join("");
+
+      expect(await keysOf({})).toBe("dfbace");
+      expect(await keysOf({ start: "ann" })).toBe("dfbace");
+      expect(await keysOf({ equal: ["ann"], reverse: true })).toBe("ecabfd");
+      expect(await keysOf({ equal: ["ann"], start: 2 })).toBe("fb");
+      expect(await keysOf({ equal: ["ann"], end: 2 })).toBe("d");
+    },
+  );
+
+  test("a search for null finds nothing", async () => {
+    const { listed, single, counted } = await sixTasks();
+    const none = null as never;
+
+    for (const range of [
+      { equal: [none] },
+      { equal: ["ann", none] },
+      { start: none },
+      { end: none },
+    ])
+      expect(keysIn(await listed.range({ equal: ["ann"], ...range } as never))).toEqual([]);
+    expect([await single.get("ann", none), await counted.get("ann", none)]).toEqual([undefined, 0]);
   });
 });
 

@@ -18,7 +18,7 @@ import { deepEqual } from "../../../util/deep-equal.ts";
 import type { MachineChecks } from "../../checks/machine-checks.ts";
 import type { KeyOperation } from "../../clients/operation.ts";
 import type { Scene } from "../../clients/process.ts";
-import { compareValues, valuesIn } from "../../model/naive-indexes.ts";
+import { compareValues, isComplete, valuesIn } from "../../model/naive-indexes.ts";
 import type { NaiveIndexes } from "../../model/naive-indexes.ts";
 import {
   carryOut,
@@ -149,7 +149,7 @@ export class IndexChecks {
       this.#report("S84", `the suite has more than ${SUITE_BEDS} guests at index ${at}`);
     for (const index of indexes.filter(({ kind, state }) => kind === "unique" && state === "ready"))
       for (const { equal } of select(rows, { name: index.name, equal: [] }))
-        if (select(rows, { name: index.name, equal }).length > 1)
+        if (isComplete(equal) && select(rows, { name: index.name, equal }).length > 1)
           this.#report("S84", `${index.name} has ${JSON.stringify(equal)} twice at index ${at}`);
     for (const { id, name, version } of before.indexes) {
       const isKept = indexes.some((each) => each.id === id && each.state !== "dropping");
@@ -238,14 +238,17 @@ function select(rows: Rows, question: Question) {
   };
   type Placed = ReturnType<typeof placed>[number];
   // In a unique index, a row that takes the values of a cursor also takes its position.
-  const positionOf = (each: Placed): readonly IndexValue[] =>
-    definitionOf(question).kind === "unique" ? each.equal : [...each.equal, each.row.key];
+  const positionOf = (each: Placed) =>
+    definitionOf(question).kind === "unique" && isComplete(each.equal)
+      ? each.equal
+      : [...each.equal, each.row.key];
   const order = (left: Placed, right: Placed): number =>
     (reverse ? -1 : 1) * compareValues(positionOf(left), positionOf(right));
   const [cursor] = last === undefined ? [] : placed(last.key, last.value);
   return [...rows]
     .flatMap(([key, value]) => placed(key, value))
     .filter((each) => compareValues(each.equal, equal) === 0)
+    .filter((each) => (start ?? end) === undefined || each.equal[equal.length] !== undefined)
     .filter((each) => start === undefined || compareValues(each.equal, [...equal, start]) >= 0)
     .filter((each) => end === undefined || compareValues(each.equal, [...equal, end]) < 0)
     .filter((each) => cursor === undefined || order(each, cursor) > 0)

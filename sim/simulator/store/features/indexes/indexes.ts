@@ -10,7 +10,7 @@ import { deepEqual } from "../../../util/deep-equal.ts";
 import { Rng } from "../../../util/random.ts";
 import { broken, ignoreFault, LEASE_TTL_MS, says, withoutFrames } from "../../clients/process.ts";
 import type { Process, Step } from "../../clients/process.ts";
-import { listingOf, valuesIn } from "../../model/naive-indexes.ts";
+import { isComplete, listingOf, valuesIn } from "../../model/naive-indexes.ts";
 import type { Feature } from "../feature.ts";
 import { dateAt } from "../tours/tour.ts";
 import { gives, IndexChecks } from "./index-checks.ts";
@@ -143,7 +143,7 @@ function race(each: Visit): Promise<unknown> {
   const guest = guestOf(each.rng, `${each.id}+`);
   const questions = INDEXES.flatMap((index) => {
     const equal = index.kind === "index" ? undefined : valuesIn(index, guest);
-    return equal === undefined ? [] : { name: index.name, equal };
+    return isComplete(equal) ? { name: index.name, equal } : [];
   });
   const ids = [each.id, `${each.id}b`].slice(each.rng.below(2));
   return Promise.all([
