@@ -34,7 +34,7 @@ export type NamedIndex<Name extends string, Kind, Value, Fields> = Record<
 
 /** Selects rows in the order of an index. A missing field sorts last, and matches no `start` or `end`. Rows with equal fields sort by their keys. */
 export type IndexScanOptions<Values = readonly IndexValue[]> = Bounds<Values> & {
-  /** The value of `next` in the previous page of the same range. */
+  /** The value of `next` in the previous page. The cursor of another index, or of another `equal`, is refused. */
   readonly after?: string | undefined;
   /** Whether the rows come in descending order. Default false. */
   readonly reverse?: boolean | undefined;

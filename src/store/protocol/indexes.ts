@@ -3,6 +3,7 @@
  * and no function, so each member can derive its entries; see `state/indexes.ts`.
  */
 
+import { crc32 } from "node:zlib";
 import { arrayOf, fields, natural } from "../../raft/codec/rules.ts";
 import type { Accepted, Fields } from "../../raft/codec/rules.ts";
 import { rejection } from "../../raft/errors.ts";
@@ -185,7 +186,7 @@ const scanRules = {
 
 /** Returns the methods `range` and `scan` of an index. They reject with `RAFT_INVALID_COMMAND` if the range is invalid. */
 export function rangesOf<Rest extends readonly unknown[]>(
-  index: IndexDefinition,
+  index: IndexTarget,
   rowsPerPage: number,
   read: (range: EntryRange, ...rest: Rest) => Promise<RowPage>,
 ) {
@@ -193,9 +194,9 @@ export function rangesOf<Rest extends readonly unknown[]>(
     options: IndexRangeOptions,
     rest: Rest,
   ): Promise<RangePage<Row<unknown>>> => {
-    const { rows, next } = await read(entryRangeOf(index, options), ...rest);
-    // An empty cursor would be the beginning. One character alone decodes to the empty text.
-    const cursor = next === undefined ? next : Buffer.from(next).toString("base64url") || "A";
+    const wanted = entryRangeOf(index, options);
+    const { rows, next } = await read(wanted, ...rest);
+    const cursor = next === undefined ? next : cursorOf(index, wanted.equal, next);
     return { entries: rows.map(rowFrom), next: cursor, more: next !== undefined };
   };
   const range = (given: IndexRangeOptions = {}, ...rest: Rest) => {
@@ -251,7 +252,7 @@ function problemIn({ problem, name, fields: names }: Violation): string {
     : `a string in the index ${name} (${names.join(", ")}) must have at most ${MAX_FIELD_LENGTH} characters`;
 }
 
-function entryRangeOf(index: IndexDefinition, options: IndexRangeOptions): EntryRange {
+function entryRangeOf(index: IndexTarget, options: IndexRangeOptions): EntryRange {
   checkRange(options, { ...scanRules, limit });
   const { equal = [], start, end, after } = options;
   if (equal.length + (start === undefined && end === undefined ? 0 : 1) > index.fields.length)
@@ -259,16 +260,28 @@ function entryRangeOf(index: IndexDefinition, options: IndexRangeOptions): Entry
   const [low, high] = [start, end].map((value) =>
     value === undefined ? value : partFor(index, equal.length, value),
   );
+  const fixed = Array.from(equal, (value, at) => partFor(index, at, value)).join("");
+  // An empty cursor, as in a URL without a value, is the beginning.
+  const position = after ? Buffer.from(after.slice(8), "base64url").toString() : undefined;
+  if (position !== undefined && after !== cursorOf(index, fixed, position)) {
+    const text = `range.after must be the \`next\` of a page of ${index.name} with the same \`equal\``;
+    throw rejection("RAFT_INVALID_COMMAND", text);
+  }
   return {
-    equal: Array.from(equal, (value, at) => partFor(index, at, value)).join(""),
+    equal: fixed,
     // As in SQL, no comparison with `null` or with a missing field is true.
     start: start === null ? MISSING : low,
     end: high ?? (low && MISSING),
-    // A forged cursor is only another position. An empty one, as in a URL without a value, is the beginning.
-    after: after ? Buffer.from(after, "base64url").toString() : undefined,
+    after: position,
     limit: options.limit ?? 100,
     reverse: options.reverse ?? false,
   };
+}
+
+/** A cursor begins with a checksum that ties it to its range. That only finds mistakes, but a forged cursor is only another position. */
+function cursorOf(index: IndexTarget, equal: string, position: string): string {
+  const all = [index.machine, index.table, index.kind, index.fields, equal, position];
+  return hexOf(crc32(JSON.stringify(all))) + Buffer.from(position).toString("base64url");
 }
 
 function partFor(index: IndexDefinition, at: number, value: unknown): string {

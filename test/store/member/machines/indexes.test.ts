@@ -281,7 +281,7 @@ describe("store rule 335: rows that lack a later field of an index", () => {
 });
 
 describe("store rule 234: pages of an index", () => {
-  test("a cursor stays valid after its row was deleted, and a forged one stays within equal", async () => {
+  test("a cursor stays valid after its row was deleted, and an empty one is the beginning", async () => {
     const { users, inCity } = await open();
     for (const at of numbers(9))
       await users.put(`u${at}`, { city: ["Osl", "Oslo", "Oslo2"][at % 3] ?? "", age: -at });
@@ -294,11 +294,27 @@ describe("store rule 234: pages of an index", () => {
       entries: [{ key: "u1" }],
       more: false,
     });
-    for (const after of ["", "AA", "_-_-", "7b-_", "z".repeat(3000)])
-      for (const reverse of [false, true])
-        for (const { value } of (await users.byCity.range({ equal: ["Oslo"], after, reverse }))
-          .entries)
-          expect(value.city).toBe("Oslo");
+    expect(keysIn(await inCity("Oslo", ""))).toEqual(["u7", "u1"]);
+  });
+
+  test("a cursor of another index, table or equal is refused, and so is a damaged one", async () => {
+    const others = defineMachine("others", { tables: people.tables });
+    const { db, users, inCity } = await open([people, others]);
+    for (const at of numbers(3))
+      await users.put(`u${at}`, { email: `e${at}`, city: "Oslo", age: at });
+
+    const { next: after = "" } = await users.byCity.range({ limit: 1 });
+
+    for (const read of [
+      () => users.byEmail.range({ after }),
+      () => users.byEmail.scan({ after }).next(),
+      () => db.table(others, "users").byCity.range({ after }),
+      () => inCity("Oslo", after),
+      () => users.byCity.range({ after: after.slice(0, -4) }),
+      () => users.byCity.range({ after: "u1" }),
+    ])
+      await expect(read()).rejects.toThrow("must be the `next` of a page of by");
+    expect(keysIn(await users.byCity.range({ after }))).toEqual(["u1", "u2"]);
   });
 
   test("pages go on after a row whose key is the prefix of its table", async () => {
