@@ -25,6 +25,7 @@ export type {
   EmptyResult,
   Queue,
   QueueStatus,
+  RedriveResult,
   Topic,
   PublishOptions,
   QueueOptions,

@@ -12,6 +12,7 @@ import { STORE_NAME } from "../../store/protocol/commands.ts";
 import { dataIn, textOf } from "../../store/protocol/plain-data.ts";
 import { fromStored, valueToJson } from "../../store/protocol/values.ts";
 import type { Letter } from "../../store/state/jobs/dead-letters.ts";
+import { isReplaced } from "../../store/state/jobs/records.ts";
 import type { Job, JobContent } from "../../store/state/jobs/records.ts";
 import type { Schedule } from "../../store/state/jobs/schedules.ts";
 import type { KeyExpiry } from "../../store/state/keys.ts";
@@ -168,13 +169,17 @@ async function placesInLines(snapshot: Snapshot): Promise<ReadonlyMap<string, nu
 }
 
 async function* deadLettersIn({ snapshot, counts }: Source): AsyncGenerator<string> {
+  const newest = new Map<string, string>();
+  for await (const [key, id] of recordsOf(snapshot, "replaceable-jobs"))
+    newest.set(key, decoded(id));
   for await (const [key, bytes] of recordsOf(snapshot, "dead-letters")) {
     const letter = decoded<Letter & JobContent>(bytes);
     const { id, reason: error, attempt: attempts, journal } = letter;
     counts[journal === undefined ? "deadLetters" : "workflows"] += 1;
     const [queue] = splitAtQueue(key);
+    const isSuperseded = isReplaced(newest, queue, letter) || undefined;
     if (journal === undefined)
-      yield jobLine({ type: "dead-letter", queue, id, error, attempts }, letter);
+      yield jobLine({ type: "dead-letter", queue, id, error, attempts, isSuperseded }, letter);
   }
 }
 

@@ -33,7 +33,7 @@ import type { Line } from "./lines.ts";
 export interface ImportOptions {
   /** Whether keys and schedules that exist are replaced. Default false. A job that exists is always kept, because it may have run. */
   readonly overwrite?: boolean | undefined;
-  /** Whether dead letters are added as waiting jobs. Default false. */
+  /** Whether dead letters are added as waiting jobs, except those that a later job has replaced. Default false. */
   readonly redrive?: boolean | undefined;
   /** Called after each batch with the number of the batch's last line and the total number of lines. */
   readonly onProgress?: ((line: number, lines: number) => void) | undefined;
@@ -103,7 +103,7 @@ export async function importFile(
         const isKept = !overwrite && schedules.has(name);
         if (!isKept) await db.schedule(name, options);
         counts[isKept ? "kept" : "schedules"] += 1;
-      } else if (item?.kind === "deadLetters" && (!redrive || isOutdated(line)))
+      } else if (item?.kind === "deadLetters" && (!redrive || line.fields["isSuperseded"] === true))
         counts.deadLetters += 1;
       else if (item !== undefined) {
         batch.push(item);
@@ -213,11 +213,6 @@ function itemOf({ number, type, fields }: Line): Item | undefined {
       return (await db.queue(queue).get(options.id)) !== undefined;
     },
   };
-}
-
-/** Returns whether an unpublished build has marked a dead letter, because a later job had its id. */
-function isOutdated({ fields }: Line): boolean {
-  return fields["isSuperseded"] === true;
 }
 
 function scheduleIn({ fields: { name, ...options } }: Line): [string, ScheduleOptions] {

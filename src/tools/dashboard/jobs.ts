@@ -101,9 +101,10 @@ export async function readJob(client: Client, { text, optional }: Fields): Promi
 }
 
 export async function retryDeadLetters(client: Client, { text }: Fields): Promise<string> {
-  const count = await client.queue(text("queue")).redrive(CALL);
-  if (count === 0) throw new Unchanged("there is no dead letter");
-  return `${deadLetters(count)} will run again.`;
+  const { redriven, replaced } = await client.queue(text("queue")).redrive(CALL);
+  if (redriven + replaced.length === 0) throw new Unchanged("there is no dead letter");
+  const rest = ` Skipped ${deadLetters(replaced.length)} that later jobs have replaced: ${shortened(replaced.join(", "))}`;
+  return `${deadLetters(redriven)} will run again.${replaced.length > 0 ? rest : ""}`;
 }
 
 export async function deleteDeadLetters(client: Client, { text }: Fields): Promise<string> {
@@ -127,7 +128,9 @@ export async function retryJob(client: Client, { text }: Fields): Promise<string
     if (await queue.reschedule(id, { ...CALL, delayMs: 0 })) return "The job is due now.";
     throw new Unchanged(MOVED_ON);
   }
-  if ((await queue.redrive({ ...CALL, id })) > 0) return "The job will run again.";
+  const { redriven, replaced } = await queue.redrive({ ...CALL, id });
+  if (redriven > 0) return "The job will run again.";
+  if (replaced.length > 0) throw new Unchanged("a later job has replaced it");
   throw new Unchanged("the job is no longer a dead letter");
 }
 

@@ -182,7 +182,8 @@ async function stopWorkers(service: OrderService): Promise<void> {
   const [first, second] = services.callsFor("mail", interrupted);
   expect(second?.attempt).toBe(first?.attempt);
   service.alerts.length = 0;
-  for (const name of SERVICES) service.redriven += await service.client.queue(name).redrive();
+  for (const name of SERVICES)
+    service.redriven += (await service.client.queue(name).redrive()).redriven;
   await waitForJobs(service);
   expect(service.alerts).toEqual([]);
 

@@ -323,7 +323,10 @@ test("a job shows its stack and its attempts, and dead letters can be retried an
 test("a change of all dead letters whose later part is rejected does not say that nothing has happened", async () => {
   await using client = connect(address);
   const { change } = await mounted({ allowChanges: true }, client);
-  const first = { index: 1, result: { status: "redriven", count: 1000, after: 1000, until: 2000 } };
+  const first = {
+    index: 1,
+    result: { status: "redriven", count: 1000, replaced: [], after: 1000, until: 2000 },
+  };
   vi.spyOn(partsOf(client).leases.calls, "call")
     .mockResolvedValueOnce(first)
     .mockRejectedValueOnce(rejection("RAFT_OVERLOADED", "too many calls"));

@@ -106,6 +106,8 @@ export interface NaiveJob {
   trace?: string | undefined;
   /** Whether it was added with `replace`, and no such job with its key since. */
   isReplaceable?: boolean;
+  /** Whether it was added with `replace`, and another such job with its key since. */
+  isReplaced?: boolean;
   reason: string;
   /** The last report of a handler, and the reason of the last failure. */
   report?: string | undefined;
@@ -308,9 +310,10 @@ export class NaiveJobs {
     const queue = this.queue(name, moment);
     const holder = this.#holderOfId(operation);
     if (holder !== undefined) return holder;
-    const older = this.jobs.find(
+    const newest = this.jobs.find(
       (job) => job.queue === name && job.key === key && job.isReplaceable,
     );
+    const older = newest?.state === "dead" ? undefined : newest;
     if (replace && older?.attempt === 0 && !hasStarted(older) && !this.#isFollowed(older)) {
       this.#change(older, { ...order, nonce: id }, moment);
       return { status: "replaced", previous: undefined, id: older.id };
@@ -318,7 +321,8 @@ export class NaiveJobs {
     const refusal = refusalBy(this, name, operation.extra);
     if (refusal !== undefined) return refusal;
     if (id > queue.highestId) queue.highestId = id;
-    if (replace && older !== undefined) older.isReplaceable = false;
+    if (replace && newest !== undefined)
+      Object.assign(newest, { isReplaceable: false, isReplaced: true });
     this.#add({ queue: name, id, ...order, parent: operation.parent }, moment).isReplaceable =
       replace;
     return { status: "added", previous: undefined };
@@ -486,20 +490,20 @@ export class NaiveJobs {
     id: string | undefined,
     moment: Moment,
     { after, until }: Record<"after" | "until", number>,
-  ): number {
-    let count = 0;
-    for (const letter of this.letters(name)) {
-      if (letter.number <= after || letter.number > until) continue;
-      if (id !== undefined && letter.id !== id) continue;
-      this.deleteLetter(letter);
-      const { journal, isUndoing } = letter;
-      Object.assign(this.#add({ ...letter, dueAt: moment.time }, moment), {
-        journal,
-        isUndoing,
-      });
-      count += 1;
-    }
-    return count;
+  ): { count: number; replaced: string[] } {
+    const letters = this.letters(name)
+      .filter(({ number }) => number > after && number <= until)
+      .filter((letter) => id === undefined || letter.id === id);
+    for (const letter of letters) if (!letter.isReplaced) this.#revive(letter, moment);
+    const replaced = letters.filter((letter) => letter.isReplaced).map((letter) => letter.id);
+    return { count: letters.length - replaced.length, replaced };
+  }
+
+  #revive(letter: NaiveJob, moment: Moment): void {
+    this.deleteLetter(letter);
+    const { journal, isUndoing, isReplaceable, isReplaced } = letter;
+    const job = this.#add({ ...letter, dueAt: moment.time }, moment);
+    Object.assign(job, { journal, isUndoing, isReplaceable, isReplaced });
   }
 
   delete(queue: string, id: string, moment: Moment): "ok" | "not-found" {
@@ -513,8 +517,7 @@ export class NaiveJobs {
 
   cancel(queue: string, id: string, moment: Moment): "ok" | "not-found" {
     const dead = this.letters(queue).find((letter) => letter.id === id);
-    if (hasStarted(dead) || dead?.parent !== undefined)
-      this.redrive(queue, id, moment, { after: 0, until: Infinity });
+    if (dead && (hasStarted(dead) || dead.parent !== undefined)) this.#revive(dead, moment);
     const found = this.jobs.find(
       (job) => job.queue === queue && job.id === id && job.state !== "dead",
     );
@@ -745,7 +748,7 @@ export class NaiveJobs {
       reason: text,
       number: queue.deaths,
     } as const;
-    this.jobs.push({ ...job, ...letter, isFirst: false, isReplaceable: false });
+    this.jobs.push({ ...job, ...letter, isFirst: false });
     stopGroups(this, job.queue);
     showDeath(this, job, text);
   }

@@ -423,8 +423,8 @@ export class StoreModel {
   #redrive({ queue, id, after = 0, until }: StoreCommand<"redrive">, moment: Moment): StoreResult {
     const end = until ?? this.jobs.queues.find(({ name }) => name === queue)?.deaths ?? 0;
     const last = this.#endOfPart(queue, after, end, id);
-    const count = this.jobs.redrive(queue, id, moment, { after, until: last });
-    return { status: "redriven", count, after: last, until: end };
+    const result = this.jobs.redrive(queue, id, moment, { after, until: last });
+    return { status: "redriven", ...result, after: last, until: end };
   }
 
   #deleteDeadLetters(

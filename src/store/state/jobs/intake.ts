@@ -98,7 +98,9 @@ export class Intake {
     const id = this.#records.replaceable.get(keyOfJob(queue.name, job.key ?? ""));
     if (id === undefined) return undefined;
     const jobKey = keyOfJob(queue.name, id);
-    const older = this.#records.jobs.read(jobKey);
+    const older = this.#records.jobs.get(jobKey);
+    // The id can be that of a dead letter.
+    if (older === undefined) return undefined;
     if (older.attempt > 0 || hasStarted(older)) return undefined;
     // The new data must not overtake a job that was due before it.
     if (this.#context.backlog.isFollowed(older)) return undefined;
@@ -127,9 +129,7 @@ export class Intake {
     const { id, key = "", replace } = job;
     if (id > queue.highestId) queue.highestId = id;
     this.add(queue, keyOfJob(queue.name, id), newJob(job), dueTimeOf(job, moment).dueAt, moment);
-    if (replace !== true) return ADDED;
-    queue.usesReplace = true;
-    this.#records.replaceable.set(keyOfJob(queue.name, key), id);
+    if (replace) this.#records.replaceable.set(keyOfJob(queue.name, key), id);
     return ADDED;
   }
 

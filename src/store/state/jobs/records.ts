@@ -53,8 +53,6 @@ export interface Queue extends Mutable<Omit<QueueReport, Derived>>, Pace {
   /** The defaults for steps, if retries were configured. */
   stepRetries?: Retries | undefined;
   stoppedGroups?: number;
-  /** Whether a job was ever added with `replace`. Other queues need not look into `JobRecords.replaceable`. */
-  usesReplace?: boolean;
   /** The suspects that can start; see `suspects.ts`. */
   suspects?: Readonly<LinkedList>;
   hold?: Hold | undefined;
@@ -107,6 +105,7 @@ export interface JobContent {
   /** The topic whose message has added the job. */
   readonly topic: string | undefined;
   readonly parent?: ParentLink | undefined;
+  readonly replace?: boolean | undefined;
   /** See `traceRule`. A job without a context lacks the field, so that its record is no larger. */
   trace?: string | undefined;
 }
@@ -212,7 +211,17 @@ export function keyOfWorker({ lease, request }: WorkerId): string {
 export function contentOf(source: Omit<JobSource, "queue" | "id">): JobContent {
   const { data, key, priority = "normal", group, nonce, limits, topic, parent, trace } = source;
   const content = { data, key, priority, group, nonce, limits, topic, ...(parent && { parent }) };
+  if (source.replace) Object.assign(content, { replace: true });
   return trace === undefined ? content : Object.assign(content, { trace });
+}
+
+/** Returns whether a job or a dead letter was added with `replace`, and a later one with its key was, too. See `JobRecords.replaceable`. */
+export function isReplaced(
+  newest: Pick<ReadonlyMap<string, string>, "get">,
+  queue: string,
+  { id, key = "", replace }: Pick<Job, "id" | "key" | "replace">,
+): boolean {
+  return replace === true && newest.get(keyOfJob(queue, key)) !== id;
 }
 
 /** Returns a job that is not in any list yet. */
@@ -274,7 +283,7 @@ export class JobRecords {
   readonly workers: Drafts<Worker>;
   /** For each key that a job holds, the list of jobs that wait for this key. */
   readonly keys: Drafts<LinkedList>;
-  /** For each key, the id of the newest job that was added with `replace`, until this job ends. */
+  /** For each key, the id of the newest job that was added with `replace`, while it is a job or a dead letter. */
   readonly replaceable: StateTable<string>;
   /** The lanes of the groups that have jobs which can start. */
   readonly groups: Drafts<Lane & Links>;

@@ -56,7 +56,7 @@ are kept, and expired keys are skipped. If it fails or is interrupted, run it ag
               `Skipped ${counted(kept, "item")} that the cluster already has. --overwrite replaces keys and schedules, but no jobs.`,
             expired > 0 && `Skipped ${counted(expired, "expired key")}.`,
             deadLetters > 0 &&
-              `Left out ${counted(deadLetters, "dead letter")}. --redrive runs them again.`,
+              `Left out ${counted(deadLetters, "dead letter")}. --redrive runs them again, unless later jobs have replaced them.`,
             repeated > 0 &&
               `Skipped ${counted(repeated, "line")} that an earlier import of this file has handled. To repeat them, first run: quorate kv delete --prefix _import/`,
           ];

@@ -229,12 +229,15 @@ async function dead(client: Client, queue: string): Promise<Output> {
 }
 
 async function redrive(client: Client, queue: string, id: string | undefined): Promise<Output> {
-  const count = await client.queue(queue).redrive({ id });
-  const text = `The queue ${JSON.stringify(queue)} runs ${counted(count, "dead letter")} again.`;
-  const json = { redriven: count };
-  const isEmpty = count === 0;
-  if (id === undefined || count > 0) return { text, json, isEmpty };
-  return { problem: `there is no dead letter ${JSON.stringify(id)}`, json, isEmpty };
+  const json = await client.queue(queue).redrive({ id });
+  const text = `The queue ${JSON.stringify(queue)} runs ${counted(json.redriven, "dead letter")} again.`;
+  const skipped = json.replaced.map(
+    (each) => `a later job has replaced ${visible(JSON.stringify(each))}`,
+  );
+  const isEmpty = json.redriven + skipped.length === 0;
+  if (id === undefined || json.redriven > 0)
+    return { text: [text, ...skipped].join("\nSkipped: "), json, isEmpty };
+  return { problem: skipped[0] ?? `there is no dead letter ${JSON.stringify(id)}`, json, isEmpty };
 }
 
 async function remove(client: Client, queue: string, id: string): Promise<Output> {

@@ -293,7 +293,7 @@ describe("replace", () => {
     "store rule 54: a delayed change does not run after the last one if %s comes between them",
     async (_, comeBetween) => {
       const attempts = record((job) => attempts.length === 1 && job.deadLetter("no"));
-      await queue.enqueue("other", REPLACE);
+      await queue.enqueue("other", { key: REPLACE.key });
       await db.advance(100);
 
       await queue.enqueue("old", { ...REPLACE, delayMs: 5_000 });
@@ -304,6 +304,44 @@ describe("replace", () => {
       expect(dataOf(attempts)).toEqual(["other", "other", "new"]);
     },
   );
+
+  test.each([
+    ["is done", 0, ["v1", "v2"]],
+    ["is delayed", HOUR, ["v1"]],
+  ])(
+    "store rule 336: redrive skips and names a dead letter whose successor %s",
+    async (_, delayMs, runs) => {
+      const attempts = record((job) => job.data === "v1" && job.deadLetter("no"));
+      const { id } = await queue.enqueue("v1", REPLACE);
+      await db.advance(100);
+      await queue.enqueue("v2", { ...REPLACE, delayMs });
+      await db.advance(100);
+
+      for (const options of [{}, { id }])
+        expect(await queue.redrive(options)).toEqual({ redriven: 0, replaced: [id] });
+
+      await db.advance(100);
+      expect(dataOf(attempts)).toEqual(runs);
+      expect(await queue.get(id)).toMatchObject({ state: "dead" });
+    },
+  );
+
+  test("store rule 336: only the newest version is redriven, also if it came while the older one ran", async () => {
+    const attempts = record(async (job) => {
+      if (attempts.length === 1) await queue.enqueue("v2", REPLACE);
+      job.deadLetter("no");
+    });
+    const { id } = await queue.enqueue("v1", REPLACE);
+    await db.advance(100);
+
+    expect(await queue.redrive()).toEqual({ redriven: 1, replaced: [id] });
+    await db.advance(100);
+    await queue.delete(id);
+    expect(await queue.redrive()).toEqual({ redriven: 1, replaced: [] });
+
+    await db.advance(100);
+    expect(dataOf(attempts)).toEqual(["v1", "v2", "v2", "v2"]);
+  });
 
   test.each([{ replace: true }, { ...REPLACE, ...ID }])(
     "the options %o are refused",

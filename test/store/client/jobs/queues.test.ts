@@ -206,9 +206,9 @@ test("dead letters can be redriven and deleted, and a queue can be paused", asyn
   expect(await clock.settle(queue.delete("a"))).toBe(false);
   isFixed = true;
   await clock.settle(queue.pause());
-  expect(await clock.settle(queue.redrive({ id: "b" }))).toBe(1);
-  expect(await clock.settle(queue.redrive())).toBe(1);
-  expect(await clock.settle(queue.redrive())).toBe(0);
+  expect(await clock.settle(queue.redrive({ id: "b" }))).toMatchObject({ redriven: 1 });
+  expect(await clock.settle(queue.redrive())).toMatchObject({ redriven: 1 });
+  expect(await clock.settle(queue.redrive())).toMatchObject({ redriven: 0 });
   await clock.advance(1_000);
   expect(ran).toEqual(["a", "b", "c"]);
   await clock.settle(queue.resume());

@@ -29,7 +29,7 @@ test.each([
 ])("store rule 79: one command redrives at most %s", async (_, total, data, count) => {
   const store = await withDeadLetters(numbers(total), data);
   const first = await store.store.apply(REDRIVE);
-  expect(first).toEqual({ status: "redriven", count, after: count, until: total });
+  expect(first).toEqual({ status: "redriven", count, replaced: [], after: count, until: total });
   const second = await store.store.apply({ ...REDRIVE, after: count, until: total });
   expect(second).toMatchObject({ count: total - count, after: total });
   expect(await store.status()).toMatchObject({ dead: 0, waiting: total });
@@ -41,7 +41,7 @@ test("store rule 79: a job that dies again during a redrive is not redriven twic
   await store.store.apply({ ...REDRIVE, after: 0, until: 1 });
   await store.fail(worker, 1);
   const rest = await store.store.apply({ ...REDRIVE, after: 1, until: 2 });
-  expect(rest).toEqual({ status: "redriven", count: 1, after: 2, until: 2 });
+  expect(rest).toEqual({ status: "redriven", count: 1, replaced: [], after: 2, until: 2 });
   expect(await store.dead()).toMatchObject([{ id: "a" }]);
 });
 

@@ -293,11 +293,25 @@ test("dead letters are exported, and imported only as waiting jobs", async () =>
   expect(await store.db.queue("post").get("a")).toMatchObject({ state: "waiting", data: "hello" });
 });
 
-test("an import skips a dead letter that an unpublished build has marked as superseded", async () => {
+test("neither redrive nor an import runs a dead letter that a later job has replaced", async () => {
   const store = await startStore();
-  const letter = { type: "dead-letter", queue: "mail", id: "a", data: 1, isSuperseded: true };
-  const counts = await importFile(store.db, fileWith(store, [letter]), { redrive: true });
-  expect(counts).toMatchObject({ jobs: 0, deadLetters: 1 });
+  const [mail, stop] = [store.db.queue("mail"), new AbortController()];
+  const working = mail.work((job) => job.deadLetter("no"), { signal: stop.signal });
+  const ids = [];
+  for (const data of ["old", "new"]) {
+    const { id } = await mail.enqueue(data, { key: "ann", replace: true });
+    await expect(mail.result(id)).rejects.toThrow("no");
+    ids.push(id);
+  }
+  stop.abort();
+  await working;
+
+  const lines = (await linesOf(store)).map((line) => line.replace('"mail"', '"post"'));
+  await importFile(store.db, fileWith(store, lines), { redrive: true });
+  const { stdout } = await quorate("jobs", "redrive", "mail", ...store.at);
+
+  expect((await store.db.queue("post").list()).jobs).toMatchObject([{ data: "new" }]);
+  expect(stdout).toContain(`1 dead letter again.\nSkipped: a later job has replaced "${ids[0]}"`);
 });
 
 test("an import names a bad line, and changes nothing", async () => {

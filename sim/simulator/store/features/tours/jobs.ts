@@ -147,7 +147,7 @@ export const runningJobs: Tour = async ({ store, clock }, name, signal) => {
   );
   await failureOf("the result of a dead letter", queue.result("c"), "RAFT_JOB_FAILED");
   mayLive = true;
-  expect("the number of redriven jobs", await queue.redrive(), 3);
+  expect("the number of redriven jobs", (await queue.redrive()).redriven, 3);
   expect("a redriven job", await queue.result("e", options), { id: "e", data: "dies once" });
   await queue.enqueueMany(["f", "g"].map((id) => ({ id, data: "dies", key: "k" })));
   await failureOf("the result of a dead letter", queue.result("g", options), "RAFT_JOB_FAILED");

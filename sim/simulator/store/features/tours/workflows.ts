@@ -129,7 +129,7 @@ export const outage: Tour = async ({ store }, name, signal) => {
   const handler = workflow((_, flow) => flow.step("x", call).then(() => flow.step("y", call)));
   const queue = await start(store, name, signal, handler);
   await failureOf("the result of a workflow", queue.result("a", { signal }), "RAFT_JOB_FAILED");
-  expect("the number of redriven workflows", await queue.redrive(), 1);
+  expect("the number of redriven workflows", (await queue.redrive()).redriven, 1);
   await queue.result("a", { signal });
   expect("the calls of the steps", calls, ["a/x", "a/y", "a/y", "a/y", "a/y"]);
 };
