@@ -12,7 +12,7 @@ import { STORE_NAME } from "../../store/protocol/commands.ts";
 import { dataIn, textOf } from "../../store/protocol/plain-data.ts";
 import { fromStored, valueToJson } from "../../store/protocol/values.ts";
 import type { Letter } from "../../store/state/jobs/dead-letters.ts";
-import { isReplaced } from "../../store/state/jobs/records.ts";
+import { isReplaced, keyOfJob } from "../../store/state/jobs/records.ts";
 import type { Job, JobContent } from "../../store/state/jobs/records.ts";
 import type { Schedule } from "../../store/state/jobs/schedules.ts";
 import type { KeyExpiry } from "../../store/state/keys.ts";
@@ -29,6 +29,10 @@ export interface ExportOptions {
   readonly prefix?: string | undefined;
   /** Whether jobs, dead letters and schedules are exported. Default: `true` without a `prefix`, otherwise `false`. */
   readonly jobs?: boolean | undefined;
+  /** Whether started workflows are left out, with their children and the jobs that wait for their keys. By default, the export rejects. */
+  readonly skipWorkflows?: boolean | undefined;
+  /** Called with the name of each job that `skipWorkflows` leaves out, and the reason. */
+  readonly onSkipped?: ((text: string) => void) | undefined;
 }
 
 /** The description of a backup. */
@@ -58,11 +62,12 @@ export async function checkBackup(path: string): Promise<BackupSummary> {
 
 /**
  * Yields the export of a store's backup line by line, without line breaks, and returns the counts. Memory use does not depend on the number
- * of keys, but grows by a few hundred bytes per job. Rejects like `readBackup`, and with `RAFT_WRONG_CLUSTER`.
+ * of keys, but grows by a few hundred bytes per job. Rejects like `readBackup`, with `RAFT_WRONG_CLUSTER`, and before the first line
+ * with `RAFT_INVALID_COMMAND` if workflows have started.
  */
 export async function* exportBackup(
   path: string,
-  { prefix = "", jobs = prefix === "" }: ExportOptions = {},
+  { prefix = "", jobs = prefix === "", skipWorkflows, onSkipped }: ExportOptions = {},
 ): AsyncGenerator<string, ExportCounts> {
   const { stateMachine, clusterUid, index, createdAt, time, logBytes } = await readBackup(path);
   if (stateMachine !== STORE_NAME) {
@@ -78,8 +83,14 @@ export async function* exportBackup(
     tokenFloor,
     counts: sizes,
   }: Overview = await overviewOf(snapshot);
-  const counts = { keys: 0, jobs: 0, deadLetters: 0, schedules: 0, leasedKeys: 0, workflows: 0 };
-  const source = { snapshot, origin, counts };
+  const workflows = jobs ? await workflowsIn(snapshot) : [];
+  if (workflows[0] !== undefined && !skipWorkflows) {
+    const text = `an export cannot carry the steps and signals of started workflows. The store has ${workflows.length}, such as ${workflows[0].name}`;
+    const advice = "Let them end, use a backup, or leave them out with --skip-workflows";
+    throw rejection("RAFT_INVALID_COMMAND", `${text}. ${advice}`);
+  }
+  const counts = { keys: 0, jobs: 0, deadLetters: 0, schedules: 0, leasedKeys: 0 };
+  const source = { snapshot, origin, counts, skip: skipping(workflows, onSkipped) };
   const isExported = ([name]: [string, number]): boolean =>
     jobs || `${name}/`.startsWith(prefix) || prefix.startsWith(`${name}/`);
   const machines = Object.fromEntries([...versions].filter(isExported));
@@ -92,7 +103,7 @@ export async function* exportBackup(
     yield* deadLettersIn(source);
     yield* schedulesIn(source);
   }
-  const all = { ...counts, locks: sizes.get("locks") ?? 0 };
+  const all = { ...counts, workflows: workflows.length, locks: sizes.get("locks") ?? 0 };
   yield JSON.stringify({ type: "end", ...all });
   return all;
 }
@@ -101,7 +112,48 @@ interface Source {
   readonly snapshot: Snapshot;
   /** The wall time minus the cluster time. */
   readonly origin: number;
-  readonly counts: Record<Exclude<keyof ExportCounts, "locks">, number>;
+  readonly counts: Record<Exclude<keyof ExportCounts, "locks" | "workflows">, number>;
+  readonly skip: ReturnType<typeof skipping>;
+}
+
+/** A job or a dead letter that has steps or signals. */
+interface Workflow {
+  readonly name: string;
+  readonly journal: number;
+  readonly heldKey: string | undefined;
+}
+
+async function workflowsIn(snapshot: Snapshot): Promise<readonly Workflow[]> {
+  const all: Workflow[] = [];
+  for (const table of ["jobs", "dead-letters"])
+    for await (const [record, bytes] of recordsOf(snapshot, table)) {
+      const [queue, { id, journal, key = "", holdsKey }] = [queueIn(record), decoded<Job>(bytes)];
+      const heldKey = holdsKey ? keyOfJob(queue, key) : undefined;
+      if (journal) all.push({ name: nameOf(queue, id), journal: journal.id, heldKey });
+    }
+  return all;
+}
+
+/**
+ * Returns a function that gives the head of the line for a job that must not be imported. A parent that is added again starts its children
+ * again, and a job that waits for its key would overtake it.
+ */
+function skipping(workflows: readonly Workflow[], onSkipped: ExportOptions["onSkipped"]) {
+  const parents = new Map(workflows.map(({ journal, name }) => [journal, name]));
+  const holders = new Map(workflows.map(({ heldKey, name }) => [heldKey, name]));
+  return (queue: string, { id, journal, parent, key = "" }: Job | Letter, isBlocked = false) => {
+    const owner = parent && parents.get(parent.journal);
+    const holder = isBlocked && holders.get(keyOfJob(queue, key));
+    const own = journal ? "is a started workflow" : holder && `waits for the key of ${holder}`;
+    const reason = owner ? `is a child of ${owner}` : own;
+    if (!reason) return undefined;
+    onSkipped?.(`${nameOf(queue, id)}, which ${reason}`);
+    return { type: "skipped", queue, id, reason };
+  };
+}
+
+function nameOf(queue: string, id: string): string {
+  return `${JSON.stringify(id)} in ${JSON.stringify(queue)}`;
 }
 
 /** Reads the keys and their expiries side by side, because both tables have the same order. */
@@ -137,17 +189,20 @@ type Ranked = readonly [line: string, part: number, order: number];
 /** The sections into which exported jobs are sorted. An import adds them in this order, which restores the order of the jobs per key. */
 const [DUE, BLOCKED, LATER] = [0, 1, 2];
 
-async function* jobsIn({ snapshot, origin, counts }: Source): AsyncGenerator<Ranked> {
+async function* jobsIn({ snapshot, origin, counts, skip }: Source): AsyncGenerator<Ranked> {
   const places = await placesInLines(snapshot);
   for await (const [key, bytes] of recordsOf(snapshot, "jobs")) {
     const job = decoded<Job>(bytes);
-    if (job.journal !== undefined) counts.workflows += 1;
-    if (job.journal !== undefined || job.withdrawal !== undefined) continue;
+    if (job.journal === undefined && job.withdrawal !== undefined) continue;
     const { queue, id, state, holdsKey, time, order } = job;
     const isLater = state === "delayed" && !holdsKey;
     const at = isLater ? dateOf(job.at ?? origin + time) : undefined;
-    const [line, place] = [jobLine({ type: "job", queue, id, at }, job), places.get(key)];
-    counts.jobs += 1;
+    const skipped = skip(queue, job, state === "blocked");
+    const [line, place] = [
+      jobLine(skipped ?? { type: "job", queue, id, at }, job),
+      places.get(key),
+    ];
+    if (!skipped) counts.jobs += 1;
     yield place === undefined ? [line, isLater ? LATER : DUE, order] : [line, BLOCKED, place];
   }
 }
@@ -168,18 +223,19 @@ async function placesInLines(snapshot: Snapshot): Promise<ReadonlyMap<string, nu
   return places;
 }
 
-async function* deadLettersIn({ snapshot, counts }: Source): AsyncGenerator<string> {
+async function* deadLettersIn({ snapshot, counts, skip }: Source): AsyncGenerator<string> {
   const newest = new Map<string, string>();
   for await (const [key, id] of recordsOf(snapshot, "replaceable-jobs"))
     newest.set(key, decoded(id));
   for await (const [key, bytes] of recordsOf(snapshot, "dead-letters")) {
     const letter = decoded<Letter & JobContent>(bytes);
-    const { id, reason: error, attempt: attempts, journal } = letter;
-    counts[journal === undefined ? "deadLetters" : "workflows"] += 1;
-    const [queue] = splitAtQueue(key);
+    const { id, reason: error, attempt: attempts } = letter;
+    const queue = queueIn(key);
+    const skipped = skip(queue, letter);
+    if (!skipped) counts.deadLetters += 1;
     const isSuperseded = isReplaced(newest, queue, letter) || undefined;
-    if (journal === undefined)
-      yield jobLine({ type: "dead-letter", queue, id, error, attempts, isSuperseded }, letter);
+    const head = { type: "dead-letter", queue, id, error, attempts, isSuperseded };
+    yield jobLine(skipped ?? head, letter);
   }
 }
 
@@ -238,9 +294,8 @@ function lineOf(fields: object, name: string, text: string): string {
   return `${JSON.stringify(fields).slice(0, -1)},"${name}":${text}}`;
 }
 
-function splitAtQueue(key: string): readonly [queue: string, rest: string] {
-  const at = key.indexOf("\0");
-  return [key.slice(0, at), key.slice(at + 1)];
+function queueIn(key: string): string {
+  return key.slice(0, key.indexOf("\0"));
 }
 
 // oxlint-disable-next-line typescript/no-unnecessary-type-parameters -- The table decides the type.

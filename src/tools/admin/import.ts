@@ -91,6 +91,7 @@ export async function importFile(
   try {
     let [batch, bytes] = [[] as Item[], 0];
     for await (const line of linesIn(path)) {
+      if (line.type === "skipped") continue;
       const item = itemOf(line);
       const isFull = batch.length === MAX_BATCH_ITEMS || bytes > MAX_BATCH_BYTES;
       if (batch.length > 0 && (isFull || item?.kind !== batch[0]?.kind)) {
@@ -129,7 +130,7 @@ async function checkFile(path: string): Promise<{ header: Line["fields"]; lines:
       if (last?.type === "end") throw new TypeError("the export has ended before it");
       if (line === header) checkHeader(line);
       else if (line.type === "schedule") encodeCommand(scheduleCommand(...scheduleIn(line)));
-      else if (line.type !== "end" && itemOf(line) === undefined)
+      else if (line.type !== "end" && line.type !== "skipped" && itemOf(line) === undefined)
         throw new TypeError(
           `type must be key, job, dead-letter or schedule, not ${format(line.type)}`,
         );

@@ -13,20 +13,21 @@ export function exportData(command: Command): void {
   connecting(command)
     .description(
       `Writes all keys with their lifetimes, the waiting jobs, the dead letters and the schedules to the standard output, as JSON Lines.
-They show the store at one log index. Locks, keys of leases and workflows that have started are left out. The whole state passes through
+They show the store at one log index. Locks and keys of leases are left out. It refuses if workflows have started. The whole state passes through
 a file in TMPDIR, also with --prefix.`,
     )
     .addOption(timeoutOption(", for each part of the state"))
     .addOption(textOption("--prefix <TEXT>", "write only the keys that begin with TEXT"))
     .option("--jobs", "with --prefix: also write jobs, dead letters and schedules")
+    .option("--skip-workflows", "name and leave out started workflows, and the jobs that need them")
     .addOption(
       textOption(
         "--backup <FILE>",
         "read this backup, or - for the standard input, instead of a cluster",
       ),
     )
-    .action(({ backup, prefix, jobs, ...flags }) => {
-      const write = (path: string): Promise<void> => writeLines(path, { prefix, jobs });
+    .action(({ backup, prefix, jobs, skipWorkflows, ...flags }) => {
+      const write = (path: string) => writeLines(path, { prefix, jobs, skipWorkflows, onSkipped });
       if (backup !== undefined) return withBackup(backup, write);
       return withTemporaryFile(async (path) => {
         await saveState(flags, path);
@@ -64,6 +65,11 @@ are kept, and expired keys are skipped. If it fails or is interrupted, run it ag
         }),
       ),
     );
+}
+
+function onSkipped(text: string): void {
+  showProgress("");
+  printError(`Left out ${text}.`);
 }
 
 function onProgress(line: number, lines: number): void {

@@ -60,12 +60,12 @@ async function linesOf({ folder, at }: Store, prefix?: string): Promise<readonly
   const path = join(folder, "backup");
   expect(await quorate("backup", path, "--force", ...at)).toMatchObject({ code: 0 });
   const lines: string[] = [];
-  for await (const line of exportBackup(path, { prefix })) lines.push(line);
+  for await (const line of exportBackup(path, { prefix, skipWorkflows: true })) lines.push(line);
   return lines.slice(1, -1);
 }
 
 const lasting = async (store: Store): Promise<string[]> =>
-  (await linesOf(store)).filter((line) => !line.includes("expiresAt"));
+  (await linesOf(store)).filter((line) => !/expiresAt|"skipped"/.test(line));
 
 function fileWith({ folder }: Store, lines: readonly (object | string)[], header = {}): string {
   const all = [{ type: "header", format: 1, ...header }, ...lines, { type: "end" }];
@@ -115,9 +115,10 @@ test("keys, lifetimes, jobs and schedules go through a pipe into another cluster
   void orders.work(workflow((_, flow) => flow.receive("paid")));
   await expect.poll(() => orders.get("waits")).toMatchObject({ state: "delayed" });
 
-  const exported = await piped("", "export", ...from.at);
+  const exported = await piped("", "export", "--skip-workflows", ...from.at);
   expect(exported.stderr).toBe(
-    "Exported 7 keys, 4 jobs, 0 dead letters and 2 schedules.\nLeft out 1 key of leases, 1 lock and 1 started workflow.\n",
+    'Left out "waits" in "orders", which is a started workflow.\n' +
+      "Exported 7 keys, 4 jobs, 0 dead letters and 2 schedules.\nLeft out 1 key of leases, 1 lock and 1 started workflow.\n",
   );
   const imported = await piped(exported.stdout, "import", "-", ...to.at);
   expect(String(imported.stdout) + imported.stderr).toBe(
@@ -138,6 +139,36 @@ test("keys, lifetimes, jobs and schedules go through a pipe into another cluster
     { id: "a" },
     { id: "b" },
     { id: "later", at: at.toISOString(), priority: "high" },
+  ]);
+});
+
+test("store rule 337: an export refuses started workflows, or leaves out all that depends on them", async () => {
+  const [from, to] = [await startStore(), await startStore()];
+  const [runs, pay] = [from.db.queue("runs"), from.db.queue("pay")];
+  void from.db.queue("mail").work((job) => job.deadLetter("no"));
+  void runs.work(
+    workflow(async (_, flow) => {
+      await Promise.all(
+        ["pay", "mail"].map((queue) => flow.child(queue, queue, 1, { id: "child" })),
+      );
+    }),
+  );
+  for (const id of ["may", "june"]) await runs.enqueue(id, { id, key: "shop" });
+  await pay.enqueue(2, { id: "unrelated" });
+  await expect.poll(() => from.db.queue("mail").get("child")).toMatchObject({ state: "dead" });
+
+  await expect(exportOf(from)).rejects.toThrow(/"may" in "runs".*--skip-workflows/);
+  const lines = await linesOf(from);
+  const counts = await importFile(to.db, fileWith(to, lines), { redrive: true });
+
+  expect(counts.jobs).toBe(1);
+  expect((await to.db.queue("pay").list()).jobs).toMatchObject([{ id: "unrelated" }]);
+  expect(lines.toSorted().map((line): unknown => JSON.parse(line))).toMatchObject([
+    { type: "job" },
+    { queue: "mail", reason: 'is a child of "may" in "runs"' },
+    { queue: "pay", reason: 'is a child of "may" in "runs"' },
+    { data: "june", reason: 'waits for the key of "may" in "runs"' },
+    { data: "may", reason: "is a started workflow" },
   ]);
 });
 
