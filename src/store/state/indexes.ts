@@ -64,7 +64,7 @@ export interface Plan {
 }
 
 /** Takes the place of the entry of a row that has too long a string. */
-const TOO_LONG = "";
+export const TOO_LONG = "";
 
 /** Key of the only record with definitions. */
 const KEY = "all";

@@ -24,8 +24,10 @@ import { MAX_KEY_TTL_MS } from "../../store/protocol/keys.ts";
 import { defineMachine } from "../../store/protocol/machines.ts";
 import { enqueueOperation } from "../../store/protocol/new-jobs.ts";
 import type { JobOptions } from "../../store/protocol/new-jobs.ts";
+import { MAX_TRANSACTION_ITEMS } from "../../store/protocol/transactions.ts";
 import { keyFrom, toStored } from "../../store/protocol/values.ts";
 import type { PlainValue } from "../../store/protocol/values.ts";
+import { swapsIn } from "./import-conflicts.ts";
 import { badLine, dateOfField, EXPORT_FORMAT, hashOf, linesIn, OWN_KEYS } from "./lines.ts";
 import type { Line } from "./lines.ts";
 
@@ -64,7 +66,9 @@ interface Item {
 
 /**
  * Checks the whole file, and then imports it. Rejects with `RAFT_INVALID_COMMAND` and changes nothing if a line is invalid, if the file is
- * incomplete, or if it has a newer version of a machine than the cluster. Later failures reject like a write, and you can call `importFile`
+ * incomplete, if an index would refuse a row, or if the file has a newer version of a machine than the cluster.
+ *
+ * Later failures reject like a write, and you can call `importFile`
  * again to resume. The `outcome` is `"unknown"` if a part was imported. The export of another cluster also raises the fencing tokens, which
  * needs the operator role.
  */
@@ -77,7 +81,6 @@ export async function importFile(
   // This comes first, because it has a time limit if the cluster does not answer.
   const schedules = new Set((await db.listSchedules()).map(({ name }) => name));
   await checkVersions(db, Object(header["machines"]));
-  await raiseTokens(db, header);
   const counts = {
     keys: 0,
     jobs: 0,
@@ -88,6 +91,10 @@ export async function importFile(
     deadLetters: 0,
   };
   const job = { db, overwrite, counts, name: `_import/${await hashOf(path)}` };
+  const swaps = await swapsIn(db, keysToWrite(job, path), overwrite);
+  if (swaps.size > MAX_TRANSACTION_ITEMS) throw tooManySwaps();
+  await raiseTokens(db, header);
+  if (swaps.size > 0) await writeTogether(db, path, swaps);
   try {
     let [batch, bytes] = [[] as Item[], 0];
     for await (const line of linesIn(path)) {
@@ -116,7 +123,7 @@ export async function importFile(
       `${path} is a pipe, or has changed during the import`,
     );
   } catch (cause) {
-    if (counts.keys + counts.jobs + counts.schedules === 0) throw cause;
+    if (swaps.size + counts.keys + counts.jobs + counts.schedules === 0) throw cause;
     throw partialFailure("a part of the file was imported", cause);
   }
 }
@@ -228,13 +235,46 @@ interface Import {
   readonly name: string;
 }
 
+/** Returns the key with the number of the last line of this kind that was handled. */
+function progressKey({ name, overwrite }: Import, kind: Item["kind"]): string {
+  // A later import with `overwrite` replaces the keys that this one keeps, but adds no job again.
+  return `${name}/${kind === "keys" && overwrite ? "overwritten" : kind}`;
+}
+
+/** Yields the lines of the keys that are neither expired nor imported. */
+async function* keysToWrite(job: Import, path: string): AsyncGenerator<Line> {
+  const { value: done = 0 } = await job.db.get(progressKey(job, "keys"));
+  for await (const line of linesIn(path)) {
+    const end = dateOfField("expiresAt", line.fields["expiresAt"])?.getTime() ?? Infinity;
+    if (line.type === "key" && line.number > Number(done) && end > Date.now()) yield line;
+  }
+}
+
+/** Writes the lines with these numbers in one transaction. Their batches write them again, and count them. */
+async function writeTogether(db: Client, path: string, numbers: ReadonlySet<number>) {
+  const items: Item[] = [];
+  for await (const line of linesIn(path))
+    if (numbers.has(line.number)) items.push(itemOf(line) as Item);
+  try {
+    await db.transaction((tx) => items.map(({ add }) => add(tx)));
+  } catch (error) {
+    throw isRaftError(error, "RAFT_TOO_LARGE") ? tooManySwaps() : error;
+  }
+}
+
+function tooManySwaps(): RaftError {
+  const text = "the rows that have swapped unique values do not fit into one transaction";
+  const advice =
+    'Stop the writers, save the table with "quorate export --prefix", and empty it with "quorate kv delete --prefix". Then import this file, and after it the saved one without --overwrite';
+  return rejection("RAFT_TOO_LARGE", `${text}, so nothing was imported. ${advice}`);
+}
+
 /** Writes items of one kind. */
 async function write(job: Import, batch: readonly Item[]): Promise<void> {
-  const { db, overwrite, counts, name } = job;
+  const { db, overwrite, counts } = job;
   const { kind, number: last } = batch.at(-1) as Item;
   const replaces = kind === "keys" && overwrite;
-  // A later import with `overwrite` replaces the keys that this one keeps, but adds no job again.
-  const progress = `${name}/${replaces ? "overwritten" : kind}`;
+  const progress = progressKey(job, kind);
   try {
     const fates = await db.transaction(async (tx) => {
       const done = Number((await tx.get(progress)) ?? 0);
