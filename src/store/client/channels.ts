@@ -13,7 +13,7 @@ import {
 } from "../../raft/util/check-options.ts";
 import { randomHex } from "../../raft/util/random.ts";
 import { channelName } from "../protocol/broadcasts.ts";
-import { textOf, valueFromJson } from "../protocol/plain-data.ts";
+import { textOf, plainFrom } from "../protocol/plain-data.ts";
 import { orInvalid } from "../protocol/values.ts";
 import type { PlainValue } from "../protocol/values.ts";
 import type { Broadcaster } from "./broadcasts.ts";
@@ -237,9 +237,7 @@ async function* eventsOf<Data>(
 function eventsIn<Data>(lines: unknown): readonly ChannelEvent<Data>[] {
   if (typeof lines !== "string") return [GAP];
   try {
-    return lines
-      .split("\n")
-      .map((line) => ({ type: "message", data: valueFromJson(line) as Data }));
+    return lines.split("\n").map((line) => ({ type: "message", data: plainFrom(line) as Data }));
   } catch {
     // Another program has written these lines.
     return [GAP];

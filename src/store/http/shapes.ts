@@ -2,9 +2,9 @@
 
 import { isUtf8 } from "node:buffer";
 import type { Fields } from "../../raft/codec/rules.ts";
-import { messageOf, rejection } from "../../raft/errors.ts";
+import { rejection } from "../../raft/errors.ts";
 import type { RaftError } from "../../raft/errors.ts";
-import { dateFor, dateIn, textOf } from "../protocol/plain-data.ts";
+import { dateFor, dateIn, exactJson, textOf } from "../protocol/plain-data.ts";
 import { orInvalid } from "../protocol/values.ts";
 import type { PlainValue } from "../protocol/values.ts";
 import { format, isObject, oneOf } from "../../raft/util/check-options.ts";
@@ -31,22 +31,7 @@ export type ObjectOf<All> = Fields<{
 /** Parses a body. Throws `RAFT_INVALID_COMMAND` if it is not JSON, or if parsing would change it. */
 export function jsonIn(body: Buffer): unknown {
   if (!isUtf8(body)) throw invalid("the body must be JSON in UTF-8");
-  const source = body.toString();
-  let json: unknown;
-  try {
-    json = JSON.parse(source);
-  } catch (error) {
-    throw invalid(`the body must be JSON: ${messageOf(error)}`);
-  }
-  if (!/\d{16}/.test(source)) return json;
-  // Other languages have integers of 64 bits. An id must not become another one.
-  const withoutTexts = source.replaceAll(/\\./g, "").replaceAll(/"[^"]*"/g, "");
-  for (const [digits] of withoutTexts.matchAll(/(?<![.\d])\d{16,}(?![.\deE])/g)) {
-    const near = Number(digits);
-    if (String(near) === digits || (near < Infinity && BigInt(near) === BigInt(digits))) continue;
-    throw invalid(`the number ${digits} would be rounded: send it as a string`);
-  }
-  return json;
+  return orInvalid(() => exactJson(body.toString()), "the body must be JSON: ");
 }
 
 /** Returns the shape of a field that needs no conversion. */

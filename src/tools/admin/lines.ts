@@ -4,7 +4,7 @@ import { createHash } from "node:crypto";
 import { createReadStream } from "node:fs";
 import { messageOf, rejection, storageFailure } from "../../raft/errors.ts";
 import { format, isObject } from "../../raft/util/check-options.ts";
-import { dateIn, fieldsFromJson } from "../../store/protocol/plain-data.ts";
+import { dateIn, exactJson, plainFrom } from "../../store/protocol/plain-data.ts";
 import type { PlainValue } from "../../store/protocol/values.ts";
 
 export const EXPORT_FORMAT = 1;
@@ -78,7 +78,7 @@ function parsed(number: number, bytes: Buffer): readonly Line[] {
   try {
     const text = decoder.decode(bytes);
     if (text.trim() === "") return [];
-    const found: unknown = fieldsFromJson(text);
+    const found: unknown = plainFrom(text, exactJson, 0);
     if (!isObject(found)) throw new TypeError("it must be a JSON object");
     const { type, ...fields } = found as Line["fields"];
     return [{ number, bytes, type, fields }];

@@ -3,6 +3,7 @@
 import { runInNewContext } from "node:vm";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
+import { valueFromJson, valueToJson } from "../../../src/index.ts";
 import { fromStored, sameValue, toStored } from "../../../src/store/protocol/values.ts";
 import { testCluster } from "../../../src/store/testing/index.ts";
 import { failure, outcome, setUp } from "../support/client.ts";
@@ -164,4 +165,14 @@ test("a transaction reads and writes a table, and changing an object writes noth
     { key: "users/2", value: bob },
   ]);
   await client.close();
+});
+
+test("store rule 339: valueFromJson refuses an integer that it would round, but none that we write", () => {
+  expect(() => valueFromJson('{"id":1234567890123456789}')).toThrow("would be rounded");
+  expect(valueFromJson('"1234567890123456789"')).toBe("1234567890123456789");
+  fc.assert(
+    fc.property(fc.double({ min: 1e14, max: 1e23, noNaN: true }), (number) => {
+      expect(valueFromJson(valueToJson([number, -number]))).toEqual([number, -number]);
+    }),
+  );
 });

@@ -161,8 +161,8 @@ describe("invalid arguments", () => {
     ],
     [
       "an integer that would be rounded",
-      ["kv", "put", "k", "9007199254740993", "--json-value"],
-      "integers must not exceed 2^53 - 1: 9007199254740993 would be rounded to 9007199254740992",
+      ["kv", "put", "k", "[9007199254740993]", "--json-value"],
+      "the number 9007199254740993 would be rounded",
     ],
     ["a value that is not JSON", ["kv", "put", "k", "x", "--json-value"], 'must be JSON, got "x"'],
     ["a key that expires at once", ["kv", "put", "k", "v", "--ttl", "0"], "--ttl must be"],

@@ -244,11 +244,7 @@ function expectationFrom(options: WriteFlags): Expectation {
 }
 
 function valueFrom(text: string, options: WriteFlags): PlainValue {
-  if (options.jsonValue !== true) return text;
-  const value = dataFrom("with --json-value, the value", text);
-  if (typeof value === "number" && !/[.e]/i.test(text) && !Number.isSafeInteger(value))
-    throw new UsageError(`integers must not exceed 2^53 - 1: ${text} would be rounded to ${value}`);
-  return value;
+  return options.jsonValue === true ? dataFrom("with --json-value, the value", text) : text;
 }
 
 function consistencyOf(isLocal: boolean): { readonly consistency: "linearizable" | "local" } {

@@ -351,6 +351,8 @@ test("an import names a bad line, and changes nothing", async () => {
   for (const line of [
     "{",
     "[]",
+    '{"type":"key","key":"a","value":1234567890123456789}',
+    '{"type":"job","queue":"mail","data":{"ids":[-9007199254740993]}}',
     { type: "row" },
     { type: "header", format: 1 },
     { type: "key", key: "a" },
