@@ -823,7 +823,7 @@ describe("sessions", () => {
     cluster.down.delete("n1");
 
     expect(await failed).toMatchObject({ code: "RAFT_SESSION_EXPIRED", outcome: "unknown" });
-    expect((await failed).message).toContain("the write was executed");
+    expect((await failed).message).toContain("has either taken effect or been refused");
     expect((await outcome(clock, client.get("k"))).modifiedIndex).toBe(20);
   });
 
