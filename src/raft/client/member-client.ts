@@ -14,7 +14,7 @@ import type { RequestBody } from "../protocol/requests.ts";
 import { TARGET_FRAME_BYTES } from "../protocol/responses.ts";
 import { membersFrom, statusFrom } from "../protocol/status.ts";
 import type { RemoteStatus } from "../protocol/status.ts";
-import { identifier, listOf, throwIfInvalid } from "../util/check-options.ts";
+import { identifier, listOf, throwIfInvalid, withOptions } from "../util/check-options.ts";
 import { onAbort, pause, Scope } from "../util/scope.ts";
 import { Calls } from "./calls.ts";
 import { connectOnce } from "./member-connection.ts";
@@ -51,7 +51,7 @@ export class MemberClient implements AsyncDisposable {
   }
 
   private constructor(address: string, options: MemberClientOptions) {
-    const settings = clientSettingsOf({ ...options, endpoints: [address] }, {});
+    const settings = clientSettingsOf(withOptions(options, { endpoints: [address] }), {});
     const link = linkToMember(address, settings.link, (error) => {
       this.#attempt.abort(error);
       this.#attempt = new AbortController();

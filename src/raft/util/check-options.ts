@@ -51,12 +51,14 @@ export function validateOptions(
   rules: Rules,
   required: readonly string[] = [],
 ): readonly string[] {
-  if (!isObject(options)) {
+  if (!isOptions(options)) {
     const names = Object.keys(rules).join(", ");
     // A long text may be a secret, a token or a private key that was passed without its name.
     const given =
       typeof options === "string" && options.length >= 16 ? "a string" : format(options);
-    return [`${parent || "the options"} must be an object, not ${given}: the options are ${names}`];
+    return [
+      `${parent || "the options"} must be ${isObject(options) ? "a plain" : "an"} object, not ${given}: the options are ${names}`,
+    ];
   }
   const prefix = parent && `${parent}.`;
   const problems: string[] = [];
@@ -73,6 +75,17 @@ export function validateOptions(
     problems.push(...(rules[name]?.(prefix + name, value) ?? []));
   }
   return problems;
+}
+
+/** Returns whether a value can hold options. A date, a `Map` or a signal has no fields of its own, so it would pass as empty options. */
+function isOptions(value: unknown): value is Readonly<Record<string, unknown>> {
+  const kind = Object.prototype.toString.call(value);
+  return kind === "[object Object]" || kind === "[object Module]";
+}
+
+/** Adds to options that are checked later. Returns any other value unchanged, because a spread would hide it from that check. */
+export function withOptions<Given, More>(given: Given | undefined, more: More): Given & More {
+  return (given === undefined || isOptions(given) ? { ...given, ...more } : given) as Given & More;
 }
 
 /** Throws `RAFT_INVALID_OPTION` if there are problems. */

@@ -10,7 +10,7 @@ import type { MemberChange, MembersChanged } from "../../raft/interfaces/members
 import type { Verification } from "../../raft/interfaces/verification.ts";
 import type { RemoteStatus } from "../../raft/protocol/status.ts";
 import { messageOf, rejection } from "../../raft/errors.ts";
-import { format, hasMethods, throwIfInvalid } from "../../raft/util/check-options.ts";
+import { format, hasMethods, throwIfInvalid, withOptions } from "../../raft/util/check-options.ts";
 import type { Rules } from "../../raft/util/check-options.ts";
 import { escaping } from "../../raft/util/logging.ts";
 import { orReject } from "../../raft/util/promises.ts";
@@ -520,7 +520,7 @@ export class Client implements AsyncDisposable {
   /** Resolves with a view of a service's instances, which stays up to date like a `cache`. Rejects like a read. */
   async service(name: string, options?: CallOptions): Promise<Service> {
     const prefix = prefixOf(name);
-    const cache = await this.cache({ ...options, prefix });
+    const cache = await this.cache(withOptions(options, { prefix }));
     return new Service(cache, prefix, this.#calls.settings.random);
   }
 

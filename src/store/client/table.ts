@@ -5,7 +5,14 @@ import type { CallOptions, ReadOptions } from "../../raft/client/options.ts";
 import type { LogIndex } from "../../raft/core/types.ts";
 import { rejection } from "../../raft/errors.ts";
 import type { Logger } from "../../raft/interfaces/logger.ts";
-import { format, isObject, must, oneOf, throwIfInvalid } from "../../raft/util/check-options.ts";
+import {
+  format,
+  isObject,
+  must,
+  oneOf,
+  throwIfInvalid,
+  withOptions,
+} from "../../raft/util/check-options.ts";
 import { equalTo, rangesOf, rowFrom } from "../protocol/indexes.ts";
 import type { IndexTarget } from "../protocol/indexes.ts";
 import type { Expectation, Expiry } from "../protocol/keys.ts";
@@ -159,7 +166,8 @@ export class Table<Value, Input = Value> {
 
   /** Delivers the state of keys of the table, and then every change, like `Client.watch`. */
   watch(options: TableWatchOptions = {}): AsyncIterableIterator<WatchEvent<Value>> {
-    const all = options.key === undefined ? { ...options, prefix: options.prefix ?? "" } : options;
+    const all =
+      options.key === undefined ? withOptions(options, { prefix: options.prefix ?? "" }) : options;
     return watch(this.#calls, all, this.#prefix) as AsyncIterableIterator<WatchEvent<Value>>;
   }
 
@@ -167,7 +175,7 @@ export class Table<Value, Input = Value> {
   cache(
     options: CallOptions & { readonly prefix?: string | undefined } = {},
   ): Promise<Cache<Value>> {
-    const all = { ...options, prefix: options.prefix ?? "" };
+    const all = withOptions(options, { prefix: options.prefix ?? "" });
     return loadCache(this.#calls, this.#logger, all, this.#prefix);
   }
 }

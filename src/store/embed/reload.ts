@@ -8,6 +8,7 @@ import type { Logger } from "../../raft/interfaces/logger.ts";
 import type { Client } from "../client/client.ts";
 import type { OwnReads } from "../client/own-reads.ts";
 import type { Machine } from "../protocol/machines.ts";
+import { withOptions } from "../../raft/util/check-options.ts";
 import type { EmbedOptions, Settings } from "./options.ts";
 import type { Supervisor } from "./supervisor.ts";
 
@@ -145,7 +146,7 @@ class Reloader<Db extends Client> {
     this.#running.get(name)?.abort();
     this.#running.set(name, own);
     const signal = AbortSignal.any([own.signal, options?.signal ?? own.signal]);
-    return { ...options, signal } as Options;
+    return withOptions(options, { signal });
   }
 
   /**

@@ -23,6 +23,7 @@ import {
   integer,
   must,
   throwIfInvalid,
+  withOptions,
 } from "../../raft/util/check-options.ts";
 import type { Rules } from "../../raft/util/check-options.ts";
 import { withTimeAndRandom } from "./replaced-globals.ts";
@@ -240,7 +241,7 @@ class Instance extends Client implements TestInstance {
   override async grantLease(options: GrantLeaseOptions = {}): Promise<Lease> {
     const isValid =
       options.ttlMs === undefined || leaseTtlRule("ttlMs", options.ttlMs).length === 0;
-    return super.grantLease(isValid ? { ...options, ttlMs: MAX_LEASE_TTL_MS } : options);
+    return super.grantLease(isValid ? withOptions(options, { ttlMs: MAX_LEASE_TTL_MS }) : options);
   }
 
   async crash(): Promise<void> {
