@@ -204,9 +204,12 @@ export const abortSignal: Rule = hasMethods("addEventListener", "removeEventList
 
 /** Formats a value for an error message. */
 export function format(value: unknown): string {
-  return typeof value === "string"
-    ? JSON.stringify(value)
-    : inspect(value, { depth: 0, breakLength: Infinity });
+  if (typeof value === "string") return JSON.stringify(value);
+  const text = inspect(value, { depth: 0, breakLength: Infinity });
+  if (!isObject(value) || !(Symbol.for("nodejs.util.inspect.custom") in value)) return text;
+  // Such a class can print itself like a valid value. The tag comes first, because bundlers shorten the names of classes.
+  const name = String(Reflect.get(value, Symbol.toStringTag) ?? value.constructor?.name);
+  return text.includes(name) || ArrayBuffer.isView(value) ? text : `${name}(${text})`;
 }
 
 export function isObject(value: unknown): value is Readonly<Record<string, unknown>> {

@@ -1,5 +1,6 @@
 /** Tests of plain data as values, and of tables. */
 
+import { inspect } from "node:util";
 import { runInNewContext } from "node:vm";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
@@ -175,4 +176,16 @@ test("store rule 339: valueFromJson refuses an integer that it would round, but 
       expect(valueFromJson(valueToJson([number, -number]))).toEqual([number, -number]);
     }),
   );
+});
+
+test("the error for an object that prints itself like a number names its class", () => {
+  class Money {
+    [inspect.custom](): string {
+      return "19.99";
+    }
+  }
+  const tagged = Object.assign(new Money(), { [Symbol.toStringTag]: "Decimal" });
+
+  expect(() => toStored({ price: new Money() })).toThrow(/^value.price .*, not Money\(19.99\)$/);
+  expect(() => toStored([tagged])).toThrow("not Decimal(19.99)");
 });
