@@ -3,7 +3,7 @@
 import { isDate } from "node:util/types";
 import { Calls } from "../../raft/client/calls.ts";
 import { draw, seedFrom } from "../../raft/core/state.ts";
-import { rejection } from "../../raft/errors.ts";
+import { codeOf, rejection } from "../../raft/errors.ts";
 import { systemClock } from "../../raft/interfaces/clock.ts";
 import { storeCalls } from "../client/calls.ts";
 import type { StoreCalls } from "../client/calls.ts";
@@ -16,6 +16,7 @@ import { leaseTtlRule, MAX_LEASE_TTL_MS } from "../protocol/leases.ts";
 import type { MachineAnswer, MachineQuery } from "../protocol/queries.ts";
 import type { Machine } from "../protocol/machines.ts";
 import { runWithTimeLimit } from "../member/machines/time-limit.ts";
+import type { RunCommands } from "../member/machines/time-limit.ts";
 import type { StoreOptions } from "../member/kv-store.ts";
 import {
   anything,
@@ -83,6 +84,9 @@ export interface TestInstance extends Client {
 const HOUR_MS = 3_600_000;
 const MAX_ADVANCE_MS: number = 3653 * 24 * HOUR_MS;
 
+/** A command that has not ended in this real time fails even if it has hardly run. It probably waits for I/O. */
+const STUCK_MS = 5000;
+
 const rules: Rules<keyof TestClusterOptions> = {
   // The store checks these two.
   machines: anything,
@@ -127,14 +131,11 @@ class World {
   #isClosed = false;
 
   constructor({ machines, commandTimeoutMs, handlerWaitMs = 1000 }: TestClusterOptions) {
-    const now = (): number => this.loop.wallTime;
-    const random = seededRandom(2);
+    const runCommands = commandRunner(() => this.loop.wallTime);
     this.members = new TestMembers(this.loop, this.random, {
       machines,
       commandTimeoutMs,
-      // In this order, because an interruption skips the `finally` blocks inside of it.
-      runCommands: (run, timeoutMs) =>
-        withTimeAndRandom(now, random, () => runWithTimeLimit(run, timeoutMs)),
+      runCommands,
     });
     this.#handlerWaitMs = handlerWaitMs;
   }
@@ -329,6 +330,40 @@ function observed(calls: StoreCalls, world: World, leases: Set<number>): StoreCa
     },
   };
   return Object.setPrototypeOf(own, calls) as StoreCalls;
+}
+
+/**
+ * Runs commands with a limit on their processor time, so that a test does not depend on the load of the machine. `node:vm` only limits real
+ * time. So a command that it interrupts too early runs again, with twice the time and the same random numbers.
+ */
+function commandRunner(now: () => number): RunCommands {
+  const state = { random: seedFrom(2) };
+  const random = (): number => draw(state);
+  let factor = 1;
+  return (run, timeoutMs) => {
+    const [startCpuMs, realMs] = [cpuMs(), factor * timeoutMs];
+    let before = state.random;
+    const runAll = (): void => run(() => (before = state.random));
+    try {
+      // In this order, because an interruption skips the `finally` blocks inside of it.
+      withTimeAndRandom(now, random, () => runWithTimeLimit(runAll, realMs));
+      factor = 1;
+      return undefined;
+    } catch (error) {
+      state.random = before;
+      const isEarly = cpuMs() - startCpuMs < 0.9 * timeoutMs && realMs < STUCK_MS;
+      if (!isEarly || codeOf(error) !== "ERR_SCRIPT_EXECUTION_TIMEOUT") throw error;
+      factor *= 2;
+      return "excused";
+    }
+  };
+}
+
+/** Returns the processor time of this thread or, in versions of Node that cannot measure it, of the process. */
+function cpuMs(): number {
+  const own = process as { threadCpuUsage?: () => NodeJS.CpuUsage };
+  const { user, system } = own.threadCpuUsage?.() ?? process.cpuUsage();
+  return (user + system) / 1000;
 }
 
 function seededRandom(seed: number): () => number {

@@ -277,6 +277,24 @@ test("a command that loops forever is rejected, and Date and Math.random are res
   expect([Date, Math.random]).toStrictEqual(before);
 });
 
+test("store rule 341: a command that gets no processor time succeeds, with the same random numbers @slow", async () => {
+  const dice = defineMachine("dice", {
+    commands: {
+      roll(_, stallMs: number) {
+        const number = Math.random();
+        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, stallMs);
+        return number;
+      },
+    },
+  });
+  const rolls = async (stallMs: number) => {
+    await using db = await testCluster({ machines: [dice] });
+    return await Promise.all([0, stallMs, 0].map((ms) => db.use(dice).roll(ms)));
+  };
+
+  expect(await rolls(300)).toEqual(await rolls(0));
+});
+
 test("invalid options and times are refused", async () => {
   const invalid = { code: "RAFT_INVALID_OPTION" };
   await expect(testCluster({ now: new Date(NaN) })).rejects.toMatchObject(invalid);

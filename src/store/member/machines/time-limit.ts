@@ -9,8 +9,11 @@ import type { Clock } from "../../../raft/interfaces/clock.ts";
 import type { Logger } from "../../../raft/interfaces/logger.ts";
 import { isObject } from "../../../raft/util/check-options.ts";
 
-/** Calls `run`. After `timeoutMs`, it may interrupt `run` and throw an error with the code `ERR_SCRIPT_EXECUTION_TIMEOUT`. */
-export type RunCommands = (run: () => void, timeoutMs: number) => void;
+/**
+ * Calls `run`, which calls `onDone` after each task. After `timeoutMs`, it may interrupt `run` and throw an error with the code
+ * `ERR_SCRIPT_EXECUTION_TIMEOUT`. If it returns `"excused"` instead, the interruption does not count against the task.
+ */
+export type RunCommands = (run: (onDone?: () => void) => void, timeoutMs: number) => unknown;
 
 /** A command or a query. */
 export interface Task {
@@ -184,7 +187,7 @@ export class TimeLimit {
     const results: Result[] = [];
     let running: Each | undefined;
     let slow: Each | undefined;
-    const runAll = (): void => {
+    const runAll = (onDone?: () => void): void => {
       const end = clock.now() + TURN_MS;
       for (const task of tasks) {
         const startedAt = clock.now();
@@ -195,6 +198,7 @@ export class TimeLimit {
         const now = clock.now();
         if (now > this.#deadline) return;
         if (now > startedAt + SLOW_MS) slow = task;
+        onDone?.();
         results.push(result);
         running = undefined;
       }
@@ -202,7 +206,8 @@ export class TimeLimit {
     const turnStartedAt = clock.now();
     this.#turnCpuMs = cpuMs();
     try {
-      this.#runCommands(runAll, TURN_MS + this.#limitMs + GRACE_MS);
+      if (this.#runCommands(runAll, TURN_MS + this.#limitMs + GRACE_MS) === "excused")
+        running = undefined;
     } catch (error) {
       if (!isObject(error) || error["code"] !== "ERR_SCRIPT_EXECUTION_TIMEOUT") throw error;
     } finally {
