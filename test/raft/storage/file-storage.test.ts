@@ -3,25 +3,27 @@
 import { spawn, spawnSync } from "node:child_process";
 import { randomInt } from "node:crypto";
 import { once } from "node:events";
+import fs from "node:fs";
 import {
   mkdir,
   mkdtemp,
   open,
   readdir,
   readFile,
-  readlink,
   rm,
   stat,
   symlink,
   writeFile,
 } from "node:fs/promises";
 import type { FileHandle } from "node:fs/promises";
+import { syncBuiltinESMExports } from "node:module";
 import { tmpdir } from "node:os";
 import { join, relative } from "node:path";
 import { createInterface } from "node:readline";
 import { Readable } from "node:stream";
 import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import { Metrics } from "../../../src/store/metrics/index.ts";
+import { readBackup, writeBackup } from "../../../src/raft/storage/backup-file.ts";
 import { fileStorage } from "../../../src/raft/storage/file-storage.ts";
 import { encodeBlock } from "../../../src/raft/codec/blocks.ts";
 import { FileFolder } from "../../../src/raft/storage/log/file-folder.ts";
@@ -186,19 +188,35 @@ test("a write to a closed file rejects with RAFT_STORAGE_FAILED and its name", a
 });
 
 /** Returns a list to which the path of each file and folder is added when it is synced, until the test ends. */
-async function syncedPaths(): Promise<string[]> {
+function syncedPaths(): string[] {
   const paths: string[] = [];
-  const handle = await open(folder);
-  const prototype = Object.getPrototypeOf(handle) as FileHandle;
-  await handle.close();
-  const sync = Reflect.get(prototype, "sync");
-  prototype.sync = async function observed(this: FileHandle) {
-    paths.push(await readlink(`/proc/self/fd/${this.fd}`));
-    await sync.call(this);
-  };
-  onTestFinished(() => void (prototype.sync = sync));
+  const { fsync } = fs;
+  const spy = vi.spyOn(fs, "fsync").mockImplementation((fd, done) => {
+    paths.push(fs.readlinkSync(`/proc/self/fd/${fd}`));
+    fsync(fd, done);
+  });
+  syncBuiltinESMExports();
+  onTestFinished(() => {
+    spy.mockRestore();
+    syncBuiltinESMExports();
+  });
   return paths;
 }
+
+test("a log and a backup are written if file handles cannot sync, as under Yarn's Plug'n'Play", async () => {
+  const handle = await open(folder);
+  await handle.close();
+  for (const name of ["sync", "datasync"] as const) {
+    const spy = vi.spyOn(Object.getPrototypeOf(handle) as FileHandle, name);
+    spy.mockRejectedValue(new Error("Method not implemented."));
+    onTestFinished(() => spy.mockRestore());
+  }
+  const backup = await readBackup(join(import.meta.dirname, "../../formats/0.4.0/quorate.backup"));
+
+  await create(join(folder, "data")).open(identity);
+
+  expect(await writeBackup(join(folder, "backup"), backup)).toBeGreaterThan(0);
+});
 
 describe("names of files (only Linux: needs /proc)", () => {
   test("a sync after a rename includes the rename, even if another sync began before its end", async () => {
@@ -217,7 +235,7 @@ describe("names of files (only Linux: needs /proc)", () => {
 
   test("an open syncs the name of a data folder that another process has created", async () => {
     await mkdir(join(folder, "data"));
-    const paths = await syncedPaths();
+    const paths = syncedPaths();
     await create(join(folder, "data")).open(identity);
     expect(paths).toContain(folder);
   });
