@@ -191,7 +191,9 @@ function messaging(
 /** Starts a span, and returns its context. */
 function open(parent: Context, [name, given]: Description, linked = ROOT_CONTEXT): Context {
   const other = trace.getSpanContext(linked);
-  const options = { links: other ? [{ context: other }] : [], ...given };
+  // Without `root`, Sentry puts all spans that have no parent into one trace.
+  const root = trace.getSpan(parent) === undefined;
+  const options = { root, links: other ? [{ context: other }] : [], ...given };
   const span = safely(() => trace.getTracer("quorate", version()).startSpan(name, options, parent));
   return trace.setSpan(parent, span ?? trace.wrapSpanContext(otel.INVALID_SPAN_CONTEXT));
 }

@@ -649,3 +649,17 @@ describe("HTTP (http rule 18)", () => {
     expect(await contextAfter(1)).toEqual(valid);
   });
 });
+
+test("only a span without a parent asks for a new trace, which Sentry does not begin by itself", async () => {
+  const { db } = await start();
+  const tracers = Object.getPrototypeOf(otel.trace.getTracer("test")) as otel.Tracer;
+  const started = vi.spyOn(tracers, "startSpan");
+  onTestFinished(() => started.mockRestore());
+  await db.schedule("hourly", { everyMs: 3_600_000, queue: "q" });
+  void db.queue("q").work(() => db.get("k"));
+
+  await db.advance(3_600_000);
+
+  const roots = started.mock.calls.map(([name, options]) => `${name} ${options?.root}`);
+  expect(roots).toEqual(["process q true", "get false"]);
+});
