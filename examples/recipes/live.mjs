@@ -8,9 +8,9 @@ import { testCluster } from "quorate/testing";
 
 async function live(response, prefix, query) {
   const closed = new AbortController();
-  response
-    .writeHead(200, { "content-type": "text/event-stream" })
-    .on("close", () => closed.abort());
+  response.on("close", () => closed.abort());
+  response.writeHead(200, { "content-type": "text/event-stream", "x-accel-buffering": "no" });
+  response.flushHeaders();
   for await (const { type, changes } of db.watch({ prefix, state: false, signal: closed.signal })) {
     if (type === "changes" && changes.length === 0) continue;
     const hasRoom = response.write(`data: ${JSON.stringify((await query()) ?? null)}\n\n`);
@@ -22,7 +22,9 @@ const db = await testCluster();
 const heldSeats = async () =>
   (await db.table("holds").range({ prefix: "A" })).entries.map(({ key }) => key);
 const server = createServer((_, response) =>
-  live(response, "holds/A", heldSeats).catch(() => response.destroy()),
+  live(response, "holds/A", heldSeats)
+    .catch(console.error)
+    .finally(() => response.end()),
 );
 await once(server.listen(0, "127.0.0.1"), "listening");
 
