@@ -76,7 +76,8 @@ const HINTS: Readonly<Partial<Record<string, string>>> = {
   workflow:
     "each attempt runs the function from its start, so move effects, the clock, randomness and reads of changing data into `flow.step`, and wait with `flow.sleep`",
   determinism:
-    "a run must depend only on its seed; look for variables that outlive a run, such as a counter in a module (keep them in `model`), and for clocks, randomness or I/O",
+    "a run must depend only on its seed; look for variables that outlive a run, such as a counter in a module (keep them in `model`), and for clocks, randomness or I/O. " +
+    "Packages for ids have such variables, too: in this test, use `crypto.randomUUID()` instead, `v7({})` for `v7()` of uuid, or `customRandom(urlAlphabet, 21, (size) => randomBytes(size))` for `nanoid`",
   effect: "the workload must call `db`, or `propose` or `read` if there is a `machine`",
   L13: "look for a timer or I/O in the handler: simulated time has neither. A fake can also wait forever for a promise of a process that has died",
   S0: "a member stops if `apply`, `snapshot` or `restore` throws, or if `apply` does not return one result per command",

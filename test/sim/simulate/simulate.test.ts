@@ -551,6 +551,7 @@ describe("simulate refuses useless tests", () => {
       },
     });
     expect(property).toBe("determinism");
+    expect(message).toMatch(/hint: .* for `v7\(\)` of uuid, .* for `nanoid`/);
     expect(message).toMatch(
       /first here:\n {2}run 1: {2}at [\d.]+ ms, c\d calls propose "a"\n {2}run 2: /,
     );
