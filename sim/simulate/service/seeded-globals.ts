@@ -5,6 +5,7 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import crypto from "node:crypto";
 import { syncBuiltinESMExports } from "node:module";
+import { replaceClocks, uuidAt } from "../../../src/store/testing/replaced-globals.ts";
 import type { Rng } from "../../simulator/util/random.ts";
 import { runningNow } from "./awaits.ts";
 
@@ -42,23 +43,15 @@ export function seededMeanwhile<Value>(rng: Rng, call: () => Value): Value {
 
 function replaceGlobals(source: Source): () => void {
   const { Date: original } = globalThis;
-  // The scheduler replaces `Date.now`.
-  globalThis.Date = new Proxy(original, {
-    get(target, name): unknown {
-      if (name === "now") runningNow()?.onImpure?.("reads the clock");
-      return Reflect.get(target, name);
-    },
-    construct: (target, given, subclass): object =>
-      Reflect.construct(
-        target,
-        given.length === 0 ? [globalThis.Date.now()] : given,
-        subclass,
-      ) as object,
-    apply: (target) => new target(globalThis.Date.now()).toString(),
-  });
   const restores = [
+    replaceClocks(() => {
+      runningNow()?.onImpure?.("reads the clock");
+      // The scheduler replaces this function.
+      return original.now;
+    }),
     replace(source, Math, "random", (rng) => rng.fraction()),
     replace(source, crypto, "randomUUID", uuid),
+    replace(source, crypto, "randomUUIDv7", (rng) => uuidAt(globalThis.Date.now(), uuid(rng))),
     replace(source, crypto, "randomBytes", filled),
     replace(source, crypto, "randomFillSync", partlyFilled),
     replace(source, crypto, "randomInt", integer),
@@ -69,7 +62,6 @@ function replaceGlobals(source: Source): () => void {
   // Updates named imports.
   syncBuiltinESMExports();
   return () => {
-    globalThis.Date = original;
     for (const restore of restores) restore();
     syncBuiltinESMExports();
   };
@@ -77,6 +69,7 @@ function replaceGlobals(source: Source): () => void {
 
 /** The real function still runs, because it checks the arguments. */
 function replace(source: Source, owner: object, name: string, fake: Fake): () => void {
+  if (!(name in owner)) return () => undefined;
   const before = Reflect.getOwnPropertyDescriptor(owner, name);
   const real = Reflect.get(owner, name) as (...given: unknown[]) => unknown;
   const value = (...given: unknown[]): unknown => {

@@ -2,22 +2,81 @@
 
 /* oxlint-disable no-restricted-properties -- This file injects the randomness. */
 
-/** Calls `run`. Until it has ended, `Date.now()`, `new Date()` and `Date()` use `now`, and `Math.random` is `random`. */
+import crypto from "node:crypto";
+import { syncBuiltinESMExports } from "node:module";
+
+/** The parts of `Temporal` that we use. Node has it from version 26 on. */
+interface TemporalApi {
+  readonly Now: { timeZoneId(): string };
+  readonly Instant: {
+    fromEpochMilliseconds(ms: number): {
+      toZonedDateTimeISO(
+        zone: unknown,
+      ): Record<`toPlain${"Date" | "Time" | "DateTime"}`, () => unknown>;
+    };
+  };
+}
+
+/** The clock of the command that runs now. */
+let current: (() => number) | undefined;
+
+/** Calls `run`. Until it has ended, `Date` and `Temporal.Now` use `now`, and `Math.random` is `random`. */
 export function withTimeAndRandom(now: () => number, random: () => number, run: () => void): void {
-  const { Date: original } = globalThis;
   const { random: originalRandom } = Math;
+  const restore = replaceClocks(() => now);
+  [Math.random, current] = [random, now];
+  try {
+    run();
+  } finally {
+    restore();
+    [Math.random, current] = [originalRandom, undefined];
+  }
+}
+
+/** Makes `Date` and `Temporal.Now` read the function that `clock` returns. Returns the function that restores them. */
+export function replaceClocks(clock: () => () => number): () => void {
+  const { Date: original } = globalThis;
+  const now = (): number => clock()();
   // With a proxy, `instanceof` works for dates of both sides.
   globalThis.Date = new Proxy(original, {
-    get: (target, name): unknown => (name === "now" ? now : Reflect.get(target, name)),
+    get: (target, name): unknown => (name === "now" ? clock() : Reflect.get(target, name)),
     construct: (target, given, subclass): object =>
       Reflect.construct(target, given.length === 0 ? [now()] : given, subclass) as object,
     apply: (target) => new target(now()).toString(),
   });
-  Math.random = random;
-  try {
-    run();
-  } finally {
+  const { Temporal: temporal } = globalThis as { Temporal?: TemporalApi };
+  const restoreTemporal = temporal && replaceNow(temporal, now);
+  return () => {
     globalThis.Date = original;
-    Math.random = originalRandom;
-  }
+    restoreTemporal?.();
+  };
+}
+
+/** Gives `randomUUIDv7` the time of the running command. This is never undone, because updating named imports for each command is slow. */
+export function wrapUuids(): void {
+  const real = Reflect.get(crypto, "randomUUIDv7") as ((options: unknown) => string) | undefined;
+  if (real === undefined) return;
+  const own = (options: unknown) => (current ? uuidAt(current(), real(options)) : real(options));
+  Reflect.set(crypto, "randomUUIDv7", own);
+  syncBuiltinESMExports();
+}
+
+/** Returns a UUID of version 7 (RFC 9562, section 5.7) with the random bits of another UUID. */
+export function uuidAt(ms: number, other: string): string {
+  const time = Math.floor(ms).toString(16).padStart(12, "0");
+  return `${time.slice(0, 8)}-${time.slice(8)}-7${other.slice(15)}`;
+}
+
+function replaceNow({ Now, Instant }: TemporalApi, now: () => number): () => void {
+  const before = Object.getOwnPropertyDescriptors(Now);
+  const instant = () => Instant.fromEpochMilliseconds(Math.floor(now()));
+  const zoned = (zone: unknown = Now.timeZoneId()) => instant().toZonedDateTimeISO(zone);
+  Object.assign(Now, {
+    instant,
+    zonedDateTimeISO: zoned,
+    plainDateTimeISO: (zone?: unknown) => zoned(zone).toPlainDateTime(),
+    plainDateISO: (zone?: unknown) => zoned(zone).toPlainDate(),
+    plainTimeISO: (zone?: unknown) => zoned(zone).toPlainTime(),
+  });
+  return () => void Object.defineProperties(Now, before);
 }

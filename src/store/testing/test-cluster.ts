@@ -27,15 +27,15 @@ import {
   withOptions,
 } from "../../raft/util/check-options.ts";
 import type { Rules } from "../../raft/util/check-options.ts";
-import { withTimeAndRandom } from "./replaced-globals.ts";
+import { withTimeAndRandom, wrapUuids } from "./replaced-globals.ts";
 import { resolvesWithin, TestClock, TestLoop } from "./test-clock.ts";
 import { MEMBERS, TestMembers } from "./test-members.ts";
 
 /** Options for `testCluster`. */
 export interface TestClusterOptions extends Pick<StoreOptions, "commandTimeoutMs"> {
   /**
-   * The machines that the members run. While a command runs, `Date` shows the time of the cluster, and `Math.random` returns the same numbers in
-   * each run of the test.
+   * The machines that the members run. While a command runs, `Date`, `Temporal.Now` and `randomUUIDv7` have the time of the cluster, and
+   * `Math.random` returns the same numbers in each run of the test.
    */
   readonly machines?: readonly Machine[] | undefined;
   /** The date at which the cluster starts, for tests of schedules. Default: the current one. */
@@ -80,6 +80,9 @@ export interface TestInstance extends Client {
    */
   crash(): Promise<void>;
 }
+
+// Later, this could also copy the fake timers of a test into the named exports of `node:timers`.
+wrapUuids();
 
 const HOUR_MS = 3_600_000;
 const MAX_ADVANCE_MS: number = 3653 * 24 * HOUR_MS;
