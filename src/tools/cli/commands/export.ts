@@ -5,7 +5,7 @@ import { connect } from "../../../index.ts";
 import { exportBackup, importFile } from "../../admin/index.ts";
 import type { ExportCounts, ExportOptions } from "../../admin/index.ts";
 import { asClient, connecting, fileFrom, textOption, timeoutOption } from "../arguments.ts";
-import { saveState, withInput, withTemporaryFile } from "../backups.ts";
+import { saveState, withBackup, withInput, withTemporaryFile } from "../backups.ts";
 import { call } from "../call.ts";
 import { counted, printError, showProgress, writeAll } from "../terminal.ts";
 
@@ -13,21 +13,22 @@ export function exportData(command: Command): void {
   connecting(command)
     .description(
       `Writes all keys with their lifetimes, the waiting jobs, the dead letters and the schedules to the standard output, as JSON Lines.
-They show the store at one log index. Locks, keys of leases and workflows that have started are left out. The whole state passes through
+They show the store at one log index. Locks and keys of leases are left out. It refuses if workflows have started. The whole state passes through
 a file in TMPDIR, also with --prefix.`,
     )
     .addOption(timeoutOption(", for each part of the state"))
     .addOption(textOption("--prefix <TEXT>", "write only the keys that begin with TEXT"))
     .option("--jobs", "with --prefix: also write jobs, dead letters and schedules")
+    .option("--skip-workflows", "name and leave out started workflows, and the jobs that need them")
     .addOption(
       textOption(
         "--backup <FILE>",
         "read this backup, or - for the standard input, instead of a cluster",
       ),
     )
-    .action(({ backup, prefix, jobs, ...flags }) => {
-      const write = (path: string): Promise<void> => writeLines(path, { prefix, jobs });
-      if (backup !== undefined) return withInput(backup, write);
+    .action(({ backup, prefix, jobs, skipWorkflows, ...flags }) => {
+      const write = (path: string) => writeLines(path, { prefix, jobs, skipWorkflows, onSkipped });
+      if (backup !== undefined) return withBackup(backup, write);
       return withTemporaryFile(async (path) => {
         await saveState(flags, path);
         await write(path);
@@ -56,7 +57,7 @@ are kept, and expired keys are skipped. If it fails or is interrupted, run it ag
               `Skipped ${counted(kept, "item")} that the cluster already has. --overwrite replaces keys and schedules, but no jobs.`,
             expired > 0 && `Skipped ${counted(expired, "expired key")}.`,
             deadLetters > 0 &&
-              `Left out ${counted(deadLetters, "dead letter")}. --redrive runs them again.`,
+              `Left out ${counted(deadLetters, "dead letter")}. --redrive runs them again, unless later jobs have replaced them.`,
             repeated > 0 &&
               `Skipped ${counted(repeated, "line")} that an earlier import of this file has handled. To repeat them, first run: quorate kv delete --prefix _import/`,
           ];
@@ -64,6 +65,11 @@ are kept, and expired keys are skipped. If it fails or is interrupted, run it ag
         }),
       ),
     );
+}
+
+function onSkipped(text: string): void {
+  showProgress("");
+  printError(`Left out ${text}.`);
 }
 
 function onProgress(line: number, lines: number): void {

@@ -2,7 +2,7 @@
 
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdirSync, readdirSync, readFileSync, statSync, utimesSync, writeFileSync } from "node:fs";
+import { readdirSync, readFileSync, statSync, utimesSync, writeFileSync } from "node:fs";
 import { createConnection, createServer } from "node:net";
 import { join } from "node:path";
 import { pipeline } from "node:stream";
@@ -60,12 +60,12 @@ async function linesOf({ folder, at }: Store, prefix?: string): Promise<readonly
   const path = join(folder, "backup");
   expect(await quorate("backup", path, "--force", ...at)).toMatchObject({ code: 0 });
   const lines: string[] = [];
-  for await (const line of exportBackup(path, { prefix })) lines.push(line);
+  for await (const line of exportBackup(path, { prefix, skipWorkflows: true })) lines.push(line);
   return lines.slice(1, -1);
 }
 
 const lasting = async (store: Store): Promise<string[]> =>
-  (await linesOf(store)).filter((line) => !line.includes("expiresAt"));
+  (await linesOf(store)).filter((line) => !/expiresAt|"skipped"/.test(line));
 
 function fileWith({ folder }: Store, lines: readonly (object | string)[], header = {}): string {
   const all = [{ type: "header", format: 1, ...header }, ...lines, { type: "end" }];
@@ -115,9 +115,10 @@ test("keys, lifetimes, jobs and schedules go through a pipe into another cluster
   void orders.work(workflow((_, flow) => flow.receive("paid")));
   await expect.poll(() => orders.get("waits")).toMatchObject({ state: "delayed" });
 
-  const exported = await piped("", "export", ...from.at);
+  const exported = await piped("", "export", "--skip-workflows", ...from.at);
   expect(exported.stderr).toBe(
-    "Exported 7 keys, 4 jobs, 0 dead letters and 2 schedules.\nLeft out 1 key of leases, 1 lock and 1 started workflow.\n",
+    'Left out "waits" in "orders", which is a started workflow.\n' +
+      "Exported 7 keys, 4 jobs, 0 dead letters and 2 schedules.\nLeft out 1 key of leases, 1 lock and 1 started workflow.\n",
   );
   const imported = await piped(exported.stdout, "import", "-", ...to.at);
   expect(String(imported.stdout) + imported.stderr).toBe(
@@ -138,6 +139,36 @@ test("keys, lifetimes, jobs and schedules go through a pipe into another cluster
     { id: "a" },
     { id: "b" },
     { id: "later", at: at.toISOString(), priority: "high" },
+  ]);
+});
+
+test("store rule 337: an export refuses started workflows, or leaves out all that depends on them", async () => {
+  const [from, to] = [await startStore(), await startStore()];
+  const [runs, pay] = [from.db.queue("runs"), from.db.queue("pay")];
+  void from.db.queue("mail").work((job) => job.deadLetter("no"));
+  void runs.work(
+    workflow(async (_, flow) => {
+      await Promise.all(
+        ["pay", "mail"].map((queue) => flow.child(queue, queue, 1, { id: "child" })),
+      );
+    }),
+  );
+  for (const id of ["may", "june"]) await runs.enqueue(id, { id, key: "shop" });
+  await pay.enqueue(2, { id: "unrelated" });
+  await expect.poll(() => from.db.queue("mail").get("child")).toMatchObject({ state: "dead" });
+
+  await expect(exportOf(from)).rejects.toThrow(/"may" in "runs".*--skip-workflows/);
+  const lines = await linesOf(from);
+  const counts = await importFile(to.db, fileWith(to, lines), { redrive: true });
+
+  expect(counts.jobs).toBe(1);
+  expect((await to.db.queue("pay").list()).jobs).toMatchObject([{ id: "unrelated" }]);
+  expect(lines.toSorted().map((line): unknown => JSON.parse(line))).toMatchObject([
+    { type: "job" },
+    { queue: "mail", reason: 'is a child of "may" in "runs"' },
+    { queue: "pay", reason: 'is a child of "may" in "runs"' },
+    { data: "june", reason: 'waits for the key of "may" in "runs"' },
+    { data: "may", reason: "is a started workflow" },
   ]);
 });
 
@@ -293,11 +324,25 @@ test("dead letters are exported, and imported only as waiting jobs", async () =>
   expect(await store.db.queue("post").get("a")).toMatchObject({ state: "waiting", data: "hello" });
 });
 
-test("an import skips a dead letter that an unpublished build has marked as superseded", async () => {
+test("neither redrive nor an import runs a dead letter that a later job has replaced", async () => {
   const store = await startStore();
-  const letter = { type: "dead-letter", queue: "mail", id: "a", data: 1, isSuperseded: true };
-  const counts = await importFile(store.db, fileWith(store, [letter]), { redrive: true });
-  expect(counts).toMatchObject({ jobs: 0, deadLetters: 1 });
+  const [mail, stop] = [store.db.queue("mail"), new AbortController()];
+  const working = mail.work((job) => job.deadLetter("no"), { signal: stop.signal });
+  const ids = [];
+  for (const data of ["old", "new"]) {
+    const { id } = await mail.enqueue(data, { key: "ann", replace: true });
+    await expect(mail.result(id)).rejects.toThrow("no");
+    ids.push(id);
+  }
+  stop.abort();
+  await working;
+
+  const lines = (await linesOf(store)).map((line) => line.replace('"mail"', '"post"'));
+  await importFile(store.db, fileWith(store, lines), { redrive: true });
+  const { stdout } = await quorate("jobs", "redrive", "mail", ...store.at);
+
+  expect((await store.db.queue("post").list()).jobs).toMatchObject([{ data: "new" }]);
+  expect(stdout).toContain(`1 dead letter again.\nSkipped: a later job has replaced "${ids[0]}"`);
 });
 
 test("an import names a bad line, and changes nothing", async () => {
@@ -306,6 +351,8 @@ test("an import names a bad line, and changes nothing", async () => {
   for (const line of [
     "{",
     "[]",
+    '{"type":"key","key":"a","value":1234567890123456789}',
+    '{"type":"job","queue":"mail","data":{"ids":[-9007199254740993]}}',
     { type: "row" },
     { type: "header", format: 1 },
     { type: "key", key: "a" },
@@ -342,17 +389,17 @@ test("a backup goes through pipes, and can be checked @slow", async () => {
   const [folder, port] = [await temporaryFolder(), await freePorts()];
   const path = join(folder, "backup");
   writeFileSync(path, backup);
-  expect((await quorate("restore", "--check", path)).stdout).toMatch(
+  expect((await quorate("backup", "--check", path)).stdout).toMatch(
     /intact\.\nIt has 1 key, 0 jobs/,
   );
   writeFileSync(path, backup.subarray(0, -1));
-  expect(await quorate("restore", "--check", path)).toMatchObject({ code: 1, stdout: "" });
-  expect((await piped("", "restore", "--check", "-")).stderr).toContain(
+  expect(await quorate("backup", "--check", path)).toMatchObject({ code: 1, stdout: "" });
+  expect((await piped("", "backup", "--check", "-")).stderr).toContain(
     "the backup (0 bytes from the standard input) is incomplete",
   );
 
   const member = ["--id", "n1", "--address", `127.0.0.1:${port}`, "--data", join(folder, "n1")];
-  expect(await piped(backup, "restore", "-", ...member)).toMatchObject({ code: 0 });
+  expect(await piped(backup, "found", "--backup", "-", ...member)).toMatchObject({ code: 0 });
   const restored = await startStore(folder, port);
   expect((await restored.db.get("greeting")).value).toBe("hello");
 });
@@ -410,30 +457,6 @@ test("--keep counts and deletes only intact and killed backups of the same clust
     `Deleted ${join(folder, oldest)}.`,
     expect.stringContaining("Left 5 foreign files"),
   ]);
-});
-
-test("restore refuses to move or delete foreign files in subfolders that have its names", async () => {
-  const path = join(await temporaryFolder(), "backup");
-  writeFileSync(path, await backupOf(await startStore()));
-  for (const name of ["recovery", "recovery-incomplete", "before-recovery"]) {
-    const data = await temporaryFolder();
-    mkdirSync(join(data, name));
-    writeFileSync(join(data, name, "notes"), "");
-
-    const { stderr } = await quorate(
-      "restore",
-      path,
-      "--id",
-      "n1",
-      "--address",
-      "127.0.0.1:1",
-      "--data",
-      data,
-    );
-
-    expect(stderr).toContain("has not written notes");
-    expect(readdirSync(join(data, name))).toEqual(["notes"]);
-  }
 });
 
 async function tokenIn({ db }: Store): Promise<number> {
