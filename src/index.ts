@@ -158,4 +158,4 @@ export type VersionedValue<Value = PlainValue> = results.VersionedValue<Value>;
 export type KeyEntry<Value = PlainValue> = results.KeyEntry<Value>;
 /** A change of a key. */
 export type KeyChange<Value = PlainValue> = changes.KeyChange<Value>;
-export type { ReleaseInfo } from "./store/protocol/releases.ts";
+export type { MigrationInfo, ReleaseInfo } from "./store/protocol/releases.ts";

@@ -205,7 +205,9 @@ const rules: Rules<keyof CustomOptions> = {
   seed: integer(0),
   members: integer(1, 7),
   profile: oneOf(
-    ...PROFILES.filter((name) => !["raft", "platform", "stopwatch", "indexes"].includes(name)),
+    ...PROFILES.filter(
+      (name) => !["raft", "platform", "stopwatch", "indexes", "migrations"].includes(name),
+    ),
   ),
   durationMs: integer(100, 3_600_000),
   callsPerSecond: integer(1, 1000),

@@ -16,11 +16,7 @@ const OUTPUTS: Readonly<Record<string, readonly string[]>> = {
     "with a forged cursor: 47",
     "with an empty cursor: 47",
   ],
-  migration: [
-    "old values with one new member: 250",
-    "old values after the deployment: 0",
-    "{ cents: 700 }",
-  ],
+  migration: ["{ cents: 700, plan: 'free' }", "to-cents done 1"],
   "schema-change": ["{ cents: 100, currency: 'EUR' }", "{ cents: 50, currency: 'NOK' }"],
   "delete-user": ["the user does not exist", "shop/orders/70/1", "shop/users/70"],
   live: ["data: []", 'data: ["A1"]', 'data: ["A1","A2"]'],

@@ -67,6 +67,7 @@ const CALLS: readonly MachineQuery[] = [
   { type: "call", machine: "seats", name: "owner", arguments: ["A1"] },
   { type: "call", machine: "seats", name: "price", arguments: [] },
   { type: "releases", waitFor: "" },
+  { type: "migrations" },
   { type: "broadcasts", channel: "news", after: { stream: "past", offset: 1 } },
 ];
 

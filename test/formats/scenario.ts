@@ -47,6 +47,7 @@ export async function fillStore(client: Client, propose: Propose): Promise<Recor
   await sendRareCommands(propose);
   await failJobs(client, propose);
   await buildIndexes(client, propose);
+  await migrateRows(client, propose);
   await exhaustRate(client, propose);
   await propose({ type: "steer-release", action: "accept", id: release });
   await client.use(seats).reserve("A2", "bob");
@@ -64,6 +65,31 @@ export async function fillStore(client: Client, propose: Propose): Promise<Recor
 async function fireSchedule(client: Client): Promise<void> {
   await client.schedule("rarely", { everyMs: 1000, queue: "reports", data: 7 });
   while ((await client.listSchedules())[0]?.last === undefined) await delay(10);
+}
+
+/** Leaves a pass unfinished, in a table that the members' code lacks. */
+async function migrateRows(client: Client, propose: Propose): Promise<void> {
+  const [prefix, name] = ["bank/accounts/", "cents"];
+  const rowOf = async (key: string) => ({
+    key: prefix + key,
+    index: (await client.put(prefix + key, 1)).index,
+  });
+  const rows = [
+    { ...(await rowOf("a")), value: 100 },
+    { ...(await rowOf("b")), problem: "fails" },
+  ];
+  const migrating = { ...releaseOf([seats]), tables: [{ prefix, migrations: [name] }] };
+  await propose({ type: "begin-release", release: migrating, indexes: [], after: release });
+  await propose({
+    type: "migrate-rows",
+    prefix,
+    name,
+    term: 1,
+    start: prefix,
+    rows,
+    next: `${prefix}c`,
+  });
+  await propose({ type: "put", key: `${prefix}d`, value: 200, migration: name });
 }
 
 async function writeKeys(client: Client): Promise<void> {

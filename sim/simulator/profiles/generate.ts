@@ -17,6 +17,7 @@ import { withFeatures } from "../store/features/plans.ts";
 import { rushes } from "../store/features/rushes.ts";
 import { Rng } from "../util/random.ts";
 import { crowds } from "../store/features/crowds.ts";
+import { migrations } from "../store/features/migrations.ts";
 
 export function generate(seed: number, options: GenerateOptions = {}): Schedule {
   const { profile = "default" } = options;
@@ -25,7 +26,7 @@ export function generate(seed: number, options: GenerateOptions = {}): Schedule 
   const isFree = (options.nodes ?? options.operationsPerSecond ?? options.mayDeploy) === undefined;
   const isDrawn = profile === "default" && isFree && new Rng(seed, "generate kind").chance(80_000);
   if (profile === "stopwatch" || isDrawn) return generateDrills(seed, profile, options);
-  const faults = profile === "indexes" ? "default" : profile;
+  const faults = profile === "indexes" || profile === "migrations" ? "default" : profile;
   const schedule = generateWith(seed, faults, options, withBasicFeatures);
   if (profile === "calm") return schedule;
   const features = options.mayDeploy === false ? [hostile] : FURTHER_FEATURES;
@@ -33,7 +34,9 @@ export function generate(seed: number, options: GenerateOptions = {}): Schedule 
   const varied = withServices(withStaging(withUpgrade(planned)));
   if (options.mayDeploy === false) return varied;
   const limited = withSmallLimits(withQuotas(withVersions(varied)));
-  const full = withOtherOptions(withFeatures({ ...limited, profile }, [crowds, indexes, rushes]));
+  const full = withOtherOptions(
+    withFeatures({ ...limited, profile }, [crowds, indexes, rushes, migrations]),
+  );
   return faults === "default" ? withUpkeep(full) : full;
 }
 

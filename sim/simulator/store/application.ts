@@ -20,6 +20,7 @@ import { steadyClocksOf } from "./checks/wall-clocks.ts";
 import { checkWakeUps } from "./checks/wake-ups.ts";
 import { StoreWorkload } from "./clients/workload.ts";
 import { FEATURES } from "./features/features.ts";
+import { mintFor } from "./features/migrations.ts";
 
 export const kvApplication: Application<KeyOperation> = {
   member: ({ schedule, scheduler, slot, clock, store, report }) => {
@@ -38,6 +39,8 @@ export const kvApplication: Application<KeyOperation> = {
     const others = new Set(FEATURES.flatMap((feature) => feature.machines ?? []));
     const hotel = hotelFor(schedule, clock, scheduler.nowUs);
     if (hotel !== undefined) others.add(hotel);
+    const mint = mintFor(schedule, clock, scheduler.nowUs);
+    if (mint !== undefined) others.add(mint);
     const takeEntries = recordEntries(tables);
     const options = { clock, tables, machines: [...machines, ...others], runCommands };
     const member = storeOfBuild(

@@ -5,7 +5,7 @@ import { callRules } from "../../raft/client/calls.ts";
 import type { Calls } from "../../raft/client/calls.ts";
 import type { CallOptions } from "../../raft/client/options.ts";
 import type { LogIndex } from "../../raft/core/types.ts";
-import { messageOf, rejection } from "../../raft/errors.ts";
+import { isRaftError, messageOf, rejection } from "../../raft/errors.ts";
 import type { Logger } from "../../raft/interfaces/logger.ts";
 import {
   checkOptions,
@@ -56,6 +56,8 @@ export async function loadCache<Value>(
  *
  * While the cluster is unavailable or cannot be reached, the cache keeps the last values that it has received. Then it continues by
  * itself. If the cluster was replaced or rolled back, the cache loads all keys again.
+ *
+ * While its table has a row that this code cannot migrate, each read throws `RAFT_OTHER_RELEASE`, because the values would stay stale.
  */
 export class Cache<Value = PlainValue> implements ReadonlyMap<string, Value>, Disposable {
   readonly #calls: Calls;
@@ -63,6 +65,8 @@ export class Cache<Value = PlainValue> implements ReadonlyMap<string, Value>, Di
   readonly #ending = new AbortController();
   readonly #values = new Map<string, Value>();
   #position: Position;
+  /** The error of a row that this code cannot migrate. */
+  #failure: Error | undefined;
 
   /**
    * Use `Client.cache` instead.
@@ -127,19 +131,24 @@ export class Cache<Value = PlainValue> implements ReadonlyMap<string, Value>, Di
     this.close();
   }
 
+  get #readable(): ReadonlyMap<string, Value> {
+    if (this.#failure !== undefined) throw this.#failure;
+    return this.#values;
+  }
+
   /** Number of keys in the cache. */
   get size(): number {
-    return this.#values.size;
+    return this.#readable.size;
   }
 
   /** Returns the value of a key from memory, or `undefined`. To see a recent write, await `reached` first. */
   get(key: string): Value | undefined {
-    return forReader(this.#values.get(key));
+    return forReader(this.#readable.get(key));
   }
 
   /** Returns whether the cache contains a key. */
   has(key: string): boolean {
-    return this.#values.has(key);
+    return this.#readable.has(key);
   }
 
   /** Calls `callback` for each key, in the order of `entries`. */
@@ -149,17 +158,17 @@ export class Cache<Value = PlainValue> implements ReadonlyMap<string, Value>, Di
 
   /** Iterates over the keys, in the order of `entries`. */
   keys(): MapIterator<string> {
-    return this.#values.keys();
+    return this.#readable.keys();
   }
 
   /** Iterates over the values, in the order of `entries`. */
   *values(): MapIterator<Value> {
-    for (const value of this.#values.values()) yield forReader(value);
+    for (const value of this.#readable.values()) yield forReader(value);
   }
 
   /** Iterates over the pairs of key and value, which are not sorted. If the loop awaits something, the cache can change meanwhile. */
   *entries(): MapIterator<[string, Value]> {
-    for (const [key, value] of this.#values) yield [key, forReader(value)];
+    for (const [key, value] of this.#readable) yield [key, forReader(value)];
   }
 
   /** Iterates like `entries`. */
@@ -173,11 +182,15 @@ export class Cache<Value = PlainValue> implements ReadonlyMap<string, Value>, Di
     let hasWarned = false;
     while (!signal.aborted && !this.#calls.closing.aborted) {
       try {
-        this.#apply(await this.#reader.next(this.#position, true, { signal }));
+        // The changes would still contain the failed row after its correction.
+        if (this.#failure !== undefined) this.#apply(await this.#reader.state({ signal }));
+        else this.#apply(await this.#reader.next(this.#position, true, { signal }));
+        this.#failure = undefined;
         hasWarned = false;
       } catch (error) {
+        if (isRaftError(error, "RAFT_OTHER_RELEASE")) this.#failure = error;
         // All members have refused this client, their answers are invalid, or the keys change too fast to be loaded now.
-        if (!hasWarned && !signal.aborted) warn(messageOf(error));
+        if (!hasWarned && !this.#failure && !signal.aborted) warn(messageOf(error));
         hasWarned = true;
         await pause(this.#calls.settings.clock, RETRY_MS, signal);
       }

@@ -23,7 +23,7 @@ import type { Expectation, KeyOperation } from "../protocol/keys.ts";
 import type { RangeOptions, ScanOptions } from "../protocol/ranges.ts";
 import { leaseTtlRule } from "../protocol/leases.ts";
 import { fromStored } from "../protocol/values.ts";
-import type { ReleaseInfo } from "../protocol/releases.ts";
+import type { MigrationInfo, ReleaseInfo } from "../protocol/releases.ts";
 import type { PlainValue, Plain, PlainResult, Writable } from "../protocol/values.ts";
 import type { IndexesIn, InputIn, Machine, MachineClient, ValueIn } from "../protocol/machines.ts";
 import type { StandardSchema } from "../protocol/schemas.ts";
@@ -437,6 +437,11 @@ export class Client implements AsyncDisposable {
   /** Lists the release in force, and then the other releases that instances have. Rejects like a read. */
   async listReleases(options?: CallOptions): Promise<readonly ReleaseInfo[]> {
     return (await this.#store.ask({ type: "releases" }, options)).answer.releases;
+  }
+
+  /** Lists the migrations that have begun, oldest first, with their progress and their failed rows. Rejects like a read. */
+  async listMigrations(options?: ReadOptions): Promise<readonly MigrationInfo[]> {
+    return (await this.#store.ask({ type: "migrations" }, options)).answer.migrations;
   }
 
   /**

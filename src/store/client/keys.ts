@@ -24,7 +24,7 @@ import type {
   VersionedValue,
 } from "../protocol/results.ts";
 import type { TransactionCommand } from "../protocol/transactions.ts";
-import { fromStored, isTextOrBytes, orInvalid, toStored } from "../protocol/values.ts";
+import { copyOf, fromStored, isTextOrBytes, orInvalid, toStored } from "../protocol/values.ts";
 import type { PlainValue, StoredValue } from "../protocol/values.ts";
 import { isRefusal, refusalError, withLifetime } from "./calls.ts";
 import type { Refusal } from "./calls.ts";
@@ -133,6 +133,13 @@ function resultFrom(result: OperationResult): OperationResult<PlainValue> {
 /** Converts the value in a result to the data of the application. */
 function decoded({ value, modifiedIndex }: VersionedValue): VersionedValue<PlainValue> {
   return { value: fromStored(value), modifiedIndex };
+}
+
+/** A value from an answer, for a typed read. */
+export type RawRow = Pick<VersionedValue, "value" | "migration">;
+
+export function rawRow(value: StoredValue, migration: string | undefined): RawRow {
+  return { value: copyOf(value), migration };
 }
 
 /** Reads a key that belongs to no table. */

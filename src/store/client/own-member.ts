@@ -30,6 +30,7 @@ export interface Found {
   /** The time of the request, by the clock of the client. */
   readonly askedAt: number;
   readonly expiresInMs: number | undefined;
+  readonly migration: string | undefined;
   readonly slot: number;
 }
 
@@ -188,9 +189,9 @@ export class OwnMember {
   }
 
   #foundFrom({ key, at }: Asked, own: OwnValue): Found {
-    const [index, value, modifiedIndex, safeUntil, expiresInMs] = own;
+    const [index, value, modifiedIndex, safeUntil, expiresInMs, migration] = own;
     const slot = this.board.slotOf(key);
-    return { index, value, modifiedIndex, safeUntil, expiresInMs, askedAt: at, slot };
+    return { index, value, modifiedIndex, safeUntil, migration, expiresInMs, askedAt: at, slot };
   }
 
   #onTimer(): void {

@@ -171,7 +171,7 @@ export class OwnReads implements Shortcuts {
   ): Promise<GetResult<Value>> {
     const brief = { ...options, timeoutMs: Math.ceil(this.#patienceMs) };
     return this.#store
-      .get(key, (value) => convert(this.#weigh(value)), brief, witness)
+      .get(key, (value, migration) => convert(this.#weigh(value), migration), brief, witness)
       .catch((error: unknown) => {
         if (options.signal?.aborted === true) throw error;
         this.#directPausedUntil = this.#clock.now() + DIRECT_PAUSE_MS;
@@ -254,10 +254,10 @@ export class OwnReads implements Shortcuts {
       end ??= { run };
       throw INTERRUPTED;
     };
-    const read = (key: string): StoredValue | undefined => {
+    const read = (key: string): Found => {
       if (end !== undefined || atLimit("ownReads", (readsLeft -= 1) < 0)) return interrupt();
       const kept = member.kept(key);
-      return kept !== undefined && member.isCurrent(kept, now) ? kept.value : interrupt(key);
+      return kept !== undefined && member.isCurrent(kept, now) ? kept : interrupt(key);
     };
     const context: Record<string, QueryTable<unknown>> = {};
     // The log does not name the entries of indexes, so the board cannot tell whether they are current.
@@ -311,7 +311,7 @@ function readFrom<Value>(
   const { index, value, modifiedIndex, expiresInMs } = found;
   const read = {
     index: Math.max(index, unchangedUpTo),
-    value: value === undefined ? value : convert(value),
+    value: value === undefined ? value : convert(value, found.migration),
     modifiedIndex,
   };
   return withLifetime(read, expiresInMs && Math.ceil(expiresInMs - ageMs));
@@ -329,16 +329,16 @@ function areShort(values: MachineCall["arguments"]): boolean {
 
 function tableOf(
   type: RowType,
-  read: (key: string) => StoredValue | undefined,
+  read: (key: string) => Found,
   interrupt: () => never,
 ): QueryTable<unknown> {
   return {
     get(key) {
-      const found = read(keyIn(type.prefix, key));
+      const { value, migration } = read(keyIn(type.prefix, key));
       // The member reports a misfit.
-      return found === undefined ? found : readRow(type, key, found, interrupt);
+      return value === undefined ? value : readRow(type, key, value, migration, interrupt);
     },
-    has: (key) => read(keyIn(type.prefix, key)) !== undefined,
+    has: (key) => read(keyIn(type.prefix, key)).value !== undefined,
     range: () => interrupt(),
     scan: () => interrupt(),
   };

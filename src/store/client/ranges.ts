@@ -27,9 +27,9 @@ export async function readRange(
   read = readUntyped,
 ): Promise<RangeResult> {
   const { index, answer } = await store.ask(rangeQuery(range, base), options);
-  const entries = answer.entries.map((entry) => {
+  const entries = answer.entries.map(({ migration, ...entry }) => {
     const key = entry.key.slice(base.length);
-    return { ...entry, key, value: read(key, entry.value) as PlainValue };
+    return { ...entry, key, value: read(key, entry.value, migration) as PlainValue };
   });
   return { index, ...pageOf(entries, answer.more) };
 }

@@ -22,10 +22,10 @@ import { keyIn, tablesIn } from "../protocol/machines.ts";
 import type { Machine, MachineTable } from "../protocol/machines.ts";
 import { isPlainObject } from "../protocol/plain-data.ts";
 import { withHidden } from "../protocol/hidden-fields.ts";
-import { lenientReader, rowToStore } from "../protocol/rows.ts";
+import { lastMigrationOf, lenientReader, rowToStore } from "../protocol/rows.ts";
 import type { ReadRow, RowType } from "../protocol/rows.ts";
 import { parserOf } from "../protocol/schemas.ts";
-import { copyOf, isKey, sameValue } from "../protocol/values.ts";
+import { isKey, sameValue } from "../protocol/values.ts";
 import type { StoredValue } from "../protocol/values.ts";
 import { loadCache } from "./cache.ts";
 import type { Cache } from "./cache.ts";
@@ -33,6 +33,7 @@ import type { GetResult, plainPuts, StoreCalls } from "./calls.ts";
 import {
   changeFrom,
   putRules,
+  rawRow,
   readUntyped,
   stored,
   storedOperation,
@@ -81,6 +82,9 @@ export interface KeyCalls extends Pick<StoreCalls, "get"> {
 
 type ClientTable = RowType & Pick<MachineTable, "indexes">;
 
+/** An expectation that only yields the current value. */
+const NEVER = { type: "index", modifiedIndex: -1 } as const;
+
 const nameRule = must("a text of 1 to 512 characters", (name) => isKey(name) && name.length <= 512);
 
 /**
@@ -125,8 +129,8 @@ export class Table<Value, Input = Value> {
 
   /** Returns the value of a key, like `Client.get`. */
   async get(key: string, options?: ReadOptions): Promise<GetResult<Value>> {
-    const found = await this.#keys.get(keyIn(this.#prefix, key), copyOf, options);
-    const value = found.value === undefined ? undefined : this.#read(key, found.value);
+    const found = await this.#keys.get(keyIn(this.#prefix, key), rawRow, options);
+    const value = found.value && this.#read(key, found.value.value, found.value.migration);
     return { ...found, value: value as Value };
   }
 
@@ -152,7 +156,11 @@ export class Table<Value, Input = Value> {
   async put(key: string, value: Input, options?: PutOptions): Promise<WriteResult<Value>> {
     const full = keyIn(this.#prefix, key);
     if (options === undefined && this.#store.tracing.tracer === undefined)
-      return await this.#keys.putPlain(full, rowToStore(this.rowType, full, value));
+      return await this.#keys.putPlain(
+        full,
+        rowToStore(this.rowType, full, value),
+        lastMigrationOf(this.rowType),
+      );
     return await this.#write(
       this.#encoded({ type: "put", key: full, value, ...changeFrom(options) }),
       options,
@@ -179,12 +187,13 @@ export class Table<Value, Input = Value> {
   ): Promise<WriteResult<Value>> {
     const fields = { key: keyIn(this.#prefix, key), expected, value, ...changeFrom(options) };
     const operation = this.#encoded({ type: "compare-and-set", ...fields });
-    if (expected?.type !== "value" || this.rowType.parse === undefined)
+    const migrates = Boolean(lastMigrationOf(this.rowType));
+    if (expected?.type !== "value" || (this.rowType.parse === undefined && !migrates))
       return await this.#write(operation, options);
     const whole = (data: unknown): StoredValue => stored(withHidden(this.#prefix, data, data));
     const wanted = whole(expected.value);
-    // Members compare stored values, which can differ from what a read returns.
-    let next: Expectation = { type: "value", value: wanted };
+    // Members compare stored values, which can differ from what a read returns. An old row could even match by chance.
+    let next: Expectation = migrates ? NEVER : { type: "value", value: wanted };
     for (let conflicts = 0; conflicts <= this.#store.bounds.conflicts; conflicts += 1) {
       const result = await this.#write({ ...operation, expected: next } as KeyOperation, options);
       const { status, previous } = result;
@@ -196,7 +205,8 @@ export class Table<Value, Input = Value> {
   }
 
   #encoded(operation: KeyOperation<unknown>): KeyOperation {
-    return storedOperation(operation, (data) => rowToStore(this.rowType, operation.key, data));
+    const typed = { ...operation, migration: lastMigrationOf(this.rowType) };
+    return storedOperation(typed, (data) => rowToStore(this.rowType, operation.key, data));
   }
 
   async #write(operation: KeyOperation, options?: CallOptions): Promise<WriteResult<Value>> {
@@ -207,15 +217,27 @@ export class Table<Value, Input = Value> {
       applied.result,
     ];
     if (previous === undefined) return result;
-    const value = this.#read(operation.key.slice(this.#prefix.length), previous.value) as Value;
-    return { ...result, previous: { value, modifiedIndex: previous.modifiedIndex } };
+    try {
+      const value = this.#read(
+        operation.key.slice(this.#prefix.length),
+        previous.value,
+        previous.migration,
+      ) as Value;
+      return { ...result, previous: { value, modifiedIndex: previous.modifiedIndex } };
+    } catch (error) {
+      // A write that has taken effect must not reject, so it returns the former row as it was stored.
+      if (result.status === "ok") return result;
+      throw error;
+    }
   }
 
   /** Delivers the state of keys of the table, and then every change, like `Client.watch`. */
   watch(options: TableWatchOptions = {}): AsyncIterableIterator<WatchEvent<Value>> {
     const all =
       options.key === undefined ? withOptions(options, { prefix: options.prefix ?? "" }) : options;
-    return watch(this.#calls, all, this.#prefix, this.#read) as AsyncIterableIterator<WatchEvent<Value>>;
+    return watch(this.#calls, all, this.#prefix, this.#read) as AsyncIterableIterator<
+      WatchEvent<Value>
+    >;
   }
 
   /** Resolves with a `Map` that follows the table, like `Client.cache`. Without `prefix`, it has the whole table. */

@@ -6,7 +6,6 @@
 import { callRules } from "../../raft/client/calls.ts";
 import type { CallOptions, ClientSettings } from "../../raft/client/options.ts";
 import { retryDelay } from "../../raft/client/operation.ts";
-import { detached } from "../../raft/codec/msgpack.ts";
 import type { LogIndex } from "../../raft/core/types.ts";
 import { isRaftError, rejection } from "../../raft/errors.ts";
 import type { RaftError } from "../../raft/errors.ts";
@@ -16,14 +15,14 @@ import type { Rules } from "../../raft/util/check-options.ts";
 import { decodeCommand, encodeCommand, FORMAT_VERSION } from "../protocol/commands.ts";
 import type { ResultOf } from "../protocol/commands.ts";
 import { isJobOperation, noReceiverText, TOO_MANY_COPIES } from "../protocol/job-operations.ts";
-import type { Condition, Expiry, KeyOperation } from "../protocol/keys.ts";
+import type { Change, Condition, Expiry, KeyOperation } from "../protocol/keys.ts";
 import { keyIn } from "../protocol/machines.ts";
 import { changeBy } from "../protocol/new-value.ts";
 import type { OperationResult } from "../protocol/results.ts";
 import { checkSize } from "../protocol/transactions.ts";
 import type { TransactionCommand, TransactionOperation } from "../protocol/transactions.ts";
-import { fromStored } from "../protocol/values.ts";
-import type { PlainValue, StoredValue, Writable } from "../protocol/values.ts";
+import { fromStored, prefixIn } from "../protocol/values.ts";
+import type { PlainValue, Writable } from "../protocol/values.ts";
 import { refusedJobError, isRefusal, refusalError } from "./calls.ts";
 import type { Convert, GetResult, StoreCalls } from "./calls.ts";
 import { loopOf } from "./event-loop.ts";
@@ -43,13 +42,14 @@ import type {
   SendSignal,
   SendOptions,
 } from "../protocol/new-jobs.ts";
-import { storedOperation } from "./keys.ts";
+import { rawRow, storedOperation } from "./keys.ts";
 import type { Table, TableInTransaction, TableWrites } from "./table.ts";
 import { turnOf } from "./turns.ts";
 import type { Place, Seen, Turns } from "./turns.ts";
 import { pause } from "../../raft/util/scope.ts";
 import { expiryIn } from "../protocol/keys.ts";
-import { readRow, rowToStore } from "../protocol/rows.ts";
+import { lastMigrationOf, readRow, rowToStore } from "../protocol/rows.ts";
+import type { RawRow } from "./keys.ts";
 
 /**
  * Writes that take effect together after your transaction function or job handler has returned, or not at all. All methods throw
@@ -106,9 +106,9 @@ export class CollectedWrites implements TransactionWrites {
     this.#ids = ids;
   }
 
-  put(key: string, value: unknown, expiry: Expiry = {}): void {
+  put(key: string, value: unknown, expiry: Expiry = {}, migration?: string): void {
     checkOptions(expiry, expiryRules);
-    this.#add(storedOperation({ type: "put", key, value, ...expiryIn(expiry) }));
+    this.#add(storedOperation({ type: "put", key, value, migration, ...expiryIn(expiry) }));
   }
 
   delete(key: string): void {
@@ -147,7 +147,8 @@ export class CollectedWrites implements TransactionWrites {
       put: (given, value, expiry = {}) => {
         checkOptions(expiry, expiryRules);
         const key = keyIn(rowType.prefix, given);
-        const put = { type: "put", key, value, ...expiryIn(expiry) } as const;
+        const migration = lastMigrationOf(rowType);
+        const put = { type: "put", key, value, migration, ...expiryIn(expiry) } as const;
         this.#add(storedOperation(put, (data) => rowToStore(rowType, key, data)));
       },
       delete: (key) => this.delete(keyIn(rowType.prefix, key)),
@@ -294,7 +295,7 @@ export class TransactionCall {
       if (seen?.timeline === calls.timeline && seen.started >= this.#number) return seen;
     }
     const { started } = turns;
-    const read = await calls.get(key, detached, options);
+    const read = await calls.get(key, rawRow, options);
     return { read, timeline: calls.timeline, started };
   }
 
@@ -327,7 +328,10 @@ export class TransactionCall {
     if (checked === undefined || before === undefined) return undefined;
     let { value, modifiedIndex } = before.read;
     for (const write of transaction.then.filter(isChange).filter(({ key }) => key === checked)) {
-      value = valueAfter(write, value);
+      const { migration } = write as Change;
+      // Only the members know which migration an untyped write has passed.
+      if (migration === undefined && prefixIn(checked) !== "") return undefined;
+      value = rowAfter(write, value, migration);
       modifiedIndex = value === undefined ? undefined : index;
     }
     seen.set(checked, { ...before, read: { index, value, modifiedIndex }, started });
@@ -366,16 +370,16 @@ class Attempt {
   /** The argument of the function. */
   readonly tx: TransactionClient;
   readonly #writes: CollectedWrites;
-  readonly #load: (key: string) => Promise<GetResult<StoredValue>>;
+  readonly #load: (key: string) => Promise<GetResult<RawRow>>;
   /** The first read of each key. Later ones return the same value. */
-  readonly #reads = new Map<string, Promise<StoredValue | undefined>>();
+  readonly #reads = new Map<string, Promise<RawRow | undefined>>();
   /** The conditions that the values of all finished reads are still current. */
   readonly #conditions: Condition[] = [];
   /** All values read so far were current at every log index from `#since` to `#until`. The range is empty if `#since` is higher. */
   #since: LogIndex = 0;
   #until: LogIndex = Infinity;
 
-  constructor(load: (key: string) => Promise<GetResult<StoredValue>>, ids: JobIds) {
+  constructor(load: (key: string) => Promise<GetResult<RawRow>>, ids: JobIds) {
     this.#load = load;
     this.#writes = new CollectedWrites(ids);
     const writesTo = this.#writes.table.bind(this.#writes);
@@ -386,7 +390,8 @@ class Attempt {
         get: async (key) =>
           this.#get(
             keyIn(table.rowType.prefix, key),
-            (value) => readRow(table.rowType, key, value) as Value,
+            (value, migration) => readRow(table.rowType, key, value, migration) as Value,
+            lastMigrationOf(table.rowType),
           ),
       }),
     });
@@ -403,16 +408,22 @@ class Attempt {
     return { type: "transaction", when: [...this.#conditions], then: writes, else: [] };
   }
 
-  async #get<Value>(key: string, convert: Convert<Value>): Promise<Value | undefined> {
+  /** The function's own writes count as having passed `migration`. */
+  async #get<Value>(
+    key: string,
+    convert: Convert<Value>,
+    migration?: string,
+  ): Promise<Value | undefined> {
     this.#writes.checkNotEnded();
     const writes = this.#writes.operations.filter(isChange).filter((write) => write.key === key);
     const replacedAt = writes.findLastIndex(({ type }) => type === "put" || type === "delete");
     let value = replacedAt === -1 ? await this.#read(key) : undefined;
-    for (const write of writes.slice(Math.max(0, replacedAt))) value = valueAfter(write, value);
-    return value === undefined ? undefined : convert(value);
+    for (const write of writes.slice(Math.max(0, replacedAt)))
+      value = rowAfter(write, value, migration);
+    return value && convert(value.value, value.migration);
   }
 
-  #read(key: string): Promise<StoredValue | undefined> {
+  #read(key: string): Promise<RawRow | undefined> {
     const known = this.#reads.get(key);
     if (known !== undefined) return known;
     this.#writes.count();
@@ -436,10 +447,14 @@ function isChange(operation: TransactionOperation): operation is KeyWrite {
 }
 
 /** Returns the value of a key after a write, as the members will compute it. Throws an error if they will refuse the write. */
-function valueAfter(write: KeyWrite, value: StoredValue | undefined): StoredValue | undefined {
-  const change = changeBy(write, value === undefined ? undefined : { value, modifiedIndex: 0 });
-  if (change.status === "ok") return change.value;
-  throw failureOf(write, change.status);
+function rowAfter(
+  write: KeyWrite,
+  row: RawRow | undefined,
+  migration: string | undefined,
+): RawRow | undefined {
+  const change = changeBy(write, row && { value: row.value, modifiedIndex: 0 });
+  if (change.status !== "ok") throw failureOf(write, change.status);
+  return change.value === undefined ? undefined : { value: change.value, migration };
 }
 
 /** Returns the error for the write that has aborted a transaction. */

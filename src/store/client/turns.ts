@@ -5,7 +5,7 @@
 
 import type { Clock } from "../../raft/interfaces/clock.ts";
 import { Scope } from "../../raft/util/scope.ts";
-import type { StoredValue } from "../protocol/values.ts";
+import type { RawRow } from "./keys.ts";
 import type { GetResult } from "./calls.ts";
 import { loopOf } from "./event-loop.ts";
 import { PATIENCE, SHED, Shedder } from "../../raft/util/shedding.ts";
@@ -16,7 +16,7 @@ const MAX_TURN_MS = 1000;
 
 /** The state of a key, as a request has found or left it. */
 export interface Seen {
-  readonly read: GetResult<StoredValue>;
+  readonly read: GetResult<RawRow>;
   readonly timeline: string;
   /**
    * The value of `Turns.started` when the request was sent. The key had this state at some point after that many transactions had started.

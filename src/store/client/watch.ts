@@ -24,6 +24,7 @@ import type { PlainValue } from "../protocol/values.ts";
 import { loopOf } from "./event-loop.ts";
 import { Events } from "./events.ts";
 import { readUntyped } from "./keys.ts";
+import { lastPassed } from "../protocol/rows.ts";
 import type { ReadRow } from "../protocol/rows.ts";
 
 /** Options for `watch`: either a `key` or a `prefix`, and when the watch begins and ends. */
@@ -199,9 +200,9 @@ export class ChangeReader {
     let page = await this.#page(this.#selection.text, options);
     let { position } = page;
     for (let bytes = 0; ;) {
-      for (const { key, value, modifiedIndex: index } of page.entries) {
+      for (const { key, value, modifiedIndex: index, migration } of page.entries) {
         const put = { type: "put", key, value, index } as const;
-        const change = this.#delivered(put);
+        const change = this.#delivered(put, migration);
         found.set(change.key, change);
         bytes += sizeOfChange(put);
       }
@@ -251,15 +252,19 @@ export class ChangeReader {
     // A poll that waits can begin at an older state: it ends when the member learns of a change. This saves a round of heartbeats.
     // But the member may not have reached an index that this client has not seen itself.
     const consistency = wait && timeline !== undefined ? "local" : "linearizable";
-    const accept = (_: LogIndex, value: unknown): Step | undefined => {
-      const found = changesFrom((value as ChangesAnswer).encoded);
-      if (found === undefined) return undefined;
-      const changes = found.changes.map((each) => this.#delivered(each));
-      const event = { type: "changes", index: found.index, changes } as const;
-      return { event, position: this.#at(found.index) };
+    const accept = (_: LogIndex, value: unknown) => {
+      const { encoded, begun } = value as ChangesAnswer;
+      const found = changesFrom(encoded);
+      return found && { ...found, begun, position: this.#at(found.index) };
     };
     try {
-      return await this.#calls.poll(query, accept, { consistency, ...options }, timeline);
+      const found = await this.#calls.poll(query, accept, { consistency, ...options }, timeline);
+      if (found === undefined) return undefined;
+      // Within `accept`, a row that cannot be read would count as a fault of the member.
+      const changes = found.changes.map((each) =>
+        this.#delivered(each, lastPassed(found.begun, each.index)),
+      );
+      return { event: { type: "changes", index: found.index, changes }, position: found.position };
     } catch (error) {
       if (isRaftError(error, "RAFT_LOST")) return undefined;
       throw error;
@@ -267,10 +272,10 @@ export class ChangeReader {
   }
 
   /** Converts a change to the form that the application gets. */
-  #delivered(change: KeyChange): KeyChange<PlainValue> {
+  #delivered(change: KeyChange, migration: string | undefined): KeyChange<PlainValue> {
     const key = change.key.slice(this.#base.length);
     if (change.type !== "put") return { ...change, key };
-    return { ...change, key, value: this.#read(key, change.value) as PlainValue };
+    return { ...change, key, value: this.#read(key, change.value, migration) as PlainValue };
   }
 
   /** Returns the position of an answer that has just arrived. */

@@ -5,7 +5,7 @@ import { codeOf, isRaftError, messageOf, RaftError } from "../../raft/errors.ts"
 import type { Logger } from "../../raft/interfaces/logger.ts";
 import type { Transport } from "../../raft/interfaces/transport.ts";
 import { kvStore } from "../member/index.ts";
-import { machinesIn } from "../protocol/machines.ts";
+import { machinesIn, tablesIn } from "../protocol/machines.ts";
 import type { Machine } from "../protocol/machines.ts";
 import {
   readBackupMetric,
@@ -37,6 +37,8 @@ export interface MemberSettings {
   readonly data: string;
   readonly storage: FileStorageOptions;
   readonly machines: Machines | undefined;
+  /** The migrations with which the process has started. Only set after a hot reload. */
+  readonly migrations?: readonly string[] | undefined;
   readonly commandTimeoutMs: number | undefined;
   readonly watchHistoryBytes: number | undefined;
   readonly member: Omit<MemberOptions, Provided | "id" | "discover"> & {
@@ -64,7 +66,7 @@ export interface MemberHost {
   readonly health: HealthServer | undefined;
   /** Gets the id of the member before its start. With `discover`, only the data folder or chance decides it. */
   readonly onNamed: (id: string) => void;
-  readonly onStarted: (member: Member) => void;
+  readonly onStarted: (member: Member, migrations: readonly string[]) => void;
 }
 
 /** Returns the key-value store of a member. */
@@ -76,7 +78,8 @@ export function storeIn(folder: string, options: StoreOptions = {}): StoreParts 
 export async function runMember(settings: MemberSettings, host: MemberHost): Promise<void> {
   const { transport, stopping, logger, health } = host;
   const { data, commandTimeoutMs, watchHistoryBytes } = settings;
-  const machines = await load(settings.machines);
+  const machines = await loadMachines(settings.machines);
+  const migrations = migrationsIn(machines, settings.migrations);
   const store = { machines, commandTimeoutMs, watchHistoryBytes };
   const { discover, id = await nameFor(data) } = settings.member;
   host.onNamed(id);
@@ -107,7 +110,7 @@ export async function runMember(settings: MemberSettings, host: MemberHost): Pro
   const { own } = settings;
   if (own !== undefined)
     serveOwnClient(member, systemClock, boardOf(own.memory, "member"), own.port);
-  host.onStarted(member);
+  host.onStarted(member, migrations);
 
   const mustLeave = host.leaves === true && discover !== undefined;
   void stopping.then(async () => (mustLeave && (await member.leave()), member.stop()));
@@ -118,8 +121,21 @@ export async function runMember(settings: MemberSettings, host: MemberHost): Pro
   logger.info("stopped");
 }
 
+/** Names all migrations. Throws `RAFT_INVALID_OPTION` if one is not `known`: it may be half written, and cannot be taken back. */
+function migrationsIn(machines: readonly Machine[] = [], known?: readonly string[]): string[] {
+  const all = machines
+    .flatMap(tablesIn)
+    .flatMap(({ prefix, migrations }) => migrations.map(({ name }) => prefix + name));
+  const added = all.find((name) => known?.includes(name) === false);
+  if (added === undefined) return all;
+  const text = `a hot reload does not begin the migration ${added}: restart the process when the migration is complete`;
+  throw new RaftError("RAFT_INVALID_OPTION", text);
+}
+
 /** Loads the machines. Rejects with `RAFT_INVALID_OPTION` if the module cannot be loaded or has no machines. */
-async function load(url: Machines | undefined): Promise<readonly Machine[] | undefined> {
+export async function loadMachines(
+  url: Machines | undefined,
+): Promise<readonly Machine[] | undefined> {
   if (typeof url !== "string") return url;
   const exported = (await import(url).catch((cause: unknown) => {
     const advice = isRaftError(cause) ? "" : adviceFor(cause);

@@ -6,7 +6,7 @@ import type { Wait } from "../../raft/interfaces/waiting.ts";
 import { atLimit } from "../../raft/util/bounds.ts";
 import type { Row } from "../protocol/index-types.ts";
 import { labelOf } from "../protocol/indexes.ts";
-import type { AnswerOfIndexes, EntryRange, RowPage } from "../protocol/indexes.ts";
+import type { AnswerOfIndexes, EntryRange, RowPage, StoredRow } from "../protocol/indexes.ts";
 import type { MachineQuery } from "../protocol/queries.ts";
 import { boundsOf } from "../protocol/ranges.ts";
 import { lengthOf } from "../protocol/values.ts";
@@ -24,8 +24,10 @@ export type Fits = (row: Row<StoredValue>) => boolean;
 export function rowOf(
   index: Index,
   key: StoredValue | undefined,
-  get: (key: string) => StoredValue | undefined,
-): Row<StoredValue> | undefined {
+  get: (
+    key: string,
+  ) => (Pick<StoredRow, "migration"> & { value: StoredValue | undefined }) | undefined,
+): StoredRow | undefined {
   if (typeof key === "object")
     throw rejection(
       "RAFT_CONFLICT",
@@ -33,8 +35,8 @@ export function rowOf(
     );
   if (typeof key !== "string") return undefined;
   // A command can see an entry without its row if it runs on wrong guesses. It then runs again.
-  const value = get(index.prefix + key);
-  return value === undefined ? undefined : { key, value };
+  const { value, migration } = get(index.prefix + key) ?? {};
+  return value === undefined ? undefined : { key, value, ...(migration && { migration }) };
 }
 
 /** Reads a page of rows. The page ends before the first row for which `fits` returns false. */
@@ -51,7 +53,7 @@ export async function readRows(
   for (const [, key] of entries) {
     if (rows.length > 0 && rows.length % ROWS_PER_TURN === 0) await pause();
     if (view.isOutdated) break;
-    const row = rowOf(index, key, (each) => view.get(each)) as Row<StoredValue>;
+    const row = rowOf(index, key, (each) => view.row(each)) as Row<StoredValue>;
     if (!fits(row)) break;
     rows.push(row);
   }
@@ -77,7 +79,7 @@ export async function answerFrom(
     if (range === undefined || index.kind === "count") {
       const entry = view.get(index.id + equal);
       if (index.kind === "count") return { type: "index", rows: [], count: Number(entry ?? 0) };
-      const row = rowOf(index, entry, (key) => view.get(key));
+      const row = rowOf(index, entry, (key) => view.row(key));
       return { type: "index", rows: row ? [row] : [] };
     }
     const page = await readRows(view, index, { ...range, equal }, fits, pause);

@@ -38,6 +38,7 @@ import type { RunCommands } from "./machines/time-limit.ts";
 import { describeFormat } from "./raise-format-version.ts";
 import { OwnRelease } from "./releases/own-release.ts";
 import { Rollout } from "./releases/rollout.ts";
+import { MigrationSteps } from "./releases/migration-steps.ts";
 
 /** Options for `kvStore`. */
 export interface StoreOptions extends ServerOptions {
@@ -116,6 +117,7 @@ export function storeOfBuild(
   const own = new OwnRelease([...byName.values()], clock);
   const rollout = new Rollout(own, machine);
   const indexes = new IndexSteps(rollout, machine, bounds.unusedIndexMs);
+  let migrations: MigrationSteps | undefined;
   machine.announcer = own;
   machine.onDecision = (command) => rollout.onDecision(command);
   const { stateMachine, onClient } = withHooks(
@@ -131,6 +133,7 @@ export function storeOfBuild(
         machine.redirect = () => (host.isLeader ? undefined : notLeading(host));
         host.on("role", () => host.isLeader || rollout.onStepDown());
         const runner = { host, machines: byName, clock, timeLimit, rollout, bounds };
+        migrations = new MigrationSteps(runner, machine.releases);
         const queries = new QueryRunner(runner);
         const broadcasts = new Broadcasts(host, clock, bounds);
         const rewriters = [broadcasts, new CommandRunner(runner)];
@@ -168,6 +171,7 @@ export function storeOfBuild(
     onClient,
     whileLeading: (cluster) => {
       machine.onLeading(cluster.term);
+      migrations?.onLeading(cluster.term);
       const command =
         rollout.commandDue(cluster) ?? indexes.commandDue(cluster, machine.commandDue(cluster));
       return command && encodeCommand(command);

@@ -42,6 +42,7 @@ export function serveOwnClient(
         found?.modifiedIndex,
         safeUntil,
         expiresInMs,
+        found?.migration,
       ]);
     },
     failed: (id) => answer(id),

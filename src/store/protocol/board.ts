@@ -34,6 +34,7 @@ export type OwnValue = readonly [
   modifiedIndex: LogIndex | undefined,
   safeUntil: number,
   expiresInMs: number | undefined,
+  migration: string | undefined,
 ];
 
 /**

@@ -26,6 +26,7 @@ import { malformed } from "../../raft/codec/msgpack.ts";
 import { isStoredText, keyFrom, MAX_KEY_LENGTH, textUpTo, valueFrom } from "./values.ts";
 import type { StoredValue } from "./values.ts";
 import { atLimit } from "../../raft/util/bounds.ts";
+import type { BegunMigration } from "./rows.ts";
 
 /** A change of a key. */
 export type KeyChange<Value = StoredValue> =
@@ -69,6 +70,8 @@ export interface ChangesQuery extends Selection {
 export interface ChangesAnswer {
   readonly type: "changes";
   readonly encoded: Uint8Array;
+  /** The migrations of the table that has the selected keys, if there are any. */
+  readonly begun?: readonly BegunMigration[];
 }
 
 /** The empty prefix selects all keys. */

@@ -108,9 +108,14 @@ export const indexQueries = {
   indexes: {},
 };
 
+/** A row as it is stored, with the last migration that it has passed. */
+export interface StoredRow extends Row<StoredValue> {
+  readonly migration?: string | undefined;
+}
+
 /** A page of rows. `next` is the key of its last entry, relative to `equal`, if further entries follow. */
 export interface RowPage {
-  readonly rows: readonly Row<StoredValue>[];
+  readonly rows: readonly StoredRow[];
   readonly next?: string | undefined;
 }
 
@@ -140,11 +145,14 @@ export interface IndexInfo {
   readonly obstacles: readonly string[];
 }
 
-/** The result of a command whose writes an index has refused. Nothing has changed. The client gets an error instead. */
+/** The result of a command whose writes an index or a migration has refused. Nothing has changed. The client gets an error instead. */
 export interface Violation extends Pick<IndexInfo, "name" | "fields"> {
   readonly status: "violation";
-  /** With `"incomplete"`, a unique index cannot decide yet, and the client repeats the write. */
-  readonly problem: "duplicate" | "too-long" | "incomplete";
+  /**
+   * With `"incomplete"`, a unique index cannot decide yet. With `"migration"`, the write comes from code whose last migration is not `name`. In
+   * both cases, the client repeats the write.
+   */
+  readonly problem: "duplicate" | "too-long" | "incomplete" | "migration";
   /** The key of the store that was written. */
   readonly key: string;
 }
@@ -225,7 +233,11 @@ export function rangesOf<Rest extends readonly unknown[]>(
     const wanted = entryRangeOf(index, options);
     const { rows, next } = await read(wanted, ...rest);
     const cursor = next === undefined ? next : cursorOf(index, wanted.equal, next);
-    return { entries: rows.map((row) => rowFrom(row, readRow)), next: cursor, more: next !== undefined };
+    return {
+      entries: rows.map((row) => rowFrom(row, readRow)),
+      next: cursor,
+      more: next !== undefined,
+    };
   };
   const range = (given: IndexRangeOptions = {}, ...rest: Rest) => {
     const page = readPage(given, rest);
@@ -238,8 +250,8 @@ export function rangesOf<Rest extends readonly unknown[]>(
   return { range, scan };
 }
 
-export function rowFrom({ key, value }: Row<StoredValue>, readRow: ReadRow): Row<unknown> {
-  return { key, value: readRow(key, value) };
+export function rowFrom({ key, value, migration }: StoredRow, readRow: ReadRow): Row<unknown> {
+  return { key, value: readRow(key, value, migration) };
 }
 
 /** Says why a write was refused. The text is replicated as the reason of a failed job. It does not name the other row, because users may see it. */
@@ -280,6 +292,8 @@ export function labelOf({ machine, table, name }: IndexTarget): string {
 }
 
 function problemIn({ problem, name, fields: names }: Violation): string {
+  if (problem === "migration")
+    return `this code has other migrations than the table, which ${name ? `is at "${name}"` : "has begun none"}: go on with the rollout, or see "quorate release"`;
   if (problem === "incomplete") return `the unique index ${name} is not complete yet`;
   return problem === "duplicate"
     ? `another row has the same ${names.join(" and ")} in the unique index ${name}`

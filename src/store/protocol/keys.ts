@@ -7,7 +7,7 @@ import type { Rule } from "../../raft/util/check-options.ts";
 import { fields, ruleOf, variants } from "../../raft/codec/rules.ts";
 import { command, KEY_WRITE, OTHER_DATA, resultOf } from "./declarations.ts";
 import type { KeyOperationResult } from "./results.ts";
-import { appendableFrom, isWellFormed, keyFrom, lengthOf, valueFrom } from "./values.ts";
+import { appendableFrom, isWellFormed, keyFrom, lengthOf, textUpTo, valueFrom } from "./values.ts";
 import type { StoredValue } from "./values.ts";
 
 /** Maximum lifetime of a key in milliseconds: 100 years. */
@@ -37,6 +37,12 @@ interface GetOperation {
 
 /** The option of operations that overwrite or remove a value. */
 export interface Change {
+  /**
+   * The last migration of the table in the code of a typed write, or "" if it has none. A value is only stored if exactly that one has begun last.
+   *
+   * @internal
+   */
+  readonly migration?: string | undefined;
   /**
    * Whether the result contains the value that the key had before. Default false, because values can be large. The
    * result of an operation that changes nothing, for example after a mismatch, always contains the current value.
@@ -124,6 +130,12 @@ export type KeyOperation<Value = StoredValue> =
 const key = ruleOf(keyFrom);
 const value = ruleOf(valueFrom);
 const previous = optional(trueOrFalse);
+/** The rule for the name of a migration. */
+export const migrationRule = must<string>(
+  '1 to 64 letters, digits, "_", "." or "-"',
+  (name) => typeof name === "string" && /^[\w.-]{1,64}$/.test(name),
+);
+const migration = optional(textUpTo(64));
 const safeInteger = must<number>("a safe integer", Number.isSafeInteger);
 const expected = variants({ absent: {}, value: { value }, index: { modifiedIndex: safeInteger } });
 const positive = integer(1);
@@ -158,7 +170,7 @@ export const keyOperations = {
     whenDiskIsFull: "accept",
   }),
   put: command({
-    fields: { key, value, previous, ...expiry },
+    fields: { key, value, previous, ...expiry, migration },
     problem: problemOfExpiry,
     ...KEY_WRITE,
     role: "holder",
@@ -167,7 +179,7 @@ export const keyOperations = {
   }),
   delete: command({ fields: { key, previous }, ...KEY_WRITE, result, whenDiskIsFull: "accept" }),
   "compare-and-set": command({
-    fields: { key, expected, value: optional(value), previous, ...expiry },
+    fields: { key, expected, value: optional(value), previous, ...expiry, migration },
     problem: problemOfExpiry,
     ...KEY_WRITE,
     role: "holder",

@@ -13,6 +13,7 @@ import type { Rule } from "../../raft/util/check-options.ts";
 import type { CommandIndexes, FieldOf, NamedIndex, QueryIndexes } from "./index-types.ts";
 import { definitionRules, MAX_INDEXES, nameRule } from "./indexes.ts";
 import type { IndexDefinition, IndexTarget } from "./indexes.ts";
+import { migrationRule } from "./keys.ts";
 import type { Expiry } from "./keys.ts";
 import type { RangeOptions, RangePage, ScanOptions } from "./ranges.ts";
 import { keyFrom, orInvalid, textUpTo } from "./values.ts";
@@ -20,7 +21,7 @@ import type { JobOptions, MessageOptions, QueueOf, SendSignal } from "./new-jobs
 import type { Plain, PlainResult, Writable } from "./plain-types.ts";
 import { parserOf } from "./schemas.ts";
 import type { Parse, StandardSchema } from "./schemas.ts";
-import type { RowType } from "./rows.ts";
+import type { Migration, RowType } from "./rows.ts";
 
 declare const VALUE: unique symbol;
 
@@ -39,7 +40,7 @@ export interface TableDefinition<Value = unknown, Input = Value, Indexes = unkno
   /** @internal */
   readonly indexes: readonly IndexDefinition[];
   /** @internal */
-  readonly migrations: readonly { readonly name: string }[];
+  readonly migrations: readonly Migration[];
   /** @internal */
   readonly storedName?: string;
 }
@@ -48,7 +49,7 @@ export interface TableDefinition<Value = unknown, Input = Value, Indexes = unkno
 export interface MachineTable extends RowType {
   readonly name: string;
   readonly indexes: readonly IndexTarget[];
-  readonly migrations: TableDefinition["migrations"];
+  readonly migrations: readonly Migration[];
 }
 
 /**
@@ -85,6 +86,15 @@ export interface TableBuilder<Value, Input = Value, Indexes = unknown> extends T
     name: Name,
     ...fields: Fields
   ): TableBuilder<Value, Input, Indexes & NamedIndex<Name, "count", Value, Fields>>;
+  /**
+   * Appends a migration, which each existing row passes exactly once. `run` gets the row as it is stored, with all fields and without
+   * defaults, and returns the new row. It must be pure and synchronous. Once it is deployed, it must stay in the code, with its `name` of up to
+   * 64 letters, digits, "_", "." or "-". See docs/guides/migrations.md.
+   */
+  migrate(
+    name: string,
+    run: (row: never, key: string) => NonNullable<unknown> | null,
+  ): TableBuilder<Value, Input, Indexes>;
   /** Keeps the rows under this name in the store, so that you can rename the table in your code. */
   storedAs(name: string): TableBuilder<Value, Input, Indexes>;
 }
@@ -367,12 +377,22 @@ function tableWith(parts: Pick<TableDefinition, keyof TableDefinition & string>)
       ]);
       return tableWith({ ...parts, indexes: all });
     };
+  const migrate = (name: string, run: Migration["run"]) => {
+    const migrations = [...parts.migrations, { name, run }];
+    const names = migrations.map((each) => each.name);
+    throwIfInvalid([
+      ...migrationRule("the name of a migration", name),
+      ...anyFunction("a migration", run),
+      ...duplicatesIn("the migrations of a table", names),
+    ]);
+    return tableWith({ ...parts, migrations });
+  };
   const storedAs = (storedName: string) => {
     throwIfInvalid(nameRule("the stored name of a table", storedName));
     return tableWith({ ...parts, storedName });
   };
   const methods = { index: adding("index"), unique: adding("unique"), count: adding("count") };
-  return { ...parts, ...methods, storedAs } as unknown as TableDefinition;
+  return { ...parts, ...methods, migrate, storedAs } as unknown as TableDefinition;
 }
 
 function isTable(value: unknown): boolean {

@@ -23,7 +23,7 @@ import type { AnswerOfLocks } from "./locks.ts";
 import { machineQueries } from "./machine-calls.ts";
 import type { CallAnswer } from "./machine-calls.ts";
 import { releaseQueries } from "./releases.ts";
-import type { AnswerOfReleases } from "./releases.ts";
+import type { AnswerOfMigrations, AnswerOfReleases } from "./releases.ts";
 import type { KeyAnswer } from "./results.ts";
 import { copyOf } from "./values.ts";
 import type { StoredValue } from "./values.ts";
@@ -54,13 +54,19 @@ export type MachineAnswer =
   | ChangesAnswer
   | CallAnswer
   | BroadcastsAnswer
+  | AnswerOfMigrations
   | AnswerOfReleases;
 
 /** The answer to a query of this type. */
 export type AnswerTo<Query extends MachineQuery> = Extract<MachineAnswer, Pick<Query, "type">>;
 
-/** The value of a key, the log index of its last change, and the rest of its lifetime. Empty if the key does not exist. */
-export type PackedValue = readonly [value?: StoredValue, index?: LogIndex, expiresInMs?: number];
+/** The value of a key, the log index of its last change, the rest of its lifetime, and its last migration. Empty if the key does not exist. */
+export type PackedValue = readonly [
+  value?: StoredValue,
+  index?: LogIndex,
+  expiresInMs?: number | undefined,
+  migration?: string,
+];
 
 /** A read of a key whose answer is a `PackedValue`. */
 export interface PackedGet {

@@ -8,9 +8,8 @@
 
 import { createHash } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
-import { anyText, arrayOf, fields } from "../../raft/codec/rules.ts";
+import { anyText, arrayOf, fields, natural, ruleOf } from "../../raft/codec/rules.ts";
 import type { Accepted } from "../../raft/codec/rules.ts";
-import type { LogIndex } from "../../raft/core/types.ts";
 import { oneOf, optional, trueOrFalse } from "../../raft/util/check-options.ts";
 import { command, OF_LEADER, resultOf } from "./declarations.ts";
 import { declarationsRule, nameRule, prefixOf, targetsRule } from "./indexes.ts";
@@ -18,7 +17,9 @@ import type { IndexTarget } from "./indexes.ts";
 import { indexesOf, tablesIn } from "./machines.ts";
 import type { Machine } from "./machines.ts";
 import type { Bare } from "./results.ts";
-import { textUpTo } from "./values.ts";
+import { keyFrom, textUpTo, valueFrom } from "./values.ts";
+import { MAX_RANGE_LIMIT } from "./keys.ts";
+import type { BegunMigration } from "./rows.ts";
 
 export const releaseIdRule = textUpTo(16);
 
@@ -35,12 +36,7 @@ export const releaseRule = fields({
 
 export type Release = Accepted<typeof releaseRule>;
 
-/** A migration that has begun at the log index `index`, in the table with this prefix. */
-export interface BegunMigration {
-  readonly prefix: string;
-  readonly name: string;
-  readonly index: LogIndex;
-}
+export type { BegunMigration };
 
 /** What the replicated state knows about releases. */
 export interface ReleaseRecord {
@@ -56,6 +52,23 @@ export interface ReleaseRecord {
  * both share. It cannot collide with a real key, because real keys are never empty.
  */
 export const RELEASE_KEY = "";
+
+/** An old row with the log index of its last write, and either its new `value` or its `problem`. */
+const rowRule = fields({
+  key: ruleOf(keyFrom),
+  index: natural,
+  value: optional(ruleOf(valueFrom)),
+  problem: optional(anyText),
+});
+
+const step = {
+  prefix: anyText,
+  name: anyText,
+  term: natural,
+  start: anyText,
+  rows: arrayOf(rowRule, MAX_RANGE_LIMIT),
+  next: optional(anyText),
+};
 
 export const releaseCommands = {
   /**
@@ -74,6 +87,17 @@ export const releaseCommands = {
     result: resultOf<Bare<"ok">>(),
     whenDiskIsFull: "accept",
   }),
+  /**
+   * Moves the pass of a table's last migration from the key `start` to `next`, or to its end, and replaces those of the `rows` that are
+   * unchanged. Has no effect if the pass is elsewhere.
+   */
+  "migrate-rows": command({
+    fields: step,
+    ...OF_LEADER,
+    writes: ({ rows }) => rows.map(({ key, value }) => ({ type: "put", key, value })),
+    result: resultOf<Bare<"ok">>(),
+    whenDiskIsFull: "refuse",
+  }),
   /** Passes the decision of an operator to the present leader. It does not change the state. */
   "steer-release": command({
     fields: { action: oneOf("promote", "accept"), id: releaseIdRule },
@@ -85,6 +109,7 @@ export const releaseCommands = {
 };
 
 export const releaseQueries = {
+  migrations: {},
   /** Asks the leader for the releases. With `waitFor`, waits for that of the instance with this name, or of all instances if it is empty. */
   releases: { waitFor: optional(textUpTo(256)) },
 };
@@ -104,6 +129,27 @@ export interface ReleaseInfo {
     readonly state: "starting" | "held" | "ready" | "silent";
     readonly findings: readonly string[];
   }[];
+}
+
+/** A migration that has begun, with the progress of the pass that rewrites the old rows. */
+export interface MigrationInfo {
+  readonly machine: string;
+  /** The name under which the table is stored. */
+  readonly table: string;
+  readonly name: string;
+  /** It is `"done"` when the pass has gone through the table once, even if rows have failed. */
+  readonly state: "running" | "done";
+  /** Number of rows that the pass has rewritten. */
+  readonly rows: number;
+  /** Number of rows that stay unchanged, because a migration throws or returns a misfit. Only the last migration of a table has any. */
+  readonly failedRows: number;
+  /** Up to 20 of these rows. When all of them are corrected, the leader counts again and lists the next ones. */
+  readonly failures: readonly { readonly key: string; readonly message: string }[];
+}
+
+export interface AnswerOfMigrations {
+  readonly type: "migrations";
+  readonly migrations: readonly MigrationInfo[];
 }
 
 export interface AnswerOfReleases {

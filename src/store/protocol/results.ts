@@ -10,6 +10,12 @@ import type { StoredValue } from "./values.ts";
 export interface VersionedValue<Value = StoredValue> {
   readonly value: Value;
   readonly modifiedIndex: LogIndex;
+  /**
+   * The last migration that the row has passed. It is not stored: a member adds it to its answers.
+   *
+   * @internal
+   */
+  readonly migration?: string | undefined;
 }
 
 /** The statuses of an operation on a key: success, or the reason why it changed nothing. */

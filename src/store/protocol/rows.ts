@@ -3,9 +3,12 @@
  * in members. `apply` never does.
  *
  * A row fits if the schema accepts it, changes none of its values, and fills in no indexed field. Other rows are misfits.
+ *
+ * A row has passed a migration exactly if it was written after that migration began. So rows need no version, and members name the last
+ * migration of each row in their answers. A read runs the later ones.
  */
 
-import { isRaftError, rejection } from "../../raft/errors.ts";
+import { isRaftError, messageOf, rejection } from "../../raft/errors.ts";
 import type { Logger } from "../../raft/interfaces/logger.ts";
 import { format } from "../../raft/util/check-options.ts";
 import { attempt } from "./error-fields.ts";
@@ -13,9 +16,25 @@ import { bare, Comparison, isMarked, isSame, markedMisfit, withHidden } from "./
 import type { Parse } from "./schemas.ts";
 import { fromStored, orInvalid, toStored, valueToJson } from "./values.ts";
 import type { PlainValue, StoredValue } from "./values.ts";
+import type { LogIndex } from "../../raft/core/types.ts";
+import { isPromise } from "../../raft/util/promises.ts";
+
+export interface Migration {
+  readonly name: string;
+  readonly run: (row: never, key: string) => unknown;
+}
+
+/** A migration that has begun at the log index `index`, in the table with this prefix. */
+export interface BegunMigration {
+  readonly prefix: string;
+  readonly name: string;
+  readonly index: LogIndex;
+}
 
 /** The parts of a `TableDefinition` that concern its rows. */
 interface RowRules {
+  /** Missing if the table belongs to no machine. It then ignores migrations, like untyped calls. */
+  readonly migrations?: readonly Migration[];
   readonly parse?: Parse | undefined;
   readonly indexes?: readonly { readonly fields: readonly string[] }[];
 }
@@ -25,13 +44,15 @@ export interface RowType extends RowRules {
   readonly prefix: string;
 }
 
-/** Returns the value of a row for a caller. The key lacks the prefix. */
-export type ReadRow = (key: string, stored: StoredValue) => unknown;
+/** Returns the value of a row for a caller. The key lacks the prefix. `migration` is the last one that the row has passed. */
+export type ReadRow = (key: string, stored: StoredValue, migration: string | undefined) => unknown;
 
 /** The findings of `inspectRow`. */
 export interface Inspection {
   /** Says why commands cannot read the row, as in "does not fit its schema at cents". */
   readonly problem?: string;
+  /** The value that the pass would store. Missing if there is a problem, or no migration to run. */
+  readonly migrated?: StoredValue;
   /** The fields that the schema fills in, with their values. Equal defaults give the same text. */
   readonly defaults?: string;
   readonly hasHidden: boolean;
@@ -39,19 +60,26 @@ export interface Inspection {
 
 type Fit = Partial<Pick<Comparison, "marked" | "defaults" | "hasHidden">> & { problem?: string };
 
+/** Maximum length of the part of a problem that comes from an error or a path. */
+const DETAIL_LENGTH = 200;
+
 /** Number of misfits after which a logger gets no further ones. */
 const LOGGED_MISFITS = 100;
 
 const logged = new WeakMap<Logger, Set<string>>();
 
-/** Reads a row for a command or a transaction. Throws `RAFT_OTHER_RELEASE` for a misfit, unless `onMisfit` takes the message. */
+/**
+ * Reads a row for a command or a transaction. Throws `RAFT_OTHER_RELEASE` if a migration is unknown or fails. Also throws it for a misfit,
+ * unless `onMisfit` takes the message.
+ */
 export function readRow(
   type: RowType,
   key: string,
   stored: StoredValue,
+  migration: string | undefined,
   onMisfit?: (text: string) => void,
 ): unknown {
-  const data = fromStored(stored);
+  const data = fromStored(upToDate(type, key, stored, migration));
   if (type.parse === undefined) return data;
   const { marked, problem } = fitOf(type, type.prefix, data);
   if (problem === undefined) return marked;
@@ -70,7 +98,7 @@ export function lenientReader(type: RowType, logger: Logger | undefined): ReadRo
     logged.set(logger, known.add(text));
     logger.warn(text);
   };
-  return (key, stored) => readRow(type, key, stored, onMisfit);
+  return (key, stored, migration) => readRow(type, key, stored, migration, onMisfit);
 }
 
 /** Returns the value to store for a key of the store: the schema's output, with the hidden fields. Throws `RAFT_INVALID_COMMAND`. */
@@ -87,13 +115,85 @@ export function rowToStore(type: RowType, key: string, data: unknown): StoredVal
   throw rejection("RAFT_INVALID_COMMAND", `${text}: ${advice}`);
 }
 
-/** Describes how code with this table would read a row. Never throws. */
-export function inspectRow(table: RowRules, _key: string, stored: StoredValue): Inspection {
-  const { problem, defaults = [], hasHidden = false } = fitOf(table, "", fromStored(stored));
+/** Returns the migration that a write to a table names: its last one, or "" if it has none. */
+export function lastMigrationOf({ migrations }: RowRules): string | undefined {
+  return migrations && (migrations.at(-1)?.name ?? "");
+}
+
+/** Returns how many migrations of its table a row has passed. */
+export function passedBy(
+  begun: readonly BegunMigration[],
+  prefix: string,
+  modifiedIndex: LogIndex,
+): number {
+  return begun.filter((each) => each.prefix === prefix && each.index < modifiedIndex).length;
+}
+
+/** Returns the last migration that a row has passed. `begun` has only those of its table. */
+export function lastPassed(
+  begun: readonly BegunMigration[] | undefined,
+  modifiedIndex: LogIndex,
+): string | undefined {
+  return begun?.findLast(({ index }) => index < modifiedIndex)?.name;
+}
+
+/** Runs the migrations that follow `last`. Throws `RAFT_OTHER_RELEASE`. */
+export function upToDate(
+  { prefix, migrations }: RowType,
+  key: string,
+  stored: StoredValue,
+  last: string | undefined,
+): StoredValue {
+  if (migrations === undefined || (last ?? "") === (migrations.at(-1)?.name ?? "")) return stored;
+  const passed = migrations.findIndex(({ name }) => name === last) + 1;
+  const refusal = (text: string) =>
+    rejection("RAFT_OTHER_RELEASE", `the row ${format(prefix + key)} ${text}`);
+  if (last && passed === 0)
+    throw refusal(
+      `has passed the migration ${format(last)}, which this code lacks: deploy code that has it`,
+    );
+  const { migrated = stored, problem } = migrate(migrations.slice(passed), key, stored);
+  if (problem === undefined) return migrated;
+  throw refusal(`${problem}: correct the migration, or overwrite or delete the row`);
+}
+
+/** Describes how code with this table would read a row that has `passed` some of its migrations. Never throws. */
+export function inspectRow(
+  table: RowRules,
+  key: string,
+  stored: StoredValue,
+  passed: number,
+): Inspection {
+  const outcome = migrate(table.migrations?.slice(passed) ?? [], key, stored);
+  if (outcome.problem !== undefined || table.parse === undefined)
+    return { ...outcome, hasHidden: false };
+  const data = fromStored(outcome.migrated ?? stored);
+  const { problem, defaults = [], hasHidden = false } = fitOf(table, "", data);
   if (problem !== undefined) return { problem, hasHidden };
   const filled = Object.fromEntries(defaults.map(([path, value]) => [path.join("."), value]));
   const text = defaults.length > 0 && attempt(() => valueToJson(filled as PlainValue));
-  return { hasHidden, ...(text && { defaults: text }) };
+  return { ...outcome, hasHidden, ...(text && { defaults: text }) };
+}
+
+/** Encodes the row after each migration, so that the next one sees the same whether or not the row was stored in between. */
+function migrate(
+  all: readonly Migration[],
+  key: string,
+  stored: StoredValue,
+): Pick<Inspection, "migrated" | "problem"> {
+  let migrated = stored;
+  for (const { name, run } of all) {
+    try {
+      const result = run(fromStored(migrated) as never, key);
+      // `toStored` refuses it, and its rejection must not end the process.
+      if (isPromise(result)) result.then(undefined, () => undefined);
+      migrated = toStored(result, "its result");
+    } catch (error) {
+      const why = attempt(() => shortened(messageOf(error)));
+      return { problem: `fails the migration "${name}" (${why})` };
+    }
+  }
+  return all.length === 0 ? {} : { migrated };
 }
 
 function outputOf(parse: Parse, key: string, data: unknown): unknown {
@@ -128,5 +228,9 @@ function fitOf({ parse, indexes = [] }: RowRules, prefix: string, data: unknown)
 }
 
 function placeOf(path: readonly (string | number)[] = []): string {
-  return path.length === 0 ? "" : ` at ${path.join(".")}`;
+  return path.length === 0 ? "" : ` at ${shortened(path.join("."))}`;
+}
+
+function shortened(text: string): string {
+  return text.slice(0, DETAIL_LENGTH).toWellFormed();
 }

@@ -30,7 +30,7 @@ import { isCurrent, notYet } from "../protocol/machine-calls.ts";
 import type { NotYet, Read } from "../protocol/machine-calls.ts";
 import { dataIn, isPlainObject } from "../protocol/plain-data.ts";
 import type { VersionedValue } from "../protocol/results.ts";
-import { endOfPrefix, isStoredText, lengthOf } from "../protocol/values.ts";
+import { endOfPrefix, isStoredText, lengthOf, prefixIn } from "../protocol/values.ts";
 import type { StoredValue } from "../protocol/values.ts";
 import { plainCodec, versionedValueCodec } from "./record-codecs.ts";
 import type { UndoableTables } from "./undoable-tables.ts";
@@ -113,12 +113,12 @@ export class Indexes {
 
   /** Returns the indexes that a write of this key must maintain. */
   of(key: string): readonly Index[] {
-    return this.#byTable.size === 0 ? NONE : (this.#byTable.get(prefixOf(key)) ?? NONE);
+    return this.#byTable.size === 0 ? NONE : (this.#byTable.get(prefixIn(key)) ?? NONE);
   }
 
   /** Returns whether an entry still has the value that a command has read. */
   isCurrent(read: Read): boolean {
-    const isReady = isComplete(this.#withId(prefixOf(read.key)));
+    const isReady = isComplete(this.#withId(prefixIn(read.key)));
     return isReady && isCurrent(read, this.#entries.get(read.key));
   }
 
@@ -388,9 +388,4 @@ function entryOf(index: Index, row: string, fields: RowFields | undefined): stri
   }
   if (isTooLong) return TOO_LONG;
   return index.kind === "index" || !hasAll ? entry + row : entry;
-}
-
-/** Returns a key up to its second slash: the prefix of a table, or the id of an index. */
-function prefixOf(key: string): string {
-  return key.slice(0, key.indexOf("/", key.indexOf("/") + 1) + 1);
 }

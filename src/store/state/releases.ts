@@ -3,9 +3,26 @@
 import type { StateTable, Tables } from "../../raft/interfaces/tables.ts";
 import type { StoreCommand } from "../protocol/commands.ts";
 import { missingIn, newMigrationsIn } from "../protocol/releases.ts";
-import type { ReleaseRecord } from "../protocol/releases.ts";
+import type { BegunMigration, MigrationInfo, ReleaseRecord } from "../protocol/releases.ts";
 import type { Moment } from "./moment.ts";
 import { plainCodec } from "./record-codecs.ts";
+import type { VersionedValue } from "../protocol/results.ts";
+import { lastPassed } from "../protocol/rows.ts";
+import { prefixIn } from "../protocol/values.ts";
+
+/** The progress of a migration. The pass of a table's last migration also does the work of the earlier ones. */
+export interface Pass extends Omit<MigrationInfo, "machine" | "table"> {
+  readonly prefix: string;
+  /** The first key that the pass has not reached. Missing at its end. */
+  readonly next?: string | undefined;
+  /** The term in which the pass has started, or was last repeated. */
+  readonly term?: number;
+}
+
+/** Number of failed rows whose keys a pass keeps. */
+const LISTED_FAILURES = 20;
+
+const NO_FAILURES = { failedRows: 0, failures: [] };
 
 /** Key of the only record. */
 const KEY = "all";
@@ -13,15 +30,24 @@ const KEY = "all";
 export class Releases {
   /** Each change replaces the record. */
   record: ReleaseRecord = { begun: [] };
+  /** One for each migration that has begun. Each change replaces the list. */
+  passes: readonly Pass[] = [];
   readonly #table: StateTable<ReleaseRecord>;
+  readonly #passes: StateTable<readonly Pass[]>;
+  readonly #byTable = new Map<string, readonly BegunMigration[]>();
 
   constructor(tables: Tables) {
     this.#table = tables.table("releases", plainCodec());
+    this.#passes = tables.table("migrations", plainCodec());
   }
 
   /** Reads the record, after the tables were opened or restored. */
   load(): void {
     this.record = this.#table.get(KEY) ?? { begun: [] };
+    this.passes = this.#passes.get(KEY) ?? [];
+    this.#byTable.clear();
+    for (const each of this.record.begun)
+      this.#byTable.set(each.prefix, [...(this.begunFor(each.prefix) ?? []), each]);
   }
 
   /** Brings a release into force, if it may follow the present one. Returns whether it has done so. */
@@ -31,21 +57,96 @@ export class Releases {
   ): boolean {
     const { inForce, begun, lost } = this.record;
     if (after !== inForce?.id || missingIn(release.tables, begun) !== undefined) return false;
+    const added = newMigrationsIn(release, begun);
     this.record = {
       inForce: release,
-      begun: [...begun, ...newMigrationsIn(release, begun).map((each) => ({ ...each, index }))],
+      begun: [...begun, ...added.map((each) => ({ ...each, index }))],
       lost: isLost === true && after !== undefined ? { id: after, time } : lost,
     };
     this.#table.set(KEY, this.record);
+    for (const { prefix, name } of added)
+      this.#save([
+        ...this.passes.map((each) =>
+          each.prefix === prefix ? { ...each, ...NO_FAILURES, next: undefined } : each,
+        ),
+        { prefix, name, state: "running", rows: 0, ...NO_FAILURES, next: prefix },
+      ]);
+    this.load();
     return true;
   }
 
+  /** Returns whether a migration of a table has begun, and its pass has not gone through the table yet. */
   isMigrating(prefix: string): boolean {
-    return this.record.begun.some((each) => each.prefix === prefix);
+    return this.passOf(prefix)?.state === "running";
+  }
+
+  passOf(prefix: string): Pass | undefined {
+    return this.passes.findLast((each) => each.prefix === prefix);
+  }
+
+  /** Returns the migrations that have begun in the table of a key, if there are any. */
+  begunFor(key: string): readonly BegunMigration[] | undefined {
+    return this.#byTable.size === 0 ? undefined : this.#byTable.get(prefixIn(key));
+  }
+
+  /** Adds the last migration that a row has passed. */
+  marked<Row extends VersionedValue | undefined>(key: string, row: Row): Row {
+    const migration = row && lastPassed(this.begunFor(key), row.modifiedIndex);
+    return migration === undefined ? row : { ...row, migration };
+  }
+
+  /** Returns whether a row exists, and has yet to pass a migration. */
+  isOld(key: string, row: VersionedValue | undefined): boolean {
+    return row !== undefined && row.modifiedIndex <= (this.begunFor(key)?.at(-1)?.index ?? -1);
+  }
+
+  /** Records a step of a pass, if it is the next one. Returns whether it has done so. The caller must then write the rows. */
+  advance({ prefix, name, term, start, rows, next }: StoreCommand<"migrate-rows">): boolean {
+    const pass = this.passOf(prefix);
+    if (pass?.name !== name || start !== startOf(pass)) return false;
+    const failed = rows.flatMap(({ key, problem: message }) =>
+      message === undefined ? [] : { key: key.slice(prefix.length), message },
+    );
+    const former = pass.next === undefined ? { ...NO_FAILURES, term } : { term, ...pass };
+    const progress = {
+      next,
+      term: former.term,
+      failedRows: former.failedRows + failed.length,
+      failures: [...former.failures, ...failed].slice(0, LISTED_FAILURES),
+    };
+    const advanced = (each: Pass): Pass => ({
+      ...each,
+      ...(each === pass && progress),
+      state: next === undefined ? "done" : each.state,
+      rows: each.rows + rows.length - failed.length,
+    });
+    const takesPart = (each: Pass) =>
+      each === pass || (each.prefix === prefix && each.state === "running");
+    this.#save(this.passes.map((each) => (takesPart(each) ? advanced(each) : each)));
+    return true;
+  }
+
+  /** Lists the migrations, without the failed rows that were overwritten or deleted since. */
+  list(get: (key: string) => VersionedValue | undefined): readonly MigrationInfo[] {
+    return this.passes.map(({ prefix, name, state, rows, ...pass }) => {
+      const [machine = "", table = ""] = prefix.split("/");
+      const failures = pass.failures.filter(({ key }) => this.isOld(prefix, get(prefix + key)));
+      const failedRows = pass.failedRows - pass.failures.length + failures.length;
+      return { machine, table, name, state, rows, failedRows, failures };
+    });
+  }
+
+  #save(passes: readonly Pass[]): void {
+    this.#passes.set(KEY, (this.passes = passes));
   }
 
   /** Returns whether the release that a command names is in force. */
   allow({ release }: StoreCommand<"effects" | "declare-indexes">): boolean {
     return release === this.record.inForce?.id;
   }
+}
+
+/** Returns the first key of the next step. A repeat begins at the first row that has failed. */
+export function startOf({ prefix, next, failures }: Pass): string {
+  return next ?? prefix + (failures[0]?.key ?? "");
 }

@@ -30,7 +30,6 @@ import type { Rules } from "../../raft/util/check-options.ts";
 import { withTimeAndRandom, wrapUuids } from "./replaced-globals.ts";
 import { resolvesWithin, TestClock, TestLoop } from "./test-clock.ts";
 import { MEMBERS, TestMembers } from "./test-members.ts";
-import { escaping } from "../../raft/util/logging.ts";
 
 /** Options for `testCluster`. */
 export interface TestClusterOptions extends Pick<StoreOptions, "commandTimeoutMs"> {
@@ -109,7 +108,7 @@ const rules: Rules<keyof TestClusterOptions> = {
  * await db.advance(600_000);
  * ```
  *
- * Calls take no time. Time passes only in `advance`, `killLeader` and `deploy`, and a millisecond for each step of the build of an index. Rejects with `RAFT_INVALID_OPTION`.
+ * Calls take no time. Time passes only in `advance`, `killLeader` and `deploy`, and a millisecond for each step of a migration or of the build of an index. Rejects with `RAFT_INVALID_OPTION`.
  */
 export async function testCluster(options: TestClusterOptions = {}): Promise<TestCluster> {
   checkOptions(options, rules);
@@ -234,7 +233,9 @@ class Instance extends Client implements TestInstance {
     };
     const calls = new Calls(options, {}, STORE_NAME);
     const leases = new Set<number>();
-    const settings = { ...calls.settings, leaseTtlMs: MAX_LEASE_TTL_MS, logger: escaping(console) };
+    // Each logger gets a misfit only once, so tests must not share one.
+    const logger = Object.create(console) as Console;
+    const settings = { ...calls.settings, leaseTtlMs: MAX_LEASE_TTL_MS, logger };
     super(calls, new ClientLeases(observed(storeCalls(calls), world, leases), settings));
     this.clock = clock;
     this.#world = world;

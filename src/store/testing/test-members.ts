@@ -13,6 +13,8 @@ import { memoryTables } from "../../raft/tables/memory.ts";
 import { MemoryNetwork } from "../../raft/transport/memory.ts";
 import { TestClock } from "./test-clock.ts";
 import type { TestLoop } from "./test-clock.ts";
+import type { Pass } from "../state/releases.ts";
+import type { ReleaseRecord } from "../protocol/releases.ts";
 
 export const MEMBERS: readonly { readonly id: string; readonly address: string }[] = [1, 2, 3].map(
   (number) => ({ id: `n${number}`, address: `n${number}:7000` }),
@@ -200,9 +202,13 @@ class Agenda {
     records: () => this.#memory.records(),
   };
 
-  /** Whether things are overdue, or an index is being built. */
+  /** Whether things are overdue, a table is being migrated, or an index is being built. */
   get isBusy(): boolean {
     if (Object.hasOwn(this.#opened.get("budget")?.get("spending") ?? {}, "behindAt")) return true;
+    const { inForce } = (this.#opened.get("releases")?.get("all") ?? {}) as Partial<ReleaseRecord>;
+    const passes = (this.#opened.get("migrations")?.get("all") ?? []) as Pass[];
+    const prefixes = inForce?.tables.map(({ prefix }) => prefix);
+    if (passes.some(({ prefix, next }) => next && prefixes?.includes(prefix))) return true;
     const [, all = []] = (this.#opened.get("indexes")?.get("all") ?? []) as [number?, Index[]?];
     return all.some(({ state }) => state === "building");
   }

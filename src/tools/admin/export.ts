@@ -22,6 +22,8 @@ import { overviewOf, recordsOf } from "../../store/state/snapshot-records.ts";
 import type { Overview, Snapshot } from "../../store/state/snapshot-records.ts";
 import { EXPORT_FORMAT, OWN_KEYS } from "./lines.ts";
 import type { ExportCounts } from "./lines.ts";
+import { lastPassed } from "../../store/protocol/rows.ts";
+import type { BegunMigration } from "../../store/protocol/rows.ts";
 
 /** Options for `exportBackup`. */
 export interface ExportOptions {
@@ -81,6 +83,7 @@ export async function* exportBackup(
     origin = createdAt - time,
     tokenFloor,
     counts: sizes,
+    releases,
   }: Overview = await overviewOf(snapshot);
   const workflows = jobs ? await workflowsIn(snapshot) : [];
   if (workflows[0] !== undefined && !skipWorkflows) {
@@ -93,7 +96,7 @@ export async function* exportBackup(
   const header = { format: EXPORT_FORMAT, index, createdAt: dateOf(createdAt), prefix };
   const lastToken = Math.max(index, tokenFloor);
   yield JSON.stringify({ type: "header", ...header, clusterUid, lastToken });
-  yield* keysIn(source, prefix);
+  yield* keysIn(source, prefix, releases.begun);
   if (jobs) {
     yield* inOrder(jobsIn(source));
     yield* deadLettersIn(source);
@@ -156,6 +159,7 @@ function nameOf(queue: string, id: string): string {
 async function* keysIn(
   { snapshot, origin, counts }: Source,
   prefix: string,
+  begun: readonly BegunMigration[],
 ): AsyncGenerator<string> {
   const expiries = recordsOf(snapshot, "key-expiries");
   try {
@@ -169,8 +173,14 @@ async function* keysIn(
       counts[lease === undefined ? "keys" : "leasedKeys"] += 1;
       if (lease !== undefined) continue;
       const expiresAt = deadline === undefined ? undefined : dateOf(end ?? origin + deadline);
-      const value = valueToJson(fromStored(versionedValueCodec.decode(bytes).value));
-      yield lineOf({ type: "key", key, expiresAt }, "value", value);
+      const { value, modifiedIndex } = versionedValueCodec.decode(bytes);
+      const ofTable = begun.filter((each) => key.startsWith(each.prefix));
+      const migration = lastPassed(ofTable, modifiedIndex);
+      yield lineOf(
+        { type: "key", key, expiresAt, migration },
+        "value",
+        valueToJson(fromStored(value)),
+      );
     }
   } finally {
     await expiries.return(undefined);

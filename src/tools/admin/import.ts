@@ -17,17 +17,21 @@ import { partsOf } from "../../store/client/client.ts";
 import type { Client } from "../../store/client/client.ts";
 import { scheduleCommand } from "../../store/client/jobs/schedules.ts";
 import type { ScheduleOptions } from "../../store/client/jobs/schedules.ts";
-import type { TransactionClient } from "../../store/client/transactions.ts";
+import type { CollectedWrites, TransactionClient } from "../../store/client/transactions.ts";
 import { encodeCommand } from "../../store/protocol/commands.ts";
-import { MAX_KEY_TTL_MS } from "../../store/protocol/keys.ts";
+import { MAX_KEY_TTL_MS, migrationRule } from "../../store/protocol/keys.ts";
 import { enqueueOperation } from "../../store/protocol/new-jobs.ts";
 import type { JobOptions } from "../../store/protocol/new-jobs.ts";
 import { MAX_TRANSACTION_ITEMS } from "../../store/protocol/transactions.ts";
-import { keyFrom, toStored } from "../../store/protocol/values.ts";
+import { fromStored, keyFrom, prefixIn, toStored } from "../../store/protocol/values.ts";
 import type { PlainValue } from "../../store/protocol/values.ts";
 import { swapsIn } from "./import-conflicts.ts";
 import { badLine, dateOfField, EXPORT_FORMAT, hashOf, linesIn, OWN_KEYS } from "./lines.ts";
 import type { Line } from "./lines.ts";
+import { tablesIn } from "../../store/protocol/machines.ts";
+import type { Machine } from "../../store/protocol/machines.ts";
+import { lastMigrationOf, upToDate } from "../../store/protocol/rows.ts";
+import type { RowType } from "../../store/protocol/rows.ts";
 
 /** Options for `importFile`. */
 export interface ImportOptions {
@@ -35,6 +39,8 @@ export interface ImportOptions {
   readonly overwrite?: boolean | undefined;
   /** Whether dead letters are added as waiting jobs, except those that a later job has replaced. Default false. */
   readonly redrive?: boolean | undefined;
+  /** The machines whose migrations the import runs on older rows. Without them, each row must have passed the same migrations as its table. */
+  readonly machines?: readonly Machine[] | undefined;
   /** Called after each batch with the number of the batch's last line and the total number of lines. */
   readonly onProgress?: ((line: number, lines: number) => void) | undefined;
 }
@@ -52,8 +58,15 @@ export type ImportCounts = Record<
 const MAX_BATCH_ITEMS = 500;
 const MAX_BATCH_BYTES = 512 * 1024;
 
+/** Number of shapes that are checked before the import. The members refuse the rows of further ones when they arrive. */
+const SAMPLES = 10_000;
+
+type Sample = readonly [line: number, shape: Item["shape"]];
+
 /** A line that is valid. */
 interface Item {
+  /** The prefix of the table of a key, and the last migration that its value has passed. */
+  readonly shape?: readonly [prefix: string, migration: string];
   readonly number: number;
   readonly kind: "keys" | "jobs" | "deadLetters";
   /** `ids` collects the queues and ids of the jobs in the batch, because a file can have an id twice. */
@@ -64,7 +77,7 @@ interface Item {
 
 /**
  * Checks the whole file, and then imports it. Rejects with `RAFT_INVALID_COMMAND` and changes nothing if a line is invalid, if the file is
- * incomplete, or if an index would refuse a row.
+ * incomplete, or if an index would refuse a row. Rejects likewise with `RAFT_OTHER_RELEASE` if a row has other migrations than its table.
  *
  * Later failures reject like a write, and you can call `importFile`
  * again to resume. The `outcome` is `"unknown"` if a part was imported. The export of another cluster also raises the fencing tokens, which
@@ -73,11 +86,12 @@ interface Item {
 export async function importFile(
   db: Client,
   path: string,
-  { overwrite = false, redrive = false, onProgress }: ImportOptions = {},
+  { overwrite = false, redrive = false, machines = [], onProgress }: ImportOptions = {},
 ): Promise<ImportCounts> {
-  const { header, lines } = await checkFile(path);
+  const { header, lines, samples } = await checkFile(path, machines);
   // This comes first, because it has a time limit if the cluster does not answer.
   const schedules = new Set((await db.listSchedules()).map(({ name }) => name));
+  await checkMigrations(db, samples);
   const counts = {
     keys: 0,
     jobs: 0,
@@ -87,16 +101,16 @@ export async function importFile(
     repeated: 0,
     deadLetters: 0,
   };
-  const job = { db, overwrite, counts, name: `_import/${await hashOf(path)}` };
+  const job = { db, machines, overwrite, counts, name: `_import/${await hashOf(path)}` };
   const swaps = await swapsIn(db, keysToWrite(job, path), overwrite);
   if (swaps.size > MAX_TRANSACTION_ITEMS) throw tooManySwaps();
   await raiseTokens(db, header);
-  if (swaps.size > 0) await writeTogether(db, path, swaps);
+  if (swaps.size > 0) await writeTogether(job, path, swaps);
   try {
     let [batch, bytes] = [[] as Item[], 0];
     for await (const line of linesIn(path)) {
       if (line.type === "skipped") continue;
-      const item = itemOf(line);
+      const item = itemOf(line, machines);
       const isFull = batch.length === MAX_BATCH_ITEMS || bytes > MAX_BATCH_BYTES;
       if (batch.length > 0 && (isFull || item?.kind !== batch[0]?.kind)) {
         await write(job, batch);
@@ -125,8 +139,9 @@ export async function importFile(
   }
 }
 
-/** Returns the fields of the header, and the number of the last line. */
-async function checkFile(path: string): Promise<{ header: Line["fields"]; lines: number }> {
+/** Returns the fields of the header, the number of the last line, and one line for each shape of rows. */
+async function checkFile(path: string, machines: readonly Machine[]) {
+  const samples = new Map<string, Sample>();
   let [header, last] = [undefined as Line | undefined, undefined as Line | undefined];
   for await (const line of linesIn(path)) {
     header ??= line;
@@ -134,20 +149,38 @@ async function checkFile(path: string): Promise<{ header: Line["fields"]; lines:
       if (last?.type === "end") throw new TypeError("the export has ended before it");
       if (line === header) checkHeader(line);
       else if (line.type === "schedule") encodeCommand(scheduleCommand(...scheduleIn(line)));
-      else if (line.type !== "end" && line.type !== "skipped" && itemOf(line) === undefined)
-        throw new TypeError(
-          `type must be key, job, dead-letter or schedule, not ${format(line.type)}`,
-        );
+      else if (line.type !== "end" && line.type !== "skipped") {
+        const item = itemOf(line, machines);
+        if (item === undefined)
+          throw new TypeError(
+            `type must be key, job, dead-letter or schedule, not ${format(line.type)}`,
+          );
+        if (samples.size < SAMPLES) samples.set(String(item.shape), [line.number, item.shape]);
+      }
     } catch (error) {
       throw badLine(line.number, messageOf(error));
     }
     last = line;
   }
-  if (last?.type === "end") return { header: header?.fields ?? {}, lines: last.number };
+  if (last?.type === "end")
+    return { header: header?.fields ?? {}, lines: last.number, samples: samples.values() };
   throw rejection(
     "RAFT_INVALID_COMMAND",
     'the file is incomplete: its last line must have the type "end"',
   );
+}
+
+async function checkMigrations(db: Client, samples: Iterable<Sample>): Promise<void> {
+  const begun = await db.listMigrations();
+  const last = new Map(begun.map(({ machine, table, name }) => [`${machine}/${table}/`, name]));
+  for (const [line, [prefix = "", migration = ""] = []] of samples) {
+    if (migration === (last.get(prefix) ?? "")) continue;
+    const text = `line ${line}: the last migration of the row is ${migration || "none"}, but that of ${prefix} is ${last.get(prefix) ?? "none"}`;
+    throw rejection(
+      "RAFT_OTHER_RELEASE",
+      `${text}: deploy the newest machines, and pass them to the import with --machines`,
+    );
+  }
 }
 
 function checkHeader({ type, fields }: Line): void {
@@ -169,21 +202,26 @@ async function raiseTokens(db: Client, header: Line["fields"]): Promise<void> {
 }
 
 /** Converts a line to an `Item`, or returns `undefined` if the line is not a key, a job or a dead letter. Throws if the line is invalid. */
-function itemOf({ number, type, fields }: Line): Item | undefined {
+function itemOf({ number, type, fields }: Line, machines: readonly Machine[]): Item | undefined {
   if (type === "key") {
-    checkOptions(fields, { key: anything, value: anything, expiresAt: anything });
-    const [key, value] = [keyFrom(fields["key"]), fields["value"] as PlainValue];
+    checkOptions(fields, {
+      key: anything,
+      value: anything,
+      expiresAt: anything,
+      migration: migrationRule,
+    });
+    const { key, value, migration } = rowIn(fields, machines);
     const end = dateOfField("expiresAt", fields["expiresAt"])?.getTime();
-    toStored(value);
     const add = (tx: TransactionClient): boolean => {
       const ttlMs = end === undefined ? undefined : Math.min(end - Date.now(), MAX_KEY_TTL_MS);
       if ((ttlMs !== undefined && ttlMs <= 0) || OWN_KEYS.test(key)) return false;
-      tx.put(key, value, { ttlMs });
+      (tx as Pick<CollectedWrites, "put">).put(key, value, { ttlMs }, migration);
       return true;
     };
     return {
       number,
       kind: "keys",
+      shape: [prefixIn(key), migration],
       add,
       exists: async (_, tx) => (await tx.get(key)) !== undefined,
     };
@@ -205,11 +243,23 @@ function itemOf({ number, type, fields }: Line): Item | undefined {
   };
 }
 
+/** Returns the row in a line, after the migrations that the `machines` have for it. Throws if it is invalid. */
+function rowIn(fields: Line["fields"], machines: readonly Machine[]) {
+  const key = keyFrom(fields["key"]);
+  const [prefix, passed] = [prefixIn(key), (fields["migration"] ?? "") as string];
+  const table: RowType = machines.flatMap(tablesIn).find((each) => each.prefix === prefix) ?? {
+    prefix,
+  };
+  const value = upToDate(table, key.slice(prefix.length), toStored(fields["value"]), passed);
+  return { key, value: fromStored(value), migration: lastMigrationOf(table) ?? passed };
+}
+
 function scheduleIn({ fields: { name, ...options } }: Line): [string, ScheduleOptions] {
   return [name as string, options as unknown as ScheduleOptions];
 }
 
 interface Import {
+  readonly machines: readonly Machine[];
   readonly db: Client;
   readonly overwrite: boolean;
   readonly counts: ImportCounts;
@@ -228,15 +278,16 @@ async function* keysToWrite(job: Import, path: string): AsyncGenerator<Line> {
   const { value: done = 0 } = await job.db.get(progressKey(job, "keys"));
   for await (const line of linesIn(path)) {
     const end = dateOfField("expiresAt", line.fields["expiresAt"])?.getTime() ?? Infinity;
-    if (line.type === "key" && line.number > Number(done) && end > Date.now()) yield line;
+    if (line.type === "key" && line.number > Number(done) && end > Date.now())
+      yield { ...line, fields: rowIn(line.fields, job.machines) };
   }
 }
 
 /** Writes the lines with these numbers in one transaction. Their batches write them again, and count them. */
-async function writeTogether(db: Client, path: string, numbers: ReadonlySet<number>) {
+async function writeTogether({ db, machines }: Import, path: string, numbers: ReadonlySet<number>) {
   const items: Item[] = [];
   for await (const line of linesIn(path))
-    if (numbers.has(line.number)) items.push(itemOf(line) as Item);
+    if (numbers.has(line.number)) items.push(itemOf(line, machines) as Item);
   try {
     await db.transaction((tx) => items.map(({ add }) => add(tx)));
   } catch (error) {

@@ -83,6 +83,20 @@ describe("a reload (embedding rule 22)", () => {
     for (let call = 0; call < 20; call += 1) expect(await shop.owner()).toBe("v2 bob");
   });
 
+  test("store rule 362: a reload refuses a new migration, and accepts it after a restart", async () => {
+    const options = { data: await temporaryFolder(), reload: true };
+    const prices = table<number>().migrate("cents", (euros: number) => 100 * euros);
+    const migrating = { ...options, machines: [defineMachine("shop", { tables: { prices } })] };
+    const db = await start({ ...options, machines: [first] });
+    await db.put("shop/prices/tea", 2);
+
+    await expect(start(migrating)).rejects.toThrow("shop/prices/cents: restart the process");
+    await db.close();
+    await (await start(migrating)).waitForRelease();
+
+    expect((await (await start(migrating)).get("shop/prices/tea")).value).toBe(200);
+  });
+
   test("a later call replaces the machines, and stops workers, cron jobs and candidates, but no locks", async () => {
     const options = { data: await temporaryFolder(), reload: true };
     const db = await start({ ...options, machines: [first] });

@@ -62,7 +62,10 @@ describe("queries that read many records", () => {
 
 function startViews() {
   const keys = memoryTables().table("keys", versionedValueCodec);
-  const views = new Views(keys, STORE_BOUNDS.viewsLength);
+  const views = new Views(
+    { table: keys, releases: { marked: (_, row) => row } },
+    STORE_BOUNDS.viewsLength,
+  );
   const put = (key: string, value: string): void => {
     views.keep(key);
     keys.set(key, { value, modifiedIndex: 1 });

@@ -177,7 +177,8 @@ test("354: compareAndSet notices the change of a hidden field", async () => {
 });
 
 const typeOf = (schema: unknown) => ({ prefix: "t/", parse: parserOf(schema) });
-const read = (schema: unknown, data: unknown) => readRow(typeOf(schema), "1", toStored(data));
+const read = (schema: unknown, data: unknown) =>
+  readRow(typeOf(schema), "1", toStored(data), undefined);
 const write = (schema: unknown, data: unknown) =>
   fromStored(rowToStore(typeOf(schema), "t/1", data));
 
@@ -225,11 +226,11 @@ test("353: inspectRow names defaults, changed values, and defaults of indexed fi
   const users = table(z.object({ name: z.string().trim(), city: z.string().default("Oslo") }));
   const ann = toStored({ name: "ann", age: 7 });
 
-  expect(inspectRow(users, "1", ann)).toEqual({ hasHidden: true, defaults: '{"city":"Oslo"}' });
-  expect(inspectRow(users.index("byCity", "city"), "1", ann).problem).toBe(
+  expect(inspectRow(users, "1", ann, 0)).toEqual({ hasHidden: true, defaults: '{"city":"Oslo"}' });
+  expect(inspectRow(users.index("byCity", "city"), "1", ann, 0).problem).toBe(
     "needs a default for the indexed field city",
   );
-  expect(inspectRow(users, "1", toStored({ name: " ann" })).problem).toBe(
+  expect(inspectRow(users, "1", toStored({ name: " ann" }), 0).problem).toBe(
     "is changed by its schema at name",
   );
 });

@@ -21,6 +21,7 @@ import type { JobCommand } from "../../../src/store/protocol/jobs.ts";
 import type { AcquireCommand, RequestId, RequestState } from "../../../src/store/protocol/locks.ts";
 import { LOST, OK } from "../../../src/store/protocol/results.ts";
 import { memoryTables } from "../../../src/raft/tables/memory.ts";
+import { Releases } from "../../../src/store/state/releases.ts";
 
 export type AcquireOptions = Partial<Pick<AcquireCommand, "mode" | "permits" | "wait">>;
 
@@ -49,7 +50,7 @@ export class Coordination {
     this.#tables = tables;
     this.budget = new Budget(tables);
     this.leases = new Leases(tables, this.budget);
-    this.keys = new Keys(tables, this.budget, this.leases, ignore);
+    this.keys = new Keys(tables, this.budget, this.leases, new Releases(tables), ignore);
     this.locks = new Locks(tables, this.leases, (request) => {
       this.changes.push({ ...request, status: this.locks.state(request).status });
     });

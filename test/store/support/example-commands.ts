@@ -49,6 +49,7 @@ export const EXAMPLES: {
   get: [[get, "00 92 a3676574 a16b"]],
   put: [
     [put, "02 0001 6b 00000001 76"],
+    [{ ...put, migration: "a" }, "0a 0001 61 02 0001 6b 00000001 76"],
     [{ ...put, key: "ü", value: Uint8Array.of(7) }, "03 0002 c3bc 00000001 07"],
     [
       { ...put, value: -1.5, ttlMs: 300 },
@@ -409,6 +410,20 @@ export const EXAMPLES: {
         isLost: true,
       },
       "00 95 ad626567696e2d72656c65617365 96a1729192a16da13291a36d2f63909192a46d2f742f91a1619090a171c3",
+    ],
+  ],
+  "migrate-rows": [
+    [
+      {
+        type: "migrate-rows",
+        prefix: "m/t/",
+        name: "a",
+        term: 1,
+        start: "k",
+        rows: [{ key: "k", index: 2, value: 3 }],
+        next: "l",
+      },
+      "00 97 ac6d6967726174652d726f7773 a46d2f742f a161 01 a16b 9193a16b0203 a16c",
     ],
   ],
   "steer-release": [

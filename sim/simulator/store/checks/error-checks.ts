@@ -65,7 +65,9 @@ const ALLOWED: Readonly<Partial<Record<RaftErrorCode, (failure: Failure) => bool
       (hasLease(failure) && shrinks(failure.schedule, "leaseReferences", "lockWaiters"))),
   RAFT_NOT_READY: (failure) => isCertain(failure) && failure.isNearlyLate,
   RAFT_OTHER_RELEASE: (failure) =>
-    isCertain(failure) && failure.isNearlyLate && failure.method.startsWith("use."),
+    isCertain(failure) &&
+    (/^the row .* the migration/.test(failure.error.message) ||
+      (failure.isNearlyLate && /^(use\.|table\.put|transaction)/.test(failure.method))),
   RAFT_CONFLICT: (failure) =>
     isCertain(failure) &&
     (failure.isNearlyLate || failure.error.message.startsWith("several rows")),

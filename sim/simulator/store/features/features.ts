@@ -16,6 +16,7 @@ import { caches, registry, watches } from "./watches.ts";
 import { families } from "./workflows/families.ts";
 import { workflows } from "./workflows/workflows.ts";
 import { crowds } from "./crowds.ts";
+import { migrations } from "./migrations.ts";
 
 /** The features that every profile of the store has, even `calm`. */
 export const BASIC_FEATURES: readonly Feature[] = [
@@ -47,6 +48,7 @@ export const FEATURES: readonly Feature[] = [
   crowds,
   indexes,
   rushes,
+  migrations,
 ];
 
 export const PROGRAM_TYPES: readonly string[] = FEATURES.map(({ type }) => type);

@@ -35,7 +35,7 @@ interface Store {
 }
 
 /** The fields of commands that can hold operations, conditions and reads. */
-const LISTS = ["when", "then", "else", "puts", "parts", "reads", "ends", "operations"];
+const LISTS = ["when", "then", "else", "puts", "rows", "parts", "reads", "ends", "operations"];
 
 export function endDue(store: Store, command: StoreCommand | undefined, moment: Moment): void {
   const { locks, jobs } = store;

@@ -92,6 +92,8 @@ export class StoreModel {
   origin: number = NaN;
   /** Each release that has come into force, in the order of the log. */
   releases: readonly { readonly release: Release; readonly index: LogIndex }[] = [];
+  /** The pass of each migration, by its prefix and name: its next key, and the first row that has failed. */
+  passes: Readonly<Record<string, Record<"next" | "failed", string | undefined>>> = {};
   /** The large leases that have ended, and may still have keys or locks. */
   remains: readonly Remains[] = [];
   formatVersion = 1;
@@ -143,6 +145,12 @@ export class StoreModel {
     return Number(machines?.find(({ name }) => name === machine)?.version ?? 0);
   }
 
+  /** Returns the migrations that a key has passed if it was written at `index`. */
+  migrationsAt(key: string, index: LogIndex): readonly string[] {
+    const tables = this.releases.flatMap((each) => (each.index < index ? each.release.tables : []));
+    return tables.findLast(({ prefix }) => key.startsWith(prefix))?.migrations ?? [];
+  }
+
   /** Returns an independent copy with the latest version of each key. */
   clone(): StoreModel {
     const versions = new Map([...this.#versions].map(([key, all]) => [key, all.slice(-1)]));
@@ -152,6 +160,7 @@ export class StoreModel {
     copy.bounds = this.bounds;
     copy.remains = this.remains;
     copy.releases = this.releases;
+    copy.passes = this.passes;
     copy.indexes.all = this.indexes.all;
     copy.indexes.created = this.indexes.created;
     copy.formatVersion = this.formatVersion;
@@ -234,6 +243,21 @@ export class StoreModel {
     return OK;
   }
 
+  #migrate(
+    { prefix, name, start, rows, next }: StoreCommand<"migrate-rows">,
+    { index }: Moment,
+  ): StoreResult {
+    const pass = this.passes[prefix + name];
+    const isNext = start === (pass?.next ?? pass?.failed ?? prefix);
+    if (!isNext || name !== this.migrationsAt(prefix, index).at(-1)) return OK;
+    const unchanged = rows.filter((row) => this.at(row.key, index)?.modifiedIndex === row.index);
+    for (const { key, value } of unchanged)
+      if (value !== undefined) this.#write(key, { index, value });
+    const failed = (pass?.next && pass.failed) ?? unchanged.find((row) => row.problem)?.key;
+    this.passes = { ...this.passes, [prefix + name]: { next, failed } };
+    return OK;
+  }
+
   #execute(command: StoreCommand, moment: Moment): StoreResult {
     switch (command.type) {
       case "format":
@@ -306,9 +330,11 @@ export class StoreModel {
   }
 
   #executeForIndexes(
-    command: StoreCommand<"declare-indexes" | "build-index" | "drop-index"> | JobCommand,
+    command:
+      StoreCommand<"declare-indexes" | "build-index" | "drop-index" | "migrate-rows"> | JobCommand,
     moment: Moment,
   ): StoreResult {
+    if (command.type === "migrate-rows") return this.#migrate(command, moment);
     if (command.type === "declare-indexes")
       this.indexes.declare(
         command.release === this.releases.at(-1)?.release.id ? command.indexes : [],
@@ -533,7 +559,11 @@ export class StoreModel {
       const found = this.at(read.key, moment.index);
       const isCurrent =
         read.index === undefined
-          ? deepEqual(read, readOf(read.key, found?.value))
+          ? deepEqual(read, readOf(read.key, found?.value)) &&
+            deepEqual(
+              this.migrationsAt(read.key, found?.modifiedIndex ?? Infinity),
+              this.migrationsAt(read.key, Infinity),
+            )
           : read.index === found?.modifiedIndex;
       if (!isCurrent) return { status: "again" };
     }
@@ -603,7 +633,10 @@ export class StoreModel {
 
   #operateOnKey(operation: KeyOperation, { index, time }: Moment): KeyOperationResult | Violation {
     const { key } = operation;
-    const before = this.at(key, index);
+    const name = this.migrationsAt(key, index).at(-1) ?? "";
+    if (!isWrittenFor(name, operation))
+      return { status: "violation", problem: "migration", key, name, fields: [] };
+    const before = this.#rowAt(key, index);
     const former = this.ends.get(key);
     const { status, value } = outcomeOf(operation, before);
     if (status !== "ok") return { status, previous: before };
@@ -630,6 +663,12 @@ export class StoreModel {
     if (operation.type === "increment")
       return { status, previous: before, ...this.#restOf(key, time) };
     return operation.previous === true ? { status, previous: before } : OK;
+  }
+
+  #rowAt(key: string, index: LogIndex): VersionedValue | undefined {
+    const found = this.at(key, index);
+    const migration = found && this.migrationsAt(key, found.modifiedIndex).at(-1);
+    return found && migration ? { ...found, migration } : found;
   }
 
   #endAfter(key: string, former: End | undefined, now: number, ttlMs: number): void {
@@ -709,6 +748,12 @@ export class StoreModel {
 /** Returns whether a client has received the data of a stored value. */
 export function isDataOf(stored: StoredValue | undefined, data: unknown): boolean {
   return typeof stored === "object" ? deepEqual(fromStored(stored), data) : stored === data;
+}
+
+/** Returns whether an operation may run in a table with this last migration. */
+function isWrittenFor(name: string, operation: KeyOperation): boolean {
+  if (operation.type !== "put" && operation.type !== "compare-and-set") return true;
+  return operation.value === undefined || (operation.migration ?? name) === name;
 }
 
 function leaseIn(end: End | undefined): LogIndex | undefined {

@@ -344,16 +344,16 @@ export class QueryRunner {
       });
       // The member must get a turn between the ranges of a query.
       await timeLimit.pause();
-      const rows = entries.map(([key, value]) =>
-        rowFrom({ key: key.slice(prefix.length), value }, read),
+      const rows = entries.map(([key, value, migration]) =>
+        rowFrom({ key: key.slice(prefix.length), value, migration }, read),
       );
       return pageOf(rows, more);
     };
     const table: QueryTable<unknown> = {
       get: (key) => {
-        const found = view().get(keyIn(prefix, key));
-        this.#take(query, found);
-        return found === undefined ? undefined : read(key, found);
+        const found = view().row(keyIn(prefix, key));
+        this.#take(query, found?.value);
+        return found && read(key, found.value, found.migration);
       },
       has: (key) => view().get(keyIn(prefix, key)) !== undefined,
       range: (options) => {
@@ -382,7 +382,7 @@ export class QueryRunner {
       const [equal, index] = [equalTo(target, values), ready()];
       const entry = view().get(index.id + equal);
       if (index.kind === "count") return entry ?? 0;
-      const row = rowOf(index, entry, (key) => view().get(key));
+      const row = rowOf(index, entry, (key) => view().row(key));
       this.#take(query, row?.value);
       return row && rowFrom(row, read);
     };

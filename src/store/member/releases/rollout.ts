@@ -22,6 +22,7 @@ import { announcementIn } from "./own-release.ts";
 import type { Announcement, OwnRelease, Verdict } from "./own-release.ts";
 import { isExtension, successorsIn } from "./plan.ts";
 import type { Instance } from "./plan.ts";
+import type { Pass } from "../../state/releases.ts";
 
 /** Time in milliseconds for which the call of a new command, or the decision of an operator, counts. */
 const WISH_MS = 10_000;
@@ -46,7 +47,12 @@ export class Rollout {
   readonly #state: Pick<StoreMachine, "releases" | "indexes">;
   readonly #notifier = new Notifier();
   /** The state at the time of `instances`. Waiting queries only look at this, so that they need no other wake-up. */
-  #seen: { readonly inForce?: Release | undefined; readonly indexes: readonly Index[] } = {
+  #seen: {
+    readonly inForce?: Release | undefined;
+    readonly indexes: readonly Index[];
+    readonly passes: readonly Pass[];
+  } = {
+    passes: [],
     indexes: [],
   };
   #term = 0;
@@ -133,7 +139,11 @@ export class Rollout {
         this.#calledAt.delete(name);
     const known = members.all.flatMap((each) => this.#instanceOf(each));
     const instances = (this.instances = known.map((each) => this.#judge(each, known)));
-    this.#seen = { inForce: this.record.inForce, indexes: this.#state.indexes.all };
+    this.#seen = {
+      inForce: this.record.inForce,
+      indexes: this.#state.indexes.all,
+      passes: this.#state.releases.passes,
+    };
     this.#notifier.notify("");
     const successors = successorsIn({
       ...this.record,
@@ -208,7 +218,8 @@ export class Rollout {
   }
 
   #hasArrived(instances: readonly KnownInstance[], name: string): boolean {
-    const { inForce, indexes } = this.#seen;
+    const { inForce, indexes, passes } = this.#seen;
+    const running = passes.filter(({ state }) => state === "running");
     const meant = instances.filter((each) => (name ? each.member.name === name : !each.isSilent));
     return meant.every(
       ({ release, isReady }) =>
@@ -216,6 +227,7 @@ export class Rollout {
         release !== undefined &&
         inForce !== undefined &&
         (release.id === inForce.id || isExtension(inForce, release)) &&
+        !release.tables.some(({ prefix }) => running.some((each) => each.prefix === prefix)) &&
         release.indexes.every((each) => isComplete(indexIn(indexes, each))),
     );
   }

@@ -60,14 +60,14 @@ export class WaitingPolls {
   #collectedBytes = 0;
   readonly #bounds: StoreBounds;
   readonly #timer: DeadlineTimer;
-  readonly #deliver: (answer: ChangesAnswer) => unknown;
+  readonly #deliver: (answer: ChangesAnswer, selection: Selection) => unknown;
 
   /** `deliver` is called for each poll that ends, and returns the result of its query. */
   constructor(
     clock: Clock,
     recent: RecentChanges,
     bounds: StoreBounds,
-    deliver: (answer: ChangesAnswer) => unknown,
+    deliver: (answer: ChangesAnswer, selection: Selection) => unknown,
   ) {
     this.#bounds = bounds;
     this.#deliver = deliver;
@@ -157,7 +157,7 @@ export class WaitingPolls {
     // The timer can end polls while a command is being applied that has already changed their keys.
     if (!group.isQueued) return;
     this.#remove(group);
-    const deliver = answer && ((): unknown => this.#deliver(answer));
+    const deliver = answer && ((): unknown => this.#deliver(answer, group.selection));
     for (const wait of group.waits) wait.wake(deliver);
   }
 

@@ -13,7 +13,7 @@ import { Pace } from "../../../raft/util/pace.ts";
 import type { StoreBounds } from "../../protocol/bounds.ts";
 import { STORE_BOUNDS } from "../../protocol/bounds.ts";
 import { answerWith, LOST } from "../../protocol/changes.ts";
-import type { ChangesAnswer, ChangesQuery, KeyChange } from "../../protocol/changes.ts";
+import type { ChangesAnswer, ChangesQuery, KeyChange, Selection } from "../../protocol/changes.ts";
 import { RecentChanges } from "./recent-changes.ts";
 import { WaitingPolls } from "./waiting-polls.ts";
 
@@ -23,12 +23,18 @@ export class Watches {
   /** Each client gets a copy of its own of a large answer. */
   readonly #maxBytes: number;
   readonly #pace: Pace;
+  readonly #begunFor: (key: string) => ChangesAnswer["begun"];
 
-  constructor(clock: Clock, bounds: StoreBounds = STORE_BOUNDS) {
+  constructor(
+    clock: Clock,
+    bounds: StoreBounds = STORE_BOUNDS,
+    begunFor: (key: string) => ChangesAnswer["begun"] = () => undefined,
+  ) {
+    this.#begunFor = begunFor;
     this.#maxBytes = bounds.changesBytes;
     this.#recent = new RecentChanges(bounds);
-    this.#waiting = new WaitingPolls(clock, this.#recent, bounds, (answer) =>
-      this.#whenDue(answer),
+    this.#waiting = new WaitingPolls(clock, this.#recent, bounds, (answer, selection) =>
+      this.#whenDue(this.#marked(answer, selection)),
     );
     this.#pace = new Pace(clock, bounds.pacedBytes);
   }
@@ -61,7 +67,9 @@ export class Watches {
     if (found === undefined) return LOST;
     const isNews = found.changes.length > 0 || found.end < this.#recent.end;
     if (isNews || !query.wait)
-      return this.#counted(answerWith(found.changes, found.end, this.#maxBytes));
+      return this.#counted(
+        this.#marked(answerWith(found.changes, found.end, this.#maxBytes), query),
+      );
     return this.#waiting.wait(query);
   }
 
@@ -69,6 +77,11 @@ export class Watches {
   #whenDue(answer: ChangesAnswer): ChangesAnswer | Promise<ChangesAnswer> {
     const { pause } = this.#pace;
     return pause === undefined ? this.#counted(answer) : pause.then(() => this.#whenDue(answer));
+  }
+
+  #marked(answer: ChangesAnswer, { text }: Selection): ChangesAnswer {
+    const begun = this.#begunFor(text);
+    return begun === undefined ? answer : { ...answer, begun };
   }
 
   #counted(answer: ChangesAnswer): ChangesAnswer {

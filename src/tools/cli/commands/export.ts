@@ -8,6 +8,8 @@ import { asClient, connecting, fileFrom, textOption, timeoutOption } from "../ar
 import { saveState, withBackup, withInput, withTemporaryFile } from "../backups.ts";
 import { call } from "../call.ts";
 import { counted, printError, showProgress, writeAll } from "../terminal.ts";
+import { loadMachines } from "../../../store/embed/member.ts";
+import { moduleUrl } from "../../../store/embed/options.ts";
 
 export function exportData(command: Command): void {
   connecting(command)
@@ -45,10 +47,14 @@ are kept, and expired keys are skipped. If it fails or is interrupted, run it ag
     .argument("<FILE>", "the export, or - for the standard input", fileFrom)
     .option("--overwrite", "replace keys and schedules that exist")
     .option("--redrive", "add dead letters as waiting jobs, instead of leaving them out")
-    .action((file, { overwrite, redrive, ...flags }) =>
+    .addOption(
+      textOption("--machines <FILE>", "module whose migrations the import runs on older rows"),
+    )
+    .action((file, { overwrite, redrive, machines: module, ...flags }) =>
       withInput(file, (path) =>
         call(flags, connect, async (db) => {
-          const counts = await importFile(db, path, { overwrite, redrive, onProgress });
+          const machines = await loadMachines(module && moduleUrl(module));
+          const counts = await importFile(db, path, { overwrite, redrive, machines, onProgress });
           showProgress("");
           const { keys, jobs, schedules, kept, expired, repeated, deadLetters } = counts;
           const remarks = [

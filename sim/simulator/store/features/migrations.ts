@@ -1,0 +1,219 @@
+/**
+ * A deployment adds migrations that multiply, so a repeated or skipped one shows. Clients with each number of migrations write the same worth
+ * in their own unit.
+ *
+ * S100: each stored row has this worth in the unit of the migrations that it has passed. S101: each typed read gives it in the unit of its
+ * code. S102: when a pass is done, exactly the rows that it lists as failed are old.
+ */
+
+import type { RaftError } from "../../../../src/raft/errors.ts";
+import type { Clock } from "../../../../src/raft/interfaces/clock.ts";
+import { pause } from "../../../../src/raft/util/scope.ts";
+import { partsOf } from "../../../../src/store/client/client.ts";
+import { defineMachine, table } from "../../../../src/store/protocol/machines.ts";
+import type { Machine } from "../../../../src/store/protocol/machines.ts";
+import type { Ghost } from "../../safety/ghost.ts";
+import { isDeployed, withDeployment } from "../../schedule/deployment.ts";
+import type { Schedule } from "../../schedule/schedule.ts";
+import { Rng } from "../../util/random.ts";
+import type { MachineChecks } from "../checks/machine-checks.ts";
+import { broken, ignoreFault, inModel, says, withoutFrames } from "../clients/process.ts";
+import type { Process, Step } from "../clients/process.ts";
+import type { Feature } from "./feature.ts";
+
+const PREFIX = "mint/coins/";
+
+/** Calls keep writing the first rows. The others are only written at the start, and members often fail to migrate the last one. */
+const BUSY = ["m", "n", "o"];
+const KEYS = [...BUSY, "p", "q", "r", "s"];
+
+/** These rows get the same value before and after a migration, so only their log index tells a pass that they have changed. */
+const TWINS = Array.from({ length: 12 }, (_, at) => `a${at}`);
+
+const TTL_MS = 30_000;
+
+/** No fault causes these errors. */
+const UNEXPECTED = [undefined, "RAFT_INTERNAL", "RAFT_COMMAND_FAILED", "RAFT_INVALID_COMMAND"];
+
+class MigrationChecks {
+  readonly #machines: MachineChecks;
+
+  constructor(ghost: Ghost, machines: MachineChecks) {
+    this.#machines = machines;
+    machines.listeners.push(({ index }) => {
+      const { store } = machines.model;
+      for (const key of KEYS) {
+        const found = store.at(PREFIX + key, index);
+        if (found?.modifiedIndex !== index) continue;
+        const worth = worthAt(store.migrationsAt(PREFIX, index).length);
+        const text = `${key} gets ${JSON.stringify(found.value)} at index ${index}, expected ${worth}`;
+        if (found.value !== worth) ghost.report("S100", text, undefined);
+      }
+    });
+  }
+
+  checkRest(): void {
+    this.#machines.follow();
+  }
+}
+
+export const migrations: Feature = {
+  type: "migration",
+  plan: withMigrations,
+  program: trade,
+  checks: [MigrationChecks],
+  maxTtlMs: TTL_MS,
+};
+
+/** Returns the machine of a member that starts now, if the schedule uses it. */
+export function mintFor(schedule: Schedule, clock: Clock, nowUs: number): Machine | undefined {
+  if (!schedule.operations.some(({ type }) => type === "migration")) return undefined;
+  const rng = new Rng(schedule.seed, "migrations of the builds");
+  const [first, deployed] = rng.pick([
+    [0, 1],
+    [0, 2],
+    [1, 2],
+  ] as const);
+  let runs = 0;
+  return mintOf(clock, isDeployed(schedule, nowUs) ? deployed : first, (key) => {
+    // This stands for a bug that a later leader may not have.
+    if (key === KEYS.at(-1) && (runs += 1) % 4 === 3) throw new Error("a bug");
+  });
+}
+
+function worthAt(level: number): number {
+  return 7 * 10 ** level;
+}
+
+function mintOf(clock: Clock, level: number, onRun?: (key: string) => void) {
+  let declared = table<number>();
+  for (let at = 0; at < level; at += 1)
+    declared = declared.migrate(
+      `times-ten-${at}`,
+      (amount: number, key) => (onRun?.(key), 10 * amount),
+    );
+  return defineMachine("mint", {
+    tables: { coins: declared },
+    commands: {
+      copy({ coins }, from: string, to: string) {
+        coins.set(to, coins.get(from) ?? worthAt(level));
+        return { level, amounts: [coins.get(to) ?? null] };
+      },
+    },
+    queries: {
+      look: ({ coins }, key: string) => ({ level, amounts: [coins.get(key) ?? null] }),
+      /** Waits, so that its view must keep rows that the pass changes. */
+      async scan({ coins }, key: string, pauseMs: number) {
+        await pause(clock, pauseMs);
+        const { entries } = await coins.range({ start: KEYS[0], limit: KEYS.length - 1 });
+        return { level, amounts: [coins.get(key) ?? null, ...entries.map(({ value }) => value)] };
+      },
+    },
+  });
+}
+
+/** Adds a deployment and a program for each number of migrations, to each sixteenth seed and to the profile `migrations`. */
+function withMigrations(given: Schedule): Schedule {
+  const isChosen = given.seed % 16 === 12 || given.profile === "migrations";
+  // Old code would be held after a migration.
+  if (!isChosen || given.rollBackAtMs !== undefined) return given;
+  const schedule = given.deployAtMs === undefined ? withDeployment(given) : given;
+  const { operations, durationMs, seed, limits } = schedule;
+  const firstId = Math.max(0, ...operations.map(({ id }) => id)) + 1;
+  const program = { type: "migration", atMs: 0, client: 0, deadlineMs: durationMs };
+  return {
+    ...schedule,
+    limits: { indexRows: new Rng(seed, "generate migrations").pick([2, 8, 15]), ...limits },
+    operations: [
+      ...operations,
+      ...[0, 1, 2].map((key) => ({ ...program, key, id: firstId + key })),
+    ],
+  };
+}
+
+async function* trade(process: Process): AsyncGenerator<Step, Step> {
+  const { store, clock, rng, number, ending, timeoutMs, variant: level } = process;
+  const coins = store.table(mintOf(clock, level), "coins");
+  const handler = withoutFrames((_job, tx) => tx.table(coins).put(rng.pick(BUSY), worthAt(level)));
+  const calls: Promise<unknown>[] = [
+    store.queue(`_mint${number}`).work(handler, { signal: ending, graceMs: 0 }).catch(ignoreFault),
+    ...KEYS.map((key) =>
+      coins.put(key, worthAt(level), { timeoutMs: 1500, ttlMs: TTL_MS }).catch(ignoreFault),
+    ),
+    follow(process).catch(ignoreFault),
+  ];
+  yield says("begins");
+  for (const deadline = clock.now() + timeoutMs; clock.now() < deadline && !ending.aborted;) {
+    const [name, call] = rng.pick(Object.entries(callsOf(process)));
+    calls.push(
+      process.track(name, () => call().catch(failed)),
+      store.put(PREFIX + rng.pick(TWINS), 1, { timeoutMs: 300, previous: true }).catch(ignoreFault),
+    );
+    await pause(clock, rng.below(rng.pick([5, 300])), ending);
+  }
+  await Promise.all(calls);
+  return says("ends");
+}
+
+function callsOf(process: Process): Record<string, () => Promise<Step>> {
+  const { store, clock, rng, number, variant: level } = process;
+  const [mint, reader] = [mintOf(clock, level), process.embedded() ?? store];
+  const [key, busy, options] = [rng.pick(KEYS), rng.pick(BUSY), { timeoutMs: 600 }];
+  const [coins, queue] = [store.table(mint, "coins"), store.queue(`_mint${number}`)];
+  const got = (...amounts: readonly unknown[]) => seen({ level, amounts });
+  const put = (each: string) => coins.put(each, worthAt(level), options).catch(ignoreFault);
+  return {
+    put: () => Promise.all(BUSY.map(put)).then(() => got()),
+    enqueue: () => queue.enqueue(0, { ...options, maxAttempts: 1 }).then(() => got()),
+    get: async () => got((await reader.table(mint, "coins").get(key, options)).value),
+    range: async () =>
+      got(...(await coins.range({ start: key }, options)).entries.map(({ value }) => value)),
+    transaction: () =>
+      store.transaction(async (tx) => {
+        const amount = await tx.table(coins).get(key);
+        tx.table(coins).put(busy, amount ?? worthAt(level));
+        return got(amount, await tx.table(coins).get(busy));
+      }, options),
+    copy: () => store.use(mint, options).copy(key, busy).then(seen),
+    look: () => reader.use(mint, options).look(key).then(seen),
+    scan: () => store.use(mint, options).scan(key, rng.below(300)).then(seen),
+    list: () => list(process),
+  };
+}
+
+async function follow({ store, clock, ending, note, variant: level }: Process): Promise<void> {
+  const coins = store.table(mintOf(clock, level), "coins");
+  for await (const { changes } of coins.watch({ signal: ending })) {
+    const amounts = changes.filter(({ key }) => KEYS.includes(key)).map(({ value }) => value);
+    if (amounts.length > 0) note(seen({ level, amounts }));
+  }
+}
+
+async function list({ store }: Process): Promise<Step> {
+  const { calls } = partsOf(store).leases;
+  const { index, answer } = await calls.ask({ type: "migrations" }, { timeoutMs: 600 });
+  const [last, text] = [answer.migrations.at(-1), `lists ${JSON.stringify(answer.migrations)}`];
+  if (last?.state !== "done") return says(text);
+  const check = inModel("S102", ({ model }) => {
+    const old = [...TWINS, ...KEYS].filter((key) => {
+      const found = model.store.at(PREFIX + key, index);
+      return found && model.store.migrationsAt(PREFIX, found.modifiedIndex).at(-1) !== last.name;
+    });
+    const isRight = old.join() === last.failures.map(({ key }) => key).join();
+    return isRight ? undefined : `${text}, but the old rows are [${old.join()}]`;
+  });
+  return { ...says(text, check), index };
+}
+
+function seen({ level, amounts }: { level: number; amounts: readonly unknown[] }): Step {
+  const text = `finds ${JSON.stringify(amounts)} with ${level} migrations`;
+  const isRight = amounts.every((amount) => (amount ?? worthAt(level)) === worthAt(level));
+  return isRight ? says(text) : broken("S101", text);
+}
+
+function failed(error: unknown): Step {
+  const { code } = error as Partial<RaftError>;
+  return UNEXPECTED.includes(code)
+    ? broken("S27", `fails with ${String(error)}`)
+    : says(`fails with ${code}`);
+}

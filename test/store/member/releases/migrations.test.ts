@@ -1,0 +1,204 @@
+/** Rules 356 to 361: migrations. The simulator adds crashes and races. */
+
+import { writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { expect, onTestFinished, test } from "vitest";
+import { z } from "zod";
+import { defineMachine, table } from "../../../../src/index.ts";
+import { inspectRow } from "../../../../src/store/protocol/rows.ts";
+import { toStored } from "../../../../src/store/protocol/values.ts";
+import { testCluster } from "../../../../src/store/testing/index.ts";
+import { exportBackup, importFile } from "../../../../src/tools/admin/index.ts";
+import { temporaryFolder } from "../../../tools/cli/support.ts";
+
+type Account = { user: string; amount: number };
+
+const OTHER_RELEASE = { code: "RAFT_OTHER_RELEASE", outcome: "rejected" };
+const BRIEF = { timeoutMs: 200 };
+
+function bankWith(...all: readonly ((row: Account) => Account)[]) {
+  let declared = table<Account>().index("byAmount", "amount").unique("byUser", "user");
+  for (const [at, run] of all.entries()) declared = declared.migrate(`m${at}`, run);
+  return defineMachine("bank", {
+    tables: { accounts: declared },
+    commands: { read: ({ accounts }, key: string) => accounts.get(key)?.amount },
+  });
+}
+
+function toCents(row: Account): Account {
+  if (row.amount < 0) throw new Error("a debt");
+  return { ...row, amount: 100 * row.amount };
+}
+
+const [old, next] = [bankWith(), bankWith(toCents)];
+
+async function start(bank = old) {
+  const db = await testCluster({ machines: [bank] });
+  onTestFinished(() => db.close());
+  const [before, after] = [db.table(old, "accounts"), db.table(next, "accounts")];
+  const amounts = async () =>
+    (await db.range({ prefix: "bank/" })).entries.map(({ value }) => (value as Account).amount);
+  await db.table(bank, "accounts").put("ann", { user: "ann", amount: 1 });
+  return { db, before, after, amounts };
+}
+
+test("356: each row passes each migration once, and keeps its lifetime, its lease and its indexes", async () => {
+  const { db, before, amounts } = await start();
+  const lease = await db.grantLease();
+  await before.put("bob", { user: "bob", amount: 2 }, { ttlMs: 60_000 });
+  await before.put("cy", { user: "cy", amount: 3 }, { lease });
+  const last = bankWith(toCents, (row) => ({ ...row, amount: row.amount + 1 }));
+
+  await db.deploy([last]);
+  await db.waitForRelease();
+
+  expect(await amounts()).toEqual([101, 201, 301]);
+  const done = {
+    machine: "bank",
+    table: "accounts",
+    state: "done",
+    rows: 3,
+    failedRows: 0,
+    failures: [],
+  };
+  expect(await db.listMigrations()).toEqual(["m0", "m1"].map((name) => ({ ...done, name })));
+  const { entries } = await db.table(last, "accounts").byAmount.range({ equal: [201] });
+  expect(entries).toEqual([{ key: "bob", value: { user: "bob", amount: 201 } }]);
+  await lease.release();
+  await db.advance(60_000);
+  expect(await amounts()).toEqual([101]);
+});
+
+test("357, 358: new code reads before and after a migration, and only code with the begun migrations writes", async () => {
+  const { db, before, after, amounts } = await start();
+  const row = { user: "bob", amount: 5 };
+  const readsOf = (accounts: typeof before) => [
+    async () => (await accounts.get("ann")).value,
+    async () => (await accounts.range()).entries[0]?.value,
+    async () => (await accounts.byUser.get("ann"))?.value,
+    async () => (await accounts.cache()).get("ann"),
+    async () =>
+      (await accounts.compareAndSet("ann", { type: "absent" }, undefined)).previous?.value,
+    () => db.transaction((tx) => tx.table(accounts).get("ann")),
+  ];
+  const writesOf = (accounts: typeof before) => [
+    () => accounts.put("bob", row, BRIEF),
+    () => accounts.compareAndSet("bob", { type: "absent" }, row, BRIEF),
+    () => db.transaction((tx) => tx.table(accounts).put("bob", row), BRIEF),
+  ];
+  const [cache, watch] = [await before.cache(), before.watch()];
+  await watch.next();
+
+  await db.deploy([next], { members: 1 });
+  for (const read of readsOf(after)) expect((await read())?.amount).toBe(100);
+  for (const write of writesOf(after)) await expect(write()).rejects.toMatchObject(OTHER_RELEASE);
+  expect(await amounts()).toEqual([1]);
+
+  await db.deploy([next]);
+  for (const read of readsOf(after)) expect((await read())?.amount).toBe(100);
+  for (const call of [
+    ...readsOf(before),
+    ...writesOf(before),
+    () => watch.next(),
+    () => before.put("bob", row),
+  ])
+    await expect(call()).rejects.toMatchObject(OTHER_RELEASE);
+  expect(() => cache.get("ann")).toThrow('has passed the migration "m0", which this code lacks');
+  await before.delete("ann", { previous: true });
+  expect(await amounts()).toEqual([]);
+});
+
+test("354: compareAndSet compares the migrated value of an old row", async () => {
+  const { after } = await start();
+  const remove = async (amount: number) =>
+    (await after.compareAndSet("ann", { type: "value", value: { user: "ann", amount } }, undefined))
+      .status;
+
+  expect([await remove(1), await remove(100)]).toEqual(["mismatch", "ok"]);
+});
+
+test("357: transactions that take turns do not migrate each other's writes", async () => {
+  const { db, after, amounts } = await start(next);
+  const add = (_: unknown, at: number) =>
+    db.transaction(async (tx) => {
+      const row = { user: "ann", amount: 1 + ((await tx.table(after).get("ann"))?.amount ?? 0) };
+      if (at % 2 === 0) tx.table(after).put("ann", row);
+      else tx.put("bank/accounts/ann", row);
+    });
+
+  await Promise.all(Array.from({ length: 8 }, add));
+
+  expect(await amounts()).toEqual([9]);
+});
+
+test("359: failed rows stay and are listed, until they are deleted or a leader has a corrected function", async () => {
+  const { db, before, after, amounts } = await start();
+  const debtors = Array.from({ length: 22 }, (_, at) => `a${10 + at}`);
+  await db.deploy([next], { members: 1 });
+  await Promise.all(debtors.map((user) => before.put(user, { user, amount: -1 })));
+
+  await db.deploy([next]);
+  expect(await db.listMigrations()).toMatchObject([{ state: "done", rows: 1, failedRows: 22 }]);
+  await expect(after.get("a10")).rejects.toMatchObject(OTHER_RELEASE);
+  await expect(db.use(next).read("a10")).rejects.toMatchObject(OTHER_RELEASE);
+
+  await Promise.all(debtors.slice(0, 21).map((user) => after.delete(user)));
+  await db.advance(10);
+  const failures = [{ key: "a31", message: 'fails the migration "m0" (a debt)' }];
+  expect(await db.listMigrations()).toMatchObject([{ failedRows: 1, failures }]);
+  expect(await amounts()).toEqual([-1, 100]);
+
+  await db.deploy([bankWith((row) => ({ ...row, amount: 100 * row.amount }))]);
+  expect(await db.listMigrations()).toMatchObject([{ rows: 2, failedRows: 0 }]);
+  expect(await amounts()).toEqual([-100, 100]);
+});
+
+test("360: a unique field can be renamed, and its new index is complete after the pass", async () => {
+  const { db } = await start();
+  const accounts = table<{ name: string }>()
+    .migrate("rename", ({ user }: Account) => ({ name: user }))
+    .unique("byName", "name");
+  const bank = defineMachine("bank", { tables: { accounts } });
+
+  await db.deploy([bank]);
+
+  const renamed = db.table(bank, "accounts");
+  expect((await renamed.byName.get("ann"))?.key).toBe("ann");
+  await expect(renamed.put("bob", { name: "ann" })).rejects.toMatchObject({ statusCode: 409 });
+});
+
+test.each([
+  ["returns nothing", () => undefined, "must be plain data"],
+  ["is async", () => Promise.reject(new Error("late")), "must be plain data"],
+  ["returns a misfit", () => ({ cents: "1" }), "does not fit its schema at cents"],
+])("359: a migration fails if it %s", (_, run, text) => {
+  const accounts = table(z.object({ cents: z.int() })).migrate("m", run as never);
+
+  expect(inspectRow(accounts, "1", toStored({}), 0)).toEqual({
+    problem: expect.stringContaining(text),
+    hasHidden: false,
+  });
+});
+
+test("361: an import needs rows with the migrations of their table, or the machines that bring them there", async () => {
+  const [{ db, amounts }, other, folder] = [await start(), await start(), await temporaryFolder()];
+  const exported = async (name: string): Promise<string> => {
+    const path = join(folder, name);
+    await db.backup((stream) => writeFile(path, stream));
+    const lines: string[] = [];
+    for await (const line of exportBackup(path)) lines.push(line);
+    await writeFile(path, lines.join("\n"));
+    return path;
+  };
+  const early = await exported("early");
+  await db.deploy([next]);
+  const late = await exported("late");
+
+  await expect(importFile(db, early)).rejects.toMatchObject(OTHER_RELEASE);
+  await expect(importFile(other.db, late)).rejects.toMatchObject(OTHER_RELEASE);
+  for (const path of [early, late]) {
+    await db.delete("bank/accounts/ann");
+    await importFile(db, path, { machines: [next] });
+    expect(await amounts()).toEqual([100]);
+  }
+});
