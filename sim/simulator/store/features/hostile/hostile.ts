@@ -206,6 +206,10 @@ function oddRequest(material: Material, caller: Caller, session: Numbering): Req
   }
   const payload = oddCommand(material);
   if (payload.length > MAX_COMMAND_BYTES) return oddRequest(material, caller, session);
+  // An operator may pause all jobs, but other clients rely on theirs.
+  const command = caller.role === "application" ? undefined : decodeCommand(payload, 1);
+  if (command?.type === "pause-jobs" && command.isPaused)
+    return oddRequest(material, caller, session);
   if (rng.chance(20_000)) return { type: "propose", command: { type: "plain", payload } };
   // Some commands have the number of the previous one.
   return numbered(
