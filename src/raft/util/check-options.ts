@@ -80,7 +80,8 @@ export function validateOptions(
 /** Returns whether a value can hold options. A date, a `Map` or a signal has no fields of its own, so it would pass as empty options. */
 function isOptions(value: unknown): value is Readonly<Record<string, unknown>> {
   const kind = Object.prototype.toString.call(value);
-  return kind === "[object Object]" || kind === "[object Module]";
+  // An `AbortController` or a `Request` works as `{ signal }`.
+  return kind === "[object Object]" || kind === "[object Module]" || "signal" in Object(value);
 }
 
 /** Adds to options that are checked later. Returns any other value unchanged, because a spread would hide it from that check. */

@@ -72,3 +72,12 @@ test("an instance of the application's own class can hold options", async () => 
 
   expect(await db.get("k")).toMatchObject({ expiresInMs: 5 });
 });
+
+test("an AbortController works as options with its signal", async () => {
+  await using db = await testCluster();
+  const controller = new AbortController();
+
+  controller.abort();
+
+  await expect(db.put("k", 1, controller)).rejects.toMatchObject({ code: "RAFT_ABORTED" });
+});
