@@ -130,6 +130,27 @@ groups:
         annotations:
           summary: "Writes take more than half a second on average."
           guide: docs/guides/troubleshooting.md#when-a-member-responds-but-makes-no-progress
+      - alert: QuorateReleaseHeld
+        expr: quorate_release_instances{state="held"} > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'An instance of the release {{ $labels.release }} does not say ready. "quorate release" says why.'
+          guide: docs/guides/held-releases.md
+      - alert: QuorateMigrationFailed
+        expr: quorate_migration_failed_rows > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'A migration of {{ $labels.table }} has failed for some rows. "quorate release" names them.'
+          guide: docs/guides/migrations.md
+      - alert: QuorateIndexConflicts
+        expr: quorate_index_conflicts > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The index {{ $labels.index }} has duplicates, or lacks rows with long strings."
+          guide: docs/guides/held-releases.md
       - alert: QuorateMixedVersions
         expr: count by (job, namespace) (count by (job, namespace, version) (quorate_build_info)) > 1
         for: 6h

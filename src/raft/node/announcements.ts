@@ -7,7 +7,12 @@ import { configurationOf } from "../core/state.ts";
 import type { Leadership, RaftState } from "../core/state.ts";
 import { successorOf } from "../core/transfer.ts";
 import type { NodeId } from "../core/types.ts";
-import type { LedMember, LedMembers, VoteAdvice } from "../interfaces/state-machine.ts";
+import type {
+  AnnouncingMember,
+  LedMember,
+  LedMembers,
+  VoteAdvice,
+} from "../interfaces/state-machine.ts";
 import type { Announcement } from "../interfaces/transport.ts";
 import type { NodeContext } from "./context.ts";
 import { ABSENT_AFTER } from "./members/plan.ts";
@@ -23,13 +28,15 @@ export class Announcements {
   advice: VoteAdvice = { needed: [], held: [] };
   readonly #context: NodeContext;
   readonly #state: Readonly<RaftState>;
+  readonly #read: AnnouncingMember["read"];
   #sent = { term: 0, text: "", firstAt: 0, nextAt: 0 };
   /** What each member has announced in this leadership, and when it was last asked to take over. */
   readonly #texts = new WeakMap<Progress, string>();
   readonly #askedAt = new WeakMap<Progress, number>();
   #listedAt = 0;
 
-  constructor(context: NodeContext, state: Readonly<RaftState>) {
+  constructor(context: NodeContext, state: Readonly<RaftState>, read: AnnouncingMember["read"]) {
+    this.#read = read;
     this.#context = context;
     this.#state = state;
   }
@@ -57,7 +64,7 @@ export class Announcements {
     const peer = this.#state.leadership?.progress.get(from);
     if (type === "Announcement" && peer !== undefined) this.#texts.set(peer, text);
     if (type === "AnnouncementResponse" && from === this.#state.leader)
-      stateMachine.announcer?.onAnswer(text, logger);
+      stateMachine.announcer?.onAnswer(text, { logger, read: this.#read });
   }
 
   /** Implements `LedCluster.members`. */

@@ -155,7 +155,10 @@ export class Table<Value, Input = Value> {
   /** Sets the value of a key, like `Client.put`. */
   async put(key: string, value: Input, options?: PutOptions): Promise<WriteResult<Value>> {
     const full = keyIn(this.#prefix, key);
-    if (options === undefined && this.#store.tracing.tracer === undefined)
+    if (
+      options === undefined &&
+      (this.#store.tracing.tracer ?? this.#store.admission) === undefined
+    )
       return await this.#keys.putPlain(
         full,
         rowToStore(this.rowType, full, value),

@@ -13,6 +13,7 @@ import {
   readTwoPhaseMetrics,
   toleranceMetric,
 } from "../metrics/queues-and-two-phase.ts";
+import { readReleaseMetrics } from "../metrics/releases.ts";
 import { RaftNode } from "../../raft/node/node.ts";
 import type { MemberOptions } from "../../raft/node/options.ts";
 import { fileStorage } from "../../raft/storage/file-storage.ts";
@@ -162,8 +163,8 @@ function adviceFor(error: unknown): string {
 async function storeMetrics(member: Pick<RaftNode, "status" | "read">): Promise<string> {
   const { tolerance } = member.status();
   if (tolerance === undefined) return "";
-  const texts = [readQueueMetrics, readTwoPhaseMetrics, readBackupMetric].map((read) =>
-    read(member).catch(() => ""),
+  const texts = [readQueueMetrics, readTwoPhaseMetrics, readBackupMetric, readReleaseMetrics].map(
+    (read) => read(member).catch(() => ""),
   );
   return toleranceMetric(tolerance) + (await Promise.all(texts)).join("");
 }

@@ -119,7 +119,7 @@ export function storeOfBuild(
   const indexes = new IndexSteps(rollout, machine, bounds.unusedIndexMs);
   let migrations: MigrationSteps | undefined;
   machine.announcer = own;
-  machine.onDecision = (command) => rollout.onDecision(command);
+  machine.rollout = rollout;
   const { stateMachine, onClient } = withHooks(
     machine,
     { ...server, tables },
@@ -152,14 +152,6 @@ export function storeOfBuild(
             const needsLeader = query.type === "worker" || query.type === "broadcasts";
             if (needsLeader && !host.isLeader) throw notLeading(host);
             if (query.type === "broadcasts") return broadcasts.queryFor(query);
-            if (query.type === "releases")
-              return {
-                type: "aside",
-                answer() {
-                  if (!host.isLeader) throw notLeading(host);
-                  return rollout.answer(query.waitFor);
-                },
-              };
             return query.type === "call" ? queries.queryFor(query, reader, patience) : query;
           },
         };

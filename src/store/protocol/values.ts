@@ -107,14 +107,6 @@ export function valueFrom(value: unknown): StoredValue {
   return value;
 }
 
-/** Returns whether `valueFrom` accepts the argument. */
-export function isValue(value: unknown): value is StoredValue {
-  if (typeof value === "number") return Number.isFinite(value);
-  const content = isStoredText(value) ? value.json : value;
-  const isContent = isWellFormed(content) || content instanceof Uint8Array;
-  return isContent && content.length <= MAX_VALUE_LENGTH;
-}
-
 /** Returns a value that can be appended. Throws a `TypeError` if it is invalid. */
 export function appendableFrom(value: unknown): string | Uint8Array {
   if (isTextOrBytes(value)) return checkLength(value);

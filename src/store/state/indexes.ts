@@ -292,6 +292,12 @@ export function movesOf(
   });
 }
 
+/** Returns the entry that a row would have in each of these indexes. */
+export function entriesOf(indexes: readonly IndexTarget[], key: string, value: StoredValue) {
+  const fields = fieldsIn(value);
+  return indexes.map((index, at) => entryOf({ ...index, id: `${at}/` }, key, fields));
+}
+
 /** Computes the effect of moves, of which each row has one per index. A row that a build has not reached gets no entry. */
 export function planOf(
   all: readonly Move[],
@@ -374,7 +380,11 @@ function fieldsIn(value: StoredValue | undefined): RowFields | undefined {
   return isPlainObject(data) && !Array.isArray(data) ? data : {};
 }
 
-function entryOf(index: Index, row: string, fields: RowFields | undefined): string | undefined {
+function entryOf(
+  index: Pick<Index, "id" | "kind" | "fields">,
+  row: string,
+  fields: RowFields | undefined,
+): string | undefined {
   if (fields === undefined) return undefined;
   let [entry, isTooLong, hasAll] = [index.id, false, true];
   for (const name of index.fields) {

@@ -1,12 +1,15 @@
 /** The three members of a test cluster. */
 
+import { isDeepStrictEqual } from "node:util";
 import { RaftError } from "../../raft/errors.ts";
+import type { Announcer } from "../../raft/interfaces/state-machine.ts";
 import type { StateTable, Tables, ValueCodec } from "../../raft/interfaces/tables.ts";
 import { Deadlines } from "../state/deadlines.ts";
 import type { Index } from "../state/indexes.ts";
 import type { ScheduleStatus } from "../protocol/schedules.ts";
 import { kvStore } from "../member/kv-store.ts";
 import type { StoreOptions } from "../member/kv-store.ts";
+import { SECOND_RUN_AFTER_MS } from "../member/releases/check.ts";
 import { RaftNode } from "../../raft/node/node.ts";
 import { MemoryDisk, memoryStorage } from "../../raft/storage/memory.ts";
 import { memoryTables } from "../../raft/tables/memory.ts";
@@ -37,6 +40,7 @@ interface Member {
   readonly clock: TestClock;
   readonly storeClock: TestClock;
   readonly agenda: Agenda;
+  readonly own: Announcer | undefined;
   /** The difference between cluster time and `clock`, while this member leads. */
   readonly time: { offset: number };
 }
@@ -80,10 +84,16 @@ export class TestMembers {
   async deploy(machines: StoreOptions["machines"], count: number): Promise<void> {
     // Invalid machines must stop no member.
     kvStore({ machines });
-    for (const { id } of MEMBERS.slice(0, count)) {
+    const wanted = MEMBERS.slice(0, count);
+    // A canary keeps running when its rollout goes on.
+    const others = wanted.filter(({ id }) => !isDeepStrictEqual(this.#deployed.get(id), machines));
+    for (const { id } of others.length > 0 ? others : wanted) {
       this.#deployed.set(id, machines);
       const member = [...this.#running].find(({ node }) => node.id === id);
       if (member !== undefined) await this.#restart(member);
+      const why = [...this.#running].find(({ node }) => node.id === id)?.own?.waitingFor;
+      if (why !== undefined)
+        throw new RaftError("RAFT_OTHER_RELEASE", `the rollout halts at ${id}, because ${why}`);
     }
   }
 
@@ -99,9 +109,14 @@ export class TestMembers {
     await this.#settle();
   }
 
-  /** The leader needs a heartbeat to hear of a new member, one to let it pass, and one to count it. */
+  /** Lets time pass until each member is ready or held, and the leader has counted it. */
   async #settle(): Promise<void> {
-    for (let step = 0; step < 3; step += 1) await this.#elect();
+    const isStarting = ({ own }: Member): boolean => own?.isReady === false && !own.waitingFor;
+    for (let step = 1; step < MAX_ELECTION_MS && [...this.#running].some(isStarting); step += 1) {
+      if (step % 10 === 0) this.pass(SECOND_RUN_AFTER_MS);
+      await this.#elect();
+    }
+    for (let step = 0; step < 2; step += 1) await this.#elect();
   }
 
   /**
@@ -162,7 +177,15 @@ export class TestMembers {
     });
     // `failure` has the error.
     node.on("error", () => undefined);
-    this.#running.add({ node, disk, clock, storeClock, agenda, time });
+    this.#running.add({
+      node,
+      disk,
+      clock,
+      storeClock,
+      agenda,
+      time,
+      own: store.stateMachine.announcer,
+    });
   }
 
   /** Lets time pass until all members follow a leader that has nothing to do. */

@@ -18,3 +18,6 @@ export { importFile } from "./import.ts";
 export type { ImportCounts, ImportOptions } from "./import.ts";
 export { dashboardHandler } from "../dashboard/handler.ts";
 export type { DashboardHandler, DashboardOptions } from "../dashboard/handler.ts";
+export { checkRelease, steerRelease } from "./releases.ts";
+export { describeRollout } from "../dashboard/rollout.ts";
+export type { RolloutInfo } from "../dashboard/rollout.ts";

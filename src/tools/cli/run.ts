@@ -49,6 +49,10 @@ export const COMMANDS: Readonly<
     "list, add, remove and replace the members of a running cluster",
     async () => (await import("./commands/members.ts")).members,
   ],
+  release: [
+    "show the releases and migrations of your service, and check new code",
+    async () => (await import("./commands/release.ts")).release,
+  ],
   kv: [
     "read and write keys: get, put, delete, cas, range, watch",
     async () => (await import("./commands/kv.ts")).kv,

@@ -28,7 +28,7 @@ export interface Answers {
   readonly job: { readonly job: Job | undefined };
   readonly schedules: Page<Schedule>;
   readonly tables: TableList;
-  readonly indexes: { readonly indexes: readonly Index[] };
+  readonly indexes: { readonly indexes: readonly Index[]; readonly remarks: readonly string[] };
   readonly rows: Page<Row> & { readonly columns: readonly string[]; readonly moreColumns: number };
   readonly key: { readonly found: ShownKey | undefined };
 }

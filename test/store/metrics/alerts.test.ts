@@ -72,6 +72,9 @@ const CASES: Readonly<
     'requests_total{type="write"}': ["0+100"],
     'request_seconds_total{type="write"}': ["0+60", "0+40"],
   },
+  ReleaseHeld: { 'release_instances{state="held"}': ["1", "0"] },
+  MigrationFailed: { migration_failed_rows: ["1", "0"] },
+  IndexConflicts: { index_conflicts: ["1", "0"] },
   MixedVersions: {
     'build_info{version="1"}': ["1"],
     'build_info{version="1",node="2"}': ["1"],

@@ -5,36 +5,64 @@
  * instances that serve do not have it. Reads and writes protect the data in any case.
  */
 
+import { format } from "../../../raft/util/check-options.ts";
 import { describeIndex, isSameIndex } from "../../protocol/indexes.ts";
-import { missingIn, tableName } from "../../protocol/releases.ts";
 import type { Release, ReleaseRecord } from "../../protocol/releases.ts";
 import { indexIn } from "../../state/indexes.ts";
 import type { Index } from "../../state/indexes.ts";
+import { describeFinding, missingMigration } from "./check.ts";
+import type { Finding, inspect, Report } from "./check.ts";
 import type { Instance } from "./plan.ts";
 
 interface Situation extends ReleaseRecord {
-  readonly instances: readonly Instance[];
+  readonly instances: readonly (Instance & { readonly report: Report | undefined })[];
   readonly indexes: readonly Index[];
   /** Whether an operator has accepted the findings. */
   readonly isAccepted: boolean;
+  /** Reads a row with the code of the leader, if that is ready. */
+  readonly inspect: (key: string) => ReturnType<typeof inspect> | undefined;
 }
 
 /** Returns the reasons to hold an instance, or `undefined` if that cannot be decided yet. */
-export function findingsFor(release: Release, situation: Situation): readonly string[] | undefined {
-  const { inForce, begun, instances, indexes, isAccepted } = situation;
-  const missing = missingIn(release.tables, begun);
-  if (missing !== undefined) {
-    const text = `the table ${tableName(missing.prefix)} lacks the migration "${missing.name}", which has changed its rows`;
-    return [`${text}: keep that migration, and append one that reverses it`];
-  }
+export function findingsFor(
+  release: Release,
+  report: Report | undefined,
+  situation: Situation,
+): readonly string[] | undefined {
+  const { inForce, instances, indexes, isAccepted } = situation;
+  const missing = missingMigration(release, situation);
+  if (missing !== undefined) return [missing];
+  if (isAccepted || inForce === undefined) return [];
+  // An instance that has not told this leader may be ready.
   const others = instances.filter((each) => !each.isSilent && (each.isReady || !each.release));
-  if (isAccepted || others.length === 0) return [];
-  const served = [inForce, ...others.map((each) => each.release)].flatMap(
-    (each) => each?.indexes ?? [],
-  );
+  const served = [inForce, ...others.flatMap((each) => each.release ?? [])];
+  if (!served.some(({ id }) => id === release.id)) {
+    const changes = report?.findings.filter(({ kind }) => kind === "change").map(describeFinding);
+    if (changes?.length !== 0) return changes;
+  }
+  if (others.length === 0) return [];
   const added = release.indexes
-    .filter((index) => !served.some((each) => isSameIndex(each, index)))
+    .filter((index) => !served.some((each) => each.indexes.some((one) => isSameIndex(one, index))))
     .map((index) => indexIn(indexes, index));
-  if (added.some((index) => index?.state !== "ready")) return undefined;
-  return added.flatMap((index) => (index?.awaitsMigration === false && describeIndex(index)) || []);
+  if (report?.isDone !== true || added.some((index) => index?.state !== "ready")) return undefined;
+  // The leader also looks at the row, because it may have been written after the checks of the others.
+  const isOld = ({ text, key = "" }: Finding): boolean =>
+    others.some((other) => other.report?.findings.some((each) => each.text === text)) ||
+    situation.inspect(key)?.problem !== undefined;
+  const isChanged = ({ key, path, hash }: Report["defaults"][number]): boolean =>
+    (situation.inspect(key)?.defaults.get(path) ?? hash) !== hash &&
+    !report.findings.some((each) => each.kind === "row" && each.key === key) &&
+    !others.some((other) =>
+      other.report?.defaults.some((each) => each.path === path && each.hash === hash),
+    );
+  return [
+    ...added.flatMap((index) => (index?.awaitsMigration === false && describeIndex(index)) || []),
+    ...report.findings.filter((each) => each.kind === "row" && !isOld(each)).map(describeFinding),
+    ...report.defaults
+      .filter(isChanged)
+      .map(
+        ({ key, path }) =>
+          `the default of ${path} has changed, which would change the row ${format(key)}: store the old value with a migration`,
+      ),
+  ];
 }

@@ -1,16 +1,27 @@
-/** The release of this member. The member announces it to each leader, and says ready only after a leader has let it pass. */
+/** The release of this member. The member checks it against its data, announces the result to each leader, and says ready only after a leader has let it pass. */
 
 import { anyText, arrayOf, fields, natural } from "../../../raft/codec/rules.ts";
 import type { Accepted } from "../../../raft/codec/rules.ts";
+import { isRaftError, messageOf } from "../../../raft/errors.ts";
 import type { Clock } from "../../../raft/interfaces/clock.ts";
 import type { Logger } from "../../../raft/interfaces/logger.ts";
-import type { Announcer } from "../../../raft/interfaces/state-machine.ts";
+import type { Announcer, AnnouncingMember } from "../../../raft/interfaces/state-machine.ts";
 import { optional, throwIfInvalid, trueOrFalse } from "../../../raft/util/check-options.ts";
 import type { Rule } from "../../../raft/util/check-options.ts";
 import { attempt } from "../../protocol/error-fields.ts";
 import type { Machine } from "../../protocol/machines.ts";
-import { releaseOf, releaseRule } from "../../protocol/releases.ts";
-import type { Release } from "../../protocol/releases.ts";
+import { RELEASE_KEY, releaseOf, releaseRule } from "../../protocol/releases.ts";
+import type { Release, ReleaseRecord } from "../../protocol/releases.ts";
+import type { GetAnswer, RangeAnswer } from "../../protocol/results.ts";
+import { endOfPrefix } from "../../protocol/values.ts";
+import { Check, describeFinding, reportRule } from "./check.ts";
+import type { Report } from "./check.ts";
+
+/** Time in milliseconds for which a member validates rows, and the minimum pause before a held one checks again. */
+const VALIDATING_MS = 5000;
+const REPEAT_AFTER_MS = 2000;
+
+const ROWS_PER_TURN = 200;
 
 /** Maximum length of a release as JSON. That is enough for about 4,000 commands. */
 const MAX_RELEASE_LENGTH = 128 * 1024;
@@ -21,12 +32,13 @@ const announcementRule = fields({
   /** Tells this start of the member from earlier ones. */
   run: natural,
   isReady: trueOrFalse,
+  report: optional(reportRule),
 });
 
 export type Announcement = Accepted<typeof announcementRule>;
 
-/** The leader's answer to a member that is not ready. The member passes if there are no `findings`. */
-const verdictRule = fields({ run: natural, findings: arrayOf(anyText) });
+/** The leader's answer to a member that is not ready. The member passes if `findings` is empty, and waits if it is missing. */
+const verdictRule = fields({ run: natural, findings: optional(arrayOf(anyText)) });
 
 export type Verdict = Accepted<typeof verdictRule>;
 
@@ -37,10 +49,17 @@ export class OwnRelease implements Announcer {
   isReady: boolean;
   /** The reasons why this member is held. */
   findings: readonly string[] = [];
+  readonly machines: readonly Machine[];
+  readonly #clock: Clock;
   readonly #run: number;
+  #report: Report | undefined;
+  /** When the next check may begin. */
+  #checkAt = -Infinity;
 
   /** Throws `RAFT_INVALID_OPTION`. */
   constructor(machines: readonly Machine[], clock: Clock) {
+    this.machines = machines;
+    this.#clock = clock;
     this.release = machines.length === 0 ? undefined : releaseOf(machines);
     this.isReady = this.release === undefined;
     this.#run = Math.abs(Math.floor(clock.wallTime()));
@@ -58,19 +77,72 @@ export class OwnRelease implements Announcer {
       : `its release is held: ${this.findings.join("; ")}`;
   }
 
-  onAnswer(text: string, logger: Logger): void {
+  onAnswer(text: string, member: AnnouncingMember): void {
     const verdict = parsed(verdictRule, text);
     if (verdict?.run !== this.#run || this.isReady) return;
     const former = this.waitingFor;
-    this.findings = verdict.findings;
-    this.isReady = verdict.findings.length === 0;
-    if (this.isReady) this.#announce();
-    else if (this.waitingFor !== former) logger.error(`is not ready, because ${this.waitingFor}`);
+    this.findings = verdict.findings ?? this.findings;
+    this.isReady = verdict.findings?.length === 0;
+    if (this.isReady) this.#announce(member.logger);
+    else if (this.waitingFor !== former)
+      member.logger.error(`is not ready, because ${this.waitingFor}`);
+    // The answers of the leader take the place of a timer.
+    if (this.#clock.now() >= this.#checkAt && (this.#report?.isDone !== true || !this.isReady))
+      void this.#check(member);
   }
 
-  #announce(): void {
-    const { release, isReady } = this;
-    this.announcement = JSON.stringify({ release, run: this.#run, isReady } satisfies Announcement);
+  async #check({ read, logger }: AnnouncingMember): Promise<void> {
+    const [clock, startedAt] = [this.#clock, this.#clock.now()];
+    this.#checkAt = Infinity;
+    async function* rowsOf(prefix: string) {
+      for (let start: string | undefined = prefix; start !== undefined;) {
+        const query = {
+          type: "range",
+          start,
+          end: endOfPrefix(prefix),
+          limit: ROWS_PER_TURN,
+          reverse: false,
+        };
+        const { entries, more } = (await read(query, "local")) as RangeAnswer;
+        yield* entries;
+        start = more ? `${entries.at(-1)?.key}\0` : undefined;
+        await new Promise<void>((resolve) => clock.defer(resolve));
+      }
+    }
+    try {
+      const { found } = (await read(
+        { type: "get", key: RELEASE_KEY },
+        "linearizable",
+      )) as GetAnswer;
+      const check = new Check(
+        this.machines,
+        { record: JSON.parse(found?.value as string) as ReleaseRecord, rowsOf },
+        clock,
+      );
+      const early = await check.changes();
+      this.#report ??= early;
+      this.#announce();
+      this.#report = await check.rows(VALIDATING_MS);
+      this.#announce(logger);
+      this.#checkAt = 2 * clock.now() - startedAt + REPEAT_AFTER_MS;
+    } catch (error) {
+      // Reads fail during a change of the leader, and after a stop.
+      if (!isRaftError(error)) logger.error(`cannot check its release: ${messageOf(error)}`);
+      this.#checkAt = isRaftError(error) ? 0 : clock.now() + REPEAT_AFTER_MS;
+    }
+  }
+
+  /** With a `logger`, a ready member also logs the findings that have not held it. */
+  #announce(logger?: Logger): void {
+    const [{ release, isReady }, report] = [this, this.#report];
+    this.announcement = JSON.stringify({
+      release,
+      run: this.#run,
+      isReady,
+      report,
+    } satisfies Announcement);
+    if (isReady && report?.isDone)
+      for (const each of report.findings) logger?.warn(describeFinding(each));
   }
 }
 

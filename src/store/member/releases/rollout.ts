@@ -9,15 +9,19 @@ import type { LedCluster, LedMember } from "../../../raft/interfaces/state-machi
 import { Notifier } from "../../../raft/interfaces/waiting.ts";
 import type { Wait } from "../../../raft/interfaces/waiting.ts";
 import type { StoreCommand } from "../../protocol/commands.ts";
-import { isComplete, labelOf, prefixOf } from "../../protocol/indexes.ts";
+import { attempt } from "../../protocol/error-fields.ts";
+import { identityOf, isComplete, labelOf, prefixOf } from "../../protocol/indexes.ts";
 import { notYet } from "../../protocol/machine-calls.ts";
 import type { NotYet } from "../../protocol/machine-calls.ts";
 import { callName, hasRowsOf, tableName } from "../../protocol/releases.ts";
 import type { AnswerOfReleases, Release, ReleaseInfo } from "../../protocol/releases.ts";
+import type { GetAnswer } from "../../protocol/results.ts";
 import { indexIn } from "../../state/indexes.ts";
 import type { Index } from "../../state/indexes.ts";
 import type { StoreMachine } from "../state-machine.ts";
 import { findingsFor } from "./admission.ts";
+import { inspect, tablesOf } from "./check.ts";
+import type { Report } from "./check.ts";
 import { announcementIn } from "./own-release.ts";
 import type { Announcement, OwnRelease, Verdict } from "./own-release.ts";
 import { isExtension, successorsIn } from "./plan.ts";
@@ -34,6 +38,7 @@ const STUCK_MS = 8000;
 export interface KnownInstance extends Instance {
   readonly member: LedMember;
   readonly announced: Announcement | undefined;
+  readonly report: Report | undefined;
   /** The reasons why it is held. */
   readonly findings: readonly string[];
   /** Whether it has passed its check, but has not said ready yet. */
@@ -44,7 +49,7 @@ export class Rollout {
   readonly own: OwnRelease;
   /** The instances at the last call of `commandDue`. `undefined` before the first call of a leadership. */
   instances: readonly KnownInstance[] | undefined;
-  readonly #state: Pick<StoreMachine, "releases" | "indexes">;
+  readonly #state: Pick<StoreMachine, "releases" | "indexes" | "query">;
   readonly #notifier = new Notifier();
   /** The state at the time of `instances`. Waiting queries only look at this, so that they need no other wake-up. */
   #seen: {
@@ -64,8 +69,9 @@ export class Rollout {
   #promoted: { readonly id: string; readonly time: number } | undefined;
   /** The starts of members that an operator has last accepted. */
   #accepted: ReadonlySet<string> = new Set();
+  #inspected = { until: 0, rows: new Map<string, ReturnType<typeof inspect> | undefined>() };
 
-  constructor(own: OwnRelease, state: Pick<StoreMachine, "releases" | "indexes">) {
+  constructor(own: OwnRelease, state: Pick<StoreMachine, "releases" | "indexes" | "query">) {
     this.own = own;
     this.#state = state;
   }
@@ -186,10 +192,15 @@ export class Rollout {
       releases,
       indexes: { all },
     } = this.#state;
+    const reports =
+      this.instances?.flatMap((each) => (each.release?.id === release.id && each.report) || []) ??
+      [];
     const indexes = release.indexes.map((index) => {
       const isMigrating =
         releases.isMigrating(prefixOf(index)) || !hasRowsOf(release, index, this.record);
-      const awaitsMigration = isMigrating && indexIn(all, index)?.awaitsMigration !== false;
+      const isMoved = reports.some(({ moved }) => moved.includes(identityOf(index)));
+      const awaitsMigration =
+        isMigrating && (isMoved || indexIn(all, index)?.awaitsMigration !== false);
       return { ...index, isEnforced: true, awaitsMigration };
     });
     return { type: "begin-release", release, indexes, after: this.record.inForce?.id };
@@ -237,9 +248,9 @@ export class Rollout {
     const { announcement: text, isSilent } = member;
     const former = this.instances?.find((each) => each.member.announcement === text);
     const announced = text === undefined ? undefined : (former?.announced ?? announcementIn(text));
-    const { release, isReady = false } = announced ?? {};
+    const { release, report, isReady = false } = announced ?? {};
     if (announced !== undefined && release === undefined) return [];
-    return { member, announced, release, isReady, isSilent, findings: [], mayPass: false };
+    return { member, announced, release, report, isReady, isSilent, findings: [], mayPass: false };
   }
 
   /** Tells a starting instance whether it may say ready, as soon as that is decided. */
@@ -249,16 +260,32 @@ export class Rollout {
     const { record } = this;
     const indexes = this.#state.indexes.all;
     const isAccepted = this.#accepted.has(`${member.id} ${announced.run}`);
-    const findings = findingsFor(release, { ...record, instances: all, indexes, isAccepted });
-    if (findings === undefined) return instance;
+    const situation = { ...record, instances: all, indexes, isAccepted, inspect: this.#inspect };
+    const findings = findingsFor(release, announced.report, situation);
+    const mayPass = findings?.length === 0;
     // Its first write must already meet its constraints.
     const isGuarded = release.indexes.every(
       (each) => indexIn(indexes, each)?.isEnforced || !hasRowsOf(release, each, record),
     );
-    if (findings.length > 0 || isGuarded)
-      member.answer(JSON.stringify({ run: announced.run, findings } satisfies Verdict));
-    return { ...instance, findings, mayPass: findings.length === 0 };
+    const verdict: Verdict = {
+      run: announced.run,
+      findings: mayPass && !isGuarded ? undefined : findings,
+    };
+    member.answer(JSON.stringify(verdict));
+    return { ...instance, findings: findings ?? [], mayPass };
   }
+
+  /** Reads a row with the own code. The results stay for a second, because a held instance is judged at each heartbeat. */
+  readonly #inspect = (key: string): ReturnType<typeof inspect> | undefined => {
+    if (this.#time > this.#inspected.until)
+      this.#inspected = { until: this.#time + 1000, rows: new Map() };
+    const { rows } = this.#inspected;
+    if (!this.own.isReady || rows.has(key)) return rows.get(key);
+    const found = attempt(() => (this.#state.query({ type: "get", key }) as GetAnswer).found);
+    return rows
+      .set(key, found && inspect(tablesOf(this.own.machines), this.record, { key, ...found }))
+      .get(key);
+  };
 }
 
 function stateOf({ isSilent, isReady, findings }: KnownInstance) {

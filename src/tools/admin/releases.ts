@@ -1,0 +1,52 @@
+/** The functions behind `quorate release check`, `accept` and `promote`. */
+
+import { rejection } from "../../raft/errors.ts";
+import { systemClock } from "../../raft/interfaces/clock.ts";
+import { chunksIn, readBackup } from "../../raft/storage/backup-file.ts";
+import { partsOf } from "../../store/client/client.ts";
+import type { Client } from "../../store/client/client.ts";
+import { Check, describeFinding } from "../../store/member/releases/check.ts";
+import { STORE_NAME } from "../../store/protocol/commands.ts";
+import type { Machine } from "../../store/protocol/machines.ts";
+import { versionedValueCodec } from "../../store/state/record-codecs.ts";
+import { overviewOf, recordsOf } from "../../store/state/snapshot-records.ts";
+
+/**
+ * Checks machines against all rows in the backup of a store, as a starting instance does. Resolves with up to 20 sentences for each kind of
+ * problem, also about old ones, and with hints. It does not read the log in the backup of survivors. Rejects like `readBackup`, and with `RAFT_WRONG_CLUSTER`.
+ */
+export async function checkRelease(
+  path: string,
+  machines: readonly Machine[],
+): Promise<Readonly<Record<"problems" | "hints", readonly string[]>>> {
+  if ((await readBackup(path)).stateMachine !== STORE_NAME)
+    throw rejection("RAFT_WRONG_CLUSTER", `${path} is no backup of the key-value store`);
+  const snapshot = () => chunksIn(path);
+  async function* rowsOf(prefix: string) {
+    for await (const [key, bytes] of recordsOf(snapshot, "keys"))
+      if (key.startsWith(prefix)) yield { key, ...versionedValueCodec.decode(bytes) };
+      else if (key > prefix) return;
+  }
+  const check = new Check(
+    machines,
+    { record: (await overviewOf(snapshot)).releases, rowsOf },
+    systemClock,
+  );
+  await check.changes();
+  const { findings } = await check.rows(Infinity);
+  const textsOf = (areHints: boolean) =>
+    findings.filter(({ kind }) => (kind === "hint") === areHints).map(describeFinding);
+  return { problems: textsOf(false), hints: textsOf(true) };
+}
+
+/**
+ * Tells the present leader to let the held instances of a release pass, or to bring it into force if half of the instances have it within
+ * ten seconds. `Client.listReleases` has the ids, and shows the effect. Needs the role "operator", and rejects like a write.
+ */
+export async function steerRelease(
+  client: Client,
+  action: "accept" | "promote",
+  id: string,
+): Promise<void> {
+  await partsOf(client).leases.calls.call({ type: "steer-release", action, id });
+}

@@ -1,0 +1,111 @@
+/** `quorate release`: shows the releases of a service, checks code against a backup, and passes on the decisions of an operator. */
+
+import { resolve } from "node:path";
+import { setTimeout as delay } from "node:timers/promises";
+import { pathToFileURL } from "node:url";
+import type { Command } from "commander";
+import { connect } from "../../../index.ts";
+import type { Client, ReleaseInfo } from "../../../index.ts";
+import { visible } from "../../../raft/util/logging.ts";
+import { loadMachines } from "../../../store/embed/member.ts";
+import { checkRelease, describeRollout, steerRelease } from "../../admin/index.ts";
+import { asClient } from "../arguments.ts";
+import { withBackup } from "../backups.ts";
+import { call } from "../call.ts";
+import type { Answer } from "../call.ts";
+import { Exit, UsageError } from "../failures.ts";
+import { print, tableWithHeadings } from "../terminal.ts";
+
+/** A decision is repeated this often, because a new leader does not know it. */
+const ATTEMPTS = 30;
+const PAUSE_MS = 500;
+
+export function release(command: Command): void {
+  const parent = asClient(command);
+  const run = (work: (client: Client) => Promise<Answer>): Promise<void> =>
+    call(parent.opts(), connect, work);
+  parent
+    .description(
+      `Lists the releases of your service with their instances, says why an instance is held, and shows the progress of
+migrations and indexes. Only the release in force runs commands.`,
+    )
+    .action(() => run(list));
+  parent
+    .command("check")
+    .summary("check your code against a backup, as in CI")
+    .description(
+      `Runs the check of a starting instance on all rows of a backup. It needs no cluster. The exit code is 1 if it finds a
+problem, also an old one.`,
+    )
+    .requiredOption("--machines <FILE>", "JavaScript module that exports results of defineMachine")
+    .requiredOption("--backup <FILE>", 'result of "quorate backup"')
+    .action(async ({ machines, backup }) => {
+      const code = (await loadMachines(pathToFileURL(resolve(machines)).href)) ?? [];
+      const found = await withBackup(backup, (path) => checkRelease(path, code));
+      const lines = [
+        ...found.hints.map((text) => `Note: ${text}`),
+        ...found.problems.map((text) => `Problem: ${text}`),
+      ];
+      if (found.problems.length === 0) lines.push("The code fits all rows of the backup.");
+      print(
+        parent.opts().json ? JSON.stringify(found) : lines.map((line) => visible(line)).join("\n"),
+      );
+      if (found.problems.length > 0) throw new Exit(1);
+    });
+  for (const [action, summary] of [
+    ["accept", "let the held instances say ready, unless they lack a migration"],
+    ["promote", "bring a release into force that half of the instances have, as in blue-green"],
+  ] as const)
+    parent
+      .command(action)
+      .description(summary)
+      .argument("[ID]", "the release, if several are possible")
+      .action((id) => run((client) => steer(client, action, id)));
+}
+
+async function list(client: Client): Promise<Answer> {
+  const { remarks, ...json } = await describeRollout(client);
+  const rows = json.releases.map(({ id, isInForce, machines, instances }) => [
+    id,
+    isInForce ? "yes" : "no",
+    machines.map(({ name, version }) => `${name} ${version}`.trim()).join(", "),
+    instances
+      .map((each) => (each.state === "ready" ? each.id : `${each.id} (${each.state})`))
+      .join(", "),
+  ]);
+  const table =
+    rows.length === 0
+      ? "No instance has machines."
+      : tableWithHeadings(["RELEASE", "IN FORCE", "MACHINES", "INSTANCES"], rows);
+  return { json, text: [table, "", ...remarks.map((line) => visible(line))].join("\n").trimEnd() };
+}
+
+async function steer(
+  client: Client,
+  action: "accept" | "promote",
+  given: string | undefined,
+): Promise<Answer> {
+  const isOpen = ({ isInForce, instances }: ReleaseInfo): boolean =>
+    action === "promote" ? !isInForce : instances.some(({ state }) => state === "held");
+  const all = await client.listReleases();
+  const [id, ...others] = all
+    .filter((each) => (given === undefined ? isOpen(each) : each.id === given))
+    .map((each) => each.id);
+  if (id === undefined)
+    return { json: { id: null }, problem: `there is no such release to ${action}` };
+  if (others.length > 0) throw new UsageError(`name the release: ${[id, ...others].join(" or ")}`);
+  for (let attempt = 0; attempt < ATTEMPTS; attempt += 1) {
+    await steerRelease(client, action, id);
+    await delay(PAUSE_MS);
+    if ((await client.listReleases()).some((each) => each.id === id && !isOpen(each)))
+      return {
+        json: { id },
+        text: `The release ${id} is ${action === "promote" ? "in force" : "accepted"}.`,
+      };
+  }
+  const need =
+    action === "promote"
+      ? "half of the instances must be ready with it"
+      : "it must have all migrations that have begun";
+  return { json: { id }, problem: `could not ${action} the release ${id}: ${need}` };
+}

@@ -1,0 +1,54 @@
+/** Describes the releases, migrations and indexes of a cluster, for the page and for `quorate release`. */
+
+import type { CallOptions, Client, IndexInfo, MigrationInfo, ReleaseInfo } from "../../index.ts";
+import { describeIndex } from "../../store/protocol/indexes.ts";
+
+/** The result of `describeRollout`. */
+export interface RolloutInfo {
+  readonly releases: readonly ReleaseInfo[];
+  readonly migrations: readonly MigrationInfo[];
+  readonly indexes: readonly IndexInfo[];
+  /** A sentence about each thing that is in progress, or needs an operator. */
+  readonly remarks: readonly string[];
+}
+
+/** Collects what `quorate release` shows. Rejects like a read. */
+export async function describeRollout(client: Client, options?: CallOptions): Promise<RolloutInfo> {
+  const [releases, migrations, indexes] = await Promise.all([
+    client.listReleases(options),
+    client.listMigrations(options),
+    client.listIndexes(options),
+  ]);
+  const ofIndexes = indexes.flatMap((index) => describeIndex(index)?.replace("the", "The") ?? []);
+  const remarks = [
+    ...releases.flatMap(aboutRelease),
+    ...migrations.flatMap(aboutMigration),
+    ...ofIndexes,
+  ];
+  return { releases, migrations, indexes, remarks: remarks.map((text) => `${text}.`) };
+}
+
+function aboutRelease({ id, changes, instances }: ReleaseInfo): string[] {
+  const findings = new Set(instances.flatMap((each) => each.findings));
+  const held = [...findings].map((text) => `An instance of ${id} is held, because ${text}`);
+  return changes.length === 0 ? held : [`The release ${id} ${changes.join(", ")}`, ...held];
+}
+
+function aboutMigration({
+  machine,
+  table,
+  name,
+  state,
+  rows,
+  failedRows,
+  failures,
+}: MigrationInfo): string[] {
+  const subject = `The migration "${name}" of ${machine}.${table}`;
+  const examples = failures
+    .map(({ key, message }) => `${JSON.stringify(key)} ${message}`)
+    .join("; ");
+  return [
+    ...(state === "running" ? [`${subject} is running: ${rows} rows so far`] : []),
+    ...(failedRows > 0 ? [`${subject} has failed for ${failedRows} of its rows: ${examples}`] : []),
+  ];
+}

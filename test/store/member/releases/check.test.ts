@@ -1,0 +1,205 @@
+/** The check of a starting instance, for ordinary edits of a service. */
+
+import { writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { describe, expect, onTestFinished, test } from "vitest";
+import { z } from "zod";
+import { defineMachine, table } from "../../../../src/index.ts";
+import type { Machine, TableDefinition } from "../../../../src/index.ts";
+import { testCluster } from "../../../../src/store/testing/index.ts";
+import { checkRelease, describeRollout, steerRelease } from "../../../../src/tools/admin/index.ts";
+import { temporaryFolder } from "../../../tools/cli/support.ts";
+import { start } from "../../support/rollouts.ts";
+
+const User = z.object({ email: z.string(), city: z.string() });
+type Old = z.infer<typeof User>;
+
+const shopOf = (users: TableDefinition): Machine => defineMachine("shop", { tables: { users } });
+const shop = defineMachine("shop", { tables: { users: table(User) } });
+const aged = shopOf(table(User.extend({ age: z.number() })));
+const inCurrency = (name: string) =>
+  shopOf(table(User.extend({ currency: z.string().default(name) })));
+const renaming = table(z.object({ mail: z.string(), city: z.string() }))
+  .migrate("email-to-mail", ({ email, ...rest }: Old) => ({ ...rest, mail: email }))
+  .unique("byMail", "mail");
+
+async function open(machine: Machine = shop) {
+  const db = await testCluster({ machines: [machine] });
+  onTestFinished(() => db.close());
+  for (const name of ["ann", "bob"])
+    await db.put(`shop/users/${name}`, { email: name, city: "Oslo" });
+  return db;
+}
+
+const BAD: readonly (readonly [string, Machine, string])[] = [
+  [
+    "a required field",
+    aged,
+    'at age: correct the rows or the code, or add a migration ("shop/users/ann" and 1 more)',
+  ],
+  [
+    "a random default",
+    shopOf(table(User.extend({ id: z.number().default(() => Math.random()) }))),
+    "shop.users.id differs at each read",
+  ],
+  [
+    "an indexed default",
+    shopOf(table(User.extend({ rank: z.number().default(1) })).index("byRank", "rank")),
+    "indexed field rank",
+  ],
+  ["a unique index on duplicates", shopOf(table(User).unique("byCity", "city")), "the same city"],
+  [
+    "a renamed table",
+    defineMachine("shop", { tables: { members: table(User) } }),
+    '.storedAs("users")',
+  ],
+  ["a renamed machine", defineMachine("store", { tables: shop.tables }), "looks like a rename"],
+  [
+    "a migration that throws",
+    shopOf(table(User).migrate("parse", (row: Old) => JSON.parse(row.city) as Old)),
+    '"parse"',
+  ],
+  [
+    "a migration that makes duplicates",
+    shopOf(
+      table(User)
+        .migrate("same", (row: Old) => ({ ...row, email: "x" }))
+        .unique("byEmail", "email"),
+    ),
+    "the same email",
+  ],
+];
+
+describe("store rules 381 and 382: a bad edit halts its rollout", () => {
+  test.for(BAD)("%s is held, is found in a backup, and changes nothing", async ([, next, text]) => {
+    const db = await open();
+    const { entries } = await db.range({ prefix: "shop/" });
+    const path = join(await temporaryFolder(), "backup");
+    await db.backup((stream) => writeFile(path, stream));
+
+    await expect(db.deploy([next])).rejects.toThrow(text);
+
+    expect((await describeRollout(db)).remarks.join()).toContain(text);
+    expect((await checkRelease(path, [next])).problems.join()).toContain(text);
+    await db.deploy([shop]);
+    expect((await db.range({ prefix: "shop/" })).entries).toEqual(entries);
+  });
+
+  test.for([
+    ["an optional field", shopOf(table(User.extend({ age: z.number().optional() })))],
+    ["a constant default", inCurrency("EUR")],
+    ["a removed field", shopOf(table(User.omit({ city: true })))],
+    ["a unique index", shopOf(table(User).unique("byEmail", "email"))],
+    ["a new table", defineMachine("shop", { tables: { ...shop.tables, carts: table<number>() } })],
+    ["a removed table", defineMachine("shop", {})],
+    [
+      "a table with storedAs",
+      defineMachine("shop", { tables: { members: table(User).storedAs("users") } }),
+    ],
+  ] as const)("%s is deployed and rolled back", async ([, next]) => {
+    const db = await open();
+
+    for (const machine of [next, shop]) {
+      await db.deploy([machine]);
+      await db.waitForRelease();
+    }
+
+    expect((await db.table(shop, "users").get("ann")).value).toEqual({
+      email: "ann",
+      city: "Oslo",
+    });
+  });
+
+  test("a changed default is held while rows need it", async () => {
+    const db = await open(inCurrency("EUR"));
+
+    await expect(db.deploy([inCurrency("USD")])).rejects.toThrow(
+      "the default of currency has changed",
+    );
+  });
+
+  test("a row that the serving code cannot read either blocks no deployment", async () => {
+    const db = await open();
+    await db.put("shop/users/odd", { email: 7 });
+
+    await db.deploy([defineMachine("shop", { version: 2, tables: shop.tables })]);
+
+    expect(await db.listReleases()).toMatchObject([{ machines: [{ version: "2" }] }]);
+  });
+
+  test("a cluster of one starts with a warning", async () => {
+    const { cluster, db, done, deploy } = await start([shop], { size: 1 });
+    await done(db.put("shop/users/ann", { email: "ann", city: "Oslo" }));
+
+    await deploy("n1", [aged]);
+    await done(cluster.node("n1").ready());
+
+    expect(cluster.log.join()).toContain("does not fit its schema at age");
+  });
+});
+
+describe("store rules 380 and 383: a held instance can go on", () => {
+  test("it says ready when the rows are corrected", async () => {
+    const { cluster, db, done, deploy } = await start([shop]);
+    await done(db.put("shop/users/ann", { email: "ann", city: "Oslo" }));
+    await deploy("n3", [aged]);
+    expect(cluster.node("n3").status().waitingFor).toContain("its release is held");
+
+    await done(db.delete("shop/users/ann"));
+
+    await done(cluster.node("n3").ready());
+  });
+
+  test("one acceptance is enough for the whole rollout", async () => {
+    const { cluster, db, done, deploy } = await start([shop]);
+    await done(db.put("shop/users/ann", { email: "ann", city: "Oslo" }));
+    await deploy("n3", [aged]);
+
+    await done(steerRelease(db, "accept", (await done(db.listReleases()))[0]?.id ?? ""));
+    await done(cluster.node("n3").ready());
+    await deploy("n2", [aged]);
+
+    expect(cluster.node("n2").status().waitingFor).toBeUndefined();
+  });
+
+  test("a rollback past a migration cannot be accepted", async () => {
+    const db = await open();
+    await db.deploy([shopOf(renaming)]);
+
+    await expect(db.deploy([shop])).rejects.toThrow('lacks the migration "email-to-mail"');
+    await steerRelease(db, "accept", (await db.listReleases())[1]?.id ?? "");
+    await db.advance(100);
+
+    expect((await db.listReleases())[1]?.instances).toMatchObject([{ state: "held" }]);
+  });
+});
+
+describe("store rule 237: uniqueness does not lapse during a migration", () => {
+  const lowering = table(User)
+    .migrate("lower", (row: Old) => ({ ...row, email: row.email.toLowerCase() }))
+    .unique("byEmail", "email");
+
+  test.for([
+    ["renames the field", renaming, { mail: "Z", city: "Rome" }],
+    ["changes its values", lowering, { email: "z", city: "Rome" }],
+  ] as const)("no duplicate gets in if it %s", async ([, users, twin]) => {
+    const { db, done, failure, deploy } = await start([
+      shopOf(table(User).unique("byEmail", "email")),
+    ]);
+    const names = [...Array.from({ length: 600 }, (_, at) => `${at}`), "Z"];
+    await done(
+      Promise.all(names.map((email) => db.put(`shop/users/${email}`, { email, city: "Oslo" }))),
+    );
+    const next = shopOf(users);
+    await deploy("n3", [next]);
+
+    const writes = Array.from({ length: 30 }, (_, at) =>
+      db.table(next, "users").put(`twin${at}`, twin),
+    );
+    const first = Promise.any(writes).catch((error: AggregateError) => error.errors[0] as unknown);
+    await deploy("n2", [next]);
+
+    expect(await failure(first)).toMatchObject({ statusCode: 409 });
+    expect((await done(db.listIndexes())).at(-1)).toMatchObject({ conflicts: 0 });
+  });
+});
