@@ -9,8 +9,8 @@ import type { Settings } from "./options.ts";
 import { clusterTimeNow } from "../core/cluster-time.ts";
 
 type TaskDriver = Pick<
-  Driver<unknown, never, never>,
-  "raft" | "members" | "clocks" | "submit" | "availability" | "announcements"
+  Driver<unknown, never, unknown>,
+  "raft" | "members" | "clocks" | "submit" | "submitRead" | "availability" | "announcements"
 >;
 
 export class LeaderTaskCaller {
@@ -60,10 +60,21 @@ export class LeaderTaskCaller {
       logger: this.#settings.logger,
       members: this.#driver.announcements.membersOf(leadership),
       hurry: () => void (this.#isHurried = true),
+      read: (query) => this.#read(query),
     });
     if (command === undefined) return;
     this.#isWaiting = true;
     this.#driver.submit(command, this.#handler, 0);
+  }
+
+  #read(query: never): Promise<unknown> {
+    return new Promise((resolve, reject) => {
+      const handler: CompletionHandler<unknown> = {
+        completed: (_, __, answer) => resolve(answer),
+        failed: (_, error) => reject(error),
+      };
+      this.#driver.submitRead({ query, handler, requestId: 0 }, "local");
+    });
   }
 
   #call(cluster: LedCluster): Uint8Array | undefined {

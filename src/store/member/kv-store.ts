@@ -117,7 +117,8 @@ export function storeOfBuild(
   const own = new OwnRelease([...byName.values()], clock);
   const rollout = new Rollout(own, machine);
   const indexes = new IndexSteps(rollout, machine, bounds.unusedIndexMs);
-  let migrations: MigrationSteps | undefined;
+  const code = { machines: byName, clock, timeLimit, rollout, bounds };
+  const migrations = new MigrationSteps(code, machine.releases);
   machine.announcer = own;
   machine.onDecision = (command) => rollout.onDecision(command);
   const { stateMachine, onClient } = withHooks(
@@ -132,8 +133,7 @@ export function storeOfBuild(
       serverOf(host) {
         machine.redirect = () => (host.isLeader ? undefined : notLeading(host));
         host.on("role", () => host.isLeader || rollout.onStepDown());
-        const runner = { host, machines: byName, clock, timeLimit, rollout, bounds };
-        migrations = new MigrationSteps(runner, machine.releases);
+        const runner = { host, ...code };
         const queries = new QueryRunner(runner);
         const broadcasts = new Broadcasts(host, clock, bounds);
         const rewriters = [broadcasts, new CommandRunner(runner)];
@@ -171,9 +171,10 @@ export function storeOfBuild(
     onClient,
     whileLeading: (cluster) => {
       machine.onLeading(cluster.term);
-      migrations?.onLeading(cluster.term);
       const command =
-        rollout.commandDue(cluster) ?? indexes.commandDue(cluster, machine.commandDue(cluster));
+        rollout.commandDue(cluster) ??
+        migrations.commandDue(cluster) ??
+        indexes.commandDue(cluster, machine.commandDue(cluster));
       return command && encodeCommand(command);
     },
   });

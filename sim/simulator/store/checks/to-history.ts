@@ -10,6 +10,7 @@ import { LEDGER_PREFIX } from "../features/ledger/machine.ts";
 import type { KeyOperation } from "../clients/operation.ts";
 import { isForRandomCommands } from "../clients/random-command.ts";
 import { isCall } from "../../schedule/schedule.ts";
+import { COIN_PREFIX } from "../features/migrations.ts";
 
 /**
  * Converts operations, which must be in the order of their start. An unfinished operation has an unknown outcome. Random commands and
@@ -53,7 +54,7 @@ export function goldenCommand(
   const isOther =
     key !== undefined &&
     (isForRandomCommands(key) ||
-      ["_", LEDGER_PREFIX, GUEST_PREFIX].some((prefix) => key.startsWith(prefix)));
+      ["_", LEDGER_PREFIX, GUEST_PREFIX, COIN_PREFIX].some((prefix) => key.startsWith(prefix)));
   const call = command === undefined || isOther ? undefined : callIn(command);
   return call === undefined ? undefined : { index, call };
 }

@@ -21,7 +21,7 @@ import { broken, ignoreFault, inModel, says, withoutFrames } from "../clients/pr
 import type { Process, Step } from "../clients/process.ts";
 import type { Feature } from "./feature.ts";
 
-const PREFIX = "mint/coins/";
+export const COIN_PREFIX = "mint/coins/";
 
 /** Calls keep writing the first rows. The others are only written at the start, and members often fail to migrate the last one. */
 const BUSY = ["m", "n", "o"];
@@ -30,7 +30,7 @@ const KEYS = [...BUSY, "p", "q", "r", "s"];
 /** These rows get the same value before and after a migration, so only their log index tells a pass that they have changed. */
 const TWINS = Array.from({ length: 12 }, (_, at) => `a${at}`);
 
-const TTL_MS = 30_000;
+const TTL_MS = 15_000;
 
 /** No fault causes these errors. */
 const UNEXPECTED = [undefined, "RAFT_INTERNAL", "RAFT_COMMAND_FAILED", "RAFT_INVALID_COMMAND"];
@@ -43,9 +43,9 @@ class MigrationChecks {
     machines.listeners.push(({ index }) => {
       const { store } = machines.model;
       for (const key of KEYS) {
-        const found = store.at(PREFIX + key, index);
+        const found = store.at(COIN_PREFIX + key, index);
         if (found?.modifiedIndex !== index) continue;
-        const worth = worthAt(store.migrationsAt(PREFIX, index).length);
+        const worth = worthAt(store.migrationsAt(COIN_PREFIX, index).length);
         const text = `${key} gets ${JSON.stringify(found.value)} at index ${index}, expected ${worth}`;
         if (found.value !== worth) ghost.report("S100", text, undefined);
       }
@@ -138,7 +138,9 @@ async function* trade(process: Process): AsyncGenerator<Step, Step> {
   const calls: Promise<unknown>[] = [
     store.queue(`_mint${number}`).work(handler, { signal: ending, graceMs: 0 }).catch(ignoreFault),
     ...KEYS.map((key) =>
-      coins.put(key, worthAt(level), { timeoutMs: 1500, ttlMs: TTL_MS }).catch(ignoreFault),
+      coins
+        .put(key, worthAt(level), { timeoutMs: 1500, ttlMs: key === "p" ? TTL_MS : undefined })
+        .catch(ignoreFault),
     ),
     follow(process).catch(ignoreFault),
   ];
@@ -147,9 +149,11 @@ async function* trade(process: Process): AsyncGenerator<Step, Step> {
     const [name, call] = rng.pick(Object.entries(callsOf(process)));
     calls.push(
       process.track(name, () => call().catch(failed)),
-      store.put(PREFIX + rng.pick(TWINS), 1, { timeoutMs: 300, previous: true }).catch(ignoreFault),
+      store
+        .put(COIN_PREFIX + rng.pick(TWINS), 1, { timeoutMs: 300, previous: true })
+        .catch(ignoreFault),
     );
-    await pause(clock, rng.below(rng.pick([5, 300])), ending);
+    await pause(clock, rng.below(rng.pick([5, 500])), ending);
   }
   await Promise.all(calls);
   return says("ends");
@@ -196,8 +200,10 @@ async function list({ store }: Process): Promise<Step> {
   if (last?.state !== "done") return says(text);
   const check = inModel("S102", ({ model }) => {
     const old = [...TWINS, ...KEYS].filter((key) => {
-      const found = model.store.at(PREFIX + key, index);
-      return found && model.store.migrationsAt(PREFIX, found.modifiedIndex).at(-1) !== last.name;
+      const found = model.store.at(COIN_PREFIX + key, index);
+      return (
+        found && model.store.migrationsAt(COIN_PREFIX, found.modifiedIndex).at(-1) !== last.name
+      );
     });
     const isRight = old.join() === last.failures.map(({ key }) => key).join();
     return isRight ? undefined : `${text}, but the old rows are [${old.join()}]`;

@@ -181,7 +181,7 @@ export class TimeLimit {
   runSome<Each extends Task, Result>(
     tasks: readonly Each[],
     run: (task: Each) => Result,
-    logger: Logger,
+    logger: Logger | undefined,
   ): { readonly results: readonly Result[]; readonly late: Each | undefined } {
     const clock = this.#clock;
     const results: Result[] = [];
@@ -219,7 +219,7 @@ export class TimeLimit {
     const late = running === tasks[results.length] ? running : undefined;
     const blocking = late ?? slow;
     if (blocking !== undefined)
-      logger.warn(
+      logger?.warn(
         wasIdle(this.#turnCpuMs, Math.min(SLOW_MS, this.#limitMs))
           ? `${blocking.label} took more than ${SLOW_MS} ms, but ${IDLE}`
           : `${blocking.label} has blocked this member for more than ${SLOW_MS} ms`,

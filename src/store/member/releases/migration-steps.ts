@@ -6,11 +6,9 @@
  */
 
 import { isRaftError, messageOf } from "../../../raft/errors.ts";
-import type { CompletionHandler } from "../../../raft/interfaces/results.ts";
-import { encodeSessionCommand } from "../../../raft/protocol/sessions.ts";
+import type { LedCluster } from "../../../raft/interfaces/state-machine.ts";
 import { atLimit } from "../../../raft/util/bounds.ts";
 import { format } from "../../../raft/util/check-options.ts";
-import { encodeCommand } from "../../protocol/commands.ts";
 import type { StoreCommand } from "../../protocol/commands.ts";
 import { tablesIn } from "../../protocol/machines.ts";
 import type { MachineTable } from "../../protocol/machines.ts";
@@ -26,62 +24,69 @@ import type { StoreQuery } from "../state-machine.ts";
 type Step = StoreCommand<"migrate-rows">;
 
 export class MigrationSteps {
-  readonly #runner: Runner;
+  readonly #runner: Omit<Runner, "host">;
   readonly #releases: Releases;
+  /** The steps that are ready for the log, at most one per table. One that is out of date has no effect. */
+  readonly #prepared: Step[] = [];
+  /** The prefixes of the passes whose end this member has yet to log. */
+  readonly #unlogged = new Set<string>();
   #isBusy = false;
 
-  constructor(runner: Runner, releases: Releases) {
+  constructor(runner: Omit<Runner, "host">, releases: Releases) {
     this.#runner = runner;
     this.#releases = releases;
   }
 
-  /** Starts the next step of each pass, unless the last ones are still in flight. */
-  onLeading(term: number): void {
-    const { rollout, host } = this.#runner;
-    if (this.#isBusy || !rollout.isInForce || !this.#releases.passes.some(isOpen)) return;
-    this.#isBusy = true;
-    void this.#stepAll(term)
-      .catch((error: unknown) => {
-        // The node reports all other causes itself, such as a full disk or a lost leadership.
-        if (!isRaftError(error) || error.code === "RAFT_TOO_LARGE")
-          host.logger.warn(`a migration cannot go on: ${messageOf(error)}`);
-      })
-      .finally(() => (this.#isBusy = false));
+  /** Returns a prepared step, or begins to prepare the next ones. */
+  commandDue(cluster: LedCluster): Step | undefined {
+    if (this.#isBusy) return undefined;
+    const step = this.#prepared.shift();
+    // Other commands then get their turn within the same heartbeat.
+    if (step !== undefined) cluster.hurry?.();
+    else if (this.#runner.rollout.isInForce && this.#releases.passes.length > 0)
+      void this.#prepareAll(cluster);
+    return step;
   }
 
-  async #stepAll(term: number): Promise<void> {
-    for (const table of [...this.#runner.machines.values()].flatMap(tablesIn)) {
-      const pass = this.#releases.passOf(table.prefix);
-      // Another release can have come into force during the last step.
-      if (pass === undefined || pass.name !== table.migrations.at(-1)?.name) continue;
-      if (await this.#isDue(pass, term)) await this.#step(table, pass, term);
+  async #prepareAll(cluster: LedCluster): Promise<void> {
+    this.#isBusy = true;
+    try {
+      for (const table of [...this.#runner.machines.values()].flatMap(tablesIn)) {
+        const pass = this.#releases.passOf(table.prefix);
+        // Another release can have come into force meanwhile.
+        if (pass === undefined || pass.name !== table.migrations.at(-1)?.name) continue;
+        if (pass.next === undefined && this.#unlogged.delete(pass.prefix)) logEnd(pass, cluster);
+        if (await this.#isDue(pass, cluster)) await this.#prepare(table, pass, cluster);
+      }
+    } catch (error) {
+      // The node itself reports why it cannot read.
+      if (!isRaftError(error)) cluster.logger?.error(`cannot migrate rows: ${messageOf(error)}`);
+    } finally {
+      this.#isBusy = false;
     }
   }
 
   /** A new leader repeats a pass with failed rows, because its code may be corrected. A repeat also finds the next rows to list. */
-  async #isDue(pass: Pass, term: number): Promise<boolean> {
-    if (!isOpen(pass)) return false;
-    if (pass.next !== undefined || pass.term !== term) return true;
+  async #isDue(pass: Pass, cluster: LedCluster): Promise<boolean> {
+    if (pass.next === undefined && pass.failedRows === 0) return false;
+    if (pass.next !== undefined || pass.term !== cluster.term) return true;
     const at = this.#releases.passes.indexOf(pass);
-    const { migrations } = await this.#read<AnswerOfMigrations>({ type: "migrations" });
+    const { migrations } = await read<AnswerOfMigrations>(cluster, { type: "migrations" });
     return migrations[at]?.failures.length === 0;
   }
 
-  async #step(table: MachineTable, pass: Pass, term: number): Promise<void> {
-    const { host, bounds } = this.#runner;
-    const [{ prefix, name }, start] = [pass, startOf(pass)];
-    const range = { start, end: endOfPrefix(prefix), limit: bounds.indexRows, reverse: false };
-    const page = await this.#read<RangeAnswer>({ type: "range", ...range });
-    const label = `the migration ${format(name)} of ${prefix.slice(0, -1).replace("/", ".")}`;
-    const step = await this.#migrate(table, page, label);
-    const payload = encodeCommand({ type: "migrate-rows", prefix, name, term, start, ...step });
-    const bytes = encodeSessionCommand({ type: "plain", payload });
-    await completionOf((handler) => host.submitEncoded(bytes, handler, 0, true));
-    const { next, rows, failedRows, failures } = this.#releases.passOf(prefix) ?? pass;
-    if (next !== undefined) return;
-    const [text, [first]] = [`${label} has rewritten ${rows} rows`, failures];
-    if (first === undefined) host.logger.info(text);
-    else host.logger.warn(`${text}, and kept ${failedRows}: ${format(first.key)} ${first.message}`);
+  async #prepare(table: MachineTable, pass: Pass, cluster: LedCluster): Promise<void> {
+    const [{ prefix, name }, start, limit] = [pass, startOf(pass), this.#runner.bounds.indexRows];
+    const range = {
+      type: "range",
+      start,
+      end: endOfPrefix(prefix),
+      limit,
+      reverse: false,
+    } as const;
+    const step = await this.#migrate(table, await read(cluster, range), labelOf(pass), cluster);
+    this.#prepared.push({ type: "migrate-rows", prefix, name, term: cluster.term, start, ...step });
+    this.#unlogged.add(prefix);
   }
 
   /** Migrates the old rows of a page, in turns with commands and queries. Stops early if the rows grow, or one takes too long. */
@@ -89,8 +94,9 @@ export class MigrationSteps {
     table: MachineTable,
     { entries, more }: RangeAnswer,
     label: string,
+    { logger }: LedCluster,
   ): Promise<Pick<Step, "rows" | "next">> {
-    const { timeLimit, host, bounds } = this.#runner;
+    const { timeLimit, bounds } = this.#runner;
     const { prefix, migrations } = table;
     const tasks = entries.flatMap(({ key, value, modifiedIndex: index }) => {
       const passed = passedBy(this.#releases.record.begun, prefix, index);
@@ -103,7 +109,7 @@ export class MigrationSteps {
     const rows: Step["rows"][number][] = [];
     for (let bytes = 0; rows.length < tasks.length;) {
       await new Promise<void>((resolve) => timeLimit.defer(() => timeLimit.waitForTurn(resolve)));
-      const { results, late } = timeLimit.runSome(tasks.slice(rows.length), run, host.logger);
+      const { results, late } = timeLimit.runSome(tasks.slice(rows.length), run, logger);
       timeLimit.endTurn();
       for (const row of results) {
         if (atLimit("indexBytes", bytes >= bounds.indexBytes)) return { rows, next: row.key };
@@ -120,23 +126,18 @@ export class MigrationSteps {
     }
     return { rows, next: more ? `${entries.at(-1)?.key}\0` : undefined };
   }
-
-  #read<Answer>(query: StoreQuery): Promise<Answer> {
-    return completionOf((handler) => this.#runner.host.submitRead(query, handler, 0, "local"));
-  }
 }
 
-function isOpen({ next, failedRows }: Pass): boolean {
-  return next !== undefined || failedRows > 0;
+async function read<Answer>(cluster: LedCluster, query: StoreQuery): Promise<Answer> {
+  return (await cluster.read?.(query as never)) as Answer;
 }
 
-function completionOf<Value>(
-  submit: (handler: CompletionHandler<unknown>) => void,
-): Promise<Value> {
-  return new Promise((resolve, reject) =>
-    submit({
-      completed: (_, __, value) => resolve(value as Value),
-      failed: (_, error) => reject(error),
-    }),
-  );
+function logEnd(pass: Pass, { logger }: LedCluster): void {
+  const [text, [first]] = [`${labelOf(pass)} has rewritten ${pass.rows} rows`, pass.failures];
+  if (first === undefined) logger?.info(text);
+  else logger?.warn(`${text}, and kept ${pass.failedRows}: ${format(first.key)} ${first.message}`);
+}
+
+function labelOf({ name, prefix }: Pass): string {
+  return `the migration "${name}" of ${prefix.slice(0, -1).replace("/", ".")}`;
 }

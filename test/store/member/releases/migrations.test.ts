@@ -96,16 +96,17 @@ test("357, 358: new code reads before and after a migration, and only code with 
 
   await db.deploy([next]);
   for (const read of readsOf(after)) expect((await read())?.amount).toBe(100);
-  for (const call of [
-    ...readsOf(before),
-    ...writesOf(before),
-    () => watch.next(),
-    () => before.put("bob", row),
-  ])
+  for (const call of [...readsOf(before), ...writesOf(before), () => watch.next()])
     await expect(call()).rejects.toMatchObject(OTHER_RELEASE);
   expect(() => cache.get("ann")).toThrow('has passed the migration "m0", which this code lacks');
   await before.delete("ann", { previous: true });
   expect(await amounts()).toEqual([]);
+});
+
+test("358: a put without options names its migration, too @slow", async () => {
+  const { before } = await start(next);
+
+  await expect(before.put("bob", { user: "bob", amount: 5 })).rejects.toMatchObject(OTHER_RELEASE);
 });
 
 test("354: compareAndSet compares the migrated value of an old row", async () => {
