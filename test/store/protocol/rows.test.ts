@@ -89,7 +89,7 @@ async function start(schema: unknown) {
 }
 
 describe.each(Object.entries(SCHEMAS))("with %s", (_, schema) => {
-  test("350: each typed read has the defaults, and shows no unknown field", async () => {
+  test("store rule 350: each typed read has the defaults, and shows no unknown field", async () => {
     const { calls, reads } = await start(schema);
 
     const all = [...(await reads()), ...(await calls.all())];
@@ -98,7 +98,7 @@ describe.each(Object.entries(SCHEMAS))("with %s", (_, schema) => {
     expect(inspect(all, { depth: 9, showHidden: true })).not.toContain("secret");
   });
 
-  test("351: each typed write keeps the unknown fields of each read, also in an array", async () => {
+  test("store rule 351: each typed write keeps the unknown fields of each read, also in an array", async () => {
     const { db, calls, orders, reads, stored } = await start(schema);
     const rows = await reads();
     const [first] = rows as [Order];
@@ -126,7 +126,7 @@ describe.each(Object.entries(SCHEMAS))("with %s", (_, schema) => {
     }
   });
 
-  test("351: a request sets no hidden field, and another table gets none", async () => {
+  test("store rule 351: a request sets no hidden field, and another table gets none", async () => {
     const { db, orders, stored } = await start(schema);
     const request = { note: "forged", isAdmin: true, "Symbol(quorate.hidden)": { note: "forged" } };
     const row = changed((await orders.get("1")).value);
@@ -138,7 +138,7 @@ describe.each(Object.entries(SCHEMAS))("with %s", (_, schema) => {
     expect((await db.get("other/1")).value).toEqual(changed(SEEN));
   });
 
-  test("353: a misfit rejects commands and transactions, and other reads log it once and let it be repaired", async () => {
+  test("store rule 353: a misfit rejects commands and transactions, and other reads log it once and let it be repaired", async () => {
     const { db, calls, orders, reads, stored } = await start(schema);
     const warn = vi.spyOn(console, "warn").mockImplementation(() => undefined);
     onTestFinished(() => warn.mockRestore());
@@ -166,7 +166,7 @@ describe.each(Object.entries(SCHEMAS))("with %s", (_, schema) => {
   });
 });
 
-test("354: compareAndSet notices the change of a hidden field", async () => {
+test("store rule 354: compareAndSet notices the change of a hidden field", async () => {
   const { db, orders } = await start(SCHEMAS.zod);
   const value = (await orders.get("1")).value as Order;
   await db.put("shop/carts/1", { ...STORED, note: "newer" });
@@ -190,11 +190,11 @@ test.each([
     v.object({ a: v.undefinedable(v.string()) }),
     { a: undefined },
   ],
-])("352: a write is refused if its schema %s", (_, schema, data) => {
+])("store rule 352: a write is refused if its schema %s", (_, schema, data) => {
   expect(() => write(schema, data)).toThrow("transform the value before you write it");
 });
 
-test("352: an item with hidden fields can be trimmed, but not moved by the schema", () => {
+test("store rule 352: an item with hidden fields can be trimmed, but not moved by the schema", () => {
   const schema = z
     .array(z.object({ sku: z.string().trim() }))
     .transform((all) => all.toSorted((a, b) => a.sku.localeCompare(b.sku)));
@@ -204,13 +204,13 @@ test("352: an item with hidden fields can be trimmed, but not moved by the schem
   expect(() => write(schema, [second, first])).toThrow("moves or changes the items");
 });
 
-test("351: schemas that refuse symbols accept a row with hidden fields", () => {
+test("store rule 351: schemas that refuse symbols accept a row with hidden fields", () => {
   const row = read(z.object({ a: z.number() }), { a: 1, b: 2 });
 
   expect(write(z.record(z.string(), z.number()), row)).toEqual({ a: 1, b: 2 });
 });
 
-test("351: hidden fields can have any name and type", () => {
+test("store rule 351: hidden fields can have any name and type", () => {
   const schema = z.object({ at: z.coerce.date() });
   const data = {
     at: new Date(1),
@@ -222,7 +222,7 @@ test("351: hidden fields can have any name and type", () => {
   expect(toStored(write(schema, read(schema, data)))).toEqual(toStored(data));
 });
 
-test("353: inspectRow names defaults, changed values, and defaults of indexed fields", () => {
+test("store rule 353: inspectRow names defaults, changed values, and defaults of indexed fields", () => {
   const users = table(z.object({ name: z.string().trim(), city: z.string().default("Oslo") }));
   const ann = toStored({ name: "ann", age: 7 });
 
@@ -235,7 +235,7 @@ test("353: inspectRow names defaults, changed values, and defaults of indexed fi
   );
 });
 
-test("355: two tables cannot have the same stored name", () => {
+test("store rule 355: two tables cannot have the same stored name", () => {
   const tables = { users: table<number>(), members: table<number>().storedAs("users") };
 
   expect(() => defineMachine("club", { tables })).toThrow("the stored names of the tables");

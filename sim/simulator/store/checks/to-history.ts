@@ -10,8 +10,9 @@ import { LEDGER_PREFIX } from "../features/ledger/machine.ts";
 import type { KeyOperation } from "../clients/operation.ts";
 import { isForRandomCommands } from "../clients/random-command.ts";
 import { isCall } from "../../schedule/schedule.ts";
-import { COIN_PREFIX } from "../features/migrations.ts";
 
+/** The rows of `features/migrations.ts`, which has its own checks. */
+export const COIN_PREFIX = "mint/coins/";
 /**
  * Converts operations, which must be in the order of their start. An unfinished operation has an unknown outcome. Random commands and
  * programs are left out, because they use keys of their own.

@@ -3,7 +3,7 @@
  * in their own unit.
  *
  * S100: each stored row has this worth in the unit of the migrations that it has passed. S101: each typed read gives it in the unit of its
- * code. S102: when a pass is done, exactly the rows that it lists as failed are old.
+ * code. S102: when a pass is done, exactly the rows that it lists as failed are old. S103: a migrated row keeps its lifetime.
  */
 
 import type { RaftError } from "../../../../src/raft/errors.ts";
@@ -20,8 +20,7 @@ import type { MachineChecks } from "../checks/machine-checks.ts";
 import { broken, ignoreFault, inModel, says, withoutFrames } from "../clients/process.ts";
 import type { Process, Step } from "../clients/process.ts";
 import type { Feature } from "./feature.ts";
-
-export const COIN_PREFIX = "mint/coins/";
+import { COIN_PREFIX } from "../checks/to-history.ts";
 
 /** Calls keep writing the first rows. The others are only written at the start, and members often fail to migrate the last one. */
 const BUSY = ["m", "n", "o"];
@@ -30,6 +29,8 @@ const KEYS = [...BUSY, "p", "q", "r", "s"];
 /** These rows get the same value before and after a migration, so only their log index tells a pass that they have changed. */
 const TWINS = Array.from({ length: 12 }, (_, at) => `a${at}`);
 
+/** The only row with a lifetime. */
+const BRIEF = "p";
 const TTL_MS = 15_000;
 
 /** No fault causes these errors. */
@@ -74,10 +75,10 @@ export function mintFor(schedule: Schedule, clock: Clock, nowUs: number): Machin
     [0, 2],
     [1, 2],
   ] as const);
-  let runs = 0;
+  const luck = new Rng(schedule.seed, `migrations at ${nowUs}`);
   return mintOf(clock, isDeployed(schedule, nowUs) ? deployed : first, (key) => {
     // This stands for a bug that a later leader may not have.
-    if (key === KEYS.at(-1) && (runs += 1) % 4 === 3) throw new Error("a bug");
+    if (key === KEYS.at(-1) && luck.chance(400_000)) throw new Error("a bug");
   });
 }
 
@@ -139,7 +140,7 @@ async function* trade(process: Process): AsyncGenerator<Step, Step> {
     store.queue(`_mint${number}`).work(handler, { signal: ending, graceMs: 0 }).catch(ignoreFault),
     ...KEYS.map((key) =>
       coins
-        .put(key, worthAt(level), { timeoutMs: 1500, ttlMs: key === "p" ? TTL_MS : undefined })
+        .put(key, worthAt(level), { timeoutMs: 1500, ttlMs: key === BRIEF ? TTL_MS : undefined })
         .catch(ignoreFault),
     ),
     follow(process).catch(ignoreFault),
@@ -170,8 +171,13 @@ function callsOf(process: Process): Record<string, () => Promise<Step>> {
     put: () => Promise.all(BUSY.map(put)).then(() => got()),
     enqueue: () => queue.enqueue(0, { ...options, maxAttempts: 1 }).then(() => got()),
     get: async () => got((await reader.table(mint, "coins").get(key, options)).value),
-    range: async () =>
-      got(...(await coins.range({ start: key }, options)).entries.map(({ value }) => value)),
+    async range() {
+      const { value: amount, expiresInMs } = await coins.get(BRIEF, options);
+      if (amount !== undefined && expiresInMs === undefined)
+        return broken("S103", `finds ${BRIEF} without a lifetime`);
+      const { entries } = await coins.range({ start: key }, options);
+      return got(...entries.map(({ value }) => value));
+    },
     transaction: () =>
       store.transaction(async (tx) => {
         const amount = await tx.table(coins).get(key);

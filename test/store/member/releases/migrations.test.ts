@@ -42,7 +42,7 @@ async function start(bank = old) {
   return { db, before, after, amounts };
 }
 
-test("356: each row passes each migration once, and keeps its lifetime, its lease and its indexes", async () => {
+test("store rule 356: each row passes each migration once, and keeps its lifetime, its lease and its indexes", async () => {
   const { db, before, amounts } = await start();
   const lease = await db.grantLease();
   await before.put("bob", { user: "bob", amount: 2 }, { ttlMs: 60_000 });
@@ -69,7 +69,7 @@ test("356: each row passes each migration once, and keeps its lifetime, its leas
   expect(await amounts()).toEqual([101]);
 });
 
-test("357, 358: new code reads before and after a migration, and only code with the begun migrations writes", async () => {
+test("store rules 357, 358: new code reads before and after a migration, and only code with the begun migrations writes", async () => {
   const { db, before, after, amounts } = await start();
   const row = { user: "bob", amount: 5 };
   const readsOf = (accounts: typeof before) => [
@@ -103,13 +103,13 @@ test("357, 358: new code reads before and after a migration, and only code with 
   expect(await amounts()).toEqual([]);
 });
 
-test("358: a put without options names its migration, too @slow", async () => {
+test("store rule 358: a put without options names its migration, too @slow", async () => {
   const { before } = await start(next);
 
   await expect(before.put("bob", { user: "bob", amount: 5 })).rejects.toMatchObject(OTHER_RELEASE);
 });
 
-test("354: compareAndSet compares the migrated value of an old row", async () => {
+test("store rule 354: compareAndSet compares the migrated value of an old row", async () => {
   const { after } = await start();
   const remove = async (amount: number) =>
     (await after.compareAndSet("ann", { type: "value", value: { user: "ann", amount } }, undefined))
@@ -118,7 +118,7 @@ test("354: compareAndSet compares the migrated value of an old row", async () =>
   expect([await remove(1), await remove(100)]).toEqual(["mismatch", "ok"]);
 });
 
-test("357: transactions that take turns do not migrate each other's writes", async () => {
+test("store rule 357: transactions that take turns do not migrate each other's writes", async () => {
   const { db, after, amounts } = await start(next);
   const add = (_: unknown, at: number) =>
     db.transaction(async (tx) => {
@@ -132,7 +132,7 @@ test("357: transactions that take turns do not migrate each other's writes", asy
   expect(await amounts()).toEqual([9]);
 });
 
-test("359: failed rows stay and are listed, until they are deleted or a leader has a corrected function", async () => {
+test("store rule 359: failed rows stay and are listed, until they are deleted or a leader has a corrected function", async () => {
   const { db, before, after, amounts } = await start();
   const debtors = Array.from({ length: 22 }, (_, at) => `a${10 + at}`);
   await db.deploy([next], { members: 1 });
@@ -154,7 +154,7 @@ test("359: failed rows stay and are listed, until they are deleted or a leader h
   expect(await amounts()).toEqual([-100, 100]);
 });
 
-test("360: a unique field can be renamed, and its new index is complete after the pass", async () => {
+test("store rule 360: a unique field can be renamed, and its new index is complete after the pass", async () => {
   const { db } = await start();
   const accounts = table<{ name: string }>()
     .migrate("rename", ({ user }: Account) => ({ name: user }))
@@ -172,7 +172,7 @@ test.each([
   ["returns nothing", () => undefined, "must be plain data"],
   ["is async", () => Promise.reject(new Error("late")), "must be plain data"],
   ["returns a misfit", () => ({ cents: "1" }), "does not fit its schema at cents"],
-])("359: a migration fails if it %s", (_, run, text) => {
+])("store rule 359: a migration fails if it %s", (_, run, text) => {
   const accounts = table(z.object({ cents: z.int() })).migrate("m", run as never);
 
   expect(inspectRow(accounts, "1", toStored({}), 0)).toEqual({
@@ -181,7 +181,7 @@ test.each([
   });
 });
 
-test("361: an import needs rows with the migrations of their table, or the machines that bring them there", async () => {
+test("store rule 361: an import needs rows with the migrations of their table, or the machines that bring them there", async () => {
   const [{ db, amounts }, other, folder] = [await start(), await start(), await temporaryFolder()];
   const exported = async (name: string): Promise<string> => {
     const path = join(folder, name);
