@@ -67,7 +67,6 @@ const CALLS: readonly MachineQuery[] = [
   { type: "call", machine: "seats", name: "owner", arguments: ["A1"] },
   { type: "call", machine: "seats", name: "price", arguments: [] },
   { type: "releases", waitFor: "" },
-  { type: "migrations" },
   { type: "broadcasts", channel: "news", after: { stream: "past", offset: 1 } },
 ];
 
@@ -192,6 +191,7 @@ function queriesAfter(commands: Commands): readonly (readonly [kind: string, que
     leases: [{ after: lock.lease, limit }, { limit }],
     locks: [{ name: lock.name, after: request, limit }, { limit }],
     request: [request],
+    migrations: [{}],
     worker: [
       { lease: away.lease, request: away.request, after: 2, aborts: 0 },
       { lease: worker.lease, request: worker.request, after: 0 },

@@ -426,7 +426,7 @@ export class Client implements AsyncDisposable {
   }
 
   /**
-   * Waits until the code of this instance is in force, and its indexes are complete. A release that only has more commands counts, too. A
+   * Waits until the code of this instance is in force, and its indexes and migrations are complete. A release that only has more commands counts, too. A
    * client without a member waits for all instances that respond. Do not await this before your service says ready, because the rollout
    * must go on first. The call has no time limit by default. Rejects like a read.
    */

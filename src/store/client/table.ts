@@ -29,6 +29,7 @@ import { isKey, sameValue } from "../protocol/values.ts";
 import type { StoredValue } from "../protocol/values.ts";
 import { loadCache } from "./cache.ts";
 import type { Cache } from "./cache.ts";
+import { withLifetime } from "./calls.ts";
 import type { GetResult, plainPuts, StoreCalls } from "./calls.ts";
 import {
   changeFrom,
@@ -131,7 +132,8 @@ export class Table<Value, Input = Value> {
   async get(key: string, options?: ReadOptions): Promise<GetResult<Value>> {
     const found = await this.#keys.get(keyIn(this.#prefix, key), rawRow, options);
     const value = found.value && this.#read(key, found.value.value, found.value.migration);
-    return { ...found, value: value as Value };
+    const { index, modifiedIndex, expiresInMs } = found;
+    return withLifetime({ index, value: value as Value, modifiedIndex }, expiresInMs);
   }
 
   /** Returns a page of the table, like `Client.range`. */

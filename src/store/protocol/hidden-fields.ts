@@ -53,12 +53,22 @@ export class Comparison {
 /** Returns whether a schema has returned its input, which has neither hidden fields nor `undefined`. This is the common case. */
 export function isSame(input: unknown, output: unknown): boolean {
   if (typeof output !== "object") return input === output && output !== undefined;
+  if (Array.isArray(output))
+    return (
+      Array.isArray(input) &&
+      input.length === output.length &&
+      output.every((item, at) => isSame(input[at], item))
+    );
   if (!isContainer(input) || !isContainer(output)) return isDeepStrictEqual(input, output);
-  if (HIDDEN in input || lengthOf(input) !== lengthOf(output)) return false;
-  if (Array.isArray(output)) return output.every((item, at) => isSame(input[at], item));
-  const names = Object.keys(output);
-  for (const name of names) if (!isSame(input[name], output[name])) return false;
-  return names.length === Object.keys(input).length;
+  if (input[HIDDEN] !== undefined || Array.isArray(input)) return false;
+  // Each read passes these loops, which are faster than lists of the names.
+  let surplus = 0;
+  for (const name in output) {
+    if (!isSame(input[name], output[name])) return false;
+    surplus -= 1;
+  }
+  for (const _ in input) surplus += 1;
+  return surplus === 0;
 }
 
 /** Marks a row that its schema refuses. Any of its fields may be unknown, so a write keeps all that the caller passes on. */

@@ -93,7 +93,7 @@ export interface TableBuilder<Value, Input = Value, Indexes = unknown> extends T
    */
   migrate(
     name: string,
-    run: (row: never, key: string) => NonNullable<unknown> | null,
+    run: (row: never, key: string) => object | string | number | boolean | null,
   ): TableBuilder<Value, Input, Indexes>;
   /** Keeps the rows under this name in the store, so that you can rename the table in your code. */
   storedAs(name: string): TableBuilder<Value, Input, Indexes>;

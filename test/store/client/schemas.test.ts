@@ -182,10 +182,10 @@ test("store rule 175: the types follow from the schema", () => {
     await db.queue(defineQueue("q", ofValibot)).enqueue(good);
     await db.queue(defineQueue<typeof links, string>("q", links)).work(({ data }) => data.url.host);
     table(z.object({ id: z.string().brand("Id"), note: z.string().optional() }).brand("Row"));
-    // @ts-expect-error The output is no input.
-    await db.table(shop, "a").put("k", output);
-    // @ts-expect-error The output is no input.
-    await db.queue(defineQueue("q", ofZod)).enqueue(output);
+    // @ts-expect-error The input needs a date.
+    await db.table(shop, "a").put("k", { items: [] });
+    // @ts-expect-error The input needs a date.
+    await db.queue(defineQueue("q", ofZod)).enqueue({ items: [] });
     // @ts-expect-error A table stores the output.
     table(links);
     // @ts-expect-error A queue stores the input.

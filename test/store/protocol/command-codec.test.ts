@@ -56,7 +56,7 @@ test("the layout of a plain put drops no declared option", () => {
   const plainFields = Object.keys(commands.put.fields).filter((name) =>
     isPlain({ ...put, [name]: 1 }),
   );
-  expect(plainFields).toEqual(["key", "value", "ttlMs"]);
+  expect(plainFields).toEqual(["key", "value", "ttlMs", "migration"]);
 });
 
 test("a declaration does not compile without its role, its writes, or whether it is data", () => {

@@ -213,7 +213,11 @@ export class TestClient implements StoreCalls {
     this.#call("get", options, async () => {
       const { index, keys } = this.#members.store;
       const found = keys.get(key);
-      return { index, value: found && convert(found.value), modifiedIndex: found?.modifiedIndex };
+      return {
+        index,
+        value: found && convert(found.value, undefined),
+        modifiedIndex: found?.modifiedIndex,
+      };
     });
 
   ask: StoreCalls["ask"] = (query, options = {}) =>

@@ -375,8 +375,9 @@ test("an import names a bad line, and changes nothing", async () => {
       message: expect.stringMatching(/^line 602 is invalid: /),
     });
   }
-  const path = fileWith(store, keys(600), { machines: { bank: 2 } });
-  await expect(importFile(store.db, path)).rejects.toThrow('version 2 of the machine "bank"');
+  const row = { type: "key", key: "bank/accounts/ann", value: 1, migration: "cents" };
+  const path = fileWith(store, [...keys(600), row]);
+  await expect(importFile(store.db, path)).rejects.toThrow("line 602: the last migration");
   writeFileSync(path, readFileSync(path, "utf8").replace('{"type":"end"}', ""));
   await expect(importFile(store.db, path)).rejects.toThrow("the file is incomplete");
   expect(await linesOf(store)).toEqual([]);
