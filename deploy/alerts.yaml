@@ -165,6 +165,13 @@ groups:
         annotations:
           summary: "Jobs of the queue {{ $labels.queue }} have failed for good."
           guide: docs/guides/jobs.md#errors-of-jobs
+      - alert: QuorateParkedJobs
+        expr: max by (job, namespace, queue) (quorate_jobs{state="parked"}) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "Jobs of the queue {{ $labels.queue }} wait for other code."
+          guide: docs/guides/changing-workflows.md#parked-jobs
       - alert: QuorateNoWorker
         expr: max by (job, namespace, queue) (quorate_jobs{state="waiting"}) > 0 and max by (job, namespace, queue) (quorate_workers) == 0
         for: 15m

@@ -228,9 +228,10 @@ export class JobsApplication implements Application {
   async #checkRest(ghost: Ghost, { model }: MachineChecks): Promise<void> {
     const [left] = this.#unfinished();
     if (left !== undefined) {
-      const { queue, data, state } = left;
+      const { queue, data, state, error } = left;
+      const why = state === "parked" ? `: ${error}` : "";
       const reason =
-        queue in (this.#options.jobs ?? {}) ? `it is ${state}` : "the queue has no handler";
+        queue in (this.#options.jobs ?? {}) ? `it is ${state}${why}` : "the queue has no handler";
       const text = `after the faults, a job of the queue ${queue} with the data ${data} has not ended: ${reason}`;
       return ghost.report("L13", text, undefined);
     }

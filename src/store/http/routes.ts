@@ -365,6 +365,7 @@ export const ROUTES: Readonly<Record<string, Route>> = {
       waiting: count,
       delayed: count,
       running: count,
+      parked: count,
       dead: count,
       finished: count,
       undone: count,

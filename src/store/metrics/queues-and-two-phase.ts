@@ -15,7 +15,7 @@ import { sharedWork } from "../util/shared-work.ts";
 /** Maximum number of queues that are reported. */
 const MAX_QUEUES = 1000;
 
-const STATES = ["waiting", "delayed", "running", "dead"] as const;
+const STATES = ["waiting", "delayed", "running", "parked", "dead"] as const;
 
 /**
  * Returns the job counts of up to 1000 queues in the Prometheus text format. Append the result to `Metrics.text()`. `member` must run

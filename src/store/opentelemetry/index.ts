@@ -40,7 +40,7 @@ const UPKEEP = Object.entries(commands).flatMap(([type, { priority }]) =>
 
 /** The statuses with which a call or an attempt has failed. */
 const FAILURE =
-  /^(?:thrown|aborted|full|taken|overloaded|violation|refused|lost|failed|retried|dead)$/;
+  /^(?:thrown|aborted|full|taken|overloaded|violation|refused|lost|failed|retried|parked|dead)$/;
 
 /**
  * Connects a client to the global tracer provider of OpenTelemetry. Call it before you start workers. The client then opens spans for its

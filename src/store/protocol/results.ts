@@ -43,6 +43,7 @@ export const JOB_STATES = [
   "done",
   "undone",
   "cancelled",
+  "parked",
 ] as const;
 
 /** The state of a job; see `JobInfo.state`. */

@@ -70,6 +70,7 @@ export interface Queue {
   readonly isPaused: boolean;
   readonly waiting: number;
   readonly delayed: number;
+  readonly parked: number;
   readonly running: number;
   readonly dead: number;
   readonly finished: number;

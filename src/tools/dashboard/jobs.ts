@@ -13,7 +13,7 @@ import type { Answers, Job, JobLine, Page, Step } from "./api.ts";
 import { budget, CALL, cellOf, fillPage, jsonOf, shortened, Unchanged } from "./reading.ts";
 import type { Fields } from "./reading.ts";
 
-/** The lists that together have all jobs of a queue. The first list, `undefined`, has the jobs that are waiting, delayed or running. */
+/** The lists that together have all jobs of a queue. The first list, `undefined`, has the jobs that are waiting, delayed, running or parked. */
 const ALL_LISTS = [undefined, "dead", "done", "cancelled", "undone"] as const;
 
 /** Time in milliseconds for which a search continues after it has found a job whose id equals the search text. */
@@ -48,8 +48,11 @@ export async function listJobs(client: Client, fields: Fields): Promise<Answers[
   const exact = search === "" ? undefined : await client.queue(name).get(search, CALL);
   const lookups = new JobLookups(partsOf(client).leases, name);
   const lists = state === undefined ? ALL_LISTS : [state as JobState];
-  // A member finds running or delayed jobs only by reading all others, so the search ends when it has seen them all.
-  let unseen = state === "running" || state === "delayed" ? (queue?.[state] ?? 0) : Infinity;
+  // A member finds running, delayed or parked jobs only by reading all others, so the search ends when it has seen them all.
+  let unseen =
+    state === "running" || state === "delayed" || state === "parked"
+      ? (queue?.[state] ?? 0)
+      : Infinity;
 
   // A position is the number of a list, followed by the position in this list.
   const read = async (position = "0", limit: number): Promise<Page<JobInfo>> => {

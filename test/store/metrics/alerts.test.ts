@@ -84,6 +84,7 @@ const CASES: Readonly<
     'jobs{queue="a",state="dead"}': ["1", "0"],
     'jobs{queue="a",state="waiting"}': ["1"],
   },
+  ParkedJobs: { 'jobs{queue="a",state="parked"}': ["1", "0"] },
   NoWorker: { 'jobs{queue="a",state="waiting"}': ["1"], 'workers{queue="a"}': ["0", "1"] },
   TwoPhaseUnfinished: { two_phase_oldest_timestamp_seconds: ["0", "0+60"] },
 };

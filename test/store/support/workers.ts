@@ -82,8 +82,8 @@ export class WorkerWorld {
     const answer = await answerOf(() => this.members.store.answers.answer(query));
     const [queue] = answer.type === "queues" ? answer.queues : [];
     if (queue === undefined) return {};
-    const { waiting, delayed, running, dead, finished, undone } = queue;
-    const counts = Object.entries({ waiting, delayed, running, dead, finished, undone });
+    const { waiting, delayed, running, parked, dead, finished, undone } = queue;
+    const counts = Object.entries({ waiting, delayed, running, parked, dead, finished, undone });
     return Object.fromEntries(counts.filter(([, count]) => count > 0));
   }
 

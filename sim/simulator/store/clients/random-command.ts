@@ -277,6 +277,7 @@ function randomEnd(rng: Rng, lease: LogIndex, claim: number): JobEnd {
     "returned",
     "postponed",
     "suspended",
+    "parked",
   ] as const);
   switch (type) {
     case "done":
@@ -285,6 +286,8 @@ function randomEnd(rng: Rng, lease: LogIndex, claim: number): JobEnd {
       return { claim, type, reason: "r" };
     case "dead":
       return { claim, type, reason: "r", isFinal: rng.chance(500_000) };
+    case "parked":
+      return { claim, type, reason: "r", isMismatch: rng.chance(500_000) };
     case "postponed":
       return { claim, type, delayMs: rng.pick([0, 300]), trace: traceWith(`${claim}`) };
     case "suspended":

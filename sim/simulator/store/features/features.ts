@@ -14,6 +14,7 @@ import { transfers } from "./transfers.ts";
 import { twoPhase } from "./two-phase/two-phase.ts";
 import { caches, registry, watches } from "./watches.ts";
 import { families } from "./workflows/families.ts";
+import { revisions } from "./workflows/revisions.ts";
 import { workflows } from "./workflows/workflows.ts";
 import { crowds } from "./crowds.ts";
 import { migrations } from "./migrations.ts";
@@ -39,6 +40,7 @@ export const FURTHER_FEATURES: readonly Feature[] = [
   workflows,
   adapters,
   families,
+  revisions,
 ];
 
 /** Plans and endings run in this order. */

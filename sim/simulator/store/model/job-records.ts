@@ -100,6 +100,7 @@ function queueRecord(model: NaiveJobs, queue: NaiveQueue): object {
     waiting: count("ready", "blocked"),
     delayed: count("delayed"),
     running: count("running"),
+    parked: count("parked"),
     dead: count("dead"),
     workers: model.workers.filter((worker) => worker.queue === name).length,
     free: model.freeWorkers(name).map(nameOf),

@@ -57,6 +57,8 @@ export interface NaiveQueue {
   undone: number;
   /** Number of jobs that have died. */
   deaths: number;
+  /** The orders up to which parked jobs were checked and redriven, the number of all checks, and the end of their pause. */
+  sweep?: Readonly<Record<"seen" | "redriven" | "moves" | "restsUntil", number>>;
   /** The worker whose process gets no other jobs, and the claim on the suspect after it has started. */
   hold?: (WorkerId & { readonly until: number; readonly claim?: number }) | undefined;
 }
@@ -82,7 +84,11 @@ export interface NaiveJob {
   readonly group: string | undefined;
   /** Ready jobs with the same priority and group have the same turn. The lowest one is next. */
   turn: number;
-  state: "delayed" | "blocked" | "ready" | "running" | "dead";
+  state: "delayed" | "blocked" | "ready" | "running" | "parked" | "dead";
+  /** The workers that have parked the job one after another, and the start of the last such attempt. */
+  parking?:
+    | { readonly isMismatch: boolean; readonly by: readonly WorkerId[]; readonly startedAt: number }
+    | undefined;
   /** Cluster time since which the job has its state. */
   since: number;
   dueAt: number;
@@ -132,6 +138,8 @@ export interface NaiveWorker extends WorkerId {
   /** Rises when the worker gets a job, and when it has a free place again. The worker with the lowest turn gets the next job. */
   turn: number;
   isAway?: boolean;
+  /** The order of the last parked job that it has looked at. */
+  seen?: number;
 }
 
 export class NaiveJobs {
@@ -145,6 +153,9 @@ export class NaiveJobs {
   finished: NaiveFinished = new NaiveFinished();
   readonly budget: NaiveBudget = new NaiveBudget();
   promptEntries: number = Infinity;
+  jobsPerCommand: number = Infinity;
+  /** The first cluster time after the last new release or index. */
+  wokenAt = 0;
   #order = 0;
   #journals = 0;
   /** The highest number of a dead letter in a queue that was removed. */
@@ -164,6 +175,8 @@ export class NaiveJobs {
     Object.assign(copy.budget, this.budget);
     copy.#journals = this.#journals;
     copy.pause = this.pause;
+    copy.wokenAt = this.wokenAt;
+    copy.jobsPerCommand = this.jobsPerCommand;
     copy.#order = this.#order;
     copy.#removedDeaths = this.#removedDeaths;
     return copy;
@@ -347,6 +360,7 @@ export class NaiveJobs {
   #change(job: NaiveJob, order: NaiveOrder, moment: Moment): void {
     const { state, priority, group } = job;
     Object.assign(job, order);
+    if (state === "parked") job.error = undefined;
     const isDue = job.at === undefined && job.dueAt <= moment.time;
     const hasSameLane = priority === job.priority && group === job.group;
     if (isDue && (state === "blocked" || (state === "ready" && hasSameLane))) return;
@@ -421,8 +435,46 @@ export class NaiveJobs {
       this.#bury(this.#noteFailure(job, end.reason), end.reason, end.isFinal, moment);
     else if (end.type === "postponed") this.#postpone(job, moment.time + end.delayMs + 1);
     else if (end.type === "suspended") this.#suspend(job, end, moment);
+    else if (end.type === "parked") this.#park(job, id, end, moment);
     else this.#return(job, moment);
     return { status: "ok" };
+  }
+
+  #park(job: NaiveJob, { lease, request }: WorkerId, end: JobEnd<"parked">, moment: Moment): void {
+    if (this.parked(job.queue).length === 0)
+      this.queue(job.queue, moment).sweep = { seen: 0, redriven: 0, moves: 0, restsUntil: 0 };
+    const by = [...((end.isMismatch && job.parking?.by) || []), { lease, request }];
+    job.parking = { isMismatch: end.isMismatch, by, startedAt: job.since };
+    this.#postpone(job, moment.time);
+    Object.assign(job, { state: "parked", error: end.reason });
+  }
+
+  parked(queue: string): readonly NaiveJob[] {
+    return this.jobs
+      .filter((job) => job.queue === queue && job.state === "parked")
+      .toSorted((left, right) => left.order - right.order);
+  }
+
+  resume(job: NaiveJob, time: number): void {
+    job.error = undefined;
+    this.#addDue(job, { index: 0, time });
+  }
+
+  wakeParked({ time }: Moment): void {
+    this.wokenAt = time + 1;
+    for (const { name } of this.queues) this.#sweepAgain(name);
+  }
+
+  redriveParked(queue: string, id: string | undefined, { time }: Moment): number {
+    const found = this.parked(queue).filter((job) => job.id === (id ?? job.id));
+    if (id === undefined) this.#sweepAgain(queue, { redriven: this.#order });
+    else for (const job of found) this.resume(job, time);
+    return found.length;
+  }
+
+  #sweepAgain(name: string | undefined, change?: { readonly redriven: number }): void {
+    const queue = this.queues.find((each) => each.name === name);
+    if (queue?.sweep) queue.sweep = { ...queue.sweep, ...change, seen: 0 };
   }
 
   claimed(id: WorkerId, claim: number): NaiveJob | undefined {
@@ -559,6 +611,7 @@ export class NaiveJobs {
   #withdraw(job: NaiveJob, how: "cancelled" | "deleted", moment: Moment): void {
     if (how === "cancelled") job.journal &&= { ...job.journal, isCancelled: true };
     if (how === "cancelled" && job.isUndoing) return;
+    if (job.state === "parked") job.error = undefined;
     job.withdrawal = job.withdrawal === "deleted" ? "deleted" : how;
     if (job.state !== "running") this.#endWithdrawn(job, moment);
   }
@@ -757,6 +810,7 @@ export class NaiveJobs {
     const worker = this.worker(id);
     const jobs = this.jobsOf(worker);
     for (const job of jobs) job.worker = undefined;
+    this.#sweepAgain(worker?.queue);
     this.workers = this.workers.filter((other) => other !== worker);
     return jobs;
   }

@@ -16,6 +16,7 @@ export function assignJobs(model: NaiveJobs, { time }: Moment): void {
 
 function startAll(model: NaiveJobs, queue: NaiveQueue, time: number): void {
   for (;;) {
+    if (checkParked(model, queue, time)) continue;
     const worker = nextWorker(model, queue);
     const job = worker && nextJob(model.jobs, queue);
     if (job === undefined || worker === undefined) return;
@@ -32,6 +33,35 @@ function startAll(model: NaiveJobs, queue: NaiveQueue, time: number): void {
     for (const other of laneOf(model.jobs, job)) other.turn = turn;
     start(model, queue, job, worker, time);
   }
+}
+
+/** Looks at one parked job, for the queue or for a worker. Returns false if there is none to look at. */
+function checkParked(model: NaiveJobs, queue: NaiveQueue, time: number): boolean {
+  const { sweep, name } = queue;
+  if (sweep === undefined || time < Math.max(sweep.restsUntil, model.wokenAt)) return false;
+  const after = (seen = 0) => model.parked(name).find(({ order }) => order > seen);
+  const moves = sweep.moves + 1;
+  const moved = { ...sweep, moves, restsUntil: moves % model.jobsPerCommand === 0 ? time + 20 : 0 };
+  const swept = after(sweep.seen);
+  if (swept?.parking) {
+    queue.sweep = { ...moved, seen: swept.order };
+    const { isMismatch, by, startedAt } = swept.parking;
+    const isOver = startedAt < model.wokenAt || by.every((id) => !model.worker(id));
+    if (swept.order <= sweep.redriven || (isOver && !isMismatch)) model.resume(swept, time);
+    return true;
+  }
+  if (queue.hold || (queue.starts.length % 2 === 1 && nextJob(model.jobs, queue))) return false;
+  const worker = model
+    .freeWorkers(name)
+    .find(({ lease, seen }) => after(seen) && !model.budget.overdueLeases.includes(lease));
+  const job = after(worker?.seen);
+  if (!worker || !job?.parking || !mayStart(model, queue, time)) return false;
+  [queue.sweep, worker.seen] = [moved, job.order];
+  const { parking } = job;
+  if (!parking.isMismatch || parking.by.some((id) => model.worker(id) === worker)) return true;
+  start(model, queue, job, worker, time);
+  Object.assign(job, { parking, error: undefined });
+  return true;
 }
 
 function start(
@@ -54,6 +84,7 @@ function start(
   });
   job.attempt += 1;
   job.stack = undefined;
+  job.parking = undefined;
 }
 
 function nextWorker(model: NaiveJobs, { name }: NaiveQueue): NaiveWorker | undefined {

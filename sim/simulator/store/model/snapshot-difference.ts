@@ -40,6 +40,7 @@ const DERIVED = [
   "lease-deadlines",
   "left-keys",
   "left-locks",
+  "parking-marks",
   "queue-wake-ups",
   "locks",
   "removed-queues",

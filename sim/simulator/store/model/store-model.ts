@@ -175,6 +175,7 @@ export class StoreModel {
   ): StoreResult {
     this.#sender = sender;
     this.locks.bounds = this.bounds;
+    this.jobs.jobsPerCommand = this.bounds.jobsPerCommand;
     this.jobs.promptEntries = this.bounds.promptEntries;
     if (stamp !== undefined) this.origin = stamp.origin ?? NaN;
     this.jobs.budget.usualLimit = this.bounds.duePerTick;
@@ -228,7 +229,7 @@ export class StoreModel {
 
   #beginRelease(
     { release, indexes, after }: StoreCommand<"begin-release">,
-    { index }: Moment,
+    moment: Moment,
   ): StoreResult {
     const former = this.releases.flatMap((each) => each.release.tables);
     const lacksMigration = release.tables.some(({ prefix, migrations }) =>
@@ -238,7 +239,8 @@ export class StoreModel {
       ),
     );
     if (lacksMigration || after !== this.releases.at(-1)?.release.id) return OK;
-    this.releases = [...this.releases, { release, index }];
+    this.releases = [...this.releases, { release, index: moment.index }];
+    this.jobs.wakeParked(moment);
     this.indexes.declare(indexes);
     return OK;
   }
@@ -335,6 +337,12 @@ export class StoreModel {
     moment: Moment,
   ): StoreResult {
     if (command.type === "migrate-rows") return this.#migrate(command, moment);
+    const complete = () =>
+      this.indexes.all
+        .filter((each) => each.state === "ready" && !each.awaitsMigration)
+        .map(({ id }) => id);
+    const enforced = () => this.indexes.all.filter((each) => each.isEnforced).map(({ id }) => id);
+    const [wasComplete, wasEnforced] = [complete(), enforced()];
     if (command.type === "declare-indexes")
       this.indexes.declare(
         command.release === this.releases.at(-1)?.release.id ? command.indexes : [],
@@ -343,6 +351,9 @@ export class StoreModel {
       this.indexes.build(command.id, this.bounds, (key) => this.relist(key));
     else if (command.type === "drop-index") this.indexes.drop(command.id, this.bounds);
     else return this.#executeForJobs(command, moment);
+    const open = [...complete(), ...wasEnforced.filter((id) => !enforced().includes(id))];
+    if (command.type !== "drop-index" && open.some((id) => !wasComplete.includes(id)))
+      this.jobs.wakeParked(moment);
     return OK;
   }
 
@@ -455,8 +466,9 @@ export class StoreModel {
   #redrive({ queue, id, after = 0, until }: StoreCommand<"redrive">, moment: Moment): StoreResult {
     const end = until ?? this.jobs.queues.find(({ name }) => name === queue)?.deaths ?? 0;
     const last = this.#endOfPart(queue, after, end, id);
+    const parked = until === undefined ? this.jobs.redriveParked(queue, id, moment) : 0;
     const result = this.jobs.redrive(queue, id, moment, { after, until: last });
-    return { status: "redriven", ...result, after: last, until: end };
+    return { status: "redriven", ...result, count: parked + result.count, after: last, until: end };
   }
 
   #deleteDeadLetters(
@@ -482,6 +494,7 @@ export class StoreModel {
       this.jobs.restart(job, end, this.bounds.keptSignalIds);
     const hasWrites = end.type === "done" && isClaimed;
     const refusal = hasWrites ? this.#operateForJob(job, end.operations, moment) : undefined;
+    if (typeof refusal === "object") return refusal;
     return this.jobs.end(worker, end, refusal, moment);
   }
 
@@ -503,6 +516,7 @@ export class StoreModel {
       bytes > factor * this.bounds.journalBytes ||
       (!job.isUndoing && outcomeBytes > 3 * this.bounds.journalBytes);
     const reason = isFull ? JOURNAL_IS_FULL : this.#operateForJob(job, end.operations, moment);
+    if (typeof reason === "object") return reason;
     if (reason !== undefined) return { status: "refused", reason };
     if (end.isProgress) Object.assign(job, { attempt: 1, sharedLosses: 0 });
     job.trace = end.trace ?? job.trace;
@@ -523,10 +537,12 @@ export class StoreModel {
     job: NaiveJob,
     operations: readonly TransactionOperation[],
     moment: Moment,
-  ): string | undefined {
+  ): string | EndResult | undefined {
     if (operations.some((each) => this.jobs.addsId(each, job))) return OWN_ID;
     if (this.#givesForeignLease(operations)) return FOREIGN_LEASE;
     const { failedAt, cause } = this.#operateAll(operations, moment);
+    if (isViolation(cause) && (cause.problem === "incomplete" || cause.problem === "migration"))
+      return { status: "refused", reason: violationText(cause), mustPark: true };
     if (isViolation(cause)) return violationText(cause);
     const refused = operations[failedAt];
     return refused && cause && refusalOf(refused, cause);
@@ -567,6 +583,8 @@ export class StoreModel {
           : read.index === found?.modifiedIndex;
       if (!isCurrent) return { status: "again" };
     }
+    if (job?.end.type === "must-park")
+      return { status: "refused", reason: job.end.reason, mustPark: true };
     if (job?.end.type === "refused") return { status: "refused", reason: job.end.reason };
     if (job?.end.type === "done" || job?.end.type === "record")
       return this.#end(job, { ...job.end, operations }, moment);

@@ -1,7 +1,7 @@
 /** Describes the steps of a workflow for people: when each one ran, how often, and how it ended. */
 
 import type { JournalEntry } from "../../protocol/journals.ts";
-import { dueTimeOf, isEnd, Journal, keyOf, stateOf, valueOf } from "./journal.ts";
+import { dueTimeOf, isEnd, isReversal, Journal, keyOf, stateOf, valueOf } from "./journal.ts";
 import type { History, Label } from "./journal.ts";
 
 /** A step, an undo or a wait of a workflow, as `Queue.get` returns it. */
@@ -102,10 +102,6 @@ export class StepList {
       return { kind, name, signals, child, ...outcome, attempts, ...times };
     });
   }
-}
-
-function isReversal({ kind }: Label): boolean {
-  return kind === "undo" || kind === "revert";
 }
 
 function dateOf(moment: number): Date {

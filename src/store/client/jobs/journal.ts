@@ -22,6 +22,8 @@ export interface History {
   readonly since: number;
   /** The cluster time of its first entry. */
   readonly firstAt: number;
+  /** The position of that entry. */
+  readonly firstPosition: number;
   readonly failures: number;
   readonly error: NewEntry["error"];
   /** For a `receive` that has taken a signal: how many milliseconds that signal was unread. */
@@ -49,6 +51,8 @@ export class Journal {
   /** The names of the children that have started and not ended. */
   readonly children: Set<string> = new Set();
   readonly outcomes: Map<string, Unread<OutcomeEntry>> = new Map();
+  /** The steps, children and waits that a replay must ask for, by their keys, in the order of their first entries. */
+  readonly calls: Map<string, Label> = new Map();
   readonly #histories = new Map<string, History>();
   /** The unread signals of each name, the oldest first. */
   readonly #inbox = new Map<string, Unread[]>();
@@ -75,6 +79,8 @@ export class Journal {
     if (entry.type === "started" && entry.kind === "child") this.children.add(entry.name);
     const hasFailed = entry.type === "retried" || entry.type === "failed";
     const before = this.of(entry);
+    if (before === undefined && !isReversal(entry)) this.calls.set(keyOf(entry), entry);
+    if (before !== undefined && entry.type === "reset") this.#forgetWaitsAfter(before.position);
     const counted = this.attemptOf(entry) - (hasFailed ? 0 : 1);
     const failures = entry.type === "reset" ? (before?.failures ?? 0) : counted;
     const error = entry.error ?? before?.error;
@@ -85,6 +91,7 @@ export class Journal {
       position,
       since,
       firstAt: before?.firstAt ?? entry.time,
+      firstPosition: before?.firstPosition ?? position,
       failures,
       error,
       lagMs,
@@ -92,6 +99,13 @@ export class Journal {
       child,
     };
     this.#histories.set(keyOf(entry), history);
+  }
+
+  /** These waits may have reacted to an error that the function will not get again. */
+  #forgetWaitsAfter(position: number): void {
+    for (const [key, { last, firstPosition }] of this.#histories)
+      if (firstPosition > position && (last.kind === "sleep" || last.kind === "receive"))
+        this.calls.delete(key);
   }
 
   /** Returns the last entry of a step, or the outcome of a child. These two share their names. */
@@ -154,6 +168,10 @@ export function givenNameOf({ name }: Pick<Label, "name">): string {
 
 export function keyOf({ kind, name }: Label): string {
   return `${kind} ${name}`;
+}
+
+export function isReversal({ kind }: Label): boolean {
+  return kind === "undo" || kind === "revert";
 }
 
 export function isEnd(type: string): type is "done" | "failed" {

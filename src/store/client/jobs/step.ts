@@ -9,7 +9,15 @@ import type { NewEntry } from "../../protocol/journals.ts";
 import { jsonFrom } from "../../protocol/new-jobs.ts";
 import type { JobOptions } from "../../protocol/new-jobs.ts";
 import { fromStored } from "../../protocol/values.ts";
-import { ABORTED_MS, delayFrom, outcomeOf, reasonFrom, timeoutError, uuidOf } from "./attempt.ts";
+import {
+  ABORTED_MS,
+  delayFrom,
+  mustPark,
+  outcomeOf,
+  reasonFrom,
+  timeoutError,
+  uuidOf,
+} from "./attempt.ts";
 import type { JobAttempt, Outcome } from "./attempt.ts";
 import { CollectedJobWrites } from "./job-writes.ts";
 import type { JobWrites } from "./job-writes.ts";
@@ -70,12 +78,6 @@ export interface StepOptions<Value = unknown> extends Pick<
    * nothing to reverse, so the writes of `undo` are right even if the step has failed.
    */
   readonly revertWrites?: ((context: StepContext, result: Value) => unknown) | false | undefined;
-  /**
-   * The result of a step that a job skips while it is undone. Set it if a deployment adds this step before one with an `undo`. A cancelled
-   * workflow starts no steps, so an older job needs this result to reach the `undo`. Without it, the job becomes a dead letter. A step
-   * that was interrupted gets this result, too. At most 10,000 calls of a job are skipped.
-   */
-  readonly ifSkipped?: { readonly result: NoInfer<Value> } | undefined;
 }
 
 /** A step or an undo that the function has asked for. */
@@ -173,12 +175,14 @@ export class StepAttempt implements StepContext {
     }
   }
 
-  /** Returns the entry of a failed attempt. `isChosen` says that the function has called `fail`. */
+  /** Returns the entry of a failed attempt. `isChosen` says that the function has called `fail`. An error that parks the job uses no attempt. */
   failWith(thrown: unknown, isChosen: boolean = false): NewEntry {
     const { kind, name, options } = this.#task;
     const [attemptsOfJob, baseOfJob, maxOfJob] = this.#job.job.retries;
     const tookMs = this.#tookMs;
     this.error = thrown;
+    if (mustPark(thrown, options.maxAttempts ?? attemptsOfJob))
+      return { kind, name, type: "postponed", error: textsOf(thrown), tookMs };
     if (isChosen || this.attempt >= (options.maxAttempts ?? attemptsOfJob))
       return { kind, name, type: "failed", error: { ...recordOf(thrown), isChosen }, tookMs };
     const { baseMs, maxMs = Math.max(maxOfJob, baseMs ?? 0) } = options.backoff ?? {};

@@ -4,21 +4,16 @@ import { format } from "../../../raft/util/check-options.ts";
 import { isJobOperation } from "../../protocol/job-operations.ts";
 import type { JobAttempt } from "./attempt.ts";
 import { valueOf } from "./journal.ts";
-import type { Journal, Label } from "./journal.ts";
+import type { Journal } from "./journal.ts";
 import type { StepAttempt, Task } from "./step.ts";
 
 /** All steps and children that the function has asked for, by name. */
 type Asked = ReadonlyMap<string, Pick<Task, "options">>;
 
-interface OpenCall extends Partial<Pick<Task, "options">> {
-  readonly resolve: (result: unknown) => void;
-}
-
 export class Undos {
   readonly #job: JobAttempt;
   readonly #journal: Journal;
   readonly #steps: Asked;
-  #skipped = 0;
 
   constructor(job: JobAttempt, journal: Journal, steps: Asked) {
     this.#job = job;
@@ -48,18 +43,9 @@ export class Undos {
     return { kind, name, options, run: (context) => reverse(context, end && valueOf(end)) };
   }
 
-  /** Resolves an open step with its option `ifSkipped`, if it may keep the function from reaching an `undo`. Returns whether it has done so. */
-  skipOne(open: Map<string, OpenCall>): boolean {
-    // The function can ask for such steps in an endless loop.
-    if (this.#skipped >= this.#job.host.bounds.journalEntries) return false;
-    if (!this.#journal.undoable.findLast((name) => this.#isMissing(name))) return false;
-    for (const [key, { options, resolve }] of open) {
-      if (options?.ifSkipped === undefined) continue;
-      this.#skipped += 1;
-      resolve(options.ifSkipped.result);
-      return open.delete(key);
-    }
-    return false;
+  /** Whether the function has not asked for a step that must be undone. */
+  get isIncomplete(): boolean {
+    return this.#journal.undoable.some((name) => this.#isMissing(name));
   }
 
   #isMissing(name: string): boolean {
@@ -68,20 +54,6 @@ export class Undos {
 
   #isUndone(name: string, kind: "undo" | "revert" = "undo"): boolean {
     return this.#journal.of({ kind, name })?.last.type === "done";
-  }
-
-  /** Makes the job a dead letter and returns false, if it has started a step with an `undo` that the function has not asked for. */
-  expectSteps(open: Iterable<Label>): boolean {
-    const missing = this.#journal.undoable.find((name) => this.#isMissing(name));
-    if (missing === undefined) return true;
-    // No step starts while the job is undone, so the function cannot get past a step that was added.
-    const [added] = this.#job.job.isUndoing ? open : [];
-    const problem = `the job has started the step ${format(missing)}, which the workflow does not ${added ? "reach" : "have"}`;
-    const isStep = added?.kind === "step" && !this.#steps.get(added.name)?.options.ifSkipped;
-    const how = isStep ? "give it the option ifSkipped" : "let older jobs skip it";
-    const skip = added ? `if ${format(added.name)} is new, ${how}, or else ` : "";
-    this.#job.deadLetter(`${problem}: ${skip}add the step again, then redrive the job`, true);
-    return false;
   }
 
   /**

@@ -108,6 +108,18 @@ export interface Flow<Signals = AnySignals, Input = unknown> {
     options?: ChildOptions<Result>,
   ): Promise<Result>;
   /**
+   * Returns whether this workflow has passed this place with older code, which went on with the call `name` where the new code goes on with
+   * `insteadOf`. Use it to insert, replace or drop a step, a child or a wait. Without it, such a workflow is parked.
+   *
+   * ```ts
+   * if (!flow.ran("ship", { insteadOf: "fraud" })) await flow.step("fraud", screen);
+   * await flow.step("ship", ship);
+   * ```
+   *
+   * Among the records that the function has not asked for yet, it looks for the first with one of the two names. It records nothing.
+   */
+  ran(name: string, options: { readonly insteadOf: string }): boolean;
+  /**
    * Begins the next round of the workflow, with this data and an empty journal. Return or await the result, which ends the function and never
    * settles. So no `catch` runs, and `finally` runs only after `return`. Throws like `Queue.enqueue` if the data is invalid.
    *
@@ -132,9 +144,8 @@ const revertWrites = must(
   "a function or false",
   (value) => value === false || typeof value === "function",
 );
-const ifSkipped = must("an object with a result", (value) => isObject(value) && "result" in value);
 const limits = { maxAttempts, backoff, attemptTimeoutMs };
-const stepRules = { undo: anyFunction, revertWrites, ifSkipped, ...limits };
+const stepRules = { undo: anyFunction, revertWrites, ...limits };
 const { replace: _, ...ofJob } = jobRules;
 const childRules = { ...ofJob, undo: anyFunction, revertWrites };
 const at = must("a valid Date", isValidDate);
@@ -206,6 +217,13 @@ export function workflow<Data = unknown, Result = unknown, Signals = AnySignals,
         const { undo, revertWrites: revert, ...options } = given;
         const jobOf = (unique: string) => childOf(job, unique, queue, data, options);
         return run.ask(name, { kind: "child", jobOf, options: { undo, revertWrites: revert } });
+      }),
+      ran: surviving((name: string, options: { readonly insteadOf: string }) => {
+        throwIfInvalid(stepNameRule("the first argument of ran", name));
+        checkOptions(options, { insteadOf: stepNameRule }, ["insteadOf"]);
+        if (name === options.insteadOf)
+          throwIfInvalid(["ran needs two different names: give the new call a new name"]);
+        return run.ran(name, options.insteadOf);
       }),
       restart: surviving((data: unknown) => run.restart(dataFor(job.host.queue, data))),
       fail: surviving((reason: string) => run.fail(reason)),

@@ -6,7 +6,7 @@
 import type { LogIndex } from "../../../raft/core/types.ts";
 import type { Logger } from "../../../raft/interfaces/logger.ts";
 import { format } from "../../../raft/util/check-options.ts";
-import { capacityOf } from "../../state/jobs/records.ts";
+import { backlogOf, capacityOf } from "../../state/jobs/records.ts";
 import type { Job, JobRecords, Queue } from "../../state/jobs/records.ts";
 
 /** The fractions of a limit at which the leader warns. */
@@ -154,11 +154,11 @@ function isAlone({ workers, waiting, isPaused }: Readonly<Queue>): boolean {
 }
 
 function severityOf(queue: Readonly<Queue>): number {
-  const { waiting, delayed, dead, stoppedGroups = 0 } = queue;
+  const { dead, stoppedGroups = 0 } = queue;
   const { maxWaiting, maxDeadLetters, maxTotalDeadLetters } = capacityOf(queue);
   // All dead letters may belong to one group.
   const ofDead = levelOf(dead / maxDeadLetters) + levelOf(dead / maxTotalDeadLetters);
-  return levelOf((waiting + delayed) / maxWaiting) + ofDead + stoppedGroups;
+  return levelOf(backlogOf(queue) / maxWaiting) + ofDead + stoppedGroups;
 }
 
 function levelOf(part: number): number {
@@ -168,13 +168,13 @@ function levelOf(part: number): number {
 }
 
 function problemsOf(queue: Readonly<Queue>, isForgotten: boolean): readonly string[] {
-  const { waiting, delayed, dead, stoppedGroups = 0 } = queue;
+  const { dead, stoppedGroups = 0 } = queue;
   const { maxWaiting, maxDeadLetters, maxTotalDeadLetters } = capacityOf(queue);
   const problems: string[] = [];
-  if (levelOf((waiting + delayed) / maxWaiting) > 0) {
+  if (levelOf(backlogOf(queue) / maxWaiting) > 0) {
     const limit = `From ${maxWaiting} on, it refuses jobs, and its topics refuse all messages`;
     const advice = 'start more workers, or use "quorate jobs empty"';
-    problems.push(`has ${waiting + delayed} waiting and delayed jobs. ${limit}: ${advice}`);
+    problems.push(`has ${backlogOf(queue)} waiting and delayed jobs. ${limit}: ${advice}`);
   }
   if (levelOf(dead / Math.min(maxDeadLetters, maxTotalDeadLetters)) > 0) {
     const advice = 'use "quorate jobs redrive" or "quorate jobs delete-dead"';

@@ -88,7 +88,7 @@ export class Rollout {
   /** Returns the outcome of a call that must wait for a leader with the release in force. */
   get waiting(): NotYet {
     const why = this.own.waitingFor ?? `it ${this.describe() ?? "is starting"}`;
-    return notYet("release", `the leader cannot run the call, because ${why}`);
+    return notYet("leader", `the leader cannot run the call, because ${why}`);
   }
 
   /** Notes the call of a command that the release in force lacks. Returns an error if waiting is pointless. */

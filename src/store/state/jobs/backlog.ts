@@ -1,4 +1,4 @@
-/** The jobs of all queues that do not run: they are delayed, wait for another job with the same key, or can start. */
+/** The jobs of all queues that do not run: they are delayed or parked, wait for another job with the same key, or can start. */
 
 import type { StateTable, Tables } from "../../../raft/interfaces/tables.ts";
 import type { Budget } from "../budget.ts";
@@ -48,6 +48,27 @@ export class Backlog {
     this.#deadlinesOf(job).add(deadlineOf(job));
   }
 
+  /** Adds a job at the end of the parked ones. It keeps its key. */
+  park(queue: Queue, jobKey: string, job: Job, time: number): void {
+    const { parked } = this.#records;
+    const empty = { first: undefined, last: undefined, moves: 0, restsUntil: 0, redriven: 0 };
+    if ((queue.parked += 1) === 1) parked.add(queue.name, { ...empty, cursors: {} });
+    Object.assign(job, { state: "parked", worker: undefined, time, order: (queue.order += 1) });
+    Object.assign(job, appendTo(parked.linked(queue.name), jobKey, this.#relink));
+  }
+
+  #unpark(queue: Queue, jobKey: string, job: Job): void {
+    job.error = undefined;
+    if ((queue.parked -= 1) === 0) return this.#records.parked.delete(queue.name);
+    const list = this.#records.parked.linked(queue.name);
+    for (const [cursor, at] of Object.entries(list.cursors)) {
+      if (at !== jobKey) continue;
+      if (at === list.first) delete list.cursors[cursor];
+      else list.cursors[cursor] = job.previous as string;
+    }
+    removeFrom(list, jobKey, job, this.#relink);
+  }
+
   /** Adds the job of a deadline that has passed. Returns its queue. */
   addDue(deadlineId: string, time: number): Queue {
     const orderAt = deadlineId.indexOf("\0") + 1;
@@ -89,6 +110,7 @@ export class Backlog {
 
   /** Removes a job that does not run. It keeps its key. */
   remove(queue: Queue, jobKey: string, job: Job): void {
+    if (job.state === "parked") return this.#unpark(queue, jobKey, job);
     if (job.state === "delayed") {
       this.#deadlinesOf(job).delete(deadlineOf(job));
       this.#countDelayed(queue, job, -1);

@@ -5,7 +5,7 @@ import type { QueueCapacity } from "../../protocol/jobs.ts";
 import { FULL } from "../../protocol/results.ts";
 import type { UndoableTables } from "../undoable-tables.ts";
 import { ReadyJobs } from "./ready.ts";
-import { capacityOf, keyOfJob } from "./records.ts";
+import { backlogOf, capacityOf, keyOfJob } from "./records.ts";
 import type { JobRecords, Queue } from "./records.ts";
 
 type Changes = Pick<StoreCommand<"configure-queue">, keyof QueueCapacity>;
@@ -19,7 +19,7 @@ export const DEFAULT_CAPACITY: Changes = {
 
 /** Returns the result "full" if the queue cannot take another job, and otherwise `undefined`. `extra` raises its limit. */
 export function refusalBy(queue: Readonly<Queue> | undefined, extra = 0): typeof FULL | undefined {
-  if (queue === undefined || queue.waiting + queue.delayed < capacityOf(queue).maxWaiting + extra)
+  if (queue === undefined || backlogOf(queue) < capacityOf(queue).maxWaiting + extra)
     return undefined;
   const maxWaiting = queue.capacity.maxWaiting;
   return maxWaiting === undefined ? FULL : Object.assign({ maxWaiting }, FULL);

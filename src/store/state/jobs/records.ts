@@ -70,6 +70,29 @@ export interface Hold {
   readonly until: number;
 }
 
+/** The name of the cursor that belongs to no worker. */
+export const SWEEP = "sweep";
+
+/** The parked jobs of a queue; see `parked.ts`. */
+interface ParkedList extends LinkedList {
+  /** The key of the last job that each worker, or the sweep, has looked at. */
+  readonly cursors: Record<string, string>;
+  /** Number of moves of all cursors, and the cluster time before which none moves. */
+  moves: number;
+  restsUntil: number;
+  /** The `order` of the queue at its last `redrive`. */
+  redriven: number;
+}
+
+/** Describes the attempt that has parked a job. */
+export interface Parking {
+  readonly isMismatch: boolean;
+  /** The key of its worker and, for a mismatch, those of the workers that have tried before. */
+  readonly workers: readonly string[];
+  /** Cluster time in milliseconds. */
+  readonly startedAt: number;
+}
+
 /** Jobs that can start, and have the same priority and group. */
 export interface Lane extends LinkedList {
   /** The lane's place in the rotation. Within a priority, the non-empty lane with the lowest turn starts the next job. */
@@ -127,7 +150,9 @@ export interface Job extends JobContent, Links {
   readonly queue: string;
   readonly id: string;
   /** "blocked": the job is due, but another job holds its key. */
-  state: "delayed" | "blocked" | "ready" | "running";
+  state: "delayed" | "blocked" | "ready" | "running" | "parked";
+  /** Set when the job is parked. It stays while another worker tries the job. */
+  parking?: Parking | undefined;
   /** Cluster time in milliseconds since which the job has this state, or at which it becomes due if it is delayed. */
   time: number;
   /** The moment in milliseconds since 1970 at which an appointment becomes due. `undefined` as soon as it is due. */
@@ -260,6 +285,7 @@ export function newQueue(name: string, time: number): Queue {
     waiting: 0,
     delayed: 0,
     running: 0,
+    parked: 0,
     dead: 0,
     finished: 0,
     undone: 0,
@@ -281,6 +307,8 @@ export class JobRecords {
   readonly queues: Drafts<Queue>;
   readonly jobs: Drafts<Job>;
   readonly workers: Drafts<Worker>;
+  /** Only a queue with parked jobs has such a list. */
+  readonly parked: Drafts<ParkedList>;
   /** For each key that a job holds, the list of jobs that wait for this key. */
   readonly keys: Drafts<LinkedList>;
   /** For each key, the id of the newest job that was added with `replace`, while it is a job or a dead letter. */
@@ -298,6 +326,7 @@ export class JobRecords {
     this.queues = tables.drafts("queues", plainCodec<Queue>(), copyOfQueue);
     this.jobs = tables.drafts("jobs", plainCodec(sizeOfJob));
     this.workers = tables.drafts("workers", plainCodec(sizeOfWorker), copyOfWorker);
+    this.parked = tables.drafts("parked-jobs", plainCodec<ParkedList>(), copyOfParked);
     this.keys = tables.drafts("job-keys", plainCodec<LinkedList>());
     this.replaceable = tables.table("replaceable-jobs", plainCodec());
     this.groups = tables.drafts("job-groups", plainCodec<Lane & Links>());
@@ -335,7 +364,7 @@ function sizeOfJob(job: Job): number {
     job.parent?.id,
     job.trace,
   ];
-  const ofWorkflow = roughSizeOf(job.journal) + roughSizeOf(job.waits);
+  const ofWorkflow = roughSizeOf(job.journal) + roughSizeOf(job.waits) + roughSizeOf(job.parking);
   return 100 + lengthOfAll(texts) + ofWorkflow + roughSizeOf(job.failures);
 }
 
@@ -346,6 +375,10 @@ function sizeOfWorker({ queue, heldBy, jobs, aborted }: Worker): number {
 function copyOfQueue(queue: Queue): Queue {
   const ready = queue.ready.map((level) => ({ ...level, groups: { ...level.groups } }));
   return { ...queue, ready, free: queue.free.slice() };
+}
+
+function copyOfParked(list: ParkedList): ParkedList {
+  return { ...list, cursors: { ...list.cursors } };
 }
 
 function copyOfWorker(worker: Worker): Worker {
@@ -370,6 +403,11 @@ export function stepRetriesOf(queue: Readonly<Queue>, changes: SettingsChanges =
     changes[name] === null ? STEP_RETRIES[name] : (changes[name] ?? before[name]);
   const maxMs = changes.maxMs ?? Math.max(changed("maxMs"), changes.baseMs ?? 0);
   return { maxAttempts: changed("maxAttempts"), baseMs: changed("baseMs"), maxMs };
+}
+
+/** Returns the number of jobs that count for `maxWaiting`. */
+export function backlogOf(queue: Readonly<Queue> | undefined): number {
+  return queue === undefined ? 0 : queue.waiting + queue.delayed + queue.parked;
 }
 
 /** Returns the limits for the waiting jobs and the dead letters of a queue. */

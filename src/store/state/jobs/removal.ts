@@ -7,8 +7,8 @@ import { NOT_FOUND, OK } from "../../protocol/results.ts";
 import { plainCodec } from "../record-codecs.ts";
 import type { UndoableTables } from "../undoable-tables.ts";
 import { lengthOfJob, PART_LENGTH } from "./dead-letters.ts";
-import { keyOfJob } from "./records.ts";
-import type { JobRecords, Queue } from "./records.ts";
+import { backlogOf, keyOfJob } from "./records.ts";
+import type { JobRecords } from "./records.ts";
 import { hasStarted } from "../../protocol/journals.ts";
 import { atLimit } from "../../../raft/util/bounds.ts";
 
@@ -74,8 +74,4 @@ export class QueueRemoval {
     this.#records.queues.delete(name);
     return OK;
   }
-}
-
-function backlogOf(queue: Readonly<Queue> | undefined): number {
-  return queue === undefined ? 0 : queue.waiting + queue.delayed;
 }

@@ -12,7 +12,7 @@ import type { Backlog } from "./backlog.ts";
 import { nextStart, onStart } from "./retries-and-rates.ts";
 import type { SavedStart } from "./retries-and-rates.ts";
 import { hasJobs } from "./ready.ts";
-import { capacityOf, keyOfWorker } from "./records.ts";
+import { capacityOf, keyOfWorker, SWEEP } from "./records.ts";
 import type { JobRecords, Queue, Worker } from "./records.ts";
 
 /** A job that its worker does not run any more. It is in no list, so the caller must add or delete it. */
@@ -80,6 +80,12 @@ export class Workers {
     const released = worker.jobs.slice().map((jobKey) => this.release(workerKey, jobKey));
     this.#records.workers.delete(workerKey);
     this.#records.queues.linked(worker.queue).workers -= 1;
+    const parked = this.#records.parked.open(worker.queue);
+    if (parked !== undefined) {
+      // The jobs that this worker has parked can run again.
+      for (const cursor of [workerKey, SWEEP]) delete parked.cursors[cursor];
+      this.#context.touched.add(worker.queue);
+    }
     this.#context.leases.detach(id.lease, "worker", String(id.request));
     this.#onChange(workerKey);
     return released;
@@ -202,6 +208,7 @@ export class Workers {
     job.attempt += 1;
     job.isSuspended = false;
     job.waits &&= undefined;
+    job.parking &&= undefined;
     if (job.stack !== undefined) job.stack = undefined;
     job.worker = workerKey;
     queue.running += 1;

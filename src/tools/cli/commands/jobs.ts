@@ -44,7 +44,7 @@ The exit code is 1 if the queue does not exist, or has no job or dead letter wit
   parent
     .command("list [QUEUE]")
     .description(
-      "list all queues with the numbers of their jobs, or the jobs of one queue that are waiting, delayed or running",
+      "list all queues with the numbers of their jobs, or the jobs of one queue that are waiting, delayed, running or parked",
     )
     .action((queue = "") => run(queue, (client) => list(client, queue)));
   parent
@@ -69,7 +69,7 @@ The exit code is 1 if the queue does not exist, or has no job or dead letter wit
     .action((queue) => run(queue, (client) => dead(client, queue)));
   parent
     .command("redrive <QUEUE> [ID]")
-    .description("run all dead letters again, or the one with this id")
+    .description("run all dead letters and parked jobs again, or the one with this id")
     .action((queue, id) => run(queue, (client) => redrive(client, queue, id)));
   parent
     .command("delete <QUEUE> <ID>")
@@ -100,8 +100,8 @@ async function list(client: Client, queue: string): Promise<Output> {
   if (queue !== "") return outputOfJobs(queue, await allJobs(client, queue));
   const queues = await client.listQueues();
   const rows = queues.map((each) => {
-    const { name, waiting, delayed, running, dead: deadLetters, finished, undone } = each;
-    const counts = [waiting, delayed, running, deadLetters, finished, undone].map(String);
+    const { name, waiting, delayed, running, parked, dead: deadLetters, finished, undone } = each;
+    const counts = [waiting, delayed, running, parked, deadLetters, finished, undone].map(String);
     return [name, stateOf(each), ...counts];
   });
   const text = rows.length === 0 ? "There are no queues." : tableWithHeadings(QUEUE_HEADINGS, rows);
@@ -119,6 +119,7 @@ const QUEUE_HEADINGS = [
   "WAITING",
   "DELAYED",
   "RUNNING",
+  "PARKED",
   "DEAD",
   "FINISHED",
   "UNDONE",
@@ -189,7 +190,7 @@ function outputOfJobs(queue: string, all: readonly JobInfo[]): Output {
     const owner = process === undefined ? "-" : holderOf(host, process);
     return [id, momentOf(job), String(attempts), owner, key ?? "-"];
   });
-  const none = `No job of the queue ${JSON.stringify(queue)} is waiting, delayed or running.`;
+  const none = `No job of the queue ${JSON.stringify(queue)} is waiting, delayed, running or parked.`;
   const json = all.map(jsonOf);
   const isEmpty = rows.length === 0;
   return { text: isEmpty ? none : tableWithHeadings(JOB_HEADINGS, rows), json, isEmpty };
@@ -230,7 +231,7 @@ async function dead(client: Client, queue: string): Promise<Output> {
 
 async function redrive(client: Client, queue: string, id: string | undefined): Promise<Output> {
   const json = await client.queue(queue).redrive({ id });
-  const text = `The queue ${JSON.stringify(queue)} runs ${counted(json.redriven, "dead letter")} again.`;
+  const text = `The queue ${JSON.stringify(queue)} runs ${counted(json.redriven, "job")} again.`;
   const skipped = json.replaced.map(
     (each) => `a later job has replaced ${visible(JSON.stringify(each))}`,
   );

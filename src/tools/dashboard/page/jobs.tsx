@@ -12,7 +12,7 @@ import { JobLink, TimeLine } from "./steps.tsx";
 import { editable, Editor, Value } from "./value.tsx";
 
 const STATES = [...COUNTED, "done", "cancelled", "undone"] as const;
-const LIVE = new Set(["waiting", "delayed", "running"]);
+const LIVE = new Set(["waiting", "delayed", "running", "parked"]);
 
 /** The choices for the minimum length of a wait, in milliseconds. */
 const WAITS = {
@@ -226,7 +226,8 @@ function JobPanel(props: { queue: string; id: string; onCopy: (job: Template) =>
 function JobActions({ queue, id, job: { state, steps } }: JobProps) {
   const fields = { queue, id, state };
   // A workflow that runs early only continues to wait.
-  const canRun = state === "delayed" && steps.every((step) => step.state !== "waiting");
+  const canRun =
+    state === "parked" || (state === "delayed" && steps.every((step) => step.state !== "waiting"));
   const cancel = "A running attempt is aborted, and the steps of a workflow are undone.";
   const deletion = "This deletes all jobs with this id. The steps of a workflow are not undone.";
   return (
@@ -246,7 +247,7 @@ function JobActions({ queue, id, job: { state, steps } }: JobProps) {
           Cancel job
         </Action>
       )}
-      {!LIVE.has(state) && (
+      {(!LIVE.has(state) || state === "parked") && (
         <Action
           name="delete-job"
           fields={fields}

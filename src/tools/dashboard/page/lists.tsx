@@ -6,7 +6,7 @@ import { count } from "./dom.ts";
 import { Action, brief, capital, LinkedRow, linkTo, List, plural } from "./parts.tsx";
 import { route, Search, Time, usePages } from "./parts.tsx";
 
-export const COUNTED = ["waiting", "delayed", "running", "dead"] as const;
+export const COUNTED = ["waiting", "delayed", "running", "parked", "dead"] as const;
 
 /** A reason why the jobs of a queue do not run or are refused. */
 interface Hindrance {
@@ -16,7 +16,7 @@ interface Hindrance {
 }
 
 export function hindrancesOf(queue: Queue): readonly Hindrance[] {
-  const { isPaused, workers, waiting, delayed, dead, stoppedGroups } = queue;
+  const { isPaused, workers, waiting, delayed, parked, dead, stoppedGroups } = queue;
   const advice = "Retry or delete the dead letters.";
   const found: Hindrance[] = [];
   const add = (type: Hindrance["type"], word: string, text: string) =>
@@ -28,7 +28,8 @@ export function hindrancesOf(queue: Queue): readonly Hindrance[] {
     const text = `Too many dead letters have stopped ${plural(stoppedGroups, "group")} of jobs.`;
     add("bad", "stopped", `${text} Jobs without a group count as one group. ${advice}`);
   }
-  if (waiting + delayed >= queue.maxWaiting)
+  if (parked > 0) add("warning", "parked", "Some jobs wait for other code. Their errors say why.");
+  if (waiting + delayed + parked >= queue.maxWaiting)
     add("bad", "full", "The queue is full, so it refuses new jobs.");
   if (workers === 0 && waiting > 0)
     add("warning", "no worker", "Jobs are waiting, but no process works on this queue.");

@@ -256,7 +256,7 @@ test("a client reads how many jobs a queue has, and cannot pause a queue that do
   const { clock } = world;
   const client = world.client("n1");
   const queue = client.queue("mail");
-  const none = { waiting: 0, delayed: 0, running: 0, dead: 0, finished: 0, undone: 0 };
+  const none = { waiting: 0, delayed: 0, running: 0, parked: 0, dead: 0, finished: 0, undone: 0 };
   expect(await clock.settle(queue.status())).toEqual({ ...none, isPaused: false });
   await expect(clock.settle(queue.pause())).rejects.toMatchObject({
     code: "RAFT_INVALID_COMMAND",

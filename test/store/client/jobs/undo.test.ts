@@ -181,8 +181,8 @@ test("store rule 66: an undo is retried, then the workflow is a dead letter, and
   expect(await world.counts()).toEqual({ undone: 1 });
 });
 
-test("store rule 67: a workflow with a recorded step that the code does not have is a dead letter that names the step (temporalio/sdk-rust#443)", async () => {
-  const { clock, members, events } = await start();
+test("store rule 67: a workflow with a recorded step that the code does not have is parked, and names the step (temporalio/sdk-rust#443)", async () => {
+  const { clock, events } = await start();
   const old = world.work(inOrder([step("flight"), step("hotel", { run: forever })]), {
     graceMs: 0,
   });
@@ -192,16 +192,11 @@ test("store rule 67: a workflow with a recorded step that the code does not have
   await clock.advance(2_000);
   const shortened = world.work(inOrder([step("hotel")]));
   await clock.advance(100);
-  const problem = 'the job has started the step "flight", which the workflow does not have';
-  const reason = `${problem}: add the step again, then redrive the job`;
-  expect(events.at(-1)).toBe(`dead a 1 ${reason}`);
-  expect(await world.counts()).toEqual({ dead: 1 });
+  expect(events.at(-1)).toContain('parked a 1 the workflow has recorded the step "flight"');
+  expect(await world.counts()).toEqual({ parked: 1 });
   shortened.stop();
   await clock.advance(100);
   world.work(inOrder([step("flight"), step("hotel")]));
-  await members.execute((moment) =>
-    members.store.executeForJobs({ type: "redrive", queue: "q", id: "a" }, moment),
-  );
   await clock.advance(100);
   expect(steps).toEqual(["flight", "hotel", "hotel"]);
   expect(await world.counts()).toEqual({ finished: 1 });

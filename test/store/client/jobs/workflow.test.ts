@@ -102,73 +102,7 @@ test("store rule 210: recorded steps do not run again, and get lists them with t
   expect(log).toEqual(["first", "second"]);
 });
 
-test("store rule 211: a deployment can add and remove steps, but none that has an undo", async () => {
-  await deploy(async (flow) => [
-    await flow.step("old", note("old")),
-    await undoable(flow, "pay"),
-    await flow.receive("go"),
-  ]);
-  await deploy((flow) => flow.step("new", note("new")));
-  await send("go");
-  await expectJob({ state: "dead", error: expect.stringContaining('the step "pay", which') });
-  await deploy(async (flow) => [await undoable(flow, "pay"), await flow.receive("go")]);
-  await queue.redrive();
-  expect(await queue.result("a")).toEqual(["pay", null]);
-  expect(log).toEqual(["old", "pay", "new"]);
-});
-
-const payAndWait = (flow: Flow) => undoable(flow, "pay").then(() => flow.receive("go"));
-
-test("store rule 211: a cancelled workflow starts no added step, and names it if that hides an undo", async () => {
-  await deploy(payAndWait);
-  await deploy((flow) => flow.step("added", note("added")).then(() => payAndWait(flow)));
-  await queue.cancel("a");
-  await expect(queue.result("a")).rejects.toThrow(
-    'which the workflow does not reach: if "added" is new, give it the option ifSkipped',
-  );
-  await deploy(payAndWait);
-  await queue.redrive();
-  await expect(queue.result("a")).rejects.toThrow("was undone");
-  expect(log).toEqual(["pay", "undo pay"]);
-});
-
-const choose = (flow: Flow) => flow.step("choose", note("new"), { ifSkipped: { result: "old" } });
-
-test.each([
-  { hasRun: false, expected: ["pay", "undo old"] },
-  { hasRun: true, expected: ["pay", "new", "undo new"] },
-])("store rule 211: an undo is reached after a step with ifSkipped: %j", async (given) => {
-  await deploy(payAndWait);
-  await deploy(async (flow) => {
-    const bank = await choose(flow);
-    await flow.step("pay", note("pay"), { undo: note(`undo ${bank}`) });
-    for (;;) await flow.receive("go");
-  });
-  if (given.hasRun) await send("go");
-  await queue.cancel("a");
-  await expect(queue.result("a")).rejects.toThrow("was undone");
-  expect(log).toEqual(given.expected);
-});
-
-test("store rule 211: no step is skipped once the function has reached each undo", async () => {
-  await deploy(payAndWait);
-  await deploy(async (flow) => log.push(await undoable(flow, "pay"), await choose(flow)));
-  await queue.cancel("a");
-  await expect(queue.result("a")).rejects.toThrow("was undone");
-  expect(log).toEqual(["pay", "undo pay"]);
-});
-
-test("store rule 211: an endless loop of skipped steps ends as a dead letter", async () => {
-  await deploy(payAndWait);
-  await deploy(async (flow) => {
-    for (;;) await choose(flow);
-  });
-  await queue.cancel("a");
-  await expect(queue.result("a")).rejects.toThrow('if "choose#10001" is new');
-  expect(log).toEqual(["pay"]);
-});
-
-test("store rule 212: a race keeps its winner, even if it needs more promises, and a step is added before it", async () => {
+test("store rule 212: a race keeps its winner, even if it needs more promises, and a step is added next to it", async () => {
   const slow = gate();
   const main = async (flow: Flow): Promise<void> => {
     const loser = flow.step("slow", () => slow.opened);
@@ -180,7 +114,7 @@ test("store rule 212: a race keeps its winner, even if it needs more promises, a
   await deploy(main);
   await slow.open();
   await send("go");
-  await deploy((flow) => flow.step("added", () => 1).then(() => main(flow)));
+  await deploy((flow) => Promise.all([flow.step("added", () => 1), main(flow)]));
   await send("go");
   expect(log).toEqual(["fast", "fast", "fast"]);
 });

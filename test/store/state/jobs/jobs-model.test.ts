@@ -59,7 +59,9 @@ const operations = fc.array(
   },
 );
 const reason = fc.constantFrom("x", "y");
+const parked = fc.record({ type: of("parked"), reason, isMismatch: fc.boolean() });
 const end = fc.oneof(
+  { weight: 4, arbitrary: parked },
   {
     weight: 2,
     arbitrary: fc.record({
@@ -452,6 +454,7 @@ class Run {
         waiting: count("waiting"),
         delayed: count("delayed"),
         running: count("running"),
+        parked: count("parked"),
         dead: letters.length,
         stoppedGroups: known.stopped.length,
         finished,
@@ -523,6 +526,33 @@ test("queues with suspects and a rate limit start the same jobs as those arrays"
       },
     ),
     { numRuns: 25 },
+  );
+});
+
+test("queues with many parked jobs start the same jobs as those arrays", async () => {
+  const ends = fc.array(fc.tuple(fc.nat(1), parked), { minLength: 1, maxLength: 2 });
+  const parking = fc.record({ type: of("finish"), at: fc.nat(2), ends });
+  const events = action.filter(({ type }) =>
+    /^(work|leave|redrive|cancel-job|reschedule)$/.test(type),
+  );
+  await fc.assert(
+    fc.asyncProperty(
+      fc.array(fc.oneof(parking, parking, events, action), { maxLength: 60, size: "max" }),
+      async (actions) => {
+        const run = new Run();
+        await run.start(1);
+        const jobs = ["a", "b", "c", "d", "e"].map((each) => ({
+          type: "enqueue",
+          queue: "q",
+          id: each,
+          data: "1",
+        }));
+        for (const each of [...jobs, ...actions] as Action[])
+          for (const [actual, expected] of await run.step(each))
+            expect(actual).toMatchObject(expected);
+      },
+    ),
+    { numRuns: 50 },
   );
 });
 

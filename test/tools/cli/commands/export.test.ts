@@ -342,7 +342,7 @@ test("neither redrive nor an import runs a dead letter that a later job has repl
   const { stdout } = await quorate("jobs", "redrive", "mail", ...store.at);
 
   expect((await store.db.queue("post").list()).jobs).toMatchObject([{ data: "new" }]);
-  expect(stdout).toContain(`1 dead letter again.\nSkipped: a later job has replaced "${ids[0]}"`);
+  expect(stdout).toContain(`1 job again.\nSkipped: a later job has replaced "${ids[0]}"`);
 });
 
 test("an import names a bad line, and changes nothing", async () => {

@@ -299,10 +299,12 @@ describe("quorate jobs", () => {
     const { code, stdout } = await jobs("list");
     expect(await jobs()).toEqual({ code, stdout, stderr: "" });
     const [headings, ...lines] = stdout.trimEnd().split("\n");
-    expect(headings).toMatch(/^QUEUE +STATE +WAITING +DELAYED +RUNNING +DEAD +FINISHED +UNDONE$/);
+    expect(headings).toMatch(
+      /^QUEUE +STATE +WAITING +DELAYED +RUNNING +PARKED +DEAD +FINISHED +UNDONE$/,
+    );
     expect(lines).toEqual([
-      expect.stringMatching(/^idle +no workers +1 +1 +0 +0 +0 +0$/),
-      expect.stringMatching(/^paused +paused +0 +0 +0 +0 +0 +0$/),
+      expect.stringMatching(/^idle +no workers +1 +1 +0 +0 +0 +0 +0$/),
+      expect.stringMatching(/^paused +paused +0 +0 +0 +0 +0 +0 +0$/),
     ]);
     expect(code).toBe(0);
     expect(await jsonOfJobs("list")).toMatchObject([
@@ -440,13 +442,11 @@ Steps:    DATE step "reserve": done after TIME {"$bytes":"AQ=="}
     const first = { id: "a", data: { of: "a" }, error: "no\naddress", attempts: 1, endedAt };
     expect(await jsonOfJobs("dead", "mail")).toMatchObject([first, { id: "b" }, { id: "c" }]);
 
-    expect((await jobs("redrive", "mail", "a")).stdout).toContain(
-      '"mail" runs 1 dead letter again',
-    );
+    expect((await jobs("redrive", "mail", "a")).stdout).toContain('"mail" runs 1 job again');
     expect(await jobs("redrive", "mail", "a")).toMatchObject({ code: 1, stdout: "" });
     expect(await jsonOfJobs("pause", "mail")).toEqual({ isPaused: true });
-    expect((await jobs("redrive", "mail")).stdout).toContain("runs 2 dead letters again");
-    expect((await jobs("list")).stdout).toMatch(/^mail +paused +3 +0 +0 +0 /m);
+    expect((await jobs("redrive", "mail")).stdout).toContain("runs 2 jobs again");
+    expect((await jobs("list")).stdout).toMatch(/^mail +paused +3 +0 +0 +0 +0 /m);
     expect((await jobs("resume", "mail")).stdout).toBe('The queue "mail" starts jobs again.\n');
     expect((await jobs("list")).stdout).toMatch(/^mail +no workers +3 /m);
   });

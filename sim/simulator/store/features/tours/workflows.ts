@@ -135,7 +135,7 @@ export const outage: Tour = async ({ store }, name, signal) => {
 };
 
 /** A workflow fails. Then its `undo` fails, then a deployment lacks its first step, and at last it is undone. */
-export const undoing: Tour = async ({ store }, name, signal) => {
+export const undoing: Tour = async ({ store, clock }, name, signal) => {
   let release = 0;
   const undo = (s: StepContext, result: unknown): void => {
     s.tx.append(name, `${String(result)};`);
@@ -149,8 +149,12 @@ export const undoing: Tour = async ({ store }, name, signal) => {
       });
   };
   const queue = await start(store, name, signal, workflow(main));
-  for (const state of ["dead", "dead", "undone"]) {
-    await failureOf("the result of a workflow", queue.result("a", { signal }), "RAFT_JOB_FAILED");
+  for (const state of ["dead", "parked", "undone"]) {
+    if (state === "parked")
+      while (/waiting|delayed|running/.test(`${(await queue.get("a", { signal }))?.state}`))
+        await pause(clock, 50);
+    else
+      await failureOf("the result of a workflow", queue.result("a", { signal }), "RAFT_JOB_FAILED");
     expect(`the state of a workflow in release ${release}`, (await queue.get("a"))?.state, state);
     release += 1;
     await queue.redrive();

@@ -1,0 +1,169 @@
+/**
+ * Workers with three revisions of a workflow, and jobs that need another release.
+ *
+ * - S104: code that fits its journal is never parked, in any queue.
+ * - S105: code that does not fit starts no step.
+ * - S106: a parked job loses no attempt, and runs only when the model wakes it.
+ * - L19: each job ends without `redrive` as soon as fitting code runs.
+ */
+
+import { rejection } from "../../../../../src/raft/errors.ts";
+import { pause } from "../../../../../src/raft/util/scope.ts";
+import type { Job, JobAttempt } from "../../../../../src/store/client/jobs/attempt.ts";
+import { givenNameOf } from "../../../../../src/store/client/jobs/journal.ts";
+import { workflow } from "../../../../../src/store/client/jobs/workflow.ts";
+import type { Flow } from "../../../../../src/store/client/jobs/workflow.ts";
+import { JOURNAL_IS_FULL } from "../../../../../src/store/protocol/journals.ts";
+import type { Ghost } from "../../../safety/ghost.ts";
+import type { MachineChecks } from "../../checks/machine-checks.ts";
+import { ignoreFault, inModel, says } from "../../clients/process.ts";
+import type { Process, Scene, Step } from "../../clients/process.ts";
+import type { Feature } from "../feature.ts";
+import { replacing } from "../plans.ts";
+
+const PARCELS = "parcels";
+const EARLY = "the release is not in force";
+const RETRIES = { maxAttempts: 100, backoff: { baseMs: 50, maxMs: 200 } };
+
+/** The calls of each revision. The careful one inserts a step with `flow.ran`. The careless one renames a step, and adds a branch. */
+const CALLS = {
+  old: ["ship", "rest"],
+  careful: ["fraud", "ship", "rest"],
+  careless: ["audit", "send", "rest"],
+};
+
+type Revision = keyof typeof CALLS;
+
+class ParkingChecks {
+  readonly #ghost: Ghost;
+  readonly #machines: MachineChecks;
+
+  constructor(ghost: Ghost, machines: MachineChecks) {
+    this.#ghost = ghost;
+    this.#machines = machines;
+  }
+
+  onCommit(): void {
+    for (const { queue, id, state, error, failed } of this.#machines.model.store.jobs.jobs) {
+      // The tour `undoing` drops its step "a".
+      const isEdited = queue === PARCELS || error?.includes('flow.ran("a"');
+      if (state === "parked" && error?.includes("flow.ran") && !isEdited)
+        this.#ghost.report("S104", `unchanged code has parked ${id}: ${error}`, undefined);
+      if (failed?.reasons.includes(EARLY))
+        this.#ghost.report("S106", `${id} has lost an attempt, because ${EARLY}`, undefined);
+    }
+  }
+}
+
+export const revisions: Feature = {
+  type: "revision",
+  plan: replacing("put", "revision", 3, 200_000),
+  program: dispatch,
+  checks: [ParkingChecks],
+  ending: { type: "revision", call: "finish all parcels", program: finishParcels },
+};
+
+async function* dispatch(process: Process): AsyncGenerator<Step, Step> {
+  const { store, clock, rng, number, ending, kill } = process;
+  const revision = rng.pick(["old", "careful", "careless"] as const);
+  const working = work(process, revision, ending);
+  yield says(`runs the ${revision} revision`);
+  for (const kind of ["workflow", "plain"])
+    await store
+      .queue(PARCELS)
+      .enqueue(kind, { id: `${kind}-${number}`, ...RETRIES })
+      .catch(ignoreFault);
+  await pause(clock, rng.below(2000), ending);
+  if (rng.chance(300_000)) {
+    kill();
+    return says("dies");
+  }
+  await working;
+  return says("ends");
+}
+
+function work(process: Process, revision: Revision, signal: AbortSignal): Promise<void> {
+  const queue = process.store.queue(PARCELS);
+  const working = queue.work(
+    async (job, tx) => {
+      if (job.data === "plain") return runPlain(process, job);
+      const attempt = job as JobAttempt;
+      await workflow((_, flow) => deliver(process, revision, attempt, flow))(job, tx);
+      const end = attempt.endAfter({ value: undefined }, []);
+      if (end.type === "parked")
+        process.note(says(`parks ${job.id}`, checkFit("S104", revision, attempt)));
+    },
+    { concurrency: 2, graceMs: 0, signal },
+  );
+  return working.catch(ignoreFault);
+}
+
+function runPlain({ note, ending }: Process, { id, attempt }: Job): void {
+  const problemIn = (scene: Scene): string | undefined => {
+    const job = parcelIn(scene, id);
+    if (!scene.hasSimilarClocks || (job?.state === "running" && job.attempt === attempt)) return;
+    return `runs attempt ${attempt} of ${id}, which is ${job?.state} with ${job?.attempt} attempts`;
+  };
+  note(says(`runs ${id}`, inModel("S106", problemIn)));
+  // A job keeps the frames of its error, which differ between machines.
+  if (!ending.aborted)
+    throw Object.assign(rejection("RAFT_OTHER_RELEASE", EARLY), { stack: EARLY });
+}
+
+async function deliver(
+  { note }: Process,
+  revision: Revision,
+  job: JobAttempt,
+  flow: Flow,
+): Promise<void> {
+  const step = (name: string) =>
+    flow.step(name, () =>
+      note(says(`starts ${name} of ${job.id}`, checkFit("S105", revision, job))),
+    );
+  const branch = revision === "careless" ? step("audit") : undefined;
+  for (let round = 0; round < 3; round += 1) {
+    if (revision === "careful" && !flow.ran("ship", { insteadOf: "fraud" })) await step("fraud");
+    await step(revision === "careless" ? "send" : "ship");
+    await flow.sleep("rest", 300);
+  }
+  await branch;
+}
+
+/** Compares a revision with the journal with which its attempt has begun. */
+function checkFit(property: "S104" | "S105", revision: Revision, { id, job }: JobAttempt) {
+  return inModel(property, (scene) => {
+    const entries = parcelIn(scene, id)?.journal?.entries.slice(0, job.journal?.[1] ?? 0);
+    if (entries === undefined) return undefined;
+    const foreign = entries.find((entry) => !CALLS[revision].includes(givenNameOf(entry)));
+    if (property === "S104") return foreign ? undefined : `parks ${id}, although its code fits`;
+    return foreign && `starts a step of ${id}, although its code lacks ${foreign.name}`;
+  });
+}
+
+function parcelIn({ model }: Scene, id: string) {
+  return model.store.jobs.jobs.find((job) => job.queue === PARCELS && job.id === id);
+}
+
+async function finishParcels(process: Process): Promise<Step> {
+  const { store, clock, timeoutMs } = process;
+  const deadline = clock.now() + (2 * timeoutMs) / 3;
+  const stopping = new AbortController();
+  const working = (["careful", "careless"] as const).map((each) =>
+    work(process, each, stopping.signal),
+  );
+  while (clock.now() < deadline) {
+    const page = await store.queue(PARCELS).list({ limit: 1 }).catch(ignoreFault);
+    if (page?.jobs.length === 0) break;
+    await pause(clock, 250);
+  }
+  stopping.abort();
+  await Promise.all(working);
+  return says("has finished all parcels", (scene) => {
+    // A run can have journals that are too small for all rounds.
+    const left = scene.model.store.jobs.jobs.find(
+      (job) => job.queue === PARCELS && job.reason !== JOURNAL_IS_FULL,
+    );
+    if (process.bears.busyWorkers)
+      scene.report("L19", left && `finds that ${left.id} has not ended: it is ${left.state}`);
+  });
+}

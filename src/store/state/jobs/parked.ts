@@ -1,0 +1,143 @@
+/**
+ * Decides when parked jobs run again. A parked job needs other code, so it keeps its attempts and its key, and no timer repeats it.
+ *
+ * - A workflow that does not match its journal has done nothing. So each other worker tries it once, also one that registers later.
+ * - Any other job may have had a side effect. It waits until its worker is gone, or until `wake` reports a change of the cluster.
+ *
+ * Waking all jobs in one command would block the members, and the turns of the workers could miss the only fitting one forever. So the parked
+ * jobs of a queue are a list with cursors. The cursor of a worker finds the workflows that it has not tried, and the sweep finds the jobs
+ * whose wait is over. An event only moves the sweep back to the start.
+ */
+
+import type { StateTable } from "../../../raft/interfaces/tables.ts";
+import { atLimit } from "../../../raft/util/bounds.ts";
+import type { JobEnd } from "../../protocol/jobs.ts";
+import type { Agenda } from "../agenda.ts";
+import type { Deadlines } from "../deadlines.ts";
+import type { Moment } from "../moment.ts";
+import { plainCodec } from "../record-codecs.ts";
+import type { UndoableTables } from "../undoable-tables.ts";
+import type { Backlog } from "./backlog.ts";
+import { hasJobs } from "./ready.ts";
+import { keyOfJob, SWEEP } from "./records.ts";
+import type { JobRecords, Parking, Queue } from "./records.ts";
+import type { ReleasedJob, Workers } from "./workers.ts";
+
+/** Time in milliseconds for which the cursors of a queue rest after each `jobsPerCommand` moves. */
+const REST_MS = 20;
+
+const WOKEN_AT = "woken-at";
+
+/** The state that parked jobs use. */
+interface Context {
+  readonly records: JobRecords;
+  readonly backlog: Backlog;
+  readonly deadlines: Deadlines;
+  readonly tables: UndoableTables;
+  readonly touched: Pick<Agenda, "add">;
+}
+
+export class ParkedJobs {
+  readonly #context: Context;
+  readonly #records: JobRecords;
+  readonly #workers: Workers;
+  /** The first cluster time after the last `wake`. An attempt that began before it may have missed the change, even if it parks later. */
+  readonly #marks: StateTable<number>;
+
+  constructor(context: Context, workers: Workers) {
+    this.#context = context;
+    this.#records = context.records;
+    this.#workers = workers;
+    this.#marks = context.tables.table("parking-marks", plainCodec());
+  }
+
+  /** Parks a job. Its attempt does not count. */
+  add({ queue, jobKey }: ReleasedJob, worker: string, end: JobEnd<"parked">, time: number): void {
+    const job = this.#records.jobs.linked(jobKey);
+    const { isMismatch } = end;
+    const earlier = (isMismatch && job.parking?.workers.filter(this.#exists)) || [];
+    job.parking = { isMismatch, workers: [...earlier, worker], startedAt: job.time };
+    job.error = end.reason;
+    job.attempt -= 1;
+    if (job.sharedLosses !== undefined) job.isCleared = true;
+    this.#context.backlog.park(queue, jobKey, job, time);
+  }
+
+  /** Lets the jobs run again that wait for a release or an index. The caller must not hold a draft. */
+  async wake({ time }: Moment): Promise<void> {
+    this.#marks.set(WOKEN_AT, time + 1);
+    for await (const [name] of this.#records.parked.range({})) {
+      delete this.#records.parked.linked(name).cursors[SWEEP];
+      this.#context.touched.add(name);
+      await this.#context.tables.makeRoom();
+    }
+  }
+
+  /** Lets all parked jobs of a queue run again, or the one with `id`. Returns their number. */
+  redrive(name: string, id: string | undefined, time: number): number {
+    const list = this.#records.parked.open(name);
+    if (list === undefined) return 0;
+    const queue = this.#records.queues.linked(name);
+    this.#context.touched.add(name);
+    if (id === undefined) {
+      list.redriven = queue.order;
+      delete list.cursors[SWEEP];
+      return queue.parked;
+    }
+    if (this.#records.jobs.get(keyOfJob(name, id))?.state !== "parked") return 0;
+    this.#resume(queue, keyOfJob(name, id), time);
+    return 1;
+  }
+
+  /** Moves one cursor to its next job, and wakes or starts this job if it may run. Returns false if no cursor can move. */
+  step(queue: Queue, time: number): boolean {
+    if (queue.parked === 0) return false;
+    const { jobs, parked, bounds } = this.#records;
+    const wokenAt = this.#marks.get(WOKEN_AT) ?? 0;
+    const restsUntil = Math.max(wokenAt, parked.read(queue.name).restsUntil);
+    if (time < restsUntil) this.#context.deadlines.set({ time: restsUntil, id: queue.name });
+    const cursor = time < restsUntil ? undefined : this.#nextCursor(queue, time);
+    if (cursor === undefined) return false;
+    const list = parked.linked(queue.name);
+    const previous = list.cursors[cursor];
+    const jobKey = (previous === undefined ? list.first : jobs.read(previous).next) as string;
+    list.cursors[cursor] = jobKey;
+    list.moves += 1;
+    if (atLimit("jobsPerCommand", list.moves % bounds.jobsPerCommand === 0))
+      list.restsUntil = time + REST_MS;
+    const { parking, order } = jobs.read(jobKey);
+    const { isMismatch, workers, startedAt } = parking as Parking;
+    if (cursor === SWEEP) {
+      const hasChanged = !isMismatch && (startedAt < wokenAt || !workers.some(this.#exists));
+      if (hasChanged || order <= list.redriven) this.#resume(queue, jobKey, time);
+    } else if (isMismatch && !workers.includes(cursor)) {
+      this.#context.backlog.remove(queue, jobKey, jobs.linked(jobKey));
+      queue.free.splice(queue.free.indexOf(cursor), 1);
+      this.#workers.start(queue, jobKey, cursor, time);
+      jobs.linked(jobKey).parking = parking;
+    }
+    return true;
+  }
+
+  #nextCursor(queue: Queue, time: number): string | undefined {
+    const { cursors, last } = this.#records.parked.read(queue.name);
+    if (cursors[SWEEP] !== last) return SWEEP;
+    // Suspects go first, and other jobs get each second start.
+    if (queue.hold !== undefined || (queue.started % 2 === 1 && queue.ready.some(hasJobs)))
+      return undefined;
+    const worker = queue.free.find(
+      (key) => cursors[key] !== last && !this.#workers.isOverdue(key, time),
+    );
+    return worker !== undefined && this.#workers.startTime(queue, time) <= time
+      ? worker
+      : undefined;
+  }
+
+  #resume(queue: Queue, jobKey: string, time: number): void {
+    const job = this.#records.jobs.linked(jobKey);
+    this.#context.backlog.remove(queue, jobKey, job);
+    this.#context.backlog.add(queue, jobKey, job, time);
+  }
+
+  readonly #exists = (worker: string): boolean => this.#records.workers.get(worker) !== undefined;
+}

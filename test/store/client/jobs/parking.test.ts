@@ -1,0 +1,298 @@
+/** Tests of workflows whose code changes, and of jobs that need another release. */
+
+import { readFileSync } from "node:fs";
+import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
+import { defineMachine, RaftError, table, workflow } from "../../../../src/index.ts";
+import type { Flow, JobHandler, Queue } from "../../../../src/index.ts";
+import { notYet, notYetError } from "../../../../src/store/protocol/machine-calls.ts";
+import { testCluster } from "../../../../src/store/testing/index.ts";
+import type { TestCluster } from "../../../../src/store/testing/index.ts";
+
+const HOUR_MS = 3_600_000;
+
+function misfit(): never {
+  throw new RaftError("RAFT_OTHER_RELEASE", "the row does not fit");
+}
+
+const tables = { users: table<{ mail: string }>() };
+const shop = defineMachine("shop", { tables, commands: { misfit } });
+const nextShop = defineMachine("shop", { tables, commands: { book: () => "booked" } });
+
+const migrated = defineMachine("shop", {
+  tables: { users: tables.users.migrate("same", (row: { mail: string }) => row) },
+  commands: {},
+});
+
+let db: TestCluster;
+let queue: Queue;
+/** What the steps have done. */
+let log: unknown[];
+let stop: () => Promise<void>;
+
+beforeEach(async () => {
+  [log, stop] = [[], async () => undefined];
+  vi.spyOn(console, "warn").mockImplementation(() => undefined);
+  db = await testCluster({ machines: [shop], handlerWaitMs: 0 });
+  queue = db.queue("q");
+  await queue.enqueue(null, { id: "a", key: "k" });
+});
+
+afterEach(async () => {
+  await db.close();
+  vi.restoreAllMocks();
+});
+
+async function addWorker(handler: JobHandler): Promise<void> {
+  const stopping = new AbortController();
+  const working = queue.work(handler, { signal: stopping.signal });
+  stop = () => (stopping.abort(), working);
+  await db.advance(10);
+}
+
+/** Replaces the last worker. */
+async function deploy(main: (flow: Flow) => unknown): Promise<void> {
+  await stop();
+  await addWorker(workflow((_, flow) => main(flow as Flow)));
+}
+
+async function go(): Promise<void> {
+  expect(await queue.send("a", "go", 1)).toBe(true);
+  await db.advance(10);
+}
+
+const note = (text: string) => () => void log.push(text);
+const step = (flow: Flow, name: string) => flow.step(name, note(name));
+const pay = (flow: Flow) => flow.step("pay", note("pay"), { undo: note("refund") });
+const thenWait = (first: (flow: Flow) => unknown) => async (flow: Flow) => {
+  await first(flow);
+  return flow.receive("go");
+};
+const expectJob = async (fields: object): Promise<void> =>
+  expect(await queue.get("a")).toMatchObject(fields);
+const expectParked = (text: string) =>
+  expectJob({ state: "parked", attempts: 0, failures: [], error: expect.stringContaining(text) });
+
+const charge = (flow: Flow) => step(flow, "charge");
+const child = (name: string) => (flow: Flow) => flow.child(name, "cards", null);
+
+describe("store rule 370: a workflow that does not match its journal is parked", () => {
+  test.each<[string, (flow: Flow) => unknown, (flow: Flow) => unknown, string]>([
+    ["a renamed child", child("charge"), child("pay"), "pay"],
+    ["a step that has become a child", charge, child("charge"), "charge-2"],
+    ["a renamed step", charge, pay, "pay"],
+    ["a dropped step", charge, () => undefined, "go"],
+    ["an inserted sleep", charge, (flow) => flow.sleep("nap", 1).then(() => charge(flow)), "nap"],
+    ["new branches", charge, (flow) => Promise.all([step(flow, "x"), step(flow, "y")]), "x"],
+    ["a failure", charge, (flow) => flow.fail("no"), "end"],
+    ["a restart", charge, (flow) => flow.restart(null), "end"],
+  ])("%s does not charge again, and the old code goes on", async (_, old, edited, name) => {
+    void db.queue("cards").work(note("charge"));
+    await deploy(thenWait(old));
+    await deploy(thenWait(edited));
+
+    await go();
+    await db.advance(HOUR_MS);
+
+    await expectParked(`flow.ran("charge", { insteadOf: "${name}" })`);
+    await deploy(thenWait(old));
+    await expectJob({ state: "done", result: 1, error: undefined });
+    expect(log).toEqual(["charge"]);
+  });
+
+  test("a bug fails the attempt, and starts no step", async () => {
+    await deploy(thenWait(charge));
+    await deploy((flow) => [step(flow, "new"), JSON.parse("")]);
+
+    await go();
+
+    await expectJob({ state: "delayed", attempts: 1 });
+    expect(log).toEqual(["charge"]);
+  });
+
+  test("unchanged code is not parked after redrive, although it has waited after an error", async () => {
+    const flaky = (): unknown => log.push("try") > 1 || JSON.parse("");
+    await deploy((flow) =>
+      flow.step("flaky", flaky, { maxAttempts: 1 }).catch(async (error: unknown) => {
+        await flow.sleep("grace", 1);
+        throw error;
+      }),
+    );
+    await expect(queue.result("a")).rejects.toThrow("dead letter");
+
+    await queue.redrive();
+
+    expect(await queue.result("a")).toBe(true);
+  });
+
+  test("a parked workflow can be cancelled", async () => {
+    await deploy(thenWait((flow) => pay(flow).then(() => charge(flow))));
+    await deploy(thenWait(pay));
+    await go();
+    await expectParked('"charge"');
+
+    await queue.cancel("a");
+
+    await expect(queue.result("a")).rejects.toThrow("was undone");
+    expect(log).toEqual(["pay", "charge", "refund"]);
+  });
+
+  test("store rule 211: a cancelled workflow waits for code that reaches its undo", async () => {
+    await deploy(thenWait(pay));
+    await deploy((flow) => step(flow, "fraud").then(() => pay(flow)));
+    await queue.cancel("a");
+    await db.advance(10);
+    await expectParked('flow.ran("pay", { insteadOf: "fraud" })');
+
+    await deploy(async (flow) => {
+      if (!flow.ran("pay", { insteadOf: "fraud" })) await step(flow, "fraud");
+      await pay(flow);
+    });
+
+    await expect(queue.result("a")).rejects.toThrow("was undone: the job was cancelled");
+    expect(log).toEqual(["pay", "refund"]);
+  });
+});
+
+test("store rule 371: each of ten workers tries a parked workflow once, and signals do not wake it", async () => {
+  await deploy(thenWait(charge));
+  await stop();
+  const tries: number[] = [];
+  for (let worker = 0; worker < 9; worker += 1) {
+    await addWorker(workflow(() => tries.push(worker)));
+    if (worker > 4) await go();
+  }
+  await db.advance(HOUR_MS);
+
+  await addWorker(workflow((_, flow) => thenWait(charge)(flow as Flow)));
+
+  await expectJob({ state: "done" });
+  expect(tries.toSorted((left, right) => left - right)).toEqual([0, 1, 2, 3, 4, 5, 6, 7, 8]);
+});
+
+describe("store rule 372: flow.ran keeps the old path", () => {
+  const loop = (body: (flow: Flow) => unknown) => async (flow: Flow) => {
+    for (let round = 0; round < 3; round += 1) await thenWait(body)(flow);
+  };
+
+  test("an inserted step runs only in later rounds of a loop, which repairs a parked workflow", async () => {
+    await deploy(loop((flow) => step(flow, "ship")));
+    await deploy(loop((flow) => step(flow, "fraud").then(() => step(flow, "ship"))));
+    await go();
+    const guide = new URL("../../../../docs/guides/changing-workflows.md", import.meta.url);
+    expect(readFileSync(guide, "utf8")).toContain(`\n${(await queue.get("a"))?.error}\n`);
+
+    await deploy(
+      loop(async (flow) => {
+        if (!flow.ran("ship", { insteadOf: "fraud" })) await step(flow, "fraud");
+        await step(flow, "ship");
+      }),
+    );
+    await go();
+    await go();
+
+    await expectJob({ state: "done" });
+    expect(log).toEqual(["ship", "fraud", "ship", "fraud", "ship"]);
+  });
+
+  test.each([
+    ["replaced by a child", "pay", child("pay"), ["charge", "card", "card"]],
+    ["dropped", "go", () => undefined, ["charge"]],
+  ])("a step is %s", async (_, insteadOf, next, expected) => {
+    void db.queue("cards").work(note("card"));
+    await deploy(loop(charge));
+
+    await deploy(loop((flow) => (flow.ran("charge", { insteadOf }) ? charge(flow) : next(flow))));
+    for (let round = 0; round < 3; round += 1) await go();
+
+    await expectJob({ state: "done" });
+    expect(log).toEqual(expected);
+  });
+
+  test("the two names must differ", async () => {
+    await deploy((flow) => flow.ran("x", { insteadOf: "x" }));
+
+    await expectJob({ error: expect.stringContaining("two different names") });
+  });
+});
+
+describe("store rule 373: a job or a step that needs another release is parked", () => {
+  const ship = () => (log.push("ship"), db.use(nextShop, { timeoutMs: 500 }).book());
+
+  test("a canary's step that calls a new command is not repeated or refunded until its release is in force", async () => {
+    await db.deploy([nextShop], { members: 1 });
+    await deploy((flow) => pay(flow).then(() => flow.step("ship", ship)));
+
+    await db.advance(HOUR_MS);
+
+    await expectParked('the step "ship" runs again after');
+    expect(log).toEqual(["pay", "ship"]);
+    await db.deploy([nextShop]);
+    expect(await queue.result("a")).toBe("booked");
+    expect(log).toEqual(["pay", "ship", "ship"]);
+  });
+
+  test("another worker gets the job only when the canary is withdrawn", async () => {
+    await addWorker(ship);
+    const withdraw = stop;
+    await addWorker(({ attempt }) => attempt);
+    await db.advance(HOUR_MS);
+    await expectParked("shop.book");
+
+    await withdraw();
+
+    expect(await queue.result("a")).toBe(1);
+    expect(log).toEqual(["ship"]);
+  });
+
+  test.each<[string, JobHandler]>([
+    ["a handler", misfit],
+    [
+      "a cause",
+      () => Promise.reject(new Error("x", { cause: notYetError(notYet("index", "does not fit")) })),
+    ],
+    ["the command of a job", (_, tx) => tx.use(shop).misfit()],
+    [
+      "the command of a step",
+      workflow((_, flow) => flow.step("s", ({ tx }) => tx.use(shop).misfit())),
+    ],
+  ])("the error of %s parks the job with its key, and redrive runs it once", async (_, handler) => {
+    await queue.enqueue(null, { id: "b", key: "k" });
+    await db.advance(10);
+    await addWorker((job, tx) => (log.push(job.id), handler(job, tx)));
+
+    await queue.redrive();
+    await db.advance(HOUR_MS);
+
+    await expectParked("does not fit");
+    expect(log).toEqual(["a", "a"]);
+    expect(await queue.status()).toMatchObject({ parked: 1, waiting: 1, delayed: 0 });
+    expect((await queue.list({ state: "parked" })).jobs).toMatchObject([{ id: "a" }]);
+  });
+
+  test("a job whose writes need a migration goes on when that has begun", async () => {
+    await addWorker((_, tx) => tx.table(db.table(migrated, "users")).put("ann", { mail: "a" }));
+    await expectParked("migration");
+
+    await db.deploy([migrated]);
+
+    await queue.result("a");
+    await expectJob({ state: "done", attempts: 1 });
+  });
+
+  test("a job with a single attempt fails instead", async () => {
+    await queue.configure({ maxAttempts: 1 });
+
+    await addWorker((_, tx) => tx.use(shop).misfit());
+
+    await expectJob({ state: "dead" });
+  });
+
+  test.each(["expiry", "leader"] as const)(
+    "a wait for the %s is retried as usual",
+    async (reason) => {
+      await addWorker(() => Promise.reject(notYetError(notYet(reason, "later"))));
+
+      await expectJob({ state: "delayed", attempts: 1 });
+    },
+  );
+});
