@@ -2,8 +2,9 @@
 
 import { activeConfiguration, membersOf } from "../core/membership.ts";
 import type { LogIndex, StoredState } from "../core/types.ts";
-import { RaftError } from "../errors.ts";
 import type { OpenedStorage } from "../interfaces/storage.ts";
+import { refuseForeignState } from "./members/founding.ts";
+import { idOf } from "./members/members.ts";
 import type { Settings } from "./options.ts";
 import { VERIFIER_NOTE } from "./verification/verifier.ts";
 
@@ -40,20 +41,15 @@ export async function openData({
   try {
     stateIndex = await durable.open(opened.storeId);
     const members = membersOf(activeConfiguration(opened.state.configurations));
-    if ((members.length || addresses.size) === 1) refuseForeignState({ stateMachine });
+    const hasOthers = members.some(({ id }) => id !== idOf(name, opened.storeId));
+    if (members.length > 0 ? !hasOthers : addresses.size === 1)
+      refuseForeignState({ stateMachine });
     const note = new Map(await durable.readNotes()).get(VERIFIER_NOTE);
     return { ...opened, state: withCommit(opened.state, stateIndex), stateIndex, note };
   } catch (error) {
     await (stateIndex === undefined ? storage.close() : closeData({ storage, stateMachine }));
     throw error;
   }
-}
-
-/** Throws `RAFT_CORRUPT` if the state belongs to another log. Call it if no other member can send a state in its place. */
-export function refuseForeignState({ stateMachine }: Pick<Data, "stateMachine">): void {
-  if (stateMachine.durable?.hasForeignState?.() !== true) return;
-  const text = `the state on this disk belongs to another log, and may be the only copy of the data. Start with the log that belongs to it, in place of the present one. To go on without this state, move it away`;
-  throw new RaftError("RAFT_CORRUPT", text);
 }
 
 /**

@@ -1,7 +1,9 @@
 /** Tests of nodes whose state machine keeps its state on disk. */
 
 import { describe, expect, test } from "vitest";
+import { UNNAMED } from "../../../src/raft/interfaces/state-machine.ts";
 import { withFile } from "../../../src/raft/storage/log/folder.ts";
+import { LogStorage } from "../../../src/raft/storage/log/storage.ts";
 import { MemoryDisk } from "../../../src/raft/storage/memory.ts";
 import type { DeliveryPolicy } from "../../../src/raft/transport/memory.ts";
 import { Cluster } from "../../support/cluster.ts";
@@ -497,6 +499,39 @@ describe("rule 146: the state of another log", () => {
     await cluster.boot("n1", disk);
     await write(cluster, 26, 26);
     expect(textsOf(await cluster.agreement())).toEqual(numbers(26));
+    await cluster.stop();
+  });
+
+  test("a joining member starts if its log so far only names the founder", async () => {
+    const { cluster, disks, machine } = await start(1);
+    await write(cluster, 1, 25);
+    await cluster.shutDown("n1");
+    disks.set("n2", { saved: disks.get("n1")?.saved });
+    const disk = new MemoryDisk();
+    const storage = new LogStorage(disk.folder(), { segmentBytes: 4096 });
+    await storage.open({
+      clusterId: "quorate",
+      name: "n2",
+      stateMachine: UNNAMED,
+      newStoreId: "0".repeat(32),
+    });
+    const voters = [{ id: "n1/12345678", address: "n1:1" }];
+    const configuration = { clusterUid: "u", voters, votersOutgoing: [], learners: [] };
+    await storage.write({
+      sequence: 1,
+      hardState: { currentTerm: 1, votedFor: undefined, commitIndex: 0, promiseMs: 0 },
+      entries: [
+        { kind: "configuration", index: 1, term: 1, time: 0, configuration, encoded: undefined },
+      ],
+      truncateFrom: undefined,
+      snapshot: undefined,
+      compactTo: undefined,
+    });
+    await storage.close();
+
+    await cluster.boot("n2", disk, joining("n2"));
+
+    expect(machine("n2").durable.hasForeignState?.()).toBe(true);
     await cluster.stop();
   });
 

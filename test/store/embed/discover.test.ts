@@ -1,7 +1,7 @@
 /** Tests `embed` with the option `discover`, on real sockets and disks. A list of addresses stands for the name. */
 // @module-tag slow
 
-import { existsSync, readdirSync } from "node:fs";
+import { existsSync, readdirSync, rmSync } from "node:fs";
 import { hostname } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
@@ -180,6 +180,17 @@ describe("discover (embedding rule 30)", () => {
     expect(db.member.id).not.toBe("builder");
     expect(readdirSync(optionsOf(0).data)).toContainEqual(expect.stringMatching(/^unused-/));
     expect(existsSync(join(optionsOf(0).data, "log"))).toBe(true);
+  });
+
+  test("a folder from another machine is not moved aside if its state is older than its blank log", async () => {
+    const options = (await instances()).optionsOf(0);
+    await (await start({ data: options.data })).close();
+    for (const name of ["guard", "log"]) rmSync(join(options.data, name), { recursive: true });
+    await (await start({ ...options, id: "former" })).close();
+
+    await start(options);
+
+    expect(readdirSync(options.data).join()).not.toContain("unused-");
   });
 
   test("the address is the one of this machine to which the name leads, unless there are several", async () => {

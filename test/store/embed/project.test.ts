@@ -151,6 +151,17 @@ describe("a cluster of one that gets peers (embedding rule 25)", () => {
     expect(readdirSync(data)).toEqual(expect.arrayContaining(["guard", "log", "state"]));
   });
 
+  test("one whose log is lost keeps its state, also after a refused start", async () => {
+    const optionsOf = await foundedAlone((db) => db.put("key", 1));
+    const { data } = optionsOf(1);
+    for (const name of ["guard", "log"]) rmSync(join(data, name), { recursive: true });
+    await expect(start({ data })).rejects.toMatchObject({ code: "RAFT_CORRUPT" });
+
+    await start(optionsOf(1));
+
+    expect(readdirSync(data).join()).not.toContain("unused-");
+  });
+
   test("one that still runs is refused", async () => {
     const { optionsOf } = await threeMembers();
     await start({ data: optionsOf(1).data });

@@ -10,13 +10,12 @@ import { has, membersOf } from "../../core/membership.ts";
 import { clusterUidOf, configurationOf } from "../../core/state.ts";
 import type { RaftState } from "../../core/state.ts";
 import type { Member, SnapshotMeta } from "../../core/types.ts";
-import { messageOf, rejection } from "../../errors.ts";
+import { messageOf, RaftError, rejection } from "../../errors.ts";
 import type { Timer } from "../../interfaces/clock.ts";
 import type { FoundingMessage, PeerIdentity, PeerMessage } from "../../interfaces/transport.ts";
 import { randomId } from "../../util/random.ts";
 import { otherStateMachine } from "./members.ts";
 import type { NodeContext } from "../context.ts";
-import { refuseForeignState } from "../open-data.ts";
 import type { Snapshots } from "../snapshots/snapshots.ts";
 import { Scope } from "../../util/scope.ts";
 
@@ -369,4 +368,11 @@ export class Founder {
     const state: FoundingState = { ...this.#founding.own, clusterUid: this.#clusterUid };
     transport.send({ type: "Founding", from: raft.id, to, state });
   }
+}
+
+/** Throws `RAFT_CORRUPT` if the state belongs to another log. Call it if no other member can send a state in its place. */
+export function refuseForeignState({ stateMachine }: Pick<NodeContext, "stateMachine">): void {
+  if (stateMachine.durable?.hasForeignState?.() !== true) return;
+  const text = `the state on this disk belongs to another log, and may be the only copy of the data. Start with the log that belongs to it, in place of the present one. To go on without this state, move it away`;
+  throw new RaftError("RAFT_CORRUPT", text);
 }
