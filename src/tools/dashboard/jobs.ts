@@ -100,6 +100,16 @@ export async function readJob(client: Client, { text, optional }: Fields): Promi
   return { job: { ...facts, ...values, ...steps, attempts, error, stack, failures } };
 }
 
+/** During the pause of a restored cluster, all queues look paused. Resuming one would start nothing, and would clear its own pause. */
+export async function refuseIfAllPaused(client: Client): Promise<void> {
+  const { answer } = await callsOf(client).ask(
+    { type: "queues", after: undefined, limit: 1 },
+    CALL,
+  );
+  if (answer.areAllPaused)
+    throw new Unchanged('all queues wait for "quorate jobs resume --restored"');
+}
+
 export async function retryDeadLetters(client: Client, { text }: Fields): Promise<string> {
   const { redriven, replaced } = await client.queue(text("queue")).redrive(CALL);
   if (redriven + replaced.length === 0) throw new Unchanged("there is no dead letter");

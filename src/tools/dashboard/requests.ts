@@ -140,6 +140,7 @@ function actOnMember({ text }: Fields, playground: Playground | undefined): stri
 }
 
 async function setPaused(client: Client, { text }: Fields, isPaused: boolean): Promise<string> {
+  if (!isPaused) await jobs.refuseIfAllPaused(client);
   await client.queue(text("queue"))[isPaused ? "pause" : "resume"](CALL);
   return isPaused ? "The queue is paused. Running jobs go on." : "The queue is no longer paused.";
 }

@@ -498,3 +498,19 @@ test("a long workflow shows its latest steps and an early wait, and gets a signa
   expect(await queue.result("a")).toEqual({ cents: 3 });
   expect(await change("send-signal", signal)).toMatch(/^409 .*the job has ended/);
 });
+
+test("during the pause of a restored cluster, Resume is refused and keeps the pause of the queue", async () => {
+  const { change } = await mounted();
+  const pauseAll = (isPaused: boolean) =>
+    partsOf(db).leases.calls.call({ type: "pause-jobs", isPaused }, undefined);
+  await db.queue("held").enqueue(1);
+  await db.queue("held").pause();
+  await pauseAll(true);
+
+  const outcome = await change("resume", { queue: "held" });
+
+  await pauseAll(false);
+  expect(outcome).toContain("resume --restored");
+  expect(await db.queue("held").status()).toMatchObject({ isPaused: true });
+  expect(await change("resume", { queue: "held" })).toMatch(/^200/);
+});
