@@ -494,8 +494,9 @@ export class NaiveJobs {
     const letters = this.letters(name)
       .filter(({ number }) => number > after && number <= until)
       .filter((letter) => id === undefined || letter.id === id);
-    for (const letter of letters) if (!letter.isReplaced) this.#revive(letter, moment);
-    const replaced = letters.filter((letter) => letter.isReplaced).map((letter) => letter.id);
+    const skipped = letters.filter((letter) => letter.isReplaced && !letter.isUndoing);
+    for (const letter of letters) if (!skipped.includes(letter)) this.#revive(letter, moment);
+    const replaced = skipped.map((letter) => letter.id);
     return { count: letters.length - replaced.length, replaced };
   }
 

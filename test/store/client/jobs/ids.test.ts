@@ -343,6 +343,29 @@ describe("replace", () => {
     expect(dataOf(attempts)).toEqual(["v1", "v2", "v2", "v2"]);
   });
 
+  test("store rule 336: a replaced workflow whose undo has failed is redriven, and only undone", async () => {
+    const calls: string[] = [];
+    let isDown = true;
+    const undo = () => (isDown ? Promise.reject(new Error("down")) : void calls.push("refund"));
+    await queue.configure({ maxAttempts: 1 });
+    void queue.work(
+      workflow(async (version, flow) => {
+        await flow.step("charge", () => void calls.push("charge"), { undo });
+        if (version === "v1") flow.fail("no");
+      }),
+    );
+    for (const version of ["v1", "v2"]) {
+      await queue.enqueue(version, REPLACE);
+      await db.advance(HOUR);
+    }
+    isDown = false;
+
+    expect(await queue.redrive()).toEqual({ redriven: 1, replaced: [] });
+
+    await db.advance(100);
+    expect(calls).toEqual(["charge", "charge", "refund"]);
+  });
+
   test.each([{ replace: true }, { ...REPLACE, ...ID }])(
     "the options %o are refused",
     async (options) => {
