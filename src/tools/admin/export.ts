@@ -90,7 +90,7 @@ export async function* exportBackup(
     throw rejection("RAFT_INVALID_COMMAND", `${text}. ${advice}`);
   }
   const counts = { keys: 0, jobs: 0, deadLetters: 0, schedules: 0, leasedKeys: 0 };
-  const source = { snapshot, origin, counts, skip: skipping(workflows, onSkipped) };
+  const source = { snapshot, origin, counts, skip: await skipping(snapshot, workflows, onSkipped) };
   const isExported = ([name]: [string, number]): boolean =>
     jobs || `${name}/`.startsWith(prefix) || prefix.startsWith(`${name}/`);
   const machines = Object.fromEntries([...versions].filter(isExported));
@@ -113,43 +113,68 @@ interface Source {
   /** The wall time minus the cluster time. */
   readonly origin: number;
   readonly counts: Record<Exclude<keyof ExportCounts, "locks" | "workflows">, number>;
-  readonly skip: ReturnType<typeof skipping>;
+  readonly skip: Awaited<ReturnType<typeof skipping>>;
 }
 
 /** A job or a dead letter that has steps or signals. */
 interface Workflow {
   readonly name: string;
   readonly journal: number;
-  readonly heldKey: string | undefined;
 }
 
 async function workflowsIn(snapshot: Snapshot): Promise<readonly Workflow[]> {
   const all: Workflow[] = [];
   for (const table of ["jobs", "dead-letters"])
     for await (const [record, bytes] of recordsOf(snapshot, table)) {
-      const [queue, { id, journal, key = "", holdsKey }] = [queueIn(record), decoded<Job>(bytes)];
-      const heldKey = holdsKey ? keyOfJob(queue, key) : undefined;
-      if (journal) all.push({ name: nameOf(queue, id), journal: journal.id, heldKey });
+      const { id, journal } = decoded<Job>(bytes);
+      if (journal) all.push({ name: nameOf(queueIn(record), id), journal: journal.id });
     }
   return all;
 }
 
 /**
  * Returns a function that gives the head of the line for a job that must not be imported. A parent that is added again starts its children
- * again, and a job that waits for its key would overtake it.
+ * again, and a job that waits behind a skipped one for their key would overtake it.
  */
-function skipping(workflows: readonly Workflow[], onSkipped: ExportOptions["onSkipped"]) {
+async function skipping(
+  snapshot: Snapshot,
+  workflows: readonly Workflow[],
+  onSkipped: ExportOptions["onSkipped"],
+) {
   const parents = new Map(workflows.map(({ journal, name }) => [journal, name]));
-  const holders = new Map(workflows.map(({ heldKey, name }) => [heldKey, name]));
-  return (queue: string, { id, journal, parent, key = "" }: Job | Letter, isBlocked = false) => {
-    const owner = parent && parents.get(parent.journal);
-    const holder = isBlocked && holders.get(keyOfJob(queue, key));
-    const own = journal ? "is a started workflow" : holder && `waits for the key of ${holder}`;
-    const reason = owner ? `is a child of ${owner}` : own;
+  const reasonOf = (job: Job | Letter) => {
+    const owner = job.parent && parents.get(job.parent.journal);
+    return owner ? `is a child of ${owner}` : job.journal && `is ${kindOf(job)}`;
+  };
+  /** The first skipped job in the line of each key. The holder has the place -1. */
+  const firsts = new Map<string, { readonly place: number; readonly name: string }>();
+  if (workflows.length > 0) {
+    const places = await placesInLines(snapshot);
+    for await (const [record, bytes] of recordsOf(snapshot, "jobs")) {
+      const job = decoded<Job>(bytes);
+      const line = keyOfJob(job.queue, job.key ?? "");
+      const place = job.holdsKey ? -1 : (places.get(record) ?? Infinity);
+      if (reasonOf(job) && place < (firsts.get(line)?.place ?? Infinity))
+        firsts.set(line, { place, name: nameOf(job.queue, job.id) });
+    }
+  }
+  return (queue: string, job: Job | Letter, place = -1) => {
+    const { id, key = "" } = job;
+    const first = firsts.get(keyOfJob(queue, key));
+    const reason =
+      reasonOf(job) ?? (first && first.place < place && `waits for the key of ${first.name}`);
     if (!reason) return undefined;
     onSkipped?.(`${nameOf(queue, id)}, which ${reason}`);
     return { type: "skipped", queue, id, reason };
   };
+}
+
+/** Describes a workflow, so that the operator knows whether to add it again. */
+function kindOf(job: Job | Letter): string {
+  if ("withdrawal" in job && job.withdrawal) return `a ${job.withdrawal} workflow`;
+  if (job.journal?.isCancelled) return "a cancelled workflow";
+  if (job.isUndoing) return "a failed workflow with steps to undo";
+  return "state" in job ? "a started workflow" : "a dead workflow";
 }
 
 function nameOf(queue: string, id: string): string {
@@ -197,11 +222,9 @@ async function* jobsIn({ snapshot, origin, counts, skip }: Source): AsyncGenerat
     const { queue, id, state, holdsKey, time, order } = job;
     const isLater = state === "delayed" && !holdsKey;
     const at = isLater ? dateOf(job.at ?? origin + time) : undefined;
-    const skipped = skip(queue, job, state === "blocked");
-    const [line, place] = [
-      jobLine(skipped ?? { type: "job", queue, id, at }, job),
-      places.get(key),
-    ];
+    const place = places.get(key);
+    const skipped = skip(queue, job, place);
+    const line = jobLine(skipped ?? { type: "job", queue, id, at }, job);
     if (!skipped) counts.jobs += 1;
     yield place === undefined ? [line, isLater ? LATER : DUE, order] : [line, BLOCKED, place];
   }

@@ -33,13 +33,16 @@ export async function swapsIn(
     return moves.filter(({ index, to }) => index.kind === "unique" || to === TOO_LONG);
   };
 
+  const problems: string[] = [];
   const rows = new Map<string, Row>();
   const tables = new Set<string>();
   /** For each entry that the file needs, the key of the row that has it now. */
   const holders = new Map<string | undefined, string | undefined>();
   for await (const { number, fields } of lines) {
-    const claims = claimsOf(fields["key"] as string, fields["value"]);
-    if (claims.length > 0) rows.set(fields["key"] as string, { number, claims, rivals: [] });
+    const key = fields["key"] as string;
+    const [claims, twin] = [claimsOf(key, fields["value"]), rows.get(key)];
+    if (twin) problems.push(`line ${number}: ${format(key)} is also in line ${twin.number}`);
+    else if (claims.length > 0) rows.set(key, { number, claims, rivals: [] });
     for (const { index } of claims) tables.add(index.prefix);
     for (const { to } of claims) if (to) holders.set(to, undefined);
   }
@@ -50,7 +53,6 @@ export async function swapsIn(
       for (const { to } of claimsOf(key, value)) if (holders.has(to)) holders.set(to, key);
     }
 
-  const problems: string[] = [];
   const taken = new Map<string | undefined, string>();
   const swaps = new Set<Row>();
   for (const [key, row] of rows)

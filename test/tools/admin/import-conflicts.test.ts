@@ -25,8 +25,8 @@ async function hallWith(present: Seats) {
   const db = await testCluster({ machines: [hall] });
   onTestFinished(() => db.close());
   const [guests, path] = [db.table(hall, "guests"), join(await temporaryFolder(), "export")];
-  const load = (seats: Seats, overwrite = true) => {
-    const rows = Object.entries(seats).map(([key, seat]) => ({
+  const load = (seats: Seats, overwrite = true, more: Seats = {}) => {
+    const rows = [...Object.entries(seats), ...Object.entries(more)].map(([key, seat]) => ({
       type: "key",
       key: `hall/guests/${key}`,
       value: { seat },
@@ -70,6 +70,14 @@ test.each<[string, Seats, Seats, boolean]>([
   });
 
   expect(await read()).toEqual(present);
+});
+
+test("an import writes nothing if the file has a row twice", async () => {
+  const { load, read } = await hallWith({});
+
+  await expect(load({ ...SAVED, 500: 0 }, false, { 0: -1 })).rejects.toThrow("also in line 2");
+
+  expect(await read()).toEqual({});
 });
 
 test("a repeated import finds no conflict in the lines that it has handled", async () => {

@@ -172,6 +172,36 @@ test("store rule 337: an export refuses started workflows, or leaves out all tha
   ]);
 });
 
+test("store rule 337: an export leaves out the jobs behind a skipped one, and says if a workflow was cancelled", async () => {
+  const from = await startStore();
+  const [runs, pay, stop] = [from.db.queue("runs"), from.db.queue("pay"), new AbortController()];
+  for (const id of ["a", "b"]) await pay.enqueue(1, { id, key: "ann" });
+  const working = runs.work(
+    workflow(
+      async (id, flow) =>
+        void (await flow.child("pay", "pay", 1, { id: id as string, key: "ann" })),
+    ),
+    { signal: stop.signal },
+  );
+  for (const id of ["c", "d"]) {
+    await runs.enqueue(id, { id });
+    await expect.poll(() => pay.get(id)).toBeDefined();
+  }
+  stop.abort();
+  await working;
+  await runs.cancel("d");
+  await pay.enqueue(1, { id: "e", key: "ann" });
+
+  const lines = (await linesOf(from)).map((line): unknown => JSON.parse(line));
+
+  for (const line of [
+    { id: "b", type: "job" },
+    { id: "d", reason: "is a cancelled workflow" },
+    { id: "e", reason: 'waits for the key of "c" in "pay"' },
+  ])
+    expect(lines).toContainEqual(expect.objectContaining(line));
+});
+
 test("jobs that wait for a key keep their order, even if they were added at the same time", async () => {
   const store = await startStore();
   const mail = store.db.queue("mail");
