@@ -89,6 +89,7 @@ const MAX_ADVANCE_MS: number = 3653 * 24 * HOUR_MS;
 
 /** A command that has not ended in this real time fails even if it has hardly run. It probably waits for I/O. */
 const STUCK_MS = 5000;
+const TIMED_OUT = "ERR_SCRIPT_EXECUTION_TIMEOUT";
 
 const rules: Rules<keyof TestClusterOptions> = {
   // The store checks these two.
@@ -346,7 +347,14 @@ function commandRunner(now: () => number): RunCommands {
   return (run, timeoutMs) => {
     const [startCpuMs, realMs] = [cpuMs(), factor * timeoutMs];
     let before = state.random;
-    const runAll = (): void => run(() => (before = state.random));
+    let lastCpuMs = startCpuMs;
+    const onDone = (): void => {
+      // The extra real time must not let a slow command pass.
+      const nowCpuMs = factor > 1 ? cpuMs() : lastCpuMs;
+      if (nowCpuMs - lastCpuMs > timeoutMs) throw Object.assign(new Error(), { code: TIMED_OUT });
+      [before, lastCpuMs] = [state.random, nowCpuMs];
+    };
+    const runAll = (): void => run(onDone);
     try {
       // In this order, because an interruption skips the `finally` blocks inside of it.
       withTimeAndRandom(now, random, () => runWithTimeLimit(runAll, realMs));
@@ -355,7 +363,7 @@ function commandRunner(now: () => number): RunCommands {
     } catch (error) {
       state.random = before;
       const isEarly = cpuMs() - startCpuMs < 0.9 * timeoutMs && realMs < STUCK_MS;
-      if (!isEarly || codeOf(error) !== "ERR_SCRIPT_EXECUTION_TIMEOUT") throw error;
+      if (!isEarly || codeOf(error) !== TIMED_OUT) throw error;
       factor *= 2;
       return "excused";
     }

@@ -295,6 +295,23 @@ test("store rule 341: a command that gets no processor time succeeds, with the s
   expect(await rolls(300)).toEqual(await rolls(0));
 });
 
+test("store rule 341: a command that computes too long fails, although a stall has given it more real time @slow", async () => {
+  let runs = 0;
+  const slow = defineMachine("slow", {
+    commands: {
+      compute() {
+        // The first three runs hardly run until they are interrupted.
+        if ((runs += 1) <= 3) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);
+        for (const start = process.cpuUsage(); process.cpuUsage(start).user < 120_000;)
+          "x".repeat(9999).split("");
+      },
+    },
+  });
+  await using db = await testCluster({ machines: [slow], commandTimeoutMs: 10 });
+
+  await expect(db.use(slow).compute()).rejects.toMatchObject({ code: "RAFT_COMMAND_FAILED" });
+});
+
 test("invalid options and times are refused", async () => {
   const invalid = { code: "RAFT_INVALID_OPTION" };
   await expect(testCluster({ now: new Date(NaN) })).rejects.toMatchObject(invalid);

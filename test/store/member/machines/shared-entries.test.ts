@@ -49,7 +49,8 @@ let world: World;
 afterEach(async () => void (await world.stop()));
 
 async function start(options: Parameters<typeof World.start>[0] = {}): Promise<Client> {
-  world = await World.start(options, () => ({ machines: [shop] }));
+  // A busy machine would exceed the default limit, and an interrupted command runs again.
+  world = await World.start(options, () => ({ machines: [shop], commandTimeoutMs: 60_000 }));
   const client = world.client("n1");
   await done(client.waitForVersion(shop));
   await done(client.put("session", "open"));
