@@ -5,7 +5,7 @@
  * grows, and both can be sent without a copy.
  */
 
-import { closeSync, createReadStream, createWriteStream, fstatSync, openSync, read, statSync } from "node:fs";
+import { closeSync, createReadStream, createWriteStream, fstatSync, fsync, openSync, read, statSync } from "node:fs";
 import { open } from "node:fs/promises";
 import { pipeline } from "node:stream/promises";
 import { promisify } from "node:util";
@@ -56,7 +56,8 @@ export class SqliteFile {
       const start = Number((await file.read(Buffer.alloc(8), 0, 8, end)).buffer.readBigUInt64BE());
       if (start < end) await pipeline(createReadStream(path, { start, end: end - 1 }), createWriteStream(`${path}-wal`));
       await file.truncate(start);
-      await file.sync();
+      // With Yarn's Plug'n'Play, the method of the handle throws.
+      await promisify(fsync)(file.fd);
     } finally {
       await file.close();
     }
