@@ -27,6 +27,7 @@ export function wrapped<Result, Query, Answer>(
     records: machine.records?.bind(machine),
     snapshot: () => machine.snapshot(),
     restore: (chunks) => machine.restore(chunks),
+    onBackupApplied: () => machine.onBackupApplied?.(),
   };
 }
 

@@ -274,14 +274,15 @@ export class Applier<Result> {
     const { machine, storage } = this.#options;
     let failure: unknown;
     // The error of the disk is the cause, whatever the state machine makes of it.
-    const chunks = storedChunks(
-      storage,
-      id,
-      () => this.#isStopped,
-      (cause) => (failure = cause),
-    );
+    const read = () =>
+      storedChunks(
+        storage,
+        id,
+        () => this.#isStopped,
+        (cause) => (failure = cause),
+      );
     try {
-      await restoreBackup(machine, { chunks, logBytes: logBytesOf(id) });
+      await restoreBackup(machine, { chunks: read(), logBytes: logBytesOf(id) }, read());
     } catch (cause) {
       failure ??= applyError(`the state machine cannot restore snapshot ${id}`, cause);
     }

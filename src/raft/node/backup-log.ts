@@ -6,13 +6,15 @@
  * and leases. So they stay in its first snapshot, and whichever machine restores that snapshot applies them with their old indexes.
  */
 
-import { decodeEntries, encodeEntries } from "../codec/log-entries.ts";
+import { continueCrc } from "../codec/bytes.ts";
+import { decodeEntries, encodeEntries, EntryHeads } from "../codec/log-entries.ts";
 import type { Entry, LogIndex } from "../core/types.ts";
-import { RaftError } from "../errors.ts";
+import { isRaftError, RaftError, rejection } from "../errors.ts";
 import type { CapturedState, StateMachine } from "../interfaces/state-machine.ts";
 import { MAX_CHUNK_BYTES } from "../interfaces/storage.ts";
 import type { Storage } from "../interfaces/storage.ts";
 
+type Batches = AsyncIterable<readonly Entry[]> | Iterable<readonly Entry[]>;
 type Content = Pick<CapturedState, "chunks" | "logBytes">;
 
 /** The id of a first snapshot ends with this text and its `logBytes`, so that storages need not know about them. */
@@ -24,78 +26,133 @@ export function logBytesOf(snapshotId: string): number {
   return Number(snapshotId.split(LOG_MARK)[1] ?? 0);
 }
 
-/** Reads the entries after the index `after`, up to `to`. The snapshot policy bounds their size. */
-export async function entriesAfter(
+/** Reads the entries after the index `after`, up to `to`. With `endsAtDamage`, an unreadable entry is the end instead of an error. */
+export async function* entriesAfter(
   storage: Storage,
   after: LogIndex,
   to: LogIndex,
-): Promise<readonly Entry[]> {
-  const entries: Entry[] = [];
-  while (after + entries.length < to) {
-    const range = { from: after + entries.length + 1, to, maxBytes: MAX_CHUNK_BYTES };
-    for (const entry of await storage.readEntries(range)) entries.push(entry);
+  { endsAtDamage = false } = {},
+): AsyncGenerator<readonly Entry[]> {
+  for (let [from, isNearDamage] = [after + 1, false]; from <= to;) {
+    try {
+      const range = { from, to: isNearDamage ? from : to, maxBytes: MAX_CHUNK_BYTES };
+      const entries = await storage.readEntries(range);
+      from += entries.length;
+      yield entries;
+    } catch (error) {
+      if (!endsAtDamage || isRaftError(error, "RAFT_COMPACTED")) throw error;
+      if (isNearDamage) return;
+      isNearDamage = true;
+    }
   }
-  return entries;
 }
 
-/** Adds the entries that follow `captured.index`. */
-export async function withEntries<State extends CapturedState>(
-  captured: State,
-  entries: readonly Entry[],
-): Promise<State> {
-  const [former, state] = await split(captured);
-  const log = Buffer.concat([former, encodeEntries(entries)]);
-  const { index, time } = entries.at(-1) ?? captured;
-  return { ...captured, index, time, logBytes: log.length, chunks: prepend(log, state) };
+/** Adds the entries that follow `captured.index`. Reads them twice, because their size comes first, and they may not fit into memory. */
+export async function withEntries(
+  captured: CapturedState,
+  read: () => Batches,
+): Promise<CapturedState> {
+  let { index, time, logBytes = 0 } = captured;
+  let expected = 0;
+  for await (const entries of read()) {
+    if (entries.some(({ term }) => term > captured.term)) throw logChanged();
+    const bytes = encodeEntries(entries);
+    ({ index, time } = entries.at(-1) ?? { index, time });
+    logBytes += bytes.length;
+    expected = continueCrc(expected, bytes);
+  }
+  const source = readerOf(captured.chunks);
+  async function* joined(): AsyncGenerator<Uint8Array, void> {
+    try {
+      yield* source.take(captured.logBytes ?? 0);
+      let checksum = 0;
+      for await (const entries of read()) {
+        const bytes = encodeEntries(entries);
+        checksum = continueCrc(checksum, bytes);
+        for (let at = 0; at < bytes.length;) yield bytes.subarray(at, (at += MAX_CHUNK_BYTES));
+      }
+      if (checksum !== expected) throw logChanged();
+      yield* source.take(Infinity);
+    } finally {
+      await source.close();
+    }
+  }
+  const all = joined();
+  // A generator that has not started would leave the source open.
+  const steps = { next: () => all.next(), return: () => source.close().then(() => all.return()) };
+  return { ...captured, index, time, logBytes, chunks: { [Symbol.asyncIterator]: () => steps } };
 }
 
 /**
  * Restores the state of a backup, and applies the log entries in it. If it has any, `machine` must be empty, and a durable one must be
  * open. If you use `withClients`, pass the `stateMachine` that it returns. Rejects with an error of the chunks or of the machine.
+ *
+ * The entries are kept in memory during the restore, unless `again` yields the chunks of the backup a second time.
  */
 export async function restoreBackup(
-  machine: Pick<StateMachine, "restore" | "apply" | "durable">,
-  backup: Content,
+  machine: StateMachine,
+  { chunks, logBytes }: Content,
+  again?: Content["chunks"],
 ): Promise<void> {
-  if (!backup.logBytes) return await machine.restore(backup.chunks);
-  const [log, state] = await split(backup);
-  const entries = decodeEntries(log);
-  const stateIndex = (entries[0]?.index ?? 1) - 1;
-  if (stateIndex === 0) for await (const _ of state);
-  else {
-    await machine.restore(state);
-    await machine.durable?.flush(stateIndex, []);
+  if (!logBytes) return await machine.restore(chunks);
+  const [source, second] = [readerOf(chunks), again && readerOf(again)];
+  try {
+    const kept: Uint8Array[] = [];
+    for await (const part of source.take(logBytes)) if (!second) kept.push(part);
+    let stateIndex: LogIndex | undefined;
+    for await (const entries of entriesIn(second?.take(logBytes) ?? kept)) {
+      if (stateIndex === undefined) {
+        stateIndex = (entries[0]?.index ?? 1) - 1;
+        if (stateIndex === 0) for await (const _ of source.take(Infinity));
+        else {
+          await machine.restore(source.take(Infinity));
+          await machine.durable?.flush(stateIndex, []);
+        }
+      }
+      const commands = entries.filter((entry) => entry.kind === "command");
+      for (let at = 0; at < commands.length; at += COMMANDS_PER_APPLY)
+        await machine.apply(commands.slice(at, at + COMMANDS_PER_APPLY));
+    }
+    machine.onBackupApplied?.();
+  } finally {
+    await Promise.all([source.close(), second?.close()]);
   }
-  const commands = entries.filter((entry) => entry.kind === "command");
-  for (let at = 0; at < commands.length; at += COMMANDS_PER_APPLY)
-    await machine.apply(commands.slice(at, at + COMMANDS_PER_APPLY));
 }
 
-async function split({
-  chunks,
-  logBytes = 0,
-}: Content): Promise<[log: Uint8Array, state: AsyncIterable<Uint8Array>]> {
-  const rest = chunks[Symbol.asyncIterator]();
-  const parts: Uint8Array[] = [];
-  for (let size = 0; size < logBytes;) {
-    const step = await rest.next();
-    if (step.done === true) throw new RaftError("RAFT_CORRUPT", "the backup ends within its log");
-    parts.push(step.value);
-    size += step.value.length;
+/** Decodes entries that are split at any bytes. Yields no empty batch. */
+async function* entriesIn(
+  parts: Content["chunks"] | readonly Uint8Array[],
+): AsyncGenerator<readonly Entry[]> {
+  let rest = Buffer.alloc(0);
+  for await (const part of parts) {
+    rest = Buffer.concat([rest, part]);
+    const heads = new EntryHeads(rest);
+    while (heads.next());
+    if (heads.end > 0) yield decodeEntries(rest.subarray(0, heads.end));
+    rest = rest.subarray(heads.end);
   }
-  const head = Buffer.concat(parts);
-  const state = prepend(head.subarray(logBytes), { [Symbol.asyncIterator]: () => rest });
-  return [head.subarray(0, logBytes), state];
+  if (rest.length > 0) throw new RaftError("RAFT_CORRUPT", "the backup has an incomplete entry");
 }
 
-/** Not a generator, which would leave `chunks` open if the reader stops before it reaches them. */
-function prepend(head: Uint8Array, chunks: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array> {
-  const rest = chunks[Symbol.asyncIterator]();
-  let at = 0;
-  const all: AsyncIterator<Uint8Array> = {
-    next: async () =>
-      at < head.length ? { value: head.subarray(at, (at += MAX_CHUNK_BYTES)) } : await rest.next(),
-    return: async () => (await rest.return?.()) ?? { done: true, value: undefined },
-  };
-  return { [Symbol.asyncIterator]: () => all };
+/** Reads chunks in sections. `take` yields the next `size` bytes, or all others for `Infinity`. */
+function readerOf(chunks: Content["chunks"]) {
+  const steps = chunks[Symbol.asyncIterator]();
+  let rest: Uint8Array = new Uint8Array(0);
+  async function* take(size: number): AsyncGenerator<Uint8Array> {
+    for (let left = size; left > 0;) {
+      const step: IteratorResult<Uint8Array> =
+        rest.length > 0 ? { value: rest } : await steps.next();
+      if (step.done === true && size === Infinity) return;
+      if (step.done === true) throw new RaftError("RAFT_CORRUPT", "the backup ends within its log");
+      const part = step.value.subarray(0, left);
+      rest = step.value.subarray(part.length);
+      left -= part.length;
+      yield part;
+    }
+  }
+  return { take, close: async () => void (await steps.return?.()) };
+}
+
+function logChanged(): RaftError {
+  return rejection("RAFT_ABORTED", "the log of this member has changed: try again");
 }

@@ -49,7 +49,7 @@ export async function withJobs(
   const command = encodeCommand({ type: "pause-jobs", isPaused: jobs === "pause" });
   const payload = encodeSessionCommand({ type: "plain", payload: command });
   const entry = { index: index + 1, term, time, payload, encoded: undefined };
-  return await withEntries(backup, [{ kind: "command", ...entry }]);
+  return await withEntries(backup, () => [[{ kind: "command", ...entry }]]);
 }
 
 /** Lifts the pause of `withJobs`, if there is one. The client needs the operator role. Rejects like a write. */

@@ -1,9 +1,10 @@
 /** Makes a backup of a cluster without a leader, from the running or stopped member with the most recent log. No member is changed. */
 
-import { existsSync } from "node:fs";
-import { join } from "node:path";
+import { constants, cpSync, existsSync, mkdtempSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { basename, join, resolve } from "node:path";
 import type { MemberClient, RemoteStatus } from "../../raft/client/index.ts";
-import { isRaftError, messageOf, RaftError } from "../../raft/errors.ts";
+import { isRaftError, messageOf, RaftError, storageFailure } from "../../raft/errors.ts";
 import type { CapturedState, StateMachine } from "../../raft/interfaces/state-machine.ts";
 import type { Storage, StorageIdentity } from "../../raft/interfaces/storage.ts";
 import { idOf } from "../../raft/node/members/members.ts";
@@ -15,6 +16,7 @@ import {
 } from "../../raft/node/members/survivors.ts";
 import { readOnlyFolder } from "../../raft/storage/log/file-folder.ts";
 import { LogStorage } from "../../raft/storage/log/storage.ts";
+import { removeAtExit, rm } from "../../raft/util/folders.ts";
 import { randomId, systemRandom } from "../../raft/util/random.ts";
 import { readLog } from "./log.ts";
 
@@ -22,7 +24,7 @@ import { readLog } from "./log.ts";
 export interface RescueSource {
   readonly member: string;
   readonly silent: readonly string[];
-  /** The members that have refused, for example because they are in quarantine, each with its reason. */
+  /** The members that have refused, for example because they are in quarantine, and the entries that were unreadable, each with its reason. */
   readonly refused: readonly string[];
 }
 
@@ -40,10 +42,15 @@ export interface RescueOptions<Member> {
   /** The ids of all other members, or `"all"` if the given data are older copies. */
   readonly lost: readonly string[] | "all";
   /**
-   * Creates the state machine of the chosen member, as for its start. Only needed if it is durable. It is opened and read, but never flushed.
+   * Creates the state machine of the chosen member. Only needed if it is durable. A database changes its files when it opens them, so give
+   * it `copyOf(path)`, a temporary copy of the folder with its files. A relative `path` begins at the member's data folder, if it has one.
    * If you use `withClients`, return its `stateMachine`: otherwise the backup is unusable.
    */
-  readonly machineOf?: (member: Member, stateMachine: string) => StateMachine | undefined;
+  readonly machineOf?: (
+    copyOf: (path: string) => string,
+    stateMachine: string,
+    member: Member,
+  ) => StateMachine | undefined;
 }
 
 /** Number of attempts to reach a member through another one. */
@@ -52,6 +59,8 @@ const RELAY_ATTEMPTS = 3;
 /** A member that has answered, and a client that reaches it. */
 interface Survivor extends RemoteStatus {
   readonly client: MemberClient;
+  /** Its backup, if that ends before its log does. */
+  readonly partial?: CapturedState;
 }
 
 /**
@@ -75,7 +84,9 @@ export async function rescueStopped<Member extends StoppedMember, Value>(
       survivors.push({ ...identity, ...found, id, member, storage });
     }
     const best = lost === "all" ? mostRecentCopy(survivors) : mostRecent(survivors, lost);
-    const machine = machineOf?.(best.member, best.stateMachine);
+    const folder = typeof best.member === "string" ? best.member : "";
+    const copyOf = (path: string) => temporaryCopy(resolve(folder, path), opened);
+    const machine = machineOf?.(copyOf, best.stateMachine, best.member);
     const flushed = machine?.durable && {
       machine,
       index: await machine.durable.open(best.storeId),
@@ -98,15 +109,22 @@ export async function rescueRunning(clients: ReadonlyMap<string, MemberClient>):
   const survivors = await survivorsAt(clients, problems);
   const refused: string[] = [];
   for (let left = survivors; left.length > 0;) {
-    const { id, client, members } = withLatestLog(left, ({ terms = [], ...end }) => ({
+    const best = withLatestLog(left, ({ terms = [], ...end }) => ({
       ...end,
       terms,
     }));
+    const { id, client, members, lastIndex, partial } = best;
     left = left.filter((each) => each.id !== id);
     try {
       const silent = members.map((each) => each.id).filter((name) => !has(survivors, name));
-      const captured = await client.backup(id, { withoutLeader: true });
-      return { ...captured, source: { member: id, silent, refused } };
+      const captured = partial ?? (await client.backup(id, { withoutLeader: true }));
+      const { index } = captured;
+      if (index >= lastIndex) return { ...captured, source: { member: id, silent, refused } };
+      refused.push(
+        `the entries ${index + 1} to ${lastIndex} of ${id}: it cannot read them from its disk`,
+      );
+      // Another member may have more than the readable part.
+      left = [{ ...best, lastIndex: index, partial: captured }, ...left];
     } catch (error) {
       if (!isRaftError(error) || error.code === "RAFT_FORBIDDEN") throw error;
       refused.push(`${id}: ${error.message}`);
@@ -114,6 +132,22 @@ export async function rescueRunning(clients: ReadonlyMap<string, MemberClient>):
   }
   const text = `no member has a state for a backup: ${[...refused, ...problems].join("; ")}`;
   throw new RaftError("RAFT_CONNECTION_LOST", text);
+}
+
+/** Copies `path` if it exists. The copy is deleted when `opened` is closed, or when the process exits. */
+function temporaryCopy(path: string, opened: { close(): Promise<void> }[]): string {
+  try {
+    const folder = mkdtempSync(join(tmpdir(), "quorate-"));
+    const [copy, remove] = [join(folder, basename(path)), () => removeAtExit(folder)];
+    process.once("exit", remove);
+    const close = () => rm(folder, { recursive: true, force: true });
+    opened.push({ close: () => close().then(() => void process.off("exit", remove)) });
+    const options = { recursive: true, dereference: true, mode: constants.COPYFILE_FICLONE };
+    if (existsSync(path)) cpSync(path, copy, options);
+    return copy;
+  } catch (error) {
+    throw storageFailure(error, `cannot copy the state to ${tmpdir()}, which TMPDIR can change`);
+  }
 }
 
 async function storageOf(member: StoppedMember): Promise<Exclude<StoppedMember, string>> {

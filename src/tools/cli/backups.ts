@@ -1,15 +1,7 @@
 /** Helpers for the commands that write or read backups. */
 
 import { lookup } from "node:dns";
-import {
-  constants,
-  cpSync,
-  createReadStream,
-  createWriteStream,
-  existsSync,
-  mkdtempSync,
-  statSync,
-} from "node:fs";
+import { createReadStream, createWriteStream, existsSync, mkdtempSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { pipeline } from "node:stream/promises";
@@ -104,23 +96,14 @@ export function saveFolders(
   path: string,
   force = false,
 ): Promise<Saved> {
-  return withTemporaryFile((copy) => {
-    const machineOf = (folder: string, name: string) => {
-      if (name !== STORE_NAME) return undefined;
-      // LevelDB changes its files when it opens them.
-      const options = { recursive: true, dereference: true, mode: constants.COPYFILE_FICLONE };
-      if (existsSync(join(folder, STATE))) cpSync(join(folder, STATE), join(copy, STATE), options);
-      return storeIn(copy).stateMachine;
-    };
-    return rescueStopped(folders, { lost, machineOf }, (state) => write(state, path, force)).catch(
-      (error: unknown) => {
-        throw storageFailure(
-          error,
-          `cannot copy the state to ${tmpdir()}, which TMPDIR can change`,
-        );
-      },
-    );
+  return withStop((stop) => {
+    onAbort(stop, () => process.exit(130));
+    return rescueStopped(folders, { lost, machineOf }, (state) => write(state, path, force));
   });
+}
+
+function machineOf(copyOf: (path: string) => string, name: string) {
+  return name === STORE_NAME ? storeIn(dirname(copyOf(STATE))).stateMachine : undefined;
 }
 
 async function write(
@@ -148,7 +131,7 @@ export function withBackup<Value>(
       const { stateMachine: store } = storeIn(dirname(copy));
       await store.durable?.open("backup");
       try {
-        await restoreBackup(store, await readBackup(path));
+        await restoreBackup(store, await readBackup(path), (await readBackup(path)).chunks);
         await writeBackup(copy, { ...description, chunks: store.snapshot() });
       } finally {
         await store.durable?.close();

@@ -54,3 +54,14 @@ test("store rule 332: embed without options refuses a folder that was restored f
 
   await expect(start({ data, thread: false })).rejects.toThrow("not belong to a cluster of one");
 });
+
+test("a cluster of one with its own id is restored, and a watch from the old cluster reads the state again", async () => {
+  const { data, found } = await production();
+  await found("--jobs", "run", "--id", "shop");
+  const db = await start({ data, id: "shop", thread: false });
+  await db.put("new", 1);
+
+  const watch = db.watch({ prefix: "", after: 5000 })[Symbol.asyncIterator]();
+
+  expect((await watch.next()).value).toMatchObject({ type: "state" });
+});

@@ -126,7 +126,7 @@ test("backup --check writes nothing, also with --force", async () => {
 });
 
 test.each([
-  ["--id n1 --data data", "give both --id and --address"],
+  ["--address localhost:7000 --data data", "--address needs --id"],
   ["localhost:7000 --data data", "found needs either"],
   ["--id n1 --address localhost:7000", "found needs either"],
   // An unset variable in a script must not swallow the next option.

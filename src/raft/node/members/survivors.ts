@@ -120,7 +120,7 @@ export async function backupOfStorage(
     );
   const { clusterUid } = activeConfiguration(configurations);
   const captured = { ...state, stateMachine, clusterUid, term: hardState.currentTerm, time };
-  return await withEntries(captured, await entriesAfter(storage, state.index, lastIndex));
+  return await withEntries(captured, () => entriesAfter(storage, state.index, lastIndex));
 }
 
 function entryIn({ terms, lastIndex }: LogEnd, index: LogIndex = lastIndex): EntryId {

@@ -1,6 +1,5 @@
 /** Captures the state of a running member for a backup. Only one backup runs at a time, because a captured state takes up memory. */
 
-import { termAt } from "../../core/log.ts";
 import { clusterUidOf } from "../../core/state.ts";
 import type { RaftState } from "../../core/state.ts";
 import type { LogIndex } from "../../core/types.ts";
@@ -63,12 +62,11 @@ export class Backups {
 
   /** Adds the rest of the log. It can have acknowledged writes, because a member learns late of a commit, and forgets it in a restart. */
   async #withLog(captured: CapturedState & { chunks: BackupChunks }): Promise<CapturedState> {
-    const { log } = this.#host.state;
+    const { durableIndex } = this.#host.state.log;
     try {
-      const entries = await entriesAfter(this.#context.storage, captured.index, log.durableIndex);
-      if (entries.some(({ index, term }) => term > captured.term || termAt(log, index) !== term))
-        throw rejection("RAFT_ABORTED", "a leader has changed the log of this member: try again");
-      return await withEntries<CapturedState>(captured, entries);
+      return await withEntries(captured, () =>
+        entriesAfter(this.#context.storage, captured.index, durableIndex, { endsAtDamage: true }),
+      );
     } catch (error) {
       await captured.chunks.return();
       throw error;

@@ -62,8 +62,8 @@ For instances with the option discover, give HOST:PORT. The command asks one ins
 address is silent or there are fewer instances than voters, and ends when all voters have the data. It changes nothing if one of
 them has a cluster. After an interruption, repeat it. The timeout applies to the wait and to each answer.
 
-For a cluster of one, give --data and --backup. The command writes the folder, and you start the member afterwards. For the first
-of several fixed members, also give --id and --address.`,
+For a cluster of one, give --data and --backup, and --id if it sets one. The command writes the folder, and you start the member
+afterwards. For the first of several fixed members, also give --id and --address.`,
     )
     .usage("(<HOST:PORT> | --data <DIR>) [options]")
     .argument("[HOST:PORT]", "the value of discover, or the address of one instance")
@@ -139,8 +139,7 @@ function foundIn(
   // A cluster of one replaces this address at its start.
   const { clusterId, id = "n1", address: given = `127.0.0.1:${DEFAULT_BASE_PORT}` } = flags;
   const isAlone = flags.address === undefined;
-  if (isAlone !== (flags.id === undefined))
-    throw new UsageError("give both --id and --address, or neither for a cluster of one");
+  if (!isAlone && flags.id === undefined) throw new UsageError("--address needs --id");
   throwIfInvalid(identifier("--id", id));
   const [address = ""] = addresses("--address", given);
   return withChecked(file, jobs, async (read) => {
@@ -151,7 +150,8 @@ function foundIn(
     print(
       `${id} is the only member of a new cluster, with the data in ${folder}. Start it as before.`,
     );
-    if (isAlone) return;
+    if (isAlone)
+      return print("It refuses to start with peers: for that, found it with --id and --address.");
     print(`To add the other members, do not repeat this command. Instead:
   1. Move their old data away. Two members with old data would form the old cluster again.
   2. Start them with empty folders. List all members in the peers of each one, also of ${id}.

@@ -15,9 +15,22 @@ import { ManualClock } from "../../../support/manual-clock.ts";
 const BALLAST = 400_000;
 
 let cluster: Cluster;
+/** The index of an entry that a member cannot read, by its id. */
+const unreadable = new Map<string, number>();
 
 beforeEach(async () => {
+  unreadable.clear();
   cluster = await Cluster.start({
+    storage(storage, id) {
+      const read = storage.readEntries.bind(storage);
+      storage.readEntries = (range) => {
+        const index = unreadable.get(id) ?? 0;
+        return range.from <= index && index <= range.to
+          ? Promise.reject(new Error("EIO"))
+          : read(range);
+      };
+      return storage;
+    },
     machine: () => new Journal({ ballastBytes: BALLAST }),
     node: {
       snapshot: { everyEntries: 10, keepEntries: 2 },
@@ -178,6 +191,43 @@ test("rule 134: of two running survivors that know the same commits, the one wit
   );
 
   expect(await clock.settle(commandsIn(backup))).toHaveLength(2);
+});
+
+test("a backup of a survivor ends before an unreadable entry, and names the entries that it lacks", async () => {
+  const { clock, network } = cluster;
+  await write("a");
+  const leader = await cluster.leader();
+  for (const id of cluster.ids) if (id !== leader.id) cluster.crash(id);
+  // The first entry is longer than a chunk.
+  for (const text of ["b".repeat(200_000), "c", "d", "e"])
+    leader.propose(Buffer.from(text)).catch(() => undefined);
+  await clock.advance(5000);
+  const { lastIndex } = leader.status();
+  unreadable.set(leader.id, lastIndex - 1);
+  const client = MemberClient.connect(`${leader.id}:1`, {
+    link: network.clientLink("client"),
+    clock,
+    timeoutMs: 1000,
+  });
+
+  const backup = await clock.settle(rescueRunning(new Map([[leader.id, client]])));
+
+  expect(await clock.settle(commandsIn(backup))).toHaveLength(3);
+  expect(backup.source.refused.join()).toContain(`entries ${lastIndex - 1} to ${lastIndex}`);
+});
+
+test("a backup fails if its log changes while it is read, and the next one can begin", async () => {
+  const leader = await cluster.leader();
+  await write("a");
+  for (const id of cluster.ids) if (id !== leader.id) cluster.crash(id);
+  leader.propose(Buffer.from("b")).catch(() => undefined);
+  await cluster.clock.advance(5000);
+  const backup = await cluster.clock.settle(leader.capture(true));
+
+  unreadable.set(leader.id, backup.index);
+
+  await expect(commandsIn(backup)).rejects.toMatchObject({ code: "RAFT_ABORTED" });
+  expect(await commandsIn(await cluster.clock.settle(leader.capture(true)))).toHaveLength(1);
 });
 
 test("a member releases the state if the client requests nothing for a minute", async () => {
