@@ -516,12 +516,13 @@ const DURABLE_TESTS: Tests<Subject> = {
     await machine.flush(subject.indexAt(subject.history.commands.length), [
       ["a", Uint8Array.of(1)],
     ]);
+    await subject.open(STORE_ID.toUpperCase());
+    const { index } = await subject.open();
+    assert.notEqual(index, 0, "the state of another storage must be kept until the next flush");
     const other = await subject.open(STORE_ID.toUpperCase());
     assert.equal(other.index, 0);
     assert.deepStrictEqual(await other.machine.notes(), {}, "notes of another storage");
     await subject.assertStateAt(other.machine, 0, "state of another storage");
-    const { index } = await subject.open();
-    assert.notEqual(index, 0, "the state of another storage must be kept until the next flush");
   },
 };
 

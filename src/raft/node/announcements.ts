@@ -30,7 +30,7 @@ export class Announcements {
   readonly #state: Readonly<RaftState>;
   readonly #read: AnnouncingMember["read"];
   #sent = { term: 0, text: "", firstAt: 0, nextAt: 0 };
-  /** What each member has announced in this leadership, and when it was last asked to take over. */
+  /** The announcement of each member in this leadership, and when it was last asked to take over. */
   readonly #texts = new WeakMap<Progress, string>();
   readonly #askedAt = new WeakMap<Progress, number>();
   #listedAt = 0;
@@ -43,7 +43,13 @@ export class Announcements {
 
   /** See `Announcer.waitingFor`. */
   get waitingFor(): string | undefined {
-    return this.#context.stateMachine.announcer?.waitingFor;
+    const { announcer } = this.#context.stateMachine;
+    if (announcer?.isReady !== false || this.#state.leader === undefined)
+      return announcer?.waitingFor;
+    return (
+      announcer.waitingFor ??
+      "it has not caught up with a leader, or still checks its release and builds its indexes"
+    );
   }
 
   /** Sends the announcement if it or the leader has changed. Repeats it with growing pauses, because messages can be lost. */

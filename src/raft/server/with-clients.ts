@@ -130,7 +130,7 @@ interface Hooks<Result, Query> extends Pick<
   readonly canWait?: ((command: Uint8Array) => boolean) | undefined;
 }
 
-type OwnServer<Query> = Pick<
+export type OwnServer<Query> = Pick<
   ClientServerOptions<Query>,
   "parseQuery" | "overheadOf" | "rewriters" | "rights" | "errorIn" | "note"
 >;

@@ -7,7 +7,11 @@ import { systemClock } from "../../raft/interfaces/clock.ts";
 import type { LeaderTask } from "../../raft/interfaces/state-machine.ts";
 import type { Tables } from "../../raft/interfaces/tables.ts";
 import { serverRules, withHooks } from "../../raft/server/with-clients.ts";
-import type { MachineWithClients, ServerOptions } from "../../raft/server/with-clients.ts";
+import type {
+  MachineWithClients,
+  OwnServer,
+  ServerOptions,
+} from "../../raft/server/with-clients.ts";
 import { memoryTables } from "../../raft/tables/memory.ts";
 import {
   anyFunction,
@@ -32,6 +36,7 @@ import { Broadcasts, notLeading } from "./broadcasts.ts";
 import { storeRights } from "./command-roles.ts";
 import { CommandRunner } from "./machines/command-runner.ts";
 import { IndexSteps } from "./releases/index-steps.ts";
+import type { Runner } from "./machines/context.ts";
 import { QueryRunner } from "./machines/query-runner.ts";
 import { runWithTimeLimit, TimeLimit } from "./machines/time-limit.ts";
 import type { RunCommands } from "./machines/time-limit.ts";
@@ -130,32 +135,7 @@ export function storeOfBuild(
       isProvisional: (result) => result === AGAIN,
       resultAt,
       applyEach: (next, maxBytes) => machine.applyEach(next, maxBytes),
-      serverOf(host) {
-        machine.redirect = () => (host.isLeader ? undefined : notLeading(host));
-        host.on("role", () => host.isLeader || rollout.onStepDown());
-        const runner = { host, ...code };
-        const queries = new QueryRunner(runner);
-        const broadcasts = new Broadcasts(host, clock, bounds);
-        const rewriters = [broadcasts, new CommandRunner(runner)];
-        return {
-          rights: storeRights,
-          note() {
-            const all = [describeFormat(machine.format, formatVersion), rollout.describe()];
-            const notes = [...all, machine.pauseNote, host.isLeader && indexes.describe()];
-            return notes.filter(Boolean).join("; ") || undefined;
-          },
-          errorIn,
-          rewriters: [indexes.rewriter(host, rewriters), ...rewriters],
-          overheadOf: overheadOfQuery,
-          parseQuery(value, reader, patience): StoreQuery {
-            const query = unpackQuery(value);
-            const needsLeader = query.type === "worker" || query.type === "broadcasts";
-            if (needsLeader && !host.isLeader) throw notLeading(host);
-            if (query.type === "broadcasts") return broadcasts.queryFor(query);
-            return query.type === "call" ? queries.queryFor(query, reader, patience) : query;
-          },
-        };
-      },
+      serverOf: (host) => serverOf({ host, ...code }, machine, indexes),
     },
   );
   return spreadGroup<StoreParts>("kvStore", {
@@ -170,6 +150,38 @@ export function storeOfBuild(
       return command && encodeCommand(command);
     },
   });
+}
+
+/** Returns the parts that serve clients. They are created for the first client. */
+function serverOf(
+  runner: Runner,
+  machine: StoreMachine,
+  indexes: IndexSteps,
+): OwnServer<StoreQuery> {
+  const { host, rollout, clock, bounds } = runner;
+  machine.redirect = () => (host.isLeader ? undefined : notLeading(host));
+  host.on("role", () => host.isLeader || rollout.onStepDown());
+  const queries = new QueryRunner(runner);
+  const broadcasts = new Broadcasts(host, clock, bounds);
+  const rewriters = [broadcasts, new CommandRunner(runner)];
+  return {
+    rights: storeRights,
+    note() {
+      const all = [describeFormat(machine.format, machine.formatVersion), rollout.describe()];
+      const notes = [...all, machine.pauseNote, host.isLeader && indexes.describe()];
+      return notes.filter(Boolean).join("; ") || undefined;
+    },
+    errorIn,
+    rewriters: [indexes.rewriter(host, rewriters), ...rewriters],
+    overheadOf: overheadOfQuery,
+    parseQuery(value, reader, patience): StoreQuery {
+      const query = unpackQuery(value);
+      const needsLeader = query.type === "worker" || query.type === "broadcasts";
+      if (needsLeader && !host.isLeader) throw notLeading(host);
+      if (query.type === "broadcasts") return broadcasts.queryFor(query);
+      return query.type === "call" ? queries.queryFor(query, reader, patience) : query;
+    },
+  };
 }
 
 function overheadOfQuery(query: StoreQuery): number | undefined {

@@ -38,13 +38,14 @@ export type Release = Accepted<typeof releaseRule>;
 
 export type { BegunMigration };
 
-/** What the replicated state knows about releases. */
+/** The part of the replicated state that describes releases. */
 export interface ReleaseRecord {
   readonly inForce?: Release | undefined;
   /** Oldest first. */
   readonly begun: readonly BegunMigration[];
-  /** The last release whose instances fell silent while it was in force, and the cluster time of its end. */
-  readonly lost?: { readonly id: string; readonly time: number } | undefined;
+  /** The last release whose instances fell silent while it was in force, and the cluster time of that end and of the one before. */
+  readonly lost?:
+    { readonly id: string; readonly time: number; readonly before?: number } | undefined;
 }
 
 /**

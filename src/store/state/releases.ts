@@ -61,7 +61,10 @@ export class Releases {
     this.record = {
       inForce: release,
       begun: [...begun, ...added.map((each) => ({ ...each, index }))],
-      lost: isLost === true && after !== undefined ? { id: after, time } : lost,
+      lost:
+        isLost === true && after !== undefined
+          ? { id: after, time, ...(lost?.id === after && { before: lost.time }) }
+          : lost,
     };
     this.#table.set(KEY, this.record);
     for (const { prefix, name } of added)

@@ -36,14 +36,14 @@ const NOT_SHRUNK = {
 /** The other constants that `LIMIT` finds. They need no shrinking. */
 const OTHERS = {
   "only refuses a single input or answer that is too large, whatever the faults are": `
-    address:HOST_LENGTH channels:MESSAGE_LENGTH commands:ORIGIN deployment:LABEL_LENGTH encoded-result:RESULT_BYTES,DEPTH
+    address:HOST_LENGTH channels:MESSAGE_LENGTH commands:ORIGIN own-release:RELEASE_LENGTH encoded-result:RESULT_BYTES,DEPTH
     founding:LISTED_MEMBERS,HEARD,NAME_LENGTH,ID_LENGTH,ADDRESS_LENGTH job-operations:DATA_BYTES,COPIES jobs:CONCURRENCY,REPORT_LENGTH
-    indexes:INDEXES,FIELDS,FIELD_LENGTH index-steps:LABEL_BYTES journals:SIGNAL_NAMES survivable:SEARCHED
+    indexes:INDEXES,FIELDS,FIELD_LENGTH journals:SIGNAL_NAMES survivable:SEARCHED
     log-entries:ID_LENGTH,ADDRESS_LENGTH machine-calls:ARGUMENTS messages:TEXT_LENGTH,LISTED_MEMBERS
     msgpack-reader:DEPTH,VALUES plain-data:DEPTH recorded-effects:BYTES requests:QUERY_BYTES schedules:TIME
     responses:CLIENT_FRAME_BYTES,COMMAND_BYTES transactions:TRANSACTION_ITEMS,TOUCHED_LENGTH,ANSWER_BYTES values:KEY_LENGTH,VALUE_LENGTH`,
   "only shortens a report or a log": `
-    attempt:CAUSES authorization:DETAILS checksum:TABLES,LABEL_LENGTH,DIFFERENCES error-fields:ERROR_LENGTH events:PAST
+    attempt:CAUSES authorization:DETAILS check:FINDINGS checksum:TABLES,LABEL_LENGTH,DIFFERENCES error-fields:ERROR_LENGTH events:PAST
     jobs:REASON_LENGTH,STACK_LENGTH,FAILURES journals:ERROR_TEXT json-state:QUOTED logging:REPETITIONS,LINES,SUBJECTS
     rules:PROBLEM_LENGTH schemas:ISSUES,NAMED_ISSUES,TEXT_LENGTH verification:PARTS warnings:QUEUES,CONCERNS,LOSSES`,
   "is small already": `

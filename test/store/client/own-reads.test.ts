@@ -491,7 +491,7 @@ test("store rule 155: a query runs in the caller's thread only while its version
     await cluster.boot(other);
     await warmUp(() => db.use(old).total());
   }
-  await clock.settle(db.waitForRelease());
+  await clock.advance(1000);
   await warmUp(() => db.use(next).total());
 
   expect(await observe(() => db.use(next).total())).toMatchObject({ asks: false, ms: 0 });

@@ -348,7 +348,7 @@ test("a machine runs commands and queries, a query writes nothing, and an error 
   });
   expect(await front.post("machines/call", { machine: "none", name: "x" })).toMatchObject({
     status: 422,
-    body: { message: expect.stringContaining("does not know the machine") as string },
+    body: { message: expect.stringContaining("no instance has the command none.x") as string },
   });
 });
 

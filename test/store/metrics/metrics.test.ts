@@ -103,7 +103,14 @@ test("the metrics of members show elections, proposals, writes and snapshots", a
     "quorate_jobs_undone_total",
     "quorate_workers",
   ];
-  const ofLeader = ["quorate_backup_timestamp_seconds", "quorate_tolerated_failures"];
+  const ofLeader = [
+    "quorate_backup_timestamp_seconds",
+    "quorate_tolerated_failures",
+    "quorate_release_instances",
+    "quorate_migration_rows",
+    "quorate_migration_failed_rows",
+    "quorate_index_conflicts",
+  ];
   const ofTwoPhase = ["quorate_two_phase_unfinished", "quorate_two_phase_oldest_timestamp_seconds"];
   expect(new Set(documented)).toEqual(new Set([...names, ...ofQueues, ...ofTwoPhase, ...ofLeader]));
 });

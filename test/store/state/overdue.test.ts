@@ -3,7 +3,10 @@ import { Wait } from "../../../src/raft/interfaces/waiting.ts";
 import { rejection } from "../../../src/raft/errors.ts";
 import type { StateTable } from "../../../src/raft/interfaces/tables.ts";
 import { memoryTables } from "../../../src/raft/tables/memory.ts";
-import { IndexSteps } from "../../../src/store/member/machines/index-steps.ts";
+import { IndexSteps } from "../../../src/store/member/releases/index-steps.ts";
+import { OwnRelease } from "../../../src/store/member/releases/own-release.ts";
+import { Rollout } from "../../../src/store/member/releases/rollout.ts";
+import { systemClock } from "../../../src/raft/interfaces/clock.ts";
 import type { StoreQuery } from "../../../src/store/member/state-machine.ts";
 import { STORE_BOUNDS } from "../../../src/store/protocol/bounds.ts";
 import type { StoreCommand } from "../../../src/store/protocol/commands.ts";
@@ -289,10 +292,10 @@ test("store rule 314: ticks, the steps of an index and other commands of the lea
     await store.apply({ type: "put", key: `m/a/${id}`, value: 1 });
   await store.apply({
     type: "declare-indexes",
-    own: [],
-    others: [{ ...countOf("a"), version: 0 }],
+    indexes: [{ ...countOf("a"), isEnforced: false, awaitsMigration: false }],
   });
-  const indexes = new IndexSteps([], store.machine);
+  const rollout = new Rollout(new OwnRelease([], systemClock), store.machine);
+  const indexes = new IndexSteps(rollout, store.machine, Infinity);
   const types: string[] = [];
 
   for (let round = 0; round < 60; round += 1) {

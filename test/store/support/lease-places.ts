@@ -22,7 +22,7 @@ export function allPlaces(): readonly Place[] {
 /** Returns a command for each place at which a lease can be named. It has `lease` there, and `own` wherever else it needs one. */
 export function commandsWithLease(lease: number, own: number): ReadonlyMap<string, StoreCommand> {
   const places = allPlaces().filter(({ path }) =>
-    path.slice(1).some((name) => /lease/i.test(name)),
+    path.slice(1).some((name) => /(?<!re)lease/i.test(name)),
   );
   return new Map(
     places.map(({ path, fill }) => {

@@ -7,6 +7,7 @@
 
 import { format } from "../../../raft/util/check-options.ts";
 import { describeIndex, isSameIndex } from "../../protocol/indexes.ts";
+import { hasRowsOf } from "../../protocol/releases.ts";
 import type { Release, ReleaseRecord } from "../../protocol/releases.ts";
 import { indexIn } from "../../state/indexes.ts";
 import type { Index } from "../../state/indexes.ts";
@@ -35,6 +36,12 @@ export function findingsFor(
   if (isAccepted || inForce === undefined) return [];
   // An instance that has not told this leader may be ready.
   const others = instances.filter((each) => !each.isSilent && (each.isReady || !each.release));
+  // No command can run until an instance of the release in force is ready.
+  if (
+    release.id === inForce.id &&
+    others.every((each) => each.release && each.release.id !== inForce.id)
+  )
+    return [];
   const served = [inForce, ...others.flatMap((each) => each.release ?? [])];
   if (!served.some(({ id }) => id === release.id)) {
     const changes = report?.findings.filter(({ kind }) => kind === "change").map(describeFinding);
@@ -45,10 +52,12 @@ export function findingsFor(
     .filter((index) => !served.some((each) => each.indexes.some((one) => isSameIndex(one, index))))
     .map((index) => indexIn(indexes, index));
   if (report?.isDone !== true || added.some((index) => index?.state !== "ready")) return undefined;
-  // The leader also looks at the row, because it may have been written after the checks of the others.
-  const isOld = ({ text, key = "" }: Finding): boolean =>
-    others.some((other) => other.report?.findings.some((each) => each.text === text)) ||
-    situation.inspect(key)?.problem !== undefined;
+  // The leader also looks at the rows, because they may have been written after the checks of the others.
+  const isOld = ({ text, key = "", lastKey = key, rows }: Finding): boolean =>
+    [key, lastKey].every((each) => situation.inspect(each)?.problem !== undefined) ||
+    others.some((other) =>
+      other.report?.findings.some((each) => each.text === text && 2 * each.rows > rows),
+    );
   const isChanged = ({ key, path, hash }: Report["defaults"][number]): boolean =>
     (situation.inspect(key)?.defaults.get(path) ?? hash) !== hash &&
     !report.findings.some((each) => each.kind === "row" && each.key === key) &&
@@ -56,7 +65,9 @@ export function findingsFor(
       other.report?.defaults.some((each) => each.path === path && each.hash === hash),
     );
   return [
-    ...added.flatMap((index) => (index?.awaitsMigration === false && describeIndex(index)) || []),
+    ...added.flatMap(
+      (index) => (index && hasRowsOf(release, index, situation) && describeIndex(index)) || [],
+    ),
     ...report.findings.filter((each) => each.kind === "row" && !isOld(each)).map(describeFinding),
     ...report.defaults
       .filter(isChanged)

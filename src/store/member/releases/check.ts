@@ -31,8 +31,9 @@ const findingRule = fields({
   /** A `"change"` would harm the data. A `"row"` cannot be read, which may be an old problem. A `"hint"` holds no instance. */
   kind: oneOf("change", "row", "hint"),
   text: anyText,
-  /** The first affected row, with the prefix of its table, and the number of such rows. */
+  /** The first and the last affected row, with the prefix of their table, and the number of such rows. */
   key: optional(anyText),
+  lastKey: optional(anyText),
   rows: natural,
 });
 
@@ -211,7 +212,13 @@ export class Check {
       [...this.#findings.values()].filter((each) => each.kind === kind).length === MAX_FINDINGS
     )
       return;
-    this.#findings.set(text, { kind, text, key: known?.key ?? key, rows: (known?.rows ?? 0) + 1 });
+    this.#findings.set(text, {
+      kind,
+      text,
+      key: known?.key ?? key,
+      lastKey: key,
+      rows: (known?.rows ?? 0) + 1,
+    });
   }
 
   #report(isDone: boolean): Report {

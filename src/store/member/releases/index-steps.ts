@@ -19,6 +19,9 @@ import { indexIn } from "../../state/indexes.ts";
 import type { StoreMachine } from "../state-machine.ts";
 import type { Rollout } from "./rollout.ts";
 
+/** Time in milliseconds for which the constraints of a silent instance hold. After a pause, it writes at once. */
+const PAUSE_MS = 10_000;
+
 type State = Pick<StoreMachine, "releases" | "indexes">;
 
 export class IndexSteps {
@@ -49,7 +52,7 @@ export class IndexSteps {
 
   #declarationDue({ time, logger }: LedCluster): StoreCommand | undefined {
     const { instances = [], record } = this.#rollout;
-    const wanted = this.#wanted();
+    const wanted = this.#wanted(time);
     // Just after an election, the leader does not know all instances.
     const isSure = instances.every(({ release, isSilent }) => release !== undefined || isSilent);
     const present = this.#state.indexes.all.filter(({ state }) => state !== "dropping");
@@ -74,18 +77,19 @@ export class IndexSteps {
   }
 
   /** Returns the indexes that the cluster should have, by their identity. */
-  #wanted(): Map<string, IndexDeclaration> {
+  #wanted(time: number): Map<string, IndexDeclaration> {
     const { instances = [], record } = this.#rollout;
     const { releases, indexes } = this.#state;
     const wanted = new Map<string, IndexDeclaration>();
-    for (const { release, isReady, mayPass, isSilent } of instances) {
+    for (const { release, isReady, mayPass, heardAt } of instances) {
       if (release === undefined || release.id === record.inForce?.id) continue;
       for (const index of release.indexes) {
         const [former, isCurrent] = [
           wanted.get(identityOf(index)),
           hasRowsOf(release, index, record),
         ];
-        const isEnforced = former?.isEnforced || ((isReady || mayPass) && !isSilent && isCurrent);
+        const isEnforced =
+          former?.isEnforced || ((isReady || mayPass) && time < heardAt + PAUSE_MS && isCurrent);
         const isEarly = !isCurrent && former?.awaitsMigration !== false;
         const awaitsMigration = isEarly || releases.isMigrating(prefixOf(index));
         wanted.set(identityOf(index), { ...index, isEnforced, awaitsMigration });

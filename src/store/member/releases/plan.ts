@@ -13,7 +13,7 @@ import { isDeepStrictEqual } from "node:util";
 import { missingIn, newMigrationsIn } from "../../protocol/releases.ts";
 import type { Release, ReleaseRecord } from "../../protocol/releases.ts";
 
-/** Time in milliseconds for which a release that fell silent cannot return through its new commands. It may be in a crash loop. */
+/** A release that has fallen silent twice within this many milliseconds cannot return through its new commands. Once may be a restart. */
 const DISTRUST_MS = 600_000;
 
 /** A member that has machines, or may have some. */
@@ -55,14 +55,19 @@ export function successorsIn(view: View): readonly Successor[] {
   const holders = instances.filter(({ release }) => !release || release.id === inForce?.id);
   if (inForce === undefined || holders.every(({ isSilent }) => isSilent)) {
     const why = inForce ? `no instance of ${inForce.id} responds` : "it is the first one";
-    // A migration cannot be taken back, so it is never the second choice.
-    const fit = others.filter((each, at) => at === 0 || !migrates(each));
+    // A migration cannot be taken back, so a canary must not begin it while the others restart.
+    const fit = others.filter(
+      (each) => each.id === view.promoted || countOf(each) > brokenBy(each, view).length,
+    );
     return fit.map((release) => ({ release, why, isLost: holders.length > 0 }));
   }
-  // Starting instances have no say yet, unless they speak for the release in force: a restart must not tip the balance.
-  const total = instances.filter((each) => each.isReady || each.isSilent || holders.includes(each));
+  // Starting instances have no say yet, unless they have something to lose: a restart must not tip the balance.
+  const counted = instances.filter(
+    (each) => each.isReady || each.isSilent || holders.includes(each),
+  );
   return others.flatMap((release): Successor | [] => {
-    const why = reasonFor(release, inForce, countOf(release) / total.length, view);
+    const total = new Set([...counted, ...brokenBy(release, view)]).size;
+    const why = reasonFor(release, inForce, countOf(release) / total, view);
     if (why !== undefined) return { release, why };
     if (!view.isStuck || migrates(release)) return [];
     return { release, why: `no instance of ${inForce.id} can lead`, isLost: true };
@@ -89,12 +94,21 @@ function reasonFor(
   view: View,
 ): string | undefined {
   const { called, promoted, lost, time } = view;
-  if (release.id === promoted && share >= 1 / 2) return "an operator has promoted it";
   // The remaining instances may still call a command that this release has removed.
-  if (share >= 2 / 3 && !isExtension(inForce, release))
-    return "two thirds of the instances have it";
+  if (isExtension(inForce, release)) return undefined;
+  if (release.id === promoted && share >= 1 / 2) return "an operator has promoted it";
+  if (share >= 2 / 3) return "two thirds of the instances have it";
   const command = called.find((name) => release.commands.includes(name));
-  const isDistrusted = release.id === lost?.id && time < lost.time + DISTRUST_MS;
+  const isDistrusted = release.id === lost?.id && time < (lost.before ?? -Infinity) + DISTRUST_MS;
   if (command === undefined || isDistrusted || !isExtension(release, inForce)) return undefined;
+  if (brokenBy(release, view).length > 0) return undefined;
   return `its new command ${command.replace("/", ".")} was called. It now runs all commands, until its instances stop`;
+}
+
+/** Returns the responding instances that could not use a table after the new migrations of this release. */
+function brokenBy(release: Release, { instances, begun }: View): readonly Instance[] {
+  const added = newMigrationsIn(release, begun);
+  const lacks = ({ prefix, migrations }: Release["tables"][number]): boolean =>
+    added.some((each) => each.prefix === prefix && !migrations.includes(each.name));
+  return instances.filter((each) => !each.isSilent && each.release?.tables.some(lacks));
 }

@@ -43,6 +43,8 @@ export interface KnownInstance extends Instance {
   readonly findings: readonly string[];
   /** Whether it has passed its check, but has not said ready yet. */
   readonly mayPass: boolean;
+  /** The last cluster time at which it was not silent. */
+  readonly heardAt: number;
 }
 
 export class Rollout {
@@ -112,8 +114,7 @@ export class Rollout {
   onDecision({ action, id }: StoreCommand<"steer-release">): void {
     if (action === "promote") this.#promoted = { id, time: this.#time };
     else {
-      const held =
-        this.instances?.filter((each) => each.release?.id === id && each.findings.length > 0) ?? [];
+      const held = this.instances?.filter((each) => each.release?.id === id && !each.isReady) ?? [];
       this.#accepted = new Set(
         held.map(({ member, announced }) => `${member.id} ${announced?.run}`),
       );
@@ -250,7 +251,20 @@ export class Rollout {
     const announced = text === undefined ? undefined : (former?.announced ?? announcementIn(text));
     const { release, report, isReady = false } = announced ?? {};
     if (announced !== undefined && release === undefined) return [];
-    return { member, announced, release, report, isReady, isSilent, findings: [], mayPass: false };
+    const heardAt = isSilent
+      ? (this.instances?.find((each) => each.member.id === member.id)?.heardAt ?? 0)
+      : this.#time;
+    return {
+      member,
+      heardAt,
+      announced,
+      release,
+      report,
+      isReady,
+      isSilent,
+      findings: [],
+      mayPass: false,
+    };
   }
 
   /** Tells a starting instance whether it may say ready, as soon as that is decided. */

@@ -86,7 +86,11 @@ async function steer(
   given: string | undefined,
 ): Promise<Answer> {
   const isOpen = ({ isInForce, instances }: ReleaseInfo): boolean =>
-    action === "promote" ? !isInForce : instances.some(({ state }) => state === "held");
+    action === "promote"
+      ? !isInForce
+      : instances.some(
+          ({ state }) => state === "held" || (given !== undefined && state === "starting"),
+        );
   const all = await client.listReleases();
   const [id, ...others] = all
     .filter((each) => (given === undefined ? isOpen(each) : each.id === given))
@@ -105,7 +109,7 @@ async function steer(
   }
   const need =
     action === "promote"
-      ? "half of the instances must be ready with it"
+      ? "half of the instances must be ready with it, and it must not only remove commands"
       : "it must have all migrations that have begun";
   return { json: { id }, problem: `could not ${action} the release ${id}: ${need}` };
 }

@@ -127,6 +127,15 @@ describe("store rules 381 and 382: a bad edit halts its rollout", () => {
     expect(await db.listReleases()).toMatchObject([{ machines: [{ version: "2" }] }]);
   });
 
+  test("one old bad row does not excuse a schema that refuses all rows in the same field", async () => {
+    const loose = shopOf(table(User.extend({ age: z.number().optional() })));
+    const db = await open(loose);
+    await db.put("shop/users/a", { email: "a", city: "Oslo", age: "x" });
+    await db.deploy([loose]);
+
+    await expect(db.deploy([aged])).rejects.toThrow("does not fit its schema at age");
+  });
+
   test("a cluster of one starts with a warning", async () => {
     const { cluster, db, done, deploy } = await start([shop], { size: 1 });
     await done(db.put("shop/users/ann", { email: "ann", city: "Oslo" }));

@@ -75,7 +75,7 @@ describe("store rule 153: a release comes into force when two thirds of the inst
     expect(await done(db.use(V1).total())).toEqual({ total: 1, code: "old" });
   });
 
-  test("in blue-green, a silent instance counts against the new side, which needs a promotion", async () => {
+  test("a silent instance counts against the new side of blue-green, which needs a promotion", async () => {
     const { cluster, clock, db, done, deploy, inForce } = await start([V1], { size: 4 });
     for (const id of ["n3", "n4"]) await deploy(id, [V2]);
     await cluster.shutDown("n2");
@@ -225,14 +225,16 @@ describe("store rule 156: adding or removing a command fails no call", () => {
     expect(await inForce()).toBe(1);
   });
 
-  test("a canary that has fallen silent is replaced within four seconds, and cannot take over again", async () => {
+  test("a canary that has fallen silent is replaced within four seconds, and takes over only once more", async () => {
     const { cluster, db, done, failure, deploy } = await start([plain]);
     await deploy("n3", [freezing]);
-    await done(db.use(freezing).freeze());
 
-    await cluster.shutDown("n3");
-    expect(await done(db.use(plain, { timeoutMs: 4000 }).withdraw())).toBe("paid");
-    await deploy("n3", [freezing]);
+    for (let crashes = 0; crashes < 2; crashes += 1) {
+      await done(db.use(freezing).freeze());
+      await cluster.shutDown("n3");
+      expect(await done(db.use(plain, { timeoutMs: 4000 }).withdraw())).toBe("paid");
+      await deploy("n3", [freezing]);
+    }
 
     expect(await failure(db.use(freezing, { timeoutMs: 2000 }).freeze())).toMatchObject({
       code: "RAFT_OTHER_RELEASE",

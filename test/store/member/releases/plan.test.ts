@@ -1,0 +1,43 @@
+/** Store rules 153 and 157: a canary begins no migration, whatever the other instances do. */
+
+import { expect, test } from "vitest";
+import { defineMachine, table } from "../../../../src/index.ts";
+import { successorsIn } from "../../../../src/store/member/releases/plan.ts";
+import { releaseOf } from "../../../../src/store/protocol/releases.ts";
+import type { Release } from "../../../../src/store/protocol/releases.ts";
+
+const webOf = (version: number, rows = table<number>()) =>
+  releaseOf([defineMachine("web", { version, tables: { rows }, commands: { buy: () => 1 } })]);
+const [old, fix, workers] = [webOf(1), webOf(2), releaseOf([defineMachine("workers", {})])];
+const canary = webOf(
+  3,
+  table<number>().migrate("cents", (row: number) => 100 * row),
+);
+
+function successorsOf(inForce: Release, ready: readonly Release[], starting: readonly Release[]) {
+  const instances = [...ready, ...starting].map((release, at) => ({
+    release,
+    isReady: at < ready.length,
+    isSilent: false,
+  }));
+  const view = {
+    inForce,
+    begun: [],
+    time: 0,
+    instances,
+    called: ["web/buy"],
+    promoted: undefined,
+    isStuck: false,
+  };
+  return successorsIn(view).map(({ release }) => release);
+}
+
+test("instances that restart with a fix count against a migration", () => {
+  expect(successorsOf(old, [canary], [fix, fix])).toEqual([]);
+  expect(successorsOf(old, [old, canary, canary], [fix, fix])).toEqual([]);
+  expect(successorsOf(old, [canary], [canary, canary])).toEqual([canary]);
+});
+
+test("a call does not choose a release whose migration would break another instance", () => {
+  expect(successorsOf(workers, [workers, workers, canary, old], [])).toEqual([old]);
+});
