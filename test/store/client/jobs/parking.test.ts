@@ -67,13 +67,21 @@ const thenWait = (first: (flow: Flow) => unknown) => async (flow: Flow) => {
   await first(flow);
   return flow.receive("go");
 };
-const expectJob = async (fields: object): Promise<void> =>
-  expect(await queue.get("a")).toMatchObject(fields);
-const expectParked = (text: string) =>
-  expectJob({ state: "parked", attempts: 0, failures: [], error: expect.stringContaining(text) });
+const expectParked = async (text: string) =>
+  expect(await queue.get("a")).toMatchObject({
+    state: "parked",
+    attempts: 0,
+    failures: [],
+    error: expect.stringContaining(text),
+  });
 
 const charge = (flow: Flow) => step(flow, "charge");
 const child = (name: string) => (flow: Flow) => flow.child(name, "cards", null);
+const flaky = (): unknown => log.push("try") > 1 || JSON.parse("");
+const loop = (body: (flow: Flow) => unknown) => async (flow: Flow) => {
+  for (let round = 0; round < 3; round += 1) await thenWait(body)(flow);
+};
+const ship = () => (log.push("ship"), db.use(nextShop, { timeoutMs: 500 }).book());
 
 describe("store rule 370: a workflow that does not match its journal is parked", () => {
   test.each<[string, (flow: Flow) => unknown, (flow: Flow) => unknown, string]>([
@@ -95,7 +103,7 @@ describe("store rule 370: a workflow that does not match its journal is parked",
 
     await expectParked(`flow.ran("charge", { insteadOf: "${name}" })`);
     await deploy(thenWait(old));
-    await expectJob({ state: "done", result: 1, error: undefined });
+    expect(await queue.get("a")).toMatchObject({ state: "done", result: 1, error: undefined });
     expect(log).toEqual(["charge"]);
   });
 
@@ -105,12 +113,11 @@ describe("store rule 370: a workflow that does not match its journal is parked",
 
     await go();
 
-    await expectJob({ state: "delayed", attempts: 1 });
+    expect(await queue.get("a")).toMatchObject({ state: "delayed", attempts: 1 });
     expect(log).toEqual(["charge"]);
   });
 
   test("unchanged code is not parked after redrive, although it has waited after an error", async () => {
-    const flaky = (): unknown => log.push("try") > 1 || JSON.parse("");
     await deploy((flow) =>
       flow.step("flaky", flaky, { maxAttempts: 1 }).catch(async (error: unknown) => {
         await flow.sleep("grace", 1);
@@ -165,15 +172,11 @@ test("store rule 371: each of ten workers tries a parked workflow once, and sign
 
   await addWorker(workflow((_, flow) => thenWait(charge)(flow as Flow)));
 
-  await expectJob({ state: "done" });
+  expect(await queue.get("a")).toMatchObject({ state: "done" });
   expect(tries.toSorted((left, right) => left - right)).toEqual([0, 1, 2, 3, 4, 5, 6, 7, 8]);
 });
 
 describe("store rule 372: flow.ran keeps the old path", () => {
-  const loop = (body: (flow: Flow) => unknown) => async (flow: Flow) => {
-    for (let round = 0; round < 3; round += 1) await thenWait(body)(flow);
-  };
-
   test("an inserted step runs only in later rounds of a loop, which repairs a parked workflow", async () => {
     await deploy(loop((flow) => step(flow, "ship")));
     await deploy(loop((flow) => step(flow, "fraud").then(() => step(flow, "ship"))));
@@ -190,7 +193,7 @@ describe("store rule 372: flow.ran keeps the old path", () => {
     await go();
     await go();
 
-    await expectJob({ state: "done" });
+    expect(await queue.get("a")).toMatchObject({ state: "done" });
     expect(log).toEqual(["ship", "fraud", "ship", "fraud", "ship"]);
   });
 
@@ -204,20 +207,20 @@ describe("store rule 372: flow.ran keeps the old path", () => {
     await deploy(loop((flow) => (flow.ran("charge", { insteadOf }) ? charge(flow) : next(flow))));
     for (let round = 0; round < 3; round += 1) await go();
 
-    await expectJob({ state: "done" });
+    expect(await queue.get("a")).toMatchObject({ state: "done" });
     expect(log).toEqual(expected);
   });
 
   test("the two names must differ", async () => {
     await deploy((flow) => flow.ran("x", { insteadOf: "x" }));
 
-    await expectJob({ error: expect.stringContaining("two different names") });
+    expect(await queue.get("a")).toMatchObject({
+      error: expect.stringContaining("two different names"),
+    });
   });
 });
 
 describe("store rule 373: a job or a step that needs another release is parked", () => {
-  const ship = () => (log.push("ship"), db.use(nextShop, { timeoutMs: 500 }).book());
-
   test("a canary's step that calls a new command is not repeated or refunded until its release is in force", async () => {
     await db.deploy([nextShop], { members: 1 });
     await deploy((flow) => pay(flow).then(() => flow.step("ship", ship)));
@@ -276,7 +279,7 @@ describe("store rule 373: a job or a step that needs another release is parked",
     await db.deploy([migrated]);
 
     await queue.result("a");
-    await expectJob({ state: "done", attempts: 1 });
+    expect(await queue.get("a")).toMatchObject({ state: "done", attempts: 1 });
   });
 
   test("a job with a single attempt fails instead", async () => {
@@ -284,7 +287,7 @@ describe("store rule 373: a job or a step that needs another release is parked",
 
     await addWorker((_, tx) => tx.use(shop).misfit());
 
-    await expectJob({ state: "dead" });
+    expect(await queue.get("a")).toMatchObject({ state: "dead" });
   });
 
   test.each(["expiry", "leader"] as const)(
@@ -292,7 +295,7 @@ describe("store rule 373: a job or a step that needs another release is parked",
     async (reason) => {
       await addWorker(() => Promise.reject(notYetError(notYet(reason, "later"))));
 
-      await expectJob({ state: "delayed", attempts: 1 });
+      expect(await queue.get("a")).toMatchObject({ state: "delayed", attempts: 1 });
     },
   );
 });
