@@ -137,24 +137,36 @@ export function lastPassed(
   return begun?.findLast(({ index }) => index < modifiedIndex)?.name;
 }
 
-/** Runs the migrations that follow `last`. Throws `RAFT_OTHER_RELEASE`. */
-export function upToDate(
+/** Returns how many migrations an old row has passed, or `undefined` if it is up to date. Throws `RAFT_OTHER_RELEASE` if `last` is unknown. */
+export function passedIfOld(
   { prefix, migrations }: RowType,
+  key: string,
+  last: string | undefined,
+): number | undefined {
+  if (migrations === undefined || (last ?? "") === (migrations.at(-1)?.name ?? ""))
+    return undefined;
+  const passed = migrations.findIndex(({ name }) => name === last) + 1;
+  if (!last || passed > 0) return passed;
+  const text = `the row ${format(prefix + key)} has passed the migration ${format(last)}`;
+  throw rejection("RAFT_OTHER_RELEASE", `${text}, which this code lacks: deploy code that has it`);
+}
+
+/** Runs the migrations that follow `last`. A misfit counts as their failure, because writing it back would destroy the original. */
+function upToDate(
+  type: RowType,
   key: string,
   stored: StoredValue,
   last: string | undefined,
 ): StoredValue {
-  if (migrations === undefined || (last ?? "") === (migrations.at(-1)?.name ?? "")) return stored;
-  const passed = migrations.findIndex(({ name }) => name === last) + 1;
-  const refusal = (text: string) =>
-    rejection("RAFT_OTHER_RELEASE", `the row ${format(prefix + key)} ${text}`);
-  if (last && passed === 0)
-    throw refusal(
-      `has passed the migration ${format(last)}, which this code lacks: deploy code that has it`,
-    );
-  const { migrated = stored, problem } = migrate(migrations.slice(passed), key, stored);
+  const passed = passedIfOld(type, key, last);
+  if (passed === undefined) return stored;
+  const { migrated = stored, problem } = inspectRow(type, key, stored, passed);
   if (problem === undefined) return migrated;
-  throw refusal(`${problem}: correct the migration, or overwrite or delete the row`);
+  const text = `the row ${format(type.prefix + key)} ${problem}`;
+  throw rejection(
+    "RAFT_OTHER_RELEASE",
+    `${text}: correct the migration, or overwrite or delete the row`,
+  );
 }
 
 /** Describes how code with this table would read a row that has `passed` some of its migrations. Never throws. */

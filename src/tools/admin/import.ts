@@ -30,7 +30,7 @@ import { badLine, dateOfField, EXPORT_FORMAT, hashOf, linesIn, OWN_KEYS } from "
 import type { Line } from "./lines.ts";
 import { tablesIn } from "../../store/protocol/machines.ts";
 import type { Machine } from "../../store/protocol/machines.ts";
-import { lastMigrationOf, upToDate } from "../../store/protocol/rows.ts";
+import { inspectRow, lastMigrationOf, passedIfOld } from "../../store/protocol/rows.ts";
 import type { RowType } from "../../store/protocol/rows.ts";
 
 /** Options for `importFile`. */
@@ -60,6 +60,12 @@ const MAX_BATCH_BYTES = 512 * 1024;
 
 /** Number of shapes that are checked before the import. The members refuse the rows of further ones when they arrive. */
 const SAMPLES = 10_000;
+
+/** Number of lines with failed rows that an error names. */
+const NAMED_LINES = 100;
+
+/** A migration throws for a row, or returns a misfit. */
+class FailedRow extends Error {}
 
 type Sample = readonly [line: number, shape: Item["shape"]];
 
@@ -142,6 +148,7 @@ export async function importFile(
 /** Returns the fields of the header, the number of the last line, and one line for each shape of rows. */
 async function checkFile(path: string, machines: readonly Machine[]) {
   const samples = new Map<string, Sample>();
+  const failed = { count: 0, lines: [] as number[], first: "" };
   let [header, last] = [undefined as Line | undefined, undefined as Line | undefined];
   for await (const line of linesIn(path)) {
     header ??= line;
@@ -158,9 +165,18 @@ async function checkFile(path: string, machines: readonly Machine[]) {
         if (samples.size < SAMPLES) samples.set(String(item.shape), [line.number, item.shape]);
       }
     } catch (error) {
-      throw badLine(line.number, messageOf(error));
+      if (!(error instanceof FailedRow)) throw badLine(line.number, messageOf(error));
+      failed.first ||= error.message;
+      failed.count += 1;
+      if (failed.count <= NAMED_LINES) failed.lines.push(line.number);
     }
     last = line;
+  }
+  if (failed.count > 0) {
+    const rest = failed.count > NAMED_LINES ? ` and ${failed.count - NAMED_LINES} more` : "";
+    const text = `the rows in these lines cannot be migrated: ${failed.lines.join(", ")}${rest}`;
+    const advice = "correct the migration, or correct or remove these lines in a copy of the file";
+    throw rejection("RAFT_INVALID_COMMAND", `${text}. For example, ${failed.first}: ${advice}`);
   }
   if (last?.type === "end")
     return { header: header?.fields ?? {}, lines: last.number, samples: samples.values() };
@@ -246,12 +262,19 @@ function itemOf({ number, type, fields }: Line, machines: readonly Machine[]): I
 /** Returns the row in a line, after the migrations that the `machines` have for it. Throws if it is invalid. */
 function rowIn(fields: Line["fields"], machines: readonly Machine[]) {
   const key = keyFrom(fields["key"]);
-  const [prefix, passed] = [prefixIn(key), (fields["migration"] ?? "") as string];
+  const [prefix, last] = [prefixIn(key), (fields["migration"] ?? "") as string];
   const table: RowType = machines.flatMap(tablesIn).find((each) => each.prefix === prefix) ?? {
     prefix,
   };
-  const value = upToDate(table, key.slice(prefix.length), toStored(fields["value"]), passed);
-  return { key, value: fromStored(value), migration: lastMigrationOf(table) ?? passed };
+  const [name, stored] = [key.slice(prefix.length), toStored(fields["value"])];
+  const passed = passedIfOld(table, name, last);
+  const found = passed === undefined ? undefined : inspectRow(table, name, stored, passed);
+  if (found?.problem !== undefined) throw new FailedRow(`${format(key)} ${found.problem}`);
+  return {
+    key,
+    value: fromStored(found?.migrated ?? stored),
+    migration: lastMigrationOf(table) ?? last,
+  };
 }
 
 function scheduleIn({ fields: { name, ...options } }: Line): [string, ScheduleOptions] {

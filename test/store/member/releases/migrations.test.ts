@@ -6,6 +6,7 @@ import { expect, onTestFinished, test } from "vitest";
 import { z } from "zod";
 import { defineMachine, table } from "../../../../src/index.ts";
 import { inspectRow } from "../../../../src/store/protocol/rows.ts";
+import { EXPORT_FORMAT } from "../../../../src/tools/admin/lines.ts";
 import { toStored } from "../../../../src/store/protocol/values.ts";
 import { testCluster } from "../../../../src/store/testing/index.ts";
 import { exportBackup, importFile } from "../../../../src/tools/admin/index.ts";
@@ -202,4 +203,41 @@ test("store rule 361: an import needs rows with the migrations of their table, o
     await importFile(db, path, { machines: [next] });
     expect(await amounts()).toEqual([100]);
   }
+});
+
+const positive = defineMachine("bank", {
+  tables: {
+    accounts: table(z.object({ user: z.string(), amount: z.number().positive() })).migrate(
+      "m0",
+      toCents,
+    ),
+  },
+});
+
+test("store rule 359: a read rejects the misfit that a migration returns", async () => {
+  const { db, before } = await start();
+  await before.put("bob", { user: "bob", amount: 0 });
+
+  await expect(db.table(positive, "accounts").get("bob")).rejects.toMatchObject(OTHER_RELEASE);
+});
+
+test("store rule 361: an import names the lines whose migration throws or returns a misfit, and works without them", async () => {
+  const [{ db, amounts }, path] = [await start(next), join(await temporaryFolder(), "rows")];
+  const importAmounts = async (...all: number[]) => {
+    const rows = all.map((amount, at) => ({
+      type: "key",
+      key: `bank/accounts/${at}`,
+      value: { user: `u${at}`, amount },
+    }));
+    const lines = [{ type: "header", format: EXPORT_FORMAT }, ...rows, { type: "end" }];
+    await writeFile(path, lines.map((line) => JSON.stringify(line)).join("\n"));
+    return importFile(db, path, { machines: [positive] });
+  };
+
+  await expect(importAmounts(-1, 2, 0)).rejects.toThrow(
+    /migrated: 2, 4\. .*a debt.*remove these lines/,
+  );
+  await expect(importAmounts(...new Uint8Array(103))).rejects.toThrow("101 and 3 more");
+  await importAmounts(2);
+  expect(await amounts()).toEqual([200, 1]);
 });
