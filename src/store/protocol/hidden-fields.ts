@@ -111,6 +111,18 @@ export function bare(data: unknown): unknown {
   return isContainer(data) ? mapped(data, bare) : data;
 }
 
+/** Returns a deep copy with the hidden fields, because a schema can change its input in place. This is faster than decoding a row twice. */
+export function snapshotOf(data: unknown): unknown {
+  if (typeof data !== "object") return data;
+  if (Array.isArray(data)) return data.map(snapshotOf);
+  if (data instanceof Date) return new Date(data);
+  if (data instanceof Uint8Array) return Buffer.isBuffer(data) ? Buffer.from(data) : data.slice();
+  if (!isContainer(data)) return data;
+  const copy: Record<string, unknown> = { ...data };
+  for (const name in copy) if (typeof copy[name] === "object") copy[name] = snapshotOf(copy[name]);
+  return copy;
+}
+
 function mark(copy: object, own: string, fieldsFor: (written: Container) => Fields): object {
   return Object.assign(copy, {
     [HIDDEN]: (prefix: string, written: Container) => (prefix === own ? fieldsFor(written) : []),

@@ -12,7 +12,15 @@ import { isRaftError, messageOf, rejection } from "../../raft/errors.ts";
 import type { Logger } from "../../raft/interfaces/logger.ts";
 import { format } from "../../raft/util/check-options.ts";
 import { attempt } from "./error-fields.ts";
-import { bare, Comparison, isMarked, isSame, markedMisfit, withHidden } from "./hidden-fields.ts";
+import {
+  bare,
+  Comparison,
+  isMarked,
+  isSame,
+  markedMisfit,
+  snapshotOf,
+  withHidden,
+} from "./hidden-fields.ts";
 import type { Parse } from "./schemas.ts";
 import { fromStored, orInvalid, toStored, valueToJson } from "./values.ts";
 import type { PlainValue, StoredValue } from "./values.ts";
@@ -104,10 +112,13 @@ export function lenientReader(type: RowType, logger: Logger | undefined): ReadRo
 /** Returns the value to store for a key of the store: the schema's output, with the hidden fields. Throws `RAFT_INVALID_COMMAND`. */
 export function rowToStore(type: RowType, key: string, data: unknown): StoredValue {
   const { parse, prefix } = type;
-  const output = parse === undefined ? data : outputOf(parse, key, data);
+  if (parse === undefined) return orInvalid(() => toStored(data), `${key}: `);
+  // Data with a cycle has no copy, but the schema may strip the cycle.
+  const input = attempt(() => snapshotOf(data)) ?? data;
+  const output = outputOf(parse, key, data);
   const visible = orInvalid(() => toStored(output), `${key}: `);
-  if (parse === undefined || isSame(data, output)) return visible;
-  const whole = orInvalid(() => toStored(withHidden(prefix, data, output)), `${key}: `);
+  if (isSame(input, output)) return visible;
+  const whole = orInvalid(() => toStored(withHidden(prefix, input, output)), `${key}: `);
   const { problem } = fitOf(type, prefix, fromStored(whole));
   if (problem === undefined) return whole;
   const text = `the row ${format(key)} could not be read again, because it ${problem}`;
@@ -223,12 +234,12 @@ function outputOf(parse: Parse, key: string, data: unknown): unknown {
 function fitOf({ parse, indexes = [] }: RowRules, prefix: string, data: unknown): Fit {
   let output: unknown;
   try {
-    output = parse === undefined ? data : parse("the row", data);
+    output = parse === undefined ? data : parse("the row", snapshotOf(data));
   } catch (error) {
     const path = isRaftError(error) ? error.issues?.[0]?.path : undefined;
     return { problem: `does not fit its schema${placeOf(path)}` };
   }
-  if (output === data || isSame(data, output)) return { marked: output };
+  if (isSame(data, output)) return { marked: output };
   const found = new Comparison(prefix, data, output);
   if (found.changed !== undefined || output === undefined)
     return { problem: `is changed by its schema${placeOf(found.changed)}` };

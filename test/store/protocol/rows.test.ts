@@ -240,3 +240,14 @@ test("store rule 355: two tables cannot have the same stored name", () => {
 
   expect(() => defineMachine("club", { tables })).toThrow("the stored names of the tables");
 });
+
+test("store rules 351 to 353: a schema that changes its input in place is noticed", () => {
+  const item = z.object({ c: z.number() });
+  const multiplies = z.array(z.preprocess((row: { c: number }) => ((row.c *= 100), row), item));
+  const deletes = z.preprocess((row: { x?: number }) => (delete row.x, row), item);
+
+  expect(() => read(multiplies, [{ c: 1 }])).toThrow("is changed by its schema at 0.c");
+  expect(() => write(multiplies, [{ c: 1 }])).toThrow("is changed by its schema at 0.c");
+  expect(inspectRow(typeOf(deletes), "1", toStored({ c: 1, x: 2 }), 0).hasHidden).toBe(true);
+  expect(write(deletes, read(deletes, { c: 1, x: 2 }))).toEqual({ c: 1, x: 2 });
+});
