@@ -71,13 +71,13 @@ export function isSame(input: unknown, output: unknown): boolean {
   return surplus === 0;
 }
 
-/** Marks a row that its schema refuses. Any of its fields may be unknown, so a write keeps all that the caller passes on. */
+/** Marks a row that its schema refuses. Any of its fields may be unknown, so one that is passed on and then stripped keeps its stored value. */
 export function markedMisfit(prefix: string, data: unknown): unknown {
   if (!isContainer(data)) return data;
   const copy = mapped(data, (part) => markedMisfit(prefix, part));
   if (Array.isArray(data)) return copy;
   return mark(copy, prefix, (written) =>
-    Object.entries(data).filter(([name]) => isDeepStrictEqual(bare(written[name]), data[name])),
+    Object.entries(data).filter(([name]) => fieldOf(written, name) !== undefined),
   );
 }
 

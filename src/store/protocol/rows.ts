@@ -22,7 +22,7 @@ import {
   withHidden,
 } from "./hidden-fields.ts";
 import type { Parse } from "./schemas.ts";
-import { fromStored, orInvalid, toStored, valueToJson } from "./values.ts";
+import { fromStored, orInvalid, sameValue, toStored, valueToJson } from "./values.ts";
 import type { PlainValue, StoredValue } from "./values.ts";
 import type { LogIndex } from "../../raft/core/types.ts";
 import { isPromise } from "../../raft/util/promises.ts";
@@ -119,8 +119,13 @@ export function rowToStore(type: RowType, key: string, data: unknown): StoredVal
   const visible = orInvalid(() => toStored(output), `${key}: `);
   if (isSame(input, output)) return visible;
   const whole = orInvalid(() => toStored(withHidden(prefix, input, output)), `${key}: `);
-  const { problem } = fitOf(type, prefix, fromStored(whole));
-  if (problem === undefined) return whole;
+  const { marked, problem } = fitOf(type, prefix, fromStored(whole));
+  if (problem === undefined) {
+    if (sameValue(whole, visible) || attempt(() => sameValue(toStored(marked), visible)))
+      return whole;
+    const text = `the row ${format(key)} would be read with other values, because its schema uses a hidden field`;
+    throw rejection("RAFT_INVALID_COMMAND", `${text}: rename or drop that field in a migration`);
+  }
   const text = `the row ${format(key)} could not be read again, because it ${problem}`;
   const advice = "transform the value before you write it, and not in the schema of the table";
   throw rejection("RAFT_INVALID_COMMAND", `${text}: ${advice}`);

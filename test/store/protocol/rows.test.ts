@@ -205,9 +205,9 @@ test("store rule 352: an item with hidden fields can be trimmed, but not moved b
 });
 
 test("store rule 351: schemas that refuse symbols accept a row with hidden fields", () => {
-  const row = read(z.object({ a: z.number() }), { a: 1, b: 2 });
+  const schema = z.record(z.string(), z.number()).transform(({ a }) => ({ a }));
 
-  expect(write(z.record(z.string(), z.number()), row)).toEqual({ a: 1, b: 2 });
+  expect(write(schema, read(schema, { a: 1, b: 2 }))).toEqual({ a: 1, b: 2 });
 });
 
 test("store rule 351: hidden fields can have any name and type", () => {
@@ -250,4 +250,29 @@ test("store rules 351 to 353: a schema that changes its input in place is notice
   expect(() => write(multiplies, [{ c: 1 }])).toThrow("is changed by its schema at 0.c");
   expect(inspectRow(typeOf(deletes), "1", toStored({ c: 1, x: 2 }), 0).hasHidden).toBe(true);
   expect(write(deletes, read(deletes, { c: 1, x: 2 }))).toEqual({ c: 1, x: 2 });
+});
+
+test("store rule 352: a hidden field cannot bring back a value that a write removes", () => {
+  const schema = z.preprocess(
+    ({ email, ...rest }: { email?: string }) => ({ mail: email, ...rest }),
+    z.object({ mail: z.string().optional() }),
+  );
+  const { mail: _, ...row } = read(schema, { email: "a" }) as { mail?: string };
+
+  expect(() => write(schema, row)).toThrow("its schema uses a hidden field");
+  expect(write(schema, { ...row, mail: "b" })).toEqual({ email: "a", mail: "b" });
+});
+
+test("store rule 351: a request erases no unknown field of a misfit, but code can remove a field", () => {
+  const schema = z.object({ a: z.number().optional() });
+  const row = readRow(
+    typeOf(schema),
+    "1",
+    toStored({ a: "x", frozen: true }),
+    undefined,
+    () => undefined,
+  ) as object;
+
+  expect(write(schema, { ...row, a: 1, frozen: false })).toEqual({ a: 1, frozen: true });
+  expect(write(schema, { ...row, a: undefined })).toEqual({ frozen: true });
 });
