@@ -71,13 +71,13 @@ export function isSame(input: unknown, output: unknown): boolean {
   return surplus === 0;
 }
 
-/** Marks a row that its schema refuses. Any of its fields may be unknown, so a write keeps all that the caller passes on. */
+/** Marks a row that its schema refuses. Any of its fields may be unknown, so one that is passed on and then stripped keeps its stored value. */
 export function markedMisfit(prefix: string, data: unknown): unknown {
   if (!isContainer(data)) return data;
   const copy = mapped(data, (part) => markedMisfit(prefix, part));
   if (Array.isArray(data)) return copy;
   return mark(copy, prefix, (written) =>
-    Object.entries(data).filter(([name]) => isDeepStrictEqual(bare(written[name]), data[name])),
+    Object.entries(data).filter(([name]) => fieldOf(written, name) !== undefined),
   );
 }
 
@@ -109,6 +109,18 @@ export function isMarked(data: unknown): boolean {
 /** Returns a copy of plain data without its hidden fields. */
 export function bare(data: unknown): unknown {
   return isContainer(data) ? mapped(data, bare) : data;
+}
+
+/** Returns a deep copy with the hidden fields, because a schema can change its input in place. This is faster than decoding a row twice. */
+export function snapshotOf(data: unknown): unknown {
+  if (typeof data !== "object") return data;
+  if (Array.isArray(data)) return data.map(snapshotOf);
+  if (data instanceof Date) return new Date(data);
+  if (data instanceof Uint8Array) return Buffer.isBuffer(data) ? Buffer.from(data) : data.slice();
+  if (!isContainer(data)) return data;
+  const copy: Record<string, unknown> = { ...data };
+  for (const name in copy) if (typeof copy[name] === "object") copy[name] = snapshotOf(copy[name]);
+  return copy;
 }
 
 function mark(copy: object, own: string, fieldsFor: (written: Container) => Fields): object {

@@ -12,9 +12,17 @@ import { isRaftError, messageOf, rejection } from "../../raft/errors.ts";
 import type { Logger } from "../../raft/interfaces/logger.ts";
 import { format } from "../../raft/util/check-options.ts";
 import { attempt } from "./error-fields.ts";
-import { bare, Comparison, isMarked, isSame, markedMisfit, withHidden } from "./hidden-fields.ts";
+import {
+  bare,
+  Comparison,
+  isMarked,
+  isSame,
+  markedMisfit,
+  snapshotOf,
+  withHidden,
+} from "./hidden-fields.ts";
 import type { Parse } from "./schemas.ts";
-import { fromStored, orInvalid, toStored, valueToJson } from "./values.ts";
+import { fromStored, orInvalid, sameValue, toStored, valueToJson } from "./values.ts";
 import type { PlainValue, StoredValue } from "./values.ts";
 import type { LogIndex } from "../../raft/core/types.ts";
 import { isPromise } from "../../raft/util/promises.ts";
@@ -104,12 +112,20 @@ export function lenientReader(type: RowType, logger: Logger | undefined): ReadRo
 /** Returns the value to store for a key of the store: the schema's output, with the hidden fields. Throws `RAFT_INVALID_COMMAND`. */
 export function rowToStore(type: RowType, key: string, data: unknown): StoredValue {
   const { parse, prefix } = type;
-  const output = parse === undefined ? data : outputOf(parse, key, data);
+  if (parse === undefined) return orInvalid(() => toStored(data), `${key}: `);
+  // Data with a cycle has no copy, but the schema may strip the cycle.
+  const input = attempt(() => snapshotOf(data)) ?? data;
+  const output = outputOf(parse, key, data);
   const visible = orInvalid(() => toStored(output), `${key}: `);
-  if (parse === undefined || isSame(data, output)) return visible;
-  const whole = orInvalid(() => toStored(withHidden(prefix, data, output)), `${key}: `);
-  const { problem } = fitOf(type, prefix, fromStored(whole));
-  if (problem === undefined) return whole;
+  if (isSame(input, output)) return visible;
+  const whole = orInvalid(() => toStored(withHidden(prefix, input, output)), `${key}: `);
+  const { marked, problem } = fitOf(type, prefix, fromStored(whole));
+  if (problem === undefined) {
+    if (sameValue(whole, visible) || attempt(() => sameValue(toStored(marked), visible)))
+      return whole;
+    const text = `the row ${format(key)} would be read with other values, because its schema uses a hidden field`;
+    throw rejection("RAFT_INVALID_COMMAND", `${text}: rename or drop that field in a migration`);
+  }
   const text = `the row ${format(key)} could not be read again, because it ${problem}`;
   const advice = "transform the value before you write it, and not in the schema of the table";
   throw rejection("RAFT_INVALID_COMMAND", `${text}: ${advice}`);
@@ -137,24 +153,36 @@ export function lastPassed(
   return begun?.findLast(({ index }) => index < modifiedIndex)?.name;
 }
 
-/** Runs the migrations that follow `last`. Throws `RAFT_OTHER_RELEASE`. */
-export function upToDate(
+/** Returns how many migrations an old row has passed, or `undefined` if it is up to date. Throws `RAFT_OTHER_RELEASE` if `last` is unknown. */
+export function passedIfOld(
   { prefix, migrations }: RowType,
+  key: string,
+  last: string | undefined,
+): number | undefined {
+  if (migrations === undefined || (last ?? "") === (migrations.at(-1)?.name ?? ""))
+    return undefined;
+  const passed = migrations.findIndex(({ name }) => name === last) + 1;
+  if (!last || passed > 0) return passed;
+  const text = `the row ${format(prefix + key)} has passed the migration ${format(last)}`;
+  throw rejection("RAFT_OTHER_RELEASE", `${text}, which this code lacks: deploy code that has it`);
+}
+
+/** Runs the migrations that follow `last`. A misfit counts as their failure, because writing it back would destroy the original. */
+function upToDate(
+  type: RowType,
   key: string,
   stored: StoredValue,
   last: string | undefined,
 ): StoredValue {
-  if (migrations === undefined || (last ?? "") === (migrations.at(-1)?.name ?? "")) return stored;
-  const passed = migrations.findIndex(({ name }) => name === last) + 1;
-  const refusal = (text: string) =>
-    rejection("RAFT_OTHER_RELEASE", `the row ${format(prefix + key)} ${text}`);
-  if (last && passed === 0)
-    throw refusal(
-      `has passed the migration ${format(last)}, which this code lacks: deploy code that has it`,
-    );
-  const { migrated = stored, problem } = migrate(migrations.slice(passed), key, stored);
+  const passed = passedIfOld(type, key, last);
+  if (passed === undefined) return stored;
+  const { migrated = stored, problem } = inspectRow(type, key, stored, passed);
   if (problem === undefined) return migrated;
-  throw refusal(`${problem}: correct the migration, or overwrite or delete the row`);
+  const text = `the row ${format(type.prefix + key)} ${problem}`;
+  throw rejection(
+    "RAFT_OTHER_RELEASE",
+    `${text}: correct the migration, or overwrite or delete the row`,
+  );
 }
 
 /** Describes how code with this table would read a row that has `passed` some of its migrations. Never throws. */
@@ -211,12 +239,12 @@ function outputOf(parse: Parse, key: string, data: unknown): unknown {
 function fitOf({ parse, indexes = [] }: RowRules, prefix: string, data: unknown): Fit {
   let output: unknown;
   try {
-    output = parse === undefined ? data : parse("the row", data);
+    output = parse === undefined ? data : parse("the row", snapshotOf(data));
   } catch (error) {
     const path = isRaftError(error) ? error.issues?.[0]?.path : undefined;
     return { problem: `does not fit its schema${placeOf(path)}` };
   }
-  if (output === data || isSame(data, output)) return { marked: output };
+  if (isSame(data, output)) return { marked: output };
   const found = new Comparison(prefix, data, output);
   if (found.changed !== undefined || output === undefined)
     return { problem: `is changed by its schema${placeOf(found.changed)}` };
