@@ -8,7 +8,7 @@ import type { Journal } from "./journal.ts";
 import type { StepAttempt, Task } from "./step.ts";
 
 /** All steps and children that the function has asked for, by name. */
-type Asked = ReadonlyMap<string, Pick<Task, "options">>;
+type Asked = ReadonlyMap<string, Pick<Task, "kind" | "options">>;
 
 export class Undos {
   readonly #job: JobAttempt;
@@ -49,7 +49,9 @@ export class Undos {
   }
 
   #isMissing(name: string): boolean {
-    return !this.#steps.has(name) && !this.#isUndone(name);
+    const kind = this.#steps.get(name)?.kind;
+    const isAsked = kind !== undefined && this.#journal.of({ kind, name }) !== undefined;
+    return !isAsked && !this.#isUndone(name);
   }
 
   #isUndone(name: string, kind: "undo" | "revert" = "undo"): boolean {

@@ -136,6 +136,24 @@ describe("store rule 370: a workflow that does not match its journal is parked",
     expect(log).toEqual(["pay", "charge", "refund"]);
   });
 
+  const payByChild = (flow: Flow) => flow.child("pay", "cards", null, { undo: note("refund") });
+
+  test.each<[string, (flow: Flow) => unknown, (flow: Flow) => unknown]>([
+    ["step", pay, child("pay")],
+    ["child", payByChild, (flow) => step(flow, "pay")],
+  ])("the undo of a %s is not skipped if another kind has its name", async (kind, old, edited) => {
+    void db.queue("cards").work(note("pay"));
+    await deploy(thenWait(old));
+    await deploy(thenWait(edited));
+
+    await queue.cancel("a");
+    await db.advance(10);
+
+    await expectParked(`recorded the ${kind} "pay"`);
+    await deploy(thenWait(old));
+    expect(log).toEqual(["pay", "refund"]);
+  });
+
   test("store rule 211: a cancelled workflow waits for code that reaches its undo", async () => {
     await deploy(thenWait(pay));
     await deploy((flow) => step(flow, "fraud").then(() => pay(flow)));
