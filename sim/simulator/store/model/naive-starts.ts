@@ -50,9 +50,10 @@ function checkParked(model: NaiveJobs, queue: NaiveQueue, time: number): boolean
     if (swept.order <= sweep.redriven || (isOver && !isMismatch)) model.resume(swept, time);
     return true;
   }
-  if (queue.hold || (queue.starts.length % 2 === 1 && nextJob(model.jobs, queue))) return false;
+  if (queue.hold) return false;
   const worker = model
     .freeWorkers(name)
+    .filter(({ claims }) => claims % 2 === 0 || !nextJob(model.jobs, queue))
     .find(({ lease, seen }) => after(seen) && !model.budget.overdueLeases.includes(lease));
   const job = after(worker?.seen);
   if (!worker || !job?.parking || !mayStart(model, queue, time)) return false;

@@ -122,11 +122,12 @@ export class ParkedJobs {
   #nextCursor(queue: Queue, time: number): string | undefined {
     const { cursors, last } = this.#records.parked.read(queue.name);
     if (cursors[SWEEP] !== last) return SWEEP;
-    // Suspects go first, and other jobs get each second start.
-    if (queue.hold !== undefined || (queue.started % 2 === 1 && queue.ready.some(hasJobs)))
-      return undefined;
+    // Suspects go first, and other jobs get each second start of each worker.
+    if (queue.hold !== undefined) return undefined;
+    const hasTurn = (key: string): boolean =>
+      this.#records.workers.read(key).claims % 2 === 0 || !queue.ready.some(hasJobs);
     const worker = queue.free.find(
-      (key) => cursors[key] !== last && !this.#workers.isOverdue(key, time),
+      (key) => cursors[key] !== last && hasTurn(key) && !this.#workers.isOverdue(key, time),
     );
     return worker !== undefined && this.#workers.startTime(queue, time) <= time
       ? worker

@@ -56,3 +56,16 @@ test("store rule 374: an index that becomes ready wakes parked jobs in bounded s
     expect(await queues.status()).toMatchObject({ running, parked: 4 - running });
   }
 });
+
+test("store rule 371: busy workers that take turns do not keep a parked workflow from one of them", async () => {
+  const queues = new QueueStore();
+  const [unfit, fitting] = [await queues.worker(1), await queues.worker(1)];
+  for (const id of "abcdefgh") await queues.enqueue(id);
+  await queues.finish(unfit, { ...parked(1), isMismatch: true });
+
+  await queues.finish(fitting, { type: "done", claim: 1, operations: [] });
+  await queues.finish(unfit, { type: "done", claim: 2, operations: [] });
+  await queues.finish(fitting, { type: "done", claim: 2, operations: [] });
+
+  expect(await queues.claimed(fitting)).toMatchObject([{ id: "a" }]);
+});
