@@ -34,7 +34,7 @@ export interface StepContext {
   readonly idempotencyKey: string;
   /**
    * Aborts if the attempt ends while the step is still running. What the step returns, writes or chooses is then ignored, exactly as for
-   * `Job.signal`, which lists the reasons. A full journal gives `RAFT_ABORTED`.
+   * `Job.signal`, which lists the reasons. A full journal gives `RAFT_ABORTED`, and so does another step that parks the job.
    */
   readonly signal: AbortSignal;
   /** Number of this attempt, starting at 1. An attempt that was interrupted, for example by a crash, is repeated with the same number. */
@@ -122,6 +122,10 @@ export class StepAttempt implements StepContext {
     this.#ending ??= new AbortController();
     if (this.#abortedBy !== undefined) this.#ending.abort(this.#abortedBy);
     return this.#ending.signal;
+  }
+
+  get hasTimedOut(): boolean {
+    return this.#abortedBy?.code === "RAFT_TIMEOUT";
   }
 
   readonly retryAfter = (delayMs: number): void => {

@@ -297,6 +297,36 @@ describe("store rule 373: a job or a step that needs another release is parked",
     await expectJob({ state: "done", attempts: 1 });
   });
 
+  test.each([{}, { attemptTimeoutMs: 1000 }])(
+    "a step with %o that awaits a parked one keeps its attempt",
+    async (options) => {
+      const main = (first: () => unknown) => (flow: Flow) => {
+        const result = flow.step("a", first);
+        return flow.step("b", ({ attempt }) => result.then(() => attempt), options);
+      };
+      await deploy(main(misfit));
+
+      await db.advance(61_000);
+
+      await expectParked('the step "a"');
+      await deploy(main(note("a")));
+      expect(await queue.result("a")).toBe(1);
+    },
+  );
+
+  test.each<[string, (flow: Flow) => unknown]>([
+    ["a step", (flow) => flow.step("no", ({ fail }) => fail("no"))],
+    ["flow.fail before it", async (flow) => flow.fail("no")],
+    ["flow.fail after it", (flow) => flow.step("ask", () => 1).then(() => flow.fail("no"))],
+  ])("a parked step does not delay the undo that %s causes", async (_, fail) => {
+    await deploy(async (flow) => {
+      await pay(flow);
+      await Promise.all([flow.step("a", misfit), fail(flow)]);
+    });
+
+    expect(log).toEqual(["pay", "refund"]);
+  });
+
   test("a job with a single attempt fails instead", async () => {
     await queue.configure({ maxAttempts: 1 });
 
