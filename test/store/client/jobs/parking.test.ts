@@ -302,13 +302,18 @@ describe("store rule 373: a job or a step that needs another release is parked",
     async (options) => {
       const main = (first: () => unknown) => (flow: Flow) => {
         const result = flow.step("a", first);
-        return flow.step("b", ({ attempt }) => result.then(() => attempt), options);
+        return flow.step(
+          "b",
+          ({ attempt }) => result.finally(note("b")).then(() => attempt),
+          options,
+        );
       };
       await deploy(main(misfit));
 
       await db.advance(61_000);
 
       await expectParked('the step "a"');
+      expect(log).toEqual(["b"]);
       await deploy(main(note("a")));
       expect(await queue.result("a")).toBe(1);
     },

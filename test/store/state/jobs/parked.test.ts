@@ -59,7 +59,10 @@ test("store rule 374: an index that becomes ready wakes parked jobs in bounded s
 
 test("store rule 371: busy workers that take turns do not keep a parked workflow from one of them", async () => {
   const queues = new QueueStore();
-  const [unfit, fitting] = [await queues.worker(1), await queues.worker(1)];
+  const [unfit, fitting] = [
+    await queues.worker({ concurrency: 1 }),
+    await queues.worker({ concurrency: 1 }),
+  ];
   for (const id of "abcdefgh") await queues.enqueue(id);
   await queues.finish(unfit, { ...parked(1), isMismatch: true });
 
