@@ -143,6 +143,24 @@ describe("store rule 370: a workflow that does not match its journal is parked",
     expect(log).toEqual(["pay", "charge", "refund"]);
   });
 
+  const payByChild = (flow: Flow) => flow.child("pay", "cards", null, { undo: note("refund") });
+
+  test.each<[string, (flow: Flow) => unknown, (flow: Flow) => unknown]>([
+    ["step", pay, child("pay")],
+    ["child", payByChild, (flow) => step(flow, "pay")],
+  ])("the undo of a %s is not skipped if another kind has its name", async (kind, old, edited) => {
+    void db.queue("cards").work(note("pay"));
+    await deploy(thenWait(old));
+    await deploy(thenWait(edited));
+
+    await queue.cancel("a");
+    await db.advance(10);
+
+    await expectParked(`recorded the ${kind} "pay"`);
+    await deploy(thenWait(old));
+    expect(log).toEqual(["pay", "refund"]);
+  });
+
   test("store rule 211: a cancelled workflow waits for code that reaches its undo", async () => {
     await deploy(thenWait(pay));
     await deploy((flow) => step(flow, "fraud").then(() => pay(flow)));
@@ -280,6 +298,41 @@ describe("store rule 373: a job or a step that needs another release is parked",
 
     await queue.result("a");
     expect(await queue.get("a")).toMatchObject({ state: "done", attempts: 1 });
+  });
+
+  test.each([{}, { attemptTimeoutMs: 1000 }])(
+    "a step with %o that awaits a parked one keeps its attempt",
+    async (options) => {
+      const main = (first: () => unknown) => (flow: Flow) => {
+        const result = flow.step("a", first);
+        return flow.step(
+          "b",
+          ({ attempt }) => result.finally(note("b")).then(() => attempt),
+          options,
+        );
+      };
+      await deploy(main(misfit));
+
+      await db.advance(61_000);
+
+      await expectParked('the step "a"');
+      expect(log).toEqual(["b"]);
+      await deploy(main(note("a")));
+      expect(await queue.result("a")).toBe(1);
+    },
+  );
+
+  test.each<[string, (flow: Flow) => unknown]>([
+    ["a step", (flow) => flow.step("no", ({ fail }) => fail("no"))],
+    ["flow.fail before it", async (flow) => flow.fail("no")],
+    ["flow.fail after it", (flow) => flow.step("ask", () => 1).then(() => flow.fail("no"))],
+  ])("a parked step does not delay the undo that %s causes", async (_, fail) => {
+    await deploy(async (flow) => {
+      await pay(flow);
+      await Promise.all([flow.step("a", misfit), fail(flow)]);
+    });
+
+    expect(log).toEqual(["pay", "refund"]);
   });
 
   test("a job with a single attempt fails instead", async () => {
