@@ -67,7 +67,7 @@ export type {
   PickOptions,
   RegisterOptions,
   ServiceInstance,
-} from "./store/client/registry.ts";
+} from "./store/client/service-registry.ts";
 export type {
   Table,
   TableInTransaction,
@@ -78,8 +78,10 @@ export type { JobWrites } from "./store/client/jobs/job-writes.ts";
 export type { TransactionClient, TransactionWrites } from "./store/client/transactions.ts";
 export type { ChannelEvent, ChannelOptions, Channel } from "./store/client/channels.ts";
 export type { WatchEvent, WatchOptions } from "./store/client/watch.ts";
-export { connect, embed } from "./store/embed/embed.ts";
-export type { Connected, ConnectOptions, Embedded, EmbeddedMember } from "./store/embed/embed.ts";
+export { connect } from "./store/embed/connect.ts";
+export { embed } from "./store/embed/embed.ts";
+export type { Connected, ConnectOptions } from "./store/embed/connect.ts";
+export type { Embedded, EmbeddedMember } from "./store/embed/embed.ts";
 export type { EmbedOptions } from "./store/embed/options.ts";
 export type { MemberEvents } from "./store/embed/supervisor.ts";
 export { STORE_NAME } from "./store/protocol/commands.ts";
@@ -102,7 +104,7 @@ export type {
   Row,
 } from "./store/protocol/index-types.ts";
 export type { IndexInfo } from "./store/protocol/indexes.ts";
-export { defineMachine, table } from "./store/protocol/machines.ts";
+export { defineMachine, table } from "./store/protocol/define-machine.ts";
 export type {
   CommandContext,
   CommandTable,
@@ -112,13 +114,13 @@ export type {
   QueryTable,
   TableBuilder,
   TableDefinition,
-} from "./store/protocol/machines.ts";
-export { defineQueue } from "./store/protocol/new-jobs.ts";
+} from "./store/protocol/define-machine.ts";
+export { defineQueue } from "./store/protocol/define-queue.ts";
+export type { QueueDefinition } from "./store/protocol/define-queue.ts";
 export type {
   JobOptions,
   JobWrite,
   MessageOptions,
-  QueueDefinition,
   SendOptions,
 } from "./store/protocol/new-jobs.ts";
 export { valueFromJson } from "./store/protocol/plain-data.ts";

@@ -22,7 +22,7 @@ import {
 } from "../../src/raft/util/check-options.ts";
 import type { Rules } from "../../src/raft/util/check-options.ts";
 import type { AppliedCommand, StateMachine } from "../../src/raft/interfaces/state-machine.ts";
-import { machineRule } from "../../src/store/protocol/machines.ts";
+import { machineRule } from "../../src/store/protocol/define-machine.ts";
 import { PROFILES } from "../simulator/schedule/schedule.ts";
 import type { FaultProfile } from "../simulator/schedule/schedule.ts";
 import type { ActionType } from "../simulator/schedule/action.ts";

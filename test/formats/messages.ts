@@ -208,7 +208,7 @@ export const FORMATS: Readonly<Record<string, Format>> = {
   request: format<RequestBody>(
     {
       propose: [{ command: { type: "plain", payload } }],
-      read: [{ query }, { query, witness: { id: "n2", term: 7 } }],
+      read: [{ query }, { query, confirmation: { id: "n2", term: 7 } }],
       "lease-read": [{ query }],
       "local-read": [{ query }],
       status: [{}],

@@ -204,7 +204,7 @@ async function sendRareCommands(propose: Propose): Promise<void> {
   const lease = await propose({ type: "grant-lease", ttlMs: DAY_MS, ...HOLDER });
   const [worker, queue] = [{ lease, request: 1 }, "away"];
   const [reported, aborted] = [jobOf(queue, "reported"), jobOf(queue, "aborted")];
-  await propose({ type: "job-pack", jobs: [reported, undefined, aborted] });
+  await propose({ type: "job-batch", jobs: [reported, undefined, aborted] });
   await propose({ type: "work", ...worker, queue, concurrency: 2 });
   await propose({ type: "attendance", workers: [{ ...worker, awayAfter: 2 }] });
   await propose({ type: "report", ...worker, reports: [{ claim: 1, report: "50" }] });
@@ -224,7 +224,7 @@ async function sendRareCommands(propose: Propose): Promise<void> {
   await propose(jobOf(queue, "twice"));
   await propose({ type: "cancel-job", queue, id: "twice" });
   await propose(jobOf(queue, "twice"));
-  await propose({ type: "job-pack", jobs: [undefined, jobOf(queue, "twice")] });
+  await propose({ type: "job-batch", jobs: [undefined, jobOf(queue, "twice")] });
 }
 
 /** Leaves a queue that waits for its rate limit. */

@@ -3,8 +3,8 @@
 import { dataIn } from "../../../src/store/protocol/plain-data.ts";
 import { fromStored } from "../../../src/store/protocol/values.ts";
 import { messageOf } from "../../../src/raft/errors.ts";
-import { tablesIn as declaredIn } from "../../../src/store/protocol/machines.ts";
-import type { Machine } from "../../../src/store/protocol/machines.ts";
+import { tablesIn as declaredIn } from "../../../src/store/protocol/define-machine.ts";
+import type { Machine } from "../../../src/store/protocol/define-machine.ts";
 import { runWithTimeLimit } from "../../../src/store/member/machines/time-limit.ts";
 import { kvStore } from "../../../src/store/member/kv-store.ts";
 import { durableTables } from "../../../src/raft/tables/durable.ts";

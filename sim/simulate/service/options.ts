@@ -5,7 +5,7 @@ import type { Client } from "../../../src/store/client/client.ts";
 import type { Job } from "../../../src/store/client/jobs/attempt.ts";
 import type { DeadLetter } from "../../../src/store/client/jobs/queue.ts";
 import type { JobWrites } from "../../../src/store/client/jobs/job-writes.ts";
-import type { Machine, TableDefinition } from "../../../src/store/protocol/machines.ts";
+import type { Machine, TableDefinition } from "../../../src/store/protocol/define-machine.ts";
 import type { PlainValue } from "../../../src/store/protocol/values.ts";
 import type { SeededRandom, SimulateOptions } from "../options.ts";
 

@@ -11,7 +11,7 @@ import { isRaftError } from "../../../src/raft/errors.ts";
 import { UNNAMED } from "../../../src/raft/interfaces/state-machine.ts";
 import type { CapturedState } from "../../../src/raft/interfaces/state-machine.ts";
 import type { Storage } from "../../../src/raft/interfaces/storage.ts";
-import { idOf } from "../../../src/raft/node/members/members.ts";
+import { idOf } from "../../../src/raft/node/members/peer-addresses.ts";
 import { foundFrom } from "../../../src/raft/node/members/first-snapshot.ts";
 import { restoreBackup } from "../../../src/raft/node/backup-log.ts";
 import { backupOfStorage, mostRecent } from "../../../src/raft/node/members/survivors.ts";

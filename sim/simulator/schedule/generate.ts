@@ -53,7 +53,7 @@ export function generateForRaft(seed: number, options: GenerateOptions): Schedul
   return { ...schedule, profile: "raft", operations, ...pattern };
 }
 
-/** `withPrograms` may replace calls by programs, before the other calls get packs and leases. */
+/** `withPrograms` may replace calls by programs, before the other calls get batches and leases. */
 export function generateWith(
   seed: number,
   profile: FaultProfile,
@@ -109,7 +109,7 @@ export function generateWith(
     clocks,
     operations,
   });
-  const packed = withPacks(rng("packs"), profile, schedule.operations);
+  const packed = withBatches(rng("batches"), profile, schedule.operations);
   return {
     ...schedule,
     ...(profile !== "calm" && allowsLeases({ clocks, faults })
@@ -323,7 +323,7 @@ function withCommands(
 }
 
 /** Adds further puts to some puts, in half of the seeds. Some have the same key, and some give up before the others. */
-function withPacks(
+function withBatches(
   rng: Rng,
   profile: Profile,
   operations: readonly PlannedOperation[],

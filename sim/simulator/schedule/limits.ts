@@ -117,8 +117,8 @@ const GENTLE = {
   chunkBytes: [200, 1000],
   chunksInFlight: [2, 3],
   pieceBytes: [150, 600],
-  packedCalls: [2, 3],
-  packBytes: [20, 60],
+  batchedCalls: [2, 3],
+  writeBatchBytes: [20, 60],
   stagedBytes: [1, 300],
   enqueuedBytes: [1, 100],
   rangeBytes: [1, 40],
@@ -129,7 +129,7 @@ const GENTLE = {
   scheduleChecks: [1],
   recordedEntries: [1],
   recordedBytes: [1],
-  packedMessagesLength: [1],
+  batchedMessagesLength: [1],
   ownLoads: [1, 2],
 } as const satisfies Record<
   | Exclude<keyof Limits, keyof (typeof HARSH & typeof SCARCE) | "historyBlockBytes">

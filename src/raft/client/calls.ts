@@ -3,7 +3,7 @@
  * of commands, queries and answers.
  */
 
-import type { LogIndex, Witness } from "../core/types.ts";
+import type { LogIndex, Confirmation } from "../core/types.ts";
 import { messageOf, rejection } from "../errors.ts";
 import type { Bounds } from "../util/bounds.ts";
 import { BOUNDS } from "../util/bounds.ts";
@@ -96,17 +96,17 @@ export class Calls {
     return this.#dispatcher.run(new WriteRequest(command, conditions), accept, options);
   }
 
-  /** Sends a query, which must be plain data. A `witness` is for a linearizable read, and must be newer than the call. */
+  /** Sends a query, which must be plain data. A `confirmation` is for a linearizable read, and must be newer than the call. */
   read<Value>(
     query: unknown,
     accept: Accept<Value>,
     options: ReadOptions = NO_OPTIONS,
-    witness?: Witness,
+    confirmation?: Confirmation,
   ): Promise<Value> {
     if (options !== NO_OPTIONS) checkOptions(options, readRules);
     const type = READ_TYPES[options.consistency ?? this.settings.consistency];
     const request = new ReadRequest(type, queryBytes(query), false);
-    request.witness = witness;
+    request.confirmation = confirmation;
     return this.#dispatcher.run(request, accept, options);
   }
 

@@ -13,7 +13,7 @@
 
 import type { LeaderHint, RaftError, RaftErrorCode } from "../errors.ts";
 import type { Clock } from "../interfaces/clock.ts";
-import { retryChannel } from "../util/channels.ts";
+import { retryChannel } from "../util/diagnostics-channels.ts";
 import type { Route } from "./connection.ts";
 import type { KnownCluster } from "./known-cluster.ts";
 import { MAX_ADDRESSES } from "../protocol/responses.ts";

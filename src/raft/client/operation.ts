@@ -20,13 +20,13 @@
 
 import { onAbort } from "../util/scope.ts";
 import { RaftError } from "../errors.ts";
-import type { LogIndex, Witness } from "../core/types.ts";
+import type { LogIndex, Confirmation } from "../core/types.ts";
 import type { RaftErrorCode } from "../errors.ts";
 import type { ClientSession } from "./session.ts";
 import type { ReadType } from "../protocol/requests.ts";
 import type { ClientSettings } from "./options.ts";
-import { PATIENCE } from "../util/shedding.ts";
-import type { Patience } from "../util/shedding.ts";
+import { PATIENCE } from "../util/load-shedding.ts";
+import type { Patience } from "../util/load-shedding.ts";
 
 export type OperationRequest =
   /** A command for the log, sent in a session. */
@@ -40,8 +40,8 @@ export type OperationRequest =
   /** Changes the members or the leader; see `MemberRequest`. An attempt after an unknown outcome sends `repetition`. */
   | { readonly type: "members"; readonly query: Uint8Array; readonly repetition: Uint8Array };
 
-/** Joins the commands of several calls into one, and splits its result; see `pack.ts`. */
-export interface Packer {
+/** Joins the commands of several calls into one, and splits its result; see `write-batch.ts`. */
+export interface Batcher {
   /**
    * Joins commands into one. A finished call's command is `undefined`. The other calls must still find their results at their positions.
    */
@@ -49,7 +49,7 @@ export interface Packer {
   resultAt(result: unknown, position: number, key: string | undefined): unknown;
 }
 
-/** One command that several calls share. `Pack` implements it. */
+/** One command that several calls share. `Batch` implements it. */
 export interface SharedCommand {
   resultAt(result: unknown, position: number): unknown;
   readonly calls: readonly Operation[];
@@ -69,10 +69,10 @@ export interface WriteConditions {
   /** Weight of the command in `maxInFlight`. Default 1. It must be a fraction that binary numbers represent exactly. */
   readonly weight?: number;
   /**
-   * Lets the command share a log entry with commands that have the same packer and a different `key`. Do not combine it with `timeline`,
+   * Lets the command share a log entry with commands that have the same batcher and a different `key`. Do not combine it with `timeline`,
    * `isUrgent`, `isVital` or `isWaiter`.
    */
-  readonly packer?: Packer | undefined;
+  readonly batcher?: Batcher | undefined;
   readonly key?: string | undefined;
 }
 
@@ -83,7 +83,7 @@ export class WriteRequest {
   readonly isVital: boolean;
   readonly isWaiter: boolean;
   readonly weight: number;
-  readonly packer: Packer | undefined;
+  readonly batcher: Batcher | undefined;
   readonly key: string | undefined;
   readonly #timeline: string;
 
@@ -93,7 +93,7 @@ export class WriteRequest {
     this.isVital = conditions.isVital ?? false;
     this.isWaiter = conditions.isWaiter ?? false;
     this.weight = conditions.weight ?? 1;
-    this.packer = conditions.packer;
+    this.batcher = conditions.batcher;
     this.key = conditions.key;
     this.#timeline = conditions.timeline ?? "";
   }
@@ -110,7 +110,7 @@ export class ReadRequest {
   readonly isPoll: boolean;
   /** The only timeline in which the query makes sense, if any. */
   readonly timeline: string | undefined;
-  witness: Witness | undefined = undefined;
+  confirmation: Confirmation | undefined = undefined;
 
   constructor(type: ReadType, query: Uint8Array, isPoll: boolean, timeline?: string) {
     this.type = type;
@@ -149,8 +149,8 @@ export class Operation implements Patience {
   /** The session of a write, and its number there. All attempts share them, unless the session has expired. */
   session: ClientSession | undefined = undefined;
   sequence = 0;
-  /** The pack of a write, and its position there. All calls of a pack have the same session and number. */
-  pack: SharedCommand | undefined = undefined;
+  /** The batch of a write, and its position there. All calls of a batch have the same session and number. */
+  batch: SharedCommand | undefined = undefined;
   #position = 0;
   lastError: RaftError | undefined = undefined;
   /** The queue and limits that apply to this call. A read moves to the `"polls"` lane when it begins to wait. */
@@ -221,17 +221,17 @@ export class Operation implements Patience {
     return this.#maybeApplied || (this.#inFlight && isChange(this.request));
   }
 
-  join(pack: SharedCommand, position: number): void {
-    this.pack = pack;
+  join(batch: SharedCommand, position: number): void {
+    this.batch = batch;
     this.#position = position;
   }
 
   /**
-   * Removes the write from its pack and its session, so that it can be sent as a new write. Only allowed if no attempt has taken effect.
+   * Removes the write from its batch and its session, so that it can be sent as a new write. Only allowed if no attempt has taken effect.
    */
-  unpack(): void {
+  unbatch(): void {
     this.#finishInSession();
-    this.pack = undefined;
+    this.batch = undefined;
     this.session = undefined;
   }
 
@@ -266,7 +266,7 @@ export class Operation implements Patience {
   /** Resolves the call. Throws if `value` is not a valid answer. */
   succeed(index: LogIndex, value: unknown): void {
     if (this.#settled) return;
-    const own = this.pack === undefined ? value : this.pack.resultAt(value, this.#position);
+    const own = this.batch === undefined ? value : this.batch.resultAt(value, this.#position);
     this.#resolve(this.#accept(index, own) as never);
     this.#settle();
   }
@@ -290,11 +290,11 @@ export class Operation implements Patience {
   }
 
   #finishInSession(): void {
-    if (this.pack?.leave() ?? true) this.session?.finish(this.sequence);
+    if (this.batch?.leave() ?? true) this.session?.finish(this.sequence);
   }
 }
 
-/** The receiver of a response: a call, a pack of calls, or the name of a request that the client has made by itself. */
+/** The receiver of a response: a call, a batch of calls, or the name of a request that the client has made by itself. */
 export type RequestOwner = Operation | SharedCommand | "session" | "check" | "ping" | "cancel";
 
 /** Returns the calls in `owners`, including those inside a `SharedCommand`. Skips the client's own requests, such as pings. */

@@ -8,7 +8,7 @@
  * A follower's request counts as that follower's confirmation, because it was sent after the read had arrived and has the current term. So
  * the read needs no round if the follower and the leader form a majority.
  *
- * A client in the follower's process can bring this confirmation itself, as a `Witness`, which saves two messages. It looks up the follower's
+ * A client in the follower's process can bring this `Confirmation` itself, which saves two messages. It looks up the follower's
  * term after the read has begun. If the leader has the same term when the read arrives, neither of the two had voted in a later term when
  * the read began. They are a majority, so there was no later leader then. No clock takes part in this, and the read may be delayed for any time.
  */
@@ -23,7 +23,7 @@ import { hasQuorum, quorumValue } from "./quorum.ts";
 import type { Input } from "./ready.ts";
 import { configurationOf, headerTo } from "./state.ts";
 import type { Leadership, PendingRead, RaftState } from "./state.ts";
-import type { LogIndex, NodeId, Term, Witness } from "./types.ts";
+import type { LogIndex, NodeId, Term, Confirmation } from "./types.ts";
 
 export function onRead(state: RaftState, input: Input & { type: "read" }): void {
   const { leadership, options, outbox } = state;
@@ -76,20 +76,20 @@ export function startReads(state: RaftState, leadership: Leadership): void {
 }
 
 /**
- * Returns the term for a `Witness` of this server, or `undefined` if its leader would need further confirmations. Clients must see a new
+ * Returns the term for a `Confirmation` of this server, or `undefined` if its leader would need further confirmations. Clients must see a new
  * result before any message of the same turn is sent.
  */
-export function termAsWitness(state: RaftState): Term | undefined {
+export function termToConfirm(state: RaftState): Term | undefined {
   const isEnough = state.role === "follower" && isMajorityWith(state, state.leader);
   return isEnough ? state.currentTerm : undefined;
 }
 
-/** Returns the read index if `witness` confirms this server as the leader. Otherwise the read needs the usual confirmation. */
-export function witnessedIndex(state: RaftState, witness: Witness): LogIndex | undefined {
+/** Returns the read index if `confirmation` confirms this server as the leader. Otherwise the read needs the usual confirmation. */
+export function confirmedIndex(state: RaftState, confirmation: Confirmation): LogIndex | undefined {
   const { role, currentTerm, commitIndex, log } = state;
-  if (role !== "leader" || witness.term !== currentTerm) return undefined;
+  if (role !== "leader" || confirmation.term !== currentTerm) return undefined;
   const knowsCommitted = termAt(log, commitIndex) === currentTerm;
-  return knowsCommitted && isMajorityWith(state, witness.id) ? commitIndex : undefined;
+  return knowsCommitted && isMajorityWith(state, confirmation.id) ? commitIndex : undefined;
 }
 
 function isMajorityWith(state: RaftState, peer: NodeId | undefined): boolean {

@@ -177,7 +177,7 @@ export interface StoredState {
 }
 
 /** A follower, and the term that it had at some moment after a read began (see `read-index.ts`). */
-export interface Witness {
+export interface Confirmation {
   readonly id: NodeId;
   readonly term: Term;
 }

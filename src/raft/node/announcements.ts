@@ -15,7 +15,7 @@ import type {
 } from "../interfaces/state-machine.ts";
 import type { Announcement } from "../interfaces/transport.ts";
 import type { NodeContext } from "./context.ts";
-import { ABSENT_AFTER } from "./members/plan.ts";
+import { ABSENT_AFTER } from "./members/voter-plan.ts";
 
 /**
  * Number of election timeouts between two repetitions of an announcement, and between two transfers to the same voter. A failed transfer

@@ -8,7 +8,7 @@ import type { LogIndex, NodeId, Role, Term } from "../core/types.ts";
 import type { LeaderHint, RaftError } from "../errors.ts";
 import type { Clock } from "../interfaces/clock.ts";
 import type { MemberStatus } from "../interfaces/members.ts";
-import { roleChannel, turnChannel } from "../util/channels.ts";
+import { roleChannel, turnChannel } from "../util/diagnostics-channels.ts";
 import type { Driver } from "./driver.ts";
 
 /** Events of a `RaftNode`. */

@@ -4,7 +4,7 @@ import { activeConfiguration, membersOf } from "../core/membership.ts";
 import type { LogIndex, StoredState } from "../core/types.ts";
 import type { OpenedStorage } from "../interfaces/storage.ts";
 import { refuseForeignState } from "./members/founding.ts";
-import { idOf } from "./members/members.ts";
+import { idOf } from "./members/peer-addresses.ts";
 import type { Settings } from "./options.ts";
 import { VERIFIER_NOTE } from "./verification/verifier.ts";
 

@@ -20,8 +20,8 @@ import { applyError } from "./failures.ts";
 import { refusalError } from "./proposals.ts";
 import type { TimeSlice } from "./time-slice.ts";
 import { atLimit } from "../util/bounds.ts";
-import { SHED, Shedder } from "../util/shedding.ts";
-import type { Patience } from "../util/shedding.ts";
+import { SHED, Shedder } from "../util/load-shedding.ts";
+import type { Patience } from "../util/load-shedding.ts";
 
 /** The kinds of reads, which `NodeReadOptions` describes. */
 export type Consistency = "linearizable" | "lease" | "local";

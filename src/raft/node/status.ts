@@ -13,7 +13,7 @@ import type { MemberStatus } from "../interfaces/members.ts";
 import type { DiskUsage, SpaceLevel } from "../interfaces/storage.ts";
 import type { Verification } from "../interfaces/verification.ts";
 import type { Driver } from "./driver.ts";
-import { describeObstacle } from "./members/members.ts";
+import { describeObstacle } from "./members/peer-addresses.ts";
 import type { Settings } from "./options.ts";
 import type { RaftOptions } from "../core/options.ts";
 import { version } from "../util/version.ts";

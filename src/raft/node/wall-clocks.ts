@@ -12,7 +12,7 @@ import { configurationOf } from "../core/state.ts";
 import type { Leadership, RaftState } from "../core/state.ts";
 import type { NodeId } from "../core/types.ts";
 import type { ClockQuestion, ClockReport } from "../interfaces/transport.ts";
-import { clockChannel } from "../util/channels.ts";
+import { clockChannel } from "../util/diagnostics-channels.ts";
 import type { Settings } from "./options.ts";
 
 /** Clocks agree if they differ by at most this number of milliseconds. */

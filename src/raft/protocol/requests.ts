@@ -9,9 +9,9 @@
  * ```
  *
  * The ids of a connection increase. The response to a request repeats its id. The body of a proposal is the command. The other
- * bodies are MessagePack. A witness comes before its query: `| term (64 bits) | length of the id (16 bits) | id |`.
+ * bodies are MessagePack. A confirmation comes before its query: `| term (64 bits) | length of the id (16 bits) | id |`.
  *
- * The patience is the time in milliseconds for which a command or a query may wait for its turn (`util/shedding.ts`). 0 means no limit.
+ * The patience is the time in milliseconds for which a command or a query may wait for its turn (`util/load-shedding.ts`). 0 means no limit.
  */
 
 import { decode, encode } from "../codec/msgpack.ts";
@@ -29,7 +29,7 @@ import {
 import { anyText, arrayOf, natural, pack, unpackChecked, variants } from "../codec/rules.ts";
 import type { Accepted } from "../codec/rules.ts";
 import { anything, optional, trueOrFalse } from "../util/check-options.ts";
-import type { Witness } from "../core/types.ts";
+import type { Confirmation } from "../core/types.ts";
 
 /** The kinds of queries. A lease read relies on the leader lease instead of a confirmation by a majority. */
 export type ReadType = "read" | "lease-read" | "local-read";
@@ -37,8 +37,8 @@ export type ReadType = "read" | "lease-read" | "local-read";
 interface ReadOf<Query> {
   readonly type: ReadType;
   readonly query: Query;
-  /** Only for the type "read". A false witness can make the answer stale, and harms no other client. */
-  readonly witness?: Witness | undefined;
+  /** Only for the type "read". A false confirmation can make the answer stale, and harms no other client. */
+  readonly confirmation?: Confirmation | undefined;
 }
 
 type RequestOf<Command, Query> =
@@ -94,7 +94,7 @@ export const KINDS = {
   members: 5,
   ping: 6,
   cancel: 7,
-  "witnessed-read": 9,
+  "confirmed-read": 9,
   backup: 16,
   diagnose: 17,
   "local-backup": 18,
@@ -108,7 +108,7 @@ export const MAX_QUERY_BYTES: number = 16 * 1024;
 
 const FRAME_HEAD_BYTES = 5;
 const REQUEST_HEAD_BYTES = 17;
-const WITNESS_HEAD_BYTES = 10;
+const CONFIRMATION_HEAD_BYTES = 10;
 /** Size of the body of a backup request, which is the number of a part. */
 const PART_BYTES = 8;
 
@@ -219,16 +219,16 @@ function frameOf(requests: readonly TimedRequest[], firstId: number, bytes: numb
   writer.uint32(requests.length);
   let id = firstId;
   for (const { body, patienceMs = Infinity } of requests) {
-    const witness = body.type === "read" ? body.witness : undefined;
-    writer.byte(KINDS[witness === undefined ? body.type : "witnessed-read"]);
+    const confirmation = body.type === "read" ? body.confirmation : undefined;
+    writer.byte(KINDS[confirmation === undefined ? body.type : "confirmed-read"]);
     writer.integer(id);
     writer.uint32(patienceMs > URGENT ? 0 : Math.max(1, Math.ceil(patienceMs)));
     writer.uint32(bodyBytes(body));
-    if (witness !== undefined) {
-      const length = Buffer.byteLength(witness.id);
-      writer.integer(witness.term);
+    if (confirmation !== undefined) {
+      const length = Buffer.byteLength(confirmation.id);
+      writer.integer(confirmation.term);
       writer.uint16(length);
-      writer.text(witness.id, length);
+      writer.text(confirmation.id, length);
     }
     if (body.type === "propose") writeSessionCommand(writer, body.command);
     else if (body.type === "backup") writer.integer(body.part);
@@ -244,8 +244,8 @@ export function bodyBytes(body: RequestBody): number {
     case "propose":
       return sessionCommandBytes(body.command);
     case "read":
-      if (body.witness === undefined) return body.query.length;
-      return WITNESS_HEAD_BYTES + Buffer.byteLength(body.witness.id) + body.query.length;
+      if (body.confirmation === undefined) return body.query.length;
+      return CONFIRMATION_HEAD_BYTES + Buffer.byteLength(body.confirmation.id) + body.query.length;
     case "lease-read":
     case "local-read":
     case "members":
@@ -269,10 +269,10 @@ function requestFrom(kind: number, id: number, body: Uint8Array): ClientRequest 
   if (kind === KINDS.read) return { type: "read", id, query: queryIn(body), bytes };
   if (kind === KINDS["local-read"]) return { type: "local-read", id, query: queryIn(body), bytes };
   if (kind === KINDS["lease-read"]) return { type: "lease-read", id, query: queryIn(body), bytes };
-  if (kind === KINDS["witnessed-read"]) {
+  if (kind === KINDS["confirmed-read"]) {
     const reader = new ByteReader(body);
-    const witness = { term: reader.integer(), id: reader.text(reader.uint16()) };
-    return { type: "read", id, query: queryIn(reader.bytes()), bytes, witness };
+    const confirmation = { term: reader.integer(), id: reader.text(reader.uint16()) };
+    return { type: "read", id, query: queryIn(reader.bytes()), bytes, confirmation };
   }
   if (kind === KINDS.members) return membersOrUnknown(id, queryIn(body));
   if (kind === KINDS.cancel) return { type: "cancel", id, query: queryIn(body) };

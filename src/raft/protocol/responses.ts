@@ -30,7 +30,7 @@ import type { LogIndex, Term } from "../core/types.ts";
 import { ERROR_CODES, RaftError } from "../errors.ts";
 import type { LeaderHint } from "../errors.ts";
 import { oneOf, optional } from "../util/check-options.ts";
-import { SHED } from "../util/shedding.ts";
+import { SHED } from "../util/load-shedding.ts";
 
 /** Version of the protocol, at the start of every frame. Frames with another version are rejected. */
 export const PROTOCOL_VERSION: number = 15;

@@ -25,8 +25,8 @@ import { BOUNDS } from "../util/bounds.ts";
  */
 export const DEFAULT_RESULTS_PER_SESSION = 1024;
 
-/** Maximum number of calls of a client that share one command; see `client/pack.ts`. */
-export const MAX_PACKED_CALLS: number = BOUNDS.packedCalls;
+/** Maximum number of calls of a client that share one command; see `client/write-batch.ts`. */
+export const MAX_BATCHED_CALLS: number = BOUNDS.batchedCalls;
 
 /** Identifies a session. */
 export interface SessionReference {
@@ -50,7 +50,7 @@ export interface NumberedCommand extends SessionReference {
    */
   readonly lowestOutstanding: number;
   /**
-   * Only a leader sets it, if the payload stands for several commands with consecutive numbers: from 2 to `MAX_PACKED_CALLS`. Each number
+   * Only a leader sets it, if the payload stands for several commands with consecutive numbers: from 2 to `MAX_BATCHED_CALLS`. Each number
    * gets its own result, so a client can repeat each command alone.
    */
   readonly count?: number;
@@ -177,7 +177,7 @@ function readSessionCommand(reader: ByteReader): SessionCommand | undefined {
   const payload = reader.bytes();
   if (count === undefined)
     return { type: "command", sessionKey, sessionId, sequence, lowestOutstanding, payload };
-  if (count < 2 || count > MAX_PACKED_CALLS || !Number.isSafeInteger(sequence + count))
+  if (count < 2 || count > MAX_BATCHED_CALLS || !Number.isSafeInteger(sequence + count))
     return undefined;
   return { type: "command", sessionKey, sessionId, sequence, lowestOutstanding, count, payload };
 }

@@ -32,7 +32,7 @@ import type { SessionResult } from "../protocol/sessions.ts";
 import { Outbox } from "./outbox.ts";
 import type { ClientHost, ClientServer, ClientServerOptions, Reader } from "./server.ts";
 import { version } from "../util/version.ts";
-import type { Patience } from "../util/shedding.ts";
+import type { Patience } from "../util/load-shedding.ts";
 
 const CONSISTENCY = {
   read: "linearizable",
@@ -383,7 +383,7 @@ export class ServedConnection<Query, Result, Answer>
   }
 
   #read(request: ClientRequest & { readonly type: ReadType }, patience: Patience): void {
-    const { id, type, query: value, bytes = 0, witness } = request;
+    const { id, type, query: value, bytes = 0, confirmation } = request;
     let query: Query;
     try {
       query = this.#options.parseQuery(value, this.#reader, patience);
@@ -394,9 +394,9 @@ export class ServedConnection<Query, Result, Answer>
     }
     if (!this.#begin(id, bytes + (this.#options.overheadOf?.(query) ?? 0))) return;
     this.#server.reads.onRequest();
-    if (witness === undefined)
+    if (confirmation === undefined)
       this.#host.submitRead(query, this.#reads, id, CONSISTENCY[type], patience);
-    else this.#host.submitWitnessed(query, this.#reads, id, witness, patience);
+    else this.#host.submitConfirmed(query, this.#reads, id, confirmation, patience);
   }
 
   /** Counts a query of this size until it is answered. Refuses it and returns false if there is no room. */

@@ -10,7 +10,7 @@ import { messageOf } from "../errors.ts";
 import type { Timer } from "../interfaces/clock.ts";
 import type { Peer } from "../interfaces/transport.ts";
 import { addressFrom, isLoopback } from "../util/address.ts";
-import { disconnectChannel } from "../util/channels.ts";
+import { disconnectChannel } from "../util/diagnostics-channels.ts";
 import { dial } from "./dial.ts";
 import type { FrameSocket } from "./frame-socket.ts";
 import { greetAsPeer, type PeerResult } from "./handshake.ts";

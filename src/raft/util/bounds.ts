@@ -41,8 +41,8 @@ export const BOUNDS = {
   /** Minimum size in bytes of the pieces into which a chunk is split for a slow line. One takes 66 ms at 1 Mbit/s. */
   pieceBytes: 8 * 1024,
   /** Maximum number of a client's calls that share one command, and their maximum size in bytes. Larger writes gain nothing. */
-  packedCalls: 256,
-  packBytes: 64 * 1024,
+  batchedCalls: 256,
+  writeBatchBytes: 64 * 1024,
   /** Size in bytes of the batches in which staged changes are written. */
   stagedBytes: 128 * 1024,
   /** Size in bytes of the batches that store the data which a member keeps across a restart. */

@@ -2,7 +2,7 @@
 
 import type { Calls } from "../../raft/client/calls.ts";
 import type { ReadOptions } from "../../raft/client/options.ts";
-import type { Witness } from "../../raft/core/types.ts";
+import type { Confirmation } from "../../raft/core/types.ts";
 import { isRaftError, rejection } from "../../raft/errors.ts";
 import type { BroadcastsAnswer, Cursor } from "../protocol/broadcasts.ts";
 import type { StoreCalls } from "./calls.ts";
@@ -10,12 +10,16 @@ import type { StoreCalls } from "./calls.ts";
 export class Broadcaster {
   readonly #store: StoreCalls;
   readonly #settings: Calls["settings"];
-  readonly #witness: () => Witness | undefined;
+  readonly #confirmation: () => Confirmation | undefined;
   /** The cursor after the last broadcast. It saves the next one a query. */
   #last: Cursor | undefined;
 
-  constructor(store: StoreCalls, settings: Calls["settings"], witness: () => Witness | undefined) {
-    this.#witness = witness;
+  constructor(
+    store: StoreCalls,
+    settings: Calls["settings"],
+    confirmation: () => Confirmation | undefined,
+  ) {
+    this.#confirmation = confirmation;
     this.#store = store;
     this.#settings = settings;
   }
@@ -34,7 +38,7 @@ export class Broadcaster {
           channel,
           lines,
           after,
-          witness: this.#witness(),
+          confirmation: this.#confirmation(),
         } as const;
         const { result } = await this.#store.call(command, rest());
         if (result.status === "sent") this.#last = result.next;

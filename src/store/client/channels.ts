@@ -91,7 +91,7 @@ interface Route {
 type Follow = (ending: AbortSignal) => AsyncIterable<unknown>;
 
 /** Messages that share one write. */
-interface Pack {
+interface Batch {
   readonly lines: string[];
   length: number;
   readonly written: Promise<void>;
@@ -107,7 +107,7 @@ export class Channels {
   readonly #broadcaster: Broadcaster;
   #id: string | undefined;
   /** The waiting batches of each key that has a write in flight. They wait because concurrent writes could be reordered. */
-  readonly #waiting = new Map<string, Pack[]>();
+  readonly #waiting = new Map<string, Batch[]>();
   #waitingLength = 0;
 
   constructor(
@@ -165,40 +165,40 @@ export class Channels {
   }
 
   #publish(route: Route, line: string): Promise<void> {
-    const { waitingMessagesLength, packedMessagesLength: max } = this.#bounds;
+    const { waitingMessagesLength, batchedMessagesLength: max } = this.#bounds;
     const length = line.length + ENTRY_LENGTH;
     if (atLimit("waitingMessagesLength", this.#waitingLength + length > waitingMessagesLength))
       throw rejection("RAFT_OVERLOADED", "messages of 8 MiB are waiting: await the earlier ones");
-    const packs = this.#waiting.get(route.key) ?? [];
-    let pack = packs.at(-1);
-    if (pack === undefined || atLimit("packedMessagesLength", pack.length + length > max))
-      packs.push((pack = newPack()));
-    pack.lines.push(line);
-    pack.length += length;
+    const batches = this.#waiting.get(route.key) ?? [];
+    let batch = batches.at(-1);
+    if (batch === undefined || atLimit("batchedMessagesLength", batch.length + length > max))
+      batches.push((batch = newBatch()));
+    batch.lines.push(line);
+    batch.length += length;
     this.#waitingLength += length;
     if (!this.#waiting.has(route.key))
-      void this.#tracing.detach(() => this.#writeAll(route, packs));
-    return pack.written;
+      void this.#tracing.detach(() => this.#writeAll(route, batches));
+    return batch.written;
   }
 
-  async #writeAll(route: Route, packs: Pack[]): Promise<void> {
-    this.#waiting.set(route.key, packs);
+  async #writeAll(route: Route, batches: Batch[]): Promise<void> {
+    this.#waiting.set(route.key, batches);
     // The running code may publish more.
     await Promise.resolve();
-    for (let pack = packs.shift(); pack !== undefined; pack = packs.shift()) {
-      const write = route.write(pack.lines.join("\n"));
+    for (let batch = batches.shift(); batch !== undefined; batch = batches.shift()) {
+      const write = route.write(batch.lines.join("\n"));
       await write.catch(() => undefined);
-      this.#waitingLength -= pack.length;
-      pack.settle(write.then(() => undefined));
+      this.#waitingLength -= batch.length;
+      batch.settle(write.then(() => undefined));
     }
     this.#waiting.delete(route.key);
   }
 }
 
-function newPack(): Pack {
-  let settle: Pack["settle"] | undefined;
+function newBatch(): Batch {
+  let settle: Batch["settle"] | undefined;
   const written = new Promise<void>((resolve) => (settle = resolve));
-  return { lines: [], length: 0, written, settle: settle as Pack["settle"] };
+  return { lines: [], length: 0, written, settle: settle as Batch["settle"] };
 }
 
 /** Encodes a message as JSON text, which is always a single line. */

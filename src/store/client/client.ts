@@ -25,7 +25,13 @@ import { leaseTtlRule } from "../protocol/leases.ts";
 import { fromStored } from "../protocol/values.ts";
 import type { MigrationInfo, ReleaseInfo } from "../protocol/releases.ts";
 import type { PlainValue, Plain, PlainResult, Writable } from "../protocol/values.ts";
-import type { IndexesIn, InputIn, Machine, MachineClient, ValueIn } from "../protocol/machines.ts";
+import type {
+  IndexesIn,
+  InputIn,
+  Machine,
+  MachineClient,
+  ValueIn,
+} from "../protocol/define-machine.ts";
 import type { StandardSchema } from "../protocol/schemas.ts";
 import { streamBackup } from "./backup.ts";
 import { loadCache } from "./cache.ts";
@@ -40,7 +46,7 @@ import type { ElectionOptions } from "./election.ts";
 import { CronJobs } from "./jobs/cron.ts";
 import type { CronHandler, CronOptions, CronTimes } from "./jobs/cron.ts";
 import { JobIds } from "../protocol/new-jobs.ts";
-import type { AnySignals, Named, QueueDefinition } from "../protocol/new-jobs.ts";
+import type { AnySignals, Named, QueueDefinition } from "../protocol/define-queue.ts";
 import { Queue, Topic } from "./jobs/queue.ts";
 import { deleteSchedule, setSchedule } from "./jobs/schedules.ts";
 import type { ScheduleOptions } from "./jobs/schedules.ts";
@@ -76,13 +82,13 @@ import { machineClient, waitForRelease } from "./machines.ts";
 import type { Shortcuts } from "./machines.ts";
 import { deletePrefix, readRange, scanRange } from "./ranges.ts";
 import type { RangeResult } from "./ranges.ts";
-import { Service, prefixOf, register } from "./registry.ts";
-import type { Registration, RegisterOptions } from "./registry.ts";
+import { Service, prefixOf, register } from "./service-registry.ts";
+import type { Registration, RegisterOptions } from "./service-registry.ts";
 import { Table, tableIn, tableNamed } from "./table.ts";
 import type { KeyCalls } from "./table.ts";
 import { TransactionCall } from "./transactions.ts";
 import type { TransactionClient } from "./transactions.ts";
-import { Turns } from "./turns.ts";
+import { Turns } from "./transaction-turns.ts";
 import { watch } from "./watch.ts";
 import type { WatchEvent, WatchOptions } from "./watch.ts";
 import type { KeyEntry } from "../protocol/results.ts";
@@ -170,8 +176,8 @@ export class Client implements AsyncDisposable {
     this.#turns = new Turns(calls.settings.clock);
     this.#locks = new LockRequests(leases);
     this.#cronJobs = new CronJobs(leases, this.#ids);
-    const witness = () => this.#own?.witness();
-    const broadcaster = new Broadcaster(this.#store, calls.settings, witness);
+    const confirmation = () => this.#own?.confirmation();
+    const broadcaster = new Broadcaster(this.#store, calls.settings, confirmation);
     this.#channels = new Channels(calls, broadcaster, this, this.#store);
     allParts.set(this, { calls, ids: this.#ids, leases });
   }

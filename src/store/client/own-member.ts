@@ -1,10 +1,10 @@
-/** Connects a client to the member in the same process, and caches the values read from that member (see `protocol/board.ts`). */
+/** Connects a client to the member in the same process, and caches the values read from that member (see `protocol/shared-memory.ts`). */
 
-import type { LogIndex, Witness } from "../../raft/core/types.ts";
+import type { LogIndex, Confirmation } from "../../raft/core/types.ts";
 import { DeadlineTimer } from "../../raft/interfaces/clock.ts";
 import type { Clock } from "../../raft/interfaces/clock.ts";
 import { onAbort } from "../../raft/util/scope.ts";
-import type { Board, OwnAnswers, OwnRequest, OwnValue, Port } from "../protocol/board.ts";
+import type { Board, OwnAnswers, OwnRequest, OwnValue, Port } from "../protocol/shared-memory.ts";
 import type { StoreBounds } from "../protocol/bounds.ts";
 import { lengthOf } from "../protocol/values.ts";
 import type { StoredValue } from "../protocol/values.ts";
@@ -88,7 +88,7 @@ export class OwnMember {
   }
 
   /** Returns the member's confirmation of its leader, for reads that have begun before this call. */
-  witness(): Witness | undefined {
+  confirmation(): Confirmation | undefined {
     const [id, { term }] = [this.#memberId, this.board];
     return id === undefined || term === undefined ? undefined : { id, term };
   }

@@ -2,7 +2,7 @@
  * The reads of a client that has a member in its process. Each read takes the fastest path that its consistency allows:
  *
  * 1. With a read lease, a cached value that is still current needs no message. A query of a machine then runs in the caller's thread.
- * 2. A single linearizable read goes straight to the leader, with the local member as its witness (`core/read-index.ts`).
+ * 2. A single linearizable read goes straight to the leader, with the local member as its confirmation (`core/read-index.ts`).
  * 3. Otherwise the local member reads the key, after one round trip to the leader if necessary.
  * 4. If that fails or is slow, the read is sent like that of any other client.
  */
@@ -11,16 +11,16 @@ import { types } from "node:util";
 import { readRules } from "../../raft/client/calls.ts";
 import type { Calls } from "../../raft/client/calls.ts";
 import type { ReadOptions } from "../../raft/client/options.ts";
-import type { LogIndex, Witness } from "../../raft/core/types.ts";
+import type { LogIndex, Confirmation } from "../../raft/core/types.ts";
 import type { Clock } from "../../raft/interfaces/clock.ts";
 import { validateOptions } from "../../raft/util/check-options.ts";
 import { isPromise } from "../../raft/util/promises.ts";
-import type { OwnAnswers, OwnRequest, Port, Board } from "../protocol/board.ts";
+import type { OwnAnswers, OwnRequest, Port, Board } from "../protocol/shared-memory.ts";
 import type { CallOutcome } from "../protocol/machine-calls.ts";
 import { mayAnswer, RELEASE_KEY } from "../protocol/releases.ts";
 import type { ReleaseRecord } from "../protocol/releases.ts";
-import { keyIn, tablesIn } from "../protocol/machines.ts";
-import type { Machine, QueryTable } from "../protocol/machines.ts";
+import { keyIn, tablesIn } from "../protocol/define-machine.ts";
+import type { Machine, QueryTable } from "../protocol/define-machine.ts";
 import { fromStored, isKey, lengthOf, toStored } from "../protocol/values.ts";
 import type { StoredValue } from "../protocol/values.ts";
 import type { Convert, GetResult, StoreCalls } from "./calls.ts";
@@ -88,8 +88,8 @@ export class OwnReads implements Shortcuts {
     };
   }
 
-  witness(): Witness | undefined {
-    return this.#member?.witness();
+  confirmation(): Confirmation | undefined {
+    return this.#member?.confirmation();
   }
 
   get<Value>(
@@ -114,10 +114,10 @@ export class OwnReads implements Shortcuts {
     const isAlone = !isLeaseRead && member.isIdle && this.#calls.isIdle;
     const deadline = this.#deadlineOf(options, now);
     const mayTry = now >= this.#directPausedUntil && now + 3 * this.#patienceMs < deadline;
-    const witness = isAlone && this.#wasLight && mayTry ? member.witness() : undefined;
+    const confirmation = isAlone && this.#wasLight && mayTry ? member.confirmation() : undefined;
     this.#wasLight = isAlone;
-    if (witness !== undefined)
-      return this.#askLeader(member, key, convert, witness, options, deadline);
+    if (confirmation !== undefined)
+      return this.#askLeader(member, key, convert, confirmation, options, deadline);
     return this.#ask(member, key, convert, isLeaseRead, options, deadline);
   }
 
@@ -165,13 +165,13 @@ export class OwnReads implements Shortcuts {
     member: OwnMember,
     key: string,
     convert: Convert<Value>,
-    witness: Witness,
+    confirmation: Confirmation,
     options: ReadOptions,
     deadline: number,
   ): Promise<GetResult<Value>> {
     const brief = { ...options, timeoutMs: Math.ceil(this.#patienceMs) };
     return this.#store
-      .get(key, (value, migration) => convert(this.#weigh(value), migration), brief, witness)
+      .get(key, (value, migration) => convert(this.#weigh(value), migration), brief, confirmation)
       .catch((error: unknown) => {
         if (options.signal?.aborted === true) throw error;
         this.#directPausedUntil = this.#clock.now() + DIRECT_PAUSE_MS;

@@ -16,7 +16,7 @@ import { decodeCommand, encodeCommand, FORMAT_VERSION } from "../protocol/comman
 import type { ResultOf } from "../protocol/commands.ts";
 import { isJobOperation, noReceiverText, TOO_MANY_COPIES } from "../protocol/job-operations.ts";
 import type { Change, Condition, Expiry, KeyOperation } from "../protocol/keys.ts";
-import { keyIn } from "../protocol/machines.ts";
+import { keyIn } from "../protocol/define-machine.ts";
 import { changeBy } from "../protocol/new-value.ts";
 import type { OperationResult } from "../protocol/results.ts";
 import { checkSize } from "../protocol/transactions.ts";
@@ -33,19 +33,18 @@ import {
   nameOf,
   sendOperation,
 } from "../protocol/new-jobs.ts";
+import type { Named, QueueOf } from "../protocol/define-queue.ts";
 import type {
-  Named,
   JobIds,
   JobOptions,
   MessageOptions,
-  QueueOf,
   SendSignal,
   SendOptions,
 } from "../protocol/new-jobs.ts";
 import { rawRow, storedOperation } from "./keys.ts";
 import type { Table, TableInTransaction, TableWrites } from "./table.ts";
-import { turnOf } from "./turns.ts";
-import type { Place, Seen, Turns } from "./turns.ts";
+import { turnOf } from "./transaction-turns.ts";
+import type { Place, Seen, Turns } from "./transaction-turns.ts";
 import { pause } from "../../raft/util/scope.ts";
 import { expiryIn } from "../protocol/keys.ts";
 import { lastMigrationOf, readRow, rowToStore } from "../protocol/rows.ts";

@@ -5,8 +5,8 @@ import { codeOf, isRaftError, messageOf, RaftError } from "../../raft/errors.ts"
 import type { Logger } from "../../raft/interfaces/logger.ts";
 import type { Transport } from "../../raft/interfaces/transport.ts";
 import { kvStore } from "../member/index.ts";
-import { machinesIn, tablesIn } from "../protocol/machines.ts";
-import type { Machine } from "../protocol/machines.ts";
+import { machinesIn, tablesIn } from "../protocol/define-machine.ts";
+import type { Machine } from "../protocol/define-machine.ts";
 import {
   readBackupMetric,
   readQueueMetrics,

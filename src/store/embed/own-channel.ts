@@ -1,10 +1,10 @@
-/** Connects each start of an embedded member with the client in its process (`protocol/board.ts`). */
+/** Connects each start of an embedded member with the client in its process (`protocol/shared-memory.ts`). */
 
 import { MessageChannel } from "node:worker_threads";
 import type { MessagePort } from "node:worker_threads";
 import { systemClock } from "../../raft/interfaces/clock.ts";
 import type { OwnReads } from "../client/own-reads.ts";
-import { Board, BOARD_BYTES } from "../protocol/board.ts";
+import { Board, BOARD_BYTES } from "../protocol/shared-memory.ts";
 
 /** The member's side of the channel to the client in the same process. */
 export interface OwnChannel {

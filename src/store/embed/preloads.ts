@@ -7,7 +7,7 @@ import { Worker } from "node:worker_threads";
 import type { WorkerOptions } from "node:worker_threads";
 import { codeOf, isRaftError, messageOf, RaftError } from "../../raft/errors.ts";
 import type { Settings } from "./options.ts";
-import type { Service } from "./serve.ts";
+import type { Service } from "./run-member.ts";
 
 export type NewThread = (code: string, options: WorkerOptions) => Worker;
 

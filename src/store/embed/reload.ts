@@ -7,7 +7,7 @@ import { isDeepStrictEqual } from "node:util";
 import type { Logger } from "../../raft/interfaces/logger.ts";
 import type { Client } from "../client/client.ts";
 import type { OwnReads } from "../client/own-reads.ts";
-import type { Machine } from "../protocol/machines.ts";
+import type { Machine } from "../protocol/define-machine.ts";
 import { withOptions } from "../../raft/util/check-options.ts";
 import type { EmbedOptions, Settings } from "./options.ts";
 import type { Supervisor } from "./supervisor.ts";

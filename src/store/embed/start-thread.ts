@@ -17,7 +17,7 @@ import type { Note } from "./notes.ts";
 import type { Settings } from "./options.ts";
 import { flagsOfProcess } from "./preloads.ts";
 import type { NewThread } from "./preloads.ts";
-import type { Service } from "./serve.ts";
+import type { Service } from "./run-member.ts";
 
 export interface ThreadData {
   readonly quorateMember: Settings;

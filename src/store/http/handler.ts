@@ -13,7 +13,7 @@ import { traceOf, withTrace } from "../client/traces.ts";
 import { encodeAsApplication } from "../member/command-roles.ts";
 import { checkOptions, format, listOf, must, NO_PROBLEMS } from "../../raft/util/check-options.ts";
 import type { Rules } from "../../raft/util/check-options.ts";
-import { PATIENCE, SHED } from "../../raft/util/shedding.ts";
+import { PATIENCE, SHED } from "../../raft/util/load-shedding.ts";
 import { Scope } from "../../raft/util/scope.ts";
 import { handlerOf } from "../util/exchange.ts";
 import type { Exchange } from "../util/exchange.ts";

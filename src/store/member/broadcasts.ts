@@ -61,7 +61,7 @@ export class Broadcasts implements Rewriter {
       const result = { status: "sent", next: stream.end };
       handler.completed(id, index, { type: "applied", index, result });
     };
-    this.#host.submitBarrier({ completed, failed }, id, command.witness);
+    this.#host.submitBarrier({ completed, failed }, id, command.confirmation);
   }
 
   queryFor({ channel, after }: MachineQuery & { readonly type: "broadcasts" }): StoreQuery {

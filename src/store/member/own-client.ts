@@ -1,14 +1,14 @@
 /** Serves the client in the same process as an embedded member. Answers the client's key reads, and keeps the shared `Board` up to date. */
 
 import { clusterUidOf } from "../../raft/core/state.ts";
-import { termAsWitness } from "../../raft/core/read-index.ts";
+import { termToConfirm } from "../../raft/core/read-index.ts";
 import type { Entry } from "../../raft/core/types.ts";
 import type { Clock } from "../../raft/interfaces/clock.ts";
 import type { CompletionHandler } from "../../raft/interfaces/results.ts";
 import type { RaftNode } from "../../raft/node/node.ts";
 import { decodeSessionCommand } from "../../raft/protocol/sessions.ts";
-import { MAX_OWN_LENGTH } from "../protocol/board.ts";
-import type { Board, OwnAnswers, OwnRequest, Port } from "../protocol/board.ts";
+import { MAX_OWN_LENGTH } from "../protocol/shared-memory.ts";
+import type { Board, OwnAnswers, OwnRequest, Port } from "../protocol/shared-memory.ts";
 import { decodeCommand, FORMAT_VERSION, keysWrittenBy, stampOf } from "../protocol/commands.ts";
 import type { OwnGet, OwnGetAnswer } from "../protocol/queries.ts";
 import { copyOf, lengthOf } from "../protocol/values.ts";
@@ -61,7 +61,7 @@ function keepBoard(member: OwnHost, board: Board): void {
   member.setReadLeaseHolder({
     isReading: (now) => board.isWanted(now),
     onTurn({ commitIndex, lastApplied, log, now, readLease }, write) {
-      board.postTerm(termAsWitness(member.state));
+      board.postTerm(termToConfirm(member.state));
       const snapshotIndex = write?.snapshot?.lastIncluded.index ?? 0;
       // A snapshot of the leader stands for entries that this member never sees.
       if (snapshotIndex > lastApplied) board.markAll(snapshotIndex);

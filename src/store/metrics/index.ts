@@ -4,13 +4,13 @@ import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { getHeapStatistics } from "node:v8";
 import { version } from "../../raft/util/version.ts";
 import type { JobEvent } from "../client/jobs/attempt.ts";
-import type { MonitoringEvents } from "../../raft/util/channels.ts";
+import type { MonitoringEvents } from "../../raft/util/diagnostics-channels.ts";
 import { Histogram, Metric } from "./prometheus.ts";
 import type { Labels } from "./prometheus.ts";
 import { limitsReached } from "../../raft/util/bounds.ts";
 
 export { queueMetrics, twoPhaseMetrics } from "./queues-and-two-phase.ts";
-export type { MonitoringEvents } from "../../raft/util/channels.ts";
+export type { MonitoringEvents } from "../../raft/util/diagnostics-channels.ts";
 
 type Listeners = {
   readonly [Name in keyof MonitoringEvents]: (event: MonitoringEvents[Name]) => void;

@@ -14,7 +14,7 @@ import { STORE_NAME } from "../protocol/commands.ts";
 import type { StoreCommand } from "../protocol/commands.ts";
 import { leaseTtlRule, MAX_LEASE_TTL_MS } from "../protocol/leases.ts";
 import type { MachineAnswer, MachineQuery } from "../protocol/queries.ts";
-import type { Machine } from "../protocol/machines.ts";
+import type { Machine } from "../protocol/define-machine.ts";
 import { runWithTimeLimit } from "../member/machines/time-limit.ts";
 import type { RunCommands } from "../member/machines/time-limit.ts";
 import type { StoreOptions } from "../member/kv-store.ts";

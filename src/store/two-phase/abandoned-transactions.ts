@@ -4,8 +4,8 @@
  */
 
 import { messageOf, RaftError } from "../../raft/errors.ts";
-import { twoPhaseChannel } from "../../raft/util/channels.ts";
-import type { MonitoringEvents } from "../../raft/util/channels.ts";
+import { twoPhaseChannel } from "../../raft/util/diagnostics-channels.ts";
+import type { MonitoringEvents } from "../../raft/util/diagnostics-channels.ts";
 import { abortSignal, checkOptions, format, integer } from "../../raft/util/check-options.ts";
 import type { Rules } from "../../raft/util/check-options.ts";
 import { Scope } from "../../raft/util/scope.ts";

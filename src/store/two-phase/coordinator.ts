@@ -6,7 +6,7 @@
 import { callRules } from "../../raft/client/calls.ts";
 import type { CallOptions } from "../../raft/client/options.ts";
 import { isRaftError, messageOf, RaftError, rejection } from "../../raft/errors.ts";
-import { twoPhaseChannel } from "../../raft/util/channels.ts";
+import { twoPhaseChannel } from "../../raft/util/diagnostics-channels.ts";
 import {
   anyFunction,
   checkOptions,

@@ -28,8 +28,8 @@ import type { PlainValue } from "../../store/protocol/values.ts";
 import { swapsIn } from "./import-conflicts.ts";
 import { badLine, dateOfField, EXPORT_FORMAT, hashOf, linesIn, OWN_KEYS } from "./lines.ts";
 import type { Line } from "./lines.ts";
-import { tablesIn } from "../../store/protocol/machines.ts";
-import type { Machine } from "../../store/protocol/machines.ts";
+import { tablesIn } from "../../store/protocol/define-machine.ts";
+import type { Machine } from "../../store/protocol/define-machine.ts";
 import { inspectRow, lastMigrationOf, passedIfOld } from "../../store/protocol/rows.ts";
 import type { RowType } from "../../store/protocol/rows.ts";
 

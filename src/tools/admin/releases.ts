@@ -7,7 +7,7 @@ import { partsOf } from "../../store/client/client.ts";
 import type { Client } from "../../store/client/client.ts";
 import { Check, describeFinding } from "../../store/member/releases/check.ts";
 import { STORE_NAME } from "../../store/protocol/commands.ts";
-import type { Machine } from "../../store/protocol/machines.ts";
+import type { Machine } from "../../store/protocol/define-machine.ts";
 import { versionedValueCodec } from "../../store/state/record-codecs.ts";
 import { overviewOf, recordsOf } from "../../store/state/snapshot-records.ts";
 

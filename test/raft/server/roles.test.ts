@@ -16,7 +16,7 @@ import {
   stamped,
 } from "../../../src/store/protocol/commands.ts";
 import type { CommandType, StoreCommand } from "../../../src/store/protocol/commands.ts";
-import { defineMachine, table } from "../../../src/store/protocol/machines.ts";
+import { defineMachine, table } from "../../../src/store/protocol/define-machine.ts";
 import { queries } from "../../../src/store/protocol/queries.ts";
 import type { MachineQuery } from "../../../src/store/protocol/queries.ts";
 import { encodeAsApplication, storeRights } from "../../../src/store/member/command-roles.ts";
@@ -177,10 +177,10 @@ const MEMBER_REQUESTS: Record<MemberRequest["type"], Attempt> = {
 };
 
 const COMMAND_ROWS: Record<CommandType, string> = {
-  ...all(STORE, "get", "put", "pack", "delete", "compare-and-set", "append", "increment"),
+  ...all(STORE, "get", "put", "batch", "delete", "compare-and-set", "append", "increment"),
   ...all(STORE, "transaction", "call", "grant-lease", "renew-lease", "end-lease"),
   ...all(STORE, "acquire", "release", "work", "send", "report", "finish", "leave"),
-  ...all(STORE, "enqueue", "job-pack", "publish", "subscribe", "set-schedule", "delete-schedule"),
+  ...all(STORE, "enqueue", "job-batch", "publish", "subscribe", "set-schedule", "delete-schedule"),
   ...all(STORE, "configure-queue", "pause-queue", "empty-queue", "remove-queue", "redrive"),
   ...all(STORE, "report-stacks", "expire", "finish-call", "broadcast"),
   ...all(STORE, "reschedule", "cancel-job", "delete-job", "delete-dead-letters"),
@@ -241,9 +241,9 @@ const REQUESTS: Record<keyof typeof KINDS, readonly Attempt[]> = {
     [LEADER, numbered(attributed(encodeAsApplication({ type: "end-lease", lease: 5 }), "http"))],
   ],
   read: reads("read"),
-  "witnessed-read": reads("read").map(([row, read]) => [
+  "confirmed-read": reads("read").map(([row, read]) => [
     row,
-    { ...read, witness: { id: "n2", term: 1 } },
+    { ...read, confirmation: { id: "n2", term: 1 } },
   ]),
   "lease-read": reads("lease-read"),
   "local-read": reads("local-read"),

@@ -68,7 +68,7 @@ class World {
         this.reads.push(query);
         this.readHandlers.push(handler);
       },
-      submitWitnessed: () => expect.unreachable(),
+      submitConfirmed: () => expect.unreachable(),
       submitBarrier: (handler, id) => handler.completed(id, 7, undefined),
       status: () => this.status,
       changeMembers: (change, { signal }) => this.change(change, signal),

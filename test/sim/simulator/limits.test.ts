@@ -26,11 +26,11 @@ const NOT_SHRUNK = {
   "changes results in a way that the model of the store does not describe": `
     changes:INDEX_BYTES,ANSWER_BYTES jobs:KEPT_JOBS,KEPT_BYTES views:LENGTH`,
   "only cuts a list into pieces, in the same way whatever the faults are": `
-    event-loop:DEFERRED shedding:REFUSALS log-state:SHARED_BYTES records:BLOCK_BYTES responses:TARGET_FRAME_BYTES,ITEMS_PER_FRAME`,
+    event-loop:DEFERRED load-shedding:REFUSALS log-state:SHARED_BYTES records:BLOCK_BYTES responses:TARGET_FRAME_BYTES,ITEMS_PER_FRAME`,
   "only forgets what can be learned or computed again": `
     cron:OFFSETS endpoints:HINT_FAILURES look-up:NAMES members:ANNOUNCED rate-limit:REMEMBERED`,
   "needs far more workers, failures, members or elections than a run has": `
-    attendance:WORKERS choose-address:ADDRESSES cron:KEPT_DEAD_LETTERS discovery:ADDRESSES healing:REPORTS responses:ADDRESSES,MARKS`,
+    worker-liveness:WORKERS choose-address:ADDRESSES cron:KEPT_DEAD_LETTERS discovery:ADDRESSES healing:REPORTS responses:ADDRESSES,MARKS`,
 };
 
 /** The other constants that `LIMIT` finds. They need no shrinking. */
@@ -38,7 +38,7 @@ const OTHERS = {
   "only refuses a single input or answer that is too large, whatever the faults are": `
     address:HOST_LENGTH channels:MESSAGE_LENGTH commands:ORIGIN own-release:RELEASE_LENGTH encoded-result:RESULT_BYTES,DEPTH
     founding:LISTED_MEMBERS,HEARD,NAME_LENGTH,ID_LENGTH,ADDRESS_LENGTH job-operations:DATA_BYTES,COPIES jobs:CONCURRENCY,REPORT_LENGTH
-    indexes:INDEXES,FIELDS,FIELD_LENGTH journals:SIGNAL_NAMES survivable:SEARCHED
+    indexes:INDEXES,FIELDS,FIELD_LENGTH journals:SIGNAL_NAMES unhandled-rejections:SEARCHED
     log-entries:ID_LENGTH,ADDRESS_LENGTH machine-calls:ARGUMENTS messages:TEXT_LENGTH,LISTED_MEMBERS
     msgpack-reader:DEPTH,VALUES plain-data:DEPTH recorded-effects:BYTES requests:QUERY_BYTES schedules:TIME
     responses:CLIENT_FRAME_BYTES,COMMAND_BYTES transactions:TRANSACTION_ITEMS,TOUCHED_LENGTH,ANSWER_BYTES values:KEY_LENGTH,VALUE_LENGTH`,
@@ -49,15 +49,15 @@ const OTHERS = {
   "is small already": `
     blocks:BLOCK_HEADER_BYTES bytes:COPIED_CHARACTERS checks:RESTARTS connection:PATIENCE endpoints:BRIEF_MOVES,SLOWNESS
     healing:LAG health:BROKEN_TRANSFERS large-results:SMALL_BYTES locks:ATTEMPTS machine-calls:REPEATED_LENGTH
-    memory:PAGE_RECORDS new-code:DRAFTS records:BLOCK_RECORDS requests:PART_BYTES retries-and-rates:FAILURES
-    role:BACKOFF segments:PAGE_BYTES snapshots:KEPT_SIZES,REQUESTS_OF_REPAIR successor:ATTEMPTS suspects:SHARED_LOSSES text:SHORT
+    memory:PAGE_RECORDS records:BLOCK_RECORDS requests:PART_BYTES retries-and-rates:FAILURES
+    role:BACKOFF segments:PAGE_BYTES snapshots:KEPT_SIZES,REQUESTS_OF_REPAIR successor:ATTEMPTS poison-jobs:SHARED_LOSSES text:SHORT
     ticks:GROWTH transfer:ATTEMPTS,PATIENCE views:KEPT_KEY_LENGTH write-and-sync:LAG`,
   "only chooses the path of a single large value": `
-    board:OWN_LENGTH connection:LARGE_BYTES durable-table:LARGE_BYTES keys:LEASED_LENGTH,PLAIN_LENGTH msgpack:SHARED_BYTES
+    shared-memory:OWN_LENGTH connection:LARGE_BYTES durable-table:LARGE_BYTES keys:LEASED_LENGTH,PLAIN_LENGTH msgpack:SHARED_BYTES
     own-reads:ARGUMENTS_LENGTH recorded-effects:LARGE_LENGTH,GUESSED_LENGTH`,
   "is the default or the highest value of a bound or an option": `
     changes:TARGET_ANSWER_BYTES job-operations:WAITING jobs:ATTENDANCE,DEAD_LETTERS
-    journals:RESULT_BYTES,ENTRIES keys:RANGE_LIMIT session-storage:WINDOW sessions:PACKED_CALLS storage:CHUNK_BYTES`,
+    journals:RESULT_BYTES,ENTRIES keys:RANGE_LIMIT session-storage:WINDOW sessions:BATCHED_CALLS storage:CHUNK_BYTES`,
 };
 
 const SRC = new URL("../../../src/", import.meta.url);

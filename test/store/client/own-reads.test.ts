@@ -8,10 +8,10 @@ import type { ClientOptions } from "../../../src/store/client/client.ts";
 import { OwnReads } from "../../../src/store/client/own-reads.ts";
 import type { StoreOptions } from "../../../src/store/member/kv-store.ts";
 import { serveOwnClient } from "../../../src/store/member/own-client.ts";
-import { Board, BOARD_BYTES, MAX_OWN_LENGTH } from "../../../src/store/protocol/board.ts";
-import type { Port } from "../../../src/store/protocol/board.ts";
+import { Board, BOARD_BYTES, MAX_OWN_LENGTH } from "../../../src/store/protocol/shared-memory.ts";
+import type { Port } from "../../../src/store/protocol/shared-memory.ts";
 import { keysWrittenBy } from "../../../src/store/protocol/commands.ts";
-import { defineMachine, table } from "../../../src/store/protocol/machines.ts";
+import { defineMachine, table } from "../../../src/store/protocol/define-machine.ts";
 import { newBilling, oldBilling } from "../support/billing.ts";
 import { TestStore } from "../support/test-store.ts";
 import { World } from "../support/world.ts";
@@ -161,7 +161,7 @@ describe("store rule 150: a read with the default consistency goes to the own me
       expect(await observe(() => db.get("k"))).toMatchObject({ result: { value: "old" }, ms });
   });
 
-  test("the member is a witness for a message without the log, but not at a deposed leader", async () => {
+  test("the member is a confirmation for a message without the log, but not at a deposed leader", async () => {
     const { db, clock, cluster, leader, board, observe, warmUp } = await setUp({});
     const publish = () => db.channel("c", { durable: false }).publish(1);
     await warmUp(publish);
@@ -176,7 +176,7 @@ describe("store rule 150: a read with the default consistency goes to the own me
     });
   });
 
-  test("a member that has stopped is no witness", async () => {
+  test("a member that has stopped is no confirmation", async () => {
     const { board, clock, cluster, id, leader } = await setUp({});
     expect(board.term).toBe(leader.state.currentTerm);
     await clock.settle(cluster.node(id).stop());

@@ -1,7 +1,8 @@
 /** The size of the history for watches reaches the store, from `embed` and from `quorate node`. */
 
 import { expect, test } from "vitest";
-import { connect, embed } from "../../../src/store/embed/embed.ts";
+import { connect } from "../../../src/store/embed/connect.ts";
+import { embed } from "../../../src/store/embed/embed.ts";
 import type { Client } from "../../../src/store/client/client.ts";
 import { freePorts, PATIENCE_MS, startMember, temporaryFolder } from "../../tools/cli/support.ts";
 

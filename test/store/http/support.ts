@@ -13,7 +13,7 @@ import type { HttpServer, HttpServerOptions } from "../../../src/store/http/inde
 import type { Clock } from "../../../src/raft/interfaces/clock.ts";
 import { Client } from "../../../src/store/client/client.ts";
 import type { ClientOptions } from "../../../src/store/client/client.ts";
-import { defineMachine, table } from "../../../src/store/protocol/machines.ts";
+import { defineMachine, table } from "../../../src/store/protocol/define-machine.ts";
 import { kvStore } from "../../../src/store/member/kv-store.ts";
 import { RaftNode } from "../../../src/raft/node/node.ts";
 import { memoryStorage } from "../../../src/raft/storage/memory.ts";

@@ -4,7 +4,7 @@ import { expect, onTestFinished, test } from "vitest";
 import type { Clock } from "../../../src/raft/interfaces/clock.ts";
 import { Client } from "../../../src/store/client/client.ts";
 import { STORE_BOUNDS } from "../../../src/store/protocol/bounds.ts";
-import { defineMachine, table } from "../../../src/store/protocol/machines.ts";
+import { defineMachine, table } from "../../../src/store/protocol/define-machine.ts";
 import { kvStore } from "../../../src/store/member/kv-store.ts";
 import { Cluster } from "../../support/cluster.ts";
 import type { JournalOptions } from "../../support/cluster.ts";

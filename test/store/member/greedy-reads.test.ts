@@ -7,7 +7,7 @@ import { STORE_BOUNDS } from "../../../src/store/protocol/bounds.ts";
 import { versionedValueCodec } from "../../../src/store/state/record-codecs.ts";
 import { Scans } from "../../../src/store/member/scans.ts";
 import { View, Views } from "../../../src/store/member/views.ts";
-import { Allowance } from "../../../src/store/member/machines/allowance.ts";
+import { Allowance } from "../../../src/store/member/machines/memory-limit.ts";
 import { memoryTables } from "../../../src/raft/tables/memory.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import { answerOf } from "../../support/waits.ts";

@@ -88,15 +88,15 @@ function depthOf({ parts }: Rule): number {
   return 1 + Math.max(...all.flatMap((rules) => Object.values(rules).map(depthOf)));
 }
 
-test("each put of a pack keeps its own lifetime", () => {
-  const pack = {
-    type: "pack",
+test("each put of a batch keeps its own lifetime", () => {
+  const batch = {
+    type: "batch",
     puts: [
       { ...put, ttlMs: 7 },
       { ...put, key: "j" },
     ],
   } as const;
-  expect(decodeCommand(encodeCommand(pack), 1)).toEqual(pack);
+  expect(decodeCommand(encodeCommand(batch), 1)).toEqual(batch);
 });
 
 /** Commands do not distinguish -0 from 0, and neither does JSON. */

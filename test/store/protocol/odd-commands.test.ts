@@ -103,7 +103,7 @@ test.each(ODD_TEXTS)(
     const commands: readonly StoreCommand[] = [
       odd,
       { ...odd, ttlMs: 1 },
-      { type: "pack", puts: [put, odd] },
+      { type: "batch", puts: [put, odd] },
       { type: "compare-and-set", key: "k", expected },
       { type: "transaction", when: [], then: [], else: [odd] },
       { ...finish, ends: [{ type: "done", claim: 1, operations: [odd] }] },

@@ -225,12 +225,12 @@ describe("store rule 235: a unique index decides like a scan", () => {
     );
   });
 
-  test("a pack names its refused puts, and the others take effect", async () => {
+  test("a batch names its refused puts, and the others take effect", async () => {
     const { store, declare } = newStore();
     await declare(UNIQUE);
     const puts = [1, 1, 2].map((b, at) => operationOf([`${at}`, { b }])) as never;
 
-    const result = await store.apply({ type: "pack", puts });
+    const result = await store.apply({ type: "batch", puts });
 
     expect(result).toMatchObject({ status: "refused-puts", violations: [{ key: "m/t/1" }] });
     expect(["0", "1", "2"].map((row) => store.get(`m/t/${row}`) !== undefined)).toEqual([

@@ -6,7 +6,7 @@ import { systemClock } from "../../../src/raft/interfaces/clock.ts";
 import type { AppliedCommand } from "../../../src/raft/interfaces/state-machine.ts";
 import type { TableMemory, Tables } from "../../../src/raft/interfaces/tables.ts";
 import { BOUNDS } from "../../../src/raft/util/bounds.ts";
-import { MAX_WORKERS } from "../../../src/store/member/jobs/attendance.ts";
+import { MAX_WORKERS } from "../../../src/store/member/jobs/worker-liveness.ts";
 import { StoreMachine } from "../../../src/store/member/state-machine.ts";
 import { STORE_BOUNDS } from "../../../src/store/protocol/bounds.ts";
 import { encodeCommand } from "../../../src/store/protocol/commands.ts";
@@ -204,7 +204,7 @@ describe("a member whose memory is always full", () => {
     {
       weight: 3,
       arbitrary: fc.oneof(
-        typed("job-pack", { jobs: fc.array(enqueue, { maxLength: 3 }) }),
+        typed("job-batch", { jobs: fc.array(enqueue, { maxLength: 3 }) }),
         typed("leave", { lease, request }),
         typed("end-lease", { lease }),
         typed("redrive", { queue }),

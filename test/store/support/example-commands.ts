@@ -60,9 +60,9 @@ export const EXAMPLES: {
     [{ ...put, value: { json: "[]" } }, "05 0001 6b 00000002 5b5d"],
     [{ ...put, value: -1.5 }, "06 0001 6b 00000008 bff8000000000000"],
   ],
-  pack: [
+  batch: [
     [
-      { type: "pack", puts: [put, { ...put, key: "l", value: { json: "{}" } }] },
+      { type: "batch", puts: [put, { ...put, key: "l", value: { json: "{}" } }] },
       "07 0002 02 0001 6b 00000001 76 05 0001 6c 00000002 7b7d",
     ],
   ],
@@ -120,9 +120,9 @@ export const EXAMPLES: {
       "00 9b a7656e7175657565 a171a169a27b7dd40000d40000d4000005d40000a16e9401020304",
     ],
   ],
-  "job-pack": [
+  "job-batch": [
     [
-      { type: "job-pack", jobs: [undefined, enqueue] },
+      { type: "job-batch", jobs: [undefined, enqueue] },
       "08 0002 00000000000000110094a7656e7175657565a171a169a27b7d",
     ],
   ],
@@ -317,7 +317,7 @@ export const EXAMPLES: {
         channel: "c",
         lines: "1",
         after: { stream: "s", offset: 2 },
-        witness: { id: "b", term: 3 },
+        confirmation: { id: "b", term: 3 },
       },
       "00 95 a962726f616463617374 a163 a131 92a17302 92a16203",
     ],

@@ -208,7 +208,7 @@ export class FakeCluster implements ClientLink {
         this.#reads.answer(this.index);
       },
       // A member that has held or swallowed a request hangs.
-      submitWitnessed: (_, handler, requestId) => handler.failed(requestId, this.#notLeader(node)),
+      submitConfirmed: (_, handler, requestId) => handler.failed(requestId, this.#notLeader(node)),
       submitBarrier: (handler, requestId) => {
         if (this.leader !== node) handler.failed(requestId, this.#notLeader(node));
         else if (this.held.length === 0 && !hangs)

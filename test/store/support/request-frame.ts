@@ -19,7 +19,7 @@ const KINDS = {
   members: 5,
   ping: 6,
   cancel: 7,
-  "witnessed-read": 9,
+  "confirmed-read": 9,
   backup: 16,
   diagnose: 17,
   "local-backup": 18,
@@ -49,7 +49,7 @@ export function rawFrame(
 }
 
 function kindOf(request: ClientRequest): number {
-  if ("witness" in request) return KINDS["witnessed-read"];
+  if ("confirmation" in request) return KINDS["confirmed-read"];
   return request.type === "unknown" ? request.kind : KINDS[request.type];
 }
 
@@ -69,9 +69,9 @@ function bodyOf(request: ClientRequest): Uint8Array {
     part.writeBigUInt64BE(BigInt(request.part));
     return part;
   }
-  if (request.type === "read" && request.witness !== undefined) {
-    const [head, id] = [Buffer.alloc(10), Buffer.from(request.witness.id)];
-    head.writeBigUInt64BE(BigInt(request.witness.term));
+  if (request.type === "read" && request.confirmation !== undefined) {
+    const [head, id] = [Buffer.alloc(10), Buffer.from(request.confirmation.id)];
+    head.writeBigUInt64BE(BigInt(request.confirmation.term));
     head.writeUInt16BE(id.length, 8);
     return Buffer.concat([head, id, encode(request.query)]);
   }

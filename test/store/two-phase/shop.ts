@@ -6,7 +6,7 @@ import type { Logger } from "../../../src/raft/interfaces/logger.ts";
 import type { Client } from "../../../src/store/client/client.ts";
 import type { TwoPhase, TwoPhaseTransaction } from "../../../src/store/two-phase/index.ts";
 import { onEvent } from "../../../src/store/metrics/index.ts";
-import type { MonitoringEvents } from "../../../src/raft/util/channels.ts";
+import type { MonitoringEvents } from "../../../src/raft/util/diagnostics-channels.ts";
 import type { ManualClock } from "../../support/manual-clock.ts";
 import { FakeSource } from "../support/fake-source.ts";
 import { World } from "../support/world.ts";

@@ -19,7 +19,6 @@ import type { WorkerNews } from "../../../src/store/protocol/jobs.ts";
 import { unpackNews } from "../../../src/store/protocol/packed-claims.ts";
 import type { StoreCommand } from "../../../src/store/protocol/commands.ts";
 import type { JobEnd } from "../../../src/store/protocol/jobs.ts";
-import { readOf } from "../../../src/store/protocol/machine-calls.ts";
 import type { MachineQuery } from "../../../src/store/protocol/queries.ts";
 import type { TransactionOperation } from "../../../src/store/protocol/transactions.ts";
 import { encodeMemberRequest } from "../../../src/raft/protocol/requests.ts";
@@ -27,14 +26,7 @@ import { fileStorage, RaftNode, TcpTransport } from "../../../src/raft/index.ts"
 import { encodeSessionCommand } from "../../../src/raft/protocol/sessions.ts";
 import { LevelTableStore } from "../../../src/raft/tables/level.ts";
 import { fullWindows, largePut, transaction } from "../process/attacks.ts";
-import {
-  call,
-  callOnMany,
-  expectOutcome,
-  manyParts,
-  manyQueries,
-  target,
-} from "../process/greedy-calls.ts";
+import { call, manyParts, manyQueries, target } from "../process/greedy-calls.ts";
 import { Clients, forEach, long, MIB, plain, SmallMember, times } from "../process/small-heap.ts";
 import type { Request, StartOptions } from "../process/small-heap.ts";
 
@@ -158,9 +150,9 @@ describe("keys", () => {
   attack("commands of 8 MiB from 100 connections", async (clients) => {
     const json = `[${"{},".repeat(MIB / 3 - 2)}{}]`;
     const ofObjects = transaction(times(7, (n) => ({ type: "put", key: `${n}`, value: { json } })));
-    const pack = { type: "pack", puts: times(7, (n) => largePut(`${n}`, "a")) } as const;
+    const batch = { type: "batch", puts: times(7, (n) => largePut(`${n}`, "a")) } as const;
     await clients.flood(10, [plain(ofObjects)]);
-    await clients.flood(100, [plain(pack), plain(pack)]);
+    await clients.flood(100, [plain(batch), plain(batch)]);
   });
 
   attack("a million keys that expire at once", async (clients, member) => {
@@ -364,8 +356,8 @@ describe("jobs", () => {
   attack("jobs that write large values, and the other commands for one job", async (clients) => {
     await clients.sendEach(300, (n) => largePut(`${n}`, "ж"), 8);
     await clients.send({ type: "configure-queue", queue, maxRunning: 1000 });
-    await clients.sendEach(8, (pack) => {
-      return { type: "job-pack", jobs: times(256, (n) => largeJob(256 * pack + n)) };
+    await clients.sendEach(8, (batch) => {
+      return { type: "job-batch", jobs: times(256, (n) => largeJob(256 * batch + n)) };
     });
     const worker = { lease: await clients.grant(), request: 1 };
     await claim(clients, worker.lease, worker.request, 1000);
@@ -522,9 +514,6 @@ describe("machines", () => {
       manyQueries(clients, count),
     );
 });
-
-const keyOf = (n: number) => `greedy/values/${n}`;
-const largePuts = (count: number) => times(count, (n) => largePut(keyOf(n), "ж"));
 
 describe("calls that end jobs", () => {
   // Below 1 KiB, a command need not wait for its turn among the large ones.

@@ -15,17 +15,13 @@ export const call = (name: string, ...all: number[]): StoreCommand => ({
   id: "i",
 });
 
-export function expectOutcome(result: unknown, type: string): void {
+function expectOutcome(result: unknown, type: string): void {
   const { outcome } = result as CallAnswer;
   assert.equal(outcome.type, type, JSON.stringify(outcome).slice(0, 300));
 }
 
 /** Sends the same calls on many connections at once. Each has a session, because a call does not run without one. */
-export async function callOnMany(
-  clients: Clients,
-  connections: number,
-  calls: readonly StoreCommand[],
-) {
+async function callOnMany(clients: Clients, connections: number, calls: readonly StoreCommand[]) {
   const payloads = new Map([...new Set(calls)].map((each) => [each, encodeCommand(each)]));
   const starts: (() => Promise<void>)[] = [];
   const statuses = new Set<unknown>();

@@ -3,7 +3,7 @@
 import type { CallOptions } from "../../../../src/raft/client/options.ts";
 import { isRaftError } from "../../../../src/raft/errors.ts";
 import type { RaftError, RaftErrorCode } from "../../../../src/raft/errors.ts";
-import { SHED } from "../../../../src/raft/util/shedding.ts";
+import { SHED } from "../../../../src/raft/util/load-shedding.ts";
 import { isObject } from "../../../../src/raft/util/check-options.ts";
 import { partsOf } from "../../../../src/store/client/client.ts";
 import type { Client } from "../../../../src/store/client/client.ts";

@@ -4,12 +4,12 @@
  */
 
 import { Calls } from "../../../../src/raft/client/calls.ts";
-import type { Witness } from "../../../../src/raft/core/types.ts";
+import type { Confirmation } from "../../../../src/raft/core/types.ts";
 import type { Client } from "../../../../src/store/client/client.ts";
 import { OwnReads } from "../../../../src/store/client/own-reads.ts";
 import { serveOwnClient } from "../../../../src/store/member/own-client.ts";
-import { Board } from "../../../../src/store/protocol/board.ts";
-import type { OwnAnswers, OwnRequest, Port } from "../../../../src/store/protocol/board.ts";
+import { Board } from "../../../../src/store/protocol/shared-memory.ts";
+import type { OwnAnswers, OwnRequest, Port } from "../../../../src/store/protocol/shared-memory.ts";
 import { STORE_NAME } from "../../../../src/store/protocol/commands.ts";
 import type { StartedMember, WorkloadWorld } from "../../cluster/application.ts";
 import { SimClock } from "../../engine/clock.ts";
@@ -102,9 +102,9 @@ export class Services {
     } as const;
     const calls = new Calls(options, {}, STORE_NAME);
     const read = calls.read.bind(calls);
-    calls.read = (query, accept, given, witness) => {
-      this.#checkWitness(witness);
-      return read(query, accept, given, witness);
+    calls.read = (query, accept, given, confirmation) => {
+      this.#checkConfirmation(confirmation);
+      return read(query, accept, given, confirmation);
     };
     const kv = clientOf(calls, limitsOf(schedule));
     checkErrors(kv, this.#world);
@@ -122,7 +122,7 @@ export class Services {
 
   #act(service: Service, rng: Rng): void {
     const { nowUs } = this.#world.scheduler;
-    this.#checkWitness(service.reads.witness());
+    this.#checkConfirmation(service.reads.confirmation());
     this.#followChanges();
     if (rng.chance(3000)) service.restsUntilUs = nowUs + 1000 * rng.between(500, 2000);
     if (rng.chance(10_000)) service.actor.gateUs = nowUs + 1000 * rng.between(10, 400);
@@ -135,15 +135,11 @@ export class Services {
   }
 
   /** S72: a service names no term that its member has left. */
-  #checkWitness(witness: Witness | undefined): void {
+  #checkConfirmation(confirmation: Confirmation | undefined): void {
     const ghost = this.#world.ghost();
-    const view = witness && ghost.view(witness.id);
-    if (view !== undefined && view.durable.hardState.currentTerm > (witness?.term ?? 0))
-      ghost.report(
-        "S72",
-        `${view.id} is a witness for its former term ${witness?.term}`,
-        view.slot,
-      );
+    const view = confirmation && ghost.view(confirmation.id);
+    if (view !== undefined && view.durable.hardState.currentTerm > (confirmation?.term ?? 0))
+      ghost.report("S72", `${view.id} confirms its former term ${confirmation?.term}`, view.slot);
   }
 
   /** Reads what jobs, steps, commands and expiries have changed. A key always has the same reader, which so has its former value. */

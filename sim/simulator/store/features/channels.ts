@@ -72,7 +72,7 @@ async function* talk(process: Process): AsyncGenerator<Step, Step> {
   const { store, clock, rng, ending, variant, shared } = process;
   const { name, durable } = CHANNELS[variant] ?? CHANNELS[0];
   const all = shared(Talk);
-  // Such a client names its member as a witness.
+  // Such a client names its member as a confirmation.
   const client = (rng.chance(400_000) ? process.embedded() : undefined) ?? store;
   // A new subscription finds a new leader, while other clients still use the former one.
   const restlessness = rng.pick([0, 300_000]);

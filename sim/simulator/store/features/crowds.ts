@@ -71,7 +71,7 @@ const CROWDS: readonly (readonly [readonly (keyof Limits)[], Crowd])[] = [
       }),
   ],
   [
-    ["waitingMessagesLength", "packedMessagesLength"],
+    ["waitingMessagesLength", "batchedMessagesLength"],
     ({ store }, name) => atOnce((id) => store.channel(name, { durable: false }).publish(id)),
   ],
   [

@@ -1,6 +1,6 @@
 /** The interface between the simulation of the store and a feature that it uses. */
 
-import type { Machine } from "../../../../src/store/protocol/machines.ts";
+import type { Machine } from "../../../../src/store/protocol/define-machine.ts";
 import type { AppliedBatch } from "../../safety/application-checks.ts";
 import type { Ghost } from "../../safety/ghost.ts";
 import type { Schedule } from "../../schedule/schedule.ts";

@@ -3,7 +3,7 @@
 import { isRaftError } from "../../../../src/raft/errors.ts";
 import type { LogIndex } from "../../../../src/raft/core/types.ts";
 import type { PlainValue } from "../../../../src/store/protocol/values.ts";
-import type { Service } from "../../../../src/store/client/registry.ts";
+import type { Service } from "../../../../src/store/client/service-registry.ts";
 import type { WatchEvent } from "../../../../src/store/client/watch.ts";
 import { LAST_TURNS, settle } from "./locks.ts";
 import { pause, Scope } from "../../../../src/raft/util/scope.ts";

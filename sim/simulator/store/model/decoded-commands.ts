@@ -45,10 +45,10 @@ export function readingOf(payload: Uint8Array): Reading {
   };
 }
 
-/** Returns the commands in a pack, or the command itself. */
+/** Returns the commands in a batch, or the command itself. */
 export function partsOf(command: StoreCommand | undefined): readonly StoreCommand[] {
-  if (command?.type === "pack") return command.puts;
-  if (command?.type === "job-pack") return command.jobs.filter((job) => job !== undefined);
+  if (command?.type === "batch") return command.puts;
+  if (command?.type === "job-batch") return command.jobs.filter((job) => job !== undefined);
   return command === undefined ? [] : [command];
 }
 

@@ -26,7 +26,7 @@ import type { JournalEntry, ParentLink } from "../../../../src/store/protocol/jo
 import { dataIn } from "../../../../src/store/protocol/plain-data.ts";
 import type { OperationResult } from "../../../../src/store/protocol/results.ts";
 import type { TransactionOperation } from "../../../../src/store/protocol/transactions.ts";
-import { reasonOfSharedLoss } from "../../../../src/store/state/jobs/suspects.ts";
+import { reasonOfSharedLoss } from "../../../../src/store/state/jobs/poison-jobs.ts";
 import { digestOf } from "../../../../src/store/state/jobs/journals.ts";
 import type { Moment } from "../../../../src/store/state/moment.ts";
 import { NaiveBudget } from "./naive-budget.ts";

@@ -269,9 +269,9 @@ export class StoreModel {
       case "tick":
       case "steer-release":
         return OK;
-      case "pack":
+      case "batch":
         return this.#putAll(command, moment);
-      case "job-pack":
+      case "job-batch":
         return this.#addJobs(command, moment);
       case "transaction":
         return this.#transaction(command, moment);
@@ -357,18 +357,18 @@ export class StoreModel {
     return OK;
   }
 
-  #putAll({ puts }: StoreCommand<"pack">, moment: Moment): StoreResult {
+  #putAll({ puts }: StoreCommand<"batch">, moment: Moment): StoreResult {
     const violations = puts.map((put) => this.#operate(put, moment)).filter(isViolation);
     return violations.length === 0 ? OK : { status: "refused-puts", violations };
   }
 
-  #addJobs({ jobs }: StoreCommand<"job-pack">, moment: Moment): StoreResult {
+  #addJobs({ jobs }: StoreCommand<"job-batch">, moment: Moment): StoreResult {
     const all = jobs.map((job, at) => {
       if (job && refusalBy(this.jobs, job.queue)) assignJobs(this.jobs, moment);
       return [at, job && this.#operate(job, moment)] as const;
     });
     const others = all.filter(([, result]) => result !== undefined && result.status !== "added");
-    return { status: "packed", others } as StoreResult;
+    return { status: "batched", others } as StoreResult;
   }
 
   #executeForJobs(command: JobCommand, moment: Moment): StoreResult {

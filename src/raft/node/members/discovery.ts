@@ -26,9 +26,9 @@ import { inChunks } from "../snapshots/chunks.ts";
 import type { Founder } from "./founding.ts";
 import { Healing } from "./healing.ts";
 import type { HealingDriver } from "./healing.ts";
-import { Leaving } from "./leaving.ts";
-import { otherStateMachine } from "./members.ts";
-import { ABSENT_AFTER, DEAD_AFTER } from "./plan.ts";
+import { Leaving } from "./graceful-leave.ts";
+import { otherStateMachine } from "./peer-addresses.ts";
+import { ABSENT_AFTER, DEAD_AFTER } from "./voter-plan.ts";
 import { firstSnapshot } from "./first-snapshot.ts";
 
 interface DiscoveryDriver extends HealingDriver {

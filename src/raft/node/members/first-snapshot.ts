@@ -13,7 +13,7 @@ import type { Storage } from "../../interfaces/storage.ts";
 import { randomHex, randomId } from "../../util/random.ts";
 import { LOG_MARK } from "../backup-log.ts";
 import { inChunks } from "../snapshots/chunks.ts";
-import { idOf } from "./members.ts";
+import { idOf } from "./peer-addresses.ts";
 
 /** Upper bound on the number of entries that any cluster can commit per millisecond. */
 const MAX_ENTRIES_PER_MS = 1024;

@@ -14,7 +14,7 @@ import { messageOf, RaftError, rejection } from "../../errors.ts";
 import type { Timer } from "../../interfaces/clock.ts";
 import type { FoundingMessage, PeerIdentity, PeerMessage } from "../../interfaces/transport.ts";
 import { randomId } from "../../util/random.ts";
-import { otherStateMachine } from "./members.ts";
+import { otherStateMachine } from "./peer-addresses.ts";
 import type { NodeContext } from "../context.ts";
 import type { Snapshots } from "../snapshots/snapshots.ts";
 import { Scope } from "../../util/scope.ts";

@@ -1,4 +1,4 @@
-/** The leader's part of the option `discover`: collects what the leader knows about all instances, and carries out its plan (`plan.ts`). */
+/** The leader's part of the option `discover`: collects what the leader knows about all instances, and carries out its plan (`voter-plan.ts`). */
 
 import { obstacleOf } from "../../core/change.ts";
 import { isStalled } from "../../core/health.ts";
@@ -22,10 +22,10 @@ import type { VoteAdvice } from "../../interfaces/state-machine.ts";
 import type { LeavingAdvice, Presence } from "../../interfaces/transport.ts";
 import type { Space } from "../disk-space.ts";
 import type { Settings } from "../options.ts";
-import { describeChange } from "./members.ts";
-import type { Members } from "./members.ts";
-import { ABSENT_AFTER, adviceFor, DEAD_AFTER, FORGOTTEN_AFTER, planOf } from "./plan.ts";
-import type { Instance, View } from "./plan.ts";
+import { describeChange } from "./peer-addresses.ts";
+import type { Members } from "./peer-addresses.ts";
+import { ABSENT_AFTER, adviceFor, DEAD_AFTER, FORGOTTEN_AFTER, planOf } from "./voter-plan.ts";
+import type { Instance, View } from "./voter-plan.ts";
 
 /** The parts of the driver that the leader's plan needs. */
 export interface HealingDriver {

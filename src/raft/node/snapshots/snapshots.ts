@@ -17,7 +17,7 @@ import type {
   StateRequest,
 } from "../../interfaces/transport.ts";
 import type { ReceivedState } from "../applier.ts";
-import { snapshotChannel } from "../../util/channels.ts";
+import { snapshotChannel } from "../../util/diagnostics-channels.ts";
 import { sizeOf } from "../../util/check-options.ts";
 import type { NodeContext } from "../context.ts";
 import { SnapshotReceiver, SnapshotSender } from "./transfer.ts";

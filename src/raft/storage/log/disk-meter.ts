@@ -10,7 +10,7 @@
 import { systemClock } from "../../interfaces/clock.ts";
 import type { Timer } from "../../interfaces/clock.ts";
 import type { DiskUsage } from "../../interfaces/storage.ts";
-import { diskChannel } from "../../util/channels.ts";
+import { diskChannel } from "../../util/diagnostics-channels.ts";
 import { UNFINISHED } from "./folder.ts";
 import type { DiskGauge, LogFolder } from "./folder.ts";
 

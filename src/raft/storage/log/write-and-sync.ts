@@ -8,7 +8,7 @@ import type { Guard } from "./guard.ts";
 import type { LogState } from "./log-state.ts";
 import type { Segments } from "./segments.ts";
 import { systemClock } from "../../interfaces/clock.ts";
-import { syncChannel } from "../../util/channels.ts";
+import { syncChannel } from "../../util/diagnostics-channels.ts";
 import type { Change } from "./format.ts";
 import { encodeRecord, entriesOffset } from "./format.ts";
 

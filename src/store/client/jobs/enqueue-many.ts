@@ -8,7 +8,8 @@ import { anything, checkOptions, must, throwIfInvalid } from "../../../raft/util
 import { encodeCommand } from "../../protocol/commands.ts";
 import type { EnqueueOperation } from "../../protocol/job-operations.ts";
 import { jobOperation, jobRules } from "../../protocol/new-jobs.ts";
-import type { JobIds, JobOptions, Named } from "../../protocol/new-jobs.ts";
+import type { Named } from "../../protocol/define-queue.ts";
+import type { JobIds, JobOptions } from "../../protocol/new-jobs.ts";
 import type { JobState, OperationResult } from "../../protocol/results.ts";
 import { refusedJobError, partialFailure } from "../calls.ts";
 import type { StoreCalls } from "../calls.ts";

@@ -2,8 +2,8 @@
 
 import { rejection } from "../../../raft/errors.ts";
 import { throwIfInvalid } from "../../../raft/util/check-options.ts";
-import { machineRule } from "../../protocol/machines.ts";
-import type { Machine } from "../../protocol/machines.ts";
+import { machineRule } from "../../protocol/define-machine.ts";
+import type { Machine } from "../../protocol/define-machine.ts";
 import { callOf } from "../machines.ts";
 import type { MachineCall } from "../machines.ts";
 import { CollectedWrites } from "../transactions.ts";

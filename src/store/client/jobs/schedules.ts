@@ -16,7 +16,7 @@ import { problemOfTimes, scheduleCommands } from "../../protocol/schedules.ts";
 import type { SetScheduleCommand } from "../../protocol/schedules.ts";
 import type { StoreCalls } from "../calls.ts";
 import { dataFor, nameOf } from "../../protocol/new-jobs.ts";
-import type { Named, QueueOf } from "../../protocol/new-jobs.ts";
+import type { Named, QueueOf } from "../../protocol/define-queue.ts";
 
 /**
  * A schedule, which adds a job to a queue at each occurrence. `data` is the data of each job: plain data of at most 16 KiB. `data` defaults

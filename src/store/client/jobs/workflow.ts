@@ -14,12 +14,13 @@ import type { EnqueueOperation } from "../../protocol/job-operations.ts";
 import { childRule, MAX_SIGNAL_NAMES } from "../../protocol/journals.ts";
 import { isValidDate } from "../../protocol/plain-data.ts";
 import { dataFor, enqueueOperation, jobRules } from "../../protocol/new-jobs.ts";
-import type { AnySignals, JobOptions, Named, QueueDefinition } from "../../protocol/new-jobs.ts";
+import type { AnySignals, Named, QueueDefinition } from "../../protocol/define-queue.ts";
+import type { JobOptions } from "../../protocol/new-jobs.ts";
 import type { PlainResult, Writable } from "../../protocol/plain-types.ts";
 import { delayFrom, JobAttempt, uuidOf } from "./attempt.ts";
 import type { JobHandler } from "./attempt.ts";
 import type { StepContext, StepOptions } from "./step.ts";
-import { surviving } from "./survivable.ts";
+import { surviving } from "./unhandled-rejections.ts";
 import type { WaitRequest } from "./waits.ts";
 import { WorkflowRun } from "./workflow-run.ts";
 

@@ -4,7 +4,7 @@ import type { Clock } from "../../../raft/interfaces/clock.ts";
 import type { ClientHost } from "../../../raft/server/server.ts";
 import type { StoreBounds } from "../../protocol/bounds.ts";
 import type { StoreQuery } from "../state-machine.ts";
-import type { Machine } from "../../protocol/machines.ts";
+import type { Machine } from "../../protocol/define-machine.ts";
 import type { Rollout } from "../releases/rollout.ts";
 import type { TimeLimit } from "./time-limit.ts";
 

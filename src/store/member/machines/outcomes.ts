@@ -3,10 +3,10 @@
 import { format, isObject } from "../../../raft/util/check-options.ts";
 import { attempt, fieldsOf, MAX_ERROR_LENGTH } from "../../protocol/error-fields.ts";
 import type { CallOutcome } from "../../protocol/machine-calls.ts";
-import type { Machine } from "../../protocol/machines.ts";
+import type { Machine } from "../../protocol/define-machine.ts";
 import { fromStored, orInvalid, toStored } from "../../protocol/values.ts";
 import type { StoredValue } from "../../protocol/values.ts";
-import type { Allowance } from "./allowance.ts";
+import type { Allowance } from "./memory-limit.ts";
 
 /** The call of a command or a query. */
 export interface Target {

@@ -36,8 +36,8 @@ export function inEntries<Each extends Candidate>(runs: readonly Each[], bounds:
       mayShare(run) &&
       !reads.some(({ key }) => written.has(key)) &&
       !operations.some((each) => !isJobOperation(each) && written.has(each.key)) &&
-      !atLimit("packedCalls", open.length >= bounds.packedCalls) &&
-      !atLimit("packBytes", bytes + size > bounds.packBytes);
+      !atLimit("batchedCalls", open.length >= bounds.batchedCalls) &&
+      !atLimit("writeBatchBytes", bytes + size > bounds.writeBatchBytes);
     if (!joins) {
       entries.push((open = []));
       written.clear();

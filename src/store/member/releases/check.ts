@@ -11,8 +11,8 @@ import { format, oneOf, optional, trueOrFalse } from "../../../raft/util/check-o
 import { pause } from "../../../raft/util/scope.ts";
 import { identityOf, MAX_FIELD_LENGTH, prefixOf } from "../../protocol/indexes.ts";
 import type { IndexTarget } from "../../protocol/indexes.ts";
-import { tablesIn } from "../../protocol/machines.ts";
-import type { Machine, MachineTable } from "../../protocol/machines.ts";
+import { tablesIn } from "../../protocol/define-machine.ts";
+import type { Machine, MachineTable } from "../../protocol/define-machine.ts";
 import { missingIn, newMigrationsIn, releaseOf, tableName } from "../../protocol/releases.ts";
 import type { Release, ReleaseRecord } from "../../protocol/releases.ts";
 import type { VersionedValue } from "../../protocol/results.ts";

@@ -9,7 +9,7 @@ import type { Announcer, AnnouncingMember } from "../../../raft/interfaces/state
 import { optional, throwIfInvalid, trueOrFalse } from "../../../raft/util/check-options.ts";
 import type { Rule } from "../../../raft/util/check-options.ts";
 import { attempt } from "../../protocol/error-fields.ts";
-import type { Machine } from "../../protocol/machines.ts";
+import type { Machine } from "../../protocol/define-machine.ts";
 import { RELEASE_KEY, releaseOf, releaseRule } from "../../protocol/releases.ts";
 import type { Release, ReleaseRecord } from "../../protocol/releases.ts";
 import type { GetAnswer, RangeAnswer } from "../../protocol/results.ts";

@@ -15,7 +15,7 @@ import type { UndoableTables } from "../undoable-tables.ts";
 import { refusalBy } from "./capacity.ts";
 import type { DeadLetters } from "./dead-letters.ts";
 import type { Ending } from "./finished.ts";
-import type { Intake } from "./intake.ts";
+import type { Intake } from "./enqueue.ts";
 import type { Journals } from "./journals.ts";
 import { keyOfJob } from "./records.ts";
 import type { Job, JobRecords } from "./records.ts";

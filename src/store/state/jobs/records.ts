@@ -53,7 +53,7 @@ export interface Queue extends Mutable<Omit<QueueReport, Derived>>, Pace {
   /** The defaults for steps, if retries were configured. */
   stepRetries?: Retries | undefined;
   stoppedGroups?: number;
-  /** The suspects that can start; see `suspects.ts`. */
+  /** The suspects that can start; see `poison-jobs.ts`. */
   suspects?: Readonly<LinkedList>;
   hold?: Hold | undefined;
 }

@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 import type { ReadIndex } from "../../../../src/raft/core/message.ts";
-import { termAsWitness, witnessedIndex } from "../../../../src/raft/core/read-index.ts";
+import { termToConfirm, confirmedIndex } from "../../../../src/raft/core/read-index.ts";
 import type { RaftState } from "../../../../src/raft/core/state.ts";
 import { Network } from "../support/network.ts";
 import { from } from "../support/say.ts";
@@ -38,7 +38,7 @@ test.each<readonly [string, Setup]>([
   ["only one of the new voters", { voters: "abc", outgoing: "acd" }],
 ])("rule 49: the leader answers %s only after a majority has confirmed it", (_, setup) => {
   const a = leaderInAgreement(setup);
-  expect(witnessedIndex(a.state, { id: "b", term: 1 })).toBeUndefined();
+  expect(confirmedIndex(a.state, { id: "b", term: 1 })).toBeUndefined();
   a.receive(from("b", 1).readIndex(7));
   const { round } = a.state.leadership ?? {};
   expect(a.sentOf("ReadIndexResponse")).toEqual([]);
@@ -54,16 +54,16 @@ test("rule 49: the leader answers at once if it and the follower are a majority"
   ]);
 });
 
-test("rule 49: a witness confirms only the leader of its term, after its first commit", () => {
+test("rule 49: a confirmation confirms only the leader of its term, after its first commit", () => {
   const network = new Network().elect("a");
   const indexAt = (server: string, id: string, term: number) =>
-    witnessedIndex(network.server(server).state, { id, term });
+    confirmedIndex(network.server(server).state, { id, term });
 
   expect(indexAt("a", "b", 1)).toBe(1);
   for (const term of [0, 2]) expect(indexAt("a", "b", term)).toBeUndefined();
   for (const id of ["a", "stranger"]) expect(indexAt("a", id, 1)).toBeUndefined();
   expect(indexAt("c", "b", 1)).toBeUndefined();
-  expect(witnessedIndex(leader().state, { id: "b", term: 1 })).toBeUndefined();
+  expect(confirmedIndex(leader().state, { id: "b", term: 1 })).toBeUndefined();
 });
 
 test.each([
@@ -72,10 +72,10 @@ test.each([
   ["x", "abc", undefined],
   ["b", "abcde", undefined],
 ])(
-  "rule 49: as a witness for the leader a, %s with the voters %s has the term %s",
+  "rule 49: as a confirmation for the leader a, %s with the voters %s has the term %s",
   (id, voters, term) => {
     const network = new Network({ voters, learners: "x" }).elect("a");
-    expect(termAsWitness(network.server(id).state)).toBe(term);
+    expect(termToConfirm(network.server(id).state)).toBe(term);
   },
 );
 

@@ -8,8 +8,8 @@ import {
   adviceFor,
   DEAD_AFTER,
   planOf,
-} from "../../../../src/raft/node/members/plan.ts";
-import type { Instance, View } from "../../../../src/raft/node/members/plan.ts";
+} from "../../../../src/raft/node/members/voter-plan.ts";
+import type { Instance, View } from "../../../../src/raft/node/members/voter-plan.ts";
 
 const SETTINGS = { numRuns: 500 };
 const mostly = fc.constantFrom(true, true, true, false);

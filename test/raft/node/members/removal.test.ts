@@ -3,7 +3,7 @@
 import { expect, test } from "vitest";
 import type { RaftState } from "../../../../src/raft/core/state.ts";
 import type { LogIndex, LoggedConfiguration } from "../../../../src/raft/core/types.ts";
-import { Removal } from "../../../../src/raft/node/membership.ts";
+import { Removal } from "../../../../src/raft/node/member-changes.ts";
 import type { Settings } from "../../../../src/raft/node/options.ts";
 import { Cluster } from "../../../support/cluster.ts";
 import { change, join, membersNamed, namesIn, removed } from "../support/members.ts";

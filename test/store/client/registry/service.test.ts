@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { Service, prefixOf } from "../../../../src/store/client/registry.ts";
+import { Service, prefixOf } from "../../../../src/store/client/service-registry.ts";
 
 /** Returns a service with these loads by key. `random` returns the given numbers again and again. */
 function serviceWith(loads: Readonly<Record<string, number>>, ...random: number[]): Service {

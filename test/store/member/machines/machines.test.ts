@@ -7,7 +7,7 @@ import type { Machine, QueryTable } from "../../../../src/index.ts";
 import type { Client } from "../../../../src/store/client/client.ts";
 import type { StoreOptions } from "../../../../src/store/member/index.ts";
 import { encodeCommand } from "../../../../src/store/protocol/commands.ts";
-import type { CommandJobs } from "../../../../src/store/protocol/machines.ts";
+import type { CommandJobs } from "../../../../src/store/protocol/define-machine.ts";
 import { World } from "../../support/world.ts";
 
 let runs = 0;

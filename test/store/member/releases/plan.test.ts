@@ -1,4 +1,4 @@
-/** Store rules 153 and 157: a canary begins no migration, whatever the other instances do. */
+/** Tests store rules 153 and 157: a canary begins no migration, whatever the other instances do. */
 
 import { expect, test } from "vitest";
 import { defineMachine, table } from "../../../../src/index.ts";

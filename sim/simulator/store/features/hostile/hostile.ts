@@ -14,8 +14,8 @@ import {
 } from "../../../../../src/store/protocol/commands.ts";
 import type { StoreCommand } from "../../../../../src/store/protocol/commands.ts";
 import type { AnswerOfLeases } from "../../../../../src/store/protocol/leases.ts";
-import { defineMachine, table } from "../../../../../src/store/protocol/machines.ts";
-import type { Machine } from "../../../../../src/store/protocol/machines.ts";
+import { defineMachine, table } from "../../../../../src/store/protocol/define-machine.ts";
+import type { Machine } from "../../../../../src/store/protocol/define-machine.ts";
 import type { PlainValue } from "../../../../../src/store/protocol/values.ts";
 import {
   decodeRequests,
@@ -165,7 +165,7 @@ async function settle(send: Send, session: Numbering): Promise<LogIndex> {
   const jobs = ["a", "b", "c", "d"].map(
     (id) => ({ type: "enqueue", queue: "~0", id, data: "0" }) as const,
   );
-  await propose({ type: "job-pack", jobs });
+  await propose({ type: "job-batch", jobs });
   await propose({ type: "work", lease: granted.index, request: 21, queue: "~0", concurrency: 9 });
   return granted.index;
 }

@@ -10,7 +10,7 @@ import {
   callsMachine,
   commands,
   encodeCommand,
-  encodeJobPack,
+  encodeJobBatch,
   stamped,
 } from "../../../../../src/store/protocol/commands.ts";
 import type { StoreCommand } from "../../../../../src/store/protocol/commands.ts";
@@ -80,11 +80,11 @@ export function oddQuery(material: Material): Uint8Array {
 
 function encoded(material: Material, command: StoreCommand): Uint8Array {
   const { rng, maxLength } = material;
-  const hasOwnForm = command.type === "put" || command.type === "pack";
+  const hasOwnForm = command.type === "put" || command.type === "batch";
   if (hasOwnForm && accepts(commandRule, command) && rng.chance(500_000))
     return encodeCommand(command);
-  if (command.type === "job-pack" && rng.chance(500_000))
-    return encodeJobPack(command.jobs.map((job) => job && encoded(material, job)));
+  if (command.type === "job-batch" && rng.chance(500_000))
+    return encodeJobBatch(command.jobs.map((job) => job && encoded(material, job)));
   let packed = pack(commandRule, command);
   if (rng.chance(120_000)) packed = reshaped(rng, packed, junk(rng, maxLength));
   // The first byte is the kind of the command.

@@ -129,7 +129,7 @@ function command(each: Visit, first: readonly Act[] = []): Promise<Step> {
   });
 }
 
-/** The puts of one moment share a pack. */
+/** The puts of one moment share a batch. */
 function put(each: Visit, guest = guestOf(each.rng, each.id)): Promise<Step> {
   const key = each.rng.pick(KEYS);
   return attempt(each, `put ${key} ${JSON.stringify(guest)}`, async () => {

@@ -9,12 +9,12 @@ import type {
   Row,
 } from "../../../../../src/store/protocol/index-types.ts";
 import type { IndexDefinition } from "../../../../../src/store/protocol/indexes.ts";
-import { defineMachine, table } from "../../../../../src/store/protocol/machines.ts";
+import { defineMachine, table } from "../../../../../src/store/protocol/define-machine.ts";
 import type {
   CommandTable,
   Machine,
   TableDefinition,
-} from "../../../../../src/store/protocol/machines.ts";
+} from "../../../../../src/store/protocol/define-machine.ts";
 import type { RangePage } from "../../../../../src/store/protocol/ranges.ts";
 import { isDeployed } from "../../../schedule/deployment.ts";
 import type { Schedule } from "../../../schedule/schedule.ts";

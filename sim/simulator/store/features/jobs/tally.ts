@@ -1,6 +1,6 @@
 /** The machine whose command ends some jobs of `jobs.ts`. S36: this command takes effect once if its job is done, and otherwise never. */
 
-import { defineMachine, table } from "../../../../../src/store/protocol/machines.ts";
+import { defineMachine, table } from "../../../../../src/store/protocol/define-machine.ts";
 
 /** The key that every command reads. Other jobs increment it, which causes conflicts. */
 export const TOTAL_KEY = "tally/counts/total";

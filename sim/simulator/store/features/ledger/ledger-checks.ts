@@ -108,7 +108,7 @@ export class LedgerChecks {
       if (store.at(key, index)?.modifiedIndex === store.at(key, index - 1)?.modifiedIndex) continue;
       const label = this.#labelAt(cell, index);
       const type = this.#machines.readings.at(index)?.command?.type;
-      if (type !== "put" && type !== "pack" && type !== "delete")
+      if (type !== "put" && type !== "batch" && type !== "delete")
         this.#report("S41", `${key} has changed at index ${index} without a receipt`);
       else if (label !== null) this.#onEffect(label, { index, run: undefined });
     }

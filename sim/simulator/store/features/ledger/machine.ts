@@ -7,13 +7,13 @@
 
 import { rejection } from "../../../../../src/raft/errors.ts";
 import type { Clock } from "../../../../../src/raft/interfaces/clock.ts";
-import { defineMachine, table } from "../../../../../src/store/protocol/machines.ts";
+import { defineMachine, table } from "../../../../../src/store/protocol/define-machine.ts";
 import type {
   CommandContext,
   Machine,
   QueryContext,
   TableDefinition,
-} from "../../../../../src/store/protocol/machines.ts";
+} from "../../../../../src/store/protocol/define-machine.ts";
 import type { StoreOptions } from "../../../../../src/store/member/kv-store.ts";
 import { pause } from "../../../../../src/raft/util/scope.ts";
 import { Rng } from "../../../util/random.ts";

@@ -4,7 +4,7 @@ import { onAbort, pause } from "../../../../../src/raft/util/scope.ts";
 import type { JobHandler } from "../../../../../src/store/client/jobs/attempt.ts";
 import type { Queue } from "../../../../../src/store/client/jobs/queue.ts";
 import type { JobState } from "../../../../../src/store/protocol/results.ts";
-import { defineQueue } from "../../../../../src/store/protocol/new-jobs.ts";
+import { defineQueue } from "../../../../../src/store/protocol/define-queue.ts";
 import { withoutFrames } from "../../clients/process.ts";
 import { AMOUNT, dateAt, expect, failureOf, itemsOf, MONTH_MS } from "./tour.ts";
 import type { Tour } from "./tour.ts";

@@ -1,6 +1,6 @@
 /** The tour of a machine that uses lifetimes, schemas, ranges, jobs and topics. */
 
-import { defineMachine, table } from "../../../../../src/store/protocol/machines.ts";
+import { defineMachine, table } from "../../../../../src/store/protocol/define-machine.ts";
 import type { ScanOptions } from "../../../../../src/store/protocol/ranges.ts";
 import { AMOUNT, dateAt, expect, expectMonth, fail, failureOf, itemsOf, MONTH_MS } from "./tour.ts";
 import type { Tour } from "./tour.ts";

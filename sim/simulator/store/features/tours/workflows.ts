@@ -6,7 +6,7 @@ import type { JobHandler } from "../../../../../src/store/client/jobs/attempt.ts
 import type { StepContext } from "../../../../../src/store/client/jobs/step.ts";
 import { workflow } from "../../../../../src/store/client/jobs/workflow.ts";
 import type { Flow } from "../../../../../src/store/client/jobs/workflow.ts";
-import type { AnySignals } from "../../../../../src/store/protocol/new-jobs.ts";
+import type { AnySignals } from "../../../../../src/store/protocol/define-queue.ts";
 import { withoutFrames } from "../../clients/process.ts";
 import { shop } from "./machine.ts";
 import { dateAt, expect, failureOf, MONTH_MS } from "./tour.ts";

@@ -16,17 +16,17 @@ import { NO_QUERY } from "./reads.ts";
 import type { Waiters } from "./call.ts";
 import { Scope } from "../util/scope.ts";
 
-type HandoverDriver = Pick<
+type TransferDriver = Pick<
   Driver<never, never, never>,
   "raft" | "availability" | "turns" | "report" | "submitRead" | "proposals"
 >;
 
-export class Handover {
+export class LeadershipTransfer {
   readonly #settings: Settings;
-  readonly #driver: HandoverDriver;
+  readonly #driver: TransferDriver;
   readonly #waiters: Waiters;
 
-  constructor(settings: Settings, driver: HandoverDriver, waiters: Waiters) {
+  constructor(settings: Settings, driver: TransferDriver, waiters: Waiters) {
     this.#settings = settings;
     this.#driver = driver;
     this.#waiters = waiters;

@@ -112,7 +112,7 @@ export class Board {
     return this.#load(TIME) < safeUntil && this.#load(STAMP) <= index;
   }
 
-  /** The result of `termAsWitness` for the member. */
+  /** The result of `termToConfirm` for the member. */
   get term(): Term | undefined {
     return this.#load(TERM) || undefined;
   }

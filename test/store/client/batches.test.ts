@@ -2,7 +2,11 @@
 
 import { expect, test } from "vitest";
 import type { Client } from "../../../src/store/client/client.ts";
-import { encodeCommand, encodeJobPack, encodePack } from "../../../src/store/protocol/commands.ts";
+import {
+  encodeCommand,
+  encodeJobBatch,
+  encodeBatch,
+} from "../../../src/store/protocol/commands.ts";
 import { MAX_WAITING } from "../../../src/store/protocol/job-operations.ts";
 import { encodeSessionCommand } from "../../../src/raft/protocol/sessions.ts";
 import { failure, outcome, setUp } from "../support/client.ts";
@@ -56,7 +60,7 @@ test.each<[what: string, write: (client: Client) => Promise<{ index: number }>, 
     ["a job", (client) => client.queue("q").enqueue(1), [3, 3, 4, 5]],
   ],
 )(
-  "store rule 91: %s ends a pack, and the writes stay in their order",
+  "store rule 91: %s ends a batch, and the writes stay in their order",
   async (_, write, indexes) => {
     const setup = await connected();
     const { client } = setup;
@@ -67,7 +71,7 @@ test.each<[what: string, write: (client: Client) => Promise<{ index: number }>, 
   },
 );
 
-test("a pack has at most 256 calls", async () => {
+test("a batch has at most 256 calls", async () => {
   const setup = await connected();
 
   const calls = Array.from({ length: 600 }, (_, n) => setup.client.put(`k${n}`, n));
@@ -75,7 +79,7 @@ test("a pack has at most 256 calls", async () => {
   expect(new Set(await indexesOf(setup, calls))).toEqual(new Set([3, 4, 5]));
 });
 
-test("store rule 92: calls that end while no member accepts their pack are rejected and have no effect", async () => {
+test("store rule 92: calls that end while no member accepts their batch are rejected and have no effect", async () => {
   const setup = await connected();
   const { client, clock, cluster } = setup;
   const abort = new AbortController();
@@ -96,7 +100,7 @@ test("store rule 92: calls that end while no member accepts their pack are rejec
   expect(await valuesOf(setup, "a", "b", "c")).toEqual([undefined, undefined, 1]);
 });
 
-test("store rule 92: a call that times out while its pack is in flight has an unknown outcome, and the others go on", async () => {
+test("store rule 92: a call that times out while its batch is in flight has an unknown outcome, and the others go on", async () => {
   const { client, clock, cluster } = await connected();
   cluster.script.push("hold");
 
@@ -108,7 +112,7 @@ test("store rule 92: a call that times out while its pack is in flight has an un
   expect(await outcome(clock, patient)).toMatchObject({ status: "ok", index: 3 });
 });
 
-test("store rule 92: if a member refuses a pack as too large, its calls are sent one by one", async () => {
+test("store rule 92: if a member refuses a batch as too large, its calls are sent one by one", async () => {
   const setup = await connected();
   const { client, clock, cluster } = setup;
   cluster.script.push("too large", "too large");
@@ -123,13 +127,13 @@ test("store rule 92: if a member refuses a pack as too large, its calls are sent
   expect(await outcome(clock, others)).toMatchObject([{ index: 3 }, { index: 4 }]);
 });
 
-test("store rule 92: each job of a pack has its own status, and a full queue refuses only its own job @slow", async () => {
+test("store rule 92: each job of a batch has its own status, and a full queue refuses only its own job @slow", async () => {
   const { client, clock, cluster } = await connected();
   for (let first = 0; first < MAX_WAITING; first += 250) {
     const jobs = Array.from({ length: 250 }, (_, n) => {
       return { type: "enqueue", queue: "full", id: `${first + n}`, data: "1" } as const;
     });
-    const payload = encodeCommand({ type: "job-pack", jobs });
+    const payload = encodeCommand({ type: "job-batch", jobs });
     cluster.apply(encodeSessionCommand({ type: "plain", payload }));
   }
   const queue = client.queue("q");
@@ -151,7 +155,7 @@ test("store rule 92: each job of a pack has its own status, and a full queue ref
   ]);
 });
 
-test("store rule 93: a pack that is sent again without a call has its first results, and no new call joins it", async () => {
+test("store rule 93: a batch that is sent again without a call has its first results, and no new call joins it", async () => {
   const setup = await connected();
   const { client, clock, cluster } = setup;
   const queue = client.queue("q");
@@ -172,7 +176,7 @@ test("store rule 93: a pack that is sent again without a call has its first resu
   ]);
 });
 
-test("store rule 93: the session keeps the result of a pack until its last call has ended", async () => {
+test("store rule 93: the session keeps the result of a batch until its last call has ended", async () => {
   const { client, clock, cluster } = await connected();
   cluster.script.push("swallow");
   const late = client.put("a", 1, { timeoutMs: 100 });
@@ -185,21 +189,21 @@ test("store rule 93: the session keeps the result of a pack until its last call 
   expect(await outcome(clock, patient)).toMatchObject({ status: "ok", index: 4 });
 });
 
-test("a session has room for any number of packs, one after the other", async () => {
+test("a session has room for any number of batches, one after the other", async () => {
   const setup = await connected();
   for (let n = 0; n < 1100; n += 1)
     await indexesOf(setup, [setup.client.put("a", n), setup.client.put("b", n)]);
   expect(await valuesOf(setup, "a", "b")).toEqual([1099, 1099]);
 });
 
-test("a pack with an invalid part has no effect", async () => {
+test("a batch with an invalid part has no effect", async () => {
   const { machine } = new TestStore();
   const put = encodeCommand({ type: "put", key: "k", value: 1 });
   const payloads = [
-    encodePack([put, encodeCommand({ type: "delete", key: "k" })]),
-    encodePack([put, Uint8Array.of(2, 0, 0, 0, 0, 0, 0)]),
-    encodePack(Array.from({ length: 257 }, () => put)),
-    encodeJobPack([put]),
+    encodeBatch([put, encodeCommand({ type: "delete", key: "k" })]),
+    encodeBatch([put, Uint8Array.of(2, 0, 0, 0, 0, 0, 0)]),
+    encodeBatch(Array.from({ length: 257 }, () => put)),
+    encodeJobBatch([put]),
   ];
 
   const results = await machine.apply(

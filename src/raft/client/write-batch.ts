@@ -1,38 +1,42 @@
 /**
- * A pack combines several writes of one client into one command. The writes share one request, one sequence number and one log entry, which
+ * A batch combines several writes of one client into one command. The writes share one request, one sequence number and one log entry, which
  * are the main costs of a small write.
  *
- * A pack is formed of new writes that already wait to be sent, so no call waits for another one. Each call keeps its own `Operation`, with
+ * A batch is formed of new writes that already wait to be sent, so no call waits for another one. Each call keeps its own `Operation`, with
  * its time limit, its signal and its outcome. A call that has ended is left out of later attempts. No call joins later, because the session
  * would answer it with the result of an earlier copy.
  */
 
-import type { Operation, Packer, SharedCommand, WriteRequest } from "./operation.ts";
+import type { Operation, Batcher, SharedCommand, WriteRequest } from "./operation.ts";
 import { atLimit } from "../util/bounds.ts";
 import type { Bounds } from "../util/bounds.ts";
 
-export class Pack implements SharedCommand {
-  /** The calls of this pack in queue order, including calls that have already ended. */
+export class Batch implements SharedCommand {
+  /** The calls of this batch in queue order, including calls that have already ended. */
   readonly calls: readonly Operation[];
-  readonly #packer: Packer;
+  readonly #batcher: Batcher;
   #remaining: number;
 
   /**
-   * Forms a pack from a new write and the writes behind it in the queue, if any of them fit. The pack ends at the first write that cannot
+   * Forms a batch from a new write and the writes behind it in the queue, if any of them fit. The batch ends at the first write that cannot
    * join, so that writes stay in order. It also ends at a repeated key, because each write of a key needs its own log index.
    */
-  static form(first: Operation, { packer, key, command }: WriteRequest, bounds: Bounds): void {
-    if (packer === undefined || first.behind === undefined) return;
+  static form(first: Operation, { batcher, key, command }: WriteRequest, bounds: Bounds): void {
+    if (batcher === undefined || first.behind === undefined) return;
     const calls = [first];
     const keys = new Set([key]);
     let bytes = command.length;
     let next: Operation | undefined = first.behind;
     for (let seen = 1; next !== undefined; seen += 1) {
-      if (atLimit("packedCalls", seen >= bounds.packedCalls)) break;
+      if (atLimit("batchedCalls", seen >= bounds.batchedCalls)) break;
       const { request }: Operation = next;
       if (request.type === "write") {
         bytes += request.command.length;
-        if (request.packer !== packer || atLimit("packBytes", bytes > bounds.packBytes)) break;
+        if (
+          request.batcher !== batcher ||
+          atLimit("writeBatchBytes", bytes > bounds.writeBatchBytes)
+        )
+          break;
         if (next.session !== undefined || keys.has(request.key)) break;
         keys.add(request.key);
         calls.push(next);
@@ -40,13 +44,13 @@ export class Pack implements SharedCommand {
       next = next.behind;
     }
     if (calls.length === 1) return;
-    const pack = new Pack(calls, packer);
-    for (const [position, call] of calls.entries()) call.join(pack, position);
+    const batch = new Batch(calls, batcher);
+    for (const [position, call] of calls.entries()) call.join(batch, position);
   }
 
-  private constructor(calls: readonly Operation[], packer: Packer) {
+  private constructor(calls: readonly Operation[], batcher: Batcher) {
     this.calls = calls;
-    this.#packer = packer;
+    this.#batcher = batcher;
     this.#remaining = calls.length;
   }
 
@@ -58,12 +62,12 @@ export class Pack implements SharedCommand {
       call.sequence = first.sequence;
       return (call.request as WriteRequest).command;
     });
-    return this.#packer.join(commands);
+    return this.#batcher.join(commands);
   }
 
   resultAt(result: unknown, position: number): unknown {
     const { key } = (this.calls[position] as Operation).request as WriteRequest;
-    return this.#packer.resultAt(result, position, key);
+    return this.#batcher.resultAt(result, position, key);
   }
 
   /** Notes that a call has left. Returns whether it was the last one. */

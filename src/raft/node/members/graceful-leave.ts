@@ -12,7 +12,7 @@ import type { RaftState } from "../../core/state.ts";
 import type { NodeId } from "../../core/types.ts";
 import type { LeavingAdvice } from "../../interfaces/transport.ts";
 import type { Settings } from "../options.ts";
-import { ABSENT_AFTER, DEAD_AFTER } from "./plan.ts";
+import { ABSENT_AFTER, DEAD_AFTER } from "./voter-plan.ts";
 
 /** Time for which the last instances wait for new ones that are silent, or if the data ends with them. A new machine can take two minutes. */
 const LAST_COPIES_WAIT = 360;

@@ -46,7 +46,7 @@ import {
   describeObstacle,
   introductionOf,
   otherStateMachine,
-} from "./members/members.ts";
+} from "./members/peer-addresses.ts";
 import type { Driver } from "./driver.ts";
 import type { Settings } from "./options.ts";
 import { refusalError } from "./proposals.ts";

@@ -25,7 +25,7 @@ import { GUARD, hasData, STATE } from "./data-folder.ts";
 import { isFromBuild } from "./identity.ts";
 import { ALONE, assertSameKind, isAlone, NOTE } from "./notes.ts";
 import type { Settings } from "./options.ts";
-import { USERS } from "./users.ts";
+import { USERS } from "./folder-processes.ts";
 
 /**
  * Names of the member's data files and folders, in the order in which they are moved. The state goes first: after a crash, a state without

@@ -12,7 +12,7 @@ import type { Logger } from "../../raft/interfaces/logger.ts";
 import { TcpTransport } from "../../raft/transport/tcp.ts";
 import type { MemberCredentials } from "../../raft/transport/authentication.ts";
 import { Scope } from "../../raft/util/scope.ts";
-import { prepareFolder } from "./founding.ts";
+import { prepareFolder } from "./prepare-folder.ts";
 import { HealthServer } from "./health-server.ts";
 import { runMember } from "./member.ts";
 import type { Member } from "./member.ts";
