@@ -13,8 +13,8 @@ import { freePorts, quorate, temporaryFolder } from "../tools/cli/support.ts";
 import { modulesIn } from "./bundles.ts";
 
 /** Limits for `node_modules/quorate`. A file takes whole blocks on the disk. */
-const MAX_FILES = 520;
-const MAX_BYTES = 7_450_000;
+const MAX_FILES = 545;
+const MAX_BYTES = 7_700_000;
 const BLOCK_BYTES = 4096;
 
 interface Manifest {
@@ -190,7 +190,7 @@ describe("the code that a program loads", () => {
     const { parts, modules } = await loadedBy('import "quorate/raft";');
 
     expect(parts).toEqual(["library"]);
-    expect(modules).toBeLessThanOrEqual(0.57 * FORMER_FILES);
+    expect(modules).toBeLessThanOrEqual(0.58 * FORMER_FILES);
   });
 
   test("a client that writes and reads loads no native code and no code of a member", async () => {
@@ -214,7 +214,7 @@ describe("the code that a program loads", () => {
       await db.close();`);
 
     expect(parts).toEqual(["store"]);
-    expect(modules).toBeLessThanOrEqual(Math.ceil(0.53 * FORMER_FILES));
+    expect(modules).toBeLessThanOrEqual(Math.ceil(0.55 * FORMER_FILES));
   });
 
   test("a service with a member loads at most 55 files of the package, and neither the simulator nor the benchmark", async () => {

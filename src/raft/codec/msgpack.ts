@@ -42,7 +42,7 @@ const MAX_SHARED_BYTES = 16 * 1024 * 1024;
 /** Returns a view of a buffer that other results share. */
 export function encode(value: unknown): Uint8Array {
   const bytes = packr.pack(value);
-  // msgpackr 2.1.4 grows its buffer to up to twelve times the size of a value, and never shrinks it (`makeRoom` in its write-batch.js).
+  // msgpackr 2.1.4 grows its buffer to up to twelve times the size of a value, and never shrinks it (`makeRoom` in its pack.js).
   if (bytes.buffer.byteLength > MAX_SHARED_BYTES) packr.useBuffer(Buffer.allocUnsafeSlow(8192));
   return bytes;
 }

@@ -76,7 +76,7 @@ export function startReads(state: RaftState, leadership: Leadership): void {
 }
 
 /**
- * Returns the term for a `Confirmation` of this server, or `undefined` if its leader would need further confirmations. Clients must see a new
+ * Returns the term for a `Confirmation` by this server, or `undefined` if its leader would need further confirmations. Clients must see a new
  * result before any message of the same turn is sent.
  */
 export function termToConfirm(state: RaftState): Term | undefined {
@@ -84,7 +84,7 @@ export function termToConfirm(state: RaftState): Term | undefined {
   return isEnough ? state.currentTerm : undefined;
 }
 
-/** Returns the read index if `confirmation` confirms this server as the leader. Otherwise the read needs the usual confirmation. */
+/** Returns the read index if `confirmation` confirms this server as the leader. Otherwise the read needs a round of heartbeats. */
 export function confirmedIndex(state: RaftState, confirmation: Confirmation): LogIndex | undefined {
   const { role, currentTerm, commitIndex, log } = state;
   if (role !== "leader" || confirmation.term !== currentTerm) return undefined;

@@ -116,7 +116,7 @@ export class ServedConnection<Query, Result, Answer>
   /** The requests that wait for a change, each with the function that ends it. */
   readonly #waiting = new Map<number, (error: RaftError) => void>();
   /** Number of writes per unanswered command, by request id. Commands with exactly one write are left out. */
-  readonly #packs = new Map<number, number>();
+  readonly #batchSizes = new Map<number, number>();
   /** Bytes that each unanswered large query adds to `ClientServer.queryBytes`, by request id, and their sum. */
   readonly #largeQueries = new Map<number, number>();
   #queryBytes = 0;
@@ -203,8 +203,8 @@ export class ServedConnection<Query, Result, Answer>
   /** Returns the number of writes in the command. */
   #endCommand(id: number, isApplied: boolean): number {
     this.#commands.onEnd(id, isApplied);
-    const writes = this.#packs.get(id);
-    if (writes !== undefined) this.#packs.delete(id);
+    const writes = this.#batchSizes.get(id);
+    if (writes !== undefined) this.#batchSizes.delete(id);
     return writes ?? 1;
   }
 
@@ -327,7 +327,7 @@ export class ServedConnection<Query, Result, Answer>
   #submit(received: Uint8Array, id: number, patience: Patience): void {
     const command = this.#guard.attributed(this.#options.complete?.(received) ?? received);
     const writes = this.#options.writesIn?.(command) ?? 1;
-    if (writes !== 1) this.#packs.set(id, writes);
+    if (writes !== 1) this.#batchSizes.set(id, writes);
     this.#server.writes.onRequest(writes);
     const rewriter = this.#options.rewriters?.find((each) => each.wants(command));
     if (rewriter !== undefined) {

@@ -2,7 +2,7 @@
  * The reads of a client that has a member in its process. Each read takes the fastest path that its consistency allows:
  *
  * 1. With a read lease, a cached value that is still current needs no message. A query of a machine then runs in the caller's thread.
- * 2. A single linearizable read goes straight to the leader, with the local member as its confirmation (`core/read-index.ts`).
+ * 2. A single linearizable read goes straight to the leader, with the local member's confirmation (`core/read-index.ts`).
  * 3. Otherwise the local member reads the key, after one round trip to the leader if necessary.
  * 4. If that fails or is slow, the read is sent like that of any other client.
  */

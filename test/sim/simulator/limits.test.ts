@@ -28,7 +28,7 @@ const NOT_SHRUNK = {
   "only cuts a list into pieces, in the same way whatever the faults are": `
     event-loop:DEFERRED load-shedding:REFUSALS log-state:SHARED_BYTES records:BLOCK_BYTES responses:TARGET_FRAME_BYTES,ITEMS_PER_FRAME`,
   "only forgets what can be learned or computed again": `
-    cron:OFFSETS endpoints:HINT_FAILURES look-up:NAMES members:ANNOUNCED rate-limit:REMEMBERED`,
+    cron:OFFSETS endpoints:HINT_FAILURES look-up:NAMES peer-addresses:ANNOUNCED rate-limit:REMEMBERED`,
   "needs far more workers, failures, members or elections than a run has": `
     worker-liveness:WORKERS choose-address:ADDRESSES cron:KEPT_DEAD_LETTERS discovery:ADDRESSES healing:REPORTS responses:ADDRESSES,MARKS`,
 };

@@ -180,15 +180,17 @@ test("one of 100 concurrent writes gets a unique value, and lease reads of every
   }
 });
 
-test("a duplicate stops only its index, a rollback rebuilds nothing, and a later release drops an index", async () => {
+test("a duplicate holds the new instance, a rollback rebuilds nothing, and a later release drops an index", async () => {
   const { db, users, restart, run } = await services(1);
   await fill(db, 5000);
   await users.put("twin", userOf(7));
 
-  await restart("n1", 2);
-  await expect.poll(() => statesIn(db), PATIENCE).toEqual({ ...READY, byEmail: "stopped" });
-  expect((await run("status")).stdout).toContain('byEmail has stopped at the rows "7" and "twin"');
+  const held = restart("n1", 2);
+  await expect
+    .poll(async () => (await run("status")).stdout, PATIENCE)
+    .toContain('"7" and "twin" have the same email');
   await users.delete("twin");
+  await held;
   await expect.poll(() => statesIn(db), PATIENCE).toEqual(READY);
 
   for (const release of [1, 2])

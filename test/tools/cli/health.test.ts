@@ -8,7 +8,7 @@ import type { AddressInfo } from "node:net";
 import { text } from "node:stream/consumers";
 import { expect, onTestFinished, test } from "vitest";
 import { HealthServer } from "../../../src/store/embed/health-server.ts";
-import { respond } from "../../../src/store/embed/health-responses.ts";
+import { respond } from "../../../src/store/embed/http-responses.ts";
 import { fromNode } from "../../../src/store/util/exchange.ts";
 import { RaftNode } from "../../../src/raft/node/node.ts";
 import { memoryStorage } from "../../../src/raft/storage/memory.ts";

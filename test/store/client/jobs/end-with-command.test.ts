@@ -86,9 +86,23 @@ test("store rule 163: the command has no effect if its attempt no longer holds t
 
 const unknown = defineMachine("unknown", { commands: { run: () => undefined } });
 
+test("store rule 163: a job whose command no instance has is parked, and runs after the deployment", async () => {
+  await using db = await testCluster({ machines: [billing] });
+  const queue = db.queue("payments");
+  void queue.work((_, tx) => (tx.use(unknown).run(), tx.increment("calls")));
+
+  const { id } = await queue.enqueue(null);
+  await db.advance(40_000);
+  const error: unknown = expect.stringContaining("no instance has the command unknown.run");
+  expect(await queue.get(id)).toMatchObject({ state: "parked", error });
+
+  await db.deploy([billing, unknown]);
+  await queue.result(id);
+  expect(await effectsIn(db)).toEqual([undefined, 1, 0]);
+});
+
 test.each<[string, (tx: JobWrites) => void, RegExp]>([
   ["the command throws", (tx) => pay(tx, -1), /^billing.pay has failed: the amount is/],
-  ["the leader lacks the machine", (tx) => tx.use(unknown).run(), /does not know the machine/],
   ["a write is refused", (tx) => (pay(tx, 1), tx.append(TOTAL, "x")), /another type/],
   ["there are two commands", (tx) => (pay(tx, 1), pay(tx, 2)), /only one command/],
   ["an argument is no plain data", (tx) => pay(tx, NaN), /argument 1 of billing.pay/],
