@@ -18,7 +18,7 @@ const root = fileURLToPath(new URL("../..", import.meta.url));
 const PROGRAM = `
 import { decodeMessage, fileStorage, MemoryDisk, MemoryNetwork, memoryStorage, RaftNode, TcpTransport } from "quorate/raft";
 import type { OpenedStorage, StateMachine } from "quorate/raft";
-import { readBackup, readLog, Survivor, verifyLog } from "quorate/admin";
+import { readBackup, readLog, verifyLog } from "quorate/admin";
 import { MemberClient, RaftClient, TcpClientLink, withClients } from "quorate/client";
 import { Raft, defaultRaftOptions } from "quorate/core";
 import { connect, defineMachine, table } from "quorate";
@@ -61,7 +61,6 @@ export const encoded = (opened: OpenedStorage) => raft(opened).takeReady().write
 export const member = MemberClient.connect("a:1", { timeoutMs: undefined });
 export const backups = [member.backup(), readBackup("file")] as const;
 export const logs = [readLog("data", { from: undefined, limit: 1 }), verifyLog("data")] as const;
-export const survivor = Survivor.open(storage, { clusterId: "c", id: "a", stateMachine: "m" });
 export const metrics = new Metrics();
 export const turn = (event: MonitoringEvents["quorate:turn"]) => event.role;
 export const message = decodeMessage(new Uint8Array());

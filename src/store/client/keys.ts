@@ -136,7 +136,10 @@ function decoded({ value, modifiedIndex }: VersionedValue): VersionedValue<Plain
 }
 
 /** A value from an answer, for a typed read. */
-export type RawRow = Pick<VersionedValue, "value" | "migration">;
+export interface RawRow {
+  readonly value: StoredValue;
+  readonly migration?: string | undefined;
+}
 
 export function rawRow(value: StoredValue, migration: string | undefined): RawRow {
   return { value: copyOf(value), migration };

@@ -141,7 +141,8 @@ export class CollectedWrites implements TransactionWrites {
     this.#add(sendOperation(queue, job, name, data, options));
   }
 
-  table<Value, Input>({ rowType }: Table<Value, Input>): TableWrites<Input> {
+  table<Value, Input>(table: Table<Value, Input>): TableWrites<Input> {
+    const { rowType } = table;
     return {
       put: (given, value, expiry = {}) => {
         checkOptions(expiry, expiryRules);

@@ -115,6 +115,7 @@ export function bare(data: unknown): unknown {
 export function snapshotOf(data: unknown): unknown {
   if (typeof data !== "object") return data;
   if (Array.isArray(data)) return data.map(snapshotOf);
+  // oxlint-disable-next-line no-restricted-globals -- A copy reads no clock.
   if (data instanceof Date) return new Date(data);
   if (data instanceof Uint8Array) return Buffer.isBuffer(data) ? Buffer.from(data) : data.slice();
   if (!isContainer(data)) return data;

@@ -45,6 +45,8 @@ interface Member {
   readonly time: { offset: number };
 }
 
+const isStarting = ({ own }: Member): boolean => own?.isReady === false && !own.waitingFor;
+
 export class TestMembers {
   readonly network: MemoryNetwork;
   readonly #loop: TestLoop;
@@ -111,7 +113,6 @@ export class TestMembers {
 
   /** Lets time pass until each member is ready or held, and the leader has counted it. */
   async #settle(): Promise<void> {
-    const isStarting = ({ own }: Member): boolean => own?.isReady === false && !own.waitingFor;
     for (let step = 1; step < MAX_ELECTION_MS && [...this.#running].some(isStarting); step += 1) {
       if (step % 10 === 0) this.pass(SECOND_RUN_AFTER_MS);
       await this.#elect();

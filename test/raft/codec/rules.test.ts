@@ -18,16 +18,17 @@ test("only the later version reads the appended field, and no version an empty o
   expect(() => unpack(later, [1, undefined])).toThrow("list of fields");
 });
 
+const resultsOf = () => {
+  const rule = fields({
+    'odd "name': optional(natural),
+    inner: fields({ a: natural }),
+    last: optional(later),
+  });
+  const packed = pack(rule, { inner: { a: 1 }, other: 2 });
+  return [packed, unpack(rule, packed), rule("it", { inner: {} })];
+};
+
 test("a process that forbids generated code packs, unpacks and checks in the same way", () => {
-  const resultsOf = () => {
-    const rule = fields({
-      'odd "name': optional(natural),
-      inner: fields({ a: natural }),
-      last: optional(later),
-    });
-    const packed = pack(rule, { inner: { a: 1 }, other: 2 });
-    return [packed, unpack(rule, packed), rule("it", { inner: {} })];
-  };
   const generated = resultsOf();
   const forbidden = vi.fn<() => never>(function () {
     throw new EvalError("Code generation from strings disallowed for this context");

@@ -730,12 +730,13 @@ describe("rule 132: leaving", () => {
     expect(await voters()).toBe("bcd");
   });
 
-  test("a voter waits without a limit for a successor that is catching up", async () => {
+  test("a voter waits only ten seconds for a successor that has the log, but applies it slowly", async () => {
     await founded("abc");
     await start("d", { stateMachine: new Journal({ clock: cluster.clock, applyMs: 40_000 }) });
     await cluster.clock.advance(1_000);
-    expect((await close("c"))[0]).toBeGreaterThan(35_000);
+    expect((await close("c"))[0]).toBeCloseTo(10_000, -3);
     expect(await roles()).toBe("abd+");
+    await cluster.clock.advance(40_000);
   });
 
   test("all instances stop within 15 s, and work again with their disks", async () => {

@@ -118,8 +118,8 @@ test("a member is told to wait without a limit only if the plan can drop it in t
 
 const [MINUTE, HOUR] = [120, 7200];
 
-/** Returns the numbers of the voters in the end. The first three instances vote at the start. */
-function votersAmong(...given: readonly Partial<Instance>[]): string {
+/** Returns a view in which the first three instances vote. */
+function viewWith(...given: readonly Partial<Instance>[]): View {
   const well = {
     health: "ok",
     current: 100,
@@ -137,7 +137,12 @@ function votersAmong(...given: readonly Partial<Instance>[]): string {
     } as const;
     return { ...place, ...well, ...usual, isLeaving: false, leavingFor: 0, ...each };
   });
-  let view: View = { leader: "0/1", voters: 3, instances, moved: [], change: undefined };
+  return { leader: "0/1", voters: 3, instances, moved: [], change: undefined };
+}
+
+/** Returns the numbers of the voters in the end. */
+function votersAmong(...given: readonly Partial<Instance>[]): string {
+  let view = viewWith(...given);
   for (let step = planOf(view); step.type === "change"; step = planOf(view))
     view = after(view, step.change);
   return votersOf(view)
@@ -178,6 +183,12 @@ test("the zones count more than the age after four days", () => {
 
 test("an old instance that returns takes the majority from a later release", () => {
   expect(votersAmong({}, ...inNewZones(HOUR), {})).toBe("023");
+});
+
+test("a voter waits without a limit for a successor that is still copying the log", () => {
+  const copying = { current: undefined, hasLog: false, sickFor: HOUR };
+  const view = viewWith({}, {}, { isLeaving: true, leavingFor: HOUR }, copying);
+  expect([planOf(view).type, adviceFor(view, "2/1")]).toEqual(["wait", "wait"]);
 });
 
 test("young successors are better than a single voter", () => {

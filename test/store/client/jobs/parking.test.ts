@@ -83,6 +83,8 @@ const loop = (body: (flow: Flow) => unknown) => async (flow: Flow) => {
 };
 const ship = () => (log.push("ship"), db.use(nextShop, { timeoutMs: 500 }).book());
 
+const payByChild = (flow: Flow) => flow.child("pay", "cards", null, { undo: note("refund") });
+
 describe("store rule 370: a workflow that does not match its journal is parked", () => {
   test.each<[string, (flow: Flow) => unknown, (flow: Flow) => unknown, string]>([
     ["a renamed child", child("charge"), child("pay"), "pay"],
@@ -142,8 +144,6 @@ describe("store rule 370: a workflow that does not match its journal is parked",
     await expect(queue.result("a")).rejects.toThrow("was undone");
     expect(log).toEqual(["pay", "charge", "refund"]);
   });
-
-  const payByChild = (flow: Flow) => flow.child("pay", "cards", null, { undo: note("refund") });
 
   test.each<[string, (flow: Flow) => unknown, (flow: Flow) => unknown]>([
     ["step", pay, child("pay")],

@@ -180,8 +180,8 @@ describe("store rule 155: other members pass calls on and hand over", () => {
     const { cluster, clock, db, done, deploy, lead } = await start([V1]);
     await deploy("n2", [V2]);
     await cluster.shutDown("n3");
-    const tables = memoryTables();
-    const store = kvStore({ clock, machines: [V2], tables });
+    const kept = memoryTables();
+    const store = kvStore({ clock, machines: [V2], tables: kept });
     await cluster.boot("n3", undefined, store as unknown as JournalOptions);
     await clock.advance(1000);
     await lead("n2");
