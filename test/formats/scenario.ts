@@ -49,6 +49,7 @@ export async function fillStore(client: Client, propose: Propose): Promise<Recor
   await buildIndexes(client, propose);
   await migrateRows(client, propose);
   await exhaustRate(client, propose);
+  await parkJob(propose);
   await propose({ type: "steer-release", action: "accept", id: release });
   await client.use(seats).reserve("A2", "bob");
   await addTracedJob(propose);
@@ -159,7 +160,6 @@ async function endJobs(client: Client): Promise<void> {
   await client.queue("removed").destroy();
 }
 
-/** Sends the commands that a client sends only at certain moments, or never. */
 /** Leaves an index, a count, and a unique index with a duplicate. */
 async function buildIndexes(client: Client, propose: Propose): Promise<void> {
   const user = { email: "ann@example.com", city: "Oslo", since: new Date(0), age: 30, isNew: true };
@@ -183,6 +183,7 @@ async function buildIndexes(client: Client, propose: Propose): Promise<void> {
   });
 }
 
+/** Sends the commands that a client sends only at certain moments, or never. */
 async function sendRareCommands(propose: Propose): Promise<void> {
   // Version 1 is not the next one, so each later build must refuse this command, too.
   await propose({ type: "format", version: 1 });
@@ -236,6 +237,15 @@ async function exhaustRate(client: Client, propose: Propose): Promise<void> {
   await propose({ type: "work", lease, request: 1, queue, concurrency: 2 });
   await propose({ type: "leave", lease, request: 1 });
   await propose({ type: "end-lease", lease });
+}
+
+/** Leaves a job that waits for a worker with other code. */
+async function parkJob(propose: Propose): Promise<void> {
+  await propose(jobOf("changed", "parked"));
+  const lease = await propose({ type: "grant-lease", ttlMs: DAY_MS, ...HOLDER });
+  await propose({ type: "work", lease, request: 1, queue: "changed", concurrency: 1 });
+  const end = { type: "parked", claim: 1, isMismatch: true, reason: "a step is gone" } as const;
+  await propose({ type: "finish", lease, request: 1, ends: [end] });
 }
 
 /** Lets attempts fail in several ways. The back-off is long, so that the last records still show it. */

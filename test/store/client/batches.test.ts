@@ -149,7 +149,7 @@ test("store rule 92: each job of a batch has its own status, and a full queue re
 
   expect(await outcome(clock, Promise.allSettled(calls))).toMatchObject([
     { value: { status: "added", index } },
-    { reason: { code: "RAFT_OVERLOADED", outcome: "rejected" } },
+    { reason: { code: "RAFT_FULL", outcome: "rejected" } },
     { value: { status: "exists", index } },
     { value: { status: "exists", index: index + 1 } },
   ]);

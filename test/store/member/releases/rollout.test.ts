@@ -185,7 +185,7 @@ describe("store rule 155: other members pass calls on and hand over", () => {
     await cluster.boot("n3", undefined, store as unknown as JournalOptions);
     await clock.advance(1000);
     await lead("n2");
-    tables.table("stray", plainCodec()).set("key", 1);
+    kept.table("stray", plainCodec()).set("key", 1);
     await done(db.verify());
     await clock.advance(1000);
     expect(cluster.node("n3").status().waitingFor).toContain("quorate repair n3");

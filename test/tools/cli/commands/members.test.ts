@@ -110,7 +110,7 @@ async function answering(
     isLeader: full.role === "leader",
     submitEncoded: () => undefined,
     submitRead: () => undefined,
-    submitWitnessed: () => undefined,
+    submitConfirmed: () => undefined,
     submitBarrier: () => undefined,
     status: () => full,
     changeMembers: never,
