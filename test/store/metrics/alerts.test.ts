@@ -4,7 +4,7 @@
 import { spawnSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
+import { fileURLToPath, pathToFileURL } from "node:url";
 import { expect, onTestFinished, test } from "vitest";
 import { connect } from "../../../src/index.ts";
 import {
@@ -106,9 +106,19 @@ test("each alert has a test, and names a section of the guides", () => {
 test("a member reports what the alerts and the dashboard ask for", async () => {
   const [folder, port] = [await temporaryFolder(), await freePorts()];
   const [[args = []], endpoints] = [clusterArguments(folder, port, ["n1"]), `127.0.0.1:${port}`];
-  await startMember(...args, "--health", `127.0.0.1:${port + 1}`).shows(/ leader in term /);
+  const machines = join(folder, "shop.mjs");
+  writeFileSync(
+    machines,
+    `import { defineMachine, table } from "${pathToFileURL(join(root, "dist/bundles/src/index.js")).href}";
+    const users = table().migrate("first", (row) => row).unique("byEmail", "email");
+    export const shop = defineMachine("shop", { tables: { users } });`,
+  );
+  await startMember(...args, "--machines", machines, "--health", `127.0.0.1:${port + 1}`).shows(
+    / leader in term /,
+  );
   const db = connect({ endpoints });
   onTestFinished(() => db.close());
+  await db.waitForRelease();
   await db.queue("mail").enqueue(1);
   const startedAt = Date.now();
   await quorate("backup", join(folder, "backup"), "--endpoints", endpoints);

@@ -64,7 +64,7 @@ test("no choice of old copies stops a member with RAFT_INTERNAL @slow", async ()
 
     for (const failure of failuresIn(cluster)) {
       expect(failure, `seed ${seed}`).toMatch(
-        /^RAFT_COPIED_DATA: .*"quorate (recover|members replace)/,
+        /^RAFT_COPIED_DATA: .*"quorate (backup|members replace)/,
       );
       failures.add(failure.slice(failure.indexOf("to report (")));
     }

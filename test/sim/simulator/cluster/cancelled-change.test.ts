@@ -15,7 +15,7 @@ const schedule: Schedule = {
   raft: { electionTimeoutMs: 200, heartbeatIntervalMs: 50 },
   operations: [],
   faults: [
-    { id: 0, when: { type: "at", atMs: 1500 }, action: { type: "transfer", to: 0 } },
+    { id: 0, when: { type: "at", atMs: 1500 }, action: { type: "transfer", to: 2 } },
     {
       id: 1,
       when: { type: "at", atMs: 2000 },
@@ -24,7 +24,7 @@ const schedule: Schedule = {
     {
       id: 2,
       when: { type: "on", event: "appends-joint", fromMs: 0, untilMs: 8000, times: 1, delayMs: 0 },
-      action: { type: "partition", side: 0b1001, clients: false, forMs: 5000 },
+      action: { type: "partition", side: 0b1100, clients: false, forMs: 5000 },
     },
     { id: 3, when: { type: "at", atMs: 5500 }, action: { type: "cancel-change" } },
   ],
