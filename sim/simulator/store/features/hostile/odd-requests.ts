@@ -183,5 +183,5 @@ function accepts(rule: Rule, value: unknown): boolean {
 }
 
 function isLease(path: string): boolean {
-  return /lease(\.id)?$/i.test(path);
+  return /(?<!re)lease(\.id)?$/i.test(path);
 }
