@@ -180,7 +180,7 @@ test("one of 100 concurrent writes gets a unique value, and lease reads of every
   }
 });
 
-test("a duplicate holds the new instance, a rollback rebuilds nothing, and a later release drops an index", async () => {
+test("a duplicate holds the new instance, a rollback rebuilds nothing, and an index that a release lacks is no longer enforced", async () => {
   const { db, users, restart, run } = await services(1);
   await fill(db, 5000);
   await users.put("twin", userOf(7));
@@ -203,7 +203,10 @@ test("a duplicate holds the new instance, a rollback rebuilds nothing, and a lat
   expect(await audit(db)).toBe(5006);
 
   for (const id of IDS) await restart(id, 3);
-  await expect.poll(() => statesIn(db), PATIENCE).toEqual({ byEmail: "ready", perCity: "ready" });
+  // It is only dropped after ten minutes. The simulator checks that (L22).
+  await expect
+    .poll(async () => (await db.listIndexes()).filter(({ isEnforced }) => !isEnforced), PATIENCE)
+    .toMatchObject([{ name: "byCity", state: "ready" }]);
   expect(await run("verify")).toMatchObject({ code: 0 });
 });
 
@@ -227,6 +230,6 @@ test("a restored backup and an imported export have right indexes", async () => 
   await imported.users.delete("7");
   await imported.users.put("twin", userOf(7));
   const refused = await imported.run("import", exported, "--overwrite");
-  expect([refused.code, refused.stderr]).toEqual([1, expect.stringContaining("byEmail")]);
+  expect([refused.code, refused.stderr]).toEqual([2, expect.stringContaining("the same email")]);
   await audit(imported.db);
 });
