@@ -35,7 +35,7 @@ function startAll(model: NaiveJobs, queue: NaiveQueue, time: number): void {
   }
 }
 
-/** Looks at one parked job, for the queue or for a worker. Returns false if there is none to look at. */
+/** Checks whether the next parked job can run again. Returns false if no job is due for a check. */
 function checkParked(model: NaiveJobs, queue: NaiveQueue, time: number): boolean {
   const { sweep, name } = queue;
   if (sweep === undefined || time < Math.max(sweep.restsUntil, model.wokenAt)) return false;

@@ -25,7 +25,7 @@ const migrated = defineMachine("shop", {
 
 let db: TestCluster;
 let queue: Queue;
-/** What the steps have done. */
+/** The steps note their actions here. */
 let log: unknown[];
 let stop: () => Promise<void>;
 

@@ -14,7 +14,7 @@ const ONCE = { maxAttempts: 1 };
 
 let db: TestCluster;
 let queue: Queue;
-/** What the steps have done. */
+/** The steps note their actions here. */
 let log: unknown[];
 let warnings: string[];
 let isDown: boolean;

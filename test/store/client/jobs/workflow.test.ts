@@ -29,7 +29,7 @@ const shop = defineMachine("shop", {
 
 let db: TestCluster;
 let queue: Queue;
-/** What the steps have done. */
+/** The steps note their actions here. */
 let log: unknown[];
 let warnings: unknown[];
 let stop: () => Promise<void>;
