@@ -310,6 +310,8 @@ describe("the recordings are complete (if not, run npm run formats:record)", () 
       "format",
       "left-keys",
       "left-locks",
+      "left-workers",
+      "lost-processes",
       "released-locks",
       "touched-queues",
       "discarded-signal-ids",

@@ -87,6 +87,7 @@ const GENTLE = {
   hashedKeys: [2, 5],
   mergedChanges: [1, 3],
   jobsPerCommand: [1, 2],
+  startsPerStep: [2, 3],
   jobsPerPage: [1, 3],
   promptEntries: [3],
   wallPeriods: [2, 3],

@@ -18,7 +18,7 @@ import type { Budget, Chore, Times } from "./budget.ts";
 import type { Deadline, Deadlines } from "./deadlines.ts";
 import type { Jobs } from "./jobs/jobs.ts";
 import type { Keys } from "./keys.ts";
-import type { Leases } from "./leases.ts";
+import type { Leases, LostProcess, Reference } from "./leases.ts";
 import type { Locks } from "./locks.ts";
 import type { Moment } from "./moment.ts";
 import type { UndoableTables } from "./undoable-tables.ts";
@@ -138,6 +138,11 @@ export class Expiry {
       for (const lease of [leaseOf(command) ?? 0, ...leasesIn(itemsIn(command))])
         if (!leases.isAlive(lease, time)) await this.#endLease(lease, moment);
     await this.#releaseRemains(moment);
+    const actor = command?.type === "effects" ? command.job : command;
+    if (budget.isBehind("lease-workers") && actor !== undefined && "request" in actor) {
+      const process = leases.lost.get(String(actor.lease));
+      if (process !== undefined) await jobs.loseWorker(actor, process, moment);
+    }
     await this.wakeJobs(moment, command?.type === "tick" ? command.wallTime : undefined);
     await this.#work("finished", [[jobs.finished.deadlines, time]], moment, ({ id }, left) =>
       jobs.deleteFinished(id, time, left),
@@ -204,39 +209,47 @@ export class Expiry {
     const { leases, jobs } = this.#state;
     const holder = leases.get(lease);
     if (holder === undefined) return 0;
-    let [cost, running]: [number, number?] = [1];
-    for await (const { kind, reference } of leases.end(lease)) {
-      if (kind === "worker") {
-        running ??= await jobs.countRunning(lease);
-        await jobs.loseWorker({ lease, request: Number(reference) }, holder, running > 1, moment);
-      } else this.#release(lease, kind, reference, moment);
-      cost += 1;
-      await this.#pace();
-    }
-    return cost + (running ?? 0);
+    const running = await jobs.countRunning(lease);
+    const process = { host: holder.host, process: holder.process, isShared: running > 1 };
+    let cost = 1;
+    for (const reference of await leases.end(lease, process, running))
+      cost += await this.#release(lease, reference, process, moment);
+    return cost;
   }
 
-  /** Releases the keys and locks that large leases have left. */
+  /** Releases the keys, locks and workers that large leases have left. */
   async #releaseRemains(moment: Moment): Promise<void> {
     const { leases } = this.#state;
-    for (const kind of ["key", "lock"] as const) {
+    for (const kind of ["key", "lock", "worker"] as const) {
       const source: Source = [leases.remains[kind], Number.MAX_SAFE_INTEGER];
       await this.#work(`lease-${kind}s`, [source], moment, async (remains, left) => {
-        let count = 0;
-        for await (const { reference } of leases.take(Number(remains.id), kind)) {
-          this.#release(Number(remains.id), kind, reference, moment);
-          await this.#pace();
-          if ((count += 1) === left) break;
-        }
-        if (count === left) leases.remains[kind].set(remains);
-        return count;
+        const [lease, process] = [Number(remains.id), leases.lost.get(remains.id)];
+        let cost = 0;
+        for await (const reference of leases.referencesOf(lease, kind))
+          if ((cost += await this.#release(lease, reference, process, moment)) >= left) break;
+        if (cost >= left) leases.remains[kind].set(remains);
+        else if (kind === "worker") leases.lost.delete(remains.id);
+        return cost;
       });
     }
   }
 
-  #release(lease: LogIndex, kind: "key" | "lock", reference: string, moment: Moment): void {
-    if (kind === "key") this.#state.keys.expire(reference, moment);
-    else this.#state.locks.removeReference(lease, reference);
+  /** Releases a reference of a lease that has ended, and returns the cost. Only a worker needs the `process`. */
+  async #release(
+    lease: LogIndex,
+    { kind, reference }: Reference,
+    process: LostProcess | undefined,
+    moment: Moment,
+  ): Promise<number> {
+    const { leases, keys, locks, jobs } = this.#state;
+    let cost = 1;
+    leases.detach(lease, kind, reference);
+    if (kind === "key") keys.expire(reference, moment);
+    else if (kind === "lock") locks.removeReference(lease, reference);
+    else if (process !== undefined)
+      cost += await jobs.loseWorker({ lease, request: Number(reference) }, process, moment);
+    await this.#pace();
+    return cost;
   }
 
   /** Gives the locks and jobs of leases that have ended to other clients. */

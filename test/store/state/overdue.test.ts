@@ -353,3 +353,61 @@ test("a new maxDeadLetters does not rewrite the groups that it leaves running, a
   expect(range).toHaveBeenCalledOnce();
   expect(set).not.toHaveBeenCalled();
 });
+
+describe("a queue with eight jobs and four workers in one process", () => {
+  async function crowded(bounds: Partial<typeof STORE_BOUNDS>, tables = memoryTables()) {
+    const queues = new QueueStore(tables, { ...STORE_BOUNDS, ...bounds });
+    const lease = await queues.grant(60_000);
+    const workers = [];
+    for (let n = 0; n < 4; n += 1) workers.push(await queues.worker({ lease, concurrency: 2 }));
+    for (const id of IDS.slice(2)) await queues.enqueue(id);
+    return { queues, lease, workers };
+  }
+
+  test.each([{ smallLease: 3 }, { jobsPerCommand: 7 }])(
+    "store rule 310: loses the workers in steps with %j, but none of them can finish a job",
+    async (bounds) => {
+      const { queues, lease } = await crowded({ ...bounds, duePerTick: 2 });
+
+      await queues.store.apply({ type: "revoke-lease", lease });
+
+      expect(await queues.status()).toMatchObject({ running: 6 });
+      expect(await queues.done({ lease, request: 4 }, 1)).toBe("lost");
+      await queues.pass(0);
+      expect(await queues.status()).toMatchObject({ running: 0, delayed: 8, workers: 0 });
+    },
+  );
+
+  test("store rule 310: starts the jobs in steps", async () => {
+    const { queues } = await crowded({ startsPerStep: 5 });
+    expect(await queues.status()).toMatchObject({ running: 5 });
+    await queues.pass(100);
+    expect(await queues.status()).toMatchObject({ running: 8 });
+  });
+
+  test("store rule 310: deletes the finished jobs in steps when keepJobs is lowered", async () => {
+    const { queues, workers } = await crowded({ jobsPerCommand: 3 });
+    for (const worker of workers) for (const claim of [1, 2]) await queues.done(worker, claim);
+    await queues.pass(30_000);
+
+    await queues.configure({ keepJobs: 1 });
+
+    expect(await queues.jobs("q", "done")).toHaveLength(5);
+    await queues.pass(0);
+    expect(await queues.jobs("q", "done")).toHaveLength(1);
+  });
+
+  test("store rule 315: searches no table when the lease ends with its workers and a key", async () => {
+    const tables = memoryTables();
+    const opened = vi.spyOn(tables, "table");
+    const { queues, lease } = await crowded({}, tables);
+    await queues.store.apply({ ...OTHER, lease: { id: lease } });
+    const searches = opened.mock.results.map(({ value }) => vi.spyOn(value, "range"));
+
+    await queues.pass(70_000);
+
+    expect(searches.flatMap(({ mock }) => mock.calls)).toEqual([]);
+    expect(queues.store.get(OTHER.key)).toBeUndefined();
+    expect(await queues.status()).toMatchObject({ running: 0 });
+  });
+});

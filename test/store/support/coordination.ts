@@ -165,12 +165,13 @@ export class Coordination {
   async endLease(lease: number): Promise<readonly Reference[]> {
     const holder = this.leases.get(lease);
     if (holder === undefined) return [];
-    const references: Reference[] = [];
-    for await (const { kind, reference } of this.leases.end(lease)) {
-      references.push({ kind, reference });
+    const process = { ...holder, isShared: false };
+    const references = await this.leases.end(lease, process, 0);
+    for (const { kind, reference } of references) {
+      this.leases.detach(lease, kind, reference);
       if (kind === "key") this.keys.expire(reference, { index: this.index, time: this.time });
       else if (kind === "lock") this.locks.removeReference(lease, reference);
-      else await this.jobs.loseWorker({ lease, request: Number(reference) }, holder, false, this);
+      else await this.jobs.loseWorker({ lease, request: Number(reference) }, process, this);
     }
     return references;
   }

@@ -17,8 +17,15 @@ export type End = { readonly group: string } & (
   (Last & { readonly listed: Last }) | { readonly lease: LogIndex }
 );
 
-/** The keys or locks that a large lease may have left. `time` is the size of the lease. */
-export type Remains = Readonly<{ kind: "keys" | "locks"; id: string; time: number }>;
+const KINDS = ["keys", "locks", "workers"] as const;
+
+/** The keys, locks or workers that a large lease may have left. `time` is the size of the lease. */
+export type Remains = Readonly<{
+  kind: (typeof KINDS)[number];
+  id: string;
+  time: number;
+  isShared: boolean;
+}>;
 
 /** The parts of `StoreModel` in which something can end. */
 interface Store {
@@ -53,6 +60,10 @@ export function endDue(store: Store, command: StoreCommand | undefined, moment: 
     if (typeof id === "number" && !locks.isAlive(id, moment.time)) endLease(store, id, moment);
   }
   releaseRemains(store, moment);
+  const actor = command?.type === "effects" ? command.job : command;
+  const worker = actor !== undefined && "request" in actor ? jobs.worker(actor) : undefined;
+  const lost = store.remains.find(({ id }) => Number(id) === worker?.lease);
+  if (worker && lost) jobs.lose(worker, lost.isShared, moment);
   jobs.wakeDue(moment, tick?.wallTime);
   jobs.finished.deleteDue(jobs.queues, budget, moment.time);
   endKeys(store, moment);
@@ -70,43 +81,43 @@ export function endDue(store: Store, command: StoreCommand | undefined, moment: 
 export function endLease(store: Store, id: LogIndex, moment: Moment): number {
   const { locks, jobs } = store;
   if (!locks.leases.some((lease) => lease.id === id)) return 0;
-  const releases = (["keys", "locks"] as const).flatMap((kind) =>
-    releasesOf(store, id, kind, moment),
-  );
-  const workers = jobs.workersOf(id).length;
-  const [size, cost] = [releases.length + workers, 1 + workers + jobs.countJobs(id)];
-  locks.leases = locks.leases.filter((lease) => lease.id !== id);
-  jobs.endLease(id, moment);
-  if (size > store.bounds.smallLease) {
-    const lease = { id: String(id), time: size };
-    store.remains = [...store.remains, { ...lease, kind: "keys" }, { ...lease, kind: "locks" }];
-    return cost;
-  }
-  for (const release of releases) release();
-  return cost + releases.length;
+  const running = jobs.countJobs(id);
+  const lease = { id: String(id), isShared: running > 1 };
+  const releases = KINDS.flatMap((kind) => releasesOf(store, { ...lease, kind }, moment));
+  const time = releases.length;
+  locks.leases = locks.leases.filter((each) => each.id !== id);
+  if (time <= store.bounds.smallLease && running <= jobs.jobsPerCommand)
+    return releases.reduce((cost, release) => cost + 1 + (release() ?? 0), 1);
+  store.remains = [...store.remains, ...KINDS.map((kind) => ({ ...lease, time, kind }))];
+  return 1;
 }
 
 export function releaseRemains(store: Store, moment: Moment): void {
-  for (const kind of ["keys", "locks"] as const) {
+  const { budget } = store.jobs;
+  for (const kind of KINDS) {
     const due = store.remains.filter((each) => each.kind === kind);
-    store.jobs.budget.work(`lease-${kind}`, due, (lease, left) => {
-      const releases = releasesOf(store, Number(lease.id), kind, moment).slice(0, left);
-      for (const release of releases) release();
-      if (releases.length < left) store.remains = store.remains.filter((each) => each !== lease);
-      return releases.length;
+    budget.work(`lease-${kind}`, due, (lease, left) => {
+      let cost = 0;
+      for (const release of releasesOf(store, lease, moment))
+        if (cost < left) cost += 1 + (release() ?? 0);
+      if (cost < left) store.remains = store.remains.filter((each) => each !== lease);
+      return cost;
     });
   }
+  budget.overdueLeases = [...budget.overdueLeases, ...store.remains.map(({ id }) => Number(id))];
   store.locks.grantLocks(moment);
 }
 
-/** Returns a function for each key or each lock of a lease, which releases it. */
+/** Returns a function for each key, lock or worker of a lease, which releases it. That of a worker returns its number of jobs. */
 function releasesOf(
   store: Store,
-  id: LogIndex,
-  kind: "keys" | "locks",
+  { kind, isShared, ...remains }: Omit<Remains, "time">,
   moment: Moment,
-): readonly (() => unknown)[] {
-  const { locks, ends } = store;
+): readonly (() => number | void)[] {
+  const { locks, jobs, ends } = store;
+  const id = Number(remains.id);
+  if (kind === "workers")
+    return jobs.workersOf(id).map((worker) => () => jobs.lose(worker, isShared, moment));
   if (kind === "keys")
     return [...ends]
       .flatMap(([key, end]) => ("lease" in end && end.lease === id ? key : []))
@@ -115,7 +126,9 @@ function releasesOf(
   return locks.requests
     .filter(({ lease }) => lease === id)
     .toSorted((left, right) => (String(left.request) < String(right.request) ? -1 : 1))
-    .map((request) => () => (locks.requests = locks.requests.filter((each) => each !== request)));
+    .map((request) => () => {
+      locks.requests = locks.requests.filter((each) => each !== request);
+    });
 }
 
 /** A key whose lifetime was extended costs work at its former end, too. */

@@ -63,9 +63,9 @@ export class NaiveFinished {
   }
 
   /** Jobs are deleted as if there were no histories. Then the newest histories get the bytes that are left. */
-  trim({ name, settings }: Queue, time: number): void {
+  trim({ name, settings }: Queue, time: number, limit: number): void {
     const isBehind = (this.deadlines.get(name) ?? Infinity) <= time;
-    this.#trimJobs({ name, settings }, time, isBehind ? 0 : Infinity);
+    this.#trimJobs({ name, settings }, time, isBehind ? 0 : limit);
     const own = this.jobs.filter(({ queue }) => queue === name);
     let room = own.reduce((left, job) => left - bytesOf(job), settings.keepBytes);
     const dropped = own

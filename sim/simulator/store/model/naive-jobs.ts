@@ -154,6 +154,7 @@ export class NaiveJobs {
   readonly budget: NaiveBudget = new NaiveBudget();
   promptEntries: number = Infinity;
   jobsPerCommand: number = Infinity;
+  startsPerStep: number = Infinity;
   /** The first cluster time after the last new release or index. */
   wokenAt = 0;
   #order = 0;
@@ -496,14 +497,13 @@ export class NaiveJobs {
     }
   }
 
-  /** Makes jobs fail whose worker has lost its lease. */
-  endLease(lease: LogIndex, moment: Moment): void {
-    const isShared = this.countJobs(lease) > 1;
-    for (const worker of this.workersOf(lease)) {
-      const process = `the process ${worker.process} that ran the job`;
-      const reason = `${process} has died, was blocked, or did not reach the cluster for too long`;
-      for (const job of this.#dismiss(worker)) this.#fail(job, reason, moment, isShared);
-    }
+  /** Makes the jobs of a worker fail that has lost its lease. Returns their number. */
+  lose(worker: NaiveWorker, isShared: boolean, moment: Moment): number {
+    const process = `the process ${worker.process} that ran the job`;
+    const reason = `${process} has died, was blocked, or did not reach the cluster for too long`;
+    const jobs = this.#dismiss(worker);
+    for (const job of jobs) this.#fail(job, reason, moment, isShared);
+    return jobs.length;
   }
 
   /** Returns the workers of a lease, in the order of the texts that the store keeps. */

@@ -6,7 +6,7 @@ import { isAtLimit, isSuspect, laneOf, nextJob, withStart } from "./naive-pace.t
 
 /** Starts all jobs that can start. */
 export function assignJobs(model: NaiveJobs, { time }: Moment): void {
-  for (const queue of model.queues) model.finished.trim(queue, time);
+  for (const queue of model.queues) model.finished.trim(queue, time, model.jobsPerCommand);
   const byName = model.queues.toSorted((left, right) => (left.name < right.name ? -1 : 1));
   const isLast = (queue: NaiveQueue): boolean =>
     queue.hold !== undefined || suspectOf(model, queue) !== undefined;
@@ -141,6 +141,9 @@ function isStopped(model: NaiveJobs, queue: NaiveQueue): boolean {
 function mayStart(model: NaiveJobs, queue: NaiveQueue, time: number, isSaved = false): boolean {
   const running = countRunning(model, queue);
   if (isStopped(model, queue)) return false;
+  const last = queue.starts.at(-1) ?? -Infinity;
+  const rests = queue.starts.at(-model.startsPerStep) === last && running >= model.startsPerStep;
+  if (!isSaved && rests && time < last + 100) return false;
   if (isAtLimit(queue.counted, queue.settings.rateLimit, time)) return false;
   if (time - Math.max(queue.finishedAt, queue.rampSince) > 60_000) queue.rampSince = time;
   return isSaved || running < 8 * 2 ** Math.floor((time - queue.rampSince) / 1_000);

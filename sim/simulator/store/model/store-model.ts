@@ -176,6 +176,7 @@ export class StoreModel {
     this.#sender = sender;
     this.locks.bounds = this.bounds;
     this.jobs.jobsPerCommand = this.bounds.jobsPerCommand;
+    this.jobs.startsPerStep = this.bounds.startsPerStep;
     this.jobs.promptEntries = this.bounds.promptEntries;
     if (stamp !== undefined) this.origin = stamp.origin ?? NaN;
     this.jobs.budget.usualLimit = this.bounds.duePerTick;

@@ -1,5 +1,6 @@
 /** Decides when a queue may start its next job. All times are cluster time. */
 
+import { atLimit } from "../../../raft/util/bounds.ts";
 import type { QueueReport } from "../../protocol/jobs.ts";
 
 /** Maximum number of running jobs when a queue begins to ramp up. The limit doubles every second. */
@@ -19,6 +20,9 @@ const PARTS = 32;
  */
 const MAX_MARGIN_MS = 100;
 
+/** Time in milliseconds for which a queue starts no job after it has started `startsPerStep` at one moment. Other calls run meanwhile. */
+const REST_MS = 100;
+
 /** A group of job starts. All of them count against the rate limit until the latest start stops counting. */
 type Starts = readonly [latest: number, count: number];
 
@@ -28,6 +32,8 @@ export interface Pace {
   started: number;
   /** The recent starts, the latest last. They are only noted while the queue has a rate limit. */
   starts: readonly Starts[];
+  /** The time of the last start, and the number of starts at that time. */
+  step: Starts;
   /** When the last job finished. */
   finishedAt: number;
   /** When the queue last began to ramp up from a small number of running jobs. */
@@ -65,9 +71,18 @@ export function nextStart(queue: PacedQueue, time: number, saved?: SavedStart): 
   return allowedAt;
 }
 
+/** Returns the time until which a queue rests after a large step, or 0. Jobs that have ended do not count. */
+export function endOfRest(
+  { step: [time, count], running }: PacedQueue,
+  startsPerStep: number,
+): number {
+  return atLimit("startsPerStep", Math.min(count, running) >= startsPerStep) ? time + REST_MS : 0;
+}
+
 /** Notes that a job has started. */
 export function onStart(queue: PacedQueue, time: number): void {
   queue.started += 1;
+  queue.step = [time, queue.step[0] === time ? queue.step[1] + 1 : 1];
   if (queue.rateLimit === undefined) return;
   const { perMs } = queue.rateLimit;
   const recent = queue.starts.filter(([latest]) => endOfCount(latest, perMs) > time);
@@ -79,7 +94,7 @@ export function onStart(queue: PacedQueue, time: number): void {
 
 /** Returns the pace of a queue that has not started any job. */
 export function newPace(time: number): Pace {
-  return { started: 0, starts: [], finishedAt: time, rampSince: time, failures: 0 };
+  return { started: 0, starts: [], step: [0, 0], finishedAt: time, rampSince: time, failures: 0 };
 }
 
 /** Notes that a job has finished. */

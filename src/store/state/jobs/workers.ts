@@ -9,7 +9,7 @@ import type { Deadlines } from "../deadlines.ts";
 import type { Leases } from "../leases.ts";
 import type { UndoableTables } from "../undoable-tables.ts";
 import type { Backlog } from "./backlog.ts";
-import { nextStart, onStart } from "./retries-and-rates.ts";
+import { endOfRest, nextStart, onStart } from "./retries-and-rates.ts";
 import type { SavedStart } from "./retries-and-rates.ts";
 import { hasJobs } from "./ready.ts";
 import { capacityOf, keyOfWorker, SWEEP } from "./records.ts";
@@ -139,7 +139,8 @@ export class Workers {
   /** Returns the number of jobs that all workers of a lease run. The caller must not hold a draft. */
   async countJobs(lease: LogIndex): Promise<number> {
     let count = 0;
-    for await (const [, { jobs }] of this.#workersOf(lease)) count += jobs.length;
+    for await (const key of this.#workersOf(lease))
+      count += this.#records.workers.read(key).jobs.length;
     return count;
   }
 
@@ -150,15 +151,15 @@ export class Workers {
   async hold(lease: LogIndex, heldBy: string | undefined): Promise<void> {
     const { leases, tables, touched } = this.#context;
     leases.setHeldBy(lease, heldBy);
-    for await (const [workerKey] of this.#workersOf(lease)) {
+    for await (const workerKey of this.#workersOf(lease)) {
       touched.add(this.#change(workerKey, { heldBy }).queue);
       await tables.makeRoom();
     }
   }
 
-  #workersOf(lease: LogIndex): AsyncIterable<readonly [key: string, Readonly<Worker>]> {
-    // The character after "/" is "0".
-    return this.#records.workers.range({ start: `${lease}/`, end: `${lease}0` });
+  async *#workersOf(lease: LogIndex): AsyncGenerator<string> {
+    for await (const { reference } of this.#context.leases.referencesOf(lease, "worker"))
+      yield keyOfWorker({ lease, request: Number(reference) });
   }
 
   /** Returns whether a worker has outlasted its lease. That happens for a moment if many leases end in steps. */
@@ -187,7 +188,8 @@ export class Workers {
   startTime(queue: Queue, time: number, saved?: SavedStart): number {
     if (this.#records.areAllPaused) return Infinity;
     if (queue.dead >= capacityOf(queue).maxTotalDeadLetters) return Infinity;
-    const startAt = nextStart(queue, time, saved);
+    const restsUntil = saved === "own" ? 0 : endOfRest(queue, this.#records.bounds.startsPerStep);
+    const startAt = restsUntil > time ? restsUntil : nextStart(queue, time, saved);
     if (startAt > time) this.#wake(queue, startAt);
     return startAt;
   }

@@ -258,8 +258,8 @@ class Run {
   /** Number of running jobs in each queue after the last command. */
   readonly #running = new Map<string, number>();
 
-  constructor(duePerTick: number = STORE_BOUNDS.duePerTick) {
-    this.model.bounds = { ...STORE_BOUNDS, duePerTick };
+  constructor(bounds: Partial<typeof STORE_BOUNDS> = {}) {
+    this.model.bounds = { ...STORE_BOUNDS, ...bounds };
     this.actual = new QueueStore(undefined, this.model.bounds);
   }
 
@@ -494,9 +494,9 @@ test("queues have the same jobs, claims and dead letters as arrays that are sear
     fc.asyncProperty(
       fc.constantFrom<1 | 3 | 20>(1, 3, 20),
       history,
-      fc.constantFrom(1, 3, undefined),
-      async (concurrency, actions, duePerTick) => {
-        const run = new Run(duePerTick);
+      fc.constantFrom({ duePerTick: 1, smallLease: 0 }, { duePerTick: 3, startsPerStep: 2 }, {}),
+      async (concurrency, actions, bounds) => {
+        const run = new Run(bounds);
         await run.start(concurrency);
         for (const each of actions)
           for (const [actual, expected] of await run.step(each))
