@@ -1,6 +1,7 @@
 /** Starts and stops the clusters of a run: those of quorate, and those that it is compared with. */
 
 import { BareSystem } from "./bare/cluster.ts";
+import { findPostgres } from "./dbos/postgres.ts";
 import { EtcdSystem } from "./etcd/cluster.ts";
 import type { EtcdTools } from "./etcd/cluster.ts";
 import { installCommand } from "./libraries.ts";
@@ -83,6 +84,25 @@ export class Clusters {
     const command = installCommand(names);
     if (command !== undefined) this.hints.add(`To ${purpose}, run \`${command}\` in this folder.`);
     return command === undefined;
+  }
+
+  /** Returns the folder of PostgreSQL's programs if they and their client are installed. Otherwise adds a hint. */
+  findPostgres(): string | undefined {
+    const programs = findPostgres();
+    if (programs === undefined)
+      this.hints.add(
+        "To compare with PostgreSQL, run `apt install postgresql` or `brew install postgresql`.",
+      );
+    return this.hasLibraries("compare with PostgreSQL", ["pg"]) ? programs : undefined;
+  }
+
+  /** Returns the systems that an earlier section has started under this key. Otherwise stops all clusters, and calls `start`. */
+  async shareAlone<Each extends System>(
+    key: string,
+    start: () => Promise<readonly Each[]>,
+  ): Promise<readonly Each[]> {
+    if (!this.#shared.has(key)) await this.stop();
+    return await this.#share(key, start);
   }
 
   /** Starts new clusters, one after the other. */

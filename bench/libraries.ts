@@ -13,6 +13,7 @@ import type * as RateLimitRedis from "rate-limit-redis";
 import type * as Redis from "redis";
 import type * as SocketIo from "socket.io";
 import type * as SocketIoAdapter from "socket.io-adapter";
+import type * as Zod from "zod";
 import { codeOf } from "../src/raft/errors.ts";
 import { PACKAGE_FOLDER } from "./files.ts";
 
@@ -37,6 +38,7 @@ interface Libraries {
   readonly redis: typeof Redis;
   readonly "socket.io": typeof SocketIo;
   readonly "socket.io-adapter": typeof SocketIoAdapter;
+  readonly zod: typeof Zod;
 }
 
 export type Library = keyof Libraries;

@@ -7,6 +7,8 @@ import type { Credentials } from "../src/index.ts";
 import { messageOf } from "../src/raft/errors.ts";
 import { withEnvironment } from "../src/raft/util/environment.ts";
 import { addresses, credentialsFrom } from "../src/tools/cli/arguments.ts";
+import { DATA_SETS } from "./shop/data.ts";
+import type { Shop } from "./shop/data.ts";
 
 /** All sections, in the order in which they run. Those before `failover` share their clusters. */
 export const SECTIONS = [
@@ -37,6 +39,9 @@ export const SECTIONS = [
   "commands",
   "indexes",
   "scans",
+  "shop-queries",
+  "shop-commands",
+  "shop-instance",
   "due",
   "channels",
   "default-reads",
@@ -99,6 +104,9 @@ export interface Plan {
   readonly entries: readonly number[];
   /** Number of clients that watch the same key. */
   readonly watchers: number;
+  /** The data set of the shop, and its number of orders. By default, each section has its own number. */
+  readonly data: Shop["data"];
+  readonly orders?: number | undefined;
 }
 
 /** The addresses of a running cluster, and the credentials of its clients. */
@@ -136,6 +144,7 @@ export const DEFAULT: Plan = {
   stateMiB: 128,
   entries: [10_000, 100_000],
   watchers: 1000,
+  data: "retail",
 };
 
 const ALL: Plan = {
@@ -164,6 +173,8 @@ const QUICK: Omit<Plan, "sections"> = {
   stateMiB: 1,
   entries: [1000],
   watchers: 20,
+  data: DEFAULT.data,
+  orders: 500,
 };
 
 /** A longer round trip needs longer election timeouts than the default ones. */
@@ -173,7 +184,7 @@ export const USAGE: string = `usage: ${invocation("bench", "[options]")}
 
 Measures ${DEFAULT.sections.join(", ")} on this machine, in less than three minutes. See docs/guides/benchmark.md.
 
-  --all                   all sections, with more loads and longer measurements; takes about half an hour
+  --all                   all sections, with more loads and longer measurements; takes about an hour
   --only SECTION[,..]     some of ${SECTIONS.slice(0, 8).join(", ")},
                           ${SECTIONS.slice(8, 15).join(", ")},
                           ${SECTIONS.slice(15, 22).join(", ")},
@@ -189,6 +200,8 @@ Measures ${DEFAULT.sections.join(", ")} on this machine, in less than three minu
   --rounds N              number of measurements of each figure (default ${DEFAULT.rounds})
   --kills N               number of times that the leader of each cluster fails (default ${DEFAULT.kills})
   --entries N[,..]        numbers of log entries, keys, rows and finished jobs (default ${DEFAULT.entries.join()})
+  --orders N              size of the shop (default 100000 of 1.7 kB; for shop-instance, 1000000 of 0.5 kB)
+  --data-set NAME         rows of the shop: ${DATA_SETS.join(" or ")} (default ${DEFAULT.data})
   --warm-up FACTOR        more or fewer operations before a new cluster is measured (default ${DEFAULT.warmUpFactor})
   --quick                 only check that it works; the figures are not reliable
   --report FILE           path of the page with plots (default bench.html)
@@ -229,6 +242,8 @@ function valuesOf(args: readonly string[]) {
       rounds: text,
       kills: text,
       entries: text,
+      orders: text,
+      "data-set": text,
       "warm-up": text,
       quick: flag,
       report: { type: "string", default: "bench.html" },
@@ -251,8 +266,13 @@ function parse(args: readonly string[]): Options {
   const warmUpFactor = Number(values["warm-up"] ?? base.warmUpFactor);
   if (!(warmUpFactor > 0 && Number.isFinite(warmUpFactor)))
     throw new Error(`--warm-up takes a positive number, not ${values["warm-up"]}`);
+  const data = DATA_SETS.find((name) => name === (values["data-set"] ?? base.data));
+  if (data === undefined)
+    throw new Error(`--data-set takes ${DATA_SETS.join(" or ")}, not ${values["data-set"]}`);
   const plan: Plan = {
     ...base,
+    data,
+    orders: numberFrom("orders", values.orders) ?? base.orders,
     sections: sectionsFor(values, base.sections),
     clients: numbersFrom("clients", values.clients) ?? base.clients,
     warmUpFactor,
@@ -285,7 +305,7 @@ function runningFrom(values: Values): Endpoints | undefined {
     if (unused !== undefined) throw new Error(`--${unused} needs --endpoints`);
     return undefined;
   }
-  const local = firstOf("rtt", "against", "kills", "entries");
+  const local = firstOf("rtt", "against", "kills", "entries", "orders", "data-set");
   if (local !== undefined)
     throw new Error(`--${local} is for clusters that the benchmark starts, not for --endpoints`);
   const { env } = process;

@@ -24,6 +24,7 @@ export type SystemName =
   | "delayed jobs"
   | "secret"
   | "certificates"
+  | "copy of the files"
   | "bare line"
   | "etcd"
   | "etcd Mutex"

@@ -30,6 +30,8 @@ const PROGRAMS = [
   "bench/quorate/ticket-member.js",
   "bench/quorate/watch-process.js",
   "bench/redis/service.js",
+  "bench/shop/machine.js",
+  "bench/shop/service.js",
 ];
 /** Entry points for operators and tests. They may load more than they import, so that they do not split the bundles of a service. */
 const TOOLS = /^(?:sim|bench)\/|\/(?:tools|testing)\//;

@@ -15,6 +15,7 @@ const COLOURS: Readonly<Record<SystemName, string>> = {
   increment: "#0f8a7e",
   transaction: "#8a5a2b",
   "bare line": "#7a8494",
+  "copy of the files": "#7a8494",
   etcd: "#0f8a7e",
   "etcd Mutex": "#0f8a7e",
   secret: "#2a9d8f",

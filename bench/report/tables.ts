@@ -44,6 +44,10 @@ export const TITLES: Readonly<Record<Section, string>> = {
     "Indexes: commands of 64 callers in one of three services, and a large table in a single service",
   due: "Other calls of one member while many things are due together",
   scans: "Rows of a table of 50,000, listed by a service on a follower",
+  "shop-queries": "A shop in three services: queries of 16 callers on a follower",
+  "shop-commands":
+    "A shop in three services: commands of 64 callers with five reads and three writes",
+  "shop-instance": "A new instance of a shop",
   channels: "Messages from a service on a follower, until they reach its subscriber",
   "default-reads": "Reads of a service with the default consistency",
   adapters: "The adapters in a service on a follower with lease reads, next to those for Redis",

@@ -17,6 +17,7 @@ import * as calls from "./service-calls.ts";
 import { measureScans } from "./scans.ts";
 import { measureServiceJobs } from "./service-jobs.ts";
 import { measureReadCosts, measureServiceReads, measureYcsb } from "./service-reads.ts";
+import * as shop from "./shop.ts";
 import { measureStart } from "./start.ts";
 import { measureFootprint, measureMemory, measureStore, measureVerify } from "./store.ts";
 import { measureTransfer } from "./transfer.ts";
@@ -53,6 +54,9 @@ export const MEASURES: Readonly<Record<Section, Measure>> = {
   commands: alone(calls.measureCommands),
   indexes: alone(measureIndexes),
   scans: alone(measureScans),
+  "shop-queries": shop.measureShopQueries,
+  "shop-commands": shop.measureShopCommands,
+  "shop-instance": alone(shop.measureShopInstance),
   due: alone(measureDue),
   channels: alone(calls.measureChannels),
   "default-reads": alone(calls.measureDefaultReads),

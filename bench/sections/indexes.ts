@@ -1,7 +1,7 @@
 /** Section `indexes`: what indexes cost when they are written, built and read. The column "no index" does the same without them. */
 
 import type { Clusters } from "../clusters.ts";
-import { findPostgres, startPostgres } from "../dbos/postgres.ts";
+import { startPostgres } from "../dbos/postgres.ts";
 import { library } from "../libraries.ts";
 import { Histogram } from "../load/histogram.ts";
 import { idOf, PAGE, pageStart, ticketOf } from "../load/tickets.ts";
@@ -85,13 +85,8 @@ async function measureTable(
 
 /** Starts a PostgreSQL with the same rows and the same index, if it is installed. This process is its client. */
 async function postgresWith(rows: number, clusters: Clusters) {
-  const programs = findPostgres();
-  if (programs === undefined)
-    clusters.hints.add(
-      "To compare with PostgreSQL, run `apt install postgresql` or `brew install postgresql`.",
-    );
-  if (!clusters.hasLibraries("compare with PostgreSQL", ["pg"]) || programs === undefined)
-    return undefined;
+  const programs = clusters.findPostgres();
+  if (programs === undefined) return undefined;
   const server = await startPostgres(programs);
   const client = new (library("pg").Client)(server.url);
   const stop = async (): Promise<void> => {

@@ -1,0 +1,120 @@
+/** The processes of a shop: services that call `embed` with `discover`, or one service and PostgreSQL. */
+
+import { execFile } from "node:child_process";
+import { join } from "node:path";
+import { promisify } from "node:util";
+import { removeScratch, scratchFolder } from "../../sim/simulator/util/scratch.ts";
+import { freeBasePort } from "../../src/tools/cli/local-cluster/cluster.ts";
+import { Child } from "../child.ts";
+import { startPostgres } from "../dbos/postgres.ts";
+import { programPath } from "../files.ts";
+import type { Job } from "../load/job.ts";
+import type { Measured } from "../measured.ts";
+import { commandOf } from "../quorate/build.ts";
+import type { Build } from "../quorate/build.ts";
+import { measureWith } from "../system.ts";
+import type { System } from "../system.ts";
+import type { Shop } from "./data.ts";
+
+export interface ServiceOptions {
+  /** Folder of the build. */
+  readonly build: string;
+  readonly shop: Shop;
+  /** The URL of PostgreSQL, or options of `embed`. */
+  readonly place:
+    | string
+    | { readonly data: string; readonly address: string; readonly discover: readonly string[] };
+}
+
+export interface ShopSystem extends System {
+  /** All processes, including the one that sends the load. */
+  readonly pids: readonly number[];
+}
+
+export class EmbeddedShop implements ShopSystem {
+  readonly name: Build["name"];
+  readonly folder: string = scratchFolder("bench-shop");
+  readonly #build: Build;
+  readonly #shop: Shop;
+  readonly #services: Child[] = [];
+  #founders: readonly string[] = [];
+
+  constructor(build: Build, shop: Shop) {
+    this.name = build.name;
+    this.#build = build;
+    this.#shop = shop;
+  }
+
+  get pids(): readonly number[] {
+    return this.#services.map(({ pid }) => pid);
+  }
+
+  get leader(): Child {
+    const leader = this.#services.find(({ isLeader }) => isLeader);
+    if (leader === undefined) throw new Error("the shop has no leader");
+    return leader;
+  }
+
+  /** Starts three instances, and resolves when they are ready. */
+  async found(): Promise<void> {
+    const base = await freeBasePort(3);
+    this.#founders = [0, 1, 2].map((n) => `127.0.0.1:${base + n}`);
+    for (const address of this.#founders) await this.#start(address);
+    await promisify(execFile)(process.execPath, [
+      commandOf(this.#build),
+      "found",
+      `127.0.0.1:${base}`,
+    ]);
+    for (const service of this.#services) await service.untilApplied();
+  }
+
+  /** Starts a further instance, and resolves when it is ready. */
+  async addInstance(): Promise<Child> {
+    const service = await this.#start(`127.0.0.1:${await freeBasePort(1)}`);
+    await service.untilApplied();
+    return service;
+  }
+
+  /** The data of an instance is in the subfolder with its number. */
+  async #start(address: string): Promise<Child> {
+    const data = join(this.folder, String(this.#services.length + 1));
+    const place = { data, address, discover: this.#founders };
+    const service = await startService({ build: this.#build.folder, shop: this.#shop, place });
+    this.#services.push(service);
+    return service;
+  }
+
+  /** The load runs on a follower. */
+  measure(job: Job): Promise<Measured> {
+    const follower = this.#services.find(({ isLeader }) => !isLeader);
+    return measureWith(follower ?? this.leader, this.pids, job);
+  }
+
+  async stop(): Promise<void> {
+    await Promise.all(this.#services.map((service) => service.kill()));
+    removeScratch(this.folder);
+  }
+}
+
+/** `programs` is the folder of PostgreSQL's programs. */
+export async function startPostgresShop(programs: string, shop: Shop): Promise<ShopSystem> {
+  const server = await startPostgres(programs);
+  try {
+    const service = await startService({ build: "", shop, place: server.url });
+    const pids = [server.pid, service.pid];
+    return {
+      name: "PostgreSQL",
+      pids,
+      measure: (job) => measureWith(service, pids, job),
+      stop: () => service.kill().then(() => server.stop()),
+    };
+  } catch (error) {
+    await server.stop();
+    throw error;
+  }
+}
+
+function startService(options: ServiceOptions): Promise<Child> {
+  const env = { ...process.env, BENCH_SHOP: JSON.stringify(options) };
+  return Child.start(process.execPath, [programPath("shop/service.js")], env);
+}
