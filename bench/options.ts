@@ -42,6 +42,8 @@ export const SECTIONS = [
   "shop-queries",
   "shop-commands",
   "shop-instance",
+  "shop-watches",
+  "shop-migration",
   "due",
   "channels",
   "default-reads",
@@ -200,7 +202,7 @@ Measures ${DEFAULT.sections.join(", ")} on this machine, in less than three minu
   --rounds N              number of measurements of each figure (default ${DEFAULT.rounds})
   --kills N               number of times that the leader of each cluster fails (default ${DEFAULT.kills})
   --entries N[,..]        numbers of log entries, keys, rows and finished jobs (default ${DEFAULT.entries.join()})
-  --orders N              size of the shop (default 100000 of 1.7 kB; for shop-instance, 1000000 of 0.5 kB)
+  --orders N              size of the shop (default 100000 of 1.7 kB; for shop-instance and shop-migration, 1000000 of 0.5 kB)
   --data-set NAME         rows of the shop: ${DATA_SETS.join(" or ")} (default ${DEFAULT.data})
   --warm-up FACTOR        more or fewer operations before a new cluster is measured (default ${DEFAULT.warmUpFactor})
   --quick                 only check that it works; the figures are not reliable

@@ -18,8 +18,8 @@ export interface Job {
   /** The call of a service of the section `indexes`. `keys` is the number of rows. `fill` and `build` last until their work is done. */
   readonly tickets?:
     "plain" | "indexed" | "count" | "counter" | "fill" | "build" | "page by key" | "page by index";
-  /** The call of a service of the shop. `fill` lasts until all rows are there. */
-  readonly shop?: "fill" | "command" | "list" | "join";
+  /** The call of a service of the shop. `fill` and `migration` last until their work is done. `watch` opens `keys` watches. */
+  readonly shop?: "fill" | "command" | "list" | "join" | "watch" | "migration";
   /** If set, a `get` of quorate reads this number of rows of the machine `counter`: by a query with `inMachine`, and else by `range`. A `put` writes one. */
   readonly rows?: number;
   /** The lifetime of the keys that a `put` of quorate writes. */

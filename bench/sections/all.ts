@@ -57,6 +57,8 @@ export const MEASURES: Readonly<Record<Section, Measure>> = {
   "shop-queries": shop.measureShopQueries,
   "shop-commands": shop.measureShopCommands,
   "shop-instance": alone(shop.measureShopInstance),
+  "shop-watches": alone(shop.measureShopWatches),
+  "shop-migration": alone(shop.measureShopMigration),
   due: alone(measureDue),
   channels: alone(calls.measureChannels),
   "default-reads": alone(calls.measureDefaultReads),

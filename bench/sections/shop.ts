@@ -5,8 +5,10 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Clusters } from "../clusters.ts";
 import { diskBytesWritten } from "../disk-probe.ts";
+import { Histogram } from "../load/histogram.ts";
 import { UNLIMITED_MS } from "../load/job.ts";
 import { mebibytes, usageOf } from "../process-usage.ts";
+import { THIS_BUILD } from "../quorate/build.ts";
 import type { Build } from "../quorate/build.ts";
 import type { Run } from "../run.ts";
 import { JOINED, LISTED } from "../shop/data.ts";
@@ -86,6 +88,69 @@ export async function measureShopInstance(run: Run, clusters: Clusters): Promise
   });
   for (const { folder } of systems.slice(0, 1))
     run.record({ name: "copy of the files" }, ready, await secondsToCopy(folder));
+}
+
+/** A measurement is long enough to include the moment at which idle watches learn their position. */
+export async function measureShopWatches(run: Run, clusters: Clusters): Promise<void> {
+  const { data, watchers, measureMs, rounds } = run.plan;
+  const load = { count: 10 * watchers, unit: "watches" };
+  const job = {
+    shop: "watch",
+    keys: load.count,
+    perSecond: watchers,
+    timeoutMs: UNLIMITED_MS,
+  } as const;
+  const times = { warmUpMs: 6 * measureMs, measureMs: 18 * measureMs };
+  const systems: EmbeddedShop[] = [];
+  for (const build of buildsOf(clusters))
+    systems.push(await startShop(clusters, build, { data, orders: 100_000, isBrief: false }));
+  await run.inTurns(systems, Math.min(3, rounds), async (system) => {
+    const { latency, failed } = await run.measure(system, { ...job, ...times });
+    for (const rank of [50, 99])
+      run.record(
+        system,
+        { what: `p${rank} of the delay in ms`, load },
+        Histogram.of(latency).percentile(rank) / 1000,
+      );
+    run.record(system, { what: "reloads and failed writes", load }, failed);
+    await untilIdle(system);
+  });
+}
+
+/** Two followers get the migration, one after the other. The first one checks all rows, and the second one lets the release come into force. */
+export async function measureShopMigration(run: Run, clusters: Clusters): Promise<void> {
+  const shop = { data: run.plan.data, orders: run.plan.orders ?? 1_000_000, isBrief: true };
+  const load = { count: shop.orders, unit: "orders" };
+  const timed = async (system: ShopSystem, what: string, work: Promise<unknown>): Promise<void> => {
+    const startedAt = performance.now();
+    await work;
+    run.record(system, { what, load }, (performance.now() - startedAt) / 1000);
+  };
+  const migrate = async (system: ShopSystem): Promise<void> => {
+    const { latency } = await run.measure(system, { shop: "migration" });
+    run.record(
+      system,
+      { what: "longest call in ms", load },
+      Histogram.of(latency).percentile(100) / 1000,
+    );
+  };
+  const systems: ShopSystem[] = [];
+  if (buildsOf(clusters).size > 0) systems.push(await startShop(clusters, THIS_BUILD, shop));
+  const programs = clusters.findPostgres();
+  if (programs !== undefined)
+    systems.push(...(await clusters.add(startPostgresShop(programs, shop))));
+  await fill(run, systems);
+  for (const system of systems) {
+    run.progress.step(`migrating in ${system.name}`);
+    const embedded = system instanceof EmbeddedShop ? system : undefined;
+    if (embedded) await timed(system, "s until the first instance is ready", embedded.upgrade(0));
+    await timed(
+      system,
+      "s until all rows are migrated",
+      Promise.all([migrate(system), embedded?.upgrade(1)]),
+    );
+    await untilIdle(system);
+  }
 }
 
 /** Returns full shops of each build and of PostgreSQL. They are filled once for all sections. */

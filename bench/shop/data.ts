@@ -39,6 +39,8 @@ export interface ShopCalls {
   list(customer: string): Promise<unknown>;
   /** Reads `JOINED` orders and one product for each, and returns four fields. */
   join(status: string, since: Date): Promise<unknown>;
+  /** Resolves when all orders have a country. */
+  migrate(): Promise<unknown>;
 }
 
 export const LISTED = 20;

@@ -1,5 +1,6 @@
 /** The machine of the shop, for the build and the data set that `BENCH_SHOP` names. */
 
+import type { StandardSchema } from "../../src/index.ts";
 import { library } from "../libraries.ts";
 import { importFrom } from "../quorate/build.ts";
 import { JOINED, LISTED } from "./data.ts";
@@ -18,13 +19,27 @@ const SCHEMAS = {
     customer: text,
     status: text,
     createdAt,
-    address: z.object({ name: text, street: text, city: text, zip: text }),
+    address: z.object({
+      name: text,
+      street: text,
+      city: text,
+      zip: text,
+      ...(options.migrates && { country: text }),
+    }),
     lines: z.array(z.object({ product: text, title: text, quantity: whole, cents: whole })),
     note: text,
   }),
 };
 
 const hasSchemas = options.shop.data === "retail";
+
+const plainOrders = hasSchemas
+  ? table(SCHEMAS.orders as never as StandardSchema<Rows["orders"]>)
+  : table<Rows["orders"]>();
+
+function withCountry(order: Rows["orders"]) {
+  return { ...order, address: { ...order.address, country: "NO" } };
+}
 
 function found<Row>(row: Row | undefined): Row {
   if (row === undefined) throw new Error("a row is missing");
@@ -35,7 +50,7 @@ export const machine = defineMachine("shop", {
   tables: {
     customers: hasSchemas ? table(SCHEMAS.customers) : table<Rows["customers"]>(),
     products: hasSchemas ? table(SCHEMAS.products) : table<Rows["products"]>(),
-    orders: (hasSchemas ? table(SCHEMAS.orders) : table<Rows["orders"]>())
+    orders: (options.migrates ? plainOrders.migrate("country", withCountry) : plainOrders)
       .index("byCustomer", "customer", "createdAt")
       .index("byStatus", "status", "createdAt"),
   },

@@ -46,6 +46,8 @@ export async function postgresShop(
     advance: (order, status) => call("advance", "select advance($1, $2)", order, status),
     list: (customer) => call("list", LIST, customer),
     join: (status, since) => call("join", JOIN, status, since.toISOString()),
+    migrate: () =>
+      pool.query(`update orders set doc = jsonb_set(doc, '{address,country}', '"NO"')`),
     analyze: () => pool.query("vacuum analyze").then(() => pool.query("checkpoint")),
   };
 }

@@ -1,7 +1,10 @@
 /** A service of the shop, which embeds a member or calls PostgreSQL. `BENCH_SHOP` has its `ServiceOptions` as JSON. */
 
+import { setTimeout as sleep } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
+import type { Client } from "../../src/index.ts";
 import { programPath } from "../files.ts";
+import { Histogram } from "../load/histogram.ts";
 import type { Job, LoadResult } from "../load/job.ts";
 import { runLoad, serveJobs, tellParent } from "../load/serve-jobs.ts";
 import { settle } from "../load/target.ts";
@@ -10,12 +13,13 @@ import { countOf, dateOf, keyOf, pick, rowOf, STATUSES } from "./data.ts";
 import type { ShopCalls } from "./data.ts";
 import { postgresShop } from "./postgres.ts";
 import type { ServiceOptions } from "./systems.ts";
+import { runWatches } from "./watches.ts";
 
 /** Number of rows that one call adds. */
 const BATCH = 100;
 
 const { build, shop, place } = JSON.parse(process.env["BENCH_SHOP"] ?? "") as ServiceOptions;
-const calls: ShopCalls & { analyze?(): Promise<unknown> } =
+const calls: ShopCalls & { analyze?(): Promise<unknown>; db?: Client } =
   typeof place === "string" ? await postgresShop(place) : await embeddedShop(place);
 
 const someStatus = (): string => STATUSES[Math.floor(Math.random() * STATUSES.length)] ?? "";
@@ -25,14 +29,16 @@ const CALLS = {
   join: () => calls.join(someStatus(), dateOf(pick(shop, "orders"))),
 };
 
-async function embeddedShop(options: Exclude<typeof place, string>): Promise<ShopCalls> {
+async function embeddedShop(
+  options: Exclude<typeof place, string>,
+): Promise<ShopCalls & { db: Client }> {
   const { machine } = await import("./machine.ts");
   const { embed } = await importFrom(build, "quorate");
   const machines = pathToFileURL(programPath("shop/machine.js"));
   const db = await embed({ ...options, machines, timeoutMs: 120_000, commandTimeoutMs: 30_000 });
   db.member.on("role", ({ role }) => tellParent({ type: "role", role }));
   void db.ready().then(() => tellParent({ type: "applied", afterMs: performance.now() }));
-  return db.use(machine);
+  return { ...db.use(machine), migrate: () => db.waitForRelease(), db };
 }
 
 async function fill(callers: number): Promise<LoadResult> {
@@ -55,9 +61,37 @@ async function fill(callers: number): Promise<LoadResult> {
   return { count: shop.orders, elapsedMs: performance.now() - startedAt, latency: [], failed: 0 };
 }
 
+/** Sends commands and joins until the migration is done. */
+async function callWhileMigrating(): Promise<LoadResult> {
+  const [latency, ended, failures] = [new Histogram(), new AbortController(), [] as string[]];
+  const repeat = async (call: () => Promise<unknown>): Promise<void> => {
+    for (; !ended.signal.aborted; await sleep(20)) {
+      const sentAt = performance.now();
+      await call().catch((error: unknown) => failures.push(String(error)));
+      latency.record(1000 * (performance.now() - sentAt));
+    }
+  };
+  const startedAt = performance.now();
+  await Promise.all([
+    calls.migrate().finally(() => ended.abort()),
+    repeat(CALLS.command),
+    repeat(CALLS.join),
+  ]);
+  const elapsedMs = performance.now() - startedAt;
+  return {
+    count: latency.total,
+    elapsedMs,
+    latency: latency.counts,
+    failed: failures.length,
+    failure: failures[0],
+  };
+}
+
 function run(job: Job): Promise<LoadResult> {
   const { shop: name = "command" } = job;
   if (name === "fill") return fill(job.concurrency);
+  if (name === "migration") return callWhileMigrating();
+  if (name === "watch") return runWatches(calls.db as Client, shop, job);
   return runLoad(
     {
       prepare: () => Promise.resolve(),

@@ -20,6 +20,8 @@ export interface ServiceOptions {
   /** Folder of the build. */
   readonly build: string;
   readonly shop: Shop;
+  /** Whether the code declares a migration of the orders. */
+  readonly migrates?: true;
   /** The URL of PostgreSQL, or options of `embed`. */
   readonly place:
     | string
@@ -75,13 +77,30 @@ export class EmbeddedShop implements ShopSystem {
     return service;
   }
 
-  /** The data of an instance is in the subfolder with its number. */
-  async #start(address: string): Promise<Child> {
-    const data = join(this.folder, String(this.#services.length + 1));
-    const place = { data, address, discover: this.#founders };
-    const service = await startService({ build: this.#build.folder, shop: this.#shop, place });
-    this.#services.push(service);
+  /** Restarts the follower with this position with a migration, and resolves when it is ready. */
+  async upgrade(follower: 0 | 1): Promise<Child> {
+    const at = this.#services.flatMap(({ isLeader }, n) => (isLeader ? [] : n))[follower] ?? 0;
+    await this.#services[at]?.kill();
+    const service = await this.#start(this.#founders[at] ?? "", at, { migrates: true });
+    await service.untilApplied();
     return service;
+  }
+
+  /** The data of an instance is in the subfolder with its number. */
+  async #start(
+    address: string,
+    at = this.#services.length,
+    code: Pick<ServiceOptions, "migrates"> = {},
+  ): Promise<Child> {
+    const data = join(this.folder, String(at + 1));
+    const place = { data, address, discover: this.#founders };
+    const service = await startService({
+      build: this.#build.folder,
+      shop: this.#shop,
+      place,
+      ...code,
+    });
+    return (this.#services[at] = service);
   }
 
   /** The load runs on a follower. */

@@ -85,6 +85,8 @@ test("HTTP, locks, jobs, watches, busy clusters, embedded members and the core a
     "shop-queries",
     "shop-commands",
     "shop-instance",
+    "shop-watches",
+    "shop-migration",
     "due",
     "channels",
     "default-reads",

@@ -1,0 +1,55 @@
+/** The load of the section `shop-watches`. A watch that has to load its state again counts as a failure. */
+
+import type { Client } from "../../src/index.ts";
+import { Histogram } from "../load/histogram.ts";
+import type { Job, LoadResult } from "../load/job.ts";
+import { runLoad } from "../load/serve-jobs.ts";
+import { settle } from "../load/target.ts";
+import { keyOf, rowOf } from "./data.ts";
+import type { Shop } from "./data.ts";
+
+/** Number of watches that are opened at a time. */
+const OPENING = 200;
+
+/** Returns the delays from the writes to their events. A change that has not arrived at the end counts with its delay so far. */
+export async function runWatches(db: Client, shop: Shop, job: Job): Promise<LoadResult> {
+  const { keys = 1 } = job;
+  const keyAt = (n: number): string => `carts/${keyOf(shop, "customers", n)}`;
+  const [latency, unseen, watches] = [
+    new Histogram(),
+    new Set<number>(),
+    Array.from({ length: keys }, (_, n) => db.watch({ key: keyAt(n) })),
+  ];
+  let [reloads, writes] = [0, 0];
+  const onArrival = (sentAt: number): void => {
+    if (unseen.delete(sentAt)) latency.record(1000 * (performance.now() - sentAt));
+  };
+  for (let at = 0; at < keys; at += OPENING)
+    await Promise.all(watches.slice(at, at + OPENING).map((events) => events.next()));
+  const following = watches.map(async (events) => {
+    for await (const { type, changes } of events) {
+      if (type === "state") reloads += 1;
+      for (const { value } of changes) onArrival(Number(value));
+    }
+  });
+  const measuredFrom = performance.now() + job.warmUpMs;
+  const others = Array.from({ length: 100 }, (_, n) => rowOf(shop, "orders", n));
+  const write = (): Promise<unknown> => {
+    const [n, now] = [Math.floor(Math.random() * keys), performance.now()];
+    if ((writes += 1) % 10 !== 0) return db.put(`visits/${n}`, others[n % others.length] ?? 0);
+    if (now > measuredFrom) unseen.add(now);
+    return db.put(keyAt(n), now);
+  };
+  const result = await runLoad(
+    {
+      prepare: () => Promise.resolve(),
+      put: (token, _key, _value, outcome) => settle(write(), token, outcome),
+      get: () => undefined,
+    },
+    job,
+  );
+  for (const sentAt of unseen) onArrival(sentAt);
+  for (const events of watches) void events.return?.();
+  await Promise.all(following);
+  return { ...result, latency: latency.counts, failed: result.failed + reloads };
+}
