@@ -107,6 +107,7 @@ const GENTLE = {
   broadcasts: [3, 20],
   broadcastsLength: [12, 60],
   searchBytes: [1, 100],
+  idlePolls: [1],
   collectedBytes: [1, 300],
   effectsBytes: [1, 2000],
   ownValuesLength: [400, 2000],

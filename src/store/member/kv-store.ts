@@ -62,7 +62,8 @@ export interface StoreOptions extends ServerOptions {
   readonly commandTimeoutMs?: number | undefined;
   /**
    * Bytes of memory in which this member keeps the latest changes of keys, from 1 MiB to 1 GiB. Default 8 MiB. Each change needs the size
-   * of its key and value plus 15 bytes. A watch or a cache that falls behind this history reloads the full state.
+   * of its key and value plus 15 bytes. A watch or a cache that needs an older change reloads the full state. A further eighth holds only
+   * keys, which show that a watch has missed nothing.
    */
   readonly watchHistoryBytes?: number | undefined;
   /**

@@ -31,7 +31,7 @@ interface Block {
 }
 
 /** Changes up to and including the log index `end`. */
-interface Found {
+export interface Found {
   readonly changes: readonly EncodedChange[];
   readonly end: LogIndex;
 }

@@ -10,12 +10,19 @@ import type { Clock } from "../../../raft/interfaces/clock.ts";
 import { Wait } from "../../../raft/interfaces/waiting.ts";
 import { answerWith, MAX_ANSWER_BYTES } from "../../protocol/changes.ts";
 import type { ChangesAnswer, EncodedChange, Selection } from "../../protocol/changes.ts";
-import type { RecentChanges } from "./recent-changes.ts";
+import type { History, Mark } from "./history.ts";
 import { atLimit } from "../../../raft/util/bounds.ts";
 import type { StoreBounds } from "../../protocol/bounds.ts";
 
 /** Time in milliseconds after which a watch learns the current log index, even if none of its keys has changed. */
 export const PROGRESS_EVERY_MS = 10_000;
+
+/**
+ * Polls without changes end in steps that are this many milliseconds apart. If thousands ended together, their answers and the next polls
+ * would delay real changes. A step ends `bounds.idlePolls` groups, or more if they would otherwise need more than `MAX_STEPS`.
+ */
+const STEP_MS = 10;
+const MAX_STEPS = 500;
 
 /** Memory in bytes that a change takes up in addition to its encoded form. */
 const CHANGE_BYTES = 128;
@@ -28,8 +35,8 @@ class Group implements Queued<Group> {
   readonly selection: Selection;
   /** Clock time in milliseconds at which the polls end if no key has changed. */
   readonly deadline: number;
-  /** The value of `RecentChanges.mark` when the polls began to wait. */
-  readonly mark: number;
+  /** The value of `History.mark` when the polls began to wait. */
+  readonly mark: Mark;
   /** Changes that no poll has received yet. */
   readonly changes: EncodedChange[] = [];
   /** Size of `changes`. */
@@ -38,7 +45,7 @@ class Group implements Queued<Group> {
   isIncomplete = false;
   readonly waits = new Set<Wait>();
 
-  constructor(selection: Selection, deadline: number, mark: number) {
+  constructor(selection: Selection, deadline: number, mark: Mark) {
     this.selection = selection;
     this.deadline = deadline;
     this.mark = mark;
@@ -47,7 +54,7 @@ class Group implements Queued<Group> {
 
 export class WaitingPolls {
   readonly #clock: Clock;
-  readonly #recent: RecentChanges;
+  readonly #recent: History;
   /** All groups. The oldest one is the first. */
   readonly #groups = new LinkedQueue<Group>();
   readonly #byKey = new Map<string, Group>();
@@ -58,6 +65,8 @@ export class WaitingPolls {
   #due: Group[] = [];
   /** Size of the changes of all groups. */
   #collectedBytes = 0;
+  /** Clock time of the next step, if the last one has left groups. */
+  #nextStep = -Infinity;
   readonly #bounds: StoreBounds;
   readonly #timer: DeadlineTimer;
   readonly #deliver: (answer: ChangesAnswer, selection: Selection) => unknown;
@@ -65,7 +74,7 @@ export class WaitingPolls {
   /** `deliver` is called for each poll that ends, and returns the result of its query. */
   constructor(
     clock: Clock,
-    recent: RecentChanges,
+    recent: History,
     bounds: StoreBounds,
     deliver: (answer: ChangesAnswer, selection: Selection) => unknown,
   ) {
@@ -107,7 +116,8 @@ export class WaitingPolls {
     this.#due = [];
     this.#collectedBytes = 0;
     // A client that loses its connection now would otherwise have to continue from changes that are forgotten soon.
-    this.#endWhile(({ mark }) => this.#recent.isOld(mark));
+    const { first } = this.#groups;
+    if (first !== undefined && this.#recent.isOld(first.mark)) this.#endOverdue();
   }
 
   #add(selection: Selection): Group {
@@ -136,19 +146,16 @@ export class WaitingPolls {
     this.#collectedBytes += last.bytes.length + CHANGE_BYTES;
   }
 
+  /** Ends the oldest groups, which have no changes. */
   #endOverdue(): void {
     const now = this.#clock.now();
-    this.#endWhile(({ deadline }) => deadline <= now);
-    const { first } = this.#groups;
-    if (first !== undefined) this.#timer.setFor(first.deadline);
-  }
-
-  /** Ends the oldest groups, which have no changes. */
-  #endWhile(isOver: (group: Group) => boolean): void {
-    let oldest = this.#groups.first;
-    while (oldest !== undefined && isOver(oldest)) {
+    let left = Math.max(this.#bounds.idlePolls, this.#groups.size / MAX_STEPS);
+    for (let oldest; (oldest = this.#groups.first) !== undefined; left -= 1) {
+      if (oldest.deadline > now && !this.#recent.isOld(oldest.mark))
+        return this.#timer.setFor(oldest.deadline);
+      if (atLimit("idlePolls", left <= 0)) this.#nextStep = now + STEP_MS;
+      if (now < this.#nextStep) return this.#timer.setFor(this.#nextStep);
       this.#end(oldest, answerWith([], this.#recent.end));
-      oldest = this.#groups.first;
     }
   }
 

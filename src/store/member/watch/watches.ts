@@ -14,11 +14,11 @@ import type { StoreBounds } from "../../protocol/bounds.ts";
 import { STORE_BOUNDS } from "../../protocol/bounds.ts";
 import { answerWith, LOST } from "../../protocol/changes.ts";
 import type { ChangesAnswer, ChangesQuery, KeyChange, Selection } from "../../protocol/changes.ts";
-import { RecentChanges } from "./recent-changes.ts";
+import { History } from "./history.ts";
 import { WaitingPolls } from "./waiting-polls.ts";
 
 export class Watches {
-  readonly #recent: RecentChanges;
+  readonly #recent: History;
   readonly #waiting: WaitingPolls;
   /** Each client gets a copy of its own of a large answer. */
   readonly #maxBytes: number;
@@ -32,7 +32,7 @@ export class Watches {
   ) {
     this.#begunFor = begunFor;
     this.#maxBytes = bounds.changesBytes;
-    this.#recent = new RecentChanges(bounds);
+    this.#recent = new History(bounds);
     this.#waiting = new WaitingPolls(clock, this.#recent, bounds, (answer, selection) =>
       this.#whenDue(this.#marked(answer, selection)),
     );

@@ -102,7 +102,7 @@ test("store rule 11: a poll ends early if its position could soon be forgotten",
   const member = new Member();
   const poll = member.poll({ text: "a" });
   const write = (count: number): void => {
-    for (let n = 0; n < count; n += 1) member.put(["b"], "x".repeat(1024 * 1024));
+    for (let n = 0; n < count; n += 1) member.put(Array(1024).fill("b".repeat(1024)));
   };
   write(3);
   await member.clock.advance(0);
@@ -193,4 +193,40 @@ test("store rule 119: the polls for many prefixes of one large value all get the
   await member.clock.settle();
 
   expect(polls.map(({ keys }) => keys)).toEqual(polls.map(() => [key]));
+});
+
+test.each(["runs", "has restarted"])(
+  "store rule 11: large values of other keys neither end a poll nor cost its place, if the member %s",
+  async (how) => {
+    const member = new Member();
+    let save: (() => readonly Uint8Array[]) | undefined;
+    const keep = (next: typeof save) => [save?.() ?? [], (save = next)][0];
+    member.watches.onRestored(0, { keep } as never);
+    const idle = member.poll({ text: "idle" });
+    member.put(["early"]);
+    for (let n = 0; n < 20; n += 1) member.put(["b"], "x".repeat(1024 * 1024));
+    member.put(["late"]);
+    if (how === "has restarted") member.watches.onRestored(member.index, { keep } as never);
+
+    const polls = ["idle", "early", "late"].map((text) => member.poll({ text }, 0));
+    await member.clock.advance(0);
+
+    expect([idle, ...polls].map(({ keys }) => keys)).toEqual([
+      "waiting",
+      "waiting",
+      "lost",
+      ["late"],
+    ]);
+    expect(polls[2]?.answer?.changes).toMatchObject([{ type: "put", value: "v" }]);
+  },
+);
+
+test("store rule 11: many polls without changes end in steps", async () => {
+  const member = new Member();
+  const polls = Array.from({ length: 100 }, (_, n) => member.poll({ text: String(n) }));
+  const ended = (): number => polls.filter(({ keys }) => keys !== "waiting").length;
+  await member.clock.advance(PROGRESS_EVERY_MS);
+  expect(ended()).toBe(20);
+  await member.clock.advance(40);
+  expect(ended()).toBe(100);
 });

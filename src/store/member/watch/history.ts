@@ -1,0 +1,80 @@
+/**
+ * The history of a member: its recent changes, and the keys of many more.
+ *
+ * Large values fill the memory for changes within seconds. With only these, each idle watch would have to learn a new position just as often,
+ * and thousands of them would keep a member busy. But the keys are enough to show that a watch has missed nothing.
+ */
+
+import { decode, encode } from "../../../raft/codec/msgpack.ts";
+import type { LogIndex } from "../../../raft/core/types.ts";
+import type { StoreBounds } from "../../protocol/bounds.ts";
+import type { EncodedChange, KeyChange, Selection } from "../../protocol/changes.ts";
+import { RecentChanges } from "./recent-changes.ts";
+import type { Found } from "./recent-changes.ts";
+
+/** The memory for keys, as a share of that for changes. */
+const KEY_SHARE = 1 / 8;
+
+/** A position in the history. */
+export type Mark = readonly [changes: number, keys: number];
+
+/** See `RecentChanges` for the methods. */
+export class History {
+  readonly #changes: RecentChanges;
+  readonly #keys: RecentChanges;
+
+  constructor(bounds: StoreBounds) {
+    this.#changes = new RecentChanges(bounds);
+    this.#keys = new RecentChanges({
+      ...bounds,
+      historyBytes: KEY_SHARE * bounds.historyBytes,
+      historyBlockBytes: Math.ceil(KEY_SHARE * bounds.historyBlockBytes),
+    });
+  }
+
+  get end(): LogIndex {
+    return this.#changes.end;
+  }
+
+  get last(): EncodedChange {
+    return this.#changes.last;
+  }
+
+  get mark(): Mark {
+    return [this.#changes.mark, this.#keys.mark];
+  }
+
+  isOld([changes, keys]: Mark): boolean {
+    return this.#changes.isOld(changes) && this.#keys.isOld(keys);
+  }
+
+  add(change: KeyChange): void {
+    this.#changes.add(change);
+    this.#keys.add({ type: "delete", key: change.key, value: undefined, index: change.index });
+  }
+
+  reach(index: LogIndex): void {
+    this.#changes.reach(index);
+    this.#keys.reach(index);
+  }
+
+  save(): readonly Uint8Array[] {
+    const changes = this.#changes.save();
+    return changes.length === 0 ? [] : [encode(changes.length), ...changes, ...this.#keys.save()];
+  }
+
+  reset(index?: LogIndex, [head, ...saved]: readonly Uint8Array[] = []): void {
+    const count = head && decode(head);
+    const isKnown = typeof count === "number";
+    this.#changes.reset(index, isKnown ? saved.slice(0, count) : []);
+    this.#keys.reset(index, isKnown ? saved.slice(count) : []);
+  }
+
+  find(after: LogIndex, selection: Selection): Found | undefined {
+    const found = this.#changes.find(after, selection);
+    if (found !== undefined && (found.changes.length > 0 || found.end === this.end)) return found;
+    const keys = this.#keys.find(found?.end ?? after, selection);
+    const first = keys?.changes[0];
+    return first === undefined ? (keys ?? found) : this.#changes.find(first.index - 1, selection);
+  }
+}
