@@ -48,7 +48,7 @@ export const TITLES: Readonly<Record<Section, string>> = {
   "shop-commands":
     "A shop in three services: commands of 64 callers with five reads and three writes",
   "shop-instance": "A new instance of a shop",
-  "shop-watches": "Watches of one service at 1,000 writes per second, of which a tenth is watched",
+  "shop-watches": "Watches of one service, if a tenth of the writes is watched",
   "shop-migration":
     "A migration of all orders of a shop, while a caller sends commands and queries",
   channels: "Messages from a service on a follower, until they reach its subscriber",

@@ -93,7 +93,7 @@ export async function measureShopInstance(run: Run, clusters: Clusters): Promise
 /** A measurement is long enough to include the moment at which idle watches learn their position. */
 export async function measureShopWatches(run: Run, clusters: Clusters): Promise<void> {
   const { data, watchers, measureMs, rounds } = run.plan;
-  const load = { count: 10 * watchers, unit: "watches" };
+  const load = { count: 10 * watchers, unit: `watches at ${watchers} writes/s` };
   const job = {
     shop: "watch",
     keys: load.count,
@@ -112,7 +112,7 @@ export async function measureShopWatches(run: Run, clusters: Clusters): Promise<
         { what: `p${rank} of the delay in ms`, load },
         Histogram.of(latency).percentile(rank) / 1000,
       );
-    run.record(system, { what: "reloads and failed writes", load }, failed);
+    run.record(system, { what: "reloads and failures", load }, failed);
     await untilIdle(system);
   });
 }
@@ -143,10 +143,10 @@ export async function measureShopMigration(run: Run, clusters: Clusters): Promis
   for (const system of systems) {
     run.progress.step(`migrating in ${system.name}`);
     const embedded = system instanceof EmbeddedShop ? system : undefined;
-    if (embedded) await timed(system, "s until the first instance is ready", embedded.upgrade(0));
+    if (embedded) await timed(system, "s for the check, without calls", embedded.upgrade(0));
     await timed(
       system,
-      "s until all rows are migrated",
+      "further s until all rows are migrated",
       Promise.all([migrate(system), embedded?.upgrade(1)]),
     );
     await untilIdle(system);

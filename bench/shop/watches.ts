@@ -1,5 +1,6 @@
 /** The load of the section `shop-watches`. A watch that has to load its state again counts as a failure. */
 
+import { setTimeout as sleep } from "node:timers/promises";
 import type { Client } from "../../src/index.ts";
 import { Histogram } from "../load/histogram.ts";
 import type { Job, LoadResult } from "../load/job.ts";
@@ -11,9 +12,11 @@ import type { Shop } from "./data.ts";
 /** Number of watches that are opened at a time. */
 const OPENING = 200;
 
-/** Returns the delays from the writes to their events. A change that has not arrived at the end counts with its delay so far. */
+const PATIENCE_MS = 10_000;
+
+/** Returns the delays from the moments when writes were due to their events. A change that does not arrive is a failure. */
 export async function runWatches(db: Client, shop: Shop, job: Job): Promise<LoadResult> {
-  const { keys = 1 } = job;
+  const { keys = 1, perSecond = 1 } = job;
   const keyAt = (n: number): string => `carts/${keyOf(shop, "customers", n)}`;
   const [latency, unseen, watches] = [
     new Histogram(),
@@ -21,8 +24,8 @@ export async function runWatches(db: Client, shop: Shop, job: Job): Promise<Load
     Array.from({ length: keys }, (_, n) => db.watch({ key: keyAt(n) })),
   ];
   let [reloads, writes] = [0, 0];
-  const onArrival = (sentAt: number): void => {
-    if (unseen.delete(sentAt)) latency.record(1000 * (performance.now() - sentAt));
+  const onArrival = (dueAt: number): void => {
+    if (unseen.delete(dueAt)) latency.record(1000 * (performance.now() - dueAt));
   };
   for (let at = 0; at < keys; at += OPENING)
     await Promise.all(watches.slice(at, at + OPENING).map((events) => events.next()));
@@ -32,13 +35,14 @@ export async function runWatches(db: Client, shop: Shop, job: Job): Promise<Load
       for (const { value } of changes) onArrival(Number(value));
     }
   });
-  const measuredFrom = performance.now() + job.warmUpMs;
+  let startedAt: number | undefined;
   const others = Array.from({ length: 100 }, (_, n) => rowOf(shop, "orders", n));
   const write = (): Promise<unknown> => {
-    const [n, now] = [Math.floor(Math.random() * keys), performance.now()];
+    startedAt ??= performance.now();
+    const [n, dueAt] = [Math.floor(Math.random() * keys), startedAt + (1000 * writes) / perSecond];
     if ((writes += 1) % 10 !== 0) return db.put(`visits/${n}`, others[n % others.length] ?? 0);
-    if (now > measuredFrom) unseen.add(now);
-    return db.put(keyAt(n), now);
+    if (dueAt > startedAt + job.warmUpMs) unseen.add(dueAt);
+    return db.put(keyAt(n), dueAt);
   };
   const result = await runLoad(
     {
@@ -48,8 +52,10 @@ export async function runWatches(db: Client, shop: Shop, job: Job): Promise<Load
     },
     job,
   );
-  for (const sentAt of unseen) onArrival(sentAt);
+  for (let ms = 0; unseen.size > 0 && ms < PATIENCE_MS; ms += 100) await sleep(100);
+  const failed = result.failed + reloads + unseen.size;
+  for (const dueAt of unseen) onArrival(dueAt);
   for (const events of watches) void events.return?.();
   await Promise.all(following);
-  return { ...result, latency: latency.counts, failed: result.failed + reloads };
+  return { ...result, latency: latency.counts, failed };
 }

@@ -365,13 +365,14 @@ describe("a queue with eight jobs and four workers in one process", () => {
   }
 
   test.each([{ smallLease: 3 }, { jobsPerCommand: 7 }])(
-    "store rule 310: loses the workers in steps with %j, but none of them can finish a job",
+    "store rule 310: loses the workers in steps with %j, but none of them gets or finishes a job",
     async (bounds) => {
       const { queues, lease } = await crowded({ ...bounds, duePerTick: 2 });
 
       await queues.store.apply({ type: "revoke-lease", lease });
 
       expect(await queues.status()).toMatchObject({ running: 6 });
+      expect(await queues.running({ lease, request: 4 })).toEqual([]);
       expect(await queues.done({ lease, request: 4 }, 1)).toBe("lost");
       await queues.pass(0);
       expect(await queues.status()).toMatchObject({ running: 0, delayed: 8, workers: 0 });

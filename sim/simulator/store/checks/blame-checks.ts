@@ -28,6 +28,8 @@ interface Losses extends Pick<Claim, "step" | "isUndoing"> {
 
 export class BlameChecks {
   #claims: readonly Claim[] = [];
+  /** The leases that have ended with several claims. */
+  readonly #shared = new Set<LogIndex>();
   readonly #losses = new Map<NaiveJob, Losses>();
 
   /** Returns a description of the first problem, if any. Must be called after each entry. */
@@ -39,8 +41,15 @@ export class BlameChecks {
         ? { job, lease: worker.lease, isUndoing, withdrawal, step: headOf(journal).recorded }
         : [];
     });
-    const lost = before.filter(({ lease }) => !store.locks.leases.some(({ id }) => id === lease));
-    for (const claim of lost.filter((each) => isWatched(each) && hasCompany(each, lost))) {
+    const isLost = ({ lease }: Claim): boolean =>
+      !store.locks.leases.some(({ id }) => id === lease);
+    const lost = before.filter(isLost);
+    for (const claim of lost) if (hasCompany(claim, lost)) this.#shared.add(claim.lease);
+    // The workers of a large lease are lost in steps.
+    const ended = lost.filter(
+      ({ job, lease }) => job.worker?.lease !== lease && this.#shared.has(lease),
+    );
+    for (const claim of ended.filter(isWatched)) {
       const { job, step, isUndoing } = claim;
       const times = [...this.#timesOf(claim), time];
       this.#losses.set(job, { step, isUndoing, times });
@@ -51,6 +60,7 @@ export class BlameChecks {
     const crowded = this.#claims.find(
       (claim) =>
         claim.job.isCleared !== true &&
+        !isLost(claim) &&
         time < (this.#timesOf(claim)[1] ?? -Infinity) + ALONE_MS &&
         hasCompany(claim, this.#claims),
     );

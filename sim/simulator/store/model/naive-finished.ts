@@ -66,6 +66,7 @@ export class NaiveFinished {
   trim({ name, settings }: Queue, time: number, limit: number): void {
     const isBehind = (this.deadlines.get(name) ?? Infinity) <= time;
     this.#trimJobs({ name, settings }, time, isBehind ? 0 : limit);
+    if ((this.deadlines.get(name) ?? Infinity) <= time) return;
     const own = this.jobs.filter(({ queue }) => queue === name);
     let room = own.reduce((left, job) => left - bytesOf(job), settings.keepBytes);
     const dropped = own

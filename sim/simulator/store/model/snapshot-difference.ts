@@ -40,6 +40,8 @@ const DERIVED = [
   "lease-deadlines",
   "left-keys",
   "left-locks",
+  "left-workers",
+  "lost-processes",
   "parking-marks",
   "queue-wake-ups",
   "locks",

@@ -44,8 +44,8 @@ export class History {
     return [this.#changes.mark, this.#keys.mark];
   }
 
-  isOld([changes, keys]: Mark): boolean {
-    return this.#changes.isOld(changes) && this.#keys.isOld(keys);
+  ageOf([changes, keys]: Mark): number {
+    return Math.min(this.#changes.ageOf(changes), this.#keys.ageOf(keys));
   }
 
   add(change: KeyChange): void {

@@ -57,14 +57,14 @@ export class RecentChanges {
     return this.#end;
   }
 
-  /** The current position in the history, to pass to `isOld` later. */
+  /** The current position in the history, to pass to `ageOf` later. */
   get mark(): number {
     return this.#totalBytes;
   }
 
-  /** Returns whether the changes at `mark` could soon be discarded, because more than half of the history has been written since. */
-  isOld(mark: number): boolean {
-    return 2 * (this.#totalBytes - mark) > this.#bounds.historyBytes;
+  /** Returns the share of the history that has been written since `mark`. Near 1, the changes at `mark` are discarded. */
+  ageOf(mark: number): number {
+    return (this.#totalBytes - mark) / this.#bounds.historyBytes;
   }
 
   add(change: KeyChange): void {

@@ -24,6 +24,9 @@ export const PROGRESS_EVERY_MS = 10_000;
 const STEP_MS = 10;
 const MAX_STEPS = 500;
 
+/** A poll ends with its step when this share of the history has been written since it began, and at once at the second share. */
+const [OLD, URGENT] = [0.5, 0.85];
+
 /** Memory in bytes that a change takes up in addition to its encoded form. */
 const CHANGE_BYTES = 128;
 
@@ -117,7 +120,7 @@ export class WaitingPolls {
     this.#collectedBytes = 0;
     // A client that loses its connection now would otherwise have to continue from changes that are forgotten soon.
     const { first } = this.#groups;
-    if (first !== undefined && this.#recent.isOld(first.mark)) this.#endOverdue();
+    if (first !== undefined && this.#recent.ageOf(first.mark) > OLD) this.#endOverdue();
   }
 
   #add(selection: Selection): Group {
@@ -151,10 +154,10 @@ export class WaitingPolls {
     const now = this.#clock.now();
     let left = Math.max(this.#bounds.idlePolls, this.#groups.size / MAX_STEPS);
     for (let oldest; (oldest = this.#groups.first) !== undefined; left -= 1) {
-      if (oldest.deadline > now && !this.#recent.isOld(oldest.mark))
-        return this.#timer.setFor(oldest.deadline);
+      const age = this.#recent.ageOf(oldest.mark);
+      if (oldest.deadline > now && age <= OLD) return this.#timer.setFor(oldest.deadline);
       if (atLimit("idlePolls", left <= 0)) this.#nextStep = now + STEP_MS;
-      if (now < this.#nextStep) return this.#timer.setFor(this.#nextStep);
+      if (now < this.#nextStep && age <= URGENT) return this.#timer.setFor(this.#nextStep);
       this.#end(oldest, answerWith([], this.#recent.end));
     }
   }

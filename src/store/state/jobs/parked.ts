@@ -126,9 +126,7 @@ export class ParkedJobs {
     if (queue.hold !== undefined) return undefined;
     const hasTurn = (key: string): boolean =>
       this.#records.workers.read(key).claims % 2 === 0 || !queue.ready.some(hasJobs);
-    const worker = queue.free.find(
-      (key) => cursors[key] !== last && hasTurn(key) && !this.#workers.isOverdue(key, time),
-    );
+    const worker = queue.free.find((key) => cursors[key] !== last && hasTurn(key));
     return worker !== undefined && this.#workers.startTime(queue, time) <= time
       ? worker
       : undefined;

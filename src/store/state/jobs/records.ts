@@ -39,7 +39,7 @@ export interface Queue extends Mutable<Omit<QueueReport, Derived>>, Pace {
   /** For each priority, the jobs that can start now. */
   readonly ready: readonly Level[];
   /** Keys of the workers that can run further jobs. They take turns, beginning with the first one. */
-  readonly free: string[];
+  free: string[];
   /** Number of jobs that were added or became ready since the queue exists. */
   order: number;
   /** The highest id that a job of this queue had. */

@@ -171,12 +171,10 @@ export class Workers {
   /** Starts the next ready job if a worker is free and the limits of the queue allow it. Returns whether a job was started. */
   startNext(queue: Queue, time: number): boolean {
     if (queue.free.length === 0 || !queue.ready.some(hasJobs)) return false;
-    const at = queue.free.findIndex((key) => !this.isOverdue(key, time));
-    if (at < 0) return false;
     const saved = queue.hold?.claim === undefined ? queue.hold?.until : undefined;
     if (this.startTime(queue, time, saved) > time) return false;
     const jobKey = this.#context.backlog.take(queue);
-    const [workerKey] = queue.free.splice(at, 1);
+    const workerKey = queue.free.shift();
     if (jobKey !== undefined && workerKey !== undefined) this.start(queue, jobKey, workerKey, time);
     return true;
   }
@@ -234,8 +232,9 @@ export class Workers {
     const hadPlace = hasPlace(worker);
     Object.assign(worker, change);
     if (hasPlace(worker) === hadPlace) return worker;
-    if (hadPlace) queue.free.splice(queue.free.indexOf(workerKey), 1);
-    else queue.free.push(workerKey);
+    if (!hadPlace) queue.free.push(workerKey);
+    // An overdue worker can be missing.
+    else if (queue.free.includes(workerKey)) queue.free.splice(queue.free.indexOf(workerKey), 1);
     return worker;
   }
 }

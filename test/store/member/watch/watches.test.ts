@@ -230,3 +230,11 @@ test("store rule 11: many polls without changes end in steps", async () => {
   await member.clock.advance(40);
   expect(ended()).toBe(100);
 });
+
+test("store rule 11: no poll waits for its step until its position is forgotten", async () => {
+  const member = new Member();
+  const polls = Array.from({ length: 100 }, (_, n) => member.poll({ text: String(n) }));
+  for (let n = 0; n < 7; n += 1) member.put(Array(1024).fill("b".repeat(1024)));
+  await member.clock.advance(0);
+  expect(polls.filter(({ keys }) => keys === "waiting")).toEqual([]);
+});
