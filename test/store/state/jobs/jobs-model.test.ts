@@ -464,7 +464,8 @@ class Run {
       compared.push(this.#limitsOf(name, found, settings.maxRunning));
     }
     for (const worker of this.workers) {
-      const expected = model.worker(worker) && model.jobsOf(model.worker(worker));
+      const hasLease = this.model.locks.leases.some((lease) => lease.id === worker.lease);
+      const expected = model.worker(worker) && (hasLease ? model.jobsOf(model.worker(worker)) : []);
       compared.push([{ jobs: await actual.claimed(worker) }, { jobs: expected?.map(claimedOf) }]);
     }
     return compared;
