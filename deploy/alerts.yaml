@@ -144,6 +144,13 @@ groups:
         annotations:
           summary: 'A migration of {{ $labels.table }} has failed for some rows. "quorate release" names them.'
           guide: docs/guides/migrations.md
+      - alert: QuorateMisfits
+        expr: increase(quorate_misfit_reads_total[30m]) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'Calls meet rows that do not fit their schema. "quorate release check" names them.'
+          guide: docs/guides/schema-changes.md#when-a-row-does-not-fit
       - alert: QuorateIndexConflicts
         expr: quorate_index_conflicts > 0
         for: 5m

@@ -7,6 +7,7 @@ import type { Transport } from "../../raft/interfaces/transport.ts";
 import { kvStore } from "../member/index.ts";
 import { machinesIn, tablesIn } from "../protocol/define-machine.ts";
 import type { Machine } from "../protocol/define-machine.ts";
+import { releaseOf } from "../protocol/releases.ts";
 import {
   readBackupMetric,
   readQueueMetrics,
@@ -21,6 +22,7 @@ import type { FileStorageOptions } from "../../raft/storage/file-storage.ts";
 import { STATE } from "./data-folder.ts";
 import type { HealthServer } from "./health-server.ts";
 import { addressFor, nameFor } from "./identity.ts";
+import type { Note } from "./notes.ts";
 import { boardOf } from "./own-channel.ts";
 import type { OwnChannel } from "./own-channel.ts";
 import { serveOwnClient } from "../member/own-client.ts";
@@ -67,7 +69,7 @@ export interface MemberHost {
   readonly health: HealthServer | undefined;
   /** Gets the id of the member before its start. With `discover`, only the data folder or chance decides it. */
   readonly onNamed: (id: string) => void;
-  readonly onStarted: (member: Member, migrations: readonly string[]) => void;
+  readonly onStarted: (member: Member, code: Pick<Note, "migrations" | "release">) => void;
 }
 
 /** Returns the key-value store of a member. */
@@ -111,7 +113,7 @@ export async function runMember(settings: MemberSettings, host: MemberHost): Pro
   const { own } = settings;
   if (own !== undefined)
     serveOwnClient(member, systemClock, boardOf(own.memory, "member"), own.port);
-  host.onStarted(member, migrations);
+  host.onStarted(member, { migrations, release: machines && releaseOf(machines).id });
 
   const mustLeave = host.leaves === true && discover !== undefined;
   void stopping.then(async () => (mustLeave && (await member.leave()), member.stop()));

@@ -76,8 +76,8 @@ export async function serve(
         logger.warn(`other processes may not find this member: ${messageOf(error)}`),
       );
   };
-  const onStarted = (member: Member, migrations: readonly string[]): void => {
-    Object.assign(origin, { migrations });
+  const onStarted = (member: Member, code: Partial<Note>): void => {
+    Object.assign(origin, code);
     if (isAlone && member.status().members.length <= 1)
       logger.info("is a cluster of one, because neither discover nor peers names another member");
     for (const event of ["role", "leader", "members"] as const)

@@ -120,12 +120,13 @@ export function storeOfBuild(
   throwIfInvalid(duplicatesIn("machines", names));
   const timeLimit = new TimeLimit(clock, commandTimeoutMs, runCommands);
   const machine = new StoreMachine(tables, { formatVersion, clock, bounds });
-  const own = new OwnRelease([...byName.values()], clock);
+  const own = new OwnRelease([...byName.values()], machine.releases, clock);
   const rollout = new Rollout(own, machine);
   const indexes = new IndexSteps(rollout, machine, bounds.unusedIndexMs);
   const code = { machines: byName, clock, timeLimit, rollout, bounds };
   const migrations = new MigrationSteps(code, machine.releases);
   machine.announcer = own;
+  machine.keptIndexes = own.keptIndexes;
   machine.rollout = rollout;
   const { stateMachine, onClient } = withHooks(
     machine,

@@ -173,6 +173,11 @@ export class Metrics {
     "quorate_lost_connections_total",
     "Connections to other members that were lost.",
   );
+  readonly #misfits = new Metric(
+    "counter",
+    "quorate_misfit_reads_total",
+    "Reads of stored rows that do not fit their schema.",
+  );
   readonly #twoPhase = new Metric(
     "counter",
     "quorate_two_phase_events_total",
@@ -230,11 +235,13 @@ export class Metrics {
       this.#certificateEnd.set({ member }, endsAt / 1000),
     "quorate:retry": ({ code }) => this.#retries.add({ code }),
     "quorate:disconnect": ({ member, peer }) => this.#disconnects.add({ member, peer }),
+    "quorate:misfit": () => this.#misfits.add({}),
     "quorate:two-phase": ({ name, type }) => this.#twoPhase.add({ name, type }),
   };
 
   /** Starts counting. */
   constructor() {
+    this.#misfits.add({}, 0);
     for (const [name, listener] of this.#entries) subscribe(name, listener);
   }
 
@@ -285,6 +292,7 @@ export class Metrics {
       this.#certificateEnd,
       this.#retries,
       this.#disconnects,
+      this.#misfits,
       this.#twoPhase,
     ].join("");
   }

@@ -79,6 +79,8 @@ const entryRules = {
   tookMs: optional(integer(0)),
   /** The job of a child that starts or is cancelled. */
   child: optional(fields({ queue: queueRule, id: jobIdRule, hasUndo: optional(trueOrFalse) })),
+  /** For a step that can be undone: the tables that its `tx` has used, with their numbers of migrations in its code. */
+  tables: optional(arrayOf(fields({ prefix: textUpTo(256), migrations: integer(0) }), 1024)),
   /** The job that the members must add as a child. They do not store this field. */
   job: optional(childRule),
 };
@@ -199,10 +201,12 @@ export function bytesOfEntry({
   id = "",
   trace = "",
   child,
+  tables,
   job,
 }: Omit<NewEntry, "kind" | "type"> & Partial<Pick<SignalEntry, "id" | "trace">>): number {
   const ofError = error === undefined ? 0 : Buffer.byteLength(Object.values(error).join(""));
-  const ofNames = name.length + (signals?.join().length ?? 0);
+  const ofNames =
+    name.length + (signals?.join().length ?? 0) + (JSON.stringify(tables)?.length ?? 0);
   const ofChild = child === undefined ? 0 : child.queue.length + child.id.length;
   const ofJob = job === undefined ? 0 : Buffer.byteLength(`${job.data}${job.key}${job.group}`);
   return (

@@ -41,6 +41,8 @@ export type { BegunMigration };
 /** The part of the replicated state that describes releases. */
 export interface ReleaseRecord {
   readonly inForce?: Release | undefined;
+  /** The term of the last leader that has run this release. */
+  readonly term?: number | undefined;
   /** Oldest first. */
   readonly begun: readonly BegunMigration[];
   /** The last release whose instances fell silent while it was in force, and the cluster time of that end and of the one before. */
@@ -99,6 +101,13 @@ export const releaseCommands = {
     result: resultOf<Bare<"ok">>(),
     whenDiskIsFull: "refuse",
   }),
+  /** Says that a new leader runs the release in force. Its schemas and functions can differ, so the jobs run again that a row has parked. */
+  "take-over": command({
+    fields: { term: natural },
+    ...OF_LEADER,
+    result: resultOf<Bare<"ok">>(),
+    whenDiskIsFull: "accept",
+  }),
   /** Passes the decision of an operator to the present leader. It does not change the state. */
   "steer-release": command({
     fields: { action: oneOf("promote", "accept"), id: releaseIdRule },
@@ -142,7 +151,7 @@ export interface MigrationInfo {
   readonly state: "running" | "done";
   /** Number of rows that the pass has rewritten. */
   readonly rows: number;
-  /** Number of rows that stay unchanged, because a migration throws or returns a misfit. Only the last migration of a table has any. */
+  /** Number of rows that stay unchanged, because a migration throws, or returns a misfit or a duplicate. Only the last migration of a table has any. */
   readonly failedRows: number;
   /** Up to 20 of these rows. When all of them are corrected, the leader counts again and lists the next ones. */
   readonly failures: readonly { readonly key: string; readonly message: string }[];

@@ -11,6 +11,7 @@
 import { isRaftError, messageOf, rejection } from "../../raft/errors.ts";
 import type { Logger } from "../../raft/interfaces/logger.ts";
 import { format } from "../../raft/util/check-options.ts";
+import { misfitChannel } from "../../raft/util/diagnostics-channels.ts";
 import { attempt } from "./error-fields.ts";
 import {
   bare,
@@ -92,9 +93,15 @@ export function readRow(
   const { marked, problem } = fitOf(type, type.prefix, data);
   if (problem === undefined) return marked;
   const text = `the row ${format(type.prefix + key)} ${problem}: correct the row or the schema, or add a migration`;
+  misfitChannel.publish({ message: text });
   if (onMisfit === undefined) throw rejection("RAFT_OTHER_RELEASE", text);
   onMisfit(text);
   return markedMisfit(type.prefix, data);
+}
+
+/** Returns whether a text reports a misfit or a failed migration. Only the text of the error reaches a worker from the command of its job. */
+export function isAboutMisfit(text: string): boolean {
+  return /: correct the (row or the schema|migration), or /.test(text);
 }
 
 /** Returns the function for all other reads. It returns a misfit as it is and logs it once, so that one row breaks no list. */

@@ -78,6 +78,10 @@ export class Releases {
     return true;
   }
 
+  takeOver(term: number): void {
+    this.#table.set(KEY, (this.record = { ...this.record, term }));
+  }
+
   /** Returns whether a migration of a table has begun, and its pass has not gone through the table yet. */
   isMigrating(prefix: string): boolean {
     return this.passOf(prefix)?.state === "running";
@@ -103,10 +107,8 @@ export class Releases {
     return row !== undefined && row.modifiedIndex <= (this.begunFor(key)?.at(-1)?.index ?? -1);
   }
 
-  /** Records a step of a pass, if it is the next one. Returns whether it has done so. The caller must then write the rows. */
-  advance({ prefix, name, term, start, rows, next }: StoreCommand<"migrate-rows">): boolean {
-    const pass = this.passOf(prefix);
-    if (pass?.name !== name || start !== startOf(pass)) return false;
+  /** Records the next step of a pass, whose rows the caller has written. */
+  advance(pass: Pass, { prefix, term, rows, next }: StoreCommand<"migrate-rows">): void {
     const failed = rows.flatMap(({ key, problem: message }) =>
       message === undefined ? [] : { key: key.slice(prefix.length), message },
     );
@@ -126,7 +128,6 @@ export class Releases {
     const takesPart = (each: Pass) =>
       each === pass || (each.prefix === prefix && each.state === "running");
     this.#save(this.passes.map((each) => (takesPart(each) ? advanced(each) : each)));
-    return true;
   }
 
   /** Lists the migrations, without the failed rows that were overwritten or deleted since. */

@@ -189,7 +189,7 @@ const COMMAND_ROWS: Record<CommandType, string> = {
   ...all("Raise the fencing tokens", "raise-tokens"),
   ...all("Resume the jobs of a restored cluster", "pause-jobs"),
   ...all(LEADER, "format", "tick", "clock", "attendance", "effects", "begin-release"),
-  ...all(LEADER, "declare-indexes", "build-index", "drop-index", "migrate-rows"),
+  ...all(LEADER, "declare-indexes", "build-index", "drop-index", "migrate-rows", "take-over"),
 };
 
 const QUERY_ROWS: Record<MachineQuery["type"], string> = {

@@ -294,7 +294,10 @@ test("store rule 314: ticks, the steps of an index and other commands of the lea
     type: "declare-indexes",
     indexes: [{ ...countOf("a"), isEnforced: false, awaitsMigration: false }],
   });
-  const rollout = new Rollout(new OwnRelease([], systemClock), store.machine);
+  const rollout = new Rollout(
+    new OwnRelease([], store.machine.releases, systemClock),
+    store.machine,
+  );
   const indexes = new IndexSteps(rollout, store.machine, Infinity);
   const types: string[] = [];
 

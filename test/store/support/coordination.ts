@@ -36,6 +36,7 @@ export class Coordination {
   readonly #expiry: Expiry;
   readonly leases: Leases;
   readonly locks: Locks;
+  readonly releases: Releases;
   readonly keys: Keys;
   readonly jobs: Jobs;
   readonly answers: JobAnswers;
@@ -50,7 +51,8 @@ export class Coordination {
     this.#tables = tables;
     this.budget = new Budget(tables);
     this.leases = new Leases(tables, this.budget);
-    this.keys = new Keys(tables, this.budget, this.leases, new Releases(tables), ignore);
+    this.releases = new Releases(tables);
+    this.keys = new Keys(tables, this.budget, this.leases, this.releases, ignore);
     this.locks = new Locks(tables, this.leases, (request) => {
       this.changes.push({ ...request, status: this.locks.state(request).status });
     });

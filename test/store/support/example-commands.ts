@@ -426,6 +426,7 @@ export const EXAMPLES: {
       "00 97 ac6d6967726174652d726f7773 a46d2f742f a161 01 a16b 9193a16b0203 a16c",
     ],
   ],
+  "take-over": [[{ type: "take-over", term: 2 }, "00 92 a974616b652d6f766572 02"]],
   "steer-release": [
     [
       { type: "steer-release", action: "promote", id: "r" },

@@ -4,19 +4,28 @@ import { onTestFinished } from "vitest";
 import type { Machine } from "../../../src/index.ts";
 import { MemoryDisk } from "../../../src/raft/storage/memory.ts";
 import { Client } from "../../../src/store/client/client.ts";
-import { kvStore } from "../../../src/store/member/kv-store.ts";
+import { STORE_BOUNDS } from "../../../src/store/protocol/bounds.ts";
+import { FORMAT_VERSION } from "../../../src/store/protocol/commands.ts";
+import { storeOfBuild } from "../../../src/store/member/kv-store.ts";
 import { Cluster } from "../../support/cluster.ts";
 import type { JournalOptions } from "../../support/cluster.ts";
 import { seededRandom } from "../../support/random.ts";
 
 /** Starts members with these machines. */
-export async function start(machines: readonly Machine[], { size = 3 } = {}) {
+export async function start(
+  machines: readonly Machine[],
+  { size = 3, indexRows = STORE_BOUNDS.indexRows } = {},
+) {
   /** The types of messages that never arrive. */
   const lost = new Set<string>();
   const cluster = Cluster.prepare({ size, policy: ({ type }) => (lost.has(type) ? [] : [2]) });
   const { clock, network } = cluster;
   const optionsOf = (own: readonly Machine[]) =>
-    kvStore({ clock, machines: own, runCommands: (run) => run() }) as unknown as JournalOptions;
+    storeOfBuild(
+      FORMAT_VERSION,
+      { clock, machines: own, runCommands: (run) => run() },
+      { ...STORE_BOUNDS, indexRows },
+    ) as unknown as JournalOptions;
   for (const id of cluster.ids) await cluster.boot(id, undefined, optionsOf(machines));
   const clients: Client[] = [];
   const connect = (id: string): Client => {

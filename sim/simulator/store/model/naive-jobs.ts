@@ -85,9 +85,14 @@ export interface NaiveJob {
   /** Ready jobs with the same priority and group have the same turn. The lowest one is next. */
   turn: number;
   state: "delayed" | "blocked" | "ready" | "running" | "parked" | "dead";
-  /** The workers that have parked the job one after another, and the start of the last such attempt. */
+  /** The workers that have parked the job one after another, and the start of the first such attempt. */
   parking?:
-    | { readonly isMismatch: boolean; readonly by: readonly WorkerId[]; readonly startedAt: number }
+    | {
+        readonly isMismatch: boolean;
+        readonly isMisfit: boolean;
+        readonly by: readonly WorkerId[];
+        readonly startedAt: number;
+      }
     | undefined;
   /** Cluster time since which the job has its state. */
   since: number;
@@ -131,6 +136,7 @@ export interface NaiveJob {
 
 export interface NaiveWorker extends WorkerId {
   readonly queue: string;
+  readonly release: string | undefined;
   /** The process to which it belongs. */
   readonly process: string;
   concurrency: number;
@@ -157,6 +163,9 @@ export class NaiveJobs {
   startsPerStep: number = Infinity;
   /** The first cluster time after the last new release or index. */
   wokenAt = 0;
+  /** Like `wokenAt`, but a new leader counts, too. */
+  misfitsWokenAt = 0;
+  inForce: string | undefined;
   #order = 0;
   #journals = 0;
   /** The highest number of a dead letter in a queue that was removed. */
@@ -176,6 +185,8 @@ export class NaiveJobs {
     Object.assign(copy.budget, this.budget);
     copy.#journals = this.#journals;
     copy.pause = this.pause;
+    copy.misfitsWokenAt = this.misfitsWokenAt;
+    copy.inForce = this.inForce;
     copy.wokenAt = this.wokenAt;
     copy.jobsPerCommand = this.jobsPerCommand;
     copy.#order = this.#order;
@@ -380,10 +391,13 @@ export class NaiveJobs {
   }
 
   /** Adds a worker, or changes its concurrency. */
-  register({ lease, request, queue, concurrency }: StoreCommand<"work">, process: string): void {
+  register(
+    { lease, request, queue, concurrency, release }: StoreCommand<"work">,
+    process: string,
+  ): void {
     let worker = this.worker({ lease, request });
     if (worker === undefined) {
-      worker = { lease, request, queue, process, concurrency: 0, claims: 0, turn: 0 };
+      worker = { lease, request, queue, release, process, concurrency: 0, claims: 0, turn: 0 };
       this.workers.push(worker);
     }
     this.#changePlaces(worker, () => Object.assign(worker, { concurrency }));
@@ -444,8 +458,14 @@ export class NaiveJobs {
   #park(job: NaiveJob, { lease, request }: WorkerId, end: JobEnd<"parked">, moment: Moment): void {
     if (this.parked(job.queue).length === 0)
       this.queue(job.queue, moment).sweep = { seen: 0, redriven: 0, moves: 0, restsUntil: 0 };
-    const by = [...((end.isMismatch && job.parking?.by) || []), { lease, request }];
-    job.parking = { isMismatch: end.isMismatch, by, startedAt: job.since };
+    const { isMismatch, isMisfit = false } = end;
+    const first = (isMismatch && job.parking) || {
+      isMismatch,
+      isMisfit,
+      by: [],
+      startedAt: job.since,
+    };
+    job.parking = { ...first, by: [...first.by, { lease, request }] };
     this.#postpone(job, moment.time);
     Object.assign(job, { state: "parked", error: end.reason });
   }
@@ -461,8 +481,9 @@ export class NaiveJobs {
     this.#addDue(job, { index: 0, time });
   }
 
-  wakeParked({ time }: Moment): void {
-    this.wokenAt = time + 1;
+  wakeParked({ time }: Moment, wakesAll = true): void {
+    this.misfitsWokenAt = time + 1;
+    if (wakesAll) this.wokenAt = time + 1;
     for (const { name } of this.queues) this.#sweepAgain(name);
   }
 

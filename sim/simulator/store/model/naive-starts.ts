@@ -38,15 +38,17 @@ function startAll(model: NaiveJobs, queue: NaiveQueue, time: number): void {
 /** Checks whether the next parked job can run again. Returns false if no job is due for a check. */
 function checkParked(model: NaiveJobs, queue: NaiveQueue, time: number): boolean {
   const { sweep, name } = queue;
-  if (sweep === undefined || time < Math.max(sweep.restsUntil, model.wokenAt)) return false;
+  if (sweep === undefined || time < Math.max(sweep.restsUntil, model.misfitsWokenAt)) return false;
   const after = (seen = 0) => model.parked(name).find(({ order }) => order > seen);
   const moves = sweep.moves + 1;
   const moved = { ...sweep, moves, restsUntil: moves % model.jobsPerCommand === 0 ? time + 20 : 0 };
   const swept = after(sweep.seen);
   if (swept?.parking) {
     queue.sweep = { ...moved, seen: swept.order };
-    const { isMismatch, by, startedAt } = swept.parking;
-    const isOver = startedAt < model.wokenAt || by.every((id) => !model.worker(id));
+    const { isMismatch, isMisfit, by, startedAt } = swept.parking;
+    const isOver =
+      startedAt < (isMisfit ? model.misfitsWokenAt : model.wokenAt) ||
+      !(by[0] && model.worker(by[0]));
     if (swept.order <= sweep.redriven || (isOver && !isMismatch)) model.resume(swept, time);
     return true;
   }
@@ -59,10 +61,21 @@ function checkParked(model: NaiveJobs, queue: NaiveQueue, time: number): boolean
   if (!worker || !job?.parking || !mayStart(model, queue, time)) return false;
   [queue.sweep, worker.seen] = [moved, job.order];
   const { parking } = job;
-  if (!parking.isMismatch || parking.by.some((id) => model.worker(id) === worker)) return true;
+  if (!mayTry(model, worker, parking)) return true;
   start(model, queue, job, worker, time);
   Object.assign(job, { parking, error: undefined });
   return true;
+}
+
+function mayTry(
+  model: NaiveJobs,
+  worker: NaiveWorker,
+  { by, isMismatch }: NonNullable<NaiveJob["parking"]>,
+): boolean {
+  const tried = by.map((id) => model.worker(id));
+  const fits = (each?: NaiveWorker) =>
+    model.inForce !== undefined && each?.release === model.inForce;
+  return !tried.includes(worker) && (isMismatch || (fits(worker) && !fits(tried[0])));
 }
 
 function start(

@@ -241,6 +241,7 @@ export class StoreModel {
     );
     if (lacksMigration || after !== this.releases.at(-1)?.release.id) return OK;
     this.releases = [...this.releases, { release, index: moment.index }];
+    this.jobs.inForce = release.id;
     this.jobs.wakeParked(moment);
     this.indexes.declare(indexes);
     return OK;
@@ -254,9 +255,12 @@ export class StoreModel {
     const isNext = start === (pass?.next ?? pass?.failed ?? prefix);
     if (!isNext || name !== this.migrationsAt(prefix, index).at(-1)) return OK;
     const unchanged = rows.filter((row) => this.at(row.key, index)?.modifiedIndex === row.index);
-    for (const { key, value } of unchanged)
-      if (value !== undefined) this.#write(key, { index, value });
-    const failed = (pass?.next && pass.failed) ?? unchanged.find((row) => row.problem)?.key;
+    let failed = pass?.next && pass.failed;
+    for (const { key, value } of unchanged) {
+      const isTaken = this.indexes.violationBy(new Map([[key, value]]))?.problem === "duplicate";
+      if (value === undefined || isTaken) failed ??= key;
+      else this.#write(key, { index, value });
+    }
     this.passes = { ...this.passes, [prefix + name]: { next, failed } };
     return OK;
   }
@@ -266,6 +270,9 @@ export class StoreModel {
       case "format":
         if (command.version !== this.formatVersion + 1) return INVALID;
         this.formatVersion = command.version;
+        return OK;
+      case "take-over":
+        this.jobs.wakeParked(moment, false);
         return OK;
       case "tick":
       case "steer-release":

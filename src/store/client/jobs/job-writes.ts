@@ -2,8 +2,10 @@
 
 import { rejection } from "../../../raft/errors.ts";
 import { throwIfInvalid } from "../../../raft/util/check-options.ts";
-import { machineRule } from "../../protocol/define-machine.ts";
+import { machineRule, tablesIn } from "../../protocol/define-machine.ts";
 import type { Machine } from "../../protocol/define-machine.ts";
+import type { RowType } from "../../protocol/rows.ts";
+import type { Table, TableWrites } from "../table.ts";
 import { callOf } from "../machines.ts";
 import type { MachineCall } from "../machines.ts";
 import { CollectedWrites } from "../transactions.ts";
@@ -34,9 +36,25 @@ type LaterCommands<All> = {
 
 export class CollectedJobWrites extends CollectedWrites implements JobWrites {
   call: MachineCall | undefined;
+  readonly #tables: RowType[] = [];
+
+  /** The number of migrations of each table that the handler or its command can have written, by its prefix. */
+  get migrations(): ReadonlyMap<string, number> {
+    return new Map(
+      this.#tables.flatMap(({ prefix, migrations }) =>
+        migrations ? [[prefix, migrations.length]] : [],
+      ),
+    );
+  }
+
+  override table<Value, Input>(table: Table<Value, Input>): TableWrites<Input> {
+    this.#tables.push(table.rowType);
+    return super.table(table);
+  }
 
   use<Definition extends Machine>(machine: Definition): LaterCommands<Definition["commands"]> {
     throwIfInvalid(machineRule("the machine", machine));
+    this.#tables.push(...tablesIn(machine));
     const methods = Object.keys(machine.commands).map((name) => [
       name,
       (...given: unknown[]) => this.#setCall(callOf(machine.name, name, given)),

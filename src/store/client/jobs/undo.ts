@@ -2,6 +2,7 @@
 
 import { format } from "../../../raft/util/check-options.ts";
 import { isJobOperation } from "../../protocol/job-operations.ts";
+import type { NewEntry } from "../../protocol/journals.ts";
 import type { JobAttempt } from "./attempt.ts";
 import { valueOf } from "./journal.ts";
 import type { Journal } from "./journal.ts";
@@ -58,11 +59,40 @@ export class Undos {
     return this.#journal.of({ kind, name })?.last.type === "done";
   }
 
+  /** Returns the entry to record for an attempt that is done. Makes the job a dead letter instead if its writes could do harm. */
+  checked(task: Task, step: StepAttempt, entry: NewEntry): NewEntry | undefined {
+    if (task.kind !== "step")
+      return this.#acceptsRows(task, step) && this.#acceptsWrites(task, step) ? entry : undefined;
+    if (!task.options.undo && !task.options.revertWrites) return entry;
+    const tables = [...step.tx.migrations].map(([prefix, migrations]) => ({ prefix, migrations }));
+    return tables.length === 0 ? entry : { ...entry, tables };
+  }
+
+  /** Each written row counts as migrated. But a row that is put back comes from a recorded result, which passes no migration. */
+  #acceptsRows({ name }: Task, { tx }: StepAttempt): boolean {
+    const { tables = [] } = this.#journal.of({ kind: "step", name })?.last ?? {};
+    const migrated = tables.filter(
+      (each) => each.migrations < (tx.migrations.get(each.prefix) ?? 0),
+    );
+    for (const write of tx.operations) {
+      if (write.type !== "put" || !migrated.some(({ prefix }) => write.key.startsWith(prefix)))
+        continue;
+      if (![...this.#steps.keys()].some((each) => this.#journal.endOf(each)?.value)) break;
+      const problem = `the undo of the step ${format(name)} may put an old row back as ${format(write.key)}, because that step has run before the migration ${format(write.migration)}`;
+      this.#job.deadLetter(
+        `${problem}: write the row in a command that converts it, then redrive the job`,
+        true,
+      );
+      return false;
+    }
+    return true;
+  }
+
   /**
    * Makes the job a dead letter and returns false, if an `undo` may give back what its step has never taken. Jobs and signals are calls of
    * other code, which must be able to cope with that anyway.
    */
-  acceptsWrites({ kind, name, options }: Task, { tx }: StepAttempt): boolean {
+  #acceptsWrites({ kind, name, options }: Task, { tx }: StepAttempt): boolean {
     if (kind !== "undo" || options.revertWrites !== undefined) return true;
     if (tx.call === undefined && tx.operations.every(isJobOperation)) return true;
     const problem = `the undo of the step ${format(name)} changes the store, and also runs if the writes of that step have not taken effect`;

@@ -43,8 +43,6 @@ export const reportRule = fields({
   /** Whether the rows were validated. All findings of the kind `"change"` are known before that. */
   isDone: trueOrFalse,
   findings: arrayOf(findingRule),
-  /** The identities of the indexes whose entries the new migrations change. */
-  moved: arrayOf(anyText),
   /** For each field that a schema fills in: a row that needs it, and a hash of the value. */
   defaults: arrayOf(fields({ key: anyText, path: anyText, hash: natural })),
 });
@@ -98,6 +96,12 @@ export class Check {
       );
     }
     return this.#report(false);
+  }
+
+  /** The identities of the indexes whose tables have new migrations, which have changed no entry in `changes`. */
+  get kept(): readonly string[] {
+    const tried = this.#release.indexes.filter((each) => this.#migrating.has(prefixOf(each)));
+    return tried.map(identityOf).filter((each) => !this.#moved.has(each));
   }
 
   /** Validates the rows of the other tables for `limitMs` in total. Without a limit, it also checks their indexes, which a cluster does in their builds. */
@@ -226,7 +230,7 @@ export class Check {
       key: row.key,
       ...rest,
     }));
-    return { isDone, findings: [...this.#findings.values()], moved: [...this.#moved], defaults };
+    return { isDone, findings: [...this.#findings.values()], defaults };
   }
 }
 

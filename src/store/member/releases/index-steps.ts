@@ -98,7 +98,8 @@ export class IndexSteps {
     for (const index of record.inForce?.indexes ?? []) {
       const awaitsMigration =
         releases.isMigrating(prefixOf(index)) &&
-        indexIn(indexes.all, index)?.awaitsMigration !== false;
+        indexIn(indexes.all, index)?.awaitsMigration !== false &&
+        !(this.#rollout.isInForce && this.#rollout.own.keptIndexes.has(index));
       wanted.set(identityOf(index), { ...index, isEnforced: true, awaitsMigration });
     }
     return wanted;

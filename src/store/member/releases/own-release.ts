@@ -14,8 +14,10 @@ import { RELEASE_KEY, releaseOf, releaseRule } from "../../protocol/releases.ts"
 import type { Release, ReleaseRecord } from "../../protocol/releases.ts";
 import type { GetAnswer, RangeAnswer } from "../../protocol/results.ts";
 import { endOfPrefix } from "../../protocol/values.ts";
+import type { Releases } from "../../state/releases.ts";
 import { Check, describeFinding, reportRule } from "./check.ts";
 import type { Report } from "./check.ts";
+import { KeptIndexes } from "./kept-indexes.ts";
 
 /** Time in milliseconds for which a member validates rows, and the minimum pause before a held one checks again. */
 const VALIDATING_MS = 5000;
@@ -50,6 +52,7 @@ export class OwnRelease implements Announcer {
   /** The reasons why this member is held. */
   findings: readonly string[] = [];
   readonly machines: readonly Machine[];
+  readonly keptIndexes: KeptIndexes;
   readonly #clock: Clock;
   readonly #run: number;
   #report: Report | undefined;
@@ -57,7 +60,8 @@ export class OwnRelease implements Announcer {
   #checkAt = -Infinity;
 
   /** Throws `RAFT_INVALID_OPTION`. */
-  constructor(machines: readonly Machine[], clock: Clock) {
+  constructor(machines: readonly Machine[], releases: Releases, clock: Clock) {
+    this.keptIndexes = new KeptIndexes(machines, releases, clock);
     this.machines = machines;
     this.#clock = clock;
     this.release = machines.length === 0 ? undefined : releaseOf(machines);
@@ -119,7 +123,9 @@ export class OwnRelease implements Announcer {
         { record: JSON.parse(found?.value as string) as ReleaseRecord, rowsOf },
         clock,
       );
+      const dryRun = this.keptIndexes.onDryRun();
       const early = await check.changes();
+      dryRun.kept = check.kept;
       this.#report ??= early;
       this.#announce();
       this.#report = await check.rows(VALIDATING_MS);

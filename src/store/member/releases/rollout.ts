@@ -10,7 +10,7 @@ import { Notifier } from "../../../raft/interfaces/waiting.ts";
 import type { Wait } from "../../../raft/interfaces/waiting.ts";
 import type { StoreCommand } from "../../protocol/commands.ts";
 import { attempt } from "../../protocol/error-fields.ts";
-import { identityOf, isComplete, labelOf, prefixOf } from "../../protocol/indexes.ts";
+import { isComplete, labelOf, prefixOf } from "../../protocol/indexes.ts";
 import { notYet } from "../../protocol/machine-calls.ts";
 import type { NotYet } from "../../protocol/machine-calls.ts";
 import { callName, hasRowsOf, tableName } from "../../protocol/releases.ts";
@@ -134,7 +134,7 @@ export class Rollout {
     return `has ${own ? `the release ${own}` : "no machines"}, while ${inForce} is in force`;
   }
 
-  /** Returns the command that brings another release into force, if one is due. */
+  /** Returns the command that brings another release into force, or that names this leader, if one is due. */
   commandDue({ term, time, members, logger, hurry }: LedCluster): StoreCommand | undefined {
     if (members === undefined) return undefined;
     if (term !== this.#term || this.isInForce) this.#servedAt = time;
@@ -184,7 +184,9 @@ export class Rollout {
       logger?.info(
         `hands over to ${successor}, because this member ${this.describe() ?? "is not ready"}`,
       );
-    return undefined;
+    if (!this.isInForce || inForce === undefined || this.record.term === term) return undefined;
+    hurry?.();
+    return { type: "take-over", term };
   }
 
   /** Returns the command that brings a release into force now. */
@@ -193,15 +195,10 @@ export class Rollout {
       releases,
       indexes: { all },
     } = this.#state;
-    const reports =
-      this.instances?.flatMap((each) => (each.release?.id === release.id && each.report) || []) ??
-      [];
     const indexes = release.indexes.map((index) => {
-      const isMigrating =
-        releases.isMigrating(prefixOf(index)) || !hasRowsOf(release, index, this.record);
-      const isMoved = reports.some(({ moved }) => moved.includes(identityOf(index)));
       const awaitsMigration =
-        isMigrating && (isMoved || indexIn(all, index)?.awaitsMigration !== false);
+        !hasRowsOf(release, index, this.record) ||
+        (releases.isMigrating(prefixOf(index)) && indexIn(all, index)?.awaitsMigration !== false);
       return { ...index, isEnforced: true, awaitsMigration };
     });
     return { type: "begin-release", release, indexes, after: this.record.inForce?.id };

@@ -2,7 +2,8 @@
  * Decides when parked jobs run again. A parked job needs other code, so it keeps its attempts and its key, and no timer repeats it.
  *
  * - A workflow that does not match its journal has done nothing. So each other worker tries it once, also one that registers later.
- * - Any other job may have had a side effect. It waits until its worker is gone, or until `wake` reports a change of the cluster.
+ * - Any other job may have had a side effect. It waits until its worker is gone, or until `wake` reports a change of the cluster. If its worker
+ *   lacks the release in force, a worker with that release takes it at once.
  *
  * Waking all jobs in one command would block the members, and the turns of the workers could miss the only fitting one forever. So the parked
  * jobs of a queue are a list with cursors. The cursor of a worker finds the workflows that it has not tried, and the sweep finds the jobs
@@ -16,6 +17,7 @@ import type { Agenda } from "../agenda.ts";
 import type { Deadlines } from "../deadlines.ts";
 import type { Moment } from "../moment.ts";
 import { plainCodec } from "../record-codecs.ts";
+import type { Releases } from "../releases.ts";
 import type { UndoableTables } from "../undoable-tables.ts";
 import type { Backlog } from "./backlog.ts";
 import { hasJobs } from "./ready.ts";
@@ -26,11 +28,10 @@ import type { ReleasedJob, Workers } from "./workers.ts";
 /** Time in milliseconds for which the cursors of a queue rest after each `jobsPerCommand` moves. */
 const REST_MS = 20;
 
-const WOKEN_AT = "woken-at";
-
 /** The state that parked jobs use. */
 interface Context {
   readonly records: JobRecords;
+  readonly releases: Pick<Releases, "record">;
   readonly backlog: Backlog;
   readonly deadlines: Deadlines;
   readonly tables: UndoableTables;
@@ -41,7 +42,7 @@ export class ParkedJobs {
   readonly #context: Context;
   readonly #records: JobRecords;
   readonly #workers: Workers;
-  /** The first cluster time after the last `wake`. An attempt that began before it may have missed the change, even if it parks later. */
+  /** The first cluster time after the last `wake` of each kind. An attempt that began before it may have missed the change, even if it parks later. */
   readonly #marks: StateTable<number>;
 
   constructor(context: Context, workers: Workers) {
@@ -54,18 +55,21 @@ export class ParkedJobs {
   /** Parks a job. Its attempt does not count. */
   add({ queue, jobKey }: ReleasedJob, worker: string, end: JobEnd<"parked">, time: number): void {
     const job = this.#records.jobs.linked(jobKey);
-    const { isMismatch } = end;
-    const earlier = (isMismatch && job.parking?.workers.filter(this.#exists)) || [];
-    job.parking = { isMismatch, workers: [...earlier, worker], startedAt: job.time };
+    const { isMismatch, isMisfit = false } = end;
+    // A mismatch has done nothing, so the job goes on waiting for the same thing.
+    job.parking =
+      isMismatch && job.parking
+        ? { ...job.parking, tried: [...job.parking.tried.filter(this.#exists), worker] }
+        : { isMismatch, isMisfit, worker, tried: [worker], startedAt: job.time };
     job.error = end.reason;
     job.attempt -= 1;
     if (job.sharedLosses !== undefined) job.isCleared = true;
     this.#context.backlog.park(queue, jobKey, job, time);
   }
 
-  /** Lets the jobs run again that wait for a release or an index. The caller must not hold a draft. */
-  async wake({ time }: Moment): Promise<void> {
-    this.#marks.set(WOKEN_AT, time + 1);
+  /** Lets the jobs run again that wait for a release or an index, or only those that a row has parked. The caller must not hold a draft. */
+  async wake({ time }: Moment, kind: "all" | "misfits" = "all"): Promise<void> {
+    this.#marks.set(kind, time + 1);
     for await (const [name] of this.#records.parked.range({})) {
       delete this.#records.parked.linked(name).cursors[SWEEP];
       this.#context.touched.add(name);
@@ -93,8 +97,7 @@ export class ParkedJobs {
   step(queue: Queue, time: number): boolean {
     if (queue.parked === 0) return false;
     const { jobs, parked, bounds } = this.#records;
-    const wokenAt = this.#marks.get(WOKEN_AT) ?? 0;
-    const restsUntil = Math.max(wokenAt, parked.read(queue.name).restsUntil);
+    const restsUntil = Math.max(this.#wokenAt(true), parked.read(queue.name).restsUntil);
     if (time < restsUntil) this.#context.deadlines.set({ time: restsUntil, id: queue.name });
     const cursor = time < restsUntil ? undefined : this.#nextCursor(queue, time);
     if (cursor === undefined) return false;
@@ -106,11 +109,12 @@ export class ParkedJobs {
     if (atLimit("jobsPerCommand", list.moves % bounds.jobsPerCommand === 0))
       list.restsUntil = time + REST_MS;
     const { parking, order } = jobs.read(jobKey);
-    const { isMismatch, workers, startedAt } = parking as Parking;
+    const { isMismatch, isMisfit, worker, tried, startedAt } = parking as Parking;
     if (cursor === SWEEP) {
-      const hasChanged = !isMismatch && (startedAt < wokenAt || !workers.some(this.#exists));
+      const hasChanged =
+        !isMismatch && (startedAt < this.#wokenAt(isMisfit) || !this.#exists(worker));
       if (hasChanged || order <= list.redriven) this.#resume(queue, jobKey, time);
-    } else if (isMismatch && !workers.includes(cursor)) {
+    } else if (!tried.includes(cursor) && (isMismatch || this.#isFitter(cursor, worker))) {
       this.#context.backlog.remove(queue, jobKey, jobs.linked(jobKey));
       queue.free.splice(queue.free.indexOf(cursor), 1);
       this.#workers.start(queue, jobKey, cursor, time);
@@ -130,6 +134,18 @@ export class ParkedJobs {
     return worker !== undefined && this.#workers.startTime(queue, time) <= time
       ? worker
       : undefined;
+  }
+
+  #wokenAt(isMisfit: boolean): number {
+    return Math.max(this.#marks.get("all") ?? 0, (isMisfit && this.#marks.get("misfits")) || 0);
+  }
+
+  /** Returns whether only the first of two workers has the release in force. */
+  #isFitter(...workers: readonly [string, string]): boolean {
+    const [first, second] = workers.map((key) => this.#records.workers.get(key)?.release);
+    return (
+      first !== undefined && first !== second && first === this.#context.releases.record.inForce?.id
+    );
   }
 
   #resume(queue: Queue, jobKey: string, time: number): void {

@@ -87,8 +87,10 @@ interface ParkedList extends LinkedList {
 /** Describes the attempt that has parked a job. */
 export interface Parking {
   readonly isMismatch: boolean;
-  /** The key of its worker and, for a mismatch, those of the workers that have tried before. */
-  readonly workers: readonly string[];
+  readonly isMisfit: boolean;
+  /** The key of its worker. `tried` also has those of the workers that have found a mismatch since. */
+  readonly worker: string;
+  readonly tried: readonly string[];
   /** Cluster time in milliseconds. */
   readonly startedAt: number;
 }
@@ -195,6 +197,8 @@ export interface Job extends JobContent, Links {
 
 export interface Worker {
   readonly queue: string;
+  /** The id of the release of its instance, if it has one. */
+  readonly release: string | undefined;
   concurrency: number;
   /** Number of claims so far. It is also the number of the last one. */
   claims: number;

@@ -52,7 +52,7 @@ export class Workers {
 
   /** Registers a worker, or changes its concurrency. Its queue must exist. */
   register(command: StoreCommand<"work">): ResultOf<"work"> {
-    const { lease, request, queue, concurrency } = command;
+    const { lease, request, queue, concurrency, release } = command;
     const { leases } = this.#context;
     const workerKey = keyOfWorker(command);
     const known = this.#records.workers.get(workerKey);
@@ -60,7 +60,7 @@ export class Workers {
       const reference = { kind: "worker", reference: String(request) } as const;
       const attached = leases.attachNew(lease, request, reference);
       if (attached !== "ok") return REFUSALS[attached];
-      const worker = { queue, concurrency: 0, claims: 0, running: [], jobs: [] };
+      const worker = { queue, release, concurrency: 0, claims: 0, running: [], jobs: [] };
       this.#records.workers.add(workerKey, { ...worker, aborted: [], aborts: 0, isAway: false });
       this.#records.queues.linked(queue).workers += 1;
       const heldBy = leases.heldBy(lease);

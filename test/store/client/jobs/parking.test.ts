@@ -2,8 +2,11 @@
 
 import { readFileSync } from "node:fs";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
+import { z } from "zod";
 import { defineMachine, RaftError, table, workflow } from "../../../../src/index.ts";
-import type { Flow, JobHandler, Queue } from "../../../../src/index.ts";
+import type { Flow, JobHandler, Machine, Queue } from "../../../../src/index.ts";
+import { partsOf } from "../../../../src/store/client/client.ts";
+import { releaseOf } from "../../../../src/store/protocol/releases.ts";
 import { notYet, notYetError } from "../../../../src/store/protocol/machine-calls.ts";
 import { testCluster } from "../../../../src/store/testing/index.ts";
 import type { TestCluster } from "../../../../src/store/testing/index.ts";
@@ -42,7 +45,8 @@ afterEach(async () => {
   vi.restoreAllMocks();
 });
 
-async function addWorker(handler: JobHandler): Promise<void> {
+async function addWorker(handler: JobHandler, machine?: Machine): Promise<void> {
+  partsOf(db).leases.calls.release = () => machine && releaseOf([machine]).id;
   const stopping = new AbortController();
   const working = queue.work(handler, { signal: stopping.signal });
   stop = () => (stopping.abort(), working);
@@ -351,4 +355,138 @@ describe("store rule 373: a job or a step that needs another release is parked",
       expect(await queue.get("a")).toMatchObject({ state: "delayed", attempts: 1 });
     },
   );
+});
+
+const putWith =
+  (machine: typeof shop | typeof migrated, name: string): JobHandler =>
+  (_, tx) => {
+    log.push(name);
+    tx.table(db.table(machine, "users")).put("ann", { mail: name });
+  };
+
+describe("store rule 375: a worker with the release in force takes what another release has parked", () => {
+  test("a job that an old worker parks after the switch goes to a new worker", async () => {
+    await db.deploy([migrated]);
+    await db.advance(10);
+    await addWorker(putWith(shop, "old"), shop);
+    await addWorker(putWith(shop, "also old"), shop);
+    await expectParked("migration");
+
+    await addWorker(putWith(migrated, "new"), migrated);
+
+    expect(await queue.get("a")).toMatchObject({ state: "done", attempts: 1 });
+    expect(log).toEqual(["old", "new"]);
+  });
+
+  test("a job that the release in force parks, too, goes to no further worker", async () => {
+    for (const machine of [nextShop, shop, shop, nextShop])
+      await addWorker(() => (log.push(machine), misfit()), machine);
+
+    expect(log).toEqual([nextShop, shop]);
+  });
+
+  test("a workflow that only its canaries can replay waits for their release", async () => {
+    const [next, old] = [workflow((_, flow) => flow.step("ship", ship)), workflow(note("old"))];
+    for (const machine of [nextShop, nextShop, shop, shop])
+      await addWorker(machine === shop ? old : next, machine);
+    await db.advance(HOUR_MS);
+    expect(log).toEqual(["ship", "old", "old"]);
+
+    await db.deploy([nextShop]);
+
+    expect(await queue.result("a")).toBe("booked");
+  });
+});
+
+const readerWith = (schema: z.ZodType) =>
+  defineMachine("shop", {
+    tables: { users: table(schema as z.ZodString) },
+    commands: { read: ({ users }) => users.get("ann") },
+  });
+const [narrow, wide] = [readerWith(z.enum(["free"])), readerWith(z.enum(["free", "pro"]))];
+
+test.each<[string, JobHandler]>([
+  ["a call", () => db.use(wide).read()],
+  ["tx.use", (_, tx) => tx.use(wide).read()],
+  ["a step", workflow((_, flow) => flow.step("s", ({ tx }) => tx.use(wide).read()))],
+])(
+  "store rule 376: a rollout that only changes a schema wakes the job if %s has met a misfit",
+  async (_, handler) => {
+    await db.deploy([narrow]);
+    await db.table(wide, "users").put("ann", "pro");
+    await addWorker(handler);
+    await expectParked("does not fit its schema");
+
+    await db.deploy([wide]);
+    await db.advance(10);
+
+    expect(await queue.get("a")).toMatchObject({ state: "done", attempts: 1 });
+  },
+);
+
+test.each<[string, (flow: Flow) => Promise<unknown>]>([
+  ["a postponed step", (flow) => flow.step("poll", ({ retryAfter }) => retryAfter(1000))],
+  ["a parked step", (flow) => flow.step("read", misfit)],
+  ["a signal", (flow) => flow.receive("go")],
+  ["a child", child("charge")],
+])(
+  "store rule 377: a step that awaits %s does not keep a failed workflow from its undo",
+  async (_, ask) => {
+    await deploy(async (flow) => {
+      await pay(flow);
+      const sibling = ask(flow);
+      await Promise.all([
+        flow.step("use", () => sibling),
+        flow.step("no", ({ fail }) => fail("no")),
+      ]);
+    });
+
+    expect(log).toEqual(["pay", "refund"]);
+  },
+);
+
+describe("store rule 378: an undo writes no row back across a migration", () => {
+  const removeWith = (machine: typeof shop | typeof migrated) => {
+    const users = db.table(machine, "users");
+    return thenWait((flow) =>
+      flow.step("remove", ({ tx }) => (tx.table(users).delete("ann"), { mail: "a" }), {
+        revertWrites: ({ tx }, row) => tx.table(users).put("ann", row),
+      }),
+    );
+  };
+
+  test("the job becomes a dead letter that names the remedy", async () => {
+    await deploy(removeWith(shop));
+    await db.deploy([migrated]);
+    await deploy(removeWith(migrated));
+
+    await queue.cancel("a");
+
+    await expect(queue.result("a")).rejects.toThrow(
+      /dead letter.*"remove".*migration "same".*redrive/,
+    );
+    expect((await db.get("shop/users/ann")).value).toBeUndefined();
+  });
+
+  test("a step that has run after the migration is reverted", async () => {
+    await db.deploy([migrated]);
+    await deploy(removeWith(migrated));
+
+    await queue.cancel("a");
+
+    await expect(queue.result("a")).rejects.toThrow("was undone");
+    expect((await db.get("shop/users/ann")).value).toEqual({ mail: "a" });
+  });
+});
+
+test("store rule 373: a parked occurrence of a cron job holds back the next ones, and goes on with its release", async () => {
+  void db.cron("report", { everyMs: 60_000 }, ship);
+  await db.advance(300_000);
+  expect(await db.queue("cron/report").status()).toMatchObject({ parked: 1, waiting: 0, dead: 0 });
+  expect(log).toHaveLength(1);
+
+  await db.deploy([nextShop]);
+  await db.advance(60_000);
+
+  expect(await db.queue("cron/report").status()).toMatchObject({ parked: 0, finished: 2 });
 });

@@ -211,4 +211,22 @@ describe("store rule 237: uniqueness does not lapse during a migration", () => {
     expect(await failure(first)).toMatchObject({ statusCode: 409 });
     expect((await done(db.listIndexes())).at(-1)).toMatchObject({ conflicts: 0 });
   });
+
+  test.for([
+    ["waits for the pass if the migration changes", "Z", "done"],
+    ["works during the pass if the migration keeps", "z", "running"],
+  ])("the index %s a row from after the dry run", async ([, email, state]) => {
+    const [old, next] = [shopOf(table(User).unique("byEmail", "email")), shopOf(lowering)];
+    const { db, done, failure, deploy } = await start([old], { size: 4, indexRows: 1 });
+    const put = (key: string) => db.put(`shop/users/${key}`, { email: key, city: "Oslo" });
+    await done(Promise.all(Array.from({ length: 30 }, (_, at) => put(`${at}`))));
+    for (const id of ["n3", "n4"]) await deploy(id, [next]);
+    await done(put(email as string));
+
+    await done(steerRelease(db, "promote", (await done(db.listReleases()))[1]?.id ?? ""));
+    const twin = db.table(next, "users").put("twin", { email: "z", city: "Rome" });
+
+    expect(await failure(twin)).toMatchObject({ statusCode: 409 });
+    expect(await done(db.listMigrations())).toMatchObject([{ state, failedRows: 0 }]);
+  });
 });

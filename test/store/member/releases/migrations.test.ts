@@ -241,3 +241,19 @@ test("store rule 361: an import names the lines whose migration throws or return
   await importAmounts(2);
   expect(await amounts()).toEqual([200, 1]);
 });
+
+test("store rule 360: a corrected function writes no duplicate of a value that was taken meanwhile", async () => {
+  const { db, before, after } = await start();
+  const upper = (row: Account) => ({ ...row, user: row.user.toUpperCase() });
+  const faulty = bankWith((row) => upper(toCents(row)));
+  await db.deploy([faulty], { members: 1 });
+  await before.put("bob", { user: "bob", amount: -1 });
+  await db.deploy([faulty]);
+  await after.put("twin", { user: "BOB", amount: 1 });
+
+  await db.deploy([bankWith(upper)]);
+
+  const failures = [{ key: "bob", message: expect.stringContaining("unique index byUser") }];
+  expect(await db.listMigrations()).toMatchObject([{ failures }]);
+  expect((await after.byUser.get("BOB"))?.key).toBe("twin");
+});

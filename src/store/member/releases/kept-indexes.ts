@@ -1,0 +1,75 @@
+/**
+ * Finds the indexes whose entries the new migrations of this member leave unchanged, so that calls need not wait for the pass.
+ *
+ * The dry run alone cannot tell, because old code goes on writing until a migration begins. So the member also tries each later row. When the
+ * migration begins, all indexes of its table wait, and a leader that has seen all rows frees the unchanged ones.
+ */
+
+import type { Clock } from "../../../raft/interfaces/clock.ts";
+import type { KeyChange } from "../../protocol/changes.ts";
+import { indexesOf, tablesIn } from "../../protocol/define-machine.ts";
+import type { Machine, MachineTable } from "../../protocol/define-machine.ts";
+import { identityOf, prefixOf } from "../../protocol/indexes.ts";
+import type { IndexTarget } from "../../protocol/indexes.ts";
+import { inspectRow, passedBy } from "../../protocol/rows.ts";
+import { entriesOf } from "../../state/indexes.ts";
+import type { Releases } from "../../state/releases.ts";
+
+export class KeptIndexes {
+  readonly #tables: readonly MachineTable[];
+  readonly #indexes: readonly IndexTarget[];
+  readonly #releases: Releases;
+  readonly #clock: Clock;
+  /** The identities of the indexes that the last dry run has `kept`, and of those that a row has `moved` since its start. */
+  #run: { kept?: readonly string[]; readonly moved: Set<string> } | undefined;
+  readonly #untried: KeyChange[] = [];
+
+  constructor(machines: readonly Machine[], releases: Releases, clock: Clock) {
+    this.#tables = machines
+      .flatMap(tablesIn)
+      .filter((each) => each.migrations[0] && each.indexes[0]);
+    this.#indexes = machines.flatMap(indexesOf);
+    this.#releases = releases;
+    this.#clock = clock;
+  }
+
+  has(index: IndexTarget): boolean {
+    const [{ kept = [], moved } = {}, identity] = [this.#run, identityOf(index)];
+    return this.#untried.length === 0 && kept.includes(identity) && !moved?.has(identity);
+  }
+
+  /** Must be called before a dry run. The caller sets `kept` afterwards. */
+  onDryRun(): { kept?: readonly string[] } {
+    return (this.#run = { moved: new Set() });
+  }
+
+  /** A snapshot brings rows that this member has not seen. */
+  onRestored(): void {
+    this.#run = undefined;
+  }
+
+  /** Notes the changes of a command, and returns them. They are tried later, because `apply` runs no code of the application. */
+  note(changes: Iterable<KeyChange>): Iterable<KeyChange> {
+    if (this.#run === undefined || !this.#tables.some(this.#isAhead)) return changes;
+    const all = [...changes];
+    for (const change of all)
+      if (this.#untried.push(change) === 1) this.#clock.defer(() => this.#tryAll());
+    return all;
+  }
+
+  #tryAll(): void {
+    for (const { key, value, index } of this.#untried.splice(0)) {
+      const table = this.#tables.find(({ prefix }) => key.startsWith(prefix));
+      if (table === undefined || value === undefined) continue;
+      const passed = passedBy(this.#releases.record.begun, table.prefix, index);
+      const { migrated = value } = inspectRow(table, key.slice(table.prefix.length), value, passed);
+      const indexes = this.#indexes.filter((each) => prefixOf(each) === table.prefix);
+      const [before, after] = [entriesOf(indexes, key, value), entriesOf(indexes, key, migrated)];
+      for (const [at, each] of indexes.entries())
+        if (before[at] !== after[at]) this.#run?.moved.add(identityOf(each));
+    }
+  }
+
+  readonly #isAhead = ({ prefix, migrations }: MachineTable): boolean =>
+    migrations.length > (this.#releases.begunFor(prefix)?.length ?? 0);
+}
