@@ -113,6 +113,18 @@ describe("store rule 370: a workflow that does not match its journal is parked",
     expect(log).toEqual(["charge"]);
   });
 
+  test("an appended step runs, and a rollback parks the workflow that has recorded it", async () => {
+    await deploy(thenWait(charge));
+    await deploy(thenWait((flow) => thenWait(charge)(flow).then(() => step(flow, "mail"))));
+    await go();
+
+    await deploy(thenWait(charge));
+    await go();
+
+    await expectParked('recorded the step "mail"');
+    expect(log).toEqual(["charge", "mail"]);
+  });
+
   test("a bug fails the attempt, and starts no step", async () => {
     await deploy(thenWait(charge));
     await deploy((flow) => [step(flow, "new"), JSON.parse("")]);
