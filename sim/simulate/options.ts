@@ -206,7 +206,7 @@ const rules: Rules<keyof CustomOptions> = {
   members: integer(1, 7),
   profile: oneOf(
     ...PROFILES.filter(
-      (name) => !["raft", "platform", "stopwatch", "indexes", "migrations"].includes(name),
+      (name) => !["raft", "platform", "stopwatch", "indexes", "releases"].includes(name),
     ),
   ),
   durationMs: integer(100, 3_600_000),

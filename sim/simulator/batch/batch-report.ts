@@ -30,6 +30,7 @@ const OPTIONAL_STATES: Readonly<Partial<Record<Profile, readonly State[]>>> = {
   snapshots: ["damagesNoticed"],
   members: ["damagesNoticed"],
   platform: ["duplicatesSuppressed", "damagesNoticed"],
+  releases: ["damagesNoticed"],
   raft: ["duplicatesSuppressed"],
   clock: ["restarts", "damagesNoticed", "unsyncedBatchesLost", "snapshotsInstalled", "truncations"],
 };

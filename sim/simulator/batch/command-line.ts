@@ -70,6 +70,7 @@ const MIX: readonly Profile[] = [
   "raft",
   "indexes",
   "platform",
+  "releases",
 ];
 
 /** Options that cannot be combined with `--schedule`, because the schedule defines them. */

@@ -18,15 +18,17 @@ import { rushes } from "../store/features/rushes.ts";
 import { Rng } from "../util/random.ts";
 import { crowds } from "../store/features/crowds.ts";
 import { migrations } from "../store/features/migrations.ts";
+import { generateForReleases } from "./releases.ts";
 
 export function generate(seed: number, options: GenerateOptions = {}): Schedule {
   const { profile = "default" } = options;
   if (profile === "raft") return withOtherOptions(withSmallLimits(generateForRaft(seed, options)));
   if (profile === "platform") return generateForPlatform(seed, options);
+  if (profile === "releases") return withServices(generateForReleases(seed, options));
   const isFree = (options.nodes ?? options.operationsPerSecond ?? options.mayDeploy) === undefined;
   const isDrawn = profile === "default" && isFree && new Rng(seed, "generate kind").chance(80_000);
   if (profile === "stopwatch" || isDrawn) return generateDrills(seed, profile, options);
-  const faults = profile === "indexes" || profile === "migrations" ? "default" : profile;
+  const faults = profile === "indexes" ? "default" : profile;
   const schedule = generateWith(seed, faults, options, withBasicFeatures);
   if (profile === "calm") return schedule;
   const features = options.mayDeploy === false ? [hostile] : FURTHER_FEATURES;

@@ -2,7 +2,7 @@
 
 import { durableTables } from "../../../src/raft/tables/durable.ts";
 import { memoryTables } from "../../../src/raft/tables/memory.ts";
-import type { Application } from "../cluster/application.ts";
+import type { Application, ApplicationMember } from "../cluster/application.ts";
 import { limitsOf } from "../schedule/limits.ts";
 import { ChecksumChecks } from "./checks.ts";
 import { checksumMachine, jsonChecksumMachine, usesJson } from "./machine.ts";
@@ -11,15 +11,44 @@ import { DirectWorkload } from "./workload.ts";
 import type { DirectCall } from "./workload.ts";
 
 export const raftApplication: Application<DirectCall> = {
-  member({ clock, store, schedule }) {
-    if (usesJson(schedule)) return { stateMachine: jsonChecksumMachine() };
+  member({ clock, store, schedule, scheduler }) {
+    const hasReleases = schedule.platform?.accident === "bad-release" && schedule.seed % 2 === 0;
+    const memberOf = (stateMachine: ApplicationMember["stateMachine"]) =>
+      hasReleases ? withRelease(stateMachine, scheduler.nowUs) : { stateMachine };
+    if (usesJson(schedule)) return memberOf(jsonChecksumMachine());
     const limits = limitsOf(schedule);
     const machine = checksumMachine(
       store === undefined ? memoryTables() : durableTables(store, clock, limits),
     );
-    return { stateMachine: usesNotes(schedule) ? notedMachine(machine, clock, limits) : machine };
+    return memberOf(usesNotes(schedule) ? notedMachine(machine, clock, limits) : machine);
   },
   isRecoverable: true,
   workload: (world) => new DirectWorkload(world),
   checks: (ghost, schedule) => new ChecksumChecks(ghost, usesJson(schedule), usesNotes(schedule)),
 };
+
+/** Instances that start together have one release. The leader asks for a voter with the newest one, as the store does for a canary. */
+function withRelease(
+  machine: ApplicationMember["stateMachine"],
+  startUs: number,
+): ApplicationMember {
+  const announcer = {
+    announcement: `${startUs}`,
+    isReady: true,
+    waitingFor: undefined,
+    onAnswer: () => undefined,
+  };
+  return {
+    stateMachine: Object.assign(machine, { announcer }),
+    whileLeading({ members }) {
+      const newest = Math.max(
+        ...(members?.all ?? []).map((each) => Number(each.announcement ?? 0)),
+      );
+      members?.advise({
+        needed: members.all.filter((each) => each.announcement === `${newest}`),
+        held: [],
+      });
+      return undefined;
+    },
+  };
+}

@@ -16,7 +16,9 @@ export function withDeployment(schedule: Schedule, rollsBack = false): Schedule 
   const rng = new Rng(seed, "generate deployment");
   const deployAtMs = Math.floor((durationMs * rng.between(20, 40)) / 100);
   const order = rng.shuffled(Array.from({ length: nodes }, (_, slot) => slot));
-  const deployed = rollsBack ? order.slice(0, rng.between(1, nodes)) : order;
+  const deployed = rollsBack
+    ? order.slice(0, schedule.isCanary ? 1 : rng.between(1, nodes))
+    : order;
   const actions = [...deployed, ...(rollsBack ? rng.shuffled(deployed) : [])].flatMap(
     (slot): Action[] => [
       { type: "crash", target: slot, downMs: rng.pick([1, 20, 100]) },

@@ -57,6 +57,10 @@ export interface Schedule {
   readonly deployAtMs?: number | undefined;
   /** From this time on, they get the former machines again. */
   readonly rollBackAtMs?: number | undefined;
+  /** Members that start from this time on have the deployed migrations, in spite of a rollback. */
+  readonly repairAtMs?: number;
+  /** Whether the deployment reaches only one member, while the others stay well. */
+  readonly isCanary?: boolean;
   /** Whether transports report a crashed peer as gone, as after the end of a process. Otherwise it is only silent, like a dead machine. */
   readonly reportsCrashes?: boolean | undefined;
   /** Time between two comparisons of the members' states. Without it, there are none. */
@@ -156,19 +160,19 @@ export const PROFILES = [
   "platform",
   "stopwatch",
   "indexes",
-  "migrations",
+  "releases",
 ] as const;
 /**
  * The faults of a run: all kinds, none, or those of one kind. `tiny` has all kinds, with very small limits. `members` changes
  * the members during the run. `raft` has the faults of `default` and of `members`, with a trivial state machine instead of the
  * key-value store. `platform` has that state machine, too, on instances that find each other. `stopwatch` has only drills.
- * `indexes` and `migrations` are like `default`, but each seed uses that feature.
+ * `indexes` is like `default`, but each seed uses indexes. `releases` has short runs with a deployment.
  */
 export type Profile = (typeof PROFILES)[number];
 /** The profiles that only choose faults, and so work with any state machine. */
 export type FaultProfile = Exclude<
   Profile,
-  "raft" | "platform" | "stopwatch" | "indexes" | "migrations"
+  "raft" | "platform" | "stopwatch" | "indexes" | "releases"
 >;
 
 /** See `cluster/accidents.ts`. */

@@ -39,8 +39,7 @@ export const kvApplication: Application<KeyOperation> = {
     const others = new Set(FEATURES.flatMap((feature) => feature.machines ?? []));
     const hotel = hotelFor(schedule, clock, scheduler.nowUs);
     if (hotel !== undefined) others.add(hotel);
-    const mint = mintFor(schedule, clock, scheduler.nowUs);
-    if (mint !== undefined) others.add(mint);
+    for (const each of mintFor(schedule, clock, scheduler.nowUs)) others.add(each);
     const takeEntries = recordEntries(tables);
     const options = { clock, tables, machines: [...machines, ...others], runCommands };
     const member = storeOfBuild(

@@ -13,6 +13,8 @@ import { isCall } from "../../schedule/schedule.ts";
 
 /** The rows of `features/migrations.ts`, which has its own checks. */
 export const COIN_PREFIX = "mint/coins/";
+export const PURSE_PREFIX = "wallet/purses/";
+
 /**
  * Converts operations, which must be in the order of their start. An unfinished operation has an unknown outcome. Random commands and
  * programs are left out, because they use keys of their own.
@@ -55,7 +57,9 @@ export function goldenCommand(
   const isOther =
     key !== undefined &&
     (isForRandomCommands(key) ||
-      ["_", LEDGER_PREFIX, GUEST_PREFIX, COIN_PREFIX].some((prefix) => key.startsWith(prefix)));
+      ["_", LEDGER_PREFIX, GUEST_PREFIX, COIN_PREFIX, PURSE_PREFIX].some((prefix) =>
+        key.startsWith(prefix),
+      ));
   const call = command === undefined || isOther ? undefined : callIn(command);
   return call === undefined ? undefined : { index, call };
 }

@@ -4,12 +4,13 @@ import type { Clock } from "../../../../src/raft/interfaces/clock.ts";
 import type { StateMachine } from "../../../../src/raft/interfaces/state-machine.ts";
 import { Wait } from "../../../../src/raft/interfaces/waiting.ts";
 import type { StoreQuery } from "../../../../src/store/member/state-machine.ts";
+import { attempt } from "../../../../src/store/protocol/error-fields.ts";
 import type { MachineAnswer } from "../../../../src/store/protocol/queries.ts";
 import { shrinks } from "../../schedule/limits.ts";
 import type { Schedule } from "../../schedule/schedule.ts";
 
 /** These queries wait for nothing but a change, and a repetition has no effect. */
-const REPEATABLE = ["version", "request", "worker", "job", "journal", "dead-letters"];
+const REPEATABLE = ["releases", "request", "worker", "job", "journal", "dead-letters"];
 const REPEAT_EVERY_MS = 100;
 
 /** Repeats the sleeping queries of a member before it applies commands. Each must wait again, and none may be older than a restore. */
@@ -26,7 +27,10 @@ export function checkWakeUps(
   const sleepers = new Map<Wait, { asked: StoreQuery; restores: number }>();
   let [restores, dueAt] = [0, 0];
   const hasAnswer = (asked: StoreQuery): boolean => {
-    const again = query(asked) as MachineAnswer | Wait;
+    // A member that has just stepped down refuses to list the releases.
+    const again = (asked.type === "releases" ? attempt(() => query(asked)) : query(asked)) as
+      MachineAnswer | Wait | undefined;
+    if (again === undefined) return false;
     if (again instanceof Wait) again.cancel();
     // A worker knows the other entries of its journal.
     else if (again.type === "journal") return again.entries.some(({ kind }) => kind === "signal");

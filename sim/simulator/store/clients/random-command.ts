@@ -287,7 +287,13 @@ function randomEnd(rng: Rng, lease: LogIndex, claim: number): JobEnd {
     case "dead":
       return { claim, type, reason: "r", isFinal: rng.chance(500_000) };
     case "parked":
-      return { claim, type, reason: "r", isMismatch: rng.chance(500_000) };
+      return {
+        claim,
+        type,
+        reason: "r",
+        isMismatch: rng.chance(500_000),
+        isMisfit: claim % 2 === 1,
+      };
     case "postponed":
       return { claim, type, delayMs: rng.pick([0, 300]), trace: traceWith(`${claim}`) };
     case "suspended":

@@ -4,6 +4,7 @@
  *
  * S100: each stored row has this worth in the unit of the migrations that it has passed. S101: each typed read gives it in the unit of its
  * code. S102: when a pass is done, exactly the rows that it lists as failed are old. S103: a migrated row keeps its lifetime.
+ * S109: a canary begins no migration.
  */
 
 import type { RaftError } from "../../../../src/raft/errors.ts";
@@ -21,6 +22,7 @@ import { broken, ignoreFault, inModel, says, withoutFrames } from "../clients/pr
 import type { Process, Step } from "../clients/process.ts";
 import type { Feature } from "./feature.ts";
 import { COIN_PREFIX } from "../checks/to-history.ts";
+import { PurseChecks, usePurses, walletOf } from "./purses.ts";
 
 /** Calls keep writing the first rows. The others are only written at the start, and members often fail to migrate the last one. */
 const BUSY = ["m", "n", "o"];
@@ -31,7 +33,10 @@ const TWINS = Array.from({ length: 12 }, (_, at) => `a${at}`);
 
 /** The only row with a lifetime. */
 const BRIEF = "p";
-const TTL_MS = 15_000;
+const TTL_MS = 4000;
+
+/** The version of a build that only one member gets. */
+const CANARY = 9;
 
 /** No fault causes these errors. */
 const UNEXPECTED = [undefined, "RAFT_INTERNAL", "RAFT_COMMAND_FAILED", "RAFT_INVALID_COMMAND"];
@@ -43,6 +48,8 @@ class MigrationChecks {
     this.#machines = machines;
     machines.listeners.push(({ index }) => {
       const { store } = machines.model;
+      if (store.releases.length > 1 && store.versionAt("mint", index) === CANARY)
+        ghost.report("S109", `a canary begins its migration at index ${index}`, undefined);
       for (const key of KEYS) {
         const found = store.at(COIN_PREFIX + key, index);
         if (found?.modifiedIndex !== index) continue;
@@ -62,13 +69,12 @@ export const migrations: Feature = {
   type: "migration",
   plan: withMigrations,
   program: trade,
-  checks: [MigrationChecks],
-  maxTtlMs: TTL_MS,
+  checks: [MigrationChecks, PurseChecks],
 };
 
-/** Returns the machine of a member that starts now, if the schedule uses it. */
-export function mintFor(schedule: Schedule, clock: Clock, nowUs: number): Machine | undefined {
-  if (!schedule.operations.some(({ type }) => type === "migration")) return undefined;
+/** Returns the machines of a member that starts now, if the schedule uses them. */
+export function mintFor(schedule: Schedule, clock: Clock, nowUs: number): readonly Machine[] {
+  if (!schedule.operations.some(({ type }) => type === "migration")) return [];
   const rng = new Rng(schedule.seed, "migrations of the builds");
   const [first, deployed] = rng.pick([
     [0, 1],
@@ -76,10 +82,15 @@ export function mintFor(schedule: Schedule, clock: Clock, nowUs: number): Machin
     [1, 2],
   ] as const);
   const luck = new Rng(schedule.seed, `migrations at ${nowUs}`);
-  return mintOf(clock, isDeployed(schedule, nowUs) ? deployed : first, (key) => {
-    // This stands for a bug that a later leader may not have.
-    if (key === KEYS.at(-1) && luck.chance(400_000)) throw new Error("a bug");
+  const isNew = isDeployed(schedule, nowUs) || nowUs >= 1000 * (schedule.repairAtMs ?? Infinity);
+  const level = isNew ? deployed : first;
+  let runs = 0;
+  const mint = mintOf(clock, level, (key) => {
+    // This stands for a bug that a later leader may not have. The dry run misses it, or the rollout would halt.
+    if (key === KEYS.at(-1) && (runs += 1) > level - first && luck.chance(400_000)) throw new Error("a bug");
   });
+  const wallet = walletOf({ hasSerials: luck.chance(500_000), isMigrated: level > 0 });
+  return [{ ...mint, version: isNew && schedule.isCanary ? `${CANARY}` : undefined }, wallet];
 }
 
 function worthAt(level: number): number {
@@ -113,11 +124,11 @@ function mintOf(clock: Clock, level: number, onRun?: (key: string) => void) {
   });
 }
 
-/** Adds a deployment and a program for each number of migrations, to each sixteenth seed and to the profile `migrations`. */
+/** Adds a deployment and a program for each number of migrations, to each sixteenth seed and to the profile `releases`. */
 function withMigrations(given: Schedule): Schedule {
-  const isChosen = given.seed % 16 === 12 || given.profile === "migrations";
   // Old code would be held after a migration.
-  if (!isChosen || given.rollBackAtMs !== undefined) return given;
+  const isChosen = given.seed % 16 === 12 && given.rollBackAtMs === undefined;
+  if (!isChosen && given.profile !== "releases") return given;
   const schedule = given.deployAtMs === undefined ? withDeployment(given) : given;
   const { operations, durationMs, seed, limits } = schedule;
   const firstId = Math.max(0, ...operations.map(({ id }) => id)) + 1;
@@ -150,6 +161,9 @@ async function* trade(process: Process): AsyncGenerator<Step, Step> {
     const [name, call] = rng.pick(Object.entries(callsOf(process)));
     calls.push(
       process.track(name, () => call().catch(failed)),
+      rng.chance(400_000)
+        ? usePurses(process, deadline - clock.now() < 0.55 * timeoutMs).catch(ignoreFault)
+        : Promise.resolve(),
       store
         .put(COIN_PREFIX + rng.pick(TWINS), 1, { timeoutMs: 300, previous: true })
         .catch(ignoreFault),
@@ -187,6 +201,7 @@ function callsOf(process: Process): Record<string, () => Promise<Step>> {
     copy: () => store.use(mint, options).copy(key, busy).then(seen),
     look: () => reader.use(mint, options).look(key).then(seen),
     scan: () => store.use(mint, options).scan(key, rng.below(300)).then(seen),
+    wait: () => store.waitForRelease({ timeoutMs: 1500 }).then(() => got()),
     list: () => list(process),
   };
 }
@@ -202,7 +217,10 @@ async function follow({ store, clock, ending, note, variant: level }: Process): 
 async function list({ store }: Process): Promise<Step> {
   const { calls } = partsOf(store).leases;
   const { index, answer } = await calls.ask({ type: "migrations" }, { timeoutMs: 600 });
-  const [last, text] = [answer.migrations.at(-1), `lists ${JSON.stringify(answer.migrations)}`];
+  const [last, text] = [
+    answer.migrations.findLast(({ machine }) => machine === "mint"),
+    `lists ${JSON.stringify(answer.migrations)}`,
+  ];
   if (last?.state !== "done") return says(text);
   const check = inModel("S102", ({ model }) => {
     const old = [...TWINS, ...KEYS].filter((key) => {

@@ -40,7 +40,8 @@ export class KeptIndexes {
 
   /** Must be called before a dry run. The caller sets `kept` afterwards. */
   onDryRun(): { kept?: readonly string[] } {
-    return (this.#run = { moved: new Set() });
+    this.#run = { moved: new Set() };
+    return this.#run;
   }
 
   /** A snapshot brings rows that this member has not seen. */

@@ -105,7 +105,7 @@ export class IndexChecks {
       const index = after.indexes.find(({ id }) => key.startsWith(id));
       const found = (written.has(key) ? written : before.entries).get(key);
       if (
-        index === undefined ||
+        index?.machine !== "hotel" ||
         index.state === "dropping" ||
         deepEqual(found, after.entries.get(key))
       )

@@ -9,6 +9,7 @@
 
 import { rejection } from "../../../../../src/raft/errors.ts";
 import { pause } from "../../../../../src/raft/util/scope.ts";
+import { partsOf } from "../../../../../src/store/client/client.ts";
 import type { Job, JobAttempt } from "../../../../../src/store/client/jobs/attempt.ts";
 import { givenNameOf } from "../../../../../src/store/client/jobs/journal.ts";
 import { workflow } from "../../../../../src/store/client/jobs/workflow.ts";
@@ -66,6 +67,11 @@ export const revisions: Feature = {
 async function* dispatch(process: Process): AsyncGenerator<Step, Step> {
   const { store, clock, rng, number, ending, kill } = process;
   const revision = rng.pick(["old", "careful", "careless"] as const);
+  // Some workers have the release that is in force now.
+  const [release] =
+    (rng.chance(500_000) && (await store.listReleases({ timeoutMs: 500 }).catch(ignoreFault))) ||
+    [];
+  partsOf(store).leases.calls.release = () => release?.id;
   const working = work(process, revision, ending);
   yield says(`runs the ${revision} revision`);
   for (const kind of ["workflow", "plain"])
