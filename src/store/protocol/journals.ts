@@ -80,7 +80,7 @@ const entryRules = {
   /** The job of a child that starts or is cancelled. */
   child: optional(fields({ queue: queueRule, id: jobIdRule, hasUndo: optional(trueOrFalse) })),
   /** For a step that can be undone: the tables that its `tx` has used, with their numbers of migrations in its code. */
-  tables: optional(arrayOf(fields({ prefix: textUpTo(256), migrations: integer(0) }), 1024)),
+  tables: optional(arrayOf(fields({ prefix: textUpTo(256), migrations: integer(0) }))),
   /** The job that the members must add as a child. They do not store this field. */
   job: optional(childRule),
 };

@@ -257,7 +257,11 @@ export class StoreModel {
     const unchanged = rows.filter((row) => this.at(row.key, index)?.modifiedIndex === row.index);
     let failed = pass?.next && pass.failed;
     for (const { key, value } of unchanged) {
-      const isTaken = this.indexes.violationBy(new Map([[key, value]]))?.problem === "duplicate";
+      const isTaken =
+        this.indexes.violationBy(new Map([[key, value]]))?.problem === "duplicate" &&
+        this.indexes
+          .rivalsOf(key, value)
+          .some((rival) => this.#rowAt(rival, index)?.migration === name);
       if (value === undefined || isTaken) failed ??= key;
       else this.#write(key, { index, value });
     }

@@ -15,6 +15,10 @@ import { inspectRow, passedBy } from "../../protocol/rows.ts";
 import { entriesOf } from "../../state/indexes.ts";
 import type { Releases } from "../../state/releases.ts";
 
+/** Maximum number of changes that are tried in one turn, and that wait for it. Beyond that, the indexes wait for the pass. */
+const CHANGES_PER_TURN = 500;
+const MAX_UNTRIED = 50_000;
+
 export class KeptIndexes {
   readonly #tables: readonly MachineTable[];
   readonly #indexes: readonly IndexTarget[];
@@ -54,12 +58,14 @@ export class KeptIndexes {
     if (this.#run === undefined || !this.#tables.some(this.#isAhead)) return changes;
     const all = [...changes];
     for (const change of all)
-      if (this.#untried.push(change) === 1) this.#clock.defer(() => this.#tryAll());
+      if (this.#untried.push(change) === 1) this.#clock.defer(() => this.#trySome());
+    if (this.#untried.length > MAX_UNTRIED) this.#run = undefined;
     return all;
   }
 
-  #tryAll(): void {
-    for (const { key, value, index } of this.#untried.splice(0)) {
+  #trySome(): void {
+    if (this.#untried.length > CHANGES_PER_TURN) this.#clock.defer(() => this.#trySome());
+    for (const { key, value, index } of this.#untried.splice(0, CHANGES_PER_TURN)) {
       const table = this.#tables.find(({ prefix }) => key.startsWith(prefix));
       if (table === undefined || value === undefined) continue;
       const passed = passedBy(this.#releases.record.begun, table.prefix, index);

@@ -257,3 +257,15 @@ test("store rule 360: a corrected function writes no duplicate of a value that w
   expect(await db.listMigrations()).toMatchObject([{ failures }]);
   expect((await after.byUser.get("BOB"))?.key).toBe("twin");
 });
+
+test("store rule 360: failed rows can swap their unique values under a corrected function", async () => {
+  const { db, before, after } = await start();
+  await db.deploy([next], { members: 1 });
+  for (const user of ["ab", "ba"]) await before.put(user, { user, amount: -1 });
+  await db.deploy([next]);
+
+  await db.deploy([bankWith((row) => ({ ...row, user: row.user === "ab" ? "ba" : "ab" }))]);
+
+  expect(await db.listMigrations()).toMatchObject([{ failedRows: 0 }]);
+  expect((await after.byUser.get("ab"))?.key).toBe("ba");
+});

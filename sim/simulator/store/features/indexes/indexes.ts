@@ -262,15 +262,17 @@ async function complete(process: Process): Promise<Step> {
   const advance = async (): Promise<readonly IndexInfo[]> => {
     const all = await store.listIndexes();
     const releases = await store.listReleases();
-    const isAlone = releases.every(
-      (each) => each.isInForce || each.instances.every(({ state }) => state !== "ready"),
-    );
+    const added = releases
+      .filter((each) => each.instances.some(({ state }) => state === "ready"))
+      .flatMap(({ changes }) => changes.filter((text) => text.startsWith("adds")));
     let inForce: readonly IndexDefinition[] = [];
     await process.track("look at the log", async () =>
       says("has looked", (scene) => void (inForce = scene.checksOf(IndexChecks).inForce)),
     );
     const isStale = ({ name, isEnforced }: IndexInfo) =>
-      isAlone && isEnforced && !inForce.some((each) => each.name === name);
+      isEnforced &&
+      !added.some((text) => text.includes(`.${name} (`)) &&
+      !inForce.some((each) => each.name === name);
     return all.filter((each) => each.state !== "ready" || isStale(each));
   };
   for (; ; await pause(clock, 250)) {
