@@ -91,8 +91,6 @@ export interface MonitoringEvents {
   readonly "quorate:retry": { readonly code: string };
   /** A member has lost its connection to the member `peer`. */
   readonly "quorate:disconnect": { readonly member: string; readonly peer: string };
-  /** Typed code has read a stored row that does not fit its schema. `message` names the row and the field. */
-  readonly "quorate:misfit": { readonly message: string };
   /**
    * An event of a two-phase commit. `"committed"` and `"aborted"`: recovery has finished a change in a source. `"failed"`: a call made by
    * recovery or by `run` has failed. In each round, recovery also reports the changes that it must leave prepared. `"unknown-source"`: this
@@ -130,5 +128,4 @@ export const certificateChannel: EventChannel<"quorate:certificate"> =
   channel("quorate:certificate");
 export const retryChannel: EventChannel<"quorate:retry"> = channel("quorate:retry");
 export const disconnectChannel: EventChannel<"quorate:disconnect"> = channel("quorate:disconnect");
-export const misfitChannel: EventChannel<"quorate:misfit"> = channel("quorate:misfit");
 export const twoPhaseChannel: EventChannel<"quorate:two-phase"> = channel("quorate:two-phase");

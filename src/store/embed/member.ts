@@ -22,7 +22,6 @@ import type { FileStorageOptions } from "../../raft/storage/file-storage.ts";
 import { STATE } from "./data-folder.ts";
 import type { HealthServer } from "./health-server.ts";
 import { addressFor, nameFor } from "./identity.ts";
-import type { Note } from "./notes.ts";
 import { boardOf } from "./own-channel.ts";
 import type { OwnChannel } from "./own-channel.ts";
 import { serveOwnClient } from "../member/own-client.ts";
@@ -69,7 +68,10 @@ export interface MemberHost {
   readonly health: HealthServer | undefined;
   /** Gets the id of the member before its start. With `discover`, only the data folder or chance decides it. */
   readonly onNamed: (id: string) => void;
-  readonly onStarted: (member: Member, code: Pick<Note, "migrations" | "release">) => void;
+  readonly onStarted: (
+    member: Member,
+    code: { migrations: string[]; release: string | undefined },
+  ) => void;
 }
 
 /** Returns the key-value store of a member. */

@@ -5,6 +5,7 @@ import { getHeapStatistics } from "node:v8";
 import { version } from "../../raft/util/version.ts";
 import type { JobEvent } from "../client/jobs/attempt.ts";
 import type { MonitoringEvents } from "../../raft/util/diagnostics-channels.ts";
+import { misfits } from "../protocol/rows.ts";
 import { Histogram, Metric } from "./prometheus.ts";
 import type { Labels } from "./prometheus.ts";
 import { limitsReached } from "../../raft/util/bounds.ts";
@@ -178,6 +179,7 @@ export class Metrics {
     "quorate_misfit_reads_total",
     "Reads of stored rows that do not fit their schema.",
   );
+  readonly #earlierMisfits = misfits.reads;
   readonly #twoPhase = new Metric(
     "counter",
     "quorate_two_phase_events_total",
@@ -235,18 +237,17 @@ export class Metrics {
       this.#certificateEnd.set({ member }, endsAt / 1000),
     "quorate:retry": ({ code }) => this.#retries.add({ code }),
     "quorate:disconnect": ({ member, peer }) => this.#disconnects.add({ member, peer }),
-    "quorate:misfit": () => this.#misfits.add({}),
     "quorate:two-phase": ({ name, type }) => this.#twoPhase.add({ name, type }),
   };
 
   /** Starts counting. */
   constructor() {
-    this.#misfits.add({}, 0);
     for (const [name, listener] of this.#entries) subscribe(name, listener);
   }
 
   /** Returns all metrics in the text format of Prometheus. */
   text(): string {
+    this.#misfits.set({}, misfits.reads - this.#earlierMisfits);
     for (const [member, { clients, errors, ...totals }] of this.#traffic) {
       this.#clients.set({ member }, clients);
       for (const type of ["write", "read"] as const) {

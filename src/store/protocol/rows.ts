@@ -11,7 +11,6 @@
 import { isRaftError, messageOf, rejection } from "../../raft/errors.ts";
 import type { Logger } from "../../raft/interfaces/logger.ts";
 import { format } from "../../raft/util/check-options.ts";
-import { misfitChannel } from "../../raft/util/diagnostics-channels.ts";
 import { attempt } from "./error-fields.ts";
 import {
   bare,
@@ -75,6 +74,9 @@ const DETAIL_LENGTH = 200;
 /** Number of misfits after which a logger gets no further ones. */
 const LOGGED_MISFITS = 100;
 
+/** Counts the reads of misfits in this thread, for `Metrics`. */
+export const misfits = { reads: 0 };
+
 const logged = new WeakMap<Logger, Set<string>>();
 
 /**
@@ -93,15 +95,15 @@ export function readRow(
   const { marked, problem } = fitOf(type, type.prefix, data);
   if (problem === undefined) return marked;
   const text = `the row ${format(type.prefix + key)} ${problem}: correct the row or the schema, or add a migration`;
-  misfitChannel.publish({ message: text });
+  misfits.reads += 1;
   if (onMisfit === undefined) throw rejection("RAFT_OTHER_RELEASE", text);
   onMisfit(text);
   return markedMisfit(type.prefix, data);
 }
 
-/** Returns whether a text reports a misfit or a failed migration. Only the text of the error reaches a worker from the command of its job. */
+/** Returns whether an error that parks a job comes from `readRow`. Only the start of its text reaches a worker from the command of its job. */
 export function isAboutMisfit(text: string): boolean {
-  return /: correct the (row or the schema|migration), or /.test(text);
+  return text.includes('the row "');
 }
 
 /** Returns the function for all other reads. It returns a misfit as it is and logs it once, so that one row breaks no list. */

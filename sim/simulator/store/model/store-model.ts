@@ -275,9 +275,6 @@ export class StoreModel {
         if (command.version !== this.formatVersion + 1) return INVALID;
         this.formatVersion = command.version;
         return OK;
-      case "take-over":
-        this.jobs.wakeParked(moment, false);
-        return OK;
       case "tick":
       case "steer-release":
         return OK;
@@ -345,9 +342,16 @@ export class StoreModel {
 
   #executeForIndexes(
     command:
-      StoreCommand<"declare-indexes" | "build-index" | "drop-index" | "migrate-rows"> | JobCommand,
+      | StoreCommand<
+          "declare-indexes" | "build-index" | "drop-index" | "migrate-rows" | "take-over"
+        >
+      | JobCommand,
     moment: Moment,
   ): StoreResult {
+    if (command.type === "take-over") {
+      this.jobs.wakeParked(moment, false);
+      return OK;
+    }
     if (command.type === "migrate-rows") return this.#migrate(command, moment);
     const complete = () =>
       this.indexes.all
