@@ -10,11 +10,14 @@ import { notedMachine, usesNotes } from "./noted-machine.ts";
 import { DirectWorkload } from "./workload.ts";
 import type { DirectCall } from "./workload.ts";
 
+/** Time in microseconds for which a new release needs a vote. */
+const CANARY_US = 10_000_000;
+
 export const raftApplication: Application<DirectCall> = {
   member({ clock, store, schedule, scheduler }) {
     const hasReleases = schedule.platform?.accident === "bad-release" && schedule.seed % 2 === 0;
     const memberOf = (stateMachine: ApplicationMember["stateMachine"]) =>
-      hasReleases ? withRelease(stateMachine, scheduler.nowUs) : { stateMachine };
+      hasReleases ? withRelease(stateMachine, scheduler) : { stateMachine };
     if (usesJson(schedule)) return memberOf(jsonChecksumMachine());
     const limits = limitsOf(schedule);
     const machine = checksumMachine(
@@ -30,10 +33,10 @@ export const raftApplication: Application<DirectCall> = {
 /** Instances that start together have one release. The leader asks for a voter with the newest one, as the store does for a canary. */
 function withRelease(
   machine: ApplicationMember["stateMachine"],
-  startUs: number,
+  scheduler: { readonly nowUs: number },
 ): ApplicationMember {
   const announcer = {
-    announcement: `${startUs}`,
+    announcement: `${scheduler.nowUs}`,
     isReady: true,
     waitingFor: undefined,
     onAnswer: () => undefined,
@@ -44,8 +47,10 @@ function withRelease(
       const newest = Math.max(
         ...(members?.all ?? []).map((each) => Number(each.announcement ?? 0)),
       );
+      // Later, only the zones decide, so that L21 holds.
+      const isWanted = scheduler.nowUs < newest + CANARY_US;
       members?.advise({
-        needed: members.all.filter((each) => each.announcement === `${newest}`),
+        needed: members.all.filter((each) => isWanted && each.announcement === `${newest}`),
         held: [],
       });
       return undefined;
