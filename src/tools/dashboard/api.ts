@@ -7,7 +7,7 @@
 import type { DashboardState } from "./state.ts";
 
 /** The views of the page. */
-export const VIEWS = ["cluster", "queues", "schedules", "tables"] as const;
+export const VIEWS = ["cluster", "queues", "schedules", "tables", "releases"] as const;
 
 /** A view of the page. */
 export type View = (typeof VIEWS)[number];
@@ -28,7 +28,12 @@ export interface Answers {
   readonly job: { readonly job: Job | undefined };
   readonly schedules: Page<Schedule>;
   readonly tables: TableList;
-  readonly indexes: { readonly indexes: readonly Index[]; readonly remarks: readonly string[] };
+  readonly indexes: { readonly indexes: readonly Index[] };
+  readonly releases: {
+    readonly releases: readonly Release[];
+    readonly migrations: readonly Migration[];
+    readonly remarks: readonly string[];
+  };
   readonly rows: Page<Row> & { readonly columns: readonly string[]; readonly moreColumns: number };
   readonly key: { readonly found: ShownKey | undefined };
 }
@@ -208,4 +213,24 @@ export interface ShownKey {
   /** Log index of the last write. */
   readonly index: number;
   readonly expiresInMs: number | undefined;
+}
+
+/** The fields of `ReleaseInfo` that the page shows. */
+export interface Release {
+  readonly id: string;
+  readonly isInForce: boolean;
+  readonly machines: readonly { readonly name: string; readonly version: string }[];
+  readonly instances: readonly {
+    readonly id: string;
+    readonly state: "starting" | "held" | "ready" | "silent";
+  }[];
+}
+
+/** The fields of `MigrationInfo` that the page shows. */
+export interface Migration extends Readonly<
+  Record<"machine" | "table" | "name" | "state", string>
+> {
+  readonly rows: number;
+  readonly failedRows: number;
+  readonly failures: readonly { readonly key: string }[];
 }

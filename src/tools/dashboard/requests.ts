@@ -9,6 +9,7 @@ import { CALL, Unchanged } from "./reading.ts";
 import type { Fields } from "./reading.ts";
 import { MEMBER_ACTIONS } from "./state.ts";
 import type { DashboardState, Playground } from "./state.ts";
+import { describeRollout } from "./rollout.ts";
 import * as tables from "./tables.ts";
 
 export interface Context extends PageSettings {
@@ -38,6 +39,7 @@ const QUESTIONS: { readonly [Name in keyof Answers]: Route<Answers[Name]> } = {
   schedules: ["schedules", jobs.listSchedules],
   tables: ["tables", tables.listTables],
   indexes: ["tables", tables.listIndexes],
+  releases: ["releases", (client) => describeRollout(client, CALL)],
   rows: ["tables", tables.listRows],
   key: ["tables", tables.readKey],
 };

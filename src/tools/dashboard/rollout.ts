@@ -14,24 +14,36 @@ export interface RolloutInfo {
 
 /** Collects what `quorate release` shows. Rejects like a read. */
 export async function describeRollout(client: Client, options?: CallOptions): Promise<RolloutInfo> {
-  const [releases, migrations, indexes] = await Promise.all([
+  const [releases, migrations, indexes, queues] = await Promise.all([
     client.listReleases(options),
     client.listMigrations(options),
     client.listIndexes(options),
+    client.listQueues(options),
   ]);
   const ofIndexes = indexes.flatMap((index) => describeIndex(index)?.replace("the", "The") ?? []);
   const remarks = [
     ...releases.flatMap(aboutRelease),
     ...migrations.flatMap(aboutMigration),
     ...ofIndexes,
+    ...queues
+      .filter(({ parked }) => parked > 0)
+      .map(
+        ({ name, parked }) =>
+          `The queue ${JSON.stringify(name)} has parked ${parked} of its jobs: their errors say which code they need`,
+      ),
   ];
   return { releases, migrations, indexes, remarks: remarks.map((text) => `${text}.`) };
 }
 
-function aboutRelease({ id, changes, instances }: ReleaseInfo): string[] {
+function aboutRelease({ id, isInForce, changes, instances }: ReleaseInfo): string[] {
   const findings = new Set(instances.flatMap((each) => each.findings));
-  const held = [...findings].map((text) => `An instance of ${id} is held, because ${text}`);
-  return changes.length === 0 ? held : [`The release ${id} ${changes.join(", ")}`, ...held];
+  const waits = !isInForce && instances.some(({ state }) => state === "ready");
+  const advice = 'go on with its rollout, or run "quorate release promote" in blue-green';
+  return [
+    ...(changes.length > 0 ? [`The release ${id} ${changes.join(", ")}`] : []),
+    ...(waits ? [`The release ${id} runs no commands. If it should, ${advice}`] : []),
+    ...[...findings].map((text) => `An instance of ${id} is held, because ${text}`),
+  ];
 }
 
 function aboutMigration({

@@ -15,7 +15,6 @@ import { isPlainObject } from "../../store/protocol/plain-data.ts";
 import { endOfPrefix } from "../../store/protocol/values.ts";
 import type { Answers, Row } from "./api.ts";
 import { budget, CALL, cellOf, fillPage, jsonOf, shortened, Unchanged } from "./reading.ts";
-import { describeRollout } from "./rollout.ts";
 import type { Fields } from "./reading.ts";
 
 /** Maximum number of machines and plain tables. */
@@ -85,19 +84,12 @@ async function tablesOf(client: Client, name: string, mayRead: () => boolean) {
 }
 
 export async function listIndexes(client: Client): Promise<Answers["indexes"]> {
-  const rollout = await describeRollout(client, CALL);
-  const indexes = rollout.indexes.map((index) => {
+  const indexes = (await client.listIndexes(CALL)).map((index) => {
     const { name, fields, obstacles } = index;
     const [table, remark] = [prefixOf(index), describeIndex(index)];
     return { table, name, fields, listsRows: listsRows(index), remark, obstacles };
   });
-  const releases = rollout.releases.map(({ id, isInForce, instances }) => {
-    const names = instances.map((each) => each.id).join(", ") || "no instance";
-    return `The release ${id} ${isInForce ? "is in force" : "waits"}, on ${names}.`;
-  });
-  // The remarks about indexes appear with their tables.
-  const others = rollout.remarks.filter((text) => !text.startsWith("The index"));
-  return { indexes, remarks: releases.length > 1 ? [...releases, ...others] : others };
+  return { indexes };
 }
 
 const prefixOf = ({ machine, table }: IndexInfo): string => `${machine}/${table}/`;

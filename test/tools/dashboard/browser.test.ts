@@ -438,6 +438,15 @@ test("the mounted page shows the cluster", async () => {
   await fits(page, "cluster");
 });
 
+test("the releases show their instances", async () => {
+  const page = await visit("");
+
+  await follow(page, "Releases");
+
+  await page.getByRole("row", { name: /in force.*shop.*ready/ }).waitFor();
+  await fits(page, "releases");
+});
+
 test("a read-only page has no buttons for changes, and says when the login has ended", async () => {
   const page = await visit("#queues?queue=exports&job=export-hana", "support");
 

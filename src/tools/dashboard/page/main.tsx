@@ -9,6 +9,7 @@ import { find } from "./dom.ts";
 import { QueueView } from "./jobs.tsx";
 import { Queues, Schedules } from "./lists.tsx";
 import { capital, route } from "./parts.tsx";
+import { Releases } from "./releases.tsx";
 import { Tables } from "./tables.tsx";
 
 function Cluster() {
@@ -21,6 +22,7 @@ function contentOf(view: View) {
   if (view === "cluster") return <Cluster />;
   if (view === "schedules") return <Schedules />;
   if (view === "tables") return <Tables />;
+  if (view === "releases") return <Releases />;
   return queue === undefined ? <Queues /> : <QueueView key={queue} name={queue} />;
 }
 

@@ -30,7 +30,7 @@ export function Tables() {
   const { table = "", search = "", order, key, index } = route().fields;
   const selection = index ? { prefix: table, index, equal: search } : { prefix: table + search };
   const list = usePages("rows", { ...selection, order });
-  const { indexes = [], remarks = [] } = useAnswer("indexes", {}).answer ?? {};
+  const { indexes = [] } = useAnswer("indexes", {}).answer ?? {};
   const orders = indexes.filter((each) => each.table === table && each.listsRows);
   const fields = orders.findLast(({ name }) => name === index)?.fields;
   const noMatch = index ? NO_VALUES : "No key begins with this prefix.";
@@ -45,13 +45,6 @@ export function Tables() {
           <Search key={`${table} ${index}`} label={fields?.join(", ") ?? "Search by prefix"} />
           {settings.allowsChanges && <button onClick={() => setAdding(true)}>New key</button>}
         </div>
-        {remarks.length > 0 && (
-          <div class="notice" role="status">
-            {remarks.map((text) => (
-              <div>{visible(text)}</div>
-            ))}
-          </div>
-        )}
         {indexes.map((each) => each.table.startsWith(table) && <Remark index={each} />)}
         <section class="flush">
           {orders.length > 0 && <Orders indexes={orders} selected={index} />}

@@ -4,7 +4,7 @@ import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { z } from "zod";
-import { defineMachine, table } from "../../../../src/index.ts";
+import { defineMachine, table, workflow } from "../../../../src/index.ts";
 import type { Machine, TableDefinition } from "../../../../src/index.ts";
 import { testCluster } from "../../../../src/store/testing/index.ts";
 import { checkRelease, describeRollout, steerRelease } from "../../../../src/tools/admin/index.ts";
@@ -69,6 +69,26 @@ const BAD: readonly (readonly [string, Machine, string])[] = [
     "the same email",
   ],
 ];
+
+test("the description of a rollout names a waiting release and a queue with parked jobs", async () => {
+  const db = await open();
+  const queue = db.queue("orders");
+  let step = "charge";
+  void queue.work(
+    workflow((_, flow) => flow.step(step, () => 1).then(() => flow.sleep("wait", 1000))),
+  );
+  await queue.enqueue(null);
+  await db.advance(500);
+
+  step = "pay";
+  await db.advance(1000);
+  await db.deploy([defineMachine("shop", { version: 2, tables: shop.tables })], { members: 1 });
+
+  expect((await describeRollout(db)).remarks).toEqual([
+    expect.stringContaining("go on with its rollout"),
+    expect.stringContaining('"orders" has parked 1'),
+  ]);
+});
 
 describe("store rules 381 and 382: a bad edit halts its rollout", () => {
   test.for(BAD)("%s is held, is found in a backup, and changes nothing", async ([, next, text]) => {
