@@ -53,15 +53,21 @@ afterAll(async () => {
   rmSync(scratch, { recursive: true });
 });
 
-/** Packs this build, and builds the images of both shapes from this package. */
-async function buildImages(tagOf: (shape: Shape) => string): Promise<void> {
+/** Packs this build, and builds images from this package. The script `edit` can change the files of each image. */
+async function buildImages(
+  tagOf: (shape: Shape) => string,
+  shapes = [NODE, SERVICE],
+  edit = "",
+): Promise<void> {
   const build = process.env["BUILD_IMAGE"];
   assert(build, "KUBECONFIG is set, so set BUILD_IMAGE, too: see the top of this file");
   const context = mkdtempSync(join(scratch, "image-"));
   await shell('npm pack --silent --ignore-scripts --pack-destination "$1"', ROOT, context);
   cpSync(join(ROOT, "deploy/service/server.mjs"), join(context, "server.mjs"));
-  for (const shape of [NODE, SERVICE])
-    await shell(build, context, join(ROOT, shape.folder, "Dockerfile"), tagOf(shape));
+  for (const shape of shapes) {
+    cpSync(join(ROOT, shape.folder, "Dockerfile"), join(context, "Dockerfile"));
+    await shell(`${edit}\n${build}`, context, join(context, "Dockerfile"), tagOf(shape));
+  }
 }
 
 /** Defines a test for each of the shapes. The two run at the same time, because they mostly wait. */
@@ -325,3 +331,37 @@ describe("the pods run an image with an earlier tag", () => {
     expect(report.longestPauseMs).toBeLessThanOrEqual(MAX_PAUSE_MS);
   });
 });
+
+/** Lets the service count with a command of `machines.mjs`. */
+const ADD_MACHINE = `cp "${ROOT}/test/system/kubernetes/machines.mjs" .
+  echo 'COPY machines.mjs ./' >> Dockerfile
+  echo 'import { shop } from "./machines.mjs";' >> server.mjs
+  sed -i.bak 's/embed({/& machines: new URL("machines.mjs", import.meta.url),/; s/db.increment/db.use(shop).increment/' server.mjs`;
+
+drill(
+  "a harmful release halts its rollout, and is undone",
+  async (pods, context) => {
+    const status = "kubectl rollout status deployment shop";
+    const undoHalted = async (command: string, reason: string): Promise<void> => {
+      await untilWhole(pods);
+      const before = await pods.pods();
+      await pods.run(command);
+      // A ready pod would have replaced an old one within this time.
+      await expect(pods.run(`${status} --timeout 45s`)).rejects.toThrow("timed out");
+      expect(await pods.run(...guide("# why has it halted"))).toContain(reason);
+      await pods.run(...guide("rollout undo"));
+      await untilWhole(pods);
+      expect(await pods.pods()).toEqual(before);
+    };
+    await buildImages(() => "shop:machine", [SERVICE], ADD_MACHINE);
+    await pods.run("kubectl set image deployment shop shop=shop:machine", status);
+    await untilWhole(pods);
+
+    await undisturbed(pods, context, async () => {
+      await undoHalted("kubectl set env deployment shop RELEASE=2", '.storedAs("counters")');
+      await pods.run("kubectl set env deployment shop RELEASE=3", status);
+      await undoHalted("kubectl rollout undo deployment shop", 'lacks the migration "to-sum"');
+    });
+  },
+  [SERVICE],
+);
