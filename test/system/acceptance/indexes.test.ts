@@ -53,11 +53,11 @@ async function services(release: number, folder?: string, ids: readonly string[]
     running.delete(id);
     if (child?.kill(signal) === true) await once(child, "exit");
   };
-  const start = async (id: string, number: number): Promise<void> => {
+  const start = async (id: string, number: number, until = "ready"): Promise<void> => {
     const alone = ids.length === 1 && { QUORATE_PEERS: `${id}=127.0.0.1:${port}` };
     const env = { ...process.env, ...memberEnvironment(id, port), ...alone, RELEASE: `${number}` };
     const program = new URL("people-service.mjs", import.meta.url);
-    const child = fork(program, { cwd, env, execArgv: [], stdio: "ignore" });
+    const child = fork(program, [until], { cwd, env, execArgv: [], stdio: "ignore" });
     running.set(id, child);
     await once(child, "message");
   };
@@ -72,8 +72,10 @@ async function services(release: number, folder?: string, ids: readonly string[]
     db,
     users: db.table(people, "users"),
     run: (...args: readonly string[]) => new Program(...args, "--endpoints", endpoints).ended,
-    restart: (id: string, number: number, signal: NodeJS.Signals = "SIGTERM") =>
-      stop(id, signal).then(() => start(id, number)),
+    restart: (id: string, number: number) => stop(id, "SIGTERM").then(() => start(id, number)),
+    /** Does not wait until the new process is ready, because that can take until its indexes are built. */
+    crash: (id: string, number: number) =>
+      stop(id, "SIGKILL").then(() => start(id, number, "running")),
     owner: async (id: string, email: string): Promise<unknown> => {
       const child = running.get(id) as ChildProcess;
       child.send(email);
@@ -122,7 +124,7 @@ const READY = { byEmail: "ready", perCity: "ready", byCity: "ready" };
 
 test(`indexes are built through nine kills, while rows are written, swapped and expire (seed ${seed})`, async () => {
   const ROWS = 60_000;
-  const { db, users, restart, run } = await services(1);
+  const { db, users, crash, run } = await services(1);
   await fill(db, ROWS);
   const random = seededRandom(seed);
   const any = (): number => Math.floor(random() * ROWS);
@@ -139,10 +141,10 @@ test(`indexes are built through nine kills, while rows are written, swapped and 
   });
 
   let killsDuringBuilds = 0;
-  for (const id of IDS) await restart(id, 2, "SIGKILL");
+  for (const id of IDS) await crash(id, 2);
   for (let kills = 3; kills < 9; kills += 1) {
     if (Object.values(await statesIn(db)).includes("building")) killsDuringBuilds += 1;
-    await restart((await db.waitForLeader()).id, 2, "SIGKILL");
+    await crash((await db.waitForLeader()).id, 2);
   }
   await db.waitForRelease();
   over.abort();
@@ -152,7 +154,7 @@ test(`indexes are built through nine kills, while rows are written, swapped and 
 
   expect(await audit(db)).toBeGreaterThan(ROWS / 2);
   expect(unexpected).toEqual([]);
-  expect(killsDuringBuilds).toBeGreaterThan(0);
+  expect(killsDuringBuilds).toBeGreaterThanOrEqual(3);
   expect(await run("verify")).toMatchObject({ code: 0 });
 });
 

@@ -8,5 +8,5 @@ const db = await embed({ machines, consistency: "lease" });
 const answer = async (email) => process.send({ owner: await db.use(people).owner(email) });
 process.on("message", (email) => void answer(email));
 process.once("SIGTERM", () => db.close().then(() => process.exit(0)));
-await db.ready();
+if (process.argv[2] === "ready") await db.ready();
 process.send({});
