@@ -99,7 +99,11 @@ export function start({ data, zone, host, environment } = {}) {
   const ended = exit.then(([code]) => assert.fail(`${name} has ended with the code ${code}`));
   const next = (type) => {
     const message = new Promise((resolve) => {
-      child.on("message", (each) => each.type === type && resolve(each));
+      child.on("message", function listener(each) {
+        if (each.type !== type) return;
+        child.off("message", listener);
+        resolve(each);
+      });
     });
     const result = Promise.race([message, ended]);
     // A drill may kill an instance that it does not wait for.
@@ -108,6 +112,7 @@ export function start({ data, zone, host, environment } = {}) {
   };
   child.on("message", (message) => {
     if (message.type === "started") instance.id = message.id;
+    else if (message.type === "ready") instance.isReady = true;
     else record(message);
   });
   running.add(
