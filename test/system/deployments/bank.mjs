@@ -10,7 +10,7 @@ const address = has("mail") ? "mail" : "email";
 
 let rows = table(
   z.object({
-    [address]: z.string(),
+    [address]: z.string().optional(),
     tenant: z.string(),
     cents: z.int(),
     ...(has("note") && { note: z.string().optional() }),
@@ -82,7 +82,8 @@ export function serve(db, signal) {
 /** Books a cent on the account of this instance, which has made `count` orders before. Rejects if a booking was lost or repeated. */
 export async function order(db, count) {
   const [calls, key] = [db.use(bank), hostname()];
-  if (count === 0) await calls.open(key, key, key);
+  // The account has no address, because a new unique value would wait for a migration.
+  if (count === 0) await calls.change(key, { tenant: key, cents: 0 });
   await calls.book(key, 1);
   assert.equal((await calls.get(key)).cents, count + 1);
 }

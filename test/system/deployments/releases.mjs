@@ -64,7 +64,7 @@ async function fill(count) {
 }
 
 /** Deploys an edit of 30,000 rows, and tries all the time to add a duplicate. */
-async function deployAgainstDuplicates(edits) {
+async function deployAgainstDuplicates(edits, refusal) {
   await fill(30_000);
   const over = new AbortController();
   let refused = 0;
@@ -79,7 +79,7 @@ async function deployAgainstDuplicates(edits) {
           n,
           n,
         ),
-        DUPLICATE,
+        refusal,
       );
       await pause(50);
     }
@@ -90,6 +90,7 @@ async function deployAgainstDuplicates(edits) {
       .then(() => platform.db.waitForRelease())
       .then(() => over.abort()),
   ]);
+  assert.equal(await valueOf("bank/accounts/twin"), undefined);
   return `${refused} duplicates were refused`;
 }
 
@@ -149,7 +150,7 @@ const DRILLS = {
   },
 
   async "a unique index is widened without a gap"() {
-    const result = await deployAgainstDuplicates("wide");
+    const result = await deployAgainstDuplicates("wide", DUPLICATE);
     await until("another tenant can have the address", () =>
       call(oldest(), "open", "twin", "1", "other").then(() => true),
     );
@@ -173,9 +174,10 @@ const DRILLS = {
   },
 
   async "a unique field is renamed in all rows, and the rollback is held"() {
-    const result = await deployAgainstDuplicates("mail");
+    // New values of the index wait for the pass, which can outlast the time limit of a call.
+    const result = await deployAgainstDuplicates("mail", /byAddress|RAFT_TIMEOUT/);
     for await (const { key, value } of platform.db.scan({ prefix: "bank/accounts/" }))
-      assert.deepEqual([`bank/accounts/${value.mail}`, value.email], [key, undefined]);
+      if (/\/\d+$/.test(key)) assert.deepEqual([value.mail, value.email], [value.tenant, undefined]);
     await stop([await held("", /lacks the migration "mail"/)]);
     return result;
   },

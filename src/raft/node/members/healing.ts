@@ -125,8 +125,10 @@ export class Healing {
         now - since >= DEAD_AFTER * electionTimeoutMs && isVoter(configurationOf(state), id);
       if (hasFailed || this.#failedAt.has(id)) this.#failedAt.set(id, now);
     }
+    // A sick voter stays as a learner. A removed one was only behind because it did not run.
     for (const [id, at] of this.#failedAt)
-      if (now - at >= FORGOTTEN_AFTER * electionTimeoutMs) this.#failedAt.delete(id);
+      if (now - at >= FORGOTTEN_AFTER * electionTimeoutMs || !has(listed, id))
+        this.#failedAt.delete(id);
     for (const [id, { at }] of this.#reports)
       if (!has(listed, id) && now - at >= ABSENT_AFTER * electionTimeoutMs)
         this.#reports.delete(id);

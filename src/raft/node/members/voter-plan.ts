@@ -25,7 +25,7 @@ export const DEAD_AFTER = 20;
 /** A learner that has been silent for this long is dropped. */
 export const FORGOTTEN_AFTER = 120;
 
-/** A learner must have kept up for this long before it gets a vote, unless a voter is leaving. */
+/** A learner must have kept up for this long before it gets a vote, unless a voter is leaving, or calls wait for its code. */
 const STEADY_AFTER = 6;
 
 /** A needed voter whose disk dies with it waits this long for a successor. The rest of its grace period is for `shrink`. */
@@ -233,15 +233,17 @@ function improveVoters(view: View): PlanStep | undefined {
   const voters = withRole(view, "voter");
   const [isUnproven, isYounger] = [unprovenIn(view), youngerIn(view)];
   const isMuchYounger = youngerIn(view, SAME_RELEASE_WITHIN);
+  const isNeeded: Test = ({ hasCode }) =>
+    hasCode && !voters.some((each) => each.hasCode && isStaying(each));
+  const isReady: Test = (each) => hasKeptUp(each, isNeeded(each) ? 0 : STEADY_AFTER);
   const learners = withRole(view, "learner").filter(
-    (each) => isHere(each) && hasKeptUp(each, STEADY_AFTER) && hasRoom(each) && !each.wasSick,
+    (each) => isHere(each) && isReady(each) && hasRoom(each) && !each.wasSick,
   );
   const reasonFor = (voter: Instance, learner: Instance): string | undefined => {
     if (isSick(voter)) return describe([voter]);
     const others = voters.filter((each) => each !== voter);
     if (learner.isHeld || !others.every(isWorking)) return undefined;
-    if (learner.hasCode && !voters.some((each) => each.hasCode && isStaying(each)))
-      return "no voter has the code that the leader needs";
+    if (isNeeded(learner)) return "no voter has the code that the leader needs";
     const takesCode = voter.hasCode && ![...others, learner].some((each) => each.hasCode);
     if (takesCode || !isWorking(voter)) return undefined;
     for (const isNew of [isUnproven, isMuchYounger])

@@ -78,6 +78,20 @@ describe("rule 135: the majority stays with the oldest instances", () => {
   });
 });
 
+test("a voter that was replaced during a slow restart does not count as sick afterwards", async () => {
+  await founded("abc", "zxy", using());
+  kill("a");
+  await pass(13);
+  await start("d", { zone: "x" });
+  await pass(6);
+  expect(await voters()).toBe("bcd");
+
+  await start("a", { zone: "z" });
+  await pass(8);
+
+  expect(await voters()).toBe("abc");
+});
+
 describe("rule 132: a needed voter waits", () => {
   test("one voter stops at once, and the next one serves until it has a successor", async () => {
     await founded("abc", "", using());

@@ -166,6 +166,12 @@ test("a release that must lead gets one vote, and keeps it", () => {
   expect(votersAmong(old, old, old, canary, canary, { ...old, zone: "y" })).toMatch(/^[012]35$/);
 });
 
+test("a learner that has just caught up gets a vote for its code, but not for its zone", () => {
+  const [old, fresh] = [{ hasCode: false }, { current: 0, zone: "y" }];
+  expect(votersAmong(old, old, old, fresh)).toContain("3");
+  expect(votersAmong({}, {}, {}, fresh)).toBe("012");
+});
+
 test("a held instance gets a vote only if no other one can take it", () => {
   const [dead, held] = [{ silence: DEAD_AFTER }, { isHeld: true, zone: "y" }];
   expect(votersAmong({}, {}, dead, held, {})).toBe("014");
