@@ -59,8 +59,11 @@ function aboutMigration({
   const examples = failures
     .map(({ key, message }) => `${JSON.stringify(key)} ${message}`)
     .join("; ");
+  const advice = "Deploy a corrected function, delete these rows, or write them in the new shape";
   return [
     ...(state === "running" ? [`${subject} is running: ${rows} rows so far`] : []),
-    ...(failedRows > 0 ? [`${subject} has failed for ${failedRows} of its rows: ${examples}`] : []),
+    ...(failedRows > 0
+      ? [`${subject} has failed for ${failedRows} of its rows: ${examples}. ${advice}`]
+      : []),
   ];
 }

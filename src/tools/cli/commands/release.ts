@@ -77,7 +77,20 @@ async function list(client: Client): Promise<Answer> {
     rows.length === 0
       ? "No instance has machines."
       : tableWithHeadings(["RELEASE", "IN FORCE", "MACHINES", "INSTANCES"], rows);
-  return { json, text: [table, "", ...remarks.map((line) => visible(line))].join("\n").trimEnd() };
+  const passes = json.migrations.map((each) => [
+    each.name,
+    `${each.machine}.${each.table}`,
+    each.state,
+    `${each.rows}`,
+    `${each.failedRows}`,
+  ]);
+  const parts = [
+    table,
+    passes.length > 0 &&
+      tableWithHeadings(["MIGRATION", "TABLE", "STATE", "ROWS", "FAILED"], passes),
+    remarks.map((line) => visible(line)).join("\n"),
+  ];
+  return { json, text: parts.filter(Boolean).join("\n\n") };
 }
 
 async function steer(

@@ -80,7 +80,7 @@ function cellsOfMigration(migration: Migration): ComponentChild[] {
     <a href={linkTo("tables", { table, key: table + key })}>Open {brief(key, 24)}</a>
   ));
   return [
-    [brief(name), badge(state, state)],
+    [brief(name), badge(failedRows > 0 ? "bad" : state, state)],
     `${migration.machine}.${migration.table}`,
     count(rows),
     [count(failedRows), settings.views.includes("tables") && links],
