@@ -5,6 +5,7 @@ import { expect, test } from "vitest";
 import { defineMachine, table } from "../../../src/index.ts";
 import { transactionFrom } from "../../../src/store/client/keys.ts";
 import { RaftClient } from "../../../src/raft/client/client.ts";
+import type { ClientLink } from "../../../src/raft/interfaces/transport.ts";
 import { Client } from "../../../src/store/client/client.ts";
 import { STORE_NAME } from "../../../src/store/protocol/commands.ts";
 import { SoloMember } from "../support/solo-member.ts";
@@ -207,6 +208,27 @@ test.each([
     await stop();
   },
 );
+
+test("a waiting call ends with its reason instead of a timeout if answers are slow", async () => {
+  const member = await SoloMember.start();
+  const [{ clock, node }, options] = [member, member.clientOptions()];
+  const fast = options.link as ClientLink;
+  const link: ClientLink = {
+    close: () => fast.close(),
+    connect(address, handler, signal) {
+      const onFrame = (frame: Uint8Array) => void clock.setTimer(400, () => handler.onFrame(frame));
+      return fast.connect(address, { onFrame, onClose: (error) => handler.onClose(error) }, signal);
+    },
+  };
+  const client = Client.connect({ ...options, link });
+
+  for (let timeoutMs = 5000; timeoutMs < 5800; timeoutMs += 100)
+    expect(await clock.settle(readMissingIndex(client, timeoutMs))).toMatchObject({
+      code: "RAFT_NOT_READY",
+    });
+
+  await clock.settle(Promise.all([client.close(), node.stop()]));
+});
 
 test("a call that reads an index refuses a time limit that is not a number", async () => {
   const { clock, a, stop } = await start();
