@@ -103,7 +103,10 @@ function queueRecord(model: NaiveJobs, queue: NaiveQueue): object {
     parked: count("parked"),
     dead: count("dead"),
     workers: model.workers.filter((worker) => worker.queue === name).length,
-    free: model.freeWorkers(name).map(nameOf),
+    free: model
+      .freeWorkers(name)
+      .filter(({ lease }) => !model.budget.overdueLeases.includes(lease))
+      .map(nameOf),
   };
 }
 

@@ -116,6 +116,13 @@ export async function differenceFrom(
     if (!all.some(({ id, state }) => state === "dropping" && key.startsWith(id)))
       found.entries.set(key, entry);
 
+  // A queue drops its overdue workers only when it looks for a free one.
+  const { overdueLeases } = model.store.jobs.budget;
+  for await (const [name, { free }] of queues.range({}))
+    queues.linked(name).free = free.filter(
+      (key) => !overdueLeases.includes(Number.parseInt(key, 10)),
+    );
+
   const expected = {
     ...recordsOf(model.store, model.lastIndex),
     ...jobRecordsOf(model.store.jobs),
