@@ -457,16 +457,16 @@ test.each<[string, (flow: Flow) => Promise<unknown>]>([
   },
 );
 
-describe("store rule 378: an undo writes no row back across a migration", () => {
-  const removeWith = (machine: typeof shop | typeof migrated) => {
-    const users = db.table(machine, "users");
-    return thenWait((flow) =>
-      flow.step("remove", ({ tx }) => (tx.table(users).delete("ann"), { mail: "a" }), {
-        revertWrites: ({ tx }, row) => tx.table(users).put("ann", row),
-      }),
-    );
-  };
+const removeWith = (machine: typeof shop | typeof migrated) => {
+  const users = db.table(machine, "users");
+  return thenWait((flow) =>
+    flow.step("remove", ({ tx }) => (tx.table(users).delete("ann"), { mail: "a" }), {
+      revertWrites: ({ tx }, row) => tx.table(users).put("ann", row),
+    }),
+  );
+};
 
+describe("store rule 378: an undo writes no row back across a migration", () => {
   test("the job becomes a dead letter that names the remedy", async () => {
     await deploy(removeWith(shop));
     await db.deploy([migrated]);

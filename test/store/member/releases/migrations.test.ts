@@ -31,6 +31,8 @@ function toCents(row: Account): Account {
   return { ...row, amount: 100 * row.amount };
 }
 
+const upper = (row: Account) => ({ ...row, user: row.user.toUpperCase() });
+
 const [old, next] = [bankWith(), bankWith(toCents)];
 
 async function start(bank = old) {
@@ -244,7 +246,6 @@ test("store rule 361: an import names the lines whose migration throws or return
 
 test("store rule 360: a corrected function writes no duplicate of a value that was taken meanwhile", async () => {
   const { db, before, after } = await start();
-  const upper = (row: Account) => ({ ...row, user: row.user.toUpperCase() });
   const faulty = bankWith((row) => upper(toCents(row)));
   await db.deploy([faulty], { members: 1 });
   await before.put("bob", { user: "bob", amount: -1 });
