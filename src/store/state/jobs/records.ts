@@ -198,7 +198,7 @@ export interface Job extends JobContent, Links {
 export interface Worker {
   readonly queue: string;
   /** The id of the release of its instance, if it has one. */
-  readonly release: string | undefined;
+  readonly release?: string | undefined;
   concurrency: number;
   /** Number of claims so far. It is also the number of the last one. */
   claims: number;

@@ -398,7 +398,10 @@ describe("store rule 375: a worker with the release in force takes what another 
   });
 
   test("a workflow that only its canaries can replay waits for their release", async () => {
-    const [next, old] = [workflow((_, flow) => flow.step("ship", ship)), workflow(note("old"))];
+    const [next, old]: [JobHandler, JobHandler] = [
+      workflow((_, flow) => flow.step("ship", ship)),
+      workflow(note("old")),
+    ];
     for (const machine of [nextShop, nextShop, shop, shop])
       await addWorker(machine === shop ? old : next, machine);
     await db.advance(HOUR_MS);

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { expect, test, vi } from "vitest";
 import { defineMachine, table } from "../../../../src/index.ts";
 import { partsOf } from "../../../../src/store/client/client.ts";
-import { listIndexes } from "../../../../src/tools/dashboard/tables.ts";
+import { describeRollout } from "../../../../src/tools/dashboard/rollout.ts";
 import { start, threeMembers } from "../../../store/embed/members.ts";
 import { PATIENCE_MS, quorate, temporaryFolder } from "../support.ts";
 
@@ -29,7 +29,7 @@ test("an operator sees why an instance is held, accepts it, and promotes its rel
     async () => expect((await release()).stdout).toMatch(/no +shop +n2 \(held\)[^]*storedAs/),
     PATIENCE_MS,
   );
-  expect((await listIndexes(db)).remarks.join()).toContain(ADVICE);
+  expect((await describeRollout(db)).remarks.join()).toContain(ADVICE);
   // Workers name their release with this id.
   const id = partsOf(next).leases.calls.release?.();
   expect((await release("accept")).stdout).toBe(`The release ${id} is accepted.\n`);
