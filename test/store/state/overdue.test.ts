@@ -357,16 +357,16 @@ test("a new maxDeadLetters does not rewrite the groups that it leaves running, a
   expect(set).not.toHaveBeenCalled();
 });
 
-describe("a queue with eight jobs and four workers in one process", () => {
-  async function crowded(bounds: Partial<typeof STORE_BOUNDS>, tables = memoryTables()) {
-    const queues = new QueueStore(tables, { ...STORE_BOUNDS, ...bounds });
-    const lease = await queues.grant(60_000);
-    const workers = [];
-    for (let n = 0; n < 4; n += 1) workers.push(await queues.worker({ lease, concurrency: 2 }));
-    for (const id of IDS.slice(2)) await queues.enqueue(id);
-    return { queues, lease, workers };
-  }
+async function crowded(bounds: Partial<typeof STORE_BOUNDS>, tables = memoryTables()) {
+  const queues = new QueueStore(tables, { ...STORE_BOUNDS, ...bounds });
+  const lease = await queues.grant(60_000);
+  const workers = [];
+  for (let n = 0; n < 4; n += 1) workers.push(await queues.worker({ lease, concurrency: 2 }));
+  for (const id of IDS.slice(2)) await queues.enqueue(id);
+  return { queues, lease, workers };
+}
 
+describe("a queue with eight jobs and four workers in one process", () => {
   test.each([{ smallLease: 3 }, { jobsPerCommand: 7 }])(
     "store rule 310: loses the workers in steps with %j, but none of them gets or finishes a job",
     async (bounds) => {

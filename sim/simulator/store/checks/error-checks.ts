@@ -23,7 +23,7 @@ interface Failure extends StartedCall {
   readonly error: RaftError;
   readonly schedule: Schedule;
   readonly isLate: boolean;
-  /** Whether too little time is left to repeat the call after a pause. */
+  /** Whether too little time is left to repeat the call after a pause. A client keeps up to a tenth of the time for the last attempt. */
   readonly isNearlyLate: boolean;
   readonly hasWaited: boolean;
   readonly isClosed: boolean;
@@ -115,7 +115,7 @@ export function checkErrors(
       const isLate = tookMs + 1 >= (options.timeoutMs ?? settings.timeoutMs);
       const isNearlyLate =
         tookMs + 1 + 2 * Math.max(20, settings.retryMaxMs) >=
-        (options.timeoutMs ?? settings.timeoutMs);
+        0.9 * (options.timeoutMs ?? settings.timeoutMs);
       const hasWaited = tookMs >= Math.min(200, (options.timeoutMs ?? settings.timeoutMs) / 8);
       const situation = {
         schedule: world.schedule,

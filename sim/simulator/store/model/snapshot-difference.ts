@@ -94,11 +94,7 @@ export async function differenceFrom(
   const entries = tables.table("index-entries", versionedValueCodec);
   await tables.restore(streamOf(chunks));
   await copyJobs(pages, found.finished);
-  for await (const [key, part] of parts.range()) {
-    const [id, start = 0] = key.split("/").map(Number);
-    for (const [at, entry] of part.entries.entries())
-      found.journals.set(`${id}/${start + at}`, entry);
-  }
+  await copyEntries(parts, found.journals);
   format.load();
   if (format.version !== model.store.formatVersion)
     return `has format version ${format.version}, expected ${model.store.formatVersion}`;
@@ -116,13 +112,7 @@ export async function differenceFrom(
     if (!all.some(({ id, state }) => state === "dropping" && key.startsWith(id)))
       found.entries.set(key, entry);
 
-  // A queue drops its overdue workers only when it looks for a free one.
-  const { overdueLeases } = model.store.jobs.budget;
-  for await (const [name, { free }] of queues.range({}))
-    queues.linked(name).free = free.filter(
-      (key) => !overdueLeases.includes(Number.parseInt(key, 10)),
-    );
-
+  await dropOverdueWorkers(queues, model.store.jobs.budget.overdueLeases);
   const expected = {
     ...recordsOf(model.store, model.lastIndex),
     ...jobRecordsOf(model.store.jobs),
@@ -135,6 +125,25 @@ export async function differenceFrom(
       return `differs from the log in the record ${JSON.stringify(key)} of the ${name}`;
   }
   return sessionDifference(model, await SessionTable.load(saved, model.limits));
+}
+
+/** A queue drops its overdue workers only when it looks for a free one. */
+async function dropOverdueWorkers(
+  queues: JobRecords["queues"],
+  leases: readonly number[],
+): Promise<void> {
+  for await (const [name, { free }] of queues.range({}))
+    queues.linked(name).free = free.filter((key) => !leases.includes(Number.parseInt(key, 10)));
+}
+
+async function copyEntries(
+  parts: StateTable<ReturnType<typeof partCodec.decode>>,
+  target: StateTable<object>,
+): Promise<void> {
+  for await (const [key, part] of parts.range()) {
+    const [id, start = 0] = key.split("/").map(Number);
+    for (const [at, entry] of part.entries.entries()) target.set(`${id}/${start + at}`, entry);
+  }
 }
 
 /** Numbers the finished jobs in the order of their queues and their ends, because the model has no pages. */
