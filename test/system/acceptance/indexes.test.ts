@@ -62,7 +62,8 @@ async function services(release: number, folder?: string, ids: readonly string[]
     await once(child, "message");
   };
   const endpoints = endpointsFrom(port).split(",").slice(0, ids.length).join();
-  const db = connect({ endpoints, timeoutMs: 60_000 });
+  // A write of a new unique value waits for the whole build, which the kills prolong.
+  const db = connect({ endpoints, timeoutMs: 300_000 });
   onTestFinished(async () => {
     await db.close();
     await Promise.all(ids.map((id) => stop(id, "SIGKILL")));
