@@ -87,13 +87,17 @@ export class TestMembers {
     // Invalid machines must stop no member.
     kvStore({ machines });
     const wanted = MEMBERS.slice(0, count);
-    // A canary keeps running when its rollout goes on.
-    const others = wanted.filter(({ id }) => !isDeepStrictEqual(this.#deployed.get(id), machines));
+    // A canary keeps running when its rollout goes on, but no rollout gets past a held member.
+    const whyHeld = (id: string) =>
+      [...this.#running].find(({ node }) => node.id === id)?.own?.waitingFor;
+    const others = wanted.filter(
+      ({ id }) => !isDeepStrictEqual(this.#deployed.get(id), machines) || whyHeld(id) !== undefined,
+    );
     for (const { id } of others.length > 0 ? others : wanted) {
       this.#deployed.set(id, machines);
       const member = [...this.#running].find(({ node }) => node.id === id);
       if (member !== undefined) await this.#restart(member);
-      const why = [...this.#running].find(({ node }) => node.id === id)?.own?.waitingFor;
+      const why = whyHeld(id);
       if (why !== undefined)
         throw new RaftError("RAFT_OTHER_RELEASE", `the rollout halts at ${id}, because ${why}`);
     }

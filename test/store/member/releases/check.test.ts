@@ -105,6 +105,12 @@ describe("store rules 381 and 382: a bad edit halts its rollout", () => {
     expect((await db.range({ prefix: "shop/" })).entries).toEqual(entries);
   });
 
+  test("a repeated deployment halts at the same member", async () => {
+    const [db, next] = [await open(), shopOf(table(User.extend({ age: z.number() })))];
+
+    for (let n = 0; n < 2; n += 1) await expect(db.deploy([next])).rejects.toThrow("halts at n1");
+  });
+
   test.for([
     ["an optional field", shopOf(table(User.extend({ age: z.number().optional() })))],
     ["a constant default", inCurrency("EUR")],
