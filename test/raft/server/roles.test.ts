@@ -567,7 +567,7 @@ test("the log names the operator of each change of the members, backup and repor
       "asks to found a cluster from a backup",
       "asks to transfer the leadership to 'n2'",
       "asks to compare the states of the members",
-      "the states of n1 are equal at index 3",
+      "the states of n1 are equal at index 4",
       "asks to replace the state of this member",
       "asks to take a backup",
       "asks to read diagnostics",

@@ -22,14 +22,16 @@ const NOT_SHRUNK = {
   "needs full sockets or the sizes of real files, which are not simulated": `
     disk-space:MARKS,FLOOR_BYTES,SMALL_APPEND_BYTES outbox:BUFFERED_BYTES relay:BUFFERED_BYTES`,
   "leads to the same code as a limit that is shrunk": `
-    dead-letters:PART_LENGTH finished:PAGE_BYTES journals:PART_BYTES reads:WAITING server:WAITING_OF_ALL,WAITING_IF_FULL watch:PAGE_KEYS`,
+    dead-letters:PART_LENGTH finished:PAGE_BYTES journals:PART_BYTES reads:WAITING server:WAITING_OF_ALL,WAITING_IF_FULL watch:PAGE_KEYS
+    waiting-polls:STEPS`,
   "changes results in a way that the model of the store does not describe": `
     changes:INDEX_BYTES,ANSWER_BYTES jobs:KEPT_JOBS,KEPT_BYTES views:LENGTH`,
   "only cuts a list into pieces, in the same way whatever the faults are": `
     event-loop:DEFERRED load-shedding:REFUSALS log-state:SHARED_BYTES records:BLOCK_BYTES responses:TARGET_FRAME_BYTES,ITEMS_PER_FRAME`,
   "only forgets what can be learned or computed again": `
     cron:OFFSETS endpoints:HINT_FAILURES look-up:NAMES peer-addresses:ANNOUNCED rate-limit:REMEMBERED`,
-  "needs far more workers, failures, members or elections than a run has": `
+  "needs far more writes, workers, failures, members or elections than a run has": `
+    kept-indexes:UNTRIED
     worker-liveness:WORKERS choose-address:ADDRESSES cron:KEPT_DEAD_LETTERS discovery:ADDRESSES healing:REPORTS responses:ADDRESSES,MARKS`,
 };
 

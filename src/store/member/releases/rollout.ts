@@ -62,6 +62,7 @@ export class Rollout {
     passes: [],
     indexes: [],
   };
+  #ledSince = 0;
   #term = 0;
   #time = 0;
   /** The last cluster time at which this leader could run commands, or had just been elected. */
@@ -99,7 +100,7 @@ export class Rollout {
     const other = this.instances?.find(({ release }) => release?.commands.includes(name))?.release;
     const label = `${call.machine}.${call.name}`;
     if (other === undefined) {
-      const text = `no instance has the command ${label}: pass its machine to the members in the option machines`;
+      const text = `no instance has the command ${label}: deploy code that has it in the option machines of the members`;
       // The member of the caller may not have announced itself yet.
       const mayCome = call.isUntyped !== true && (inForce ?? this.instances?.[0]) !== undefined;
       return mayCome || !this.instances
@@ -137,6 +138,7 @@ export class Rollout {
   /** Returns the command that brings another release into force, or that names this leader, if one is due. */
   commandDue({ term, time, members, logger, hurry }: LedCluster): StoreCommand | undefined {
     if (members === undefined) return undefined;
+    if (term !== this.#term) this.#ledSince = time;
     if (term !== this.#term || this.isInForce) this.#servedAt = time;
     // A member also applies old decisions, for example after a restart.
     if (term !== this.#term) this.#promoted = undefined;
@@ -185,6 +187,8 @@ export class Rollout {
         `hands over to ${successor}, because this member ${this.describe() ?? "is not ready"}`,
       );
     if (!this.isInForce || inForce === undefined || this.record.term === term) return undefined;
+    // Its stamp would otherwise also date the last commands before an outage, which have the same cluster time.
+    if (time === this.#ledSince) return undefined;
     hurry?.();
     return { type: "take-over", term };
   }
