@@ -13,7 +13,7 @@ const logger = { info() {}, warn() {}, error() {} };
 async function lateEvent(client: Client): Promise<string | undefined> {
   const { index: after } = await client.put("first", 1);
   for (const key of ["1", "2", "3", "4"]) await client.put(key, "x".repeat(MIB / 2));
-  for await (const { type } of client.watch({ key: "first", after })) return type;
+  for await (const { type } of client.watch({ key: "1", after })) return type;
   return undefined;
 }
 
