@@ -119,6 +119,11 @@ export class StoreModel {
     return [...this.#versions.keys()];
   }
 
+  /** Returns whether a key has ever had a value. */
+  hasExisted(key: string): boolean {
+    return this.#versions.get(key)?.some(({ value }) => value !== undefined) === true;
+  }
+
   /** Returns the version of a key after all entries up to `index`, or `undefined` if the key was absent. */
   at(key: string, index: LogIndex): VersionedValue | undefined {
     const found = this.#versions.get(key)?.findLast((version) => version.index <= index);

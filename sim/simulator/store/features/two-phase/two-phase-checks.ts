@@ -84,7 +84,8 @@ export class TwoPhaseChecks {
 
   /** Whether this cluster has or had the record. Otherwise it knows nothing about the decision. */
   #hasBegunHere({ id }: Order): boolean {
-    return this.#machines.model.store.keys.includes(keyOf(id));
+    // A coordinator that moves to a new cluster deletes its record there, too.
+    return this.#machines.model.store.hasExisted(keyOf(id));
   }
 
   #hasDecisionAt({ id }: Order, index: LogIndex): boolean {
