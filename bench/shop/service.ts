@@ -47,8 +47,8 @@ async function fill(callers: number): Promise<LoadResult> {
     const count = countOf(shop, table);
     let added = 0;
     const caller = async (): Promise<void> => {
-      while (added < count) {
-        const numbers = Array.from({ length: Math.min(BATCH, count - added) }, () => added++);
+      for (let left; (left = count - added) > 0;) {
+        const numbers = Array.from({ length: Math.min(BATCH, left) }, () => added++);
         await calls.add(
           table,
           numbers.map((n) => [keyOf(shop, table, n), rowOf(shop, table, n)]),

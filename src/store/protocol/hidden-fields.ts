@@ -59,7 +59,8 @@ export function isSame(input: unknown, output: unknown): boolean {
       input.length === output.length &&
       output.every((item, at) => isSame(input[at], item))
     );
-  if (input instanceof Date) return output instanceof Date && input.getTime() === output.getTime();
+  // oxlint-disable-next-line no-restricted-globals -- A comparison reads no clock.
+  if (input instanceof Date && output instanceof Date) return input.getTime() === output.getTime();
   if (!isContainer(input) || !isContainer(output)) return isDeepStrictEqual(input, output);
   if (input[HIDDEN] !== undefined || Array.isArray(input)) return false;
   // Each read passes these loops, which are faster than lists of the names.

@@ -48,12 +48,11 @@ export const bank = defineMachine("bank", {
 /** Makes the calls that the parent asks for, and returns the workers. A `db.increment` stands for a side effect, which each repeat counts. */
 export function serve(db, signal) {
   process.on("message", ({ type, method, args }) => {
-    db.use(bank)
-      [method](...args)
-      .then(
-        (value) => process.send({ type, value }),
-        (error) => process.send({ type, error: `${error.code}: ${error.message}` }),
-      );
+    const calls = db.use(bank);
+    calls[method](...args).then(
+      (value) => process.send({ type, value }),
+      (error) => process.send({ type, error: `${error.code}: ${error.message}` }),
+    );
   });
   if (has("web")) return [];
   const charge = async (key) => void (await db.increment(`cards/${key}`));

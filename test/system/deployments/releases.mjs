@@ -53,12 +53,15 @@ async function held(edits, reason) {
   return instance;
 }
 
+const openTwin = () => call(oldest(), "open", "twin", "twin", "1").then(() => true);
+
+const put = (n) => ({
+  type: "put",
+  key: `bank/accounts/${n}`,
+  value: { email: n, tenant: n, cents: 0 },
+});
+
 async function fill(count) {
-  const put = (n) => ({
-    type: "put",
-    key: `bank/accounts/${n}`,
-    value: { email: n, tenant: n, cents: 0 },
-  });
   for (let first = 0; first < count; first += 500)
     await platform.db.transaction({ then: numbers(500, first).map(put) });
 }
@@ -166,18 +169,18 @@ const DRILLS = {
   },
 
   async "the index of a withdrawn canary stops refusing writes"() {
-    const open = () => call(oldest(), "open", "twin", "twin", "1").then(() => true);
     const canaries = await add("oneTenant");
-    await assert.rejects(open(), DUPLICATE);
+    await assert.rejects(openTwin(), DUPLICATE);
     await stop(canaries);
-    return `after ${await until("the write is accepted", open)} s`;
+    return `after ${await until("the write is accepted", openTwin)} s`;
   },
 
   async "a unique field is renamed in all rows, and the rollback is held"() {
     // New values of the index wait for the pass, which can outlast the time limit of a call.
     const result = await deployAgainstDuplicates("mail", /byAddress|RAFT_TIMEOUT/);
     for await (const { key, value } of platform.db.scan({ prefix: "bank/accounts/" }))
-      if (/\/\d+$/.test(key)) assert.deepEqual([value.mail, value.email], [value.tenant, undefined]);
+      if (/\/\d+$/.test(key))
+        assert.deepEqual([value.mail, value.email], [value.tenant, undefined]);
     await stop([await held("", /lacks the migration "mail"/)]);
     return result;
   },

@@ -443,7 +443,7 @@ test("the releases show their instances", async () => {
 
   await follow(page, "Releases");
 
-  await page.getByRole("row", { name: /in force.*shop.*ready/ }).waitFor();
+  expect(await page.getByRole("row", { name: /in force/ }).textContent()).toMatch(/shop.*ready/);
   await fits(page, "releases");
 });
 

@@ -87,7 +87,8 @@ export function mintFor(schedule: Schedule, clock: Clock, nowUs: number): readon
   let runs = 0;
   const mint = mintOf(clock, level, (key) => {
     // This stands for a bug that a later leader may not have. The dry run misses it, or the rollout would halt.
-    if (key === KEYS.at(-1) && (runs += 1) > level - first && luck.chance(400_000)) throw new Error("a bug");
+    if (key === KEYS.at(-1) && (runs += 1) > level - first && luck.chance(400_000))
+      throw new Error("a bug");
   });
   const wallet = walletOf({ hasSerials: luck.chance(500_000), isMigrated: level > 0 });
   return [{ ...mint, version: isNew && schedule.isCanary ? `${CANARY}` : undefined }, wallet];
