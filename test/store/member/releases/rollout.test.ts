@@ -280,7 +280,7 @@ describe("store rule 157: the commonest release follows if the one in force cann
 
     expect(await failure(db.use(freezing, { timeoutMs: 500 }).freeze())).toMatchObject({
       code: "RAFT_OTHER_RELEASE",
-      message: expect.stringContaining("no instance has the command bank.freeze: pass") as string,
+      message: expect.stringContaining("no instance has the command bank.freeze: deploy") as string,
     });
   });
 });
