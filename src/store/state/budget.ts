@@ -15,7 +15,12 @@ import type { UndoableTables } from "./undoable-tables.ts";
  * own chore, named after the prefix of the table.
  */
 export type Chore =
-  "leases" | `lease-${"key" | "lock" | "worker"}s` | "jobs" | "finished" | `keys/${string}`;
+  | "leases"
+  | `lease-${"key" | "lock" | "worker"}s`
+  | "jobs"
+  | "queues"
+  | "finished"
+  | `keys/${string}`;
 
 /** A cluster time, and the wall time of the same moment. */
 export type Times = Readonly<Record<"time" | "wallTime", number>>;

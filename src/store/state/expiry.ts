@@ -18,6 +18,7 @@ import type { Budget, Chore, Times } from "./budget.ts";
 import type { Deadline, Deadlines } from "./deadlines.ts";
 import type { Jobs } from "./jobs/jobs.ts";
 import type { Keys } from "./keys.ts";
+import { KINDS } from "./leases.ts";
 import type { Leases, LostProcess, Reference } from "./leases.ts";
 import type { Locks } from "./locks.ts";
 import type { Moment } from "./moment.ts";
@@ -63,7 +64,7 @@ export class Expiry {
   get #lists(): readonly Deadlines[] {
     const { leases, jobs, keys } = this.#state;
     const ofKeys = keys.expiries.groups.map(({ deadlines }) => deadlines);
-    return [leases.deadlines, jobs.delays, jobs.wakeUps, ...ofKeys];
+    return [leases.deadlines, jobs.delays, jobs.wakeUps.deadlines, ...ofKeys];
   }
 
   /** Returns whether something may be due at this cluster time and wall time, and has a budget. `wallTime` is -1 if it is unknown. */
@@ -72,7 +73,7 @@ export class Expiry {
     for (const { chore, deadlines, ends } of keys.expiries.groups)
       if ((time >= deadlines.next || wallTime >= ends.next) && !budget.isBehind(chore)) return true;
     return (
-      time >= jobs.wakeUps.next ||
+      (time >= jobs.wakeUps.deadlines.next && !budget.isBehind("queues")) ||
       (time >= leases.deadlines.next && !budget.isBehind("leases")) ||
       (time >= jobs.delays.next && !budget.isBehind("jobs")) ||
       (time >= jobs.finished.deadlines.next && !budget.isBehind("finished"))
@@ -159,7 +160,7 @@ export class Expiry {
         keys.expire(key, moment);
         await this.#pace();
       }
-    await jobs.wakeQueues(time);
+    await jobs.wakeUps.wakeDue(time);
     if (this.#expired > 0) this.#listener.onExpired();
     await this.#assignReleased(moment);
     this.#state.reportChanges();
@@ -209,10 +210,10 @@ export class Expiry {
     const { leases, jobs } = this.#state;
     const holder = leases.get(lease);
     if (holder === undefined) return 0;
-    const running = await jobs.countRunning(lease);
+    const running = jobs.countRunning(lease);
     const process = { host: holder.host, process: holder.process, isShared: running > 1 };
     let cost = 1;
-    for (const reference of await leases.end(lease, process, running))
+    for (const reference of leases.end(lease, process, running))
       cost += await this.#release(lease, reference, process, moment);
     return cost;
   }
@@ -220,12 +221,12 @@ export class Expiry {
   /** Releases the keys, locks and workers that large leases have left. */
   async #releaseRemains(moment: Moment): Promise<void> {
     const { leases } = this.#state;
-    for (const kind of ["key", "lock", "worker"] as const) {
+    for (const kind of KINDS) {
       const source: Source = [leases.remains[kind], Number.MAX_SAFE_INTEGER];
       await this.#work(`lease-${kind}s`, [source], moment, async (remains, left) => {
         const [lease, process] = [Number(remains.id), leases.lost.get(remains.id)];
         let cost = 0;
-        for await (const reference of leases.referencesOf(lease, kind))
+        for (const reference of leases.referencesOf(lease, kind))
           if ((cost += await this.#release(lease, reference, process, moment)) >= left) break;
         if (cost >= left) leases.remains[kind].set(remains);
         else if (kind === "worker") leases.lost.delete(remains.id);

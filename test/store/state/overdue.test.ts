@@ -401,17 +401,70 @@ describe("a queue with eight jobs and four workers in one process", () => {
     expect(await queues.jobs("q", "done")).toHaveLength(1);
   });
 
-  test("store rule 315: searches no table when the lease ends with its workers and a key", async () => {
-    const tables = memoryTables();
-    const opened = vi.spyOn(tables, "table");
-    const { queues, lease } = await crowded({}, tables);
-    await queues.store.apply({ ...OTHER, lease: { id: lease } });
-    const searches = opened.mock.results.map(({ value }) => vi.spyOn(value, "range"));
+  test.each([{}, { smallLease: 1 }, { jobsPerCommand: 1 }])(
+    "store rule 315: searches no table for a pause, a new leader or the end of the lease, with %j",
+    async (bounds) => {
+      const tables = memoryTables();
+      const opened = vi.spyOn(tables, "table");
+      const { queues, lease } = await crowded(bounds, tables);
+      await queues.store.apply({ ...OTHER, lease: { id: lease } });
+      const searches = opened.mock.results.map(({ value }) => vi.spyOn(value, "range"));
 
-    await queues.pass(70_000);
+      await queues.store.apply({ type: "pause-jobs", isPaused: true });
+      await queues.store.apply({ type: "take-over", term: 2 });
+      await queues.pass(70_000);
 
-    expect(searches.flatMap(({ mock }) => mock.calls)).toEqual([]);
-    expect(queues.store.get(OTHER.key)).toBeUndefined();
-    expect(await queues.status()).toMatchObject({ running: 0 });
-  });
+      expect(searches.flatMap(({ mock }) => mock.calls)).toEqual([]);
+      expect(queues.store.get(OTHER.key)).toBeUndefined();
+      expect(await queues.status()).toMatchObject({ running: 0 });
+    },
+  );
+});
+
+test.each(["a pause", "a rate limit"])(
+  "store rule 310: 300 queues wake in steps at the end of %s, also after a restore",
+  async (cause) => {
+    const [first, slow] = [new Slow(), new Slow()];
+    const names = Array.from({ length: 300 }, (_, at) => `q${at}`);
+    const lease = await first.grant(60_000);
+    const rateLimit = { max: 1, perMs: 1000 };
+    await first.store.apply({ type: "pause-jobs", isPaused: cause === "a pause" });
+    for (const queue of names) {
+      await first.store.apply({ type: "configure-queue", queue, rateLimit });
+      await first.worker({ lease, queue });
+      for (const id of cause === "a pause" ? "a" : "ab") await first.enqueue(id, { queue });
+    }
+    const countAsleep = async () => {
+      const { queues } = await slow.query({ type: "queues", after: undefined, limit: 300 });
+      return queues.filter(({ waiting }) => waiting > 0).length;
+    };
+
+    first.store.time += 2000;
+    await first.store.apply({ type: "pause-jobs", isPaused: false });
+    await first.store.apply(OTHER);
+    await slow.store.machine.restore(first.store.machine.snapshot());
+    Object.assign(slow.store, { index: first.index, time: first.time });
+
+    expect(await countAsleep()).toBe(77);
+    while (await slow.lead());
+    expect(await countAsleep()).toBe(0);
+  },
+);
+
+test("store rule 310: a new maxDeadLetters reaches 600 groups in steps, and a further change overtakes it", async () => {
+  const queues = new QueueStore();
+  const worker = await queues.worker();
+  for (let claim = 1; claim <= 600; claim += 1) {
+    await queues.enqueue(`${claim}`, { group: `${claim}`, limits: { maxAttempts: 1 } });
+    await queues.fail(worker, claim);
+  }
+  const stopped: unknown[] = [];
+
+  for (const maxDeadLetters of [1, undefined, 2, 1, 2, undefined]) {
+    if (maxDeadLetters === undefined) await queues.pass(20);
+    else await queues.store.apply({ type: "configure-queue", queue: "q", maxDeadLetters });
+    stopped.push((await queues.status())?.stoppedGroups);
+  }
+
+  expect(stopped).toEqual([500, 600, 100, 600, 100, 0]);
 });

@@ -121,11 +121,9 @@ function releasesOf(
   if (kind === "keys")
     return [...ends]
       .flatMap(([key, end]) => ("lease" in end && end.lease === id ? key : []))
-      .toSorted()
       .map((key) => () => store.expire(key, moment));
   return locks.requests
     .filter(({ lease }) => lease === id)
-    .toSorted((left, right) => (String(left.request) < String(right.request) ? -1 : 1))
     .map((request) => () => {
       locks.requests = locks.requests.filter((each) => each !== request);
     });

@@ -527,11 +527,9 @@ export class NaiveJobs {
     return jobs.length;
   }
 
-  /** Returns the workers of a lease, in the order of the texts that the store keeps. */
+  /** Returns the workers of a lease, the oldest first. */
   workersOf(lease: LogIndex): readonly NaiveWorker[] {
-    return this.workers
-      .filter((worker) => worker.lease === lease)
-      .toSorted((left, right) => (String(left.request) < String(right.request) ? -1 : 1));
+    return this.workers.filter((worker) => worker.lease === lease);
   }
 
   countJobs(lease: LogIndex): number {

@@ -695,7 +695,8 @@ export class StoreModel {
       before !== undefined &&
       value !== undefined &&
       (keeps || ("keepTtl" in operation && operation.keepTtl === true));
-    if (!isKept) this.ends.delete(key);
+    // A lease releases its keys in the order in which they have come to it.
+    if (!isKept && (lease === undefined || leaseIn(former) !== lease)) this.ends.delete(key);
     if (!isKept && "ttlMs" in operation && operation.ttlMs !== undefined)
       this.#endAfter(key, former, time, operation.ttlMs);
     if (lease !== undefined) this.ends.set(key, { lease, group: this.indexes.groupOf(key) });

@@ -3,12 +3,17 @@
 import type { StoreCommand } from "../../protocol/commands.ts";
 import type { QueueCapacity } from "../../protocol/jobs.ts";
 import { FULL } from "../../protocol/results.ts";
+import type { Deadlines } from "../deadlines.ts";
 import type { UndoableTables } from "../undoable-tables.ts";
 import { ReadyJobs } from "./ready.ts";
 import { backlogOf, capacityOf, keyOfJob } from "./records.ts";
 import type { JobRecords, Queue } from "./records.ts";
 
 type Changes = Pick<StoreCommand<"configure-queue">, keyof QueueCapacity>;
+
+/** Maximum number of groups in one step of a check, and the time in milliseconds between two steps. Both must be the same on all members. */
+const MAX_STEP_GROUPS = 500;
+const REST_MS = 20;
 
 /** The changes that select all defaults. */
 export const DEFAULT_CAPACITY: Changes = {
@@ -29,18 +34,17 @@ export class Capacities {
   readonly #tables: UndoableTables;
   readonly #records: JobRecords;
   readonly #ready: ReadyJobs;
+  readonly #wakeUps: Deadlines;
 
-  constructor(tables: UndoableTables, records: JobRecords) {
+  constructor(tables: UndoableTables, records: JobRecords, wakeUps: Deadlines) {
+    this.#wakeUps = wakeUps;
     this.#tables = tables;
     this.#records = records;
     this.#ready = new ReadyJobs(records);
   }
 
-  /**
-   * Changes the given limits of a queue. `null` selects the default. Has no effect if the queue does not exist.
-   * The caller must not hold a draft.
-   */
-  change(name: string, changes: Changes): Promise<void> | undefined {
+  /** Changes the given limits of a queue. `null` selects the default. Has no effect if the queue does not exist. */
+  change(name: string, changes: Changes): void {
     const queue = this.#records.queues.open(name);
     if (queue === undefined) return;
     const before = capacityOf(queue);
@@ -49,20 +53,26 @@ export class Capacities {
     const { maxDeadLetters } = capacityOf(queue);
     const mayStop = maxDeadLetters < before.maxDeadLetters && queue.dead >= maxDeadLetters;
     const mayResume = maxDeadLetters > before.maxDeadLetters && (queue.stoppedGroups ?? 0) > 0;
-    if (mayStop || mayResume) return this.#checkGroups(name, maxDeadLetters);
+    if (mayStop || mayResume) queue.groupCheck = { start: "", dueAt: 0 };
   }
 
-  async #checkGroups(name: string, maxDeadLetters: number): Promise<void> {
+  /** Compares the next groups with a new `maxDeadLetters`. The caller must not hold a draft. */
+  async checkGroups(name: string, start: string, time: number): Promise<void> {
     const { queues, deadGroups } = this.#records;
-    const start = keyOfJob(name, "");
-    for await (const [key, { dead, isStopped }] of deadGroups.range({
-      start,
-      end: `${name}\x01`,
-    })) {
+    const { maxDeadLetters } = capacityOf(queues.read(name));
+    const range = { start: keyOfJob(name, start), end: `${name}\x01` };
+    let count = 0;
+    for await (const [key, { dead, isStopped }] of deadGroups.range(range)) {
+      const group = key.slice(keyOfJob(name, "").length);
+      if ((count += 1) > MAX_STEP_GROUPS) {
+        queues.linked(name).groupCheck = { start: group, dueAt: time + REST_MS };
+        return this.#wakeUps.set({ time: time + REST_MS, id: name });
+      }
       if (isStopped === dead >= maxDeadLetters) continue;
-      this.countDead(queues.linked(name), key.slice(start.length) || undefined, 0);
+      this.countDead(queues.linked(name), group || undefined, 0);
       await this.#tables.makeRoom();
     }
+    queues.linked(name).groupCheck = undefined;
   }
 
   /** Adds `added` to a group's number of dead letters. Stops the group at its limit, and resumes it below the limit. */

@@ -14,7 +14,6 @@ import type { StateTable } from "../../../raft/interfaces/tables.ts";
 import { atLimit } from "../../../raft/util/bounds.ts";
 import type { JobEnd } from "../../protocol/jobs.ts";
 import type { Agenda } from "../agenda.ts";
-import type { Deadlines } from "../deadlines.ts";
 import type { Moment } from "../moment.ts";
 import { plainCodec } from "../record-codecs.ts";
 import type { Releases } from "../releases.ts";
@@ -23,6 +22,7 @@ import type { Backlog } from "./backlog.ts";
 import { hasJobs } from "./ready.ts";
 import { keyOfJob, SWEEP } from "./records.ts";
 import type { JobRecords, Parking, Queue } from "./records.ts";
+import type { WakeUps } from "./wake-ups.ts";
 import type { ReleasedJob, Workers } from "./workers.ts";
 
 /** Time in milliseconds for which the cursors of a queue rest after each `jobsPerCommand` moves. */
@@ -33,7 +33,7 @@ interface Context {
   readonly records: JobRecords;
   readonly releases: Pick<Releases, "record">;
   readonly backlog: Backlog;
-  readonly deadlines: Deadlines;
+  readonly wakeUps: WakeUps;
   readonly tables: UndoableTables;
   readonly touched: Pick<Agenda, "add">;
 }
@@ -70,11 +70,7 @@ export class ParkedJobs {
   /** Lets the jobs run again that wait for a release or an index, or only those that a row has parked. The caller must not hold a draft. */
   async wake({ time }: Moment, kind: "all" | "misfits" = "all"): Promise<void> {
     this.#marks.set(kind, time + 1);
-    for await (const [name] of this.#records.parked.range({})) {
-      delete this.#records.parked.linked(name).cursors[SWEEP];
-      this.#context.touched.add(name);
-      await this.#context.tables.makeRoom();
-    }
+    await this.#context.wakeUps.onEvent(time);
   }
 
   /** Lets all parked jobs of a queue run again, or the one with `id`. Returns their number. */
@@ -97,8 +93,14 @@ export class ParkedJobs {
   step(queue: Queue, time: number): boolean {
     if (queue.parked === 0) return false;
     const { jobs, parked, bounds } = this.#records;
-    const restsUntil = Math.max(this.#wokenAt(true), parked.read(queue.name).restsUntil);
-    if (time < restsUntil) this.#context.deadlines.set({ time: restsUntil, id: queue.name });
+    const wokenAt = this.#wokenAt(true);
+    if (parked.read(queue.name).wokenAt !== wokenAt) {
+      parked.linked(queue.name).wokenAt = wokenAt;
+      delete parked.linked(queue.name).cursors[SWEEP];
+    }
+    const restsUntil = Math.max(wokenAt, parked.read(queue.name).restsUntil);
+    if (time < restsUntil)
+      this.#context.wakeUps.deadlines.set({ time: restsUntil, id: queue.name });
     const cursor = time < restsUntil ? undefined : this.#nextCursor(queue, time);
     if (cursor === undefined) return false;
     const list = parked.linked(queue.name);

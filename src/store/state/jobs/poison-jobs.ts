@@ -120,7 +120,7 @@ export class Suspects {
   async #begin(name: string, worker: string, until: number): Promise<void> {
     const lease = Number.parseInt(worker, 10);
     await this.#workers.hold(lease, name);
-    const running = await this.#workers.countJobs(lease);
+    const running = this.#workers.countJobs(lease);
     this.#context.records.queues.linked(name).hold = { worker, running, claim: undefined, until };
   }
 

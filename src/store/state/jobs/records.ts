@@ -53,6 +53,8 @@ export interface Queue extends Mutable<Omit<QueueReport, Derived>>, Pace {
   /** The defaults for steps, if retries were configured. */
   stepRetries?: Retries | undefined;
   stoppedGroups?: number;
+  /** The first group that has not been compared with a new `maxDeadLetters`, and the cluster time of that step. */
+  groupCheck?: { readonly start: string; readonly dueAt: number } | undefined;
   /** The suspects that can start; see `poison-jobs.ts`. */
   suspects?: Readonly<LinkedList>;
   hold?: Hold | undefined;
@@ -82,6 +84,8 @@ interface ParkedList extends LinkedList {
   restsUntil: number;
   /** The `order` of the queue at its last `redrive`. */
   redriven: number;
+  /** The mark of the last `wake` that has moved the sweep back. */
+  wokenAt?: number;
 }
 
 /** Describes the attempt that has parked a job. */

@@ -136,11 +136,10 @@ export class Workers {
     return { queue, jobKey };
   }
 
-  /** Returns the number of jobs that all workers of a lease run. The caller must not hold a draft. */
-  async countJobs(lease: LogIndex): Promise<number> {
+  /** Returns the number of jobs that all workers of a lease run. */
+  countJobs(lease: LogIndex): number {
     let count = 0;
-    for await (const key of this.#workersOf(lease))
-      count += this.#records.workers.read(key).jobs.length;
+    for (const key of this.#workersOf(lease)) count += this.#records.workers.read(key).jobs.length;
     return count;
   }
 
@@ -151,14 +150,14 @@ export class Workers {
   async hold(lease: LogIndex, heldBy: string | undefined): Promise<void> {
     const { leases, tables, touched } = this.#context;
     leases.setHeldBy(lease, heldBy);
-    for await (const workerKey of this.#workersOf(lease)) {
+    for (const workerKey of this.#workersOf(lease)) {
       touched.add(this.#change(workerKey, { heldBy }).queue);
       await tables.makeRoom();
     }
   }
 
-  async *#workersOf(lease: LogIndex): AsyncGenerator<string> {
-    for await (const { reference } of this.#context.leases.referencesOf(lease, "worker"))
+  *#workersOf(lease: LogIndex): Generator<string> {
+    for (const { reference } of this.#context.leases.referencesOf(lease, "worker"))
       yield keyOfWorker({ lease, request: Number(reference) });
   }
 
