@@ -15,7 +15,7 @@ type Fields = readonly (readonly [name: string, value: unknown])[];
 
 /** An array or an object. The mark is a function, so that `console.log` prints no hidden value. */
 type Container = Readonly<Record<string, unknown>> & {
-  readonly [HIDDEN]?: (prefix: string, written: Container) => Fields;
+  readonly [HIDDEN]?: (prefix: string | undefined, written: Container) => Fields;
 };
 
 const isContainer: (data: unknown) => data is Container = isPlainObject;
@@ -83,12 +83,27 @@ export function markedMisfit(prefix: string, data: unknown): unknown {
   );
 }
 
-/** Returns the output of a schema with the hidden fields of its input. Throws a `TypeError` if their place is uncertain. */
-export function withHidden(prefix: string, input: unknown, output: unknown): unknown {
+/**
+ * Returns the output of a schema with the hidden fields of its input. Throws a `TypeError` if their place is uncertain.
+ *
+ * With `takesCopies`, an object from another table keeps them, too, as in an archive. A schema that strips one of its known fields gets
+ * none, because it may be meant to keep secrets out.
+ */
+export function withHidden(
+  prefix: string,
+  input: unknown,
+  output: unknown,
+  takesCopies = false,
+): unknown {
   if (!isContainer(input) || !isContainer(output)) return output;
-  const copy = mapped(output, (part, name) => withHidden(prefix, fieldOf(input, name), part));
+  const copy = mapped(output, (part, name) =>
+    withHidden(prefix, fieldOf(input, name), part, takesCopies),
+  );
   if (!Array.isArray(input) && !Array.isArray(output)) {
-    const hidden = input[HIDDEN]?.(prefix, input) ?? [];
+    const isCopy =
+      takesCopies &&
+      Object.keys(input).every((name) => input[name] === undefined || Object.hasOwn(output, name));
+    const hidden = input[HIDDEN]?.(isCopy ? undefined : prefix, input) ?? [];
     const missing = hidden.filter(([name]) => fieldOf(output, name) === undefined);
     return { ...copy, ...Object.fromEntries(missing) };
   }
@@ -128,7 +143,8 @@ export function snapshotOf(data: unknown): unknown {
 
 function mark(copy: object, own: string, fieldsFor: (written: Container) => Fields): object {
   return Object.assign(copy, {
-    [HIDDEN]: (prefix: string, written: Container) => (prefix === own ? fieldsFor(written) : []),
+    [HIDDEN]: (prefix: string | undefined, written: Container) =>
+      (prefix ?? own) === own ? fieldsFor(written) : [],
   });
 }
 

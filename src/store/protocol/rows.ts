@@ -127,17 +127,26 @@ export function rowToStore(type: RowType, key: string, data: unknown): StoredVal
   const output = outputOf(parse, key, data);
   const visible = orInvalid(() => toStored(output), `${key}: `);
   if (isSame(input, output)) return visible;
+  const copy = attempt(() => toStored(withHidden(prefix, input, output, true)));
+  if (copy !== undefined && isReadAs(type, copy, visible)) return copy;
+  // The hidden fields of another table must not fail a write.
   const whole = orInvalid(() => toStored(withHidden(prefix, input, output)), `${key}: `);
-  const { marked, problem } = fitOf(type, prefix, fromStored(whole));
+  if (isReadAs(type, whole, visible)) return whole;
+  const { problem } = fitOf(type, prefix, fromStored(whole));
   if (problem === undefined) {
-    if (sameValue(whole, visible) || attempt(() => sameValue(toStored(marked), visible)))
-      return whole;
     const text = `the row ${format(key)} would be read with other values, because its schema uses a hidden field`;
     throw rejection("RAFT_INVALID_COMMAND", `${text}: rename or drop that field in a migration`);
   }
   const text = `the row ${format(key)} could not be read again, because it ${problem}`;
   const advice = "transform the value before you write it, and not in the schema of the table";
   throw rejection("RAFT_INVALID_COMMAND", `${text}: ${advice}`);
+}
+
+/** Returns whether a row fits, and shows none of its hidden fields. */
+function isReadAs(type: RowType, whole: StoredValue, visible: StoredValue): boolean {
+  const { marked, problem } = fitOf(type, type.prefix, fromStored(whole));
+  if (problem !== undefined) return false;
+  return sameValue(whole, visible) || attempt(() => sameValue(toStored(marked), visible)) === true;
 }
 
 /** Returns the migration that a write to a table names: its last one, or "" if it has none. */

@@ -126,7 +126,7 @@ describe.each(Object.entries(SCHEMAS))("with %s", (_, schema) => {
     }
   });
 
-  test("store rule 351: a request sets no hidden field, and another table gets none", async () => {
+  test("store rule 351: a request sets no hidden field, and a copy in another table keeps them", async () => {
     const { db, orders, stored } = await start(schema);
     const request = { note: "forged", isAdmin: true, "Symbol(quorate.hidden)": { note: "forged" } };
     const row = changed((await orders.get("1")).value);
@@ -135,7 +135,19 @@ describe.each(Object.entries(SCHEMAS))("with %s", (_, schema) => {
     await db.table("other", schema as StandardSchema<Order>).put("1", row);
 
     expect(await stored()).toEqual(CHANGED);
-    expect((await db.get("other/1")).value).toEqual(changed(SEEN));
+    expect((await db.get("other/1")).value).toEqual(CHANGED);
+  });
+
+  test("store rule 351: another table gets no hidden field if its schema picks fields, or refuses or knows that one", async () => {
+    const { db, orders } = await start(schema);
+    const row = (await orders.get("1")).value;
+    const shape = Object.fromEntries(Object.keys(row).map((name) => [name, z.unknown()]));
+    const knowing = z.object({ ...shape, note: z.string().optional() });
+
+    for (const other of [z.object({ cents: z.number() }), z.strictObject(shape), knowing]) {
+      await db.table("other", other as StandardSchema<object>).put("1", row);
+      expect((await db.get("other/1")).value).not.toHaveProperty("note");
+    }
   });
 
   test("store rule 353: a misfit rejects commands and transactions, and other reads log it once and let it be repaired", async () => {

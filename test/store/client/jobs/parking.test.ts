@@ -505,3 +505,30 @@ test("store rule 373: a parked occurrence of a cron job holds back the next ones
 
   expect(await db.queue("cron/report").status()).toMatchObject({ parked: 0, finished: 2 });
 });
+
+describe("store rule 372: a step that runs before a wait on the old path, and again after it", () => {
+  const edited = (after: (flow: Flow, isOld: boolean) => unknown) => async (flow: Flow) => {
+    const isOld = flow.ran("charge", { insteadOf: "go" });
+    if (isOld) await charge(flow);
+    await flow.receive("go");
+    await step(flow, "pack");
+    await after(flow, isOld);
+  };
+  const renamed = (flow: Flow) =>
+    step(flow, flow.ran("charge", { insteadOf: "charge-2" }) ? "charge" : "charge-2");
+
+  test.each<[string, Parameters<typeof edited>[0], readonly string[]]>([
+    ["a guard at both places", (flow, isOld) => isOld || charge(flow), []],
+    ["a name of its own", renamed, ["charge-2"]],
+  ])("is parked until it has %s", async (_, repaired, rest) => {
+    await deploy(thenWait(charge));
+    await deploy(edited((flow) => flow.step("charge", note("charge"), { undo: note("refund") })));
+
+    await go();
+
+    await expectParked('would run the step "charge" again');
+    await deploy(edited(repaired));
+    expect(await queue.get("a")).toMatchObject({ state: "done" });
+    expect(log).toEqual(["charge", "pack", ...rest]);
+  });
+});
