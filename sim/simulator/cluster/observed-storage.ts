@@ -50,6 +50,7 @@ export function observedStorage(
       return observed(storage.stageChunk(id, chunk, bytes));
     },
     readChunk: (id, chunk) => storage.readChunk(id, chunk),
+    snapshotBytes: (id) => storage.snapshotBytes?.(id) ?? 0,
     dropSnapshot(id) {
       staged.delete(id);
       return storage.dropSnapshot(id);

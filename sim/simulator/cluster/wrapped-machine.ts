@@ -24,6 +24,8 @@ export function wrapped<Result, Query, Answer>(
     stamper: machine.stamper?.bind(machine),
     whenDiskIsFull: (payload) => whenDiskIsFull(machine, payload),
     records: machine.records?.bind(machine),
+    // A wrapper may read or change the chunks.
+    files: undefined,
     snapshot: () => machine.snapshot(),
     restore: (chunks) => machine.restore(chunks),
     onBackupApplied: () => machine.onBackupApplied?.(),

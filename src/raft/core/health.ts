@@ -81,13 +81,17 @@ export function isBusy(state: RaftState): boolean {
  * Counts the checks in a row in which a member has responded without making progress. On a network with a long delay, a check
  * only counts if the member has answered a heartbeat that left after the entries.
  */
-function checkPeer({ log }: RaftState, leadership: Leadership, peer: Progress): void {
+function checkPeer(state: RaftState, leadership: Leadership, peer: Progress): void {
+  const { log, lastApplied, snapshot, isUnfit } = state;
   const { health, matchIndex, round } = peer;
+  // A leader can send its state only when it has restored it, which takes long after a founding from a backup.
+  const waitsForLeader =
+    peer.mode === "snapshot" && !isUnfit && lastApplied < snapshot.lastIncluded.index;
   const hasStored = matchIndex > health.matchIndex || matchIndex >= health.awaitedIndex;
   if (hasStored) health.brokenTransfers = 0;
   const isWorking = health.wasBusy && health.brokenTransfers < MAX_BROKEN_TRANSFERS;
   const answersHeartbeats = round > health.round;
-  const hasProgress = (hasStored || isWorking) && answersHeartbeats;
+  const hasProgress = (hasStored || isWorking || waitsForLeader) && answersHeartbeats;
   const isOverdue = peer.active && (round >= health.awaitedRound || !answersHeartbeats);
   if (hasProgress || isOverdue) {
     health.idleChecks = hasProgress ? 0 : health.idleChecks + 1;

@@ -108,6 +108,13 @@ export interface Storage {
   readChunk(id: string, chunk: number): Promise<Uint8Array | undefined>;
 
   /**
+   * Returns the approximate size of a snapshot in bytes, for the progress of its restore.
+   *
+   * @internal
+   */
+  snapshotBytes?(id: string): number;
+
+  /**
    * Removes a snapshot that is not the current one. Unknown ids are ignored. A replaced snapshot stays readable until it is
    * dropped or the storage is opened again, so that a transfer of it can be completed.
    */

@@ -22,6 +22,8 @@ export interface SnapshotChunk {
   readonly done: boolean;
   /** The bytes of this chunk, at most `MAX_CHUNK_BYTES`. */
   readonly data: Uint8Array;
+  /** The size of all chunks, if they hold the files of a database. */
+  readonly fileBytes?: number | undefined;
 }
 
 /**
@@ -35,6 +37,8 @@ export interface SnapshotChunkResponse {
   readonly term: Term;
   readonly snapshotId: string;
   readonly next: number;
+  /** Set if the follower cannot use the files of a database: to the name of a damaged one, or else to `""`. */
+  readonly refusedFile?: string | undefined;
 }
 
 /** Asks another member for a copy of its state, because the sender has lost its own state. The answer is a snapshot, sent in chunks. */

@@ -12,6 +12,7 @@ import type { EntryRange, Storage } from "../interfaces/storage.ts";
 import { applyError, storageError } from "./failures.ts";
 import type { NoteChange, StateMachine } from "../interfaces/state-machine.ts";
 import { logBytesOf, restoreBackup } from "./backup-log.ts";
+import type { Progress } from "./progress.ts";
 import type { TimeSlice } from "./time-slice.ts";
 
 /** Memory limit of an apply task, as a multiple of `maxBytes`. The task ends early at the limit: small commands can have large results. */
@@ -59,11 +60,15 @@ export interface ApplierOptions<Result> {
   readonly hasRoomToRestore?: () => boolean;
   /** Returns the log index at which a task must stop, if a check needs the state at exactly that index. */
   readonly awaitedIndex?: () => LogIndex | undefined;
+  /** Returns a counter for the restore of a snapshot. */
+  readonly progressOf?: (id: string) => Progress;
   /** Called after the state was replaced by a snapshot or by another member's state. */
   readonly onReplaced?: () => void;
 }
 
 export class Applier<Result> {
+  /** The progress of the running restore. */
+  progress: Progress | undefined;
   readonly #options: ApplierOptions<Result>;
   #index: LogIndex;
   #isStopped = false;
@@ -125,10 +130,10 @@ export class Applier<Result> {
 
   /**
    * Calls `start`, which must capture the present state before its first `await`. Call it only while no task is running. Flushes first if
-   * the state asks for that, and delays all tasks meanwhile.
+   * the state or the caller asks for that, and delays all tasks meanwhile.
    */
-  capture<Value>(start: () => Promise<Value>): Promise<Value> {
-    if (this.#options.machine.durable?.readsFlushedState !== true) return start();
+  capture<Value>(start: () => Promise<Value>, flushes = false): Promise<Value> {
+    if (!flushes && this.#options.machine.durable?.readsFlushedState !== true) return start();
     const flushed = Promise.resolve(this.#capturing).then(async () => {
       if (this.#isStopped) throw rejection("RAFT_STOPPED", "this node has stopped");
       await this.save();
@@ -252,11 +257,12 @@ export class Applier<Result> {
 
   /** Advances a durable state to `index`. The state is behind if it was lost, or if a leader's snapshot has replaced the log. */
   async #repair(id: string, index: LogIndex): Promise<void> {
-    const { storage, maxBytes, receiveState } = this.#options;
-    if ((await storage.readChunk(id, 0)) !== undefined) {
-      if (this.#options.hasRoomToRestore?.() === false)
+    const { machine, storage, maxBytes, receiveState } = this.#options;
+    const files = machine.files && (await machine.files.find(id));
+    if (files !== undefined || (await storage.readChunk(id, 0)) !== undefined) {
+      if (files === undefined && this.#options.hasRoomToRestore?.() === false)
         await this.#options.machine.durable?.discard?.();
-      await this.#restore({ id, index });
+      await this.#restore({ id, index }, files);
       return await this.#flush();
     }
     while (this.#index < index && !this.#isStopped) {
@@ -270,22 +276,29 @@ export class Applier<Result> {
     }
   }
 
-  async #restore({ id, index }: ReceivedState): Promise<void> {
+  async #restore({ id, index }: ReceivedState, files?: AsyncIterable<Uint8Array>): Promise<void> {
     const { machine, storage } = this.#options;
     let failure: unknown;
     // The error of the disk is the cause, whatever the state machine makes of it.
-    const read = () =>
+    const read = (progress?: Progress) =>
       storedChunks(
         storage,
         id,
         () => this.#isStopped,
         (cause) => (failure = cause),
+        progress,
       );
+    if (files === undefined) this.progress = this.#options.progressOf?.(id);
     try {
-      await restoreBackup(machine, { chunks: read(), logBytes: logBytesOf(id) }, read());
+      await restoreBackup(
+        machine,
+        { chunks: files ?? read(this.progress), logBytes: logBytesOf(id) },
+        read(),
+      );
     } catch (cause) {
       failure ??= applyError(`the state machine cannot restore snapshot ${id}`, cause);
     }
+    this.progress = undefined;
     if (failure !== undefined) throw storageError(failure);
     this.#index = index;
     this.#options.onReplaced?.();
@@ -319,6 +332,7 @@ export async function* storedChunks(
   id: string,
   isStopped?: () => boolean,
   onFailure?: (cause: unknown) => void,
+  progress?: Progress,
 ): AsyncGenerator<Uint8Array> {
   for (let chunk = 0; ; chunk += 1) {
     let bytes: Uint8Array | undefined;
@@ -334,6 +348,7 @@ export async function* storedChunks(
       throw cause;
     }
     if (bytes === undefined) return;
+    progress?.add(bytes.length);
     if (bytes.length > 0) yield bytes;
   }
 }

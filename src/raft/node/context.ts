@@ -24,7 +24,7 @@ export interface NodeContext extends Settings {
    */
   readonly isSuspended: () => boolean;
   /** See `Applier.capture`. */
-  readonly capture: <Value>(start: () => Promise<Value>) => Promise<Value>;
+  readonly capture: <Value>(start: () => Promise<Value>, flushes?: boolean) => Promise<Value>;
   /** Returns the node's own notes for a flush. */
   readonly notes: () => readonly NoteChange[];
   /** Makes `stop` wait for this task. If the task fails, the node stops with its error. */

@@ -44,6 +44,7 @@ export async function openData({
     const hasOthers = members.some(({ id }) => id !== idOf(name, opened.storeId));
     if (members.length > 0 ? !hasOthers : addresses.size === 1)
       refuseForeignState({ stateMachine });
+    await stateMachine.files?.dropOthers(opened.state.snapshot.id);
     const note = new Map(await durable.readNotes()).get(VERIFIER_NOTE);
     return { ...opened, state: withCommit(opened.state, stateIndex), stateIndex, note };
   } catch (error) {

@@ -46,6 +46,8 @@ export interface NodeStatus extends Omit<RaftStatus, "configuration" | "waitsFor
    * a membership change is stuck, or why a voter is not replaced. `undefined` if there is nothing to explain.
    */
   readonly waitingFor: string | undefined;
+  /** Says how far this member is while it receives or restores a snapshot, and how long that will take. */
+  readonly progress?: string | undefined;
   /** Number of further voters that can fail before the cluster stops. Only the leader knows it. */
   readonly tolerance: number | undefined;
   /** The leader and its address, if known. A leader names itself. */
@@ -78,6 +80,7 @@ export function statusOf(
     Driver<never, never, never>,
     | "raft"
     | "space"
+    | "progress"
     | "clocks"
     | "members"
     | "leaderHint"
@@ -126,6 +129,7 @@ export function statusOf(
       (waitsFor && describeObstacle(waitsFor)) ??
       driver.discovery?.waitingFor ??
       (isOutside(driver.raft.state) ? outside : undefined),
+    progress: driver.progress,
     tolerance: toleranceOf(driver.raft.state),
     leaderHint: driver.leaderHint,
     disk: storage.diskUsage,

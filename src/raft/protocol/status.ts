@@ -13,7 +13,7 @@ import { leaderHintRule } from "./responses.ts";
 
 /**
  * The status of a node at the time of the request, according to the node itself. A client with the application role gets no diagnostics:
- * `version`, `waitingFor`, `disk`, `space`, `verification` and `note` are `undefined`, `traffic` is 0, and `members` only have their `id`,
+ * `version`, `waitingFor`, `progress`, `disk`, `space`, `verification` and `note` are `undefined`, `traffic` is 0, and `members` only have their `id`,
  * `address` and `learner`.
  */
 export interface RemoteStatus {
@@ -49,6 +49,8 @@ export interface RemoteStatus {
    * `undefined`.
    */
   readonly waitingFor: string | undefined;
+  /** Says how far this member is while it receives or restores a snapshot, and how long that will take. */
+  readonly progress?: string | undefined;
   /** Number of further voters that can fail before the cluster stops. Only the leader knows it. */
   readonly tolerance?: number | undefined;
   readonly traffic: Traffic;
@@ -117,6 +119,7 @@ const statusRule = namedFields({
   snapshotIndex: natural,
   members: membersRule,
   waitingFor: optional(anyText),
+  progress: optional(anyText),
   tolerance: optional(natural),
   traffic: namedFields({ writes: natural, writeMs: wholeMs, reads: natural, readMs: wholeMs }),
   disk: optional(

@@ -141,7 +141,11 @@ function memberFrom(
     disk: status?.disk,
     // Without new entries, the leader's number would show a dead member as up to date.
     behind: isAnswering ? behind : undefined,
-    problem: isHeld ? undefined : isAnswering ? status?.waitingFor : answer?.problem,
+    problem: isHeld
+      ? undefined
+      : isAnswering
+        ? (status?.progress ?? status?.waitingFor)
+        : answer?.problem,
     control,
   };
 }

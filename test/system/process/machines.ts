@@ -27,6 +27,7 @@ const PORTS = 6;
 export interface MachinesOptions {
   /** Ids of the members that run in their own processes, so that a test can kill them. */
   readonly killable?: readonly string[];
+  readonly snapshot?: MemberSettings["snapshot"];
 }
 
 /** Members on free ports of this machine. Member n1 has the first port, and so on. */
@@ -35,13 +36,19 @@ export class Machines {
   readonly #members = new Map<string, Member>();
   readonly #disks = new Map<string, string>();
   readonly #killable: readonly string[];
+  readonly #snapshot: MemberSettings["snapshot"];
   readonly #folder: string;
   #basePort: number;
   /** The last clients. */
   #load: Workload | undefined;
 
-  private constructor(folder: string, basePort: number, { killable = [] }: MachinesOptions) {
+  private constructor(
+    folder: string,
+    basePort: number,
+    { killable = [], snapshot }: MachinesOptions,
+  ) {
     this.#killable = killable;
+    this.#snapshot = snapshot;
     this.#folder = folder;
     this.#basePort = basePort;
   }
@@ -192,7 +199,7 @@ export class Machines {
     place: Pick<MemberSettings, "members" | "join" | "address">,
   ): Promise<Member> {
     const timing = { electionTimeoutMs: ELECTION_TIMEOUT_MS, heartbeatIntervalMs: 50 };
-    const settings = { id, ...place, ...timing, folder: this.folder(id) };
+    const settings = { id, ...place, ...timing, snapshot: this.#snapshot, folder: this.folder(id) };
     const member = new Member(settings, this.#killable.includes(id));
     this.#members.set(id, member);
     await member.started;

@@ -46,6 +46,12 @@ const states = (answers: readonly Answer[]): readonly string[] =>
     [id, kind, state].join(" "),
   );
 
+test("a member shows the progress of its snapshot instead of what it waits for", () => {
+  const status = statusOf("n1", { progress: "restores", waitingFor: "it is joining" });
+
+  expect(viewOf([answer("n1:1", status)], MEMBERS, undefined)[0]?.problem).toBe("restores");
+});
+
 test("members are found by their names, even if the endpoints have other addresses", () => {
   const tunnel = answer("localhost:9001", statusOf("n2", { role: "leader" }));
   const unknown = answer("localhost:9002", undefined, false);

@@ -89,7 +89,7 @@ export function logEndOf(
 }
 
 /**
- * Returns the latest state of a stopped member, and the log after it. Writes nothing. `flushed` is the member's opened durable machine, with
+ * Returns the latest state of a stopped member, and the log after it. Writes nothing to the storage. `flushed` is the member's opened durable machine, with
  * the index of its state. Rejects with `RAFT_CHANGE_UNSAFE` if there is no state from which the log goes on.
  */
 export async function backupOfStorage(
@@ -112,6 +112,11 @@ export async function backupOfStorage(
     };
   if (flushed !== undefined && flushed.index >= Math.max(1, state.index))
     state = { index: flushed.index, logBytes: 0, chunks: inChunks(bytesOf(flushed.machine)) };
+  const files = state.index < lastIncluded.index && (await flushed?.machine.files?.find(id));
+  if (files && flushed !== undefined) {
+    await flushed.machine.restore(files);
+    state = { index: lastIncluded.index, logBytes: 0, chunks: inChunks(bytesOf(flushed.machine)) };
+  }
   if (state.index < compacted.index)
     throw refused(
       flushed === undefined

@@ -20,6 +20,8 @@ import type { ReceivedState } from "../applier.ts";
 import { snapshotChannel } from "../../util/diagnostics-channels.ts";
 import { sizeOf } from "../../util/check-options.ts";
 import type { NodeContext } from "../context.ts";
+import { Progress } from "../progress.ts";
+import type { IncomingFiles } from "../../interfaces/state-files.ts";
 import { SnapshotReceiver, SnapshotSender } from "./transfer.ts";
 import { snapshotId, SnapshotTaker } from "./taker.ts";
 import { nameOf } from "../../core/founding.ts";
@@ -60,6 +62,10 @@ export class Snapshots {
   /** Followers that are receiving or have received a snapshot, and have not caught up yet. */
   readonly #latecomers = new Map<NodeId, Latecomer>();
   readonly #lostState: LostState;
+  /** Followers whose next snapshot must not consist of files. */
+  readonly #needRecords = new Set<NodeId>();
+  /** Number of files that receivers have found damaged, and that this member is checking. It captures no state meanwhile. */
+  #suspectFiles = 0;
   /**
    * Ids of the complete snapshots in the storage. An id is added when its snapshot is reported to the core, so the core has accepted
    * or refused the snapshot before `settle` deletes the unused ones.
@@ -88,11 +94,17 @@ export class Snapshots {
     this.#taker = new SnapshotTaker(context);
     this.#lostState = new LostState(context);
     this.#receiver = new SnapshotReceiver(context, {
-      onBegin: ({ from, snapshot: { lastIncluded } }) =>
+      onBegin: ({ from, snapshot: { lastIncluded }, fileBytes }) => {
+        const activity = `receives a snapshot up to entry ${lastIncluded.index} from ${nameOf(from)}`;
         context.logger.info(
-          `receives a snapshot up to entry ${lastIncluded.index} from ${nameOf(from)}`,
-        ),
-      onComplete: (message) => this.#onComplete(message),
+          fileBytes === undefined ? activity : `${activity}, as ${sizeOf(fileBytes)} of files`,
+        );
+        return new Progress(context, activity, fileBytes);
+      },
+      receiveFiles: (message) => this.#receiveFiles(message),
+      onRefused: ({ from }, { reason }) =>
+        context.logger.warn(`cannot use the files of ${nameOf(from)}: ${reason}`),
+      onComplete: (message, hasFiles) => this.#onComplete(message, hasFiles),
       drop: (dropped) => this.#drop(dropped),
       hasRoomFor: (bytes) => context.space.canReceive(bytes),
     });
@@ -101,6 +113,11 @@ export class Snapshots {
   /** Explains what the member waits for, if its state is lost. */
   get waitingFor(): string | undefined {
     return this.#lostState.waitingFor;
+  }
+
+  /** The progress of the snapshot that is being received. */
+  get progress(): Progress | undefined {
+    return this.#receiver.progress;
   }
 
   /** Cluster time of the last applied entry, in milliseconds. */
@@ -186,8 +203,24 @@ export class Snapshots {
     this.#context.transport.send({ ...message, snapshotId: snapshot.id, next: 0 });
   }
 
-  onChunkResponse(message: SnapshotChunkResponse): void {
-    this.#transfers.get(message.from)?.sender?.onResponse(message);
+  onChunkResponse(message: SnapshotChunkResponse, state: Readonly<RaftState>): void {
+    const { from, refusedFile } = message;
+    const { logger, raft, stateMachine, track } = this.#context;
+    this.#transfers.get(from)?.sender?.onResponse(message);
+    if (!refusedFile || stateMachine.files === undefined) return;
+    logger.error(`${nameOf(from)} has found damage in the file ${refusedFile} of this member`);
+    // A damaged member stops, so that another one leads and sends its state. The last copy is better sent as records, which need no filters.
+    if (configurationOf(state).voters.every(({ id }) => id === raft.id || id === from)) return;
+    this.#suspectFiles += 1;
+    track(stateMachine.files.checkOwn(refusedFile).then(() => (this.#suspectFiles -= 1)));
+  }
+
+  /** Files replace the whole database, so nothing may be reading it. They are flushed, so unlike a requested state, they must fit the log. */
+  #receiveFiles({ snapshot, fileBytes = 0 }: SnapshotChunk): IncomingFiles | undefined {
+    const { stateMachine, storage } = this.#context;
+    const isEmpty = this.#applied.index === 0 && (this.#restoring ?? this.waitingFor) === undefined;
+    if (!isEmpty || fileBytes > (storage.diskUsage?.roomBytes ?? Infinity)) return undefined;
+    return stateMachine.files?.receive(snapshot.id, snapshot.lastIncluded.index);
   }
 
   /** Sends the current state to a follower. That state is at least as new as the snapshot that the core names. */
@@ -208,6 +241,7 @@ export class Snapshots {
 
   /** Captures the state for the transfers that wait for it. Call it whenever the state machine is idle. */
   onIdle(stateIndex: LogIndex, state: Readonly<RaftState>): void {
+    if (this.#suspectFiles > 0) return;
     for (const transfer of this.#transfers.values())
       if (transfer.sender === undefined && !transfer.isPostponed)
         this.#capture(transfer, this.#describe(stateIndex, state));
@@ -341,7 +375,12 @@ export class Snapshots {
   #capture(transfer: Transfer, snapshot: SnapshotMeta | undefined): void {
     if (snapshot === undefined) return this.#end(transfer);
     const { peer, term, request } = transfer;
-    const sender = new SnapshotSender({ peer, term, snapshot }, this.#context, (delivered) =>
+    const { files: own } = this.#context.stateMachine;
+    const files =
+      request !== undefined && !this.#needRecords.delete(peer) && own?.isLarge === true
+        ? own
+        : undefined;
+    const sender = new SnapshotSender({ peer, term, snapshot, files }, this.#context, (delivered) =>
       this.#onEnd(transfer, delivered),
     );
     transfer.sender = sender;
@@ -364,15 +403,16 @@ export class Snapshots {
     };
   }
 
-  #onComplete(message: InstallSnapshot): void {
+  #onComplete(message: InstallSnapshot, hasFiles: boolean): void {
     const { snapshot } = message;
     this.#kept.add(snapshot.id);
-    this.#receivedId = snapshot.id;
+    if (!hasFiles) this.#receivedId = snapshot.id;
     const size = sizeOf(this.#receiver.receivedBytes);
     this.#context.logger.info(
       `has received the snapshot up to entry ${snapshot.lastIncluded.index} (${size})`,
     );
-    if (!this.#lostState.wants(message)) return this.#context.report({ type: "message", message });
+    if (hasFiles || !this.#lostState.wants(message))
+      return this.#context.report({ type: "message", message });
     // Not for the core: the sender need not be the leader.
     this.#requestedId = snapshot.id;
     this.#lostState.onComplete(snapshot);
@@ -387,6 +427,7 @@ export class Snapshots {
     const { peer, request } = transfer;
     if (this.#transfers.get(peer) !== transfer) return;
     this.#transfers.delete(peer);
+    if (transfer.sender?.needsRecords === true) this.#needRecords.add(peer);
     if (request === undefined) return;
     this.#context.report({ type: "snapshotSent", peer, id: request.snapshot.id, delivered });
   }
@@ -397,7 +438,9 @@ export class Snapshots {
   }
 
   #drop(id: string): void {
-    this.#context.track(this.#context.storage.dropSnapshot(id));
+    const { stateMachine, storage, track } = this.#context;
+    track(storage.dropSnapshot(id));
+    if (stateMachine.files !== undefined) track(stateMachine.files.drop(id));
   }
 
   /**

@@ -51,6 +51,10 @@ export class Snapshots {
     return { current: current * SLOT_BYTES, others: (chunks - current) * SLOT_BYTES };
   }
 
+  bytesOf(id: string): number {
+    return (this.#stored.get(id)?.chunks ?? 0) * MAX_CHUNK_BYTES;
+  }
+
   /** Finds the current snapshot and removes all others. Throws `RAFT_CORRUPT` if its file is missing. */
   async open({ number, chunks, meta }: SnapshotMark, names: readonly string[]): Promise<void> {
     const { folder } = this.#settings;

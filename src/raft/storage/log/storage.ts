@@ -113,6 +113,10 @@ export class LogStorage implements Storage {
     return await this.#usable().snapshots.read(id, chunk);
   }
 
+  snapshotBytes(id: string): number {
+    return this.#usable().snapshots.bytesOf(id);
+  }
+
   async dropSnapshot(id: string): Promise<void> {
     this.#usable().snapshots.drop(id);
   }

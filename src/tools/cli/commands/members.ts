@@ -197,6 +197,7 @@ async function remarksOn(status: RemoteStatus, askAt: Ask): Promise<readonly str
   return [
     ...(tolerance === undefined ? [] : ["", describeTolerance(tolerance)]),
     ...(waitingFor === undefined ? [] : ["", ...waits]),
+    ...(await remarksOnProgress(status, askAt)),
     ...known
       .filter(({ stalled, space }) => stalled && space !== "full" && space !== "exhausted")
       .flatMap((member) => [
@@ -213,6 +214,18 @@ async function remarksOn(status: RemoteStatus, askAt: Ask): Promise<readonly str
     ...(check === undefined || check.outcome === "equal" ? [] : ["", ...remarksOnCheck(check)]),
     ...(isHealing ? [] : await remarksOnSilent(status, askAt)),
   ];
+}
+
+/** Only a member itself knows how far its restore is. */
+async function remarksOnProgress(leader: RemoteStatus, askAt: Ask): Promise<readonly string[]> {
+  const heard = sorted(leader.members).filter(
+    ({ lastHeardMs = Infinity }) => lastHeardMs <= SILENT_MS,
+  );
+  const reports = await Promise.all(heard.map(askAt));
+  return [
+    leader,
+    ...reports.flatMap((report) => ("status" in report ? report.status : [])),
+  ].flatMap(({ id, progress }) => (progress === undefined ? [] : ["", `${id} ${progress}.`]));
 }
 
 function describeTolerance(voters: number): string {

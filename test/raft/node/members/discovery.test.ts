@@ -243,12 +243,19 @@ describe("rule 133: founding from a backup", () => {
   /** All instances except b store the last chunk of a snapshot only when this has resolved. */
   let slowChunk: Promise<void> | undefined;
   const receivers = new Set<string>();
+  let chunkReadMs = 0;
 
   function withSlowDisk(storage: Storage, id: string): Storage {
     const stage = storage.stageChunk.bind(storage);
     storage.stageChunk = async (snapshot, chunk, bytes) => {
       if (id !== "b" && bytes.at(-1) === 0 && receivers.add(id)) await slowChunk;
       await stage(snapshot, chunk, bytes);
+    };
+    const read = storage.readChunk.bind(storage);
+    storage.readChunk = async (snapshot, chunk) => {
+      if (chunkReadMs > 0)
+        await new Promise<void>((done) => cluster.clock.setTimer(chunkReadMs, done));
+      return await read(snapshot, chunk);
     };
     const record = storage.recordFounding.bind(storage);
     storage.recordFounding = async (founding) => {
@@ -298,6 +305,23 @@ describe("rule 133: founding from a backup", () => {
     kill("c");
     await write("next");
     expect(await sizes()).toEqual([5, 300_000, 4]);
+  });
+
+  test("a long restore shows its progress, and the waiting instances do not count as stalled", async () => {
+    const backup = await backupOfLost();
+    chunkReadMs = 20_000;
+    await start("abc");
+
+    const founding = restore("a", backup);
+    await cluster.clock.advance(45_000);
+    const { progress } = cluster.node("a").status();
+    chunkReadMs = 0;
+    await cluster.clock.settle(founding);
+
+    expect(progress).toMatch(/^restores a snapshot: 262 kB of 393 kB, about 2\d s left$/);
+    expect(cluster.log.join()).toContain("restores a snapshot: 131 kB of 393 kB, about 40 s left");
+    expect(cluster.log.join()).not.toContain("MTU");
+    expect(cluster.node("a").status().progress).toBeUndefined();
   });
 
   test("a broken upload, another state machine and an old instance change nothing", async () => {

@@ -156,6 +156,16 @@ describe("the output of quorate members", () => {
     expect(stdout).toMatch(/n3 responds, but stores no entries\..*\nbetween n1 and n3 loses large/);
   });
 
+  test("the list shows the progress that another member reports", async () => {
+    const progress = "restores a snapshot: 1.0 GB of 2.0 GB, about 30 s left";
+    const [, address = ""] = await answering({ id: "n2", progress });
+    const place = await answering({
+      members: [member("n1"), member("n2", { ...PRESENT, address })],
+    });
+
+    expect((await quorate("members", ...place)).stdout).toContain(`\nn2 ${progress}.\n`);
+  });
+
   test("names a change in progress and a silent member, and the commands for both", async () => {
     const place = await answering({
       members: [

@@ -1,0 +1,33 @@
+/** The fast way to give an empty member a large durable state: as the files of its database. Whenever it fails, a snapshot is sent instead. */
+
+import type { LogIndex } from "../core/types.ts";
+
+export interface StateFiles {
+  /** Whether the state is large enough to be sent as files. */
+  readonly isLarge: boolean;
+  /** Yields the state that was flushed when the first bytes are requested. Calls `onSize` with the total before that. */
+  read(onSize: (bytes: number) => void): AsyncIterable<Uint8Array>;
+  /** Checks a file that a receiver has found damaged. If it is, rejects with `RAFT_CORRUPT`, and the state counts as lost. */
+  checkOwn(name: string): Promise<void>;
+  /** Begins to store the files of the snapshot `id`, next to the state. Returns `undefined` unless that state is empty. */
+  receive(id: string, index: LogIndex): IncomingFiles | undefined;
+  /** Returns the argument for `StateMachine.restore` if the snapshot has arrived as files, and was not restored yet. */
+  find(id: string): Promise<AsyncIterable<Uint8Array> | undefined>;
+  /** Removes the received files of this snapshot, or those of all others. */
+  drop(id: string): Promise<void>;
+  dropOthers(id: string): Promise<void>;
+}
+
+/** Its methods never reject. */
+export interface IncomingFiles {
+  /** Adds the next bytes. If the last call resolves with `undefined`, the files are durable and intact. */
+  write(bytes: Uint8Array, isLast: boolean): Promise<FileRefusal | undefined>;
+  /** Resolves when the files can be dropped. */
+  cancel(): Promise<void>;
+}
+
+export interface FileRefusal {
+  readonly reason: string;
+  /** The name of a file, if its damage is the reason. */
+  readonly damaged?: string | undefined;
+}

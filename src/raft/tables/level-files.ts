@@ -1,0 +1,263 @@
+/**
+ * Copies a LevelDB database to an empty member as files. That is several times faster than reading and inserting each record.
+ *
+ * The stream is one block with the format and the names and sizes of the files, and then their bytes. The receiver writes them to a
+ * subfolder that is named after the snapshot, and checks them before its log may refer to that snapshot. So after a crash, the log says
+ * whether the subfolder is needed. The restore only moves the files.
+ */
+
+import { createHash } from "node:crypto";
+import { statSync } from "node:fs";
+import { mkdir, open, readdir, readFile, truncate } from "node:fs/promises";
+import type { FileHandle } from "node:fs/promises";
+import { join } from "node:path";
+import { PassThrough } from "node:stream";
+import { BlockReader, encodeBlock } from "../codec/blocks.ts";
+import { decode, encode } from "../codec/msgpack.ts";
+import { anyText, arrayOf, fields, natural, pack, unpackChecked } from "../codec/rules.ts";
+import type { LogIndex } from "../core/types.ts";
+import type { IncomingFiles, StateFiles } from "../interfaces/state-files.ts";
+import { verify } from "../storage/checks.ts";
+import { isRaftError, messageOf } from "../errors.ts";
+import {
+  isFolder,
+  PRIVATE_FILE,
+  PRIVATE_FOLDER,
+  rm,
+  syncFile,
+  syncFolder,
+} from "../util/folders.ts";
+import { checkTableFile, DamagedFile } from "./level-check.ts";
+import { isLog } from "./level-database.ts";
+import type { FileOwner, ReceivedFiles, TableStore } from "./records.ts";
+
+/** The operations of a store in LevelDB that a copy needs. */
+export interface FileStore extends TableStore {
+  /** Returns the table files of this moment. */
+  tableFiles(): readonly FileSize[];
+  /** Keeps LevelDB from deleting those files, until the result is called. */
+  pin(): () => Promise<void>;
+  /** Replaces the database with the one in a subfolder. */
+  moveIn(folder: string): Promise<void>;
+}
+
+export interface FileSize {
+  readonly name: string;
+  readonly size: number;
+}
+
+/** A smaller state travels as records within a second, and leaves its deleted data behind. */
+const MIN_BYTES = 4 * 1024 * 1024;
+const PART_BYTES = 256 * 1024;
+const MAX_HEADER_BYTES = 16 * 1024 * 1024;
+
+const SENT = /^(CURRENT|MANIFEST-\d+|\d+\.(log|ldb))$/;
+const TABLE = /^\d+\.ldb$/;
+const RECEIVED = /^received-[\da-f]{16}$/;
+
+const headerRule = fields({
+  format: anyText,
+  files: arrayOf(fields({ name: anyText, size: natural })),
+});
+
+export class LevelFiles implements StateFiles {
+  readonly #path: string;
+  readonly #store: FileStore;
+  readonly #owner: FileOwner;
+  readonly #storeAt: (path: string) => FileStore;
+
+  constructor(
+    path: string,
+    store: FileStore,
+    owner: FileOwner,
+    storeAt: (path: string) => FileStore,
+  ) {
+    this.#path = path;
+    this.#store = store;
+    this.#owner = owner;
+    this.#storeAt = storeAt;
+  }
+
+  get isLarge(): boolean {
+    return bytesIn(this.#store.tableFiles()) >= MIN_BYTES;
+  }
+
+  async *read(onSize: (bytes: number) => void): AsyncGenerator<Uint8Array> {
+    const handles = new Map<string, FileHandle>();
+    const pins: (() => Promise<void>)[] = [];
+    try {
+      const files = await this.#owner.betweenBatches(() => this.#capture(handles, pins));
+      const header = encodeBlock(encode(pack(headerRule, { format: this.#owner.format(), files })));
+      onSize(header.length + bytesIn(files));
+      yield header;
+      const buffer = Buffer.allocUnsafeSlow(PART_BYTES);
+      for (const { name, size } of files) {
+        const file = handles.get(name) ?? (await open(join(this.#path, name)));
+        handles.set(name, file);
+        for (let at = 0; at < size; at += PART_BYTES) {
+          const length = Math.min(PART_BYTES, size - at);
+          // If the file was cut off, the receiver reports it as damaged.
+          yield buffer
+            .fill(0, (await file.read(buffer, 0, length, at)).bytesRead)
+            .subarray(0, length);
+        }
+        handles.delete(name);
+        await file.close();
+      }
+    } finally {
+      for (const release of pins) await release();
+      for (const file of handles.values()) await file.close();
+    }
+  }
+
+  async checkOwn(name: string): Promise<void> {
+    if (!TABLE.test(name)) return;
+    // A compaction may have removed the file.
+    await checkTableFile(join(this.#path, name), this.#owner.isIntact).catch((error: unknown) => {
+      if (error instanceof DamagedFile) throw this.#owner.onDamage(error);
+    });
+  }
+
+  receive(id: string, index: LogIndex): IncomingFiles | undefined {
+    if (!this.#owner.isEmpty()) return undefined;
+    const stream = new PassThrough({ objectMode: true, highWaterMark: 4 });
+    const result = this.#receive(this.#folderOf(id), index, stream).then(
+      () => undefined,
+      (error: unknown) => ({
+        reason: messageOf(error),
+        damaged: error instanceof DamagedFile ? error.file : undefined,
+      }),
+    );
+    return {
+      write: (bytes, isLast) =>
+        new Promise((resolve) => {
+          void result.then(resolve);
+          if (isLast) stream.end(bytes);
+          else stream.write(bytes, () => resolve(undefined));
+        }),
+      async cancel() {
+        stream.end();
+        await result;
+      },
+    };
+  }
+
+  async find(id: string): Promise<ReceivedFiles | undefined> {
+    const folder = this.#folderOf(id);
+    if (!(await isFolder(folder))) return undefined;
+    return { moveIn: () => this.#store.moveIn(folder), async *[Symbol.asyncIterator]() {} };
+  }
+
+  drop(id: string): Promise<void> {
+    return rm(this.#folderOf(id), { recursive: true, force: true });
+  }
+
+  async dropOthers(id: string): Promise<void> {
+    for (const name of await readdir(this.#path)) {
+      const folder = join(this.#path, name);
+      if (RECEIVED.test(name) && folder !== this.#folderOf(id))
+        await rm(folder, { recursive: true });
+    }
+  }
+
+  #folderOf(id: string): string {
+    return join(
+      this.#path,
+      `received-${createHash("sha256").update(id).digest("hex").slice(0, 16)}`,
+    );
+  }
+
+  /** Table files never change, and the others only grow. So their sizes capture one moment, if the files stay readable. */
+  async #capture(
+    handles: Map<string, FileHandle>,
+    pins: (() => Promise<void>)[],
+  ): Promise<readonly FileSize[]> {
+    const manifest = (await readFile(join(this.#path, "CURRENT"), "utf8")).trimEnd();
+    const others: FileSize[] = [];
+    for (const name of ["CURRENT", ...(await readdir(this.#path)).filter(isLog)]) {
+      // A log may have become a table meanwhile. The receiver notices if batches are missing.
+      const file = await open(join(this.#path, name)).catch(() => undefined);
+      if (file === undefined) continue;
+      handles.set(name, file);
+      others.push({ name, size: (await file.stat()).size });
+    }
+    // Compactions go on in another thread.
+    for (;;) {
+      const tables = this.#store.tableFiles();
+      pins.push(this.#store.pin());
+      const { size } = statSync(join(this.#path, manifest));
+      if (JSON.stringify(tables) === JSON.stringify(this.#store.tableFiles()))
+        return [{ name: manifest, size }, ...others, ...tables];
+    }
+  }
+
+  async #receive(
+    folder: string,
+    index: LogIndex,
+    chunks: AsyncIterable<Uint8Array>,
+  ): Promise<void> {
+    const reader = new BlockReader(chunks, "the copy of the files", MAX_HEADER_BYTES);
+    const { format, files } = unpackChecked(
+      headerRule,
+      "list of files",
+      decode(await reader.read()),
+    );
+    const [manifest] = files;
+    const isKnown = format === this.#owner.format() && files.every(({ name }) => SENT.test(name));
+    verify(isKnown && manifest !== undefined, "they have another format, or other tables");
+    await mkdir(folder, { mode: PRIVATE_FOLDER });
+    await this.#write(folder, files, reader.rest());
+    const copy = this.#storeAt(folder);
+    try {
+      await copy.open({ isNew: false }).catch(async () => {
+        // The last record of the manifest may name the result of a compaction that had not quite ended. LevelDB ignores a cut record.
+        await truncate(join(folder, manifest.name), manifest.size - 1);
+        await copy.open({ isNew: false });
+      });
+      await this.#owner.takeOver(copy, index);
+    } catch (error) {
+      throw isRaftError(error, "RAFT_CORRUPT")
+        ? new DamagedFile("MANIFEST-* or *.log", error)
+        : error;
+    } finally {
+      await copy.close();
+    }
+    for (const each of [folder, this.#path]) await syncFolder(each);
+  }
+
+  /** Each file is synced and checked while the next one arrives. LevelDB itself verifies the logs and the manifest. */
+  async #write(
+    folder: string,
+    files: readonly FileSize[],
+    chunks: AsyncIterator<Uint8Array>,
+  ): Promise<void> {
+    let rest: Uint8Array = new Uint8Array();
+    let former: readonly Promise<void>[] = [];
+    for (const { name, size } of files) {
+      const file = await open(join(folder, name), "wx", PRIVATE_FILE);
+      try {
+        for (let left = size; left > 0;) {
+          const next = rest.length > 0 ? { done: false, value: rest } : await chunks.next();
+          verify(next.done !== true, "they are incomplete");
+          const part = next.value.subarray(0, left);
+          await file.writeFile(part);
+          [rest, left] = [next.value.subarray(part.length), left - part.length];
+        }
+        await Promise.all(former);
+      } catch (error) {
+        await Promise.allSettled([...former, file.close()]);
+        throw error;
+      }
+      const checks = TABLE.test(name)
+        ? [checkTableFile(join(folder, name), this.#owner.isIntact)]
+        : [];
+      former = [syncFile(file).finally(() => file.close()), ...checks];
+      void Promise.allSettled(former);
+    }
+    await Promise.all(former);
+  }
+}
+
+export function bytesIn(files: readonly FileSize[]): number {
+  return files.reduce((sum, { size }) => sum + size, 0);
+}

@@ -1,0 +1,256 @@
+/** Tests the copy of a LevelDB database as files, the check of those files, and the size of the write buffer. */
+
+import { randomBytes } from "node:crypto";
+import { cp, mkdir, readdir, readFile, rename, rm, stat, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { expect, onTestFinished, test, vi } from "vitest";
+import { systemClock } from "../../../src/raft/interfaces/clock.ts";
+import { backupOfStorage } from "../../../src/raft/node/members/survivors.ts";
+import { memoryStorage } from "../../../src/raft/storage/memory.ts";
+import { durableTables } from "../../../src/raft/tables/durable.ts";
+import { checkTableFile } from "../../../src/raft/tables/level-check.ts";
+import type { FileSize } from "../../../src/raft/tables/level-files.ts";
+import { LevelTableStore } from "../../../src/raft/tables/level.ts";
+import { temporaryFolder } from "../../tools/cli/support.ts";
+
+const MIB = 2 ** 20;
+const TEXT = {
+  encode: (text: string) => Buffer.from(text),
+  decode: (bytes: Uint8Array) => Buffer.from(bytes).toString(),
+};
+
+async function opened(
+  storeId: string,
+  { folder = "", name = "rows", Store = LevelTableStore } = {},
+) {
+  const path = folder || (await temporaryFolder());
+  const store = new Store(path);
+  const tables = durableTables(store, systemClock);
+  const rows = tables.table(name, TEXT);
+  const { durable, files } = tables;
+  if (durable === undefined || files === undefined) throw new Error("they have no files");
+  const index = await durable.open(storeId);
+  onTestFinished(() => durable.close());
+  return { folder: path, store, tables, rows, durable, files, index };
+}
+
+type Side = Awaited<ReturnType<typeof opened>>;
+
+/** Closes and opens the tables, which turns LevelDB's log into a table file. */
+async function reopened(
+  { durable, folder }: Side,
+  storeId: string,
+  Store = LevelTableStore,
+): Promise<Side> {
+  await durable.close();
+  return await opened(storeId, { folder, Store });
+}
+
+/** Returns tables at index 2, with rows in a table file and in the log, and with a note. */
+async function sender(count = 200, Store = LevelTableStore): Promise<Side> {
+  const first = await opened("sender");
+  for (let n = 0; n < count; n += 1)
+    first.rows.set(
+      `é😀${n}`,
+      randomBytes(n)
+        .toString("hex")
+        .repeat(n % 4),
+    );
+  await first.durable.flush(1, [["own", Buffer.of(1)]]);
+  const side = await reopened(first, "sender", Store);
+  side.rows.delete("é😀1");
+  side.rows.set("last", "in the log");
+  await side.durable.flush(2, []);
+  return side;
+}
+
+async function copy(from: Side, to: Side, afterCapture?: () => Promise<void>) {
+  const chunks: Uint8Array[] = [];
+  for await (const bytes of from.files.read(() => undefined))
+    if (chunks.push(Buffer.from(bytes)) === 1) await afterCapture?.();
+  const incoming = to.files.receive("id", 2);
+  if (incoming === undefined) return { reason: "not empty" };
+  const all = Buffer.concat(chunks);
+  for (let at = 0; at < all.length; at += 5000) {
+    const refusal = await incoming.write(all.subarray(at, at + 5000), at + 5000 >= all.length);
+    if (refusal !== undefined) return refusal;
+  }
+  return undefined;
+}
+
+async function restored(side: Side): Promise<readonly string[]> {
+  const files = await side.files.find("id");
+  if (files !== undefined) await side.tables.restore(files);
+  const all: string[] = [];
+  for await (const [key] of side.rows.range()) all.push(`${key}=${side.rows.get(key)}`);
+  return all;
+}
+
+async function named(folder: string, pattern: RegExp): Promise<string> {
+  return join(folder, (await readdir(folder)).find((name) => pattern.test(name)) ?? "missing");
+}
+
+async function foldersIn(folder: string): Promise<readonly string[]> {
+  return (await readdir(folder, { withFileTypes: true })).flatMap((each) =>
+    each.isDirectory() ? each.name : [],
+  );
+}
+
+test("a copy has the state of its capture without the notes, although all files were compacted since", async () => {
+  const [from, to] = [await sender(), await opened("receiver")];
+  const expected = await restored(from);
+
+  const refusal = await copy(from, to, () => from.durable.discard?.() ?? Promise.resolve());
+
+  expect(refusal).toBeUndefined();
+  expect(await restored(to)).toEqual(expected);
+  expect(await to.durable.readNotes()).toEqual([]);
+  expect((await reopened(to, "receiver")).index).toBe(2);
+  expect(await foldersIn(to.folder)).toEqual([]);
+});
+
+test("a copy works if the manifest already names a file that LevelDB does not list yet", async () => {
+  let listed: readonly FileSize[] | undefined;
+  class Lagging extends LevelTableStore {
+    override tableFiles(): readonly FileSize[] {
+      return listed ?? super.tableFiles();
+    }
+  }
+  const [from, to] = [await sender(200, Lagging), await opened("receiver")];
+  const log = await named(from.folder, /\.log$/);
+  const logged = await readFile(log);
+  const before = from.store.tableFiles();
+  await from.store.batch([["other", Buffer.alloc(4 * MIB)]], { sync: false });
+  await vi.waitFor(() => expect(stat(log)).rejects.toThrow("ENOENT"), 30_000);
+  await writeFile(log, logged);
+  listed = before;
+
+  expect(await copy(from, to)).toBeUndefined();
+
+  expect(await restored(to)).toEqual(await restored(from));
+});
+
+test("tables that are not empty or have other names refuse files", async () => {
+  const from = await sender();
+
+  expect(await copy(from, await sender())).toEqual({ reason: "not empty" });
+  expect((await copy(from, await opened("receiver", { name: "other" })))?.reason).toContain(
+    "other tables",
+  );
+});
+
+test("a flipped bit anywhere in a table file is found, except in the padding of its footer", async () => {
+  const bytes = await readFile(await named((await sender(4)).folder, /\.ldb$/));
+  const path = join(await temporaryFolder(), "file");
+  const missed: number[] = [];
+
+  for (const [at, byte] of bytes.entries()) {
+    await writeFile(path, bytes.with(at, byte ^ (1 << (at % 8))), { flag: at === 0 ? "w" : "r+" });
+    await checkTableFile(path, () => true).then(
+      () => missed.push(at),
+      (error: unknown) => expect(error).toMatchObject({ code: "RAFT_CORRUPT" }),
+    );
+  }
+
+  // A number in the footer stays the same if it continues with a zero.
+  const lastNumber = bytes.subarray(0, -8).findLastIndex((byte) => byte !== 0);
+  expect(missed.length).toBeGreaterThan(0);
+  expect(missed.filter((at) => at < lastNumber || at >= bytes.length - 8)).toEqual([]);
+});
+
+test("a damaged record in an intact file is refused, and the sender then counts its state as lost", async () => {
+  const first = await sender();
+  await first.store.batch([["data/0000000/rows/x", Buffer.from("no checksum")]], { sync: true });
+  const from = await reopened(first, "sender");
+
+  const refusal = await copy(from, await opened("receiver"));
+
+  await expect(from.files.checkOwn(refusal?.damaged ?? "")).rejects.toMatchObject({
+    code: "RAFT_CORRUPT",
+  });
+  expect((await reopened(from, "sender")).index).toBe(0);
+});
+
+test.each([/\.log$/, /^MANIFEST/])("a copy with damage in %s is refused", async (pattern) => {
+  const from = await sender();
+  const path = await named(from.folder, pattern);
+  const bytes = await readFile(path);
+  await writeFile(path, bytes.with(-3, (bytes.at(-3) ?? 0) ^ 1));
+
+  expect((await copy(from, await opened("receiver")))?.damaged).toBe("MANIFEST-* or *.log");
+});
+
+test("received files are restored without litter after a crash at any step of their move", async () => {
+  const [from, to] = [await sender(), await opened("receiver")];
+  await copy(from, to);
+  await to.durable.close();
+  const [received, moving] = [await named(to.folder, /^received/), join(to.folder, "moving")];
+  const own = (await readdir(to.folder)).filter((name) => !/^(received|flock)/.test(name));
+  const steps = [
+    () => mkdir(join(to.folder, "damaged")),
+    ...own.toReversed().map((name) => () => rm(join(to.folder, name))),
+    () => rename(received, moving),
+    ...(await readdir(received)).map(
+      (name) => () => rename(join(moving, name), join(to.folder, name)),
+    ),
+  ];
+
+  for (const step of steps) {
+    await step();
+    const folder = await temporaryFolder();
+    await cp(to.folder, folder, { recursive: true });
+    const again = await opened("receiver", { folder });
+    await again.files.dropOthers("id");
+
+    expect(await restored(again)).toEqual(await restored(from));
+    expect(await foldersIn(folder)).toEqual([]);
+  }
+});
+
+test("the backup of a member that has stopped before the move has the records of the received files", async () => {
+  const [from, to, third] = [await sender(), await opened("receiver"), await opened("third")];
+  await copy(from, to);
+  const storage = memoryStorage();
+  const { state } = await storage.open({
+    clusterId: "c",
+    name: "n",
+    stateMachine: "m",
+    newStoreId: "0".repeat(32),
+  });
+  const compacted = { index: 2, term: 1 };
+  const snapshot = { ...state.snapshot, id: "id", lastIncluded: compacted };
+  const machine = Object.assign(to.tables, { apply: () => [], query: () => undefined });
+
+  const backup = await backupOfStorage(
+    storage,
+    { ...state, snapshot, compacted, lastIndex: 2 },
+    "m",
+    { machine, index: 0 },
+  );
+
+  await third.tables.restore(backup.chunks);
+  expect(await restored(third)).toEqual(await restored(from));
+});
+
+test("the write buffer of a database that began empty grows with the state, and shrinks when space is low @slow", async () => {
+  const { folder, store } = await opened("any");
+  let count = 0;
+  /** Returns the largest log that lasted while these MiB were written. */
+  const largestLog = async (mebibytes: number, maxMiB: number): Promise<number> => {
+    let largest = 0;
+    for (const end = count + mebibytes; count < end; count += 1) {
+      await store.batch([[`key/${1000 + count}`, randomBytes(MIB)]], { sync: true });
+      await vi.waitFor(async () => {
+        const { size } = await stat(await named(folder, /\.log$/));
+        expect(size).toBeLessThan(maxMiB * MIB);
+        largest = Math.max(largest, size);
+      }, 30_000);
+    }
+    return largest / MIB;
+  };
+
+  await largestLog(8, 5);
+  expect(await largestLog(60, 32)).toBeGreaterThan(12);
+  await store.reclaim("urgent");
+  await largestLog(10, 5);
+});
