@@ -9,12 +9,12 @@
 import { oldestWriteMs } from "./durability.ts";
 import { isVoter } from "./membership.ts";
 import type { Progress } from "./progress.ts";
-import { hasQuorum } from "./quorum.ts";
+import { hasQuorum, majority } from "./quorum.ts";
 import { becomeFollower } from "./role.ts";
 import { configurationOf } from "./state.ts";
 import type { Leadership, RaftState, Resignation } from "./state.ts";
 import { startTransfer, successorOf } from "./transfer.ts";
-import type { NodeId } from "./types.ts";
+import type { Member, NodeId } from "./types.ts";
 
 /** Number of checks in a row without progress after which a member is stalled. By then, TCP has resent a lost packet three times. */
 const STALLED_AFTER_CHECKS = 3;
@@ -62,6 +62,22 @@ export function isStalled({ now, options }: Readonly<RaftState>, peer: Progress)
     peer.health.idleChecks >= checks &&
     now - peer.heardAt < SILENT_AFTER_TIMEOUTS * options.electionTimeoutMs
   );
+}
+
+/** Returns how many of the voters that respond and store entries a leader can do without. In a joint configuration, the weaker half counts. */
+export function toleranceOf(state: Readonly<RaftState>): number | undefined {
+  const { leadership, now, options } = state;
+  if (leadership === undefined) return undefined;
+  const works = ({ id }: Member): boolean => {
+    const peer = leadership.progress.get(id);
+    if (peer === undefined) return id === options.id;
+    const heardAt = Math.max(leadership.startedAt, peer.heardAt);
+    return now - heardAt < 2 * options.electionTimeoutMs && !isStalled(state, peer);
+  };
+  const { voters, votersOutgoing } = configurationOf(state);
+  const halves = [voters, votersOutgoing].filter((half) => half.length > 0);
+  const spares = halves.map((half) => half.filter(works).length - majority(half.length));
+  return Math.max(0, Math.min(...spares));
 }
 
 /**

@@ -290,11 +290,8 @@ export class Applier<Result> {
       );
     if (files === undefined) this.progress = this.#options.progressOf?.(id);
     try {
-      await restoreBackup(
-        machine,
-        { chunks: files ?? read(this.progress), logBytes: logBytesOf(id) },
-        read(),
-      );
+      const chunks = files ?? read(this.progress);
+      await restoreBackup(machine, { chunks, logBytes: logBytesOf(id) }, read());
     } catch (cause) {
       failure ??= applyError(`the state machine cannot restore snapshot ${id}`, cause);
     }

@@ -18,10 +18,9 @@ import type { Settings } from "./options.ts";
 import type { RaftOptions } from "../core/options.ts";
 import { version } from "../util/version.ts";
 import type { PastEvent } from "./events.ts";
-import { isStalled } from "../core/health.ts";
+import { isStalled, toleranceOf } from "../core/health.ts";
 import { logEndOf } from "./members/survivors.ts";
-import { majority } from "../core/quorum.ts";
-import type { Member, NodeId, TermRun } from "../core/types.ts";
+import type { NodeId, TermRun } from "../core/types.ts";
 import type { Logger } from "../interfaces/logger.ts";
 
 /** Result of `RaftNode.status`. */
@@ -203,22 +202,6 @@ function isOutside(state: Readonly<RaftState>): boolean {
   const configuration = configurationOf(state);
   const isListed = isVoter(configuration, options.id) || has(configuration.learners, options.id);
   return log.lastIndex > 0 && !isListed && now - leaderContact >= options.electionTimeoutMs;
-}
-
-/** Returns how many of the voters that respond and store entries a leader can do without. In a joint configuration, the weaker half counts. */
-function toleranceOf(state: Readonly<RaftState>): number | undefined {
-  const { leadership, now, options } = state;
-  if (leadership === undefined) return undefined;
-  const works = ({ id }: Member): boolean => {
-    const peer = leadership.progress.get(id);
-    if (peer === undefined) return id === options.id;
-    const heardAt = Math.max(leadership.startedAt, peer.heardAt);
-    return now - heardAt < 2 * options.electionTimeoutMs && !isStalled(state, peer);
-  };
-  const { voters, votersOutgoing } = configurationOf(state);
-  const halves = [voters, votersOutgoing].filter((half) => half.length > 0);
-  const spares = halves.map((half) => half.filter(works).length - majority(half.length));
-  return Math.max(0, Math.min(...spares));
 }
 
 /** Explains why the member has stepped down, as long as no election has followed. */

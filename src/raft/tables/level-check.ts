@@ -5,6 +5,7 @@
  * A compaction gives damaged data a new checksum. So the records and their order are checked, too.
  */
 
+import { createReadStream } from "node:fs";
 import { open } from "node:fs/promises";
 import { basename } from "node:path";
 import { RaftError } from "../errors.ts";
@@ -18,6 +19,9 @@ const MAGIC = 0xdb4775248b80fb57n;
 const TRAILER_BYTES = 5;
 /** A key is followed by its type, which is 0 for a deletion, and its sequence number. */
 const TAG_BYTES = 8;
+/** A manifest has pages of this size. Its records begin with a checksum, a length and a type (see `doc/log_format.md`). */
+const PAGE_BYTES = 32 * 1024;
+const RECORD_HEADER_BYTES = 7;
 const READ_BYTES = 256 * 1024;
 
 interface Place {
@@ -64,6 +68,32 @@ export async function checkTableFile(path: string, isIntact: RecordCheck): Promi
   }
 }
 
+/** Rejects like `checkTableFile`. LevelDB would take a damaged length for the end of the manifest, and delete the tables that follow. */
+export async function checkManifest(path: string): Promise<void> {
+  const pages: AsyncIterable<Buffer> = createReadStream(path);
+  let rest = Buffer.alloc(0);
+  const check = (page: Buffer): void => {
+    for (let at = 0; at < page.length && at + RECORD_HEADER_BYTES <= PAGE_BYTES;) {
+      const end = at + RECORD_HEADER_BYTES + page.readUInt16LE(at + 4);
+      const covered = page.subarray(at + RECORD_HEADER_BYTES - 1, end);
+      expect(end <= page.length && page.readUInt32LE(at) === checksumOf(covered, covered.length));
+      at = end;
+    }
+  };
+  try {
+    for await (const bytes of pages)
+      for (
+        rest = Buffer.concat([rest, bytes]);
+        rest.length >= PAGE_BYTES;
+        rest = rest.subarray(PAGE_BYTES)
+      )
+        check(rest.subarray(0, PAGE_BYTES));
+    check(rest);
+  } catch (error) {
+    throw error instanceof RangeError ? new DamagedFile(path, error) : error;
+  }
+}
+
 /** Decodes the blocks of one file. It reuses its buffers, because new ones would cause many full garbage collections. */
 class Blocks {
   #plain: Buffer = Buffer.alloc(0);
@@ -75,8 +105,7 @@ class Blocks {
   /** Verifies the checksum of a block, and returns its content. */
   open(block: Buffer): Buffer {
     const size = block.length - TRAILER_BYTES;
-    const crc = crc32c(block, size + 1);
-    expect(block.readUInt32LE(size + 1) === (((crc >>> 15) | (crc << 17)) + 0xa282ead8) >>> 0);
+    expect(block.readUInt32LE(size + 1) === checksumOf(block, size + 1));
     return block[size] === 0 ? block.subarray(0, size) : this.#inflate(block, size);
   }
 
@@ -105,6 +134,7 @@ class Blocks {
       const shared = cursor.number();
       const keyBytes = shared + cursor.number();
       const valueBytes = cursor.number();
+      expect(shared <= this.#key.length && cursor.at + keyBytes - shared + valueBytes <= end);
       const key = (this.#key = withRoom(this.#key, keyBytes));
       for (let at = shared; at < keyBytes; at += 1) key[at] = bytes[cursor.at++] as number;
       visit(keyBytes, bytes.subarray(cursor.at, (cursor.at += valueBytes)));
@@ -115,6 +145,7 @@ class Blocks {
   #inflate(bytes: Buffer, end: number): Buffer {
     const cursor = new Cursor(bytes);
     const size = cursor.number();
+    expect(size <= 32 * end);
     const plain = (this.#plain = withRoom(this.#plain, size));
     for (let at = cursor.at, to = 0; at < end;) {
       const tag = bytes[at++] as number;
@@ -125,6 +156,7 @@ class Blocks {
       for (let n = 0; n < operandBytes; n += 1) operand |= (bytes[at++] as number) << (8 * n);
       if (kind === 0) {
         if (operandBytes > 0) length = operand + 1;
+        expect(at + length <= end);
         while (length-- > 0) plain[to++] = bytes[at++] as number;
       } else {
         if (kind === 1) length = 4 + ((tag >>> 2) & 7);
@@ -166,7 +198,8 @@ const CRCS = Int32Array.from({ length: 4 * 256 }, (_, at) => {
   return crc;
 });
 
-function crc32c(bytes: Buffer, end: number): number {
+/** Returns the CRC-32C of the first `end` bytes, masked as LevelDB stores it. */
+function checksumOf(bytes: Buffer, end: number): number {
   const view = new DataView(bytes.buffer, bytes.byteOffset, end);
   let [crc, at] = [-1, 0];
   for (; at + 4 <= end; at += 4) {
@@ -174,7 +207,7 @@ function crc32c(bytes: Buffer, end: number): number {
     crc = crcOf(crc, 3) ^ crcOf(crc >>> 8, 2) ^ crcOf(crc >>> 16, 1) ^ crcOf(crc >>> 24, 0);
   }
   for (; at < end; at += 1) crc = (crc >>> 8) ^ crcOf(crc ^ view.getUint8(at), 0);
-  return ~crc;
+  return (((~crc >>> 15) | (~crc << 17)) + 0xa282ead8) >>> 0;
 }
 
 function crcOf(byte: number, zeros: number): number {

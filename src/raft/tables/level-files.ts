@@ -18,7 +18,7 @@ import { anyText, arrayOf, fields, natural, pack, unpackChecked } from "../codec
 import type { LogIndex } from "../core/types.ts";
 import type { IncomingFiles, StateFiles } from "../interfaces/state-files.ts";
 import { verify } from "../storage/checks.ts";
-import { isRaftError, messageOf } from "../errors.ts";
+import { codeOf, isRaftError, messageOf } from "../errors.ts";
 import {
   isFolder,
   PRIVATE_FILE,
@@ -27,7 +27,7 @@ import {
   syncFile,
   syncFolder,
 } from "../util/folders.ts";
-import { checkTableFile, DamagedFile } from "./level-check.ts";
+import { checkManifest, checkTableFile, DamagedFile } from "./level-check.ts";
 import { isLog } from "./level-database.ts";
 import type { FileOwner, ReceivedFiles, TableStore } from "./records.ts";
 
@@ -37,6 +37,8 @@ export interface FileStore extends TableStore {
   tableFiles(): readonly FileSize[];
   /** Keeps LevelDB from deleting those files, until the result is called. */
   pin(): () => Promise<void>;
+  /** Turns the write buffer into a table file. Never rejects. */
+  emptyBuffer(): Promise<unknown>;
   /** Replaces the database with the one in a subfolder. */
   moveIn(folder: string): Promise<void>;
 }
@@ -111,10 +113,11 @@ export class LevelFiles implements StateFiles {
   }
 
   async checkOwn(name: string): Promise<void> {
-    if (!TABLE.test(name)) return;
-    // A compaction may have removed the file.
+    // Other files are obsolete, or a compaction is still writing them.
+    const isUsed = (): boolean => this.#store.tableFiles().some((file) => file.name === name);
+    if (!isUsed()) return;
     await checkTableFile(join(this.#path, name), this.#owner.isIntact).catch((error: unknown) => {
-      if (error instanceof DamagedFile) throw this.#owner.onDamage(error);
+      if (error instanceof DamagedFile && isUsed()) throw this.#owner.onDamage(error);
     });
   }
 
@@ -172,11 +175,15 @@ export class LevelFiles implements StateFiles {
     handles: Map<string, FileHandle>,
     pins: (() => Promise<void>)[],
   ): Promise<readonly FileSize[]> {
+    // A pin would keep the buffer in memory, and the receiver would have to replay its log.
+    await this.#store.emptyBuffer();
     const manifest = (await readFile(join(this.#path, "CURRENT"), "utf8")).trimEnd();
     const others: FileSize[] = [];
     for (const name of ["CURRENT", ...(await readdir(this.#path)).filter(isLog)]) {
-      // A log may have become a table meanwhile. The receiver notices if batches are missing.
-      const file = await open(join(this.#path, name)).catch(() => undefined);
+      // A log may have become a table meanwhile.
+      const file = await open(join(this.#path, name)).catch((error: unknown) => {
+        if (codeOf(error) !== "ENOENT") throw error;
+      });
       if (file === undefined) continue;
       handles.set(name, file);
       others.push({ name, size: (await file.stat()).size });
@@ -207,9 +214,11 @@ export class LevelFiles implements StateFiles {
     verify(isKnown && manifest !== undefined, "they have another format, or other tables");
     await mkdir(folder, { mode: PRIVATE_FOLDER });
     await this.#write(folder, files, reader.rest());
+    await checkManifest(join(folder, manifest.name));
     const copy = this.#storeAt(folder);
     try {
-      await copy.open({ isNew: false }).catch(async () => {
+      await copy.open({ isNew: false }).catch(async (error: unknown) => {
+        if (!messageOf(error).includes("missing files")) throw error;
         // The last record of the manifest may name the result of a compaction that had not quite ended. LevelDB ignores a cut record.
         await truncate(join(folder, manifest.name), manifest.size - 1);
         await copy.open({ isNew: false });
@@ -225,7 +234,7 @@ export class LevelFiles implements StateFiles {
     for (const each of [folder, this.#path]) await syncFolder(each);
   }
 
-  /** Each file is synced and checked while the next one arrives. LevelDB itself verifies the logs and the manifest. */
+  /** Each file is synced and checked while the next one arrives. LevelDB itself verifies the logs. */
   async #write(
     folder: string,
     files: readonly FileSize[],
@@ -233,9 +242,11 @@ export class LevelFiles implements StateFiles {
   ): Promise<void> {
     let rest: Uint8Array = new Uint8Array();
     let former: readonly Promise<void>[] = [];
-    for (const { name, size } of files) {
-      const file = await open(join(folder, name), "wx", PRIVATE_FILE);
-      try {
+    let unfinished: FileHandle | undefined;
+    try {
+      for (const { name, size } of files) {
+        const path = join(folder, name);
+        const file = (unfinished = await open(path, "wx", PRIVATE_FILE));
         for (let left = size; left > 0;) {
           const next = rest.length > 0 ? { done: false, value: rest } : await chunks.next();
           verify(next.done !== true, "they are incomplete");
@@ -244,17 +255,16 @@ export class LevelFiles implements StateFiles {
           [rest, left] = [next.value.subarray(part.length), left - part.length];
         }
         await Promise.all(former);
-      } catch (error) {
-        await Promise.allSettled([...former, file.close()]);
-        throw error;
+        unfinished = undefined;
+        const checks = TABLE.test(name) ? [checkTableFile(path, this.#owner.isIntact)] : [];
+        former = [syncFile(file).finally(() => file.close()), ...checks];
+        void Promise.allSettled(former);
       }
-      const checks = TABLE.test(name)
-        ? [checkTableFile(join(folder, name), this.#owner.isIntact)]
-        : [];
-      former = [syncFile(file).finally(() => file.close()), ...checks];
-      void Promise.allSettled(former);
+      verify(rest.length === 0 && (await chunks.next()).done === true, "they are too long");
+      await Promise.all(former);
+    } finally {
+      await Promise.allSettled([...former, unfinished?.close()]);
     }
-    await Promise.all(former);
   }
 }
 

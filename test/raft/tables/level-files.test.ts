@@ -8,7 +8,7 @@ import { systemClock } from "../../../src/raft/interfaces/clock.ts";
 import { backupOfStorage } from "../../../src/raft/node/members/survivors.ts";
 import { memoryStorage } from "../../../src/raft/storage/memory.ts";
 import { durableTables } from "../../../src/raft/tables/durable.ts";
-import { checkTableFile } from "../../../src/raft/tables/level-check.ts";
+import { checkManifest, checkTableFile } from "../../../src/raft/tables/level-check.ts";
 import type { FileSize } from "../../../src/raft/tables/level-files.ts";
 import { LevelTableStore } from "../../../src/raft/tables/level.ts";
 import { temporaryFolder } from "../../tools/cli/support.ts";
@@ -18,6 +18,13 @@ const TEXT = {
   encode: (text: string) => Buffer.from(text),
   decode: (bytes: Uint8Array) => Buffer.from(bytes).toString(),
 };
+
+/** Its copies include a log, as when another write has come between. */
+class KeepingLog extends LevelTableStore {
+  override emptyBuffer(): Promise<unknown> {
+    return Promise.resolve();
+  }
+}
 
 async function opened(
   storeId: string,
@@ -111,7 +118,7 @@ test("a copy has the state of its capture without the notes, although all files 
 
 test("a copy works if the manifest already names a file that LevelDB does not list yet", async () => {
   let listed: readonly FileSize[] | undefined;
-  class Lagging extends LevelTableStore {
+  class Lagging extends KeepingLog {
     override tableFiles(): readonly FileSize[] {
       return listed ?? super.tableFiles();
     }
@@ -120,8 +127,7 @@ test("a copy works if the manifest already names a file that LevelDB does not li
   const log = await named(from.folder, /\.log$/);
   const logged = await readFile(log);
   const before = from.store.tableFiles();
-  await from.store.batch([["other", Buffer.alloc(4 * MIB)]], { sync: false });
-  await vi.waitFor(() => expect(stat(log)).rejects.toThrow("ENOENT"), 30_000);
+  await LevelTableStore.prototype.emptyBuffer.call(from.store);
   await writeFile(log, logged);
   listed = before;
 
@@ -158,6 +164,26 @@ test("a flipped bit anywhere in a table file is found, except in the padding of 
   expect(missed.filter((at) => at < lastNumber || at >= bytes.length - 8)).toEqual([]);
 });
 
+test("a manifest of several pages is accepted, but not with a flipped bit in a length", async () => {
+  const { store, folder } = await opened("any");
+  await store.batch([["k".repeat(40_000), Buffer.of(1)]], { sync: true });
+  await store.emptyBuffer();
+  const path = await named(folder, /^MANIFEST/);
+  const bytes = await readFile(path);
+  await checkManifest(path);
+
+  await writeFile(path, bytes.with(65_541, (bytes[65_541] ?? 0) ^ 64));
+
+  await expect(checkManifest(path)).rejects.toMatchObject({ code: "RAFT_CORRUPT" });
+});
+
+test("a file that the database does not use is no damage of the sender", async () => {
+  const from = await sender();
+  await writeFile(join(from.folder, "000099.ldb"), "half");
+
+  await expect(from.files.checkOwn("000099.ldb")).resolves.toBeUndefined();
+});
+
 test("a damaged record in an intact file is refused, and the sender then counts its state as lost", async () => {
   const first = await sender();
   await first.store.batch([["data/0000000/rows/x", Buffer.from("no checksum")]], { sync: true });
@@ -172,12 +198,12 @@ test("a damaged record in an intact file is refused, and the sender then counts 
 });
 
 test.each([/\.log$/, /^MANIFEST/])("a copy with damage in %s is refused", async (pattern) => {
-  const from = await sender();
+  const from = await sender(200, KeepingLog);
   const path = await named(from.folder, pattern);
   const bytes = await readFile(path);
   await writeFile(path, bytes.with(-3, (bytes.at(-3) ?? 0) ^ 1));
 
-  expect((await copy(from, await opened("receiver")))?.damaged).toBe("MANIFEST-* or *.log");
+  expect((await copy(from, await opened("receiver")))?.damaged).toMatch(pattern);
 });
 
 test("received files are restored without litter after a crash at any step of their move", async () => {

@@ -10,6 +10,7 @@ import { PATIENCE_MS } from "../../tools/cli/support.ts";
 import { Machines } from "./machines.ts";
 
 const FIRST = ["n1", "n2", "n3"] as const;
+const KEYS = Array.from({ length: 75 }, (_, n) => `large/${100 + n}`);
 
 /** Returns a cluster that is led by n1, and whose log has lost its beginning. */
 async function largeCluster(
@@ -22,7 +23,7 @@ async function largeCluster(
     endpoints: ids.map((id) => machines.address(id)),
     timeoutMs: PATIENCE_MS,
   });
-  for (let n = 100; n < 200; n += 1) await client.put(`large/${n}`, randomBytes(160_000));
+  for (const key of KEYS) await client.put(key, randomBytes(160_000));
   await client.close();
   await machines.transferLeadership("n1");
   return machines;
@@ -43,9 +44,11 @@ function untilChange(machines: Machines, id: string, pattern: RegExp): Promise<v
   });
 }
 
-/** Flips a bit in the end of the filter of n1's table files, which neither a snapshot nor a `get` notices. */
+/** Flips a bit in the checksum of the filter of n1's oldest table file, which neither a snapshot nor a `get` notices. */
 async function damageFilters(machines: Machines): Promise<void> {
-  for (const name of namesIn(machines, "n1", /\.ldb$/)) {
+  for (const name of namesIn(machines, "n1", /\.ldb$/)
+    .toSorted()
+    .slice(0, 1)) {
     const file = await open(join(machines.folder("n1"), "state", name), "r+");
     const bytes = await file.readFile();
     const at = bytes.lastIndexOf("filter.leveldb") - 4;
@@ -69,7 +72,9 @@ test("a leader with a damaged filter stops, and another member sends its files @
   const added = await machines.join("n4", "n2");
   const moved = untilChange(machines, "n4", /^moving/);
 
-  await machines.change({ add: machines.addressesOf("n4") });
+  const change = { add: machines.addressesOf("n4") };
+  await expect(machines.change(change)).rejects.toMatchObject({ code: "RAFT_CORRUPT" });
+  await machines.change(change);
 
   await moved;
   await added.logs(/cannot use the files of n1: .*is damaged/);
@@ -85,7 +90,7 @@ test("the only voter keeps running with a damaged filter, and sends its records 
 
   await machines.change({ add: machines.addressesOf("n2") });
 
-  await machines.member("n1").logs(/n2 has found damage in the file \d+\.ldb/);
+  await machines.member("n1").logs(/n2 has found damage in the file "\d+\.ldb"/);
   await expectEqualStates(machines, 2);
 });
 
@@ -107,8 +112,11 @@ test.each([
       await machines.member(victim).kill();
       await (victim === "n1" ? machines.start("n1", ...FIRST) : machines.join("n4", "n2"));
       await changed;
+      await expectEqualStates(machines, 4);
+      // The check of the writes knows only the keys of the load.
+      const client = connect({ endpoints: [machines.address("n2")], timeoutMs: PATIENCE_MS });
+      await Promise.all(KEYS.map((key) => client.delete(key)));
+      await client.close();
     });
-
-    await expectEqualStates(machines, 4);
   },
 );

@@ -6,6 +6,7 @@
 import type { InstallSnapshot } from "../../core/message.ts";
 import type { SendSnapshot } from "../../core/ready.ts";
 import { isTermDurable } from "../../core/durability.ts";
+import { toleranceOf } from "../../core/health.ts";
 import { termAt } from "../../core/log.ts";
 import { configurationAt, membersOf } from "../../core/membership.ts";
 import type { RaftState } from "../../core/state.ts";
@@ -18,7 +19,7 @@ import type {
 } from "../../interfaces/transport.ts";
 import type { ReceivedState } from "../applier.ts";
 import { snapshotChannel } from "../../util/diagnostics-channels.ts";
-import { sizeOf } from "../../util/check-options.ts";
+import { format, sizeOf } from "../../util/check-options.ts";
 import type { NodeContext } from "../context.ts";
 import { Progress } from "../progress.ts";
 import type { IncomingFiles } from "../../interfaces/state-files.ts";
@@ -177,6 +178,9 @@ export class Snapshots {
 
   onChunk(message: SnapshotChunk, state: Readonly<RaftState>): void {
     const retry = (): void => this.onChunk(message, state);
+    // Files replace the whole database, so nothing may be reading it.
+    if (message.fileBytes !== undefined && state.commitIndex > 0)
+      return this.#refuse(message, { refusedFile: "" });
     if (this.#lostState.wants(message)) return this.#receiver.onChunk(message, retry);
     const leader = this.#leaderTerm === state.currentTerm ? this.#leader : state.leader;
     // An old leader learns about the new term from the response to its next heartbeat. A member that is no leader may still be
@@ -198,28 +202,30 @@ export class Snapshots {
   }
 
   /** Tells the sender to stop, because its snapshot is not needed. */
-  #refuse({ from, to, term, snapshot }: SnapshotChunk): void {
+  #refuse({ from, to, term, snapshot }: SnapshotChunk, why?: { refusedFile: string }): void {
     const message = { type: "SnapshotChunkResponse", from: to, to: from, term } as const;
-    this.#context.transport.send({ ...message, snapshotId: snapshot.id, next: 0 });
+    this.#context.transport.send({ ...message, snapshotId: snapshot.id, next: 0, ...why });
   }
 
   onChunkResponse(message: SnapshotChunkResponse, state: Readonly<RaftState>): void {
     const { from, refusedFile } = message;
-    const { logger, raft, stateMachine, track } = this.#context;
-    this.#transfers.get(from)?.sender?.onResponse(message);
-    if (!refusedFile || stateMachine.files === undefined) return;
-    logger.error(`${nameOf(from)} has found damage in the file ${refusedFile} of this member`);
-    // A damaged member stops, so that another one leads and sends its state. The last copy is better sent as records, which need no filters.
-    if (configurationOf(state).voters.every(({ id }) => id === raft.id || id === from)) return;
+    const { logger, stateMachine, track } = this.#context;
+    const sender = this.#transfers.get(from)?.sender;
+    sender?.onResponse(message);
+    if (sender?.needsRecords !== true || !refusedFile || stateMachine.files === undefined) return;
+    logger.error(
+      `${nameOf(from)} has found damage in the file ${format(refusedFile)} of this member`,
+    );
+    // A damaged member stops, so that another one leads and sends its state. If the cluster needs it, it sends records, which need no filters.
+    if (!toleranceOf(state)) return;
     this.#suspectFiles += 1;
     track(stateMachine.files.checkOwn(refusedFile).then(() => (this.#suspectFiles -= 1)));
   }
 
-  /** Files replace the whole database, so nothing may be reading it. They are flushed, so unlike a requested state, they must fit the log. */
   #receiveFiles({ snapshot, fileBytes = 0 }: SnapshotChunk): IncomingFiles | undefined {
     const { stateMachine, storage } = this.#context;
-    const isEmpty = this.#applied.index === 0 && (this.#restoring ?? this.waitingFor) === undefined;
-    if (!isEmpty || fileBytes > (storage.diskUsage?.roomBytes ?? Infinity)) return undefined;
+    const { freeBytes = Infinity, reserveBytes = 0 } = storage.diskUsage ?? {};
+    if (fileBytes > freeBytes - reserveBytes / 2) return undefined;
     return stateMachine.files?.receive(snapshot.id, snapshot.lastIncluded.index);
   }
 
