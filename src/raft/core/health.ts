@@ -9,12 +9,12 @@
 import { oldestWriteMs } from "./durability.ts";
 import { isVoter } from "./membership.ts";
 import type { Progress } from "./progress.ts";
-import { hasQuorum } from "./quorum.ts";
+import { hasQuorum, majority } from "./quorum.ts";
 import { becomeFollower } from "./role.ts";
 import { configurationOf } from "./state.ts";
 import type { Leadership, RaftState, Resignation } from "./state.ts";
 import { startTransfer, successorOf } from "./transfer.ts";
-import type { NodeId } from "./types.ts";
+import type { Member, NodeId } from "./types.ts";
 
 /** Number of checks in a row without progress after which a member is stalled. By then, TCP has resent a lost packet three times. */
 const STALLED_AFTER_CHECKS = 3;
@@ -64,6 +64,22 @@ export function isStalled({ now, options }: Readonly<RaftState>, peer: Progress)
   );
 }
 
+/** Returns how many of the voters that respond and store entries a leader can do without. In a joint configuration, the weaker half counts. */
+export function toleranceOf(state: Readonly<RaftState>): number | undefined {
+  const { leadership, now, options } = state;
+  if (leadership === undefined) return undefined;
+  const works = ({ id }: Member): boolean => {
+    const peer = leadership.progress.get(id);
+    if (peer === undefined) return id === options.id;
+    const heardAt = Math.max(leadership.startedAt, peer.heardAt);
+    return now - heardAt < 2 * options.electionTimeoutMs && !isStalled(state, peer);
+  };
+  const { voters, votersOutgoing } = configurationOf(state);
+  const halves = [voters, votersOutgoing].filter((half) => half.length > 0);
+  const spares = halves.map((half) => half.filter(works).length - majority(half.length));
+  return Math.max(0, Math.min(...spares));
+}
+
 /**
  * Whether this follower is working on entries that it cannot acknowledge yet. That is the case if its disk is slow, or if part of the
  * entries has arrived since its last heartbeat response.
@@ -81,13 +97,17 @@ export function isBusy(state: RaftState): boolean {
  * Counts the checks in a row in which a member has responded without making progress. On a network with a long delay, a check
  * only counts if the member has answered a heartbeat that left after the entries.
  */
-function checkPeer({ log }: RaftState, leadership: Leadership, peer: Progress): void {
+function checkPeer(state: RaftState, leadership: Leadership, peer: Progress): void {
+  const { log, lastApplied, snapshot, isUnfit } = state;
   const { health, matchIndex, round } = peer;
+  // A leader can send its state only when it has restored it, which takes long after a founding from a backup.
+  const waitsForLeader =
+    peer.mode === "snapshot" && !isUnfit && lastApplied < snapshot.lastIncluded.index;
   const hasStored = matchIndex > health.matchIndex || matchIndex >= health.awaitedIndex;
   if (hasStored) health.brokenTransfers = 0;
   const isWorking = health.wasBusy && health.brokenTransfers < MAX_BROKEN_TRANSFERS;
   const answersHeartbeats = round > health.round;
-  const hasProgress = (hasStored || isWorking) && answersHeartbeats;
+  const hasProgress = (hasStored || isWorking || waitsForLeader) && answersHeartbeats;
   const isOverdue = peer.active && (round >= health.awaitedRound || !answersHeartbeats);
   if (hasProgress || isOverdue) {
     health.idleChecks = hasProgress ? 0 : health.idleChecks + 1;

@@ -6,6 +6,7 @@
 import type { InstallSnapshot } from "../../core/message.ts";
 import type { SendSnapshot } from "../../core/ready.ts";
 import { isTermDurable } from "../../core/durability.ts";
+import { toleranceOf } from "../../core/health.ts";
 import { termAt } from "../../core/log.ts";
 import { configurationAt, membersOf } from "../../core/membership.ts";
 import type { RaftState } from "../../core/state.ts";
@@ -18,8 +19,10 @@ import type {
 } from "../../interfaces/transport.ts";
 import type { ReceivedState } from "../applier.ts";
 import { snapshotChannel } from "../../util/diagnostics-channels.ts";
-import { sizeOf } from "../../util/check-options.ts";
+import { format, sizeOf } from "../../util/check-options.ts";
 import type { NodeContext } from "../context.ts";
+import { Progress } from "../progress.ts";
+import type { IncomingFiles } from "../../interfaces/state-files.ts";
 import { SnapshotReceiver, SnapshotSender } from "./transfer.ts";
 import { snapshotId, SnapshotTaker } from "./taker.ts";
 import { nameOf } from "../../core/founding.ts";
@@ -60,6 +63,10 @@ export class Snapshots {
   /** Followers that are receiving or have received a snapshot, and have not caught up yet. */
   readonly #latecomers = new Map<NodeId, Latecomer>();
   readonly #lostState: LostState;
+  /** Followers whose next snapshot must not consist of files. */
+  readonly #needRecords = new Set<NodeId>();
+  /** Number of files that receivers have found damaged, and that this member is checking. It captures no state meanwhile. */
+  #suspectFiles = 0;
   /**
    * Ids of the complete snapshots in the storage. An id is added when its snapshot is reported to the core, so the core has accepted
    * or refused the snapshot before `settle` deletes the unused ones.
@@ -88,11 +95,17 @@ export class Snapshots {
     this.#taker = new SnapshotTaker(context);
     this.#lostState = new LostState(context);
     this.#receiver = new SnapshotReceiver(context, {
-      onBegin: ({ from, snapshot: { lastIncluded } }) =>
+      onBegin: ({ from, snapshot: { lastIncluded }, fileBytes }) => {
+        const activity = `receives a snapshot up to entry ${lastIncluded.index} from ${nameOf(from)}`;
         context.logger.info(
-          `receives a snapshot up to entry ${lastIncluded.index} from ${nameOf(from)}`,
-        ),
-      onComplete: (message) => this.#onComplete(message),
+          fileBytes === undefined ? activity : `${activity}, as ${sizeOf(fileBytes)} of files`,
+        );
+        return new Progress(context, activity, fileBytes);
+      },
+      receiveFiles: (message) => this.#receiveFiles(message),
+      onRefused: ({ from }, { reason }) =>
+        context.logger.warn(`cannot use the files of ${nameOf(from)}: ${reason}`),
+      onComplete: (message, hasFiles) => this.#onComplete(message, hasFiles),
       drop: (dropped) => this.#drop(dropped),
       hasRoomFor: (bytes) => context.space.canReceive(bytes),
     });
@@ -101,6 +114,11 @@ export class Snapshots {
   /** Explains what the member waits for, if its state is lost. */
   get waitingFor(): string | undefined {
     return this.#lostState.waitingFor;
+  }
+
+  /** The progress of the snapshot that is being received. */
+  get progress(): Progress | undefined {
+    return this.#receiver.progress;
   }
 
   /** Cluster time of the last applied entry, in milliseconds. */
@@ -160,6 +178,9 @@ export class Snapshots {
 
   onChunk(message: SnapshotChunk, state: Readonly<RaftState>): void {
     const retry = (): void => this.onChunk(message, state);
+    // Files replace the whole database, so nothing may be reading it.
+    if (message.fileBytes !== undefined && state.commitIndex > 0)
+      return this.#refuse(message, { refusedFile: "" });
     if (this.#lostState.wants(message)) return this.#receiver.onChunk(message, retry);
     const leader = this.#leaderTerm === state.currentTerm ? this.#leader : state.leader;
     // An old leader learns about the new term from the response to its next heartbeat. A member that is no leader may still be
@@ -181,13 +202,31 @@ export class Snapshots {
   }
 
   /** Tells the sender to stop, because its snapshot is not needed. */
-  #refuse({ from, to, term, snapshot }: SnapshotChunk): void {
+  #refuse({ from, to, term, snapshot }: SnapshotChunk, why?: { refusedFile: string }): void {
     const message = { type: "SnapshotChunkResponse", from: to, to: from, term } as const;
-    this.#context.transport.send({ ...message, snapshotId: snapshot.id, next: 0 });
+    this.#context.transport.send({ ...message, snapshotId: snapshot.id, next: 0, ...why });
   }
 
-  onChunkResponse(message: SnapshotChunkResponse): void {
-    this.#transfers.get(message.from)?.sender?.onResponse(message);
+  onChunkResponse(message: SnapshotChunkResponse, state: Readonly<RaftState>): void {
+    const { from, refusedFile } = message;
+    const { logger, stateMachine, track } = this.#context;
+    const sender = this.#transfers.get(from)?.sender;
+    sender?.onResponse(message);
+    if (sender?.needsRecords !== true || !refusedFile || stateMachine.files === undefined) return;
+    logger.error(
+      `${nameOf(from)} has found damage in the file ${format(refusedFile)} of this member`,
+    );
+    // A damaged member stops, so that another one leads and sends its state. If the cluster needs it, it sends records, which need no filters.
+    if (!toleranceOf(state)) return;
+    this.#suspectFiles += 1;
+    track(stateMachine.files.checkOwn(refusedFile).then(() => (this.#suspectFiles -= 1)));
+  }
+
+  #receiveFiles({ snapshot, fileBytes = 0 }: SnapshotChunk): IncomingFiles | undefined {
+    const { stateMachine, storage } = this.#context;
+    const { freeBytes = Infinity, reserveBytes = 0 } = storage.diskUsage ?? {};
+    if (fileBytes > freeBytes - reserveBytes / 2) return undefined;
+    return stateMachine.files?.receive(snapshot.id, snapshot.lastIncluded.index);
   }
 
   /** Sends the current state to a follower. That state is at least as new as the snapshot that the core names. */
@@ -208,6 +247,7 @@ export class Snapshots {
 
   /** Captures the state for the transfers that wait for it. Call it whenever the state machine is idle. */
   onIdle(stateIndex: LogIndex, state: Readonly<RaftState>): void {
+    if (this.#suspectFiles > 0) return;
     for (const transfer of this.#transfers.values())
       if (transfer.sender === undefined && !transfer.isPostponed)
         this.#capture(transfer, this.#describe(stateIndex, state));
@@ -341,7 +381,12 @@ export class Snapshots {
   #capture(transfer: Transfer, snapshot: SnapshotMeta | undefined): void {
     if (snapshot === undefined) return this.#end(transfer);
     const { peer, term, request } = transfer;
-    const sender = new SnapshotSender({ peer, term, snapshot }, this.#context, (delivered) =>
+    const { files: own } = this.#context.stateMachine;
+    const files =
+      request !== undefined && !this.#needRecords.delete(peer) && own?.isLarge === true
+        ? own
+        : undefined;
+    const sender = new SnapshotSender({ peer, term, snapshot, files }, this.#context, (delivered) =>
       this.#onEnd(transfer, delivered),
     );
     transfer.sender = sender;
@@ -364,15 +409,16 @@ export class Snapshots {
     };
   }
 
-  #onComplete(message: InstallSnapshot): void {
+  #onComplete(message: InstallSnapshot, hasFiles: boolean): void {
     const { snapshot } = message;
     this.#kept.add(snapshot.id);
-    this.#receivedId = snapshot.id;
+    if (!hasFiles) this.#receivedId = snapshot.id;
     const size = sizeOf(this.#receiver.receivedBytes);
     this.#context.logger.info(
       `has received the snapshot up to entry ${snapshot.lastIncluded.index} (${size})`,
     );
-    if (!this.#lostState.wants(message)) return this.#context.report({ type: "message", message });
+    if (hasFiles || !this.#lostState.wants(message))
+      return this.#context.report({ type: "message", message });
     // Not for the core: the sender need not be the leader.
     this.#requestedId = snapshot.id;
     this.#lostState.onComplete(snapshot);
@@ -387,6 +433,7 @@ export class Snapshots {
     const { peer, request } = transfer;
     if (this.#transfers.get(peer) !== transfer) return;
     this.#transfers.delete(peer);
+    if (transfer.sender?.needsRecords === true) this.#needRecords.add(peer);
     if (request === undefined) return;
     this.#context.report({ type: "snapshotSent", peer, id: request.snapshot.id, delivered });
   }
@@ -397,7 +444,9 @@ export class Snapshots {
   }
 
   #drop(id: string): void {
-    this.#context.track(this.#context.storage.dropSnapshot(id));
+    const { stateMachine, storage, track } = this.#context;
+    track(storage.dropSnapshot(id));
+    if (stateMachine.files !== undefined) track(stateMachine.files.drop(id));
   }
 
   /**
