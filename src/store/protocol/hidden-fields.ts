@@ -15,7 +15,9 @@ type Fields = readonly (readonly [name: string, value: unknown])[];
 
 /** An array or an object. The mark is a function, so that `console.log` prints no hidden value. */
 type Container = Readonly<Record<string, unknown>> & {
-  readonly [HIDDEN]?: (prefix: string | undefined, written: Container) => Fields;
+  readonly [HIDDEN]?: ((prefix: string | undefined, written: Container) => Fields) & {
+    readonly known: readonly string[];
+  };
 };
 
 const isContainer: (data: unknown) => data is Container = isPlainObject;
@@ -86,8 +88,8 @@ export function markedMisfit(prefix: string, data: unknown): unknown {
 /**
  * Returns the output of a schema with the hidden fields of its input. Throws a `TypeError` if their place is uncertain.
  *
- * With `takesCopies`, an object from another table keeps them, too, as in an archive. A schema that strips one of its known fields gets
- * none, because it may be meant to keep secrets out.
+ * With `takesCopies`, an object from another table keeps them, too, as in an archive. It loses them if one of its known fields is left
+ * out, because that may be meant to keep secrets out.
  */
 export function withHidden(
   prefix: string,
@@ -96,13 +98,12 @@ export function withHidden(
   takesCopies = false,
 ): unknown {
   if (!isContainer(input) || !isContainer(output)) return output;
+  const known = input[HIDDEN]?.known ?? [];
+  const isCopy = takesCopies && known.every((name) => fieldOf(output, name) !== undefined);
   const copy = mapped(output, (part, name) =>
-    withHidden(prefix, fieldOf(input, name), part, takesCopies),
+    withHidden(prefix, fieldOf(input, name), part, isCopy),
   );
   if (!Array.isArray(input) && !Array.isArray(output)) {
-    const isCopy =
-      takesCopies &&
-      Object.keys(input).every((name) => input[name] === undefined || Object.hasOwn(output, name));
     const hidden = input[HIDDEN]?.(isCopy ? undefined : prefix, input) ?? [];
     const missing = hidden.filter(([name]) => fieldOf(output, name) === undefined);
     return { ...copy, ...Object.fromEntries(missing) };
@@ -142,9 +143,11 @@ export function snapshotOf(data: unknown): unknown {
 }
 
 function mark(copy: object, own: string, fieldsFor: (written: Container) => Fields): object {
+  const reveal = (prefix: string | undefined, written: Container) =>
+    (prefix ?? own) === own ? fieldsFor(written) : [];
+  const known = Object.entries(copy).flatMap(([name, value]) => (value === undefined ? [] : name));
   return Object.assign(copy, {
-    [HIDDEN]: (prefix: string | undefined, written: Container) =>
-      (prefix ?? own) === own ? fieldsFor(written) : [],
+    [HIDDEN]: Object.defineProperty(reveal, "known", { value: known }),
   });
 }
 

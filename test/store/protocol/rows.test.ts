@@ -138,7 +138,7 @@ describe.each(Object.entries(SCHEMAS))("with %s", (_, schema) => {
     expect((await db.get("other/1")).value).toEqual(CHANGED);
   });
 
-  test("store rule 351: another table gets no hidden field if its schema picks fields, or refuses or knows that one", async () => {
+  test("store rule 351: another table gets no hidden field if a field is left out, or its schema refuses or knows that one", async () => {
     const { db, orders } = await start(schema);
     const row = (await orders.get("1")).value;
     const shape = Object.fromEntries(Object.keys(row).map((name) => [name, z.unknown()]));
@@ -148,6 +148,9 @@ describe.each(Object.entries(SCHEMAS))("with %s", (_, schema) => {
       await db.table("other", other as StandardSchema<object>).put("1", row);
       expect((await db.get("other/1")).value).not.toHaveProperty("note");
     }
+    const { cents: __, ...rest } = row;
+    await db.table("other", z.object(shape).partial()).put("1", rest);
+    expect((await db.get("other/1")).value).toEqual(structuredClone(rest));
   });
 
   test("store rule 353: a misfit rejects commands and transactions, and other reads log it once and let it be repaired", async () => {

@@ -59,7 +59,7 @@ export class Replay {
 function repeatText(call: Label): string {
   const name = givenNameOf(call);
   const problem = `the workflow has kept an old path, and would run the ${call.kind} ${format(name)} again`;
-  return `${problem}. If it has moved, skip its new place when flow.ran was true. If it is meant to run twice, ${adviceFor(name, name)}`;
+  return `${problem}. If it has moved, skip its new place when flow.ran was true. In a loop, call flow.ran in each round. If it is meant to run twice, ${adviceFor(name, name)}`;
 }
 
 /** Says how to repair a workflow whose code has the call `next` in the place of a record. */

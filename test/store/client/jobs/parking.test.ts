@@ -517,6 +517,20 @@ describe("store rule 372: a step that runs before a wait on the old path, and ag
   const renamed = (flow: Flow) =>
     step(flow, flow.ran("charge", { insteadOf: "charge-2" }) ? "charge" : "charge-2");
 
+  test.each([1000, HOUR_MS])("does not fail a step that awaits it for %d ms", async (timeoutMs) => {
+    await deploy(thenWait(charge));
+    await deploy((flow) => {
+      const moved = edited(charge)(flow);
+      return flow.step("outer", () => moved, { timeoutMs, maxAttempts: 1 });
+    });
+
+    await go();
+    await db.advance(HOUR_MS / 10);
+
+    await expectParked('"charge" again');
+    expect((await queue.get("a"))?.steps?.filter(({ failures }) => failures > 0)).toEqual([]);
+  });
+
   test.each<[string, Parameters<typeof edited>[0], readonly string[]]>([
     ["a guard at both places", (flow, isOld) => isOld || charge(flow), []],
     ["a name of its own", renamed, ["charge-2"]],
