@@ -105,14 +105,15 @@ export async function measureShopWatches(run: Run, clusters: Clusters): Promise<
   for (const build of buildsOf(clusters))
     systems.push(await startShop(clusters, build, { data, orders: 100_000, isBrief: false }));
   await run.inTurns(systems, Math.min(3, rounds), async (system) => {
-    const { latency, failed } = await run.measure(system, { ...job, ...times });
+    const { latency, failed, rejected = 0 } = await run.measure(system, { ...job, ...times });
     for (const rank of [50, 99])
       run.record(
         system,
         { what: `p${rank} of the delay in ms`, load },
         Histogram.of(latency).percentile(rank) / 1000,
       );
-    run.record(system, { what: "reloads and failures", load }, failed);
+    run.record(system, { what: "reloads and failures", load }, failed - rejected);
+    run.record(system, { what: "writes refused by overload", load }, rejected);
     await untilIdle(system);
   });
 }

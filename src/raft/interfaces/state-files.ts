@@ -7,6 +7,8 @@ export interface StateFiles {
   readonly isLarge: boolean;
   /** Yields the state that was flushed when the first bytes are requested. Calls `onSize` with the total before that. */
   read(onSize: (bytes: number) => void): AsyncIterable<Uint8Array>;
+  /** Estimates the size of a snapshot in bytes. Never rejects. */
+  estimateSnapshot(): Promise<number>;
   /** Checks a file that a receiver has found damaged. If it is, rejects with `RAFT_CORRUPT`, and the state counts as lost. */
   checkOwn(name: string): Promise<void>;
   /** Begins to store the files of the snapshot `id`, next to the state. Returns `undefined` unless that state is empty. */

@@ -24,6 +24,8 @@ export interface SnapshotChunk {
   readonly data: Uint8Array;
   /** The size of all chunks, if they hold the files of a database. */
   readonly fileBytes?: number | undefined;
+  /** An estimate of that size in other cases, as soon as the sender has one. */
+  readonly expectedBytes?: number | undefined;
 }
 
 /**

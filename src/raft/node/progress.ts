@@ -9,7 +9,7 @@ const LOG_MS = 5000;
 export class Progress {
   readonly #context: Pick<Settings, "clock" | "logger">;
   readonly #activity: string;
-  readonly #totalBytes: number | undefined;
+  #totalBytes: number | undefined;
   readonly #startedAt: number;
   #loggedAt: number;
   #bytes = 0;
@@ -36,9 +36,10 @@ export class Progress {
     return `${start} of ${sizeOf(total)}, about ${left} left`;
   }
 
-  add(bytes: number): void {
+  add(bytes: number, totalBytes: number | undefined = this.#totalBytes): void {
     const { clock, logger } = this.#context;
     this.#bytes += bytes;
+    this.#totalBytes = totalBytes;
     if (clock.now() - this.#loggedAt < LOG_MS) return;
     this.#loggedAt = clock.now();
     logger.info(this.text);

@@ -28,6 +28,7 @@ import {
   syncFolder,
 } from "../util/folders.ts";
 import { checkManifest, checkTableFile, DamagedFile } from "./level-check.ts";
+import type { RecordCheck } from "./level-check.ts";
 import { isLog } from "./level-database.ts";
 import type { FileOwner, ReceivedFiles, TableStore } from "./records.ts";
 
@@ -50,6 +51,7 @@ export interface FileSize {
 
 /** A smaller state travels as records within a second, and leaves its deleted data behind. */
 const MIN_BYTES = 4 * 1024 * 1024;
+const SAMPLED_FILES = 8;
 const PART_BYTES = 256 * 1024;
 const MAX_HEADER_BYTES = 16 * 1024 * 1024;
 
@@ -110,6 +112,20 @@ export class LevelFiles implements StateFiles {
       for (const release of pins) await release();
       for (const file of handles.values()) await file.close();
     }
+  }
+
+  async estimateSnapshot(): Promise<number> {
+    const all = this.#store.tableFiles();
+    const sample = all.filter((_, at) => (at + 1) % Math.ceil(all.length / SAMPLED_FILES) === 0);
+    let [plain, stored] = [0, 1];
+    const count: RecordCheck = (key, value) => (plain += key.length + value.length) > 0;
+    // A compaction can delete a file meanwhile.
+    for (const { name, size } of sample)
+      stored += await checkTableFile(join(this.#path, name), count).then(
+        () => size,
+        () => 0,
+      );
+    return Math.round((plain / stored) * bytesIn(all));
   }
 
   async checkOwn(name: string): Promise<void> {

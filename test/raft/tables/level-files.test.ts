@@ -280,3 +280,11 @@ test("the write buffer of a database that began empty grows with the state, and 
   await store.reclaim("urgent");
   await largestLog(10, 5);
 });
+
+test("the estimate of a snapshot's size is within a fifth, although the files are compressed", async () => {
+  const { files, tables } = await sender();
+  let bytes = 0;
+  for await (const chunk of tables.snapshot()) bytes += chunk.length;
+
+  expect(Math.abs((await files.estimateSnapshot()) / bytes - 1)).toBeLessThan(0.2);
+});

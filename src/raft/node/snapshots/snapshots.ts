@@ -390,6 +390,9 @@ export class Snapshots {
       this.#onEnd(transfer, delivered),
     );
     transfer.sender = sender;
+    sender.expectedBytes = this.#context.storage.snapshotBytes?.(this.#current[0] as string) ?? 0;
+    if (files === undefined && own?.isLarge === true)
+      this.#context.track(own.estimateSnapshot().then((bytes) => (sender.expectedBytes = bytes)));
     if (request !== undefined)
       this.#latecomers.set(peer, { sender, logBytes: this.#taker.logBytes });
   }

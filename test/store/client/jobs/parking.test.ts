@@ -521,7 +521,7 @@ describe("store rule 372: a step that runs before a wait on the old path, and ag
     await deploy(thenWait(charge));
     await deploy((flow) => {
       const moved = edited(charge)(flow);
-      return flow.step("outer", () => moved, { timeoutMs, maxAttempts: 1 });
+      return flow.step("outer", () => moved, { attemptTimeoutMs: timeoutMs, maxAttempts: 1 });
     });
 
     await go();
