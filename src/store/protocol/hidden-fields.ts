@@ -29,7 +29,7 @@ export class Comparison {
   /** The first value that the schema has changed. */
   changed: Path | undefined;
   readonly defaults: [path: Path, value: unknown][] = [];
-  hasHidden = false;
+  readonly hidden: Path[] = [];
   readonly #prefix: string;
 
   constructor(prefix: string, input: unknown, output: unknown) {
@@ -45,7 +45,7 @@ export class Comparison {
         this.#visit(fieldOf(input, name), part, [...path, name]),
       );
       const hidden = Object.entries(input).filter(([name]) => fieldOf(output, name) === undefined);
-      this.hasHidden ||= hidden.length > 0;
+      for (const [name] of hidden) this.hidden.push([...path, name]);
       return hidden.length === 0 ? copy : mark(copy, this.#prefix, () => hidden);
     } else if (output !== undefined && !isSame(input, output)) this.changed ??= path;
     return output;

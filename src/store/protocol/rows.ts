@@ -63,10 +63,11 @@ export interface Inspection {
   readonly migrated?: StoredValue;
   /** The fields that the schema fills in, with their values. Equal defaults give the same text. */
   readonly defaults?: string;
-  readonly hasHidden: boolean;
+  /** The paths of the fields that the schema strips. */
+  readonly hidden: readonly string[];
 }
 
-type Fit = Partial<Pick<Comparison, "marked" | "defaults" | "hasHidden">> & { problem?: string };
+type Fit = Partial<Pick<Comparison, "marked" | "defaults" | "hidden">> & { problem?: string };
 
 /** Maximum length of the part of a problem that comes from an error or a path. */
 const DETAIL_LENGTH = 200;
@@ -211,14 +212,14 @@ export function inspectRow(
   passed: number,
 ): Inspection {
   const outcome = migrate(table.migrations?.slice(passed) ?? [], key, stored);
-  if (outcome.problem !== undefined || table.parse === undefined)
-    return { ...outcome, hasHidden: false };
+  if (outcome.problem !== undefined || table.parse === undefined) return { ...outcome, hidden: [] };
   const data = fromStored(outcome.migrated ?? stored);
-  const { problem, defaults = [], hasHidden = false } = fitOf(table, "", data);
-  if (problem !== undefined) return { problem, hasHidden };
+  const { problem, defaults = [], hidden: paths = [] } = fitOf(table, "", data);
+  const hidden = paths.map((path) => shortened(path.join(".")));
+  if (problem !== undefined) return { problem, hidden };
   const filled = Object.fromEntries(defaults.map(([path, value]) => [path.join("."), value]));
   const text = defaults.length > 0 && attempt(() => valueToJson(filled as PlainValue));
-  return { ...outcome, hasHidden, ...(text && { defaults: text }) };
+  return { ...outcome, hidden, ...(text && { defaults: text }) };
 }
 
 /** Encodes the row after each migration, so that the next one sees the same whether or not the row was stored in between. */

@@ -241,7 +241,10 @@ test("store rule 353: inspectRow names defaults, changed values, and defaults of
   const users = table(z.object({ name: z.string().trim(), city: z.string().default("Oslo") }));
   const ann = toStored({ name: "ann", age: 7 });
 
-  expect(inspectRow(users, "1", ann, 0)).toEqual({ hasHidden: true, defaults: '{"city":"Oslo"}' });
+  expect(inspectRow(users, "1", ann, 0)).toEqual({
+    hidden: [expect.any(String)],
+    defaults: '{"city":"Oslo"}',
+  });
   expect(inspectRow(users.index("byCity", "city"), "1", ann, 0).problem).toBe(
     "needs a default for the indexed field city",
   );
@@ -263,7 +266,7 @@ test("store rules 351 to 353: a schema that changes its input in place is notice
 
   expect(() => read(multiplies, [{ c: 1 }])).toThrow("is changed by its schema at 0.c");
   expect(() => write(multiplies, [{ c: 1 }])).toThrow("is changed by its schema at 0.c");
-  expect(inspectRow(typeOf(deletes), "1", toStored({ c: 1, x: 2 }), 0).hasHidden).toBe(true);
+  expect(inspectRow(typeOf(deletes), "1", toStored({ c: 1, x: 2 }), 0).hidden).toEqual(["x"]);
   expect(write(deletes, read(deletes, { c: 1, x: 2 }))).toEqual({ c: 1, x: 2 });
 });
 

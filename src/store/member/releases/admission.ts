@@ -64,7 +64,12 @@ export function findingsFor(
     !others.some((other) =>
       other.report?.defaults.some((each) => each.path === path && each.hash === hash),
     );
+  const isNew = ({ path }: Report["defaults"][number]): boolean =>
+    !others.some((other) =>
+      other.report?.defaults.some((each) => each.path === path && each.hidden[0]),
+    );
   return [
+    ...report.defaults.filter(isNew).flatMap((each) => renameIn(each, situation) ?? []),
     ...added.flatMap(
       (index) => (index && hasRowsOf(release, index, situation) && describeIndex(index)) || [],
     ),
@@ -76,4 +81,18 @@ export function findingsFor(
           `the default of ${path} has changed, which would change the row ${format(key)}: store the old value with a migration`,
       ),
   ];
+}
+
+/** Returns a finding if a row gets a default that the leader lacks, and loses a field that the leader knows. */
+function renameIn(
+  { key, path, hidden }: Report["defaults"][number],
+  situation: Situation,
+): string | undefined {
+  const before = hidden.length > 0 ? situation.inspect(key) : undefined;
+  if (before?.hidden === undefined || before.problem || before.defaults.has(path)) return undefined;
+  const lost = hidden.find((each) => !before.hidden?.includes(each));
+  return (
+    lost &&
+    `the row ${format(key)} would lose ${lost} and get a default for ${path}: if that is a rename, add a migration, and otherwise run "quorate release accept"`
+  );
 }

@@ -43,8 +43,10 @@ export const reportRule = fields({
   /** Whether the rows were validated. All findings of the kind `"change"` are known before that. */
   isDone: trueOrFalse,
   findings: arrayOf(findingRule),
-  /** For each field that a schema fills in: a row that needs it, and a hash of the value. */
-  defaults: arrayOf(fields({ key: anyText, path: anyText, hash: natural })),
+  /** For each field that a schema fills in: a row that needs it, a hash of the value, and the fields that the schema strips there. */
+  defaults: arrayOf(
+    fields({ key: anyText, path: anyText, hash: natural, hidden: arrayOf(anyText) }),
+  ),
 });
 
 export type Report = Accepted<typeof reportRule>;
@@ -65,7 +67,10 @@ export class Check {
   readonly #migrating: ReadonlySet<string>;
   readonly #findings = new Map<string, Finding>();
   readonly #moved = new Set<string>();
-  readonly #defaults = new Map<string, { row: Row; path: string; hash: number }>();
+  readonly #defaults = new Map<
+    string,
+    { row: Row; path: string; hash: number; hidden: readonly string[] }
+  >();
 
   constructor(machines: readonly Machine[], source: Source, clock: Clock) {
     this.#release = releaseOf(machines);
@@ -159,26 +164,32 @@ export class Check {
     /** Hashes of the unique entries, which need about 40 bytes per row. */
     const taken = new Set<number>();
     for await (const row of this.#source.rowsOf(prefix)) {
-      const { problem, migrated, defaults, hasHidden } = this.#inspect(row);
+      const { problem, migrated, defaults, hidden = [] } = this.#inspect(row);
       if (problem !== undefined)
         this.#add(
           kind,
           `a row of ${table} ${problem}: correct the rows or the code, or add a migration`,
           row.key,
         );
-      if (hasHidden)
+      if (hidden.length > 0)
         this.#add(
           "hint",
           `rows of ${table} have fields that the schema lacks, and keep them: only a migration erases a field`,
           row.key,
         );
-      for (const [path, hash] of defaults)
-        if (this.#defaults.size < MAX_FINDINGS)
-          this.#defaults.set(prefix + path, { row, path, hash });
+      for (const [path, hash] of defaults) this.#noteDefault(row, path, hash, hidden);
       for (const text of this.#conflictsOf(indexes, row, migrated, taken))
         this.#add(kind, `a row of ${table} ${text}: change or delete it`, row.key);
       if (this.#clock.now() > end) return;
     }
+  }
+
+  /** Prefers a row with many stripped fields, because one of them may be the former name of this field. */
+  #noteDefault(row: Row, path: string, hash: number, all: readonly string[]): void {
+    const [id, hidden] = [prefixIn(row.key) + path, all.slice(0, MAX_FINDINGS)];
+    const known = this.#defaults.get(id);
+    if (known ? hidden.length >= known.hidden.length : this.#defaults.size < MAX_FINDINGS)
+      this.#defaults.set(id, { row, path, hash, hidden });
   }
 
   *#conflictsOf(

@@ -256,3 +256,25 @@ describe("store rule 237: uniqueness does not lapse during a migration", () => {
     expect(await done(db.listMigrations())).toMatchObject([{ state, failedRows: 0 }]);
   });
 });
+
+describe("store rule 382: a new default in place of a stored field", () => {
+  const without = User.omit({ city: true });
+  const renamed = shopOf(table(without.extend({ town: z.string().default("") })));
+
+  test("is held as a rename, and one accept lets the whole rollout pass", async () => {
+    const db = await open();
+
+    await expect(db.deploy([renamed])).rejects.toThrow(
+      "would lose city and get a default for town",
+    );
+
+    await steerRelease(db, "accept", (await db.listReleases())[1]?.id ?? "");
+    await db.deploy([renamed]);
+  });
+
+  test("passes if an earlier release has removed that field", async () => {
+    const db = await open(shopOf(table(without)));
+
+    await expect(db.deploy([renamed])).resolves.toBeUndefined();
+  });
+});

@@ -180,7 +180,7 @@ test.each([
 
   expect(inspectRow(accounts, "1", toStored({}), 0)).toEqual({
     problem: expect.stringContaining(text),
-    hasHidden: false,
+    hidden: [],
   });
 });
 
