@@ -23,7 +23,7 @@ const NOT_SHRUNK = {
     disk-space:MARKS,FLOOR_BYTES,SMALL_APPEND_BYTES outbox:BUFFERED_BYTES relay:BUFFERED_BYTES`,
   "leads to the same code as a limit that is shrunk": `
     dead-letters:PART_LENGTH finished:PAGE_BYTES journals:PART_BYTES reads:WAITING server:WAITING_OF_ALL,WAITING_IF_FULL watch:PAGE_KEYS
-    waiting-polls:STEPS`,
+    waiting-polls:STEPS migration-steps:STEP_ROWS`,
   "changes results in a way that the model of the store does not describe": `
     changes:INDEX_BYTES,ANSWER_BYTES jobs:KEPT_JOBS,KEPT_BYTES views:LENGTH`,
   "only cuts a list into pieces, in the same way whatever the faults are": `

@@ -23,6 +23,9 @@ import type { StoreQuery } from "../state-machine.ts";
 
 type Step = StoreCommand<"migrate-rows">;
 
+/** Maximum number of rows in a step. Each member parses them twice for their indexes, and all calls wait behind that. */
+const MAX_STEP_ROWS = 200;
+
 export class MigrationSteps {
   readonly #runner: Omit<Runner, "host">;
   readonly #releases: Releases;
@@ -76,7 +79,8 @@ export class MigrationSteps {
   }
 
   async #prepare(table: MachineTable, pass: Pass, cluster: LedCluster): Promise<void> {
-    const [{ prefix, name }, start, limit] = [pass, startOf(pass), this.#runner.bounds.indexRows];
+    const [{ prefix, name }, start] = [pass, startOf(pass)];
+    const limit = Math.min(MAX_STEP_ROWS, this.#runner.bounds.indexRows);
     const range = {
       type: "range",
       start,

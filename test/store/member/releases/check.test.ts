@@ -269,6 +269,7 @@ describe("store rule 382: a new default in place of a stored field", () => {
     );
 
     await steerRelease(db, "accept", (await db.listReleases())[1]?.id ?? "");
+    await db.advance(100);
     await db.deploy([renamed]);
   });
 
