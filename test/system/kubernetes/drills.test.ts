@@ -70,7 +70,7 @@ async function buildImages(
   }
 }
 
-/** Defines a test for each of the shapes. The two run at the same time, because they mostly wait. */
+/** Defines a test for each of the shapes. The two run at the same time, because they mostly wait. But on two cores, they would lengthen each other's pauses. */
 function drill(
   name: string,
   body: (pods: Installation, context: TestContext) => Promise<void>,
@@ -78,7 +78,7 @@ function drill(
 ): void {
   describe(name, () => {
     for (const shape of shapes)
-      test.concurrent(shape.title, (context) => {
+      test(shape.title, { concurrent: !name.includes("at most a second") }, (context) => {
         const pods = installations.find((each) => each.shape === shape) as Installation;
         return body(pods, context);
       });

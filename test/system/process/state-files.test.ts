@@ -83,6 +83,19 @@ test("a leader with a damaged filter stops, and another member sends its files @
   await expectEqualStates(machines, 4);
 });
 
+test("a damaged leader that the majority needs hands over, and keeps running @slow", async () => {
+  const machines = await largeCluster(["n1", "n2"]);
+  await damageFilters(machines);
+  await machines.join("n3", "n2");
+  const moved = untilChange(machines, "n3", /^moving/);
+
+  await machines.change({ add: machines.addressesOf("n3") });
+
+  expect((await machines.leader()).id).toBe("n2");
+  await moved;
+  await expectEqualStates(machines, 3);
+});
+
 test("the only voter keeps running with a damaged filter, and sends its records @slow", async () => {
   const machines = await largeCluster(["n1"]);
   await damageFilters(machines);

@@ -7,6 +7,8 @@ import type { InstallSnapshot } from "../../core/message.ts";
 import type { SendSnapshot } from "../../core/ready.ts";
 import { isTermDurable } from "../../core/durability.ts";
 import { toleranceOf } from "../../core/health.ts";
+import type { Progress as Peer } from "../../core/progress.ts";
+import { successorOf } from "../../core/transfer.ts";
 import { termAt } from "../../core/log.ts";
 import { configurationAt, membersOf } from "../../core/membership.ts";
 import type { RaftState } from "../../core/state.ts";
@@ -32,6 +34,9 @@ import type { Timer } from "../../interfaces/clock.ts";
 
 /** Compaction keeps the entries that a follower needs after a snapshot, until the log has grown by this many times the snapshot's size. */
 const MAX_KEPT_SIZES = 4;
+
+/** Minimum time in milliseconds between two hand-overs because of damage. Damaged members would otherwise take turns forever. */
+const HAND_OVER_EVERY_MS = 600_000;
 
 /** A snapshot that is being sent to another member. */
 interface Transfer {
@@ -67,6 +72,7 @@ export class Snapshots {
   readonly #needRecords = new Set<NodeId>();
   /** Number of files that receivers have found damaged, and that this member is checking. It captures no state meanwhile. */
   #suspectFiles = 0;
+  #handedOverAt = -Infinity;
   /**
    * Ids of the complete snapshots in the storage. An id is added when its snapshot is reported to the core, so the core has accepted
    * or refused the snapshot before `settle` deletes the unused ones.
@@ -216,10 +222,18 @@ export class Snapshots {
     logger.error(
       `${nameOf(from)} has found damage in the file ${format(refusedFile)} of this member`,
     );
-    // A damaged member stops, so that another one leads and sends its state. If the cluster needs it, it sends records, which need no filters.
-    if (!toleranceOf(state)) return;
+    // A damaged member stops, so that another one leads and sends its state.
+    if (!toleranceOf(state, hasState)) return this.#handOver(state);
     this.#suspectFiles += 1;
     track(stateMachine.files.checkOwn(refusedFile).then(() => (this.#suspectFiles -= 1)));
+  }
+
+  /** Lets an intact member send its state while the cluster needs this one. If all are damaged, they send records, which need no filters. */
+  #handOver(state: Readonly<RaftState>): void {
+    const successor = state.leadership && successorOf(state, state.leadership, hasState);
+    if (successor === undefined || state.now < this.#handedOverAt + HAND_OVER_EVERY_MS) return;
+    this.#handedOverAt = state.now;
+    this.#context.report({ type: "transfer", target: successor.id });
   }
 
   #receiveFiles({ snapshot, fileBytes = 0 }: SnapshotChunk): IncomingFiles | undefined {
@@ -467,6 +481,10 @@ export class Snapshots {
     }
     return last;
   }
+}
+
+function hasState({ mode, health }: Peer): boolean {
+  return mode === "replicate" && !health.isUnfit;
 }
 
 /** Number of election timeouts without a chunk after which the next member is asked. */

@@ -9,6 +9,7 @@ import { format } from "../../../raft/util/check-options.ts";
 import { describeIndex, isSameIndex } from "../../protocol/indexes.ts";
 import { hasRowsOf } from "../../protocol/releases.ts";
 import type { Release, ReleaseRecord } from "../../protocol/releases.ts";
+import { prefixIn } from "../../protocol/values.ts";
 import { indexIn } from "../../state/indexes.ts";
 import type { Index } from "../../state/indexes.ts";
 import { describeFinding, missingMigration } from "./check.ts";
@@ -58,18 +59,21 @@ export function findingsFor(
     others.some((other) =>
       other.report?.findings.some((each) => each.text === text && 2 * each.rows > rows),
     );
-  const isChanged = ({ key, path, hash }: Report["defaults"][number]): boolean =>
-    (situation.inspect(key)?.defaults.get(path) ?? hash) !== hash &&
-    !report.findings.some((each) => each.kind === "row" && each.key === key) &&
-    !others.some((other) =>
-      other.report?.defaults.some((each) => each.path === path && each.hash === hash),
-    );
-  const isNew = ({ path }: Report["defaults"][number]): boolean =>
-    !others.some((other) =>
-      other.report?.defaults.some((each) => each.path === path && each.hidden[0]),
-    );
+  const twinsOf = ({ key, path }: Report["defaults"][number]) =>
+    others
+      .flatMap((other) => other.report?.defaults ?? [])
+      .filter((each) => each.path === path && prefixIn(each.key) === prefixIn(key));
+  const isChanged = (own: Report["defaults"][number]): boolean =>
+    (situation.inspect(own.key)?.defaults.get(own.path) ?? own.hash) !== own.hash &&
+    !report.findings.some((each) => each.kind === "row" && each.key === own.key) &&
+    !twinsOf(own).some(({ hash }) => hash === own.hash);
+  // The release in force proves nothing, because an edited schema keeps its id.
+  const isRestart = release.id !== inForce.id && served.some(({ id }) => id === release.id);
+  const fresh = report.defaults.filter(
+    (own) => !isRestart && twinsOf(own).every(({ hidden }) => hidden.length === 0),
+  );
   return [
-    ...report.defaults.filter(isNew).flatMap((each) => renameIn(each, situation) ?? []),
+    ...fresh.flatMap((each) => renameIn(each, situation) ?? []),
     ...added.flatMap(
       (index) => (index && hasRowsOf(release, index, situation) && describeIndex(index)) || [],
     ),

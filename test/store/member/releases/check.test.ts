@@ -268,9 +268,19 @@ describe("store rule 382: a new default in place of a stored field", () => {
       "would lose city and get a default for town",
     );
 
-    await steerRelease(db, "accept", (await db.listReleases())[1]?.id ?? "");
+    await steerRelease(db, "accept", (await db.listReleases())[0]?.id ?? "");
     await db.advance(100);
     await db.deploy([renamed]);
+  });
+
+  test("is held although another table already has such a default", async () => {
+    const shops = table(without.extend({ town: z.string().default("") }));
+    const codeOf = (users: TableDefinition) => defineMachine("shop", { tables: { users, shops } });
+    const db = await open(codeOf(table(User)));
+    await db.put("shop/shops/a", { email: "a", city: "Oslo" });
+    await db.deploy([codeOf(table(User))]);
+
+    await expect(db.deploy([codeOf(shops)])).rejects.toThrow("would lose city");
   });
 
   test("passes if an earlier release has removed that field", async () => {
