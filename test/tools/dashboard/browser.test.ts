@@ -381,7 +381,7 @@ test("a table of a machine has columns, pages and a search by prefix, among 100,
   await fits(page, "edit");
 });
 
-test("a table is listed by an index, and a notice leads to the rows that have stopped another one", async () => {
+test("a table is listed by an index, and a notice leads to the rows that another one refuses", async () => {
   const page = await visit("#tables?table=shop/orders/");
 
   await follow(page, "byTotal");
@@ -393,9 +393,9 @@ test("a table is listed by an index, and a notice leads to the rows that have st
   await fits(page, "index");
 
   await shows(page, "The index shop.orders.oneTotal refuses");
-  await follow(page, `Open ${idOf(20_000)}`);
+  await follow(page, `Open ${idOf(39_999)}`);
   await shows(page, "Written by log entry");
-  expect(await page.locator("#panel-title").innerText()).toBe(`shop/orders/${idOf(20_000)}`);
+  expect(await page.locator("#panel-title").innerText()).toBe(`shop/orders/${idOf(39_999)}`);
 });
 
 test("odd names and values stay text, and large ones are cut", async () => {
