@@ -174,6 +174,7 @@ const member: Required<MemberStatus> = {
   clockErrorMs: -3,
 };
 const status: Required<RemoteStatus> = {
+  progress: "restores a snapshot",
   terms: [{ term: 2, firstIndex: 3 }],
   id: "n1",
   address: "n1:1",

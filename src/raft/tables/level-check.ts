@@ -72,14 +72,6 @@ export async function checkTableFile(path: string, isIntact: RecordCheck): Promi
 export async function checkManifest(path: string): Promise<void> {
   const pages: AsyncIterable<Buffer> = createReadStream(path);
   let rest = Buffer.alloc(0);
-  const check = (page: Buffer): void => {
-    for (let at = 0; at < page.length && at + RECORD_HEADER_BYTES <= PAGE_BYTES;) {
-      const end = at + RECORD_HEADER_BYTES + page.readUInt16LE(at + 4);
-      const covered = page.subarray(at + RECORD_HEADER_BYTES - 1, end);
-      expect(end <= page.length && page.readUInt32LE(at) === checksumOf(covered, covered.length));
-      at = end;
-    }
-  };
   try {
     for await (const bytes of pages)
       for (
@@ -87,10 +79,19 @@ export async function checkManifest(path: string): Promise<void> {
         rest.length >= PAGE_BYTES;
         rest = rest.subarray(PAGE_BYTES)
       )
-        check(rest.subarray(0, PAGE_BYTES));
-    check(rest);
+        checkPage(rest.subarray(0, PAGE_BYTES));
+    checkPage(rest);
   } catch (error) {
     throw error instanceof RangeError ? new DamagedFile(path, error) : error;
+  }
+}
+
+function checkPage(page: Buffer): void {
+  for (let at = 0; at < page.length && at + RECORD_HEADER_BYTES <= PAGE_BYTES;) {
+    const end = at + RECORD_HEADER_BYTES + page.readUInt16LE(at + 4);
+    const covered = page.subarray(at + RECORD_HEADER_BYTES - 1, end);
+    expect(end <= page.length && page.readUInt32LE(at) === checksumOf(covered, covered.length));
+    at = end;
   }
 }
 

@@ -273,7 +273,7 @@ export class LevelFiles implements StateFiles {
         await Promise.all(former);
         unfinished = undefined;
         const checks = TABLE.test(name) ? [checkTableFile(path, this.#owner.isIntact)] : [];
-        former = [syncFile(file).finally(() => file.close()), ...checks];
+        former = [syncAndClose(file), ...checks];
         void Promise.allSettled(former);
       }
       verify(rest.length === 0 && (await chunks.next()).done === true, "they are too long");
@@ -286,4 +286,12 @@ export class LevelFiles implements StateFiles {
 
 export function bytesIn(files: readonly FileSize[]): number {
   return files.reduce((sum, { size }) => sum + size, 0);
+}
+
+async function syncAndClose(file: FileHandle): Promise<void> {
+  try {
+    await syncFile(file);
+  } finally {
+    await file.close();
+  }
 }

@@ -201,7 +201,7 @@ test.each([/\.log$/, /^MANIFEST/])("a copy with damage in %s is refused", async 
   const from = await sender(200, KeepingLog);
   const path = await named(from.folder, pattern);
   const bytes = await readFile(path);
-  await writeFile(path, bytes.with(-3, (bytes.at(-3) ?? 0) ^ 1));
+  await writeFile(path, bytes.with(bytes.length - 3, (bytes.at(-3) ?? 0) ^ 1));
 
   expect((await copy(from, await opened("receiver")))?.damaged).toMatch(pattern);
 });

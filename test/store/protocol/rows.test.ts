@@ -140,7 +140,7 @@ describe.each(Object.entries(SCHEMAS))("with %s", (_, schema) => {
 
   test("store rule 351: another table gets no hidden field if a field is left out, or its schema refuses or knows that one", async () => {
     const { db, orders } = await start(schema);
-    const row = (await orders.get("1")).value;
+    const row = (await orders.get("1")).value as Order;
     const shape = Object.fromEntries(Object.keys(row).map((name) => [name, z.unknown()]));
     const knowing = z.object({ ...shape, note: z.string().optional() });
 

@@ -168,7 +168,7 @@ export class Coordination {
     const holder = this.leases.get(lease);
     if (holder === undefined) return [];
     const process = { ...holder, isShared: false };
-    const references = await this.leases.end(lease, process, 0);
+    const references = this.leases.end(lease, process, 0);
     for (const { kind, reference } of references) {
       this.leases.detach(lease, kind, reference);
       if (kind === "key") this.keys.expire(reference, { index: this.index, time: this.time });

@@ -101,7 +101,7 @@ test("the only voter keeps running with a damaged filter, and sends its records 
   await damageFilters(machines);
   await machines.join("n2", "n1");
 
-  await machines.change({ add: machines.addressesOf("n2") });
+  expect(await machines.change({ add: machines.addressesOf("n2") })).toEqual(["n1", "n2"]);
 
   await machines.member("n1").logs(/n2 has found damage in the file "\d+\.ldb"/);
   await expectEqualStates(machines, 2);
@@ -124,7 +124,7 @@ test.each([
       await isTime;
       await machines.member(victim).kill();
       await (victim === "n1" ? machines.start("n1", ...FIRST) : machines.join("n4", "n2"));
-      await changed;
+      expect(await changed).toContain("n4");
       await expectEqualStates(machines, 4);
       // The check of the writes knows only the keys of the load.
       const client = connect({ endpoints: [machines.address("n2")], timeoutMs: PATIENCE_MS });

@@ -506,21 +506,21 @@ test("store rule 373: a parked occurrence of a cron job holds back the next ones
   expect(await db.queue("cron/report").status()).toMatchObject({ parked: 0, finished: 2 });
 });
 
-describe("store rule 372: a step that runs before a wait on the old path, and again after it", () => {
-  const edited = (after: (flow: Flow, isOld: boolean) => unknown) => async (flow: Flow) => {
-    const isOld = flow.ran("charge", { insteadOf: "go" });
-    if (isOld) await charge(flow);
-    await flow.receive("go");
-    await step(flow, "pack");
-    await after(flow, isOld);
-  };
-  const renamed = (flow: Flow) =>
-    step(flow, flow.ran("charge", { insteadOf: "charge-2" }) ? "charge" : "charge-2");
+const withMove = (after: (flow: Flow, isOld: boolean) => unknown) => async (flow: Flow) => {
+  const isOld = flow.ran("charge", { insteadOf: "go" });
+  if (isOld) await charge(flow);
+  await flow.receive("go");
+  await step(flow, "pack");
+  await after(flow, isOld);
+};
+const chargeAgain = (flow: Flow) =>
+  step(flow, flow.ran("charge", { insteadOf: "charge-2" }) ? "charge" : "charge-2");
 
+describe("store rule 372: a step that runs before a wait on the old path, and again after it", () => {
   test.each([1000, HOUR_MS])("does not fail a step that awaits it for %d ms", async (timeoutMs) => {
     await deploy(thenWait(charge));
     await deploy((flow) => {
-      const moved = edited(charge)(flow);
+      const moved = withMove(charge)(flow);
       return flow.step("outer", () => moved, { attemptTimeoutMs: timeoutMs, maxAttempts: 1 });
     });
 
@@ -531,17 +531,17 @@ describe("store rule 372: a step that runs before a wait on the old path, and ag
     expect((await queue.get("a"))?.steps?.filter(({ failures }) => failures > 0)).toEqual([]);
   });
 
-  test.each<[string, Parameters<typeof edited>[0], readonly string[]]>([
+  test.each<[string, Parameters<typeof withMove>[0], readonly string[]]>([
     ["a guard at both places", (flow, isOld) => isOld || charge(flow), []],
-    ["a name of its own", renamed, ["charge-2"]],
+    ["a name of its own", chargeAgain, ["charge-2"]],
   ])("is parked until it has %s", async (_, repaired, rest) => {
     await deploy(thenWait(charge));
-    await deploy(edited((flow) => flow.step("charge", note("charge"), { undo: note("refund") })));
+    await deploy(withMove((flow) => flow.step("charge", note("charge"), { undo: note("refund") })));
 
     await go();
 
     await expectParked('would run the step "charge" again');
-    await deploy(edited(repaired));
+    await deploy(withMove(repaired));
     expect(await queue.get("a")).toMatchObject({ state: "done" });
     expect(log).toEqual(["charge", "pack", ...rest]);
   });
