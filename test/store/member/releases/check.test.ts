@@ -261,7 +261,7 @@ describe("store rule 382: a new default in place of a stored field", () => {
   const without = User.omit({ city: true });
   const renamed = shopOf(table(without.extend({ town: z.string().default("") })));
 
-  test("is held as a rename, and one accept lets the whole rollout pass", async () => {
+  test("the release is held as a rename, and one accept lets the whole rollout pass", async () => {
     const db = await open();
 
     await expect(db.deploy([renamed])).rejects.toThrow(
@@ -273,7 +273,7 @@ describe("store rule 382: a new default in place of a stored field", () => {
     await db.deploy([renamed]);
   });
 
-  test("is held although another table already has such a default", async () => {
+  test("the release is held although another table already has such a default", async () => {
     const shops = table(without.extend({ town: z.string().default("") }));
     const codeOf = (users: TableDefinition) => defineMachine("shop", { tables: { users, shops } });
     const db = await open(codeOf(table(User)));
@@ -283,7 +283,7 @@ describe("store rule 382: a new default in place of a stored field", () => {
     await expect(db.deploy([codeOf(shops)])).rejects.toThrow("would lose city");
   });
 
-  test("passes if an earlier release has removed that field", async () => {
+  test("the release passes if an earlier release has removed that field", async () => {
     const db = await open(shopOf(table(without)));
 
     await expect(db.deploy([renamed])).resolves.toBeUndefined();
