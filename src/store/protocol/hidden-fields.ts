@@ -41,15 +41,12 @@ export class Comparison {
     if (input === output) return output;
     if (input === undefined) this.defaults.push([path, output]);
     else if (isContainer(input) && isContainer(output) && lengthOf(input) === lengthOf(output)) {
-      const before = this.hidden.length;
       const copy = mapped(output, (part, name) =>
         this.#visit(fieldOf(input, name), part, [...path, name]),
       );
       const hidden = Object.entries(input).filter(([name]) => fieldOf(output, name) === undefined);
       for (const [name] of hidden) this.hidden.push([...path, name]);
-      // An outer object is marked, too, because its known fields decide about a copy.
-      const isPlain = Array.isArray(copy) ? hidden.length === 0 : this.hidden.length === before;
-      return isPlain ? copy : mark(copy, this.#prefix, () => hidden);
+      return hidden.length === 0 ? copy : mark(copy, this.#prefix, () => hidden);
     } else if (output !== undefined && !isSame(input, output)) this.changed ??= path;
     return output;
   }

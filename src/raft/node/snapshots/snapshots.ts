@@ -233,7 +233,8 @@ export class Snapshots {
     const successor = state.leadership && successorOf(state, state.leadership, hasState);
     if (successor === undefined || state.now < this.#handedOverAt + HAND_OVER_EVERY_MS) return;
     this.#handedOverAt = state.now;
-    this.#context.report({ type: "transfer", target: successor.id });
+    const target = state.leadership?.transfer?.target ?? successor.id;
+    this.#context.report({ type: "transfer", target });
   }
 
   #receiveFiles({ snapshot, fileBytes = 0 }: SnapshotChunk): IncomingFiles | undefined {
@@ -261,7 +262,8 @@ export class Snapshots {
 
   /** Captures the state for the transfers that wait for it. Call it whenever the state machine is idle. */
   onIdle(stateIndex: LogIndex, state: Readonly<RaftState>): void {
-    if (this.#suspectFiles > 0) return;
+    const isHandingOver = state.now < this.#handedOverAt + state.options.electionTimeoutMs;
+    if (this.#suspectFiles > 0 || isHandingOver) return;
     for (const transfer of this.#transfers.values())
       if (transfer.sender === undefined && !transfer.isPostponed)
         this.#capture(transfer, this.#describe(stateIndex, state));

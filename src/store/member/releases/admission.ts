@@ -67,10 +67,9 @@ export function findingsFor(
     (situation.inspect(own.key)?.defaults.get(own.path) ?? own.hash) !== own.hash &&
     !report.findings.some((each) => each.kind === "row" && each.key === own.key) &&
     !twinsOf(own).some(({ hash }) => hash === own.hash);
-  // The release in force proves nothing, because an edited schema keeps its id.
-  const isRestart = release.id !== inForce.id && served.some(({ id }) => id === release.id);
-  const fresh = report.defaults.filter(
-    (own) => !isRestart && twinsOf(own).every(({ hidden }) => hidden.length === 0),
+  // A release that is served proves nothing, because an edited schema keeps its id.
+  const fresh = report.defaults.filter((own) =>
+    twinsOf(own).every(({ hidden }) => hidden.length === 0),
   );
   return [
     ...fresh.flatMap((each) => renameIn(each, situation) ?? []),
