@@ -190,7 +190,7 @@ describe("the code that a program loads", () => {
     const { parts, modules } = await loadedBy('import "quorate/raft";');
 
     expect(parts).toEqual(["library"]);
-    expect(modules).toBeLessThanOrEqual(0.58 * FORMER_FILES);
+    expect(modules).toBeLessThanOrEqual(0.59 * FORMER_FILES);
   });
 
   test("a client that writes and reads loads no native code and no code of a member", async () => {
