@@ -116,7 +116,10 @@ export function checkErrors(
       const isNearlyLate =
         tookMs + 1 + 2 * Math.max(20, settings.retryMaxMs) >=
         0.9 * (options.timeoutMs ?? settings.timeoutMs);
-      const hasWaited = tookMs >= Math.min(200, (options.timeoutMs ?? settings.timeoutMs) / 8);
+      // For a member whose clock jumps ahead, all its calls have waited.
+      const hasWaited =
+        world.schedule.faults.some(({ action }) => action.type === "clock-jump") ||
+        tookMs >= Math.min(200, (options.timeoutMs ?? settings.timeoutMs) / 8);
       const situation = {
         schedule: world.schedule,
         isLate,
