@@ -148,11 +148,13 @@ async function* trade(process: Process): AsyncGenerator<Step, Step> {
   const { store, clock, rng, number, ending, timeoutMs, variant: level } = process;
   const coins = store.table(mintOf(clock, level), "coins");
   const handler = withoutFrames((_job, tx) => tx.table(coins).put(rng.pick(BUSY), worthAt(level)));
+  // The row must live until its migration, also in a long run.
+  const ttlMs = Math.max(TTL_MS, Math.floor(0.8 * timeoutMs));
   const calls: Promise<unknown>[] = [
     store.queue(`_mint${number}`).work(handler, { signal: ending, graceMs: 0 }).catch(ignoreFault),
     ...KEYS.map((key) =>
       coins
-        .put(key, worthAt(level), { timeoutMs: 1500, ttlMs: key === BRIEF ? TTL_MS : undefined })
+        .put(key, worthAt(level), { timeoutMs: 1500, ttlMs: key === BRIEF ? ttlMs : undefined })
         .catch(ignoreFault),
     ),
     follow(process).catch(ignoreFault),
