@@ -106,7 +106,8 @@ export async function rescueStopped<Member extends StoppedMember, Value>(
  */
 export async function rescueRunning(clients: ReadonlyMap<string, MemberClient>): Promise<Rescued> {
   const problems: string[] = [];
-  const survivors = await survivorsAt(clients, problems);
+  const answers = await answersAt(clients, problems);
+  const survivors = answers.filter(hasData);
   const refused: string[] = [];
   for (let left = survivors; left.length > 0;) {
     const best = withLatestLog(left, ({ terms = [], ...end }) => ({
@@ -116,7 +117,10 @@ export async function rescueRunning(clients: ReadonlyMap<string, MemberClient>):
     const { id, client, members, lastIndex, partial } = best;
     left = left.filter((each) => each.id !== id);
     try {
-      const silent = members.map((each) => each.id).filter((name) => !has(survivors, name));
+      // A leader adds new instances as learners until it notices its loss. But an empty instance with a voter's name has another disk.
+      const silent = members
+        .filter((each) => !has(each.learner ? answers : survivors, each.id))
+        .map((each) => each.id);
       const captured = partial ?? (await client.backup(id, { withoutLeader: true }));
       const { index } = captured;
       if (index >= lastIndex) return { ...captured, source: { member: id, silent, refused } };
@@ -160,8 +164,8 @@ async function storageOf(member: StoppedMember): Promise<Exclude<StoppedMember, 
   return { clusterId, name, stateMachine, storage };
 }
 
-/** Returns the members that answer. Adds a line to `problems` for each other address. */
-async function survivorsAt(
+/** Returns the instances that answer. Adds a line to `problems` for each address that leads to no data. */
+async function answersAt(
   clients: ReadonlyMap<string, MemberClient>,
   problems: string[],
 ): Promise<readonly Survivor[]> {
@@ -172,23 +176,28 @@ async function survivorsAt(
     }),
   );
   const direct = (await Promise.all(asking)).flat();
+  const full = direct.filter(hasData);
+  for (const each of direct)
+    if (!hasData(each)) problems.push(`${each.address}: ${each.id} has no data`);
   // The addresses in the log may be stale or out of reach, but the members have found each other.
-  const relaying = direct.flatMap(({ client, members }) =>
-    members.filter(({ id }) => !has(direct, id)).map(({ id }) => askThrough(client, id)),
+  const relaying = full.flatMap(({ client, members }) =>
+    members.filter(({ id }) => !has(full, id)).map(({ id }) => askThrough(client, id)),
   );
   const all = [...direct, ...(await Promise.all(relaying)).flat()];
-  const other = all.find(({ clusterUid }) => clusterUid !== all[0]?.clusterUid);
+  const other = all.filter(hasData).find(({ clusterUid }) => clusterUid !== full[0]?.clusterUid);
   if (other !== undefined) {
-    const text = `${all[0]?.address} and ${other.address} belong to different clusters: name the members of one in --endpoints`;
+    const text = `${full[0]?.address} and ${other.address} belong to different clusters: name the members of one in --endpoints`;
     throw new RaftError("RAFT_WRONG_CLUSTER", text);
   }
   return all;
 }
 
 async function ask(client: MemberClient, id?: string): Promise<Survivor> {
-  const status = await client.status(id);
-  if (status.clusterUid === "") throw new Error(`${status.id} has no data`);
-  return { ...status, client };
+  return { ...(await client.status(id)), client };
+}
+
+function hasData({ clusterUid }: Survivor): boolean {
+  return clusterUid !== "";
 }
 
 /** Asks a member through another one. That one waits only a second for the connection, so a busy member gets several chances. */

@@ -10,6 +10,7 @@ import { rescueRunning, restoreBackup } from "../../../../src/tools/admin/index.
 import { Cluster } from "../../../support/cluster.ts";
 import { Journal } from "../../../support/journal.ts";
 import { ManualClock } from "../../../support/manual-clock.ts";
+import { join } from "../support/members.ts";
 
 /** A little more than three chunks. */
 const BALLAST = 400_000;
@@ -191,6 +192,28 @@ test("rule 134: of two running survivors that know the same commits, the one wit
   );
 
   expect(await clock.settle(commandsIn(backup))).toHaveLength(2);
+});
+
+test("a new learner that answers without data does not count as silent", async () => {
+  const { clock, network } = cluster;
+  await write("a");
+  const leader = await cluster.leader();
+  const lost = cluster.ids.filter((id) => id !== leader.id);
+  await join(cluster, "n4");
+  const connect = (id: string) =>
+    MemberClient.connect(`${id}:1`, { link: network.clientLink("client"), clock, timeoutMs: 1000 });
+  const add = [{ id: "n4", address: "n4:1", learner: true }];
+  leader.changeMembers({ add }).catch(() => undefined);
+  leader.once("members", () => network.cut(leader.id, "n4"));
+  await clock.advance(1000);
+  for (const id of lost) cluster.crash(id);
+  expect([leader.status().members.length, cluster.node("n4").status().lastIndex]).toEqual([4, 0]);
+
+  const backup = await clock.settle(
+    rescueRunning(new Map([leader.id, "n4"].map((id) => [id, connect(id)]))),
+  );
+
+  expect(backup.source.silent).toEqual(lost);
 });
 
 test("a backup of a survivor ends before an unreadable entry, and names the entries that it lacks", async () => {
