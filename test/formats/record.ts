@@ -57,13 +57,14 @@ type QueryExamples = {
   readonly [
     Each in Exclude<
       MachineQuery,
-      { readonly type: "call" | "broadcasts" | "releases" }
+      { readonly type: "call" | "call-counts" | "broadcasts" | "releases" }
     > as Each["type"]
   ]: readonly [Full<Each>, ...Omit<Each, "type">[]];
 };
 
 /** The queries that only a running member answers. */
 const CALLS: readonly MachineQuery[] = [
+  { type: "call-counts" },
   { type: "call", machine: "seats", name: "owner", arguments: ["A1"] },
   { type: "call", machine: "seats", name: "price", arguments: [] },
   { type: "releases", waitFor: "" },
@@ -205,9 +206,11 @@ function queriesAfter(commands: Commands): readonly (readonly [kind: string, que
         state: "waiting",
         waitingFor: "paid",
         minWaitMs: 0,
+        group: "g",
         limit,
       },
       { queue: "mail", limit },
+      { queue: "mail", group: "g", limit },
       { queue: "failures", limit },
     ],
     job: [
@@ -222,6 +225,8 @@ function queriesAfter(commands: Commands): readonly (readonly [kind: string, que
       { ...byCity, equal: "", range: { start: "a", end: "t", after: "b", limit, reverse: false } },
     ],
     indexes: [{}],
+    "table-sizes": [{ prefixes: ["people/users/"] }],
+    "queue-sizes": [{ queues: ["mail", "sums"] }],
     changes: [{ after: commands[1]?.index ?? 0, isPrefix: true, text: "", wait: false }],
   };
   const all = Object.entries<readonly object[]>(examples).flatMap(([type, list]) =>

@@ -139,7 +139,11 @@ export async function recordsIn(
 export async function askMember(address: string, link: ClientLink, bytes: string): Promise<object> {
   const connection = await connectOnce(address, { link, clock: systemClock, timeoutMs: 30_000 });
   try {
-    return plain((await connection.request({ type: "read", query: bytesOf(bytes) })).value);
+    const { value } = await connection.request({ type: "read", query: bytesOf(bytes) });
+    // The counts of calls differ in each process, so only their types are compared.
+    for (const count of (value as { counts?: Record<string, unknown>[] }).counts ?? [])
+      for (const name of ["calls", "errors", "conflicts", "ms"]) count[name] = typeof count[name];
+    return plain(value);
   } finally {
     connection.close();
   }

@@ -16,7 +16,7 @@ import { membersFrom, statusFrom } from "../protocol/status.ts";
 import type { RemoteStatus } from "../protocol/status.ts";
 import { identifier, listOf, throwIfInvalid, withOptions } from "../util/check-options.ts";
 import { onAbort, pause, Scope } from "../util/scope.ts";
-import { Calls } from "./calls.ts";
+import { Calls, queryBytes } from "./calls.ts";
 import { connectOnce } from "./member-connection.ts";
 import type { MemberConnection } from "./member-connection.ts";
 import { clientSettingsOf } from "./options.ts";
@@ -91,6 +91,13 @@ export class MemberClient implements AsyncDisposable {
     } finally {
       connection.close();
     }
+  }
+
+  /** Returns the answer of the member `id` to a local read. @internal */
+  async readLocal(id: string, query: unknown): Promise<unknown> {
+    const connection = await this.#connectTo(id, this.#calls.closing);
+    const request = connection.request({ type: "local-read", query: queryBytes(query) });
+    return (await request.finally(() => connection.close())).value;
   }
 
   /**

@@ -10,6 +10,7 @@
 import { readdir } from "node:fs/promises";
 import { systemClock } from "../interfaces/clock.ts";
 import type { ReclaimEffort } from "../interfaces/state-machine.ts";
+import type { FileLayout } from "../interfaces/tables.ts";
 import { iteratorOf } from "./level-database.ts";
 import type { Opened } from "./level-database.ts";
 
@@ -45,7 +46,7 @@ interface Slice {
   readonly end: Buffer;
 }
 
-export class Garbage {
+export class Garbage implements FileLayout {
   readonly #database: Opened["database"];
   /** Number of batches written so far. `#probed` and `#swept` hold this number as of the start of the last probes and the last sweep. */
   #batches = 0;
@@ -63,6 +64,15 @@ export class Garbage {
 
   constructor(database: Opened["database"]) {
     this.#database = database;
+  }
+
+  bytesIn(start: string, end: string): Promise<number> {
+    return this.#database.approximateSize(start, end);
+  }
+
+  startsIn(start: string, end: string): readonly string[] {
+    const keys = this.#slices().map((slice) => slice.start.toString());
+    return keys.filter((key) => key > start && key < end);
   }
 
   onBatch(): void {

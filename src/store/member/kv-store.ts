@@ -34,6 +34,7 @@ import { unpackQuery } from "../protocol/queries.ts";
 import { TOUCHES_TOO_MUCH } from "../protocol/transactions.ts";
 import { Broadcasts, notLeading } from "./broadcasts.ts";
 import { storeRights } from "./command-roles.ts";
+import { CallCounts } from "./machines/call-counts.ts";
 import { CommandRunner } from "./machines/command-runner.ts";
 import { IndexSteps } from "./releases/index-steps.ts";
 import type { Runner } from "./machines/context.ts";
@@ -163,9 +164,10 @@ function serverOf(
   const { host, rollout, clock, bounds } = runner;
   machine.redirect = () => (host.isLeader ? undefined : notLeading(host));
   host.on("role", () => host.isLeader || rollout.onStepDown());
-  const queries = new QueryRunner(runner);
+  const counts = new CallCounts(host.status().id, runner.machines.values());
+  const queries = new QueryRunner(runner, counts);
   const broadcasts = new Broadcasts(host, clock, bounds);
-  const rewriters = [broadcasts, new CommandRunner(runner)];
+  const rewriters = [broadcasts, new CommandRunner(runner, counts)];
   return {
     rights: storeRights,
     note() {
@@ -181,6 +183,8 @@ function serverOf(
       const needsLeader = query.type === "worker" || query.type === "broadcasts";
       if (needsLeader && !host.isLeader) throw notLeading(host);
       if (query.type === "broadcasts") return broadcasts.queryFor(query);
+      if (query.type === "call-counts")
+        return { type: "aside", answer: () => ({ ...query, counts: counts.all }) };
       return query.type === "call" ? queries.queryFor(query, reader, patience) : query;
     },
   };

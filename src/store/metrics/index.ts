@@ -11,7 +11,7 @@ import type { Labels } from "./prometheus.ts";
 import { limitsReached } from "../../raft/util/bounds.ts";
 
 export { queueMetrics, twoPhaseMetrics } from "./queues-and-two-phase.ts";
-export type { MonitoringEvents } from "../../raft/util/diagnostics-channels.ts";
+export type { CallCount, MonitoringEvents } from "../../raft/util/diagnostics-channels.ts";
 
 type Listeners = {
   readonly [Name in keyof MonitoringEvents]: (event: MonitoringEvents[Name]) => void;
@@ -32,6 +32,13 @@ export function onEvent<Name extends keyof AllEvents>(
   subscribe(name, onMessage);
   return () => void unsubscribe(name, onMessage);
 }
+
+const CALL_METRICS = [
+  ["calls", "quorate_calls_total", "Calls of a command or a query that the member has run."],
+  ["errors", "quorate_call_errors_total", "Calls that have run and failed."],
+  ["conflicts", "quorate_call_conflicts_total", "Runs whose rows another write has changed."],
+  ["ms", "quorate_call_seconds_total", "Time for which the code of the calls has run."],
+] as const;
 
 /** Counts what all members and clients in this process do, from its creation until `stop`. */
 export class Metrics {
@@ -189,6 +196,7 @@ export class Metrics {
   readonly #labels = new Map<string, Labels>();
   /** The latest request totals of each member. They change often, so only `text()` converts them to metrics. */
   readonly #traffic = new Map<string, MonitoringEvents["quorate:requests"]>();
+  readonly #calls = new Map<string, MonitoringEvents["quorate:calls"]["counts"]>();
   readonly #listeners: Listeners = {
     "quorate:role": ({ member, role }) => {
       if (role === "candidate") this.#started.add({ member });
@@ -210,6 +218,7 @@ export class Metrics {
       this.#applied.set(labels, lastApplied);
     },
     "quorate:requests": (event) => this.#traffic.set(event.member, event),
+    "quorate:calls": ({ member, counts }) => this.#calls.set(member, counts),
     "quorate:refusal": ({ member }) => this.#refusals.add({ member }),
     "quorate:sync": ({ member, durationMs, bytes }) => {
       const labels = this.#labelsOf(member);
@@ -261,6 +270,7 @@ export class Metrics {
     for (const [limit, count] of limitsReached) limits.set({ limit }, count);
     return [
       ...processMetrics(),
+      ...this.#callMetrics(),
       limits,
       this.#voters,
       this.#voter,
@@ -301,6 +311,16 @@ export class Metrics {
   /** Stops counting. */
   stop(): void {
     for (const [name, listener] of this.#entries) unsubscribe(name, listener);
+  }
+
+  #callMetrics(): readonly Metric[] {
+    return CALL_METRICS.map(([field, title, help]) => {
+      const metric = new Metric("counter", title, help);
+      for (const [member, counts] of this.#calls)
+        for (const { kind, machine, name, [field]: value } of counts)
+          metric.set({ member, kind, machine, name }, field === "ms" ? value / 1000 : value);
+      return metric;
+    });
   }
 
   #labelsOf(member: string): Labels {

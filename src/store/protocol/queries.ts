@@ -5,14 +5,16 @@
 
 import type { LogIndex } from "../../raft/core/types.ts";
 import { rejection } from "../../raft/errors.ts";
-import { pack, unpack, variants } from "../../raft/codec/rules.ts";
+import { arrayOf, pack, ruleOf, unpack, variants } from "../../raft/codec/rules.ts";
 import type { Variant } from "../../raft/codec/rules.ts";
+import type { CallCount } from "../../raft/util/diagnostics-channels.ts";
 import { broadcastQueries } from "./broadcasts.ts";
 import type { BroadcastsAnswer } from "./broadcasts.ts";
 import { changeQueries } from "./changes.ts";
 import type { ChangesAnswer } from "./changes.ts";
 import { indexQueries } from "./indexes.ts";
 import type { AnswerOfIndexes } from "./indexes.ts";
+import { queueRule } from "./job-operations.ts";
 import { jobQueries } from "./jobs.ts";
 import type { AnswerOfJobs } from "./jobs.ts";
 import { keyQueries } from "./keys.ts";
@@ -25,8 +27,11 @@ import type { CallAnswer } from "./machine-calls.ts";
 import { releaseQueries } from "./releases.ts";
 import type { AnswerOfMigrations, AnswerOfReleases } from "./releases.ts";
 import type { KeyAnswer } from "./results.ts";
-import { copyOf } from "./values.ts";
+import { copyOf, keyFrom } from "./values.ts";
 import type { StoredValue } from "./values.ts";
+
+/** Maximum number of queues that one query measures. */
+export const QUEUES_PER_QUERY = 100;
 
 export const queries = {
   ...keyQueries,
@@ -38,6 +43,11 @@ export const queries = {
   ...releaseQueries,
   ...indexQueries,
   ...broadcastQueries,
+  /** Measures all keys and indexes. Each of the `prefixes`, which have one or two segments, gets its own item. */
+  "table-sizes": { prefixes: arrayOf(ruleOf(keyFrom), 5000) },
+  "queue-sizes": { queues: arrayOf(queueRule, QUEUES_PER_QUERY) },
+  /** Asks a member for the calls that it has run itself. */
+  "call-counts": {},
 };
 const queryRule = variants(queries);
 
@@ -55,7 +65,24 @@ export type MachineAnswer =
   | CallAnswer
   | BroadcastsAnswer
   | AnswerOfMigrations
-  | AnswerOfReleases;
+  | AnswerOfReleases
+  | { readonly type: "table-sizes"; readonly sizes: readonly SizeInfo[] }
+  | { readonly type: "queue-sizes"; readonly sizes: readonly SizeInfo[] }
+  | { readonly type: "call-counts"; readonly counts: readonly CallCount[] };
+
+/** The size of a table, an index, a queue, or of keys outside of machines. */
+export interface SizeInfo {
+  /** An undeclared table has rows, but the release in force lacks it. */
+  readonly kind: "table" | "undeclared table" | "index" | "queue" | "keys";
+  /** Such as `shop.orders`, or `sessions/*` for keys. `*` stands for all other keys. */
+  readonly name: string;
+  /** Number of rows, entries, keys, or jobs in all states. */
+  readonly rows: number;
+  /** Size of the keys and values before compression. A character counts as one byte. */
+  readonly bytes: number;
+  /** Whether the numbers come from samples. */
+  readonly isEstimate: boolean;
+}
 
 /** The answer to a query of this type. */
 export type AnswerTo<Query extends MachineQuery> = Extract<MachineAnswer, Pick<Query, "type">>;

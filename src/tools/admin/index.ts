@@ -21,3 +21,5 @@ export type { DashboardHandler, DashboardOptions } from "../dashboard/handler.ts
 export { checkRelease, steerRelease } from "./releases.ts";
 export { describeRollout } from "../dashboard/rollout.ts";
 export type { RolloutInfo } from "../dashboard/rollout.ts";
+export { listSizes } from "../dashboard/usage.ts";
+export type { SizeInfo } from "../../store/protocol/queries.ts";

@@ -53,6 +53,10 @@ export const COMMANDS: Readonly<
     "show the releases and migrations of your service, and check new code",
     async () => (await import("./commands/release.ts")).release,
   ],
+  tables: [
+    "show the rows and bytes of each table, index and queue",
+    async () => (await import("./commands/tables.ts")).tables,
+  ],
   kv: [
     "read and write keys: get, put, delete, cas, range, watch",
     async () => (await import("./commands/kv.ts")).kv,

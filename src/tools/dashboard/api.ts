@@ -7,7 +7,7 @@
 import type { DashboardState } from "./state.ts";
 
 /** The views of the page. */
-export const VIEWS = ["cluster", "queues", "schedules", "tables", "releases"] as const;
+export const VIEWS = ["cluster", "queues", "schedules", "tables", "usage", "releases"] as const;
 
 /** A view of the page. */
 export type View = (typeof VIEWS)[number];
@@ -28,6 +28,9 @@ export interface Answers {
   readonly job: { readonly job: Job | undefined };
   readonly schedules: Page<Schedule>;
   readonly tables: TableList;
+  readonly sizes: readonly Size[];
+  /** The sums of all members, except for the `silent` ones. */
+  readonly calls: { readonly calls: readonly Calls[]; readonly silent: readonly string[] };
   readonly indexes: { readonly indexes: readonly Index[] };
   readonly releases: {
     readonly releases: readonly Release[];
@@ -171,6 +174,14 @@ export interface Schedule {
     { readonly at: number; readonly reason: "overlap" | "late" | "full" } | undefined;
   readonly isQueueFull: boolean;
 }
+
+/** See `SizeInfo`. */
+type Size = Record<"kind" | "name", string> &
+  Record<"rows" | "bytes", number> & { isEstimate: boolean };
+
+/** See `CallCount`. */
+type Calls = Record<"kind" | "machine" | "name", string> &
+  Record<"calls" | "errors" | "conflicts" | "ms", number>;
 
 interface TableList {
   /** The first segments of the keys. Each group is either a machine with its `tables`, or a plain table, for which `tables` is empty. */

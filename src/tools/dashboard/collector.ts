@@ -175,7 +175,7 @@ export class Collector {
 }
 
 /** Returns a link that connects like `link`, but closes only its own connections. */
-function borrowed(link: ClientLink): ClientLink {
+export function borrowed(link: ClientLink): ClientLink {
   const open = new Set<Connection>();
   let isClosed = false;
   return {

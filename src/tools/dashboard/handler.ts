@@ -27,9 +27,9 @@ import { TIMELINE_MS } from "./timeline.ts";
 export interface DashboardOptions {
   /** Whether the page may change jobs, queues and keys. Default `false`. */
   readonly allowChanges?: boolean | undefined;
-  /** The views to show, in this order. The handler refuses requests for other views. Default: all five, beginning with `"queues"`. */
+  /** The views to show, in this order. The handler refuses requests for other views. Default: all six, beginning with `"queues"`. */
   readonly views?:
-    readonly ("queues" | "schedules" | "tables" | "releases" | "cluster")[] | undefined;
+    readonly ("queues" | "schedules" | "tables" | "usage" | "releases" | "cluster")[] | undefined;
   /** The origin of the page in the browser, such as `"http://admin.internal:8080"`. It is only needed if the page has no HTTPS and a proxy changes `Host`. */
   readonly origin?: string | undefined;
 }
@@ -67,8 +67,10 @@ const rules: Rules<keyof DashboardOptions> = {
  */
 export function dashboardHandler(client: Client, options: DashboardOptions = {}): DashboardHandler {
   checkOptions(options, rules);
-  const { allowChanges = false, views = ["queues", "schedules", "tables", "releases", "cluster"] } =
-    options;
+  const {
+    allowChanges = false,
+    views = ["queues", "schedules", "tables", "usage", "releases", "cluster"],
+  } = options;
   const context = { client, allowsChanges: allowChanges, views: [...new Set(views)] };
   return pageHandler({ ...context, state: stateOnDemand(client) }, options.origin);
 }

@@ -13,9 +13,6 @@ import type { Answers, Job, JobLine, Page, Step } from "./api.ts";
 import { budget, CALL, cellOf, fillPage, jsonOf, shortened, Unchanged } from "./reading.ts";
 import type { Fields } from "./reading.ts";
 
-/** The lists that together have all jobs of a queue. The first list, `undefined`, has the jobs that are waiting, delayed, running or parked. */
-const ALL_LISTS = [undefined, "dead", "done", "cancelled", "undone"] as const;
-
 /** Time in milliseconds for which a search continues after it has found a job whose id equals the search text. */
 const AFTER_EXACT_MS = 300;
 
@@ -47,21 +44,16 @@ export async function listJobs(client: Client, fields: Fields): Promise<Answers[
   const [queue] = await readQueues(client, { after: undefined, limit: 1, queue: name });
   const exact = search === "" ? undefined : await client.queue(name).get(search, CALL);
   const lookups = new JobLookups(partsOf(client).leases, name);
-  const lists = state === undefined ? ALL_LISTS : [state as JobState];
   // A member finds running, delayed or parked jobs only by reading all others, so the search ends when it has seen them all.
   let unseen =
     state === "running" || state === "delayed" || state === "parked"
       ? (queue?.[state] ?? 0)
       : Infinity;
 
-  // A position is the number of a list, followed by the position in this list.
-  const read = async (position = "0", limit: number): Promise<Page<JobInfo>> => {
-    const at = Number(position[0]);
-    const selection = { state: lists[at], ...waits, after: position.slice(1) || undefined, limit };
-    const { jobs, next } = await lookups.part(selection, CALL);
-    if (search === "" && (unseen -= jobs.length) <= 0) return { items: jobs, next: undefined };
-    if (next !== undefined) return { items: jobs, next: `${at}${next}` };
-    return { items: jobs, next: at + 1 < lists.length ? String(at + 1) : undefined };
+  const read = async (position: string | undefined, limit: number): Promise<Page<JobInfo>> => {
+    const selection = { state: state as JobState | undefined, ...waits, after: position, limit };
+    const { jobs, next } = await lookups.partOfAll(selection, CALL);
+    return { items: jobs, next: search === "" && (unseen -= jobs.length) <= 0 ? undefined : next };
   };
   const contains = matcherOf(search);
   const first = exact !== undefined && after === undefined ? [exact] : [];

@@ -153,7 +153,7 @@ function memberFrom(
 // Asks one member for its status, again and again.
 
 /** Maximum time without an answer until a member counts as silent. */
-const SILENT_AFTER_MS = 2000;
+export const SILENT_AFTER_MS = 2000;
 
 /** The endpoint that passes the questions on to the member `id`. */
 interface Relay {

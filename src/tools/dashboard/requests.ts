@@ -11,6 +11,7 @@ import { MEMBER_ACTIONS } from "./state.ts";
 import type { DashboardState, Playground } from "./state.ts";
 import { describeRollout } from "./rollout.ts";
 import * as tables from "./tables.ts";
+import { listCalls, listSizes } from "./usage.ts";
 
 export interface Context extends PageSettings {
   readonly client: Client;
@@ -37,7 +38,9 @@ const QUESTIONS: { readonly [Name in keyof Answers]: Route<Answers[Name]> } = {
   jobs: ["queues", jobs.listJobs],
   job: ["queues", jobs.readJob],
   schedules: ["schedules", jobs.listSchedules],
-  tables: ["tables", tables.listTables],
+  tables: ["tables", (client) => tables.listTables(client, CALL)],
+  sizes: ["usage", (client) => listSizes(client, CALL)],
+  calls: ["usage", listCalls],
   indexes: ["tables", tables.listIndexes],
   releases: ["releases", (client) => describeRollout(client, CALL)],
   rows: ["tables", tables.listRows],

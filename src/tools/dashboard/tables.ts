@@ -4,7 +4,14 @@
  */
 
 import { valueFromJson } from "../../index.ts";
-import type { Expectation, Client, KeyEntry, IndexInfo, PlainValue } from "../../index.ts";
+import type {
+  CallOptions,
+  Expectation,
+  Client,
+  KeyEntry,
+  IndexInfo,
+  PlainValue,
+} from "../../index.ts";
 import { rejection } from "../../raft/errors.ts";
 import { partsOf } from "../../store/client/client.ts";
 import { clientIndex } from "../../store/client/table.ts";
@@ -28,7 +35,7 @@ const PROBE = 200;
 
 const MAX_COLUMNS = 12;
 
-export async function listTables(client: Client): Promise<Answers["tables"]> {
+export async function listTables(client: Client, options: CallOptions): Promise<Answers["tables"]> {
   const mayRead = budget();
   const names = new Set<string>();
   const plain = new Set<string>();
@@ -36,7 +43,7 @@ export async function listTables(client: Client): Promise<Answers["tables"]> {
   let hasSkipped = false;
   let flatKeys = 0;
   while (start !== undefined && names.size <= MAX_GROUPS && mayRead()) {
-    const { entries, next }: Probed = await client.range({ start, limit: PROBE }, CALL);
+    const { entries, next }: Probed = await client.range({ start, limit: PROBE }, options);
     for (const { key } of entries) {
       const [name = "", ...rest] = key.split("/", 3);
       if (rest.length > 0) names.add(name);
@@ -53,7 +60,10 @@ export async function listTables(client: Client): Promise<Answers["tables"]> {
   }
   const groups = [];
   for (const name of [...names].slice(0, MAX_GROUPS))
-    groups.push({ name, tables: plain.has(name) ? [] : await tablesOf(client, name, mayRead) });
+    groups.push({
+      name,
+      tables: plain.has(name) ? [] : await tablesOf(client, name, mayRead, options),
+    });
   return { groups, isPartial: hasSkipped || names.size > MAX_GROUPS || !mayRead() };
 }
 
@@ -67,11 +77,16 @@ function hasSlash({ key }: KeyEntry): boolean {
 }
 
 /** Returns the tables of a machine, or none if the keys do not look like those of a machine. */
-async function tablesOf(client: Client, name: string, mayRead: () => boolean) {
+async function tablesOf(
+  client: Client,
+  name: string,
+  mayRead: () => boolean,
+  options: CallOptions,
+) {
   const prefix = `${name}/`;
   const tables = new Set<string>();
   for (let start = prefix; tables.size <= MAX_TABLES && mayRead();) {
-    const { entries, more } = await client.range({ prefix, start, limit: MAX_TABLES + 1 }, CALL);
+    const { entries, more } = await client.range({ prefix, start, limit: MAX_TABLES + 1 }, options);
     for (const { key } of entries) {
       const [, table = "", rest] = key.split("/", 3);
       if (rest === undefined) return [];

@@ -207,7 +207,7 @@ const QUERY_ROWS: Record<MachineQuery["type"], string> = {
     "journal",
   ),
   ...all(STORE, "dead-letters", "queues", "jobs", "job", "schedules", "subscriptions", "releases"),
-  ...all(STORE, "broadcasts", "index", "indexes"),
+  ...all(STORE, "broadcasts", "index", "indexes", "table-sizes", "queue-sizes", "call-counts"),
 };
 
 function all<Type extends string>(row: string, ...types: Type[]): Record<Type, string> {

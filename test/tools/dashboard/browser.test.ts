@@ -46,9 +46,13 @@ beforeAll(async () => {
   const orders = table<{ paid: boolean; total: number }>()
     .index("byTotal", "paid", "total")
     .unique("oneTotal", "total");
-  const machines = [defineMachine("shop", { tables: { orders } })];
-  db = await embed({ ...options, machines, thread: false });
+  const shop = defineMachine("shop", {
+    tables: { orders },
+    queries: { unused: () => 0, used: () => 1 },
+  });
+  db = await embed({ ...options, machines: [shop], thread: false });
   await fillQueues(db);
+  await db.use(shop).used();
   const pages = {
     "role=admin": dashboardHandler(db, { allowChanges: true }),
     "role=support": dashboardHandler(db, { views: ["queues", "schedules"] }),
@@ -445,6 +449,22 @@ test("the releases show their instances", async () => {
 
   expect(await page.getByRole("row", { name: /in force/ }).textContent()).toMatch(/shop.*ready/);
   await fits(page, "releases");
+});
+
+test("the usage can be sorted by each column", async () => {
+  const page = await visit("#usage");
+  const names = () =>
+    expect.poll(
+      () => page.getByRole("table", { name: "Commands" }).locator("td:first-child").allInnerTexts(),
+      PATIENCE,
+    );
+
+  await page.getByRole("row", { name: /shop.orders.byTotal index/ }).waitFor();
+  await press(page, "Calls");
+  await names().toEqual(["shop.used", "shop.unused"]);
+  await press(page, "Calls ↓");
+  await names().toEqual(["shop.unused", "shop.used"]);
+  await fits(page, "usage");
 });
 
 test("a read-only page has no buttons for changes, and says when the login has ended", async () => {

@@ -19,6 +19,7 @@ interface NaiveJob {
   readonly queue: string;
   readonly id: string;
   readonly key: string | undefined;
+  readonly group: string | undefined;
   readonly parent?: ParentLink | undefined;
   journal: NaiveJournal | undefined;
   error?: string | undefined;
@@ -96,7 +97,9 @@ function start(
     return refuse(`an ancestor holds its key ${format(key)}`);
   const journal = model.append(job, []);
   const parent = { queue: job.queue, id: job.id, name, journal: journal.id };
-  const add = (extra: number) => model.enqueue({ ...order, replace: false, parent, extra }, moment);
+  const group = order.group ?? job.group;
+  const add = (extra: number) =>
+    model.enqueue({ ...order, group, replace: false, parent, extra }, moment);
   let [result, { surplus }] = [add(0), journal];
   const hasSurplus = model.jobs.some(
     (each) => each.queue === surplus?.queue && each.id === surplus.id,

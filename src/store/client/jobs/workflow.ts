@@ -34,7 +34,7 @@ export interface ReceiveOptions {
 
 /**
  * Options for `flow.child`. The default `id` is a UUID that differs for each child and each round. `undo` also runs if the child was not
- * done, and `revertWrites` only if it was.
+ * done, and `revertWrites` only if it was. The default `group` is that of the parent.
  */
 export interface ChildOptions<Result = unknown>
   extends Omit<JobOptions, "replace">, Pick<StepOptions<Result>, "undo" | "revertWrites"> {}

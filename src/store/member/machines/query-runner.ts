@@ -27,6 +27,7 @@ import { readyIn } from "../../state/indexes.ts";
 import type { Index } from "../../state/indexes.ts";
 import { Allowance, overheadOf } from "./memory-limit.ts";
 import { AsyncQueries } from "./async-queries.ts";
+import type { CallCounts } from "./call-counts.ts";
 import type { Runner } from "./context.ts";
 import { bugIn, invoke, isKnown, returned, thrown } from "./outcomes.ts";
 import type { Target } from "./outcomes.ts";
@@ -68,10 +69,13 @@ interface Query extends Task {
   hasEnded: boolean;
   /** Ends an `async` query that takes too long. */
   timer?: Timer;
+  /** The end of the turn in which the query has run. */
+  ranAt?: number;
 }
 
 export class QueryRunner {
   readonly #runner: Runner;
+  readonly #counts: CallCounts;
   readonly #waiting = new Set<Query>();
   readonly #async: AsyncQueries;
   readonly #shedder = new Shedder();
@@ -83,7 +87,8 @@ export class QueryRunner {
   #scans = 0;
   readonly #nextScans = new Set<() => void>();
 
-  constructor(runner: Runner) {
+  constructor(runner: Runner, counts: CallCounts) {
+    this.#counts = counts;
     this.#runner = runner;
     this.#async = new AsyncQueries(
       runner.clock,
@@ -129,6 +134,7 @@ export class QueryRunner {
     const label = `${target.machine}.${target.name}`;
     const outcome = await new Promise<CallOutcome | Error>((resolve) => {
       const end = (value?: CallOutcome): void => {
+        if (!query.hasEnded) this.#count(query, value);
         query.hasEnded = true;
         this.#waiting.delete(query);
         this.#async.onEnd(query);
@@ -149,6 +155,7 @@ export class QueryRunner {
         patience,
         end,
         wasSlow: false,
+        ms: 0,
         hasEnded: false,
       };
       if (reader.hasGone) return abandon();
@@ -162,6 +169,17 @@ export class QueryRunner {
     if (isError(outcome)) throw outcome;
     if (!view.isOutdated) return { type: "call", outcome };
     return repeated();
+  }
+
+  #count(
+    { target, ms, ranAt, timer, view, notYet, isCrowded }: Query,
+    outcome?: CallOutcome,
+  ): void {
+    if (ranAt === undefined) return;
+    const asyncMs = timer === undefined ? 0 : this.#runner.clock.now() - ranAt;
+    const isRepeated = view.isOutdated || notYet !== undefined;
+    const end = outcome?.type === "returned" && isCrowded !== true ? "returned" : "thrown";
+    this.#counts.add("query", target, isRepeated ? undefined : end, ms + asyncMs);
   }
 
   #continueLater(): void {
@@ -189,12 +207,15 @@ export class QueryRunner {
     const admitted = this.#async.admit([...this.#waiting]);
     this.#isTurnDue = false;
     if (admitted.length === 0) return;
+    this.#counts.publish();
     const run = (query: Query): CallOutcome | Promise<CallOutcome> => this.#run(query);
     const { results, late } = timeLimit.runSome(admitted, run, host.logger);
     const started = admitted.slice(0, results.length + (late === undefined ? 0 : 1));
     for (const query of started) this.#waiting.delete(query);
     this.#continueLater();
+    const now = clock.now();
     for (const [at, query] of started.entries()) {
+      query.ranAt = now;
       const { label, end } = query;
       const result = results[at] ?? thrown(timeLimit.error(label));
       if (!isPromise(result)) {

@@ -21,6 +21,8 @@ export interface Task {
   readonly label: string;
   /** Whether an earlier run has exceeded the limit. */
   wasSlow: boolean;
+  /** Total duration of its runs in milliseconds. */
+  ms: number;
 }
 
 /** Length of a turn in milliseconds. No new task starts after this time, so that the member can send its heartbeats. */
@@ -187,10 +189,11 @@ export class TimeLimit {
     const results: Result[] = [];
     let running: Each | undefined;
     let slow: Each | undefined;
+    let startedAt = 0;
     const runAll = (onDone?: () => void): void => {
       const end = clock.now() + TURN_MS;
       for (const task of tasks) {
-        const startedAt = clock.now();
+        startedAt = clock.now();
         if (startedAt > end && results.length > 0) return;
         this.#deadline = startedAt + this.#limitMs;
         running = task;
@@ -198,6 +201,7 @@ export class TimeLimit {
         const now = clock.now();
         if (now > this.#deadline) return;
         if (now > startedAt + SLOW_MS) slow = task;
+        task.ms += now - startedAt;
         onDone?.();
         results.push(result);
         running = undefined;
@@ -217,6 +221,7 @@ export class TimeLimit {
     this.restAfter(turnStartedAt);
     // The interruption can also come just after a task has ended.
     const late = running === tasks[results.length] ? running : undefined;
+    if (late !== undefined) late.ms += clock.now() - startedAt;
     const blocking = late ?? slow;
     if (blocking !== undefined)
       logger?.warn(

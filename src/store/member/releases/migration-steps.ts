@@ -104,7 +104,9 @@ export class MigrationSteps {
     const { prefix, migrations } = table;
     const tasks = entries.flatMap(({ key, value, modifiedIndex: index }) => {
       const passed = passedBy(this.#releases.record.begun, prefix, index);
-      return passed < migrations.length ? { key, value, index, passed, label, wasSlow: false } : [];
+      return passed < migrations.length
+        ? { key, value, index, passed, label, ms: 0, wasSlow: false }
+        : [];
     });
     const run = ({ key, value, index, passed }: (typeof tasks)[number]) => {
       const { migrated, problem } = inspectRow(table, key.slice(prefix.length), value, passed);

@@ -96,7 +96,8 @@ export class Children {
     const mayExceed = isStuck && !(head.surplus && this.#find(head.surplus));
     // Children that leave grandchildren behind need a bound. It rises with each generation, so that the last one finds room.
     const extra = mayExceed ? inQueue.length * tables.bounds.surplusJobs : 0;
-    const result = intake.enqueue({ ...job, replace: undefined, parent }, moment, extra);
+    const group = job.group ?? owner.group;
+    const result = intake.enqueue({ ...job, group, replace: undefined, parent }, moment, extra);
     if (result.status === "full") {
       atLimit("surplusJobs", mayExceed);
       const error = recordedError("RAFT_FULL", fullQueueText(job, result));

@@ -4,7 +4,7 @@ import type { Command } from "commander";
 import { isRaftError } from "../../../raft/errors.ts";
 import { systemClock } from "../../../raft/index.ts";
 import { connect, valueToJson } from "../../../index.ts";
-import type { JobState, Client, JobInfo, QueueInfo } from "../../../index.ts";
+import type { ListJobsOptions, Client, JobInfo, QueueInfo } from "../../../index.ts";
 import type { StepInfo, PlainValue } from "../../../index.ts";
 import { holderOf } from "../../../store/util/holders.ts";
 import { visible } from "../../../raft/util/logging.ts";
@@ -46,7 +46,12 @@ The exit code is 1 if the queue does not exist, or has no job or dead letter wit
     .description(
       "list all queues with the numbers of their jobs, or the jobs of one queue that are waiting, delayed, running or parked",
     )
-    .action((queue = "") => run(queue, (client) => list(client, queue)));
+    .option("--group <GROUP>", "list the jobs of this group and their children, in all states")
+    .action((queue = "", { group }) =>
+      run(queue, (client) =>
+        group === undefined ? list(client, queue) : listGroup(client, queue, group),
+      ),
+    );
   parent
     .command("show <QUEUE> <ID>")
     .description(
@@ -113,6 +118,29 @@ async function list(client: Client, queue: string): Promise<Output> {
   return { text, json };
 }
 
+/** Searches all queues, unless `only` names one. */
+async function listGroup(client: Client, only: string, group: string): Promise<Output> {
+  const found: (JobInfo & { readonly queue: string })[] = [];
+  for (const { name: queue } of only === "" ? await client.listQueues() : [{ name: only }])
+    for (const job of await allJobs(client, queue, { group })) found.push({ queue, ...job });
+  if (found.length === 0)
+    return {
+      text: `The group ${JSON.stringify(group)} has no jobs.`,
+      json: [],
+      isEmpty: only !== "",
+    };
+  const rows = found.map(({ queue, id, state, parent }) => [
+    queue,
+    id,
+    state,
+    parent ? nameOfJob(parent) : "-",
+  ]);
+  return {
+    text: tableWithHeadings(["QUEUE", "JOB", "STATE", "PARENT"], rows),
+    json: found.map(jsonOf),
+  };
+}
+
 const QUEUE_HEADINGS = [
   "QUEUE",
   "STATE",
@@ -137,11 +165,11 @@ function stateOf(queue: QueueInfo): string {
   return `limited to ${rateLimit.max} per ${rateLimit.perMs / 1000} s`;
 }
 
-async function allJobs(client: Client, queue: string, state?: JobState): Promise<JobInfo[]> {
+async function allJobs(client: Client, queue: string, only?: ListJobsOptions): Promise<JobInfo[]> {
   const all: JobInfo[] = [];
   let after: string | undefined;
   do {
-    const page = await client.queue(queue).list({ state, after, limit: 1_000 });
+    const page = await client.queue(queue).list({ ...only, after, limit: 1_000 });
     all.push(...page.jobs);
     after = page.next;
   } while (after !== undefined);
@@ -212,7 +240,7 @@ function momentOf({ state, waitingFor, startedAt, dueAt = startedAt }: JobInfo):
 }
 
 async function dead(client: Client, queue: string): Promise<Output> {
-  const letters = await allJobs(client, queue, "dead");
+  const letters = await allJobs(client, queue, { state: "dead" });
   const rows = letters.map(({ id, attempts, endedAt, error = "" }) => [
     id,
     String(attempts),

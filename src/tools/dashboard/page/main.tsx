@@ -11,6 +11,7 @@ import { Queues, Schedules } from "./lists.tsx";
 import { capital, route } from "./parts.tsx";
 import { Releases } from "./releases.tsx";
 import { Tables } from "./tables.tsx";
+import { Usage } from "./usage.tsx";
 
 function Cluster() {
   useEffect(followCluster, []);
@@ -22,6 +23,7 @@ function contentOf(view: View) {
   if (view === "cluster") return <Cluster />;
   if (view === "schedules") return <Schedules />;
   if (view === "tables") return <Tables />;
+  if (view === "usage") return <Usage />;
   if (view === "releases") return <Releases />;
   return queue === undefined ? <Queues /> : <QueueView key={queue} name={queue} />;
 }

@@ -64,6 +64,41 @@ function gate(): { readonly opened: Promise<void>; readonly open: () => void } {
 }
 
 describe("children", () => {
+  test("the list of a group has its jobs in all states, and their descendants after the parent is gone", async () => {
+    void parents.work(
+      workflow((_, flow) =>
+        Promise.all([
+          flow.child("1", "kids", "spawn", { id: "child" }),
+          flow.child("2", "kids", "fail", { id: "dead", ...ONCE }),
+          flow.child("3", "kids", "", { id: "foreign", group: "other" }),
+        ]),
+      ),
+    );
+    await work(
+      workflow(async (data, flow) => {
+        if (data === "fail") throw new Error("no");
+        if (data === "spawn") await flow.child("4", "kids", "", { id: "grandchild" });
+      }),
+    );
+    await parents.enqueue(1, { id: "a", group: "acme" });
+    await kids.enqueue("", { id: "later", group: "acme", delayMs: 60_000 });
+    await kids.enqueue("", { id: "ungrouped" });
+    await db.advance(0);
+    await parents.delete("a");
+    expect((await kids.list({ group: "acme", state: "dead" })).jobs).toMatchObject([
+      { id: "dead" },
+    ]);
+
+    let after: string | undefined;
+    do {
+      const page = await kids.list({ group: "acme", after, limit: 1 });
+      for (const { id } of page.jobs) if (await kids.delete(id)) log.push(id);
+      after = page.next;
+    } while (after !== undefined);
+
+    expect(log).toEqual(["later", "dead", "child", "grandchild"]);
+  });
+
   test("store rule 291: a child is added once, although its parent wakes often and the leader dies", async () => {
     const squares = defineQueue<number, number>("kids");
     await start(async (flow) => {
