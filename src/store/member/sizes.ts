@@ -38,7 +38,10 @@ export async function measureTables(
     const size = await tables.measure("index-entries", index.id, endOfPrefix(index.id));
     sizes.push({ kind: "index", name: labelOf(index), ...size });
   }
-  return sizes;
+  // More digits would look exact.
+  return sizes.map((size) =>
+    size.isEstimate ? { ...size, rows: +size.rows.toPrecision(3) } : size,
+  );
 }
 
 /** Measures the jobs in all states, with their journals. Must not be called while a command is applied. */

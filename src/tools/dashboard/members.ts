@@ -139,8 +139,8 @@ function memberFrom(
       snapshot: status.snapshotIndex,
     },
     disk: status?.disk,
-    // Without new entries, the leader's number would show a dead member as up to date.
-    behind: isAnswering ? behind : undefined,
+    // Without new entries, the leader's number would show a dead member as up to date, and also one that still restores.
+    behind: isAnswering && status?.progress === undefined ? behind : undefined,
     problem: isHeld
       ? undefined
       : isAnswering

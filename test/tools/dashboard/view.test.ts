@@ -52,6 +52,13 @@ test("a member shows the progress of its snapshot instead of what it waits for",
   expect(viewOf([answer("n1:1", status)], MEMBERS, undefined)[0]?.problem).toBe("restores");
 });
 
+test("a member that has all entries but still restores is not shown as up to date", () => {
+  const members = MEMBERS.map((member) => ({ ...member, entriesBehind: 0 }));
+  const answers = [answer("n1:1", statusOf("n1", { progress: "restores" }))];
+
+  expect(viewOf(answers, members, undefined)[0]?.behind).toBeUndefined();
+});
+
 test("members are found by their names, even if the endpoints have other addresses", () => {
   const tunnel = answer("localhost:9001", statusOf("n2", { role: "leader" }));
   const unknown = answer("localhost:9002", undefined, false);

@@ -378,7 +378,8 @@ export function clockErrorOf(errorMs: number): string {
 function decorate(line: string, reply: Report | undefined): string {
   if (reply === undefined) return styled("bold", line);
   if ("error" in reply) return styled("red", `${line} (${describeFailure(reply.error)})`);
-  const { id, members, role, waitingFor, space = "ok", disk } = reply.status;
+  const { id, members, role, space = "ok", disk, progress } = reply.status;
+  const waitingFor = progress === undefined ? reply.status.waitingFor : `it ${progress}`;
   // A leader can wait for a new instance for days, which must not hide its other problems.
   const text = waitingFor === undefined ? line : `${line} (waits: ${waitingFor})`;
   const errorMs = members.find((member) => member.id === id)?.clockErrorMs;
