@@ -47,11 +47,7 @@ The exit code is 1 if the queue does not exist, or has no job or dead letter wit
       "list all queues with the numbers of their jobs, or the jobs of one queue that are waiting, delayed, running or parked",
     )
     .option("--group <GROUP>", "list the jobs of this group and their children, in all states")
-    .action((queue = "", { group }) =>
-      run(queue, (client) =>
-        group === undefined ? list(client, queue) : listGroup(client, queue, group),
-      ),
-    );
+    .action((queue = "", { group }) => run(queue, (client) => list(client, queue, group)));
   parent
     .command("show <QUEUE> <ID>")
     .description(
@@ -101,7 +97,8 @@ The exit code is 1 if the queue does not exist, or has no job or dead letter wit
   addUpkeep(parent, run);
 }
 
-async function list(client: Client, queue: string): Promise<Output> {
+async function list(client: Client, queue: string, group?: string): Promise<Output> {
+  if (group !== undefined) return await listGroup(client, queue, group);
   if (queue !== "") return outputOfJobs(queue, await allJobs(client, queue));
   const queues = await client.listQueues();
   const rows = queues.map((each) => {
