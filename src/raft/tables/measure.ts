@@ -30,6 +30,8 @@ const SLICES = 12;
 const CHUNK_BYTES = 32 * 1024;
 
 export async function measure<Value>(range: Measured<Value>): Promise<Size> {
+  // A caller can measure thousands of ranges that are smaller than a chunk.
+  await range.pause();
   // With rising keys, all of the latest writes are at the end.
   const { read, unread } = await sample(range, true);
   if (unread === undefined) return read;

@@ -28,11 +28,8 @@ export async function measureTables(
   }
   const sizes = Array.from(byPrefix, ([prefix, size]): SizeInfo => {
     if (prefixIn(prefix) === "") return { kind: "keys", name: `${prefix}*`, ...size };
-    return {
-      kind: declared.has(prefix) ? "table" : "undeclared table",
-      name: tableName(prefix),
-      ...size,
-    };
+    const kind = declared.has(prefix) ? "table" : "undeclared table";
+    return { kind, name: tableName(prefix), ...size };
   });
   for (const index of keys.indexes.all) {
     const size = await tables.measure("index-entries", index.id, endOfPrefix(index.id));

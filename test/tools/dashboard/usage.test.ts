@@ -64,6 +64,44 @@ test("the sizes cover declared, empty and undeclared tables, indexes, queues and
   ]);
 });
 
+test("keys with odd names count once", async () => {
+  const { clock, db } = await setUp();
+  const odd = ["/", "//", "\0/\0/", "🙂/🙂/1", "__proto__/a/1", "\uffff/1"];
+  await clock.settle(Promise.all([...odd, "shop/old/1"].map((key) => db.put(key, 1))));
+
+  const sizes = await clock.settle(listSizes(db));
+
+  expect(sizes.filter(({ kind }) => kind === "undeclared table")).toMatchObject([
+    { name: "shop.old" },
+  ]);
+  expect(sizes.reduce((sum, { kind, rows }) => sum + (kind === "keys" ? rows : 0), 0)).toBe(
+    odd.length,
+  );
+});
+
+test.for([
+  ["many small", 40, 30_000],
+  ["large", 2, 600_000],
+] as const)("measurements of %s tables do not hold up a range", async ([, count, bytes]) => {
+  const { clock, db } = await setUp();
+  const prefixes = Array.from({ length: count }, (_, n) => `t${n}/`);
+  for (const prefix of prefixes)
+    for (let n = 0; n < bytes; n += 30_000)
+      await clock.settle(db.put(prefix + n, "x".repeat(30_000)));
+  const defer = clock.defer.bind(clock);
+  // Each turn of the event loop takes time.
+  clock.defer = (work) => void clock.setTimer(1, () => defer(work));
+  const { calls } = partsOf(db).leases;
+
+  const measured = Array.from({ length: 8 }, () =>
+    calls.ask({ type: "table-sizes", prefixes }, {}),
+  );
+  const first = await clock.settle(Promise.race([...measured, db.range({ prefix: "shop/" })]));
+
+  expect(first).toHaveProperty("entries");
+  await clock.settle(Promise.all(measured));
+});
+
 test("the calls, errors and time of each declared name are counted, and no other name", async () => {
   const { clock, db, shop, leader, metrics, counts } = await setUp();
   const { add, slow, parse, wait } = db.use(shop);

@@ -46,7 +46,7 @@ The exit code is 1 if the queue does not exist, or has no job or dead letter wit
     .description(
       "list all queues with the numbers of their jobs, or the jobs of one queue that are waiting, delayed, running or parked",
     )
-    .option("--group <GROUP>", "list the jobs of this group and their children, in all states")
+    .option("--group <GROUP>", "list the jobs of this group in all states; children inherit it")
     .action((queue = "", { group }) => run(queue, (client) => list(client, queue, group)));
   parent
     .command("show <QUEUE> <ID>")
@@ -120,22 +120,13 @@ async function listGroup(client: Client, only: string, group: string): Promise<O
   const found: (JobInfo & { readonly queue: string })[] = [];
   for (const { name: queue } of only === "" ? await client.listQueues() : [{ name: only }])
     for (const job of await allJobs(client, queue, { group })) found.push({ queue, ...job });
-  if (found.length === 0)
-    return {
-      text: `The group ${JSON.stringify(group)} has no jobs.`,
-      json: [],
-      isEmpty: only !== "",
-    };
-  const rows = found.map(({ queue, id, state, parent }) => [
-    queue,
-    id,
-    state,
-    parent ? nameOfJob(parent) : "-",
-  ]);
-  return {
-    text: tableWithHeadings(["QUEUE", "JOB", "STATE", "PARENT"], rows),
-    json: found.map(jsonOf),
-  };
+  const none = `The group ${JSON.stringify(group)} has no jobs.`;
+  if (found.length === 0) return { text: none, json: [], isEmpty: only !== "" };
+  const rows = found.map(({ parent, ...job }) => {
+    return [job.queue, job.id, job.state, parent ? nameOfJob(parent) : "-"];
+  });
+  const text = tableWithHeadings(["QUEUE", "JOB", "STATE", "PARENT"], rows);
+  return { text, json: found.map(jsonOf) };
 }
 
 const QUEUE_HEADINGS = [

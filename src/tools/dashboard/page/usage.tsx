@@ -22,13 +22,8 @@ export function Usage() {
         rows={calls.answer?.calls.map(({ machine, name, kind, ms, ...each }) => {
           const mean = ms / (each.calls || 1);
           const counts = [each.calls, each.errors, each.conflicts].map((n): Cell => [n, count(n)]);
-          return [
-            `${machine}.${name}`,
-            kind,
-            ...counts,
-            [mean, `${mean.toFixed(2)} ms`],
-            [ms, milliseconds(ms)],
-          ];
+          const meanCell: Cell = [mean, `${mean.toFixed(2)} ms`];
+          return [`${machine}.${name}`, kind, ...counts, meanCell, [ms, milliseconds(ms)]];
         })}
       />
       <Sortable

@@ -99,6 +99,47 @@ describe("children", () => {
     expect(log).toEqual(["later", "dead", "child", "grandchild"]);
   });
 
+  test("a position from another list does not select jobs in another state", async () => {
+    await kids.enqueue("", { group: "acme" });
+    const { next } = await kids.list({ group: "acme", limit: 1 });
+
+    expect((await kids.list({ group: "acme", state: "dead", after: next })).jobs).toEqual([]);
+  });
+
+  test("dead children stop only their parent's group, which survives a restart and a redrive", async () => {
+    let broken = "acme";
+    await kids.configure({ maxDeadLetters: 1, maxRunning: 1, ...ONCE });
+    await work(({ data }) => (data === broken ? Promise.reject(new Error("no")) : log.push(data)));
+    void parents.work(
+      workflow(async (data, flow) => {
+        if (Array.isArray(data)) return flow.restart(data[0]);
+        return await Promise.all(["1", "2"].map((name) => flow.child(name, "kids", data)));
+      }),
+    );
+    for (const group of ["acme", "other"]) await parents.enqueue([group], { id: group, group });
+    await db.advance(1000);
+    expect(log).toEqual(["other", "other"]);
+
+    broken = "";
+    await kids.redrive();
+    await db.advance(1000);
+
+    expect(await parents.get("acme")).toMatchObject({ state: "done" });
+    expect((await kids.list({ group: "acme", state: "done" })).jobs).toHaveLength(2);
+  });
+
+  test("the parents of one group finish in a full queue that they share with their children", async () => {
+    await kids.configure({ maxWaiting: 3, maxRunning: 1 });
+    await kids.enqueueMany([2, 2, 2].map((data) => ({ data, group: "acme" })));
+
+    await work(
+      workflow(async (n: number, flow) => n > 0 && (await flow.child("1", "kids", n - 1))),
+    );
+    await db.advance(1000);
+
+    expect((await kids.list({ group: "acme", state: "done" })).jobs).toHaveLength(9);
+  });
+
   test("store rule 291: a child is added once, although its parent wakes often and the leader dies", async () => {
     const squares = defineQueue<number, number>("kids");
     await start(async (flow) => {
