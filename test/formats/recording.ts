@@ -16,7 +16,7 @@ import { unpackQuery } from "../../src/store/protocol/queries.ts";
 import { kvStore } from "../../src/store/member/kv-store.ts";
 import { decodeSessionCommand } from "../../src/raft/protocol/sessions.ts";
 import { decodeSnapshot } from "../../src/raft/tables/records.ts";
-import { ManualClock } from "../support/manual-clock.ts";
+import { ManualTimers } from "../support/manual-clock.ts";
 
 /** This folder has a subfolder for each recorded version. */
 export const ROOT = fileURLToPath(new URL(".", import.meta.url));
@@ -151,7 +151,7 @@ export async function askMember(address: string, link: ClientLink, bytes: string
 
 /** A store in memory whose clock stands still. It gets commands and queries as bytes. */
 export class Replay {
-  readonly #store = kvStore({ clock: new ManualClock() });
+  readonly #store = kvStore({ clock: new ManualTimers() });
   readonly machine = this.#store.stateMachine as StateMachine;
   #last = { index: 0, term: 0, time: 0 };
 
