@@ -36,6 +36,8 @@ export class Clusters {
   readonly placement: Placement;
   /** For each part that a section has left out, a text that says how to get it. */
   readonly hints = new Set<string>();
+  /** The versions of the systems that only some sections use. */
+  readonly versions: Record<string, string> = {};
   #running: System[] = [];
   #shared = new Map<string, Promise<readonly System[]>>();
 

@@ -142,7 +142,7 @@ async function measure({ plan, rttMs }: Options, { compared, ...found }: Found):
     machine: `${availableParallelism()} cores of ${cpus()[0]?.model.trim()}, ${memory}, ${type()} ${release()}`,
     rttMs,
     running: running?.description,
-    versions: { Node: process.versions.node, ...found.versions },
+    versions: { Node: process.versions.node, ...found.versions, ...clusters.versions },
     command: invocation("bench", args.map(shellWord).join(" ")),
     tookMs: performance.now(),
     wasWarm: plan.warmUpFactor >= DEFAULT.warmUpFactor,

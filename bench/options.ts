@@ -31,6 +31,7 @@ export const SECTIONS = [
   "workflows",
   "service-jobs",
   "embedded",
+  "library",
   "embedding",
   "service-reads",
   "read-costs",

@@ -29,6 +29,7 @@ export type SystemName =
   | "etcd"
   | "etcd Mutex"
   | "etcd v3lock"
+  | "hashicorp/raft"
   | "Redis"
   | "ioredis"
   | "BullMQ"

@@ -11,6 +11,8 @@ const FOLDER = "dist/bundles";
 const THREAD = "src/store/embed/thread-main.js";
 /** `embed` loads this module later, and `connect` never does. */
 const SUPERVISOR = "src/store/embed/supervisor.js";
+/** `replicate` loads this module later. */
+const REPLICA = "src/raft/service/replica.js";
 /** As an entry point, this module stays in its folder, next to its page. */
 const REPORT = "sim/simulator/report/report-page.js";
 /** `quorate sim` and `quorate bench`, and the modules that they load by path in other threads and processes. */
@@ -25,6 +27,7 @@ const PROGRAMS = [
   "bench/quorate/embedded-member.js",
   "bench/quorate/first-write.js",
   "bench/quorate/probe.js",
+  "bench/quorate/replicated-member.js",
   "bench/quorate/service-member.js",
   "bench/quorate/ticket-machine.js",
   "bench/quorate/ticket-member.js",
@@ -46,7 +49,7 @@ const { exports, bin } = JSON.parse(readFileSync("package.json", "utf8"));
 const shipped = [...Object.values(exports).flatMap((entry) => entry.default ?? []), bin.quorate];
 const entries = [...shipped.map((path) => posix.relative(FOLDER, path)), THREAD, REPORT];
 entries.push(...PROGRAMS);
-const roots = [...entries.filter((path) => !TOOLS.test(path)), SUPERVISOR];
+const roots = [...entries.filter((path) => !TOOLS.test(path)), SUPERVISOR, REPLICA];
 
 const pathOf = (id) => relative("dist", id).replaceAll(sep, "/");
 const findsFiles = (id) => existsSync(id) && FINDS_FILES.test(readFileSync(id, "utf8"));

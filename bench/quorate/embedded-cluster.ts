@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { removeScratch, scratchFolder } from "../../sim/simulator/util/scratch.ts";
 import { freeBasePort } from "../../src/tools/cli/local-cluster/cluster.ts";
 import { Child } from "../child.ts";
+import { programPath } from "../files.ts";
 import { UNLIMITED_MS } from "../load/job.ts";
 import type { Job } from "../load/job.ts";
 import type { Measured } from "../measured.ts";
@@ -25,6 +26,8 @@ export interface MemberOptions {
   readonly thread?: boolean;
   /** If set, the process is a `ticket-member.ts`. The value says whether its largest table has an index. */
   readonly tickets?: "plain" | "indexed";
+  /** Another program for the members, with its first arguments. */
+  readonly command?: readonly string[];
   /** The option of `embed`. */
   readonly consistency?: "lease";
   /** Whether the service reads a random key every millisecond. */
@@ -83,7 +86,11 @@ export class EmbeddedSystem implements Replicated {
     const options: MemberOptions = { ...this.#options, id, folder: join(this.folder, id) };
     const usual = options.thread === undefined ? "embedded-member" : "service-member";
     const script = options.tickets === undefined ? usual : "ticket-member";
-    const member = await Child.node(`quorate/${script}.js`, JSON.stringify(options));
+    const [program = "", ...args] = options.command ?? [
+      process.execPath,
+      programPath(`quorate/${script}.js`),
+    ];
+    const member = await Child.start(program, [...args, JSON.stringify(options)]);
     this.#members.set(id, member);
     return member;
   }

@@ -15,6 +15,8 @@ const REDIS = "Redis is one server that syncs every write. It has no replica.";
 const SYSTEMS: Readonly<Record<string, string>> = {
   Redis: REDIS,
   BullMQ: REDIS,
+  "hashicorp/raft":
+    "hashicorp/raft has its default settings, a log cache, and BoltDB, which syncs each batch twice. It has no sessions.",
   DBOS: "DBOS has one PostgreSQL that syncs every commit. It has no replica.",
   PostgreSQL:
     "PostgreSQL is one server with default settings, which answers a prepared statement over a Unix socket.",

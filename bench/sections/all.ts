@@ -10,6 +10,7 @@ import { measureElections } from "./elections.ts";
 import { measureEmbedding } from "./embedding.ts";
 import * as failover from "./failover.ts";
 import { measureIndexes } from "./indexes.ts";
+import { measureLibrary } from "./library.ts";
 import * as loads from "./loads.ts";
 import { measureLog } from "./log.ts";
 import { measureOverload } from "./overload.ts";
@@ -46,6 +47,7 @@ export const MEASURES: Readonly<Record<Section, Measure>> = {
   workflows: alone(measureWorkflows),
   "service-jobs": alone(measureServiceJobs),
   embedded: alone(loads.measureEmbedded),
+  library: alone(measureLibrary),
   embedding: alone(measureEmbedding),
   "service-reads": alone(measureServiceReads),
   "read-costs": alone(measureReadCosts),

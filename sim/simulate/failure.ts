@@ -25,6 +25,7 @@ export class SimulationError extends Error {
    * The violated property:
    *
    * - `"workload"`, `"invariant"`, `"digest"` or `"atEnd"`: this function threw an error, which is the `cause`.
+   * - `"state"`: the state has a value that a snapshot would change, or `apply` has thrown after a change.
    * - `"endless"`: a call of the workload, a handler or a command does not end.
    * - `"workflow"`: outside of its steps, a workflow has an effect, uses the clock or randomness, or differs between attempts.
    * - `"determinism"`: two runs with the same seed differed. The message shows the first difference.
@@ -70,6 +71,7 @@ const HINTS: Readonly<Partial<Record<string, string>>> = {
     "`cause` is the error that was thrown; the events below show the commands that led to this state",
   digest:
     "`digest` must return a string, a number or bytes for every state, including the initial one",
+  state: "keep only plain values in the state, and let `apply` throw only before its first change",
   atEnd:
     '`cause` is the error that was thrown; remember that a command with the outcome "unknown" may or may not have been applied',
   endless: "look for an endless loop in the workload, a handler or a command",
@@ -81,7 +83,7 @@ const HINTS: Readonly<Partial<Record<string, string>>> = {
   effect: "the workload must call `db`, or `propose` or `read` if there is a `machine`",
   L13: "look for a timer or I/O in the handler: simulated time has neither. A fake can also wait forever for a promise of a process that has died",
   S0: "a member stops if `apply`, `snapshot` or `restore` throws, or if `apply` does not return one result per command",
-  S13: "`apply` must return the same result on every member; look for clocks, randomness, or fields that `snapshot` leaves out",
+  S13: "`apply` must return the same result on every member; look for clocks, randomness, variables outside of the state, or fields that `snapshot` leaves out",
   S14: "`snapshot` must contain the state at the moment of the call; look for fields that it or `restore` leaves out, or that later commands change",
   S17: "`apply` must return the same result on every member; look for clocks, randomness, or results that change after `apply` has returned them",
   S18: "look for code in `apply` that changes the bytes of a command; `apply` must copy them first, because the log still uses them",

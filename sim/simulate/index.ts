@@ -9,6 +9,7 @@ export type {
   StoreSeen,
   TablesSeen,
 } from "./service/options.ts";
+export type { SimulateDefinitionOptions } from "./definition.ts";
 export { SimulationError } from "./failure.ts";
 export type {
   MachineSeen,

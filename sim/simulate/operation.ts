@@ -1,6 +1,7 @@
 /** The requests of a simulated client, and functions that format and copy their values. */
 
 import { inspect } from "node:util";
+import { commandFrom } from "../../src/raft/json/json-state.ts";
 import type { ClientOperation } from "../simulator/engine/trace.ts";
 
 export type Request =
@@ -18,12 +19,23 @@ export interface CustomOperation extends ClientOperation {
 }
 
 const MAX_BYTES_SHOWN = 24;
+const MAX_TEXT_SHOWN = 120;
 
 /** Describes a request. */
 export function requestText(request: Request): string {
-  if (request.type === "propose") return `propose ${bytesText(request.command)}`;
+  if (request.type === "propose") return `propose ${commandText(request.command)}`;
   const kind = request.consistency === "local" ? "local read" : "read";
+  if (typeof request.query === "function") return `${kind} ${oneLine(String(request.query))}`;
   return request.query === undefined ? kind : `${kind} ${valueText(request.query)}`;
+}
+
+function commandText(command: Uint8Array): string {
+  return commandFrom(command) ? oneLine(Buffer.from(command).toString()) : bytesText(command);
+}
+
+function oneLine(text: string): string {
+  const line = text.replaceAll(/\s*\n\s*/g, " ");
+  return line.length > MAX_TEXT_SHOWN ? `${line.slice(0, MAX_TEXT_SHOWN)}...` : line;
 }
 
 export function valueText(value: unknown): string {

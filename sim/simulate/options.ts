@@ -85,7 +85,7 @@ export interface SimulateOptions<Machine extends StateMachine, Model = undefined
   readonly callsPerSecond?: number | undefined;
   /**
    * Maximum number of additional runs after a violation, to find a shorter run with the same violation: 0 to 100,000.
-   * Default: 200.
+   * Default: 200. The search prints its progress to standard error.
    */
   readonly shrinkRuns?: number | undefined;
   /**
@@ -190,6 +190,9 @@ export interface Settings {
   readonly durationMs: number;
   readonly callsPerSecond: number;
   readonly shrinkRuns: number;
+  readonly isForStore: boolean;
+  /** Whether the machine is a `jsonState` or a definition. */
+  readonly hasStateText: boolean;
   readonly deploys: boolean;
   readonly rollsBack: boolean;
 }
@@ -238,7 +241,7 @@ export function settingsOf(options: CustomOptions, seedVariable: string | undefi
       : validateOptions("", options, rules, ["machine", "workload"])),
     ...(isReplay ? rules.seed("QUORATE_SEED", onlySeed) : []),
   ]);
-  if (!isForStore) checkMachine(options.machine());
+  const hasStateText = !isForStore && "stateText" in checked(options.machine());
   const { seed, runs = seed === undefined ? 20 : 1, members: nodes, profile = "default" } = options;
   const { durationMs = 3000, callsPerSecond = isForStore ? 10 : 50, shrinkRuns = 200 } = options;
   return {
@@ -249,6 +252,8 @@ export function settingsOf(options: CustomOptions, seedVariable: string | undefi
     durationMs,
     callsPerSecond,
     shrinkRuns,
+    isForStore,
+    hasStateText,
     deploys: Reflect.get(options, "deploy") !== undefined,
     rollsBack: Reflect.get(options, "rollBack") === true,
   };
@@ -259,9 +264,10 @@ export function usesStore(options: object): boolean {
   return "jobs" in options || "machines" in options || !("machine" in options);
 }
 
-function checkMachine(machine: StateMachine): void {
+function checked(machine: StateMachine): StateMachine {
   throwIfInvalid(stateMachineRule("the result of machine()", machine));
   // The checks look for the commands of the workload in the log.
   if (machine.encodeCommand !== undefined)
     throwIfInvalid(["machine() must return the state machine itself, without withClients"]);
+  return machine;
 }

@@ -17,6 +17,8 @@ import { storyOf } from "../simulator/report/story.ts";
 import { inNextTurn } from "../simulator/engine/scheduler.ts";
 import type { TraceEvent } from "../simulator/engine/trace.ts";
 import { CustomApplication } from "./state-machine/application.ts";
+import { stateText, withMachine } from "./definition.ts";
+import type { SimulateDefinitionOptions } from "./definition.ts";
 import { firstDifference, remarksOf } from "./difference.ts";
 import type { Remark } from "./difference.ts";
 import { SimulationError } from "./failure.ts";
@@ -32,6 +34,12 @@ import type { Found, Plan } from "./shorten.ts";
 
 /** Violations that the code of a service can cause. The others need the story of the members. */
 const OF_SERVICES = new Set(["workload", "workflow", "invariant", "atEnd", "L2", "L13", "S27"]);
+
+/** The seeds up to this one restart members, whichever other faults they choose. */
+const RESTARTING_SEEDS = 3;
+
+/** Number of runs between two lines about the search for a shorter run. */
+const RUNS_PER_LINE = 25;
 
 /**
  * Tests your own state machine in a simulated cluster. It runs the real nodes of this library with your workload in
@@ -69,6 +77,21 @@ export async function simulate<Machine extends StateMachine, Model = undefined>(
   options: SimulateOptions<Machine, Model>,
 ): Promise<SimulationSummary>;
 /**
+ * Tests the definition of `replicate` in the same way. It also reports a value in the state that a snapshot would change, and a command
+ * that throws after it has changed the state.
+ *
+ * ```ts
+ * await simulate({
+ *   machine: { initial: { total: 0 }, apply: (state, add: number) => (state.total += add) },
+ *   workload: ({ propose, random }) => propose(random.between(1, 9)),
+ *   invariant: ({ machine }) => assert(machine.query().total > 0),
+ * });
+ * ```
+ */
+export async function simulate<State extends object, Command, Result, Model = undefined>(
+  options: SimulateDefinitionOptions<State, Command, Result, Model>,
+): Promise<SimulationSummary>;
+/**
  * Tests a service that uses keys, locks, machines or queues. It runs the key-value store, and processes that call your workload and your handlers.
  * These processes die or are paused at any `await` of a promise. Then a job runs again in another process. In the end, each job must be
  * done or a dead letter.
@@ -99,8 +122,9 @@ export async function simulate(options: object): Promise<SimulationSummary> {
       "simulate does not work in Bun or Deno: run this test with Node",
     );
   // The types of the machine and the model are irrelevant from here on.
-  const own = options as CustomOptions;
-  const settings = settingsOf(own, process.env["QUORATE_SEED"]);
+  const given = withMachine(options);
+  const settings = settingsOf(given, process.env["QUORATE_SEED"]);
+  const own = settings.hasStateText ? { ...given, digest: given.digest ?? stateText } : given;
   const sums = new Sums(settings);
   for (let nth = 0; nth < settings.runs; nth += 1) {
     const schedule = scheduleOf(settings, settings.firstSeed + nth);
@@ -131,11 +155,31 @@ function scheduleOf(settings: Settings, seed: number): Schedule {
   // The user's model describes a single cluster.
   const faults = schedule.faults.filter(({ action }) => action.type !== "new-cluster");
   const own = { ...schedule, snapshot, faults };
+  if (!settings.isForStore && seed <= RESTARTING_SEEDS) return withRestarts(own);
   if (!settings.deploys) return own;
   // A deployment does its harm without any fault, and faults often stop the calls that would show it.
   return withCallsBetweenSteps(
     withDeployment(seed % 4 === 0 ? own : { ...own, faults: [] }, settings.rollsBack),
   );
+}
+
+/** Restarts members from a snapshot. This shows the most common mistake: a variable that the snapshot leaves out. */
+function withRestarts(schedule: Schedule): Schedule {
+  const { faults, durationMs, snapshot } = schedule;
+  const firstId = Math.max(0, ...faults.map(({ id }) => id)) + 1;
+  const restarts = [0.5, 0.9].map((part, at) => {
+    const when = { type: "at", atMs: Math.floor(part * durationMs) } as const;
+    return {
+      id: firstId + at,
+      when,
+      action: { type: "stop", target: "leader", downMs: 20 },
+    } as const;
+  });
+  return {
+    ...schedule,
+    snapshot: { ...snapshot, everyEntries: 5 },
+    faults: [...faults, ...restarts],
+  };
 }
 
 interface Run {
@@ -186,7 +230,15 @@ async function explained(
   const isTold = violation.property !== "endless";
   const attempt = async (plan: Plan): Promise<Found | undefined> =>
     foundIn(await runOnce(options, plan));
-  const short = await shortest(found, attempt, isTold ? shrinkRuns : 0);
+  let runs = 0;
+  const withProgress = (plan: Plan): Promise<Found | undefined> => {
+    if (runs++ % RUNS_PER_LINE === 0)
+      process.stderr.write(
+        `simulate: seed ${seed} fails (${violation.property}); looking for a shorter run, ${runs} of at most ${shrinkRuns}\n`,
+      );
+    return attempt(plan);
+  };
+  const short = await shortest(found, withProgress, isTold ? shrinkRuns : 0);
   const again = await runOnce(options, short, true);
   // Code that does not depend on the seed alone may pass this time.
   const shown = again.outcome.violation === undefined ? first : again;

@@ -75,6 +75,7 @@ test("HTTP, locks, jobs, watches, busy clusters, embedded members and the core a
     "workflows",
     "service-jobs",
     "embedded",
+    "library",
     "embedding",
     "service-reads",
     "ycsb",

@@ -100,14 +100,14 @@ test("each example is linked, and a program that follows the link to an example 
 test("the programs of the README are the two files of its example, and one for Raft alone", () => {
   const files = ["seats", "main"].map((name) => textOf(`examples/first/${name}.ts`));
   const blocks = [...readme.matchAll(/^```[jt]s\n([\s\S]*?)```/gm)].map(([, text]) => text);
-  expect(blocks).toEqual([...files, expect.stringContaining("RaftNode.start")]);
+  expect(blocks).toEqual([...files, expect.stringContaining("replicate(")]);
   expect(files.join("").trimEnd().split("\n").length).toBeLessThanOrEqual(30);
 });
 
 test("the README's program for Raft alone prints what its comment says @slow", async () => {
   const program = programsIn(readme).at(-1) ?? "";
-  const output = await outputInFolder(program.replace("7401", `${await freePorts()}`));
-  expect(readme).toContain(`.result);      // ${output.trim()}, next time`);
+  const output = await outputInFolder(program);
+  expect(readme).toContain(`state.total));    // ${output.trim()}, next time`);
 });
 
 test("each row of figures in the README is a part of a row in the benchmark's guide", () => {

@@ -154,7 +154,7 @@ class Reader {
 test.for(["service", "raft"])(
   "a reader of the tutorial %s.md sees the output that it shows",
   async (name, { skip }) => {
-    skip(name === "service" && spawnSync("curl", ["--version"]).status !== 0, "curl was not found");
+    skip(spawnSync("curl", ["--version"]).status !== 0, "curl was not found");
     const folder = await temporaryFolder();
     writeFileSync(join(folder, "package.json"), '{ "type": "module" }');
     mkdirSync(join(folder, "node_modules"));

@@ -193,6 +193,16 @@ describe("the code that a program loads", () => {
     expect(modules).toBeLessThanOrEqual(0.59 * FORMER_FILES);
   });
 
+  test("a program with replicate loads nothing of the store", async () => {
+    const { parts } = await loadedBy(`
+      import { replicate } from "quorate/raft";
+      const list = await replicate({ initial: [], apply: (all) => all.push(1), data: ${JSON.stringify(await temporaryFolder())} });
+      await list.propose(1);
+      await list.close();`);
+
+    expect(parts).toEqual(["koffi", "native code", "library", "member"]);
+  });
+
   test("a client that writes and reads loads no native code and no code of a member", async () => {
     const address = `127.0.0.1:${await freePorts()}`;
     const data = await temporaryFolder();

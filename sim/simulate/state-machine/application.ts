@@ -15,6 +15,7 @@ import type {
 } from "../../simulator/cluster/application.ts";
 import type { Ghost } from "../../simulator/safety/ghost.ts";
 import { ClientChecks } from "./client-checks.ts";
+import { stateText } from "../definition.ts";
 import { digestOf } from "./digest.ts";
 import { MachineChecks } from "./machine-checks.ts";
 import type { CustomOperation } from "../operation.ts";
@@ -23,8 +24,8 @@ import { Exchange, Service } from "./connection.ts";
 import { problemAtEnd } from "../settles.ts";
 import { CustomWorkload } from "./workload.ts";
 
-/** Names of the options whose functions can find a violation. The violation has the same name. */
-type Finder = "workload" | "invariant" | "digest";
+/** Names of the options whose functions can find a violation, and `"state"` for a JSON state that is invalid. The violation has the same name. */
+type Finder = "workload" | "invariant" | "digest" | "state";
 
 /** The application of a single run. */
 export class CustomApplication implements Application<CustomOperation> {
@@ -91,8 +92,10 @@ export class CustomApplication implements Application<CustomOperation> {
   #observe(slot: number, machine: StateMachine, index: LogIndex): unknown {
     const { invariant, digest } = this.#options;
     const member = idOf(slot);
-    let finder: Finder = "invariant";
+    let finder: Finder = "state";
     try {
+      if ("stateText" in machine) stateText(machine);
+      finder = "invariant";
       invariant?.({ machine, member, index, model: this.#model });
       finder = "digest";
       return digest && digestOf(digest, machine);
@@ -117,7 +120,8 @@ export class CustomApplication implements Application<CustomOperation> {
 
   #found(finder: Finder, error: unknown, where: string, slot: number | undefined): void {
     this.cause ??= error;
-    const what = finder === "digest" ? "failed" : "threw an error";
+    const what =
+      finder === "digest" ? "failed" : finder === "state" ? "is invalid" : "threw an error";
     this.#ghost?.report(finder, `${finder} ${what} ${where}: ${messageOf(error)}`, slot);
   }
 }

@@ -14,6 +14,7 @@ import { messageOf } from "../../../src/raft/errors.ts";
 import type { StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
 import type { Ghost, NodeView } from "../../simulator/safety/ghost.ts";
 import { checkCommitted } from "../../simulator/safety/applied.ts";
+import { stateText } from "../definition.ts";
 import { differenceText } from "../difference.ts";
 import { digestOf } from "./digest.ts";
 import { kept, valueText } from "../operation.ts";
@@ -54,6 +55,9 @@ export class MachineChecks {
       const { digest } = this.#options;
       if (digest === undefined) return undefined;
       const expected = digestOf(digest, await this.#replays.at(index));
+      // `valueText` would cut long texts before their difference.
+      if (digest === stateText && typeof observed === "string" && observed !== expected)
+        return `has another state after command ${index} than a new machine that applied the same commands: ${differenceText(Buffer.from(observed), Buffer.from(expected as string))}`;
       return isDeepStrictEqual(observed, expected)
         ? undefined
         : `has the state ${valueText(observed)} after command ${index}, but a new machine that applied the same commands has ${valueText(expected)}`;

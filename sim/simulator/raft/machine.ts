@@ -3,10 +3,9 @@
  * It also keeps the last large commands, so that some snapshots have several chunks.
  */
 
-import { jsonCommand, jsonState } from "../../../src/raft/interfaces/json-state.ts";
+import { jsonCommand, jsonState } from "../../../src/raft/json/json-state.ts";
 import type { StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
 import type { Tables, ValueCodec } from "../../../src/raft/interfaces/tables.ts";
-import type { Wait } from "../../../src/raft/interfaces/waiting.ts";
 import type { Schedule } from "../schedule/schedule.ts";
 import { Rng } from "../util/random.ts";
 import { wrapped } from "../cluster/wrapped-machine.ts";
@@ -69,8 +68,7 @@ export function jsonChecksumMachine(): ChecksumMachine {
       return head;
     },
   });
-  // The machine is synchronous.
-  const state = () => machine.query() as Exclude<Awaited<ReturnType<typeof machine.query>>, Wait>;
+  const state = () => machine.query();
   return {
     ...wrapped(machine as unknown as ChecksumMachine),
     checkCommand: () => undefined,

@@ -25,6 +25,7 @@ export const NOT_SIMULATED: Readonly<Record<string, readonly string[]>> = {
   ],
   "threads and processes": [
     "store/embed/",
+    "raft/service/",
     "raft/util/environment.ts",
     "raft/util/platform.ts",
     "raft/util/version.ts",
@@ -38,7 +39,6 @@ export const NOT_SIMULATED: Readonly<Record<string, readonly string[]>> = {
     "store/metrics/",
     "store/opentelemetry/",
     "store/two-phase/postgres",
-    "store/util/exchange.ts",
     "store/util/web.ts",
   ],
   "the command line and its page": ["tools/"],

@@ -165,12 +165,13 @@ const rules: Rules<keyof RaftClientOptions> = {
   stateMachine: identifier,
 };
 
+export const DEFAULT_TIMEOUT_MS = 10_000;
 export const DEFAULT_ATTEMPT_TIMEOUT_MS = 1000;
 
 const defaults = {
   clock: systemClock,
   random: systemRandom,
-  timeoutMs: 10_000,
+  timeoutMs: DEFAULT_TIMEOUT_MS,
   consistency: "linearizable" as "linearizable" | "lease",
   attemptTimeoutMs: DEFAULT_ATTEMPT_TIMEOUT_MS,
   retryBaseMs: 20,

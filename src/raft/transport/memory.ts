@@ -422,7 +422,7 @@ export class MemoryTransport implements Transport {
 }
 
 /** One end of a connection between a client and a member. */
-class MemoryConnection implements Connection {
+export class MemoryConnection implements Connection {
   readonly local: string;
   readonly remote: string;
   readonly caller: Caller;

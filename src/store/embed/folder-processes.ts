@@ -8,8 +8,7 @@ import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as pause } from "node:timers/promises";
 import { createFolder, lockFolder, rm } from "../../raft/util/folders.ts";
-
-export const USERS = "users";
+import { USERS } from "../../raft/service/notes.ts";
 
 /** Registers this process. Returns the function that ends this, and that resolves with whether no other process is left. It never rejects. */
 export async function use(data: string): Promise<() => Promise<boolean>> {

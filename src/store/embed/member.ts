@@ -16,12 +16,12 @@ import {
 } from "../metrics/queues-and-two-phase.ts";
 import { readReleaseMetrics } from "../metrics/releases.ts";
 import { RaftNode } from "../../raft/node/node.ts";
-import type { MemberOptions } from "../../raft/node/options.ts";
+import type { ServiceSettings } from "../../raft/service/options.ts";
 import { fileStorage } from "../../raft/storage/file-storage.ts";
-import type { FileStorageOptions } from "../../raft/storage/file-storage.ts";
-import { STATE } from "./data-folder.ts";
+import { logEvents } from "../../raft/service/notes.ts";
+import { STATE } from "../../raft/service/data-folder.ts";
 import type { HealthServer } from "./health-server.ts";
-import { addressFor, nameFor } from "./identity.ts";
+import { addressFor, nameFor } from "../../raft/service/identity.ts";
 import { boardOf } from "./own-channel.ts";
 import type { OwnChannel } from "./own-channel.ts";
 import { serveOwnClient } from "../member/own-client.ts";
@@ -32,22 +32,12 @@ import type { StoreParts, StoreOptions } from "../member/index.ts";
 /** Machines, or the URL of a module that exports them. */
 export type Machines = string | readonly Machine[];
 
-type Provided = "stateMachine" | "storage" | "transport" | "whileLeading";
-
-export interface MemberSettings {
-  /** The data folder. */
-  readonly data: string;
-  readonly storage: FileStorageOptions;
+export interface MemberSettings extends Pick<ServiceSettings, "data" | "storage" | "member"> {
   readonly machines: Machines | undefined;
   /** The migrations with which the process has started. Only set after a hot reload. */
   readonly migrations?: readonly string[] | undefined;
   readonly commandTimeoutMs: number | undefined;
   readonly watchHistoryBytes: number | undefined;
-  readonly member: Omit<MemberOptions, Provided | "id" | "discover"> & {
-    /** Can only be missing with `discover`. */
-    readonly id: string | undefined;
-    readonly discover?: string | readonly string[] | undefined;
-  };
   /** The channel to the client that `embed` returns. */
   readonly own?: OwnChannel | undefined;
 }
@@ -105,12 +95,7 @@ export async function runMember(settings: MemberSettings, host: MemberHost): Pro
     return;
   }
   if (health !== undefined) health.moreMetrics = () => storeMetrics(member);
-  // The event "stopped" has the same error.
-  member.on("error", () => undefined);
-  member.on("role", ({ role, term }) => logger.info(`${role} in term ${term}`));
-  member.on("leader", (leader) => {
-    if (leader !== undefined && leader.id !== options.id) logger.info(`follows ${leader.id}`);
-  });
+  logEvents(member, logger);
   logger.info(`listens on ${host.listen ?? options.address}, data in ${data}`);
   const { own } = settings;
   if (own !== undefined)

@@ -9,8 +9,8 @@ import type { PlainValue } from "../../index.ts";
 import { codeOf, messageOf, RaftError } from "../../raft/errors.ts";
 import type { Credentials, TlsOptions } from "../../raft/index.ts";
 import { addressFrom } from "../../raft/util/address.ts";
-import { readNote } from "../../store/embed/notes.ts";
-import { DEFAULT_FOLDER } from "../../store/embed/options.ts";
+import { readNote } from "../../raft/service/notes.ts";
+import { DEFAULT_FOLDER } from "../../raft/service/options.ts";
 import { UsageError } from "./failures.ts";
 
 /** First port of a cluster that `start` runs, and of the endpoints that clients use by default. */
@@ -165,7 +165,7 @@ export function clientSettings(flags: ClientFlags): ClientSettings {
   };
 }
 
-/** If an `embed` member is running in the default data folder, returns the addresses of its cluster. Otherwise returns `undefined`. */
+/** If a member of `embed` or `replicate` is running in the default data folder, returns the addresses of its cluster. Otherwise returns `undefined`. */
 function embeddedEndpoints(): readonly string[] | undefined {
   const note = readNote(process.env["QUORATE_DATA"] || DEFAULT_FOLDER);
   if (note === undefined) return undefined;

@@ -10,7 +10,7 @@ import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { defineMachine, embed, table } from "../../../src/index.ts";
 import type { Embedded } from "../../../src/index.ts";
 import { systemClock } from "../../../src/raft/interfaces/clock.ts";
-import { readNote } from "../../../src/store/embed/notes.ts";
+import { readNote } from "../../../src/raft/service/notes.ts";
 import { clientSettings, DEFAULT_ENDPOINTS } from "../../../src/tools/cli/arguments.ts";
 import { PATIENCE_MS, quorate, temporaryFolder } from "../../tools/cli/support.ts";
 import { ROOT } from "../../support/example.ts";

@@ -19,8 +19,8 @@ import {
   syncFolder,
 } from "../../../raft/util/folders.ts";
 import { pause } from "../../../raft/util/scope.ts";
-import { GUARD, hasData, STATE } from "../../../store/embed/data-folder.ts";
-import { ALONE } from "../../../store/embed/notes.ts";
+import { GUARD, hasData, STATE } from "../../../raft/service/data-folder.ts";
+import { ALONE } from "../../../raft/service/notes.ts";
 import { checkBackup, foundCluster, readBackup, withJobs } from "../../admin/index.ts";
 import type { Founder } from "../../admin/index.ts";
 import {

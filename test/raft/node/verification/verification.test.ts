@@ -4,7 +4,7 @@ import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { RaftClient, withClients } from "../../../../src/raft/client/index.ts";
 import { checkOf } from "../../../../src/tools/dashboard/members.ts";
-import { jsonCommand, jsonState } from "../../../../src/raft/interfaces/json-state.ts";
+import { jsonCommand, jsonState } from "../../../../src/raft/json/json-state.ts";
 import type { ClientLink } from "../../../../src/raft/interfaces/transport.ts";
 import { Metrics } from "../../../../src/store/metrics/index.ts";
 import { Cluster } from "../../../support/cluster.ts";

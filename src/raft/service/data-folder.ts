@@ -9,11 +9,11 @@
 
 import { existsSync, statSync } from "node:fs";
 import { join } from "node:path";
-import { RaftError, storageFailure } from "../../raft/errors.ts";
-import { readOnlyFolder } from "../../raft/storage/log/file-folder.ts";
-import { verifyLogVersion } from "../../raft/storage/log/segments.ts";
-import { isGone } from "../../raft/util/folders.ts";
-import type { FileId } from "../../raft/util/folders.ts";
+import { RaftError, storageFailure } from "../errors.ts";
+import { readOnlyFolder } from "../storage/log/file-folder.ts";
+import { verifyLogVersion } from "../storage/log/segments.ts";
+import { isGone } from "../util/folders.ts";
+import type { FileId } from "../util/folders.ts";
 
 /** Name of the guard file. */
 export const GUARD = "guard";

@@ -1,15 +1,22 @@
-/** Chooses the name and the address of an instance with the option `discover`, which has the same options as all others. */
+/** Chooses the name and the address of an instance with the option `discover`, which has the same options as all others, and the address of a cluster of one. */
 
+import { once } from "node:events";
+import { readFile, writeFile } from "node:fs/promises";
+import { createServer } from "node:net";
+import type { AddressInfo } from "node:net";
+import { join } from "node:path";
 import { hostname, networkInterfaces } from "node:os";
-import { rejection } from "../../raft/errors.ts";
-import { systemClock } from "../../raft/interfaces/clock.ts";
-import { readOnlyFolder } from "../../raft/storage/log/file-folder.ts";
-import { LogInspection } from "../../raft/storage/log/inspection.ts";
-import { addressesOf } from "../../raft/transport/look-up.ts";
-import { formatAddress, parseAddress } from "../../raft/util/address.ts";
-import { randomHex, systemRandom } from "../../raft/util/random.ts";
-import { pause } from "../../raft/util/scope.ts";
+import { rejection } from "../errors.ts";
+import { systemClock } from "../interfaces/clock.ts";
+import { readOnlyFolder } from "../storage/log/file-folder.ts";
+import { LogInspection } from "../storage/log/inspection.ts";
+import { addressesOf } from "../transport/look-up.ts";
+import { formatAddress, parseAddress } from "../util/address.ts";
+import { randomHex, systemRandom } from "../util/random.ts";
+import { pause } from "../util/scope.ts";
 import { hasData } from "./data-folder.ts";
+import { ALONE } from "./notes.ts";
+import type { ServiceSettings } from "./options.ts";
 
 /** Maximum time in milliseconds to wait for the name server. */
 const LOOK_UP_MS = 2000;
@@ -58,6 +65,40 @@ export async function addressFor(discover: string | readonly string[]): Promise<
   const problem = only === undefined ? "has no address" : `has ${[only, ...others].join(" and ")}`;
   const text = `this machine ${problem} for ${[discover].flat().join()}: set the address at which the other instances reach this one`;
   throw rejection("RAFT_INVALID_OPTION", text);
+}
+
+/** Returns the options of the member. A cluster of one gets its list of members, and a port, which the folder `data` remembers. */
+export async function withOwnAddress(
+  { member, others }: ServiceSettings,
+  data: string | undefined,
+): Promise<ServiceSettings["member"]> {
+  if (others.length > 0) return member;
+  const { id = "", address = await addressAlone(data), members = [{ id, address }] } = member;
+  return { ...member, address, members };
+}
+
+/** Returns an address for a cluster of one. Reuses the last port if it is free, so that a tool such as the dashboard survives a restart. */
+async function addressAlone(data: string | undefined): Promise<string> {
+  if (data === undefined) return `127.0.0.1:${await freePort(0)}`;
+  const file = join(data, ALONE);
+  const last = Number(await readFile(file, "utf8"));
+  const port = await freePort(last).catch(() => freePort(0));
+  // The disk may be full.
+  if (port !== last) await writeFile(file, String(port)).catch(() => undefined);
+  return `127.0.0.1:${port}`;
+}
+
+/**
+ * Finds a free port, because a member must know its address before it listens. If another program takes the port first, the start is
+ * retried.
+ */
+async function freePort(wanted: number): Promise<number> {
+  // Without `exclusive`, all workers of `node:cluster` would get the same port, and their primary would hold it.
+  const server = createServer().listen({ host: "127.0.0.1", port: wanted, exclusive: true });
+  await once(server, "listening");
+  const { port } = server.address() as AddressInfo;
+  await once(server.close(), "close");
+  return port;
 }
 
 function hostPrefix(): string {

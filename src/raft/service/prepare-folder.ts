@@ -3,14 +3,14 @@
 import { existsSync } from "node:fs";
 import { readdir, writeFile } from "node:fs/promises";
 import { join, sep } from "node:path";
-import { membersOf } from "../../raft/core/membership.ts";
-import type { Entry } from "../../raft/core/types.ts";
-import { RaftError } from "../../raft/errors.ts";
-import { systemClock } from "../../raft/interfaces/clock.ts";
-import type { Logger } from "../../raft/interfaces/logger.ts";
-import { decodeSessionCommand } from "../../raft/protocol/sessions.ts";
-import { readOnlyFolder } from "../../raft/storage/log/file-folder.ts";
-import { LogInspection } from "../../raft/storage/log/inspection.ts";
+import { membersOf } from "../core/membership.ts";
+import type { Entry } from "../core/types.ts";
+import { RaftError, storageFailure } from "../errors.ts";
+import { systemClock } from "../interfaces/clock.ts";
+import type { Logger } from "../interfaces/logger.ts";
+import { decodeSessionCommand } from "../protocol/sessions.ts";
+import { readOnlyFolder } from "../storage/log/file-folder.ts";
+import { LogInspection } from "../storage/log/inspection.ts";
 import {
   createFolder,
   LOCK_FILE,
@@ -19,13 +19,17 @@ import {
   rm,
   rmdir,
   syncFolder,
-} from "../../raft/util/folders.ts";
-import { decodeCommand, FORMAT_VERSION, isData, STORE_NAME } from "../protocol/commands.ts";
+} from "../util/folders.ts";
 import { GUARD, hasData, STATE } from "./data-folder.ts";
 import { isFromBuild } from "./identity.ts";
-import { ALONE, assertSameKind, isAlone, NOTE } from "./notes.ts";
-import type { Settings } from "./options.ts";
-import { USERS } from "./folder-processes.ts";
+import { ALONE, assertSameKind, isAlone, NOTE, USERS } from "./notes.ts";
+import type { ServiceSettings } from "./options.ts";
+
+/** The state machine of a folder. `isIdle` returns whether a command stores nothing that its users would miss. */
+interface Owner {
+  readonly name: string;
+  readonly isIdle: (command: Uint8Array) => boolean;
+}
 
 /**
  * Names of the member's data files and folders, in the order in which they are moved. The state goes first: after a crash, a state without
@@ -45,11 +49,18 @@ const MAX_ENTRIES = 20_000;
  * Prepares the data folder, and records whether a new folder starts as a cluster of one. Rejects with `RAFT_WRONG_CLUSTER` like
  * `assertSameKind`, and with `RAFT_CORRUPT` if a cluster of one has a state but no log.
  */
-export async function prepareFolder(
-  folder: string,
-  settings: Settings,
+export function prepareFolder(
+  settings: ServiceSettings,
+  owner: Owner,
   logger: Logger,
 ): Promise<void> {
+  return prepare(settings, owner, logger).catch((error: unknown) => {
+    throw storageFailure(error, `cannot run the member of ${settings.data}`);
+  });
+}
+
+async function prepare(settings: ServiceSettings, owner: Owner, logger: Logger): Promise<void> {
+  const folder = settings.data;
   if (folder.includes(`${sep}.next${sep}`))
     logger.warn(
       `the next build of Next.js deletes ${folder}: set QUORATE_DATA to an absolute path outside of .next`,
@@ -65,12 +76,12 @@ export async function prepareFolder(
   // The folder may be one with other files of the user.
   const isPlain = (await readdir(folder)).every(isOwnName);
   const wasAlone =
-    isPlain && hasPeers && hasData(folder) && isAlone(folder) && (await isUnused(folder));
+    isPlain && hasPeers && hasData(folder) && isAlone(folder) && (await isUnused(folder, owner));
   if (wasAlone || (isPlain && settings.member.id === undefined && (await isFromBuild(folder)))) {
     const aside = join(folder, `${UNUSED}${Math.floor(systemClock.wallTime())}`);
     for (const name of DATA) await move(folder, aside, [name]);
     logger.warn(
-      `${folder} was ${wasAlone ? "founded as a cluster of one" : "created on another machine"}, perhaps by a build, and never had a key, a job or a lock. Its data was moved to ${aside}, which you can delete`,
+      `${folder} was ${wasAlone ? "founded as a cluster of one" : "created on another machine"}, perhaps by a build, and never stored anything. Its data was moved to ${aside}, which you can delete`,
     );
   }
   assertSameKind(folder, settings);
@@ -90,8 +101,8 @@ function isOwnName(name: string): boolean {
   return own.includes(name) || name.startsWith(NOTE) || name.startsWith(UNUSED);
 }
 
-/** Returns whether the cluster was never used: its log is intact and complete, and no entry added a member, a key, a job or a lock. */
-async function isUnused(path: string): Promise<boolean> {
+/** Returns whether the cluster was never used: its log is intact and complete, and no entry added a member or data. */
+async function isUnused(path: string, owner: Owner): Promise<boolean> {
   const folder = readOnlyFolder(path);
   try {
     await folder.open();
@@ -101,8 +112,9 @@ async function isUnused(path: string): Promise<boolean> {
     if (compacted.index > 0 || lastIndex > MAX_ENTRIES) return false;
     if ((await log.verify()) !== undefined || log.damage.length > 0) return false;
     for (let from = 1; from <= lastIndex; from += ENTRIES_PER_READ)
-      if (!(await log.entries(from, ENTRIES_PER_READ)).every(isIdle)) return false;
-    return log.header.stateMachine === STORE_NAME;
+      if (!(await log.entries(from, ENTRIES_PER_READ)).every((entry) => isIdle(entry, owner)))
+        return false;
+    return log.header.stateMachine === owner.name;
   } catch {
     return false;
   } finally {
@@ -110,13 +122,12 @@ async function isUnused(path: string): Promise<boolean> {
   }
 }
 
-function isIdle(entry: Entry): boolean {
+function isIdle(entry: Entry, owner: Owner): boolean {
   if (entry.kind === "no-op") return true;
   if (entry.kind === "configuration") return membersOf(entry.configuration).length === 1;
   const session = decodeSessionCommand(entry.payload);
   if (session?.type === "open" || session?.type === "close") return true;
-  const command = session && decodeCommand(session.payload, FORMAT_VERSION);
-  return command !== undefined && !isData(command);
+  return session !== undefined && owner.isIdle(session.payload);
 }
 
 /**

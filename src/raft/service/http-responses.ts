@@ -1,12 +1,19 @@
 /** Answers requests for health checks and metrics, in the server of a member or in that of the service. */
 
-import { systemClock } from "../../raft/interfaces/clock.ts";
-import { Scope } from "../../raft/util/scope.ts";
-import type { Exchange } from "../util/exchange.ts";
+import { setTimeout as delay } from "node:timers/promises";
+import type { RaftNode } from "../node/node.ts";
+import { systemClock } from "../interfaces/clock.ts";
+import { Scope } from "../util/scope.ts";
+import type { Exchange } from "./exchange.ts";
 
 /** Maximum time for a client to read a large response. The user's server may have no limit, and each slow reader holds memory. */
 const READ_WITHIN_MS = 10_000;
 const SMALL_BYTES = 16 * 1024;
+
+/** Maximum time to wait until the member is ready, before `/readyz` answers "not ready". */
+const READY_WITHIN_MS = 2000;
+
+type Checked = Pick<RaftNode, "ready" | "status">;
 
 export interface Answer {
   readonly code: number;
@@ -39,4 +46,30 @@ export async function respond(paths: Paths, exchange: Exchange): Promise<void> {
   const reading = new Scope(systemClock).endAfter(READ_WITHIN_MS);
   exchange.send(code, headers, text, reading);
   void reading.ended().then(() => reading.dispose());
+}
+
+/** Returns the function that answers `/readyz`. All HTTP clients share one check, so that they put no load on the cluster. */
+export function readiness(
+  member: () => Promise<Checked> | Checked | undefined,
+): () => Promise<Answer> {
+  let started: Checked | undefined;
+  let ready: Promise<boolean> | undefined;
+  let readyInTime: Promise<boolean> | undefined;
+  const untilReady = async (): Promise<boolean> => {
+    started = await member();
+    await started?.ready();
+    return started !== undefined;
+  };
+  return async () => {
+    ready ??= untilReady()
+      .catch(() => false)
+      .finally(() => (ready = undefined));
+    // A race for each request would stay in memory until the member is ready.
+    readyInTime ??= Promise.race([ready, delay(READY_WITHIN_MS, false, { ref: false })]).finally(
+      () => (readyInTime = undefined),
+    );
+    if (await readyInTime) return { code: 200, text: "ready\n" };
+    const reason = started?.status().waitingFor ?? "it has not caught up with a leader";
+    return { code: 503, text: `not ready: ${reason}\n` };
+  };
 }

@@ -3,9 +3,9 @@
 import type { IncomingHttpHeaders, IncomingMessage, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import { Readable } from "node:stream";
-import { rejection } from "../../raft/errors.ts";
-import { onAbort } from "../../raft/util/scope.ts";
-import type { Scope } from "../../raft/util/scope.ts";
+import { rejection } from "../errors.ts";
+import { onAbort } from "../util/scope.ts";
+import type { Scope } from "../util/scope.ts";
 
 /** A request, and the means to answer it. */
 export interface Exchange {

@@ -1,7 +1,7 @@
 /** `jsonState`: a state machine for plain JSON. */
 
 import { describe, expect, test } from "vitest";
-import { jsonCommand, jsonState } from "../../../src/raft/interfaces/json-state.ts";
+import { jsonCommand, jsonState } from "../../../src/raft/json/json-state.ts";
 import type {
   AppliedCommand,
   LeaderTask,
@@ -75,7 +75,7 @@ test("a command without a JSON form is rejected when it is created", () => {
   const error = { code: "RAFT_INVALID_COMMAND", outcome: "rejected" };
   const cycle: unknown[] = [];
   cycle.push(cycle);
-  for (const command of [undefined, { amount: 1n }, cycle])
+  for (const command of [Symbol("a"), { run: parseInt }, cycle])
     expect(() => jsonCommand(command)).toThrow(expect.objectContaining(error));
 });
 

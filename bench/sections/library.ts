@@ -1,0 +1,57 @@
+/** Section `library`: a counter with `replicate` and with hashicorp/raft. The callers are in the leader's process, as hashicorp/raft requires. */
+
+import { execFile } from "node:child_process";
+import { join } from "node:path";
+import { promisify } from "node:util";
+import { scratchFolder } from "../../sim/simulator/util/scratch.ts";
+import type { Clusters } from "../clusters.ts";
+import { PACKAGE_FOLDER, programPath } from "../files.ts";
+import { THIS_BUILD } from "../quorate/build.ts";
+import { EmbeddedSystem } from "../quorate/embedded-cluster.ts";
+import type { Run } from "../run.ts";
+import { variantOf } from "../system.ts";
+import type { System } from "../system.ts";
+
+/** Debian's packages, by the name in the report. */
+const PACKAGES = {
+  "hashicorp/raft": "golang-github-hashicorp-raft-dev",
+  "raft-boltdb": "golang-github-hashicorp-raft-boltdb-dev",
+  Go: "golang-go",
+};
+
+export async function measureLibrary(run: Run, clusters: Clusters): Promise<void> {
+  const command = [process.execPath, programPath("quorate/replicated-member.js")];
+  const systems = await hashicorpOf(clusters);
+  for (const build of clusters.builds)
+    systems.push(
+      ...(await clusters.add(EmbeddedSystem.start(build, 3, { snapshots: true, command }))),
+    );
+  for (const count of run.plan.clients) {
+    const job = { concurrency: count, connections: 1 };
+    await run.measureLoad(systems, { what: "commands", load: { count, unit: "callers" }, job });
+  }
+}
+
+async function hashicorpOf(clusters: Clusters): Promise<System[]> {
+  if (clusters.compared.otherBuild !== undefined) return [];
+  const execute = promisify(execFile);
+  const program = join(scratchFolder("bench-hashicorp"), "member");
+  try {
+    const env = { ...process.env, GO111MODULE: "off", GOPATH: "/usr/share/gocode" };
+    const cwd = join(PACKAGE_FOLDER, "bench/hashicorp/member");
+    await execute("go", ["build", "-o", program, "."], { env, cwd });
+    for (const [name, debian] of Object.entries(PACKAGES))
+      clusters.versions[name] = (
+        await execute("dpkg-query", ["-Wf", "${source:Upstream-Version}", debian])
+      ).stdout;
+  } catch {
+    const names = Object.values(PACKAGES).join(" ");
+    clusters.hints.add(`To compare with hashicorp/raft, run \`apt install ${names}\`.`);
+    return [];
+  }
+  const starting = EmbeddedSystem.start(THIS_BUILD, 3, { snapshots: true, command: [program] });
+  return (await clusters.add(starting)).map((system) => ({
+    ...variantOf(system, "hashicorp/raft", {}),
+    isNative: true,
+  }));
+}

@@ -1,0 +1,119 @@
+/**
+ * The files that let the processes of one data folder find the running member. These files are not part of the member's data.
+ *
+ * ```
+ * <folder>/flock          locked by the process that runs the member
+ * <folder>/member         the note of the running member, as JSON. With that extension, watchers such as nodemon would take it for source
+ * <folder>/users/         with `discover`: a locked folder for each process
+ * <folder>/alone          exists while the cluster that was founded here has never had another member, and has the last port of its member
+ * ```
+ */
+
+import { existsSync, readFileSync } from "node:fs";
+import { writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import type { Role, Term } from "../core/types.ts";
+import { messageOf, RaftError } from "../errors.ts";
+import type { LeaderHint } from "../errors.ts";
+import type { MemberStatus } from "../interfaces/members.ts";
+import type { Logger } from "../interfaces/logger.ts";
+import type { RaftNode } from "../node/node.ts";
+import { PRIVATE_FILE, rename, rm } from "../util/folders.ts";
+import { hasData } from "./data-folder.ts";
+import type { ServiceSettings } from "./options.ts";
+
+export const NOTE = "member";
+export const USERS = "users";
+export const ALONE = "alone";
+
+/** Describes a running member. */
+export interface MemberNote {
+  readonly id: string;
+  readonly address: string;
+  readonly role: Role;
+  readonly term: Term;
+  readonly leader: LeaderHint | undefined;
+  readonly members: readonly MemberStatus[];
+  /** The process that runs the member. */
+  readonly pid: number;
+}
+
+/** Reads the running member's note, or returns `undefined` if there is none. A member that was killed leaves its note behind. */
+export function readNote(folder: string): MemberNote | undefined {
+  try {
+    return JSON.parse(readFileSync(join(folder, NOTE), "utf8")) as MemberNote;
+  } catch {
+    return undefined;
+  }
+}
+
+/** Logs the changes of the role and the leader. The member logs its own failure. */
+export function logEvents(member: Pick<RaftNode, "on" | "id">, logger: Logger): void {
+  // The event "stopped" has the same error.
+  member.on("error", () => undefined);
+  member.on("role", ({ role, term }) => logger.info(`${role} in term ${term}`));
+  member.on("leader", (leader) => {
+    if (leader !== undefined && leader.id !== member.id) logger.info(`follows ${leader.id}`);
+  });
+}
+
+/** Writes the note now and after each change, with the additions of `complete`. Returns a function that waits for the writes so far. */
+export function keepNote(
+  member: Pick<RaftNode, "on" | "status">,
+  { data, others }: ServiceSettings,
+  logger: Logger,
+  complete = (note: MemberNote): MemberNote => note,
+): () => Promise<void> {
+  let written = Promise.resolve();
+  let newest: MemberNote | undefined;
+  const publish = (): void => {
+    const { id, address, role, currentTerm: term, leaderHint: leader, members } = member.status();
+    const note = complete({ id, address, role, term, leader, members, pid: process.pid });
+    newest = note;
+    written = written
+      .then(() => (note === newest ? writeNote(data, note) : undefined))
+      .catch((error: unknown) =>
+        logger.warn(`other processes may not find this member: ${messageOf(error)}`),
+      );
+  };
+  if (others.length === 0 && member.status().members.length <= 1)
+    logger.info("is a cluster of one, because neither discover nor peers names another member");
+  for (const event of ["role", "leader", "members"] as const) member.on(event, publish);
+  publish();
+  return () => written;
+}
+
+/** Replaces the member's note file atomically. */
+async function writeNote(folder: string, note: MemberNote): Promise<void> {
+  const path = join(folder, NOTE);
+  await writeFile(`${path}.new`, JSON.stringify(note), { mode: PRIVATE_FILE });
+  await rename(`${path}.new`, path);
+  if (note.members.length > 1) await rm(join(folder, ALONE), { force: true });
+}
+
+export async function removeNote(folder: string): Promise<void> {
+  await rm(join(folder, NOTE), { force: true });
+}
+
+export function isAlone(folder: string): boolean {
+  return existsSync(join(folder, ALONE));
+}
+
+/**
+ * Throws `RAFT_WRONG_CLUSTER` if the folder of a cluster of one is started with peers, or the folder of a larger cluster is started without
+ * peers or an address.
+ */
+export function assertSameKind(folder: string, { others, member }: ServiceSettings): void {
+  if (!hasData(folder)) return;
+  if (isAlone(folder) && others.length > 0) {
+    throw new RaftError(
+      "RAFT_WRONG_CLUSTER",
+      `${folder} was founded as a cluster of one, so it cannot be started with peers or discover. If its data is not needed, delete the folder. ` +
+        'To keep the data, start this instance with only itself in peers, or with only the option address, and add the other members with "quorate members add"',
+    );
+  }
+  if (!isAlone(folder) && (member.address ?? member.discover) === undefined) {
+    const text = `${folder} does not belong to a cluster of one: set discover, peers or the option address`;
+    throw new RaftError("RAFT_WRONG_CLUSTER", text);
+  }
+}

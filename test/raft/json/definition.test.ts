@@ -1,0 +1,143 @@
+/** The machine of `replicate`: its values, its reads, and changes of `initial`. */
+
+import fc from "fast-check";
+import { expect, test } from "vitest";
+import { machineOf } from "../../../src/raft/json/definition.ts";
+import { jsonCommand } from "../../../src/raft/json/json-state.ts";
+import { fromJson, toJson } from "../../../src/raft/json/values.ts";
+import { Lines } from "../../store/embed/members.ts";
+
+function member<State extends object>(initial: State, apply: (state: State) => unknown = () => 0) {
+  const logger = new Lines();
+  const { stateMachine, whileLeading } = machineOf({
+    initial,
+    apply: (state) => apply(state as State),
+    logger,
+  });
+  return {
+    ...stateMachine,
+    logger,
+    whileLeading,
+    run: (index: number, payload: Uint8Array = jsonCommand(1)) =>
+      stateMachine.apply([{ index, term: 1, time: 0, payload }]),
+    read: (select?: (state: State) => unknown) => stateMachine.query(select),
+  };
+}
+
+test("every fit value comes back unchanged, also with fields that look like tags", () => {
+  const key = fc.constantFrom(
+    "a",
+    "$Map",
+    "$$Map",
+    "$undefined",
+    "$same",
+    "$error",
+    "$bare",
+    "$sparse",
+    "__proto__",
+    "$__proto__",
+  );
+  const values = fc.anything({
+    key,
+    withMap: true,
+    withSet: true,
+    withDate: true,
+    withBigInt: true,
+    withNullPrototype: true,
+    maxDepth: 3,
+  });
+  const sparse = Object.assign([], { 3: 1, name: "a" });
+  fc.assert(
+    fc.property(values, (value) => {
+      expect(fromJson(JSON.parse(JSON.stringify(toJson("value", value))))).toStrictEqual(value);
+    }),
+    { numRuns: 300, examples: [[[Infinity, -0, NaN, sparse]]] },
+  );
+});
+
+test("a snapshot keeps Infinity, Map, Set and Date, and an object that occurs twice", async () => {
+  const initial = {
+    min: Infinity,
+    at: new Date(5),
+    byId: new Map<number, object>(),
+    all: new Set<object>(),
+  };
+  const [first, second] = [
+    member(initial, ({ byId, all }) => void all.add(byId.set(1, {}).get(1) ?? {})),
+    member(initial),
+  ];
+  first.run(1);
+
+  await second.restore(first.snapshot());
+
+  expect(second.read()).toEqual({ ...initial, byId: new Map([[1, {}]]), all: new Set([{}]) });
+  expect(second.read(({ byId, all }) => all.has(byId.get(1) ?? {}))).toBe(true);
+});
+
+test("an unfit value is refused with its path in initial and in a command", () => {
+  expect(() => member({ list: [/a/] })).toThrow("initial.list[0] is an instance of RegExp");
+  expect(() => jsonCommand({ run: parseInt })).toThrow("command.run is a function");
+});
+
+test.each<[string, (state: object) => unknown]>([
+  ["is an instance of RegExp", () => /a/],
+  ["contains itself", (state) => state],
+  ["is nested more than", () => JSON.parse("[".repeat(20_000) + "]".repeat(20_000))],
+])("a value in the state that %s is logged, and snapshots go on", async (text, make) => {
+  const machine = member({ total: 1 }, (state) => void Object.assign(state, { odd: make(state) }));
+
+  machine.run(1);
+
+  expect(machine.logger.text).toMatch(new RegExp(`state.odd.* ${text}`));
+  await machine.restore(machine.snapshot());
+  expect(machine.read(({ total }) => total)).toBe(1);
+});
+
+const SHELF = {
+  list: [2, 1],
+  map: new Map([["a", { n: 1 }]]),
+  set: new Set([{ n: 1 }]),
+  at: new Date(5),
+};
+
+test.each<(state: typeof SHELF) => unknown>([
+  ({ list }) => list.pop(),
+  ({ list }) => (list[0] = 7),
+  ({ map }) => map.clear(),
+  ({ map }) => Object.assign(map.get("a") ?? {}, { n: 2 }),
+  ({ map }) => map.forEach((row) => (row.n = 2)),
+  ({ set }) => [...set].map((row) => (row.n = 2)),
+  (state) => state.at.setTime(9) && Object.freeze(state),
+])("a read cannot change the state: %s", (select) => {
+  const machine = member(SHELF);
+
+  expect(() => machine.read(select)).toThrow("must not change the state");
+
+  expect(machine.read((state) => [state, state.map.size])).toEqual([SHELF, 1]);
+});
+
+test("old code, a replay and a restore agree on a new field once it is in the log", async () => {
+  const old = member({ total: 0 }, (state) => (state.total += 1));
+  const next = () => member({ calls: 0, total: 100 }, (state) => [state.calls++, state.total++]);
+  const [replayed, restored] = [next(), next()];
+  const first = old.whileLeading();
+  for (const each of [old, replayed]) {
+    each.run(1, first);
+    each.run(2);
+  }
+  await restored.restore(old.snapshot());
+  expect(() => restored.checkCommand(jsonCommand(1))).toThrow("initial.calls is not in the log");
+  const all = [old, replayed, restored];
+
+  const outdated = restored.whileLeading();
+  for (const each of all) {
+    each.run(3);
+    each.run(4, outdated);
+  }
+  const current = restored.whileLeading();
+  for (const each of all) each.run(5, current);
+
+  expect(all.map((each) => each.stateText())).toEqual(all.map(() => '{"total":2,"calls":1}'));
+  expect(restored.whileLeading()).toBeUndefined();
+  expect(() => restored.checkCommand(current as Uint8Array)).toThrow("not JSON");
+});

@@ -1,0 +1,170 @@
+/** `replicate`, with real folders and sockets, and with a storage and a transport in memory. */
+
+import { expect, expectTypeOf, onTestFinished, test } from "vitest";
+import { jsonCommand, MemoryNetwork, memoryStorage, replicate } from "../../../src/raft/index.ts";
+import type { RaftNode, ReplicateOptions } from "../../../src/raft/index.ts";
+import { silentLogger } from "../../../src/raft/util/logging.ts";
+import { Tally } from "../../sim/simulate/machines.ts";
+import { threeMembers } from "../../store/embed/members.ts";
+import { PATIENCE_MS, temporaryFolder } from "../../tools/cli/support.ts";
+
+const QUIET = { logger: silentLogger, timeoutMs: PATIENCE_MS };
+
+async function start(
+  options: ReplicateOptions,
+  initial: { total: number; more?: number } = { total: 0 },
+) {
+  const counter = await replicate({
+    ...QUIET,
+    ...options,
+    initial,
+    apply(state, add: number) {
+      if (add < 0) throw new Error("only upwards");
+      return (state.total += add);
+    },
+  });
+  onTestFinished(() => counter.close({ timeoutMs: 1 }));
+  return counter;
+}
+
+function inMemory(network: MemoryNetwork, id: string) {
+  return {
+    id,
+    peers: "n1=n1:1,n2=n2:1,n3=n3:1",
+    storage: memoryStorage(),
+    transport: network.transport(),
+  };
+}
+
+async function statusOf({ handler }: Awaited<ReturnType<typeof start>>, path: string) {
+  return (await handler.fetch(new Request(`http://localhost${path}`))).status;
+}
+
+test("a cluster of one keeps its data after an exception in apply and a change of initial", async () => {
+  const data = await temporaryFolder();
+  const first = await start({ data });
+  await expect(first.propose(-1)).rejects.toMatchObject({
+    code: "RAFT_APPLY_FAILED",
+    message: "only upwards",
+  });
+  expectTypeOf(await first.propose(5)).toEqualTypeOf<number>();
+  await expect(start({ data })).rejects.toMatchObject({ code: "RAFT_DATA_IN_USE" });
+  await first.close();
+
+  const second = await start({ data }, { total: 100, more: Infinity });
+
+  expect(await second.propose(5)).toBe(10);
+  expect(await second.read()).toEqual({ total: 10, more: Infinity });
+  expect([await statusOf(first, "/readyz"), await statusOf(second, "/readyz")]).toEqual([503, 200]);
+  await expect(first.read()).rejects.toMatchObject({ code: "RAFT_STOPPED" });
+});
+
+test("a cluster of one grows to three with its data, and goes on after a close @slow", async () => {
+  const { optionsOf, addressOf } = await threeMembers();
+  const alone = await start({ data: optionsOf(1).data });
+  await alone.propose(5);
+  await alone.close();
+  await expect(start(optionsOf(1))).rejects.toThrow("only itself in peers");
+
+  const n1 = await start({ ...optionsOf(1), peers: { n1: addressOf(1) } });
+  const [n2, n3] = [await start(optionsOf(2)), await start(optionsOf(3))];
+  await n1.ready();
+  await n1.node.changeMembers({ add: [2, 3].map((n) => ({ id: `n${n}`, address: addressOf(n) })) });
+
+  expect(await n2.propose(1)).toBe(6);
+  await n1.close();
+  expect([await n3.propose(1), await n2.propose(1)]).toEqual([7, 8]);
+  expect(await (await start(optionsOf(1))).read(({ total }) => total)).toBe(8);
+});
+
+test("instances with discover take commands after their founding @slow", async () => {
+  const { optionsOf, addressOf } = await threeMembers();
+  const discover = [1, 2, 3].map(addressOf);
+  const all = await Promise.all(
+    [1, 2, 3].map((n) => start({ discover, address: addressOf(n), data: optionsOf(n).data })),
+  );
+  const calls = all.map(({ propose }) => propose(1));
+
+  await all[0]?.node.found();
+
+  expect(new Set(await Promise.all(calls))).toEqual(new Set([1, 2, 3]));
+});
+
+test("a command whose answer is lost takes effect once, also on a follower with a new field @slow", async () => {
+  const network = new MemoryNetwork();
+  const own = inMemory(network, "n3");
+  const relay = own.transport.relay.bind(own.transport);
+  let losesAt = Infinity;
+  own.transport.relay = (client, name, handler, signal) => {
+    const onFrame = (frame: Uint8Array): void => {
+      if (others.every(({ node }) => node.status().lastApplied < losesAt))
+        return handler.onFrame(frame);
+      losesAt = Infinity;
+      throw new Error("this closes the connection");
+    };
+    return relay(client, name, { onFrame, onClose: (error) => handler.onClose(error) }, signal);
+  };
+  const others = await Promise.all(["n1", "n2"].map((id) => start(inMemory(network, id))));
+  const n3 = await start({ ...own, electionTimeoutMs: 5000 }, { total: 0, more: 1 });
+  await n3.propose(1);
+  await n3.ready();
+
+  losesAt = n3.node.status().lastApplied + 1;
+  const result = await n3.propose(1);
+
+  expect([result, await n3.read(({ total }) => total), losesAt]).toEqual([2, 2, Infinity]);
+  await expect((n3.node as RaftNode).propose(jsonCommand(1))).rejects.toMatchObject({
+    code: "RAFT_NOT_LEADER",
+    message: expect.stringContaining("replicate()"),
+  });
+});
+
+test("a full state machine takes bytes and queries", async () => {
+  await using tally = await replicate({
+    ...QUIET,
+    stateMachine: new Tally(),
+    storage: memoryStorage(),
+  });
+
+  await tally.propose(Buffer.from("a"));
+
+  expect(await tally.read("a")).toBe(1);
+});
+
+test("a member without a cluster is alive, and its calls say what it waits for", async () => {
+  const counter = await start(inMemory(new MemoryNetwork(), "n1"));
+  await expect.poll(() => counter.node.status().waitingFor).toContain("n2");
+  const late = { code: "RAFT_TIMEOUT", message: expect.stringContaining("n2") };
+
+  await expect(counter.ready({ timeoutMs: 1 })).rejects.toMatchObject(late);
+  await expect(counter.read(undefined, { timeoutMs: 1 })).rejects.toMatchObject(late);
+  await expect(counter.ready({ signal: AbortSignal.abort() })).rejects.toMatchObject({
+    code: "RAFT_ABORTED",
+  });
+  expect(await statusOf(counter, "/healthz")).toBe(200);
+});
+
+test("a member whose disk fails ends its calls and fails its health check", async () => {
+  const storage = memoryStorage();
+  const counter = await start({ storage });
+  await counter.propose(1);
+  const stopped = new Promise((resolve) => counter.node.once("stopped", resolve));
+
+  storage.write = () => Promise.reject(new Error("broken disk"));
+
+  await expect(counter.propose(1)).rejects.toMatchObject({ outcome: "unknown" });
+  await stopped;
+  await expect(counter.propose(1)).rejects.toThrow("broken disk");
+  expect(await statusOf(counter, "/healthz")).toBe(503);
+});
+
+test.each([
+  [{ apply: async () => 1 }, "without async"],
+  [{ initial: 0 }, "initial must be an object"],
+  [{ transport: new MemoryNetwork().transport(), insecure: true }, "transport excludes insecure"],
+  [{ discover: "a:1" }, "needs id"],
+  [{ timeoutMs: -1 }, "timeoutMs must be"],
+])("invalid options are refused by name, case %#", async (options, text) => {
+  const valid = { ...QUIET, initial: {}, apply: () => 1, storage: memoryStorage() };
+  await expect(replicate({ ...valid, ...(options as object) })).rejects.toThrow(text);
+});
