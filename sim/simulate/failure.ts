@@ -84,7 +84,7 @@ const HINTS: Readonly<Partial<Record<string, string>>> = {
   L13: "look for a timer or I/O in the handler: simulated time has neither. A fake can also wait forever for a promise of a process that has died",
   S0: "a member stops if `apply`, `snapshot` or `restore` throws, or if `apply` does not return one result per command",
   S13: "`apply` must return the same result on every member; look for clocks, randomness, variables outside of the state, or fields that `snapshot` leaves out",
-  S14: "`snapshot` must contain the state at the moment of the call; look for fields that it or `restore` leaves out, or that later commands change",
+  S14: "`snapshot` must contain the state at the moment of the call; look for variables outside of the state, and for fields that it or `restore` leaves out, or that later commands change",
   S17: "`apply` must return the same result on every member; look for clocks, randomness, or results that change after `apply` has returned them",
   S18: "look for code in `apply` that changes the bytes of a command; `apply` must copy them first, because the log still uses them",
   S19: "the result of `query` must depend only on the applied commands; look for clocks, randomness, or fields that `snapshot` leaves out",

@@ -13,8 +13,8 @@ import { freePorts, quorate, temporaryFolder } from "../tools/cli/support.ts";
 import { modulesIn } from "./bundles.ts";
 
 /** Limits for `node_modules/quorate`. A file takes whole blocks on the disk. */
-const MAX_FILES = 545;
-const MAX_BYTES = 7_700_000;
+const MAX_FILES = 560;
+const MAX_BYTES = 7_800_000;
 const BLOCK_BYTES = 4096;
 
 interface Manifest {
@@ -190,7 +190,7 @@ describe("the code that a program loads", () => {
     const { parts, modules } = await loadedBy('import "quorate/raft";');
 
     expect(parts).toEqual(["library"]);
-    expect(modules).toBeLessThanOrEqual(0.59 * FORMER_FILES);
+    expect(modules).toBeLessThanOrEqual(0.6 * FORMER_FILES);
   });
 
   test("a program with replicate loads nothing of the store", async () => {

@@ -75,7 +75,8 @@ export class MachineChecks {
       const restored = await this.#restored(bytes);
       const problem =
         (await this.#problemOf(bytes, restored, await this.#replays.at(index))) ??
-        (await this.#problemUnderLoad(restored, index));
+        (await this.#problemUnderLoad(restored, index)) ??
+        (await this.#problemAfterRestart(index));
       if (problem === undefined) this.#verified.set(index, bytes);
       return problem === undefined ? undefined : `has a snapshot at ${index}${problem}`;
     });
@@ -151,6 +152,30 @@ export class MachineChecks {
     const again = await bytesOf(restored);
     if (again.equals(bytes)) return undefined;
     return `, but a machine restored from it has a different snapshot: ${differenceText(again, bytes)} (${BYTES_HINT})`;
+  }
+
+  /** Reaches `index` like a member that restarts from the snapshot before. The faults of a run can prevent real restarts of this kind. */
+  async #problemAfterRestart(index: LogIndex): Promise<string | undefined> {
+    const [from, bytes] = [...this.#verified].findLast(([at]) => at < index) ?? [0];
+    if (bytes === undefined) return undefined;
+    const machine = await this.#restored(bytes);
+    const text = `, but a machine that restarts from the snapshot at ${from}`;
+    for (let at = from + 1; at <= index; at += 1) {
+      const entry = this.#ghost.golden.at(at)?.entry;
+      if (entry?.kind !== "command") continue;
+      const [result] = await machine.apply([
+        { index: at, term: entry.term, time: entry.time, payload: new Uint8Array(entry.payload) },
+      ]);
+      const expected = await this.#replays.resultAt(at);
+      if (!isDeepStrictEqual(kept(result), expected))
+        return `${text} returns ${valueText(result)} instead of ${valueText(expected)} for command ${at}`;
+    }
+    const problem = await this.#problemOf(
+      await bytesOf(machine),
+      machine,
+      await this.#replays.at(index),
+    );
+    return problem && `${text} gets one${problem}`;
   }
 
   /** Takes another snapshot of the restored machine, with commands after each step. They must not change it. */

@@ -160,7 +160,7 @@ describe("simulate finds bugs of a machine", () => {
     });
     expect(property).toBe("S13");
     expect(message).toContain(
-      "\n  hint:   `apply` must return the same result on every member; look for clocks, randomness, or fields that `snapshot` leaves out\n",
+      "\n  hint:   `apply` must return the same result on every member; look for clocks, randomness, variables outside of the state, or fields that `snapshot` leaves out\n",
     );
     expect(message).toMatch(
       /^S13: n\d returned [\d.]+ for command \d+, but a new machine that applied/,
