@@ -16,7 +16,7 @@ const SYSTEMS: Readonly<Record<string, string>> = {
   Redis: REDIS,
   BullMQ: REDIS,
   "hashicorp/raft":
-    "hashicorp/raft has its default settings, a log cache, and BoltDB, which syncs each batch twice. It has no sessions.",
+    "hashicorp/raft has its largest batches (1,024 entries), a log cache, and BoltDB, which syncs each batch twice. It has no sessions.",
   DBOS: "DBOS has one PostgreSQL that syncs every commit. It has no replica.",
   PostgreSQL:
     "PostgreSQL is one server with default settings, which answers a prepared statement over a Unix socket.",

@@ -1,7 +1,7 @@
 // A member of hashicorp/raft with its BoltDB store, TCP and a counter. Its callers run in the same process.
 //
 // It takes jobs as lines of JSON on standard input, like the other processes of the benchmark, and ends with that input.
-// Its argument is a MemberOptions as JSON. The settings are the defaults, with the log cache that Consul and Nomad use.
+// Its argument is a MemberOptions as JSON. The settings are the defaults, except for larger batches and a log cache that holds them.
 package main
 
 import (
@@ -58,6 +58,8 @@ func start() *raft.Raft {
 	check(os.MkdirAll(options.Folder, 0700))
 	config := raft.DefaultConfig()
 	config.LocalID = raft.ServerID(options.ID)
+	// The maximum. With the default of 64, a thousand callers would need 16 times as many syncs.
+	config.MaxAppendEntries = 1024
 	roles := make(chan bool, 16)
 	config.NotifyCh = roles
 	go func() {
@@ -73,7 +75,7 @@ func start() *raft.Raft {
 	}
 	store, err := raftboltdb.NewBoltStore(filepath.Join(options.Folder, "raft.db"))
 	check(err)
-	log, err := raft.NewLogCache(512, store)
+	log, err := raft.NewLogCache(4096, store)
 	check(err)
 	snapshots, err := raft.NewFileSnapshotStore(options.Folder, 1, os.Stderr)
 	check(err)
