@@ -6,10 +6,17 @@
  * in its own code. The leader logs the current value, because older code may have created the field in `apply`.
  */
 
-import { isAsyncFunction } from "node:util/types";
-import { isStackOverflow, messageOf, RaftError, rejection } from "../errors.ts";
+import { isAsyncFunction, isPromise } from "node:util/types";
+import { isStackOverflow, RaftError, rejection } from "../errors.ts";
 import type { AppliedCommand } from "../interfaces/state-machine.ts";
-import { anyFunction, identifier, isObject, must, throwIfInvalid } from "../util/check-options.ts";
+import {
+  anyFunction,
+  format,
+  identifier,
+  isObject,
+  must,
+  throwIfInvalid,
+} from "../util/check-options.ts";
 import { commandFrom, jsonParts } from "./json-state.ts";
 import type { JsonStateOptions } from "./json-state.ts";
 import { readOnly } from "./read-only.ts";
@@ -53,14 +60,14 @@ export function machineOf(definition: Definition<object, never, unknown>, leads 
     held.index = entry.index;
     return resultOf(definition, held.state, entry);
   });
-  if (Buffer.byteLength(machine.stateText()) > MAX_INITIAL_BYTES)
-    throwIfInvalid([`initial must have at most ${MAX_INITIAL_BYTES} bytes as JSON`]);
   // A state such as an array or a `Map` counts as one field.
   const hasFields = kindOf(held.state) === "Object";
   const fields = () => (hasFields ? held.state : held) as Record<string, unknown>;
   const initial = copyOf("initial", hasFields ? fields() : { state: held.state });
   let unlogged = Object.keys(initial);
+  let isTooLarge = false;
   const addNewFields = (): void => {
+    isTooLarge = false;
     const logged = new Set(held.logged);
     unlogged = Object.keys(initial).filter((key) => !logged.has(key));
     for (const key of unlogged)
@@ -80,6 +87,10 @@ export function machineOf(definition: Definition<object, never, unknown>, leads 
     addNewFields();
   };
   const assertLogged = (): void => {
+    if (isTooLarge)
+      throw new RangeError(
+        `new fields have grown beyond ${MAX_INITIAL_BYTES} bytes: remove ${unlogged.join(", ")} from initial, and let apply create them`,
+      );
     // Clients retry after this code.
     if (unlogged.length > 0)
       throw rejection("RAFT_OVERLOADED", `initial.${unlogged[0]} is not in the log yet`);
@@ -102,18 +113,22 @@ export function machineOf(definition: Definition<object, never, unknown>, leads 
       ),
   };
   const whileLeading = (): Uint8Array | undefined => {
-    if (unlogged.length === 0) return undefined;
+    if (unlogged.length === 0 || isTooLarge) return undefined;
     const entries = unlogged.map((key) => [key, fields()[key]]);
-    return Buffer.from(
+    const command = Buffer.from(
       `=${JSON.stringify(toJson("state", [held.index, entries], () => undefined))}`,
     );
+    isTooLarge = command.length > MAX_INITIAL_BYTES;
+    return isTooLarge ? undefined : command;
   };
+  if (unlogged.length > 0 && whileLeading() === undefined)
+    throwIfInvalid([`initial must have at most ${MAX_INITIAL_BYTES} bytes as JSON`]);
   return { stateMachine, whileLeading };
 }
 
 /** Decodes a result of the machine. Throws `RAFT_APPLY_FAILED` if `apply` has thrown, or has returned an unfit value. @internal */
 export function resultFrom(json: unknown): unknown {
-  if (!isObject(json) || typeof json["$error"] !== "string") return fromJson(json);
+  if (!isObject(json) || typeof json["$error"] !== "string") return fromJson(json, []);
   throw new RaftError("RAFT_APPLY_FAILED", json["$error"], { outcome: "unknown" });
 }
 
@@ -125,11 +140,15 @@ function resultOf(
   const command = commandFrom(entry.payload);
   try {
     const result = command && definition.apply(state, command.value as never, entry);
+    // A promise is refused below. Its rejection would end every process, also after a restart.
+    if (isPromise(result)) result.catch(() => undefined);
     return result === undefined ? undefined : toJson("result", result);
   } catch (error) {
     // Other members may have a larger stack.
     if (isStackOverflow(error)) throw error;
-    definition.logger?.warn(`apply has failed: ${messageOf(error)}`);
-    return { $error: messageOf(error) };
+    const message = isObject(error) ? error["message"] : error;
+    const $error = typeof message === "string" ? message : format(error);
+    definition.logger?.warn(`apply has failed: ${$error}`);
+    return { $error };
   }
 }

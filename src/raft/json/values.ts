@@ -59,27 +59,38 @@ export function toJson(name: string, value: unknown, onUnfit?: (text: string) =>
     if (kind === "Date") return { $Date: `${Number(item)}` };
     if (kind === "Map" || kind === "Set")
       return { [`$${kind}`]: Array.from(item as Iterable<unknown>, partAt) };
-    const { length } = item as unknown[];
-    if (kind === "Array" && Object.keys(item).length === length)
+    const keys = Object.keys(item);
+    const length = kind === "Array" ? (item as unknown[]).length : -1;
+    // Indexes come before other keys.
+    if (keys.length === length && (length === 0 || keys.at(-1) === `${length - 1}`))
       return Array.from(item as unknown[], partAt);
+    if (kind === "Array" && name === "command") unfit("has holes or named fields");
     if (kind !== "Object" && kind !== "bare" && kind !== "Array")
       unfit(`is an instance of ${kind}, but ${FIT}`);
     const fields: Record<string, unknown> = {};
-    for (const [key, part] of Object.entries(item))
-      fields[RESERVED.test(key) ? `$${key}` : key] = partAt(part, key);
+    for (const key of keys) {
+      // A getter counts as a function.
+      const field: { get?: unknown; value?: unknown } =
+        Object.getOwnPropertyDescriptor(item, key) ?? {};
+      fields[RESERVED.test(key) ? `$${key}` : key] = partAt(field.get ?? field.value, key);
+    }
     if (kind === "Array") return { $sparse: { ...fields, length } };
     return kind === "bare" ? { $bare: fields } : fields;
   };
   return convert(value);
 }
 
-/** Reverses `toJson`. Throws a `SyntaxError` for invalid input. Only a snapshot passes `objects`, a new list for those that can occur twice. */
+/**
+ * Reverses `toJson`. Throws a `SyntaxError` for invalid input. `objects` is a new list, for those that occur twice. A command passes none,
+ * and can then have neither shared objects nor holes, with which a few bytes could keep every member busy forever.
+ */
 export function fromJson(json: unknown, objects?: object[], depth = 0): unknown {
   if (!isObject(json)) return json;
   if (depth > MAX_DEPTH) throw new SyntaxError("the value is nested too deeply");
   const part = (item: unknown): unknown => fromJson(item, objects, depth + 1);
   const noted = <Value extends object>(value: Value): Value => (objects?.push(value), value);
   const { $number, $bigint, $Date, $Map, $Set, $same, $bare, $sparse } = json;
+  if (($sparse ?? $same) !== undefined && !objects) throw new SyntaxError("invalid command");
   if ("$undefined" in json) return undefined;
   if (typeof $number === "string") return Number($number);
   if (typeof $bigint === "string") return BigInt($bigint);
@@ -109,12 +120,17 @@ export function fromJson(json: unknown, objects?: object[], depth = 0): unknown 
 
 /** Returns a deep copy. Throws like `toJson`. */
 export function copyOf<Value>(name: string, value: Value): Value {
-  return fromJson(toJson(name, value)) as Value;
+  return fromJson(toJson(name, value), []) as Value;
 }
 
 /** Returns the name of an object's class, or `"bare"` if it has none. A test runner can have other classes with the same names. */
 export function kindOf(value: object): string {
   // Fake timers replace the class.
   if (isDate(value)) return "Date";
-  return (Object.getPrototypeOf(value) as object | null)?.constructor?.name ?? "bare";
+  const prototype = Object.getPrototypeOf(value) as object | null;
+  if (prototype === null) return "bare";
+  // After `rows[key] = row` with the key `__proto__`, the prototype is data from a command.
+  return prototype.constructor?.prototype === prototype
+    ? prototype.constructor.name
+    : "a value that was assigned to __proto__";
 }

@@ -49,7 +49,7 @@ test("every fit value comes back unchanged, also with fields that look like tags
   const sparse = Object.assign([], { 3: 1, name: "a" });
   fc.assert(
     fc.property(values, (value) => {
-      expect(fromJson(JSON.parse(JSON.stringify(toJson("value", value))))).toStrictEqual(value);
+      expect(fromJson(JSON.parse(JSON.stringify(toJson("value", value))), [])).toStrictEqual(value);
     }),
     { numRuns: 300, examples: [[[Infinity, -0, NaN, sparse]]] },
   );
@@ -140,4 +140,67 @@ test("old code, a replay and a restore agree on a new field once it is in the lo
   expect(all.map((each) => each.stateText())).toEqual(all.map(() => '{"total":2,"calls":1}'));
   expect(restored.whileLeading()).toBeUndefined();
   expect(() => restored.checkCommand(current as Uint8Array)).toThrow("not JSON");
+});
+
+test.each<unknown>([
+  { admin: true },
+  { constructor: { name: "Map" } },
+  { constructor: { name: { toString: 1 } } },
+  new Date(5),
+  new Map(),
+])("a row with the key __proto__ is logged, and the others survive, case %#", async (row) => {
+  const initial = { users: { ann: 1 } };
+  const machine = member(initial, ({ users }) => Reflect.set(users, "__proto__", row));
+
+  machine.run(1);
+  await machine.restore(machine.snapshot());
+
+  expect(machine.logger.text).toMatch(/state.users .*__proto__/);
+  expect(machine.read()).toEqual(initial);
+});
+
+test("a getter is refused in initial, and never runs in the state", () => {
+  const odd = {
+    get mean(): number {
+      throw new Error("no rows");
+    },
+  };
+  const machine = member({}, (state) => void Object.assign(state, { odd }));
+
+  machine.run(1);
+
+  expect(machine.logger.text).toContain("state.odd.mean is a function");
+  expect(() => member(odd)).toThrow("initial.mean is a function");
+});
+
+test("an array with as many holes as named fields comes back unchanged", () => {
+  const list = Object.assign([], { 1: "a", "-1": "b" });
+
+  expect(Object.keys(member(list).read() as object)).toEqual(["1", "-1"]);
+});
+
+test.each([2 ** 32 - 1, -1])("a short command cannot claim an array of length %i", (length) => {
+  const machine = member({});
+  const payload = Buffer.from(JSON.stringify({ $sparse: { length } }));
+
+  expect(() => machine.checkCommand(payload)).toThrow("not JSON");
+  expect(machine.run(1, payload)).toEqual([undefined]);
+  expect(() => jsonCommand({ list: Object.assign([], { 9: 1 }) })).toThrow("command.list has");
+});
+
+test.each<() => unknown>([
+  () => Promise.reject(new Error("late")),
+  ...[{ toString: 1 }, Object.assign(new Error("a"), { message: 404 })].map((thrown) => () => {
+    throw thrown as Error;
+  }),
+])("an unusual failure of apply fails only its call, case %#", (apply) => {
+  expect(member({}, apply).run(1)).toEqual([{ $error: expect.any(String) }]);
+});
+
+test("a new field that has outgrown a command is not proposed, and callers learn the remedy", () => {
+  const machine = member({ text: "" }, (state) => void (state.text = "a".repeat(9_000_000)));
+  machine.run(1);
+
+  expect(machine.whileLeading()?.length).toBeUndefined();
+  expect(() => machine.checkCommand(jsonCommand(1))).toThrow("remove text from initial");
 });

@@ -168,3 +168,18 @@ test.each([
   const valid = { ...QUIET, initial: {}, apply: () => 1, storage: memoryStorage() };
   await expect(replicate({ ...valid, ...(options as object) })).rejects.toThrow(text);
 });
+
+test("a member goes on after too large commands and results, and a comparison of an unfit state", async () => {
+  await using texts = await replicate({
+    ...QUIET,
+    storage: memoryStorage(),
+    initial: {},
+    apply: (state, text: string) => Object.assign(state, { odd: /a/ }) && text.repeat(1000),
+  });
+
+  await expect(texts.propose("a".repeat(9e6))).rejects.toMatchObject({ outcome: "rejected" });
+  await expect(texts.propose("a".repeat(9e3))).rejects.toMatchObject({ outcome: "unknown" });
+  await Promise.allSettled([texts.node.verify()]);
+
+  expect(await texts.propose("")).toBe("");
+});
