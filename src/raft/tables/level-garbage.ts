@@ -10,7 +10,6 @@
 import { readdir } from "node:fs/promises";
 import { systemClock } from "../interfaces/clock.ts";
 import type { ReclaimEffort } from "../interfaces/state-machine.ts";
-import type { FileLayout } from "../interfaces/tables.ts";
 import { iteratorOf } from "./level-database.ts";
 import type { Opened } from "./level-database.ts";
 
@@ -46,7 +45,7 @@ interface Slice {
   readonly end: Buffer;
 }
 
-export class Garbage implements FileLayout {
+export class Garbage {
   readonly #database: Opened["database"];
   /** Number of batches written so far. `#probed` and `#swept` hold this number as of the start of the last probes and the last sweep. */
   #batches = 0;
@@ -64,10 +63,6 @@ export class Garbage implements FileLayout {
 
   constructor(database: Opened["database"]) {
     this.#database = database;
-  }
-
-  bytesIn(start: string, end: string): Promise<number> {
-    return this.#database.approximateSize(start, end);
   }
 
   startsIn(start: string, end: string): readonly string[] {

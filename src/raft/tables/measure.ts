@@ -29,6 +29,9 @@ const SLICES = 12;
 /** A sample has at least two chunks of this size. LevelDB only knows the positions of its blocks, which have 4 KiB. */
 const CHUNK_BYTES = 32 * 1024;
 
+/** After this many bytes outside of the files, it is faster to write the remaining ones to a file than to read them. */
+const LONG_READ_BYTES = 8 * CHUNK_BYTES;
+
 export async function measure<Value>(range: Measured<Value>): Promise<Size> {
   // A caller can measure thousands of ranges that are smaller than a chunk.
   await range.pause();
@@ -69,6 +72,7 @@ async function sample<Value>(
         pause(),
       ]);
       if (taken > 0) inFiles.push(chunk);
+      else if (read.bytes > LONG_READ_BYTES) table.files?.catchUp();
       [read, space, chunk] = [sumOf([read, chunk]), space + taken, undefined];
       if (inFiles.length >= 2 && left > 2 * space) {
         const [{ rows, bytes }, factor] = [sumOf(inFiles), left / space];

@@ -31,7 +31,12 @@ function diskOf(totalMib: number) {
       if (use.countMs > 0) await delay(use.countMs);
       return bytes;
     };
-    const gauge = { sizeOf, usedBytes: count, space };
+    const gauge = {
+      sizeOf: async (name: string) =>
+        name === "log" ? (await usedBytes()) - use.stateMib * MIB : sizeOf(name),
+      usedBytes: count,
+      space,
+    };
     const storage = new LogStorage({ ...folder, gauge }, { segmentBytes: 4 * MIB, ...settings });
     onTestFinished(() => storage.close());
     await storage.open(identity);
@@ -102,6 +107,16 @@ test.each(["while it runs", "at its next start"])(
     await opened.storage.write(write(1, { entries: commands(1, 1, 1, "delete") }));
   },
 );
+
+test("the ballast grows when the state is large enough for a large write buffer", async () => {
+  const disk = diskOf(300);
+  const { sizeOf } = await disk.open({ segmentBytes: MIB });
+  await expect.poll(() => sizeOf("log/ballast")).toBe(MIB);
+
+  disk.use.stateMib = 30;
+
+  await expect.poll(() => sizeOf("log/ballast")).toBe(4 * MIB);
+});
 
 test("the files of compacted entries are removed without a further write if space is low", async () => {
   const { storage } = await diskOf(120).open({ segmentBytes: MIB });

@@ -1,8 +1,8 @@
 /** Tests the estimates for tables in LevelDB. */
 // @module-tag slow
 
-import { createHash } from "node:crypto";
-import { expect, onTestFinished, test } from "vitest";
+import { createHash, randomBytes } from "node:crypto";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { durableTables } from "../../../src/raft/tables/durable.ts";
 import { systemClock } from "../../../src/raft/interfaces/clock.ts";
 import { LevelTableStore } from "../../../src/raft/tables/level.ts";
@@ -58,3 +58,27 @@ test.for([
     expect(read).toBeLessThan(rows / 2);
   },
 );
+
+test("a measurement does not read a large write buffer to its end", async () => {
+  const store = new LevelTableStore(await temporaryFolder());
+  const tables = durableTables(store, systemClock);
+  const table = tables.table("rows", bytesCodec);
+  await tables.durable?.open("store");
+  onTestFinished(() => tables.durable?.close());
+  table.set("a", randomBytes(16e6));
+  await tables.durable?.flush(1, []);
+  await store.emptyBuffer();
+  for (let n = 0; n < 5000; n += 1) table.set(`b/${KEYS.rising(n)}`, randomBytes(1000));
+  await tables.durable?.flush(2, []);
+  const { mock } = vi.spyOn(store, "emptyBuffer");
+
+  const { rows, isEstimate } = await measure({
+    table,
+    start: "b/",
+    end: "b0",
+    sizeOf: ({ length }) => length,
+    pause: async () => void (await mock.results[0]?.value),
+  });
+
+  expect([Math.round(rows / 1000), isEstimate]).toEqual([5, true]);
+});

@@ -51,8 +51,8 @@ export class DiskMeter {
   readonly #folder: LogFolder;
   readonly #gauge: DiskGauge;
   readonly #settings: SpaceSettings;
-  /** The last measurement of the folder: its size, the bytes exempt from the quota, the free space, and when to measure again. */
-  #counted = { usedBytes: 0, passingBytes: 0, freeBytes: 0, expiresAt: 0 };
+  /** The last measurement of the folder: its size with and without the log, the bytes exempt from the quota, the free space, and when to measure again. */
+  #counted = { usedBytes: 0, stateBytes: 0, passingBytes: 0, freeBytes: 0, expiresAt: 0 };
   /** Size of the ballast, or 0 if there is none. */
   #ballastBytes = 0;
   /** Number of bytes that may be written before the next measurement. */
@@ -157,17 +157,22 @@ export class DiskMeter {
     const startedAt = systemClock.now();
     const before = this.#snapshotSizes().others;
     const usedBytes = await this.#gauge.usedBytes();
+    const stateBytes = usedBytes - (await this.#gauge.sizeOf("log"));
     const passingBytes = this.#ballastBytes + Math.max(before, this.#snapshotSizes().others);
     const now = systemClock.now();
     const ageMs = Math.min(COUNT_INTERVAL_MS, this.isNear ? 20 * (now - startedAt) : Infinity);
-    this.#counted = { usedBytes, passingBytes, freeBytes, expiresAt: now + ageMs };
+    this.#counted = { usedBytes, stateBytes, passingBytes, freeBytes, expiresAt: now + ageMs };
   }
 
   async #addBallast(): Promise<void> {
-    if (this.usage === undefined || this.#ballastBytes > 0 || this.#isClosed) return;
+    if (this.usage === undefined || this.#isClosed) return;
     const { freeBytes, reserveBytes } = this.usage;
     if (freeBytes < reserveBytes) return;
-    const size = Math.floor(Math.min(this.#settings.segmentBytes, reserveBytes / 4));
+    const { segmentBytes } = this.#settings;
+    // A large database has a large write buffer, and cannot even start unless it can turn that into a file.
+    const segments = this.#counted.stateBytes > 2 * segmentBytes ? 4 : 1;
+    const size = Math.floor(Math.min(segments * segmentBytes, reserveBytes / 4));
+    if (size <= this.#ballastBytes) return;
     const unfinished = `${BALLAST}${UNFINISHED}`;
     try {
       await this.#folder.create(unfinished, size);

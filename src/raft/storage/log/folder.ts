@@ -48,7 +48,7 @@ export interface DiskGauge {
   space(): Promise<{ readonly freeBytes: number; readonly totalBytes: number }>;
   /** Returns the size of all files in the folder, including those of a state machine. */
   usedBytes(): Promise<number>;
-  /** Returns the size of a file, or 0 if the file does not exist. */
+  /** Returns the size of a file or a folder, or 0 if it does not exist. */
   sizeOf(name: string): Promise<number>;
 }
 
