@@ -171,25 +171,25 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Jobs of the queue {{ $labels.queue }} have failed for good."
-          guide: docs/guides/jobs.md#errors-of-jobs
+          guide: docs/guides/failed-jobs.md
       - alert: QuorateParkedJobs
         expr: max by (job, namespace, queue) (quorate_jobs{state="parked"}) > 0
         for: 15m
         labels: { severity: warning }
         annotations:
           summary: "Jobs of the queue {{ $labels.queue }} wait for other code."
-          guide: docs/guides/changing-workflows.md#parked-jobs
+          guide: docs/guides/parked-jobs.md
       - alert: QuorateNoWorker
         expr: max by (job, namespace, queue) (quorate_jobs{state="waiting"}) > 0 and max by (job, namespace, queue) (quorate_workers) == 0
         for: 15m
         labels: { severity: warning }
         annotations:
           summary: "Jobs wait in the queue {{ $labels.queue }}, which has no worker."
-          guide: docs/guides/jobs.md#look-at-jobs
+          guide: docs/guides/job-results.md#look-at-jobs
       - alert: QuorateTwoPhaseUnfinished
         expr: time() - quorate_two_phase_oldest_timestamp_seconds > 60
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "A decided transaction still waits for {{ $labels.source }}."
-          guide: docs/guides/two-phase.md#see-what-is-unfinished
+          guide: docs/guides/two-phase-failures.md#see-what-is-unfinished

@@ -1,4 +1,4 @@
-# The service "shop" with Docker Compose: see docs/guides/embedding.md#in-production. Build the image with the Dockerfile, and then:
+# The service "shop" with Docker Compose: see docs/guides/instances.md. Build the image with the Dockerfile, and then:
 #
 #   echo "QUORATE_SECRET=$(quorate secret)" > .env
 #   docker compose up --detach

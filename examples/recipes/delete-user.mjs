@@ -1,5 +1,5 @@
 // Deletes a user at once, and all orders of that user in a job.
-// docs/guides/recipes.md explains it.
+// docs/guides/delete-rows.md explains it.
 
 import { defineMachine, defineQueue, table } from "quorate";
 import { testCluster } from "quorate/testing";

@@ -1,5 +1,5 @@
 // Sends the answer of a query to a browser whenever it may have changed.
-// docs/guides/recipes.md explains it.
+// docs/guides/live-updates.md explains it.
 
 import { once } from "node:events";
 import { createServer, get } from "node:http";

@@ -28,12 +28,13 @@ import { memoryStorage } from "../../src/raft/storage/memory.ts";
 import { TcpTransport } from "../../src/raft/transport/tcp.ts";
 import { freePorts, PATIENCE_MS } from "../tools/cli/support.ts";
 import { World } from "../store/support/world.ts";
+import { guideText } from "../support/guides.ts";
 
 const root = fileURLToPath(new URL("../..", import.meta.url));
 const textOf = (path: string): string => readFileSync(join(root, path), "utf8");
 const readme = textOf("README.md");
 const machines = textOf("docs/guides/state-machine.md");
-const jobs = textOf("docs/guides/jobs.md");
+const jobs = guideText("jobs", "repeated-jobs", "failed-jobs", "topics", "cron", "test-jobs");
 const exampleOf = (name: string): string => textOf(`examples/${name}.mjs`);
 const filesIn = (folder: string): readonly string[] =>
   readdirSync(join(root, folder), { withFileTypes: true }).flatMap((entry) => {
@@ -68,9 +69,15 @@ const programsIn = (text: string): readonly string[] =>
 
 /** Returns the first program in the guides of the store and its jobs that contains `text`. */
 function storeProgram(text: string): string {
-  const program = programsIn(textOf("docs/guides/store.md") + jobs).find((each) =>
-    each.includes(text),
+  const store = guideText(
+    "store",
+    "tables",
+    "transactions",
+    "watches",
+    "locks",
+    "service-discovery",
   );
+  const program = programsIn(store + jobs).find((each) => each.includes(text));
   if (program === undefined) throw new Error(`no documented program contains ${text}`);
   return program;
 }
@@ -203,8 +210,7 @@ describe("the programs in the guides of the store and its jobs", () => {
     const setUp = `
       const stopping = new AbortController();
       const shutdown = stopping.signal;
-      const mail = db.queue("mail");
-      await mail.enqueue({ order: 7 });
+      await db.queue("mail").enqueue({ order: 7 });
       const send = async (order, { idempotencyKey }) => {
         console.log(order, idempotencyKey);
         stopping.abort();
@@ -252,6 +258,7 @@ describe("the programs in the guides of the store and its jobs", () => {
 
 test("the documented workflow ships and books each paid order once, and cancels an unpaid one", async () => {
   const setUp = `
+    import { defineQueue, workflow } from "quorate";
     import { testCluster } from "quorate/testing";
     const db = await testCluster();
     const requests = new Map();
@@ -269,10 +276,36 @@ test("the documented workflow ships and books each paid order once, and cancels 
     await payInCash("late", 5).catch(({ code }) => console.log(code));
     console.log(await queue.result("order-7"), (await db.get("revenue")).value, (await queue.get("late")).state);
     await db.close();`;
-  const program = [setUp, ...programsIn(textOf("docs/guides/workflows.md")), use].join("\n");
+  const pages = guideText(
+    "workflows",
+    "steps",
+    "undo",
+    "signals",
+    "child-workflows",
+    "long-workflows",
+    "inspect-workflows",
+  );
+  // Each page repeats the import that the set-up has.
+  const blocks = programsIn(pages.replaceAll(/^import .* from "quorate";$/gm, ""));
+  const program = [setUp, ...blocks, use].join("\n");
 
   expect(await simulationOf(program, 1)).toBe(
-    "cancelled late\nRAFT_UNKNOWN_JOB\nparcel of order-7 1205 undone\n",
+    "tea\nfalse\ncancelled late\nRAFT_UNKNOWN_JOB\nparcel of order-7 1205 undone\n",
+  );
+});
+
+test("the documented ranges of an index return the rows that their comments name", async () => {
+  const guide = guideText("indexes");
+  const [machine, calls = ""] = programsIn(guide);
+  const program = `${machine}
+    import { testCluster } from "quorate/testing";
+    const db = await testCluster({ machines: [people] });
+    const show = ({ entries }) => console.log(entries.map(({ key }) => key).join(", "));
+    ${calls.replaceAll(/^(await users.*);/gm, "show($1);")}
+    await db.close();`;
+
+  expect(await simulationOf(program, 1)).toBe(
+    guide.match(/(?<=^await users.*\/\/ ).*\n/gm)?.join(""),
   );
 });
 
@@ -473,7 +506,7 @@ describe("the documented simulation of a state machine", () => {
 test("the documented simulation of a machine fails with the documented message @slow", async () => {
   const run = exampleOf("simulate-machine").replace("simulate({", "simulate({ shrinkRuns: 0,");
   const [, message = "", seed] =
-    /shows it:\s+```\n([^]*?seed (\d+)[^]*?)\n\n/.exec(textOf("docs/guides/testing.md")) ?? [];
+    /shows it:\s+```\n([^]*?seed (\d+)[^]*?)\n\n/.exec(textOf("docs/guides/test-faults.md")) ?? [];
   expect(message).not.toBe("");
   expect(withoutNumbers(await simulationOf(run, Number(seed)))).toContain(withoutNumbers(message));
 });

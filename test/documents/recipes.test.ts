@@ -1,4 +1,4 @@
-/** Runs the programs of docs/guides/recipes.md, and those that were written for docs/guides/patterns.md. */
+/** Runs the programs in examples/recipes, and those that were written for docs/guides/patterns.md. */
 // @module-tag slow
 
 import { execFile } from "node:child_process";

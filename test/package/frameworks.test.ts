@@ -26,6 +26,7 @@ import { connect } from "../../src/index.ts";
 import { freePorts, temporaryFolder } from "../tools/cli/support.ts";
 import { IDS, memberEnvironment, Project, ROOT, Running } from "../support/example.ts";
 import type { Environment } from "../support/example.ts";
+import { guideText } from "../support/guides.ts";
 
 const [OLDEST, NEWEST] = ["20.19.0", "26.15.1"];
 const WAIT = { timeout: 90_000, interval: 200 };
@@ -60,7 +61,7 @@ const pick = (url: string) => (url.includes("/admin") ? page : url.includes("/v1
 const handler: Pick<typeof page, "fetch"> = { fetch: (request) => pick(request.url).fetch(request) };
 `;
 
-const GUIDE = readFileSync(join(ROOT, "docs/guides/frameworks.md"), "utf8");
+const GUIDE = guideText("fetch-handlers", "hono");
 
 /** Returns the code of a route, from the table in the guide. */
 function routeOf(framework: string): string {

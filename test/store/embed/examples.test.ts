@@ -7,6 +7,7 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import { createSecret } from "../../../src/index.ts";
 import { freePorts, PATIENCE_MS, quorate } from "../../tools/cli/support.ts";
 import { ask, IDS, memberEnvironment, Project, ROOT } from "../../support/example.ts";
+import { FRAMEWORKS, guideText } from "../../support/guides.ts";
 
 const textOf = (path: string): string => readFileSync(join(ROOT, path), "utf8");
 
@@ -31,19 +32,13 @@ test("the examples in TypeScript compile in strict mode, and have no casts @slow
   expect(code.join("").match(/.*(\bas\b|\bany\b|\w![.,;)]).*/g)).toBeNull();
 });
 
-test("the guide to frameworks quotes whole files of its examples, which have the same machine", () => {
-  const [, ...sections] = textOf("docs/guides/frameworks.md").split(/^##? /m);
-  const folders = [
-    "express",
-    "express",
-    "hono",
-    "nestjs",
-    "nextjs",
-    "nuxt",
-    "react-router",
-    "sveltekit",
-  ];
-  const quotes = sections.slice(0, folders.length).flatMap((text, at) =>
+test("the guides to frameworks quote whole files of their examples, which have the same machine", () => {
+  const folders = ["express", ...FRAMEWORKS];
+  // The recipes for logins are not a part of an example.
+  const pages = ["frameworks", ...FRAMEWORKS].map((name) =>
+    guideText(name).replace(/^## Logins[^]*/m, ""),
+  );
+  const quotes = pages.flatMap((text, at) =>
     [...text.matchAll(/```[jt]s\n(?:\/\/ (.*)\n)?([^]*?)```/g)].map(([, file, code]) => ({
       path: `examples/${folders[at]}/${file}`,
       code,

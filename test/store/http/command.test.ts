@@ -27,9 +27,10 @@ import {
 } from "../../tools/cli/support.ts";
 import { certificate } from "../../raft/transport/fixtures.ts";
 import { Caller, PATIENCE, seats, statusOn } from "./support.ts";
+import { guideText } from "../../support/guides.ts";
 
 const pathOf = (path: string): string => fileURLToPath(new URL(path, import.meta.url));
-const guide = readFileSync(pathOf("../../../docs/guides/http.md"), "utf8");
+const guide = guideText("http", "http-errors", "http-locks", "http-workers");
 const hasTools = ["curl", "jq", "bash"].every(
   (tool) => spawnSync(tool, ["--version"]).status === 0,
 );
