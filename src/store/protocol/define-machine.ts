@@ -60,7 +60,7 @@ export interface MachineTable extends RowType {
  * table<User>().unique("byEmail", "email").index("byCity", "city", "since").count("perCity", "city")
  * ```
  *
- * A table has at most 8 indexes, and an index at most 4 top-level fields. A row is only in an index if each of these fields is a string, a
+ * A table has at most 8 indexes, and an index at most 4 top-level fields. A row is only in an index if its first field is a string, a
  * number, a boolean or a date. A write with a string of more than 256 characters in such a field rejects with `RAFT_INVALID_COMMAND`.
  * The methods throw `RAFT_INVALID_OPTION`. See docs/guides/indexes.md.
  */
