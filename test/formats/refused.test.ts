@@ -18,7 +18,8 @@ import { BACKUP, bytesOf, MEMBER, ROOT } from "./recording.ts";
 
 afterEach(closeAll);
 
-const REFUSAL = /RAFT_FORMAT_VERSION: .*quorate 0\.3\.0.*"quorate export".*"quorate import"/;
+const REFUSAL =
+  /RAFT_FORMAT_VERSION: .*has format version \d+, .*use the version that has written it/;
 const OLD_BACKUP = join(ROOT, "refused", BACKUP);
 
 /** Returns a copy of the old folder with the name `n1`, and with the files that a start would remove or replace. */
@@ -63,7 +64,7 @@ const OPENERS: Readonly<Record<string, (data: string) => Promise<unknown>>> = {
 };
 
 test.each(Object.entries(OPENERS))(
-  "%s refuses a folder of 0.3.0, names the way across, and changes no file",
+  "%s refuses a folder of 0.3.0, says what to do, and changes no file",
   async (_, open) => {
     const folder = await oldFolder();
     const before = contentAround(folder);
@@ -81,7 +82,7 @@ test("a log that cannot be read gets a code, not an error of the system", async 
   await expect(verifyFormat(folder)).rejects.toMatchObject({ code: "RAFT_STORAGE_FAILED" });
 });
 
-test("quorate found refuses a backup of 0.3.0, names the way across, and writes nothing", async () => {
+test("quorate found refuses a backup of 0.3.0, says what to do, and writes nothing", async () => {
   const folder = join(await temporaryFolder(), "n1");
   const place = ["--id", "n1", "--address", "127.0.0.1:1", "--data", folder];
 
@@ -91,7 +92,7 @@ test("quorate found refuses a backup of 0.3.0, names the way across, and writes 
 });
 
 test.each(["export --backup", "backup --check"])(
-  "quorate %s refuses a backup of 0.3.0, and names the way across",
+  "quorate %s refuses a backup of 0.3.0, and says what to do",
   async (command) => {
     const ended = await quorate(...command.split(" "), OLD_BACKUP);
 

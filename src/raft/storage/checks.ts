@@ -8,20 +8,11 @@ export function verify(condition: boolean, message: string): asserts condition {
   if (!condition) throw new RaftError("RAFT_CORRUPT", message);
 }
 
-/** Throws `RAFT_FORMAT_VERSION` unless a file has the expected version. `stateMachine` is the name in this file. */
-export function verifyVersion(
-  what: string,
-  found: unknown,
-  expected: number,
-  stateMachine: unknown,
-): void {
+/** Throws `RAFT_FORMAT_VERSION` unless a file has the expected version. */
+export function verifyVersion(what: string, found: unknown, expected: number): void {
   if (found === expected) return;
   const problem = `${what} has format version ${String(found)}, but quorate ${version()} reads only version ${expected}`;
-  const advice =
-    Number(found) < expected && stateMachine === "quorate/kv"
-      ? 'with quorate 0.3.0, run "quorate export" while the old cluster runs, or "quorate export --backup FILE". Then run "quorate import" in a new cluster. Read docs/guides/export.md first'
-      : "use the version that has written it";
-  throw new RaftError("RAFT_FORMAT_VERSION", `${problem}: ${advice}`);
+  throw new RaftError("RAFT_FORMAT_VERSION", `${problem}: use the version that has written it`);
 }
 
 /** Throws `RAFT_INTERNAL` if the caller violates the contract of `Storage`. */

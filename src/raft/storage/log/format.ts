@@ -96,7 +96,7 @@ export function decodeHeader(bytes: Uint8Array): SegmentHeader | undefined {
   const body = bodyIn(bytes);
   if (body === undefined) return undefined;
   const [version, number, clusterId, name, storeId, stateMachine] = arrayFrom(decode(body));
-  verifyVersion("the log", version, VERSION, stateMachine);
+  verifyVersion("the log", version, VERSION);
   return {
     number: naturalFrom(number),
     clusterId: stringFrom(clusterId),
