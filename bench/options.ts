@@ -187,11 +187,18 @@ export const USAGE: string = `usage: ${invocation("bench", "[options]")}
 
 Measures ${DEFAULT.sections.join(", ")} on this machine, in less than three minutes. See docs/guides/benchmark.md.
 
+The main sections, as in --only writes,jobs:
+  writes, reads           calls per second
+  latency                 the time of a write under a steady load
+  failover                the pause after the leader is killed
+  library                 Raft alone, with replicate
+  commands                commands of a machine
+  jobs, workflows         background work per second
+  overload                successful writes when there are too many
+
+Options:
+  --only SECTION[,..]     only these sections
   --all                   all sections, with more loads and longer measurements; takes about an hour
-  --only SECTION[,..]     some of ${SECTIONS.slice(0, 8).join(", ")},
-                          ${SECTIONS.slice(8, 15).join(", ")},
-                          ${SECTIONS.slice(15, 22).join(", ")},
-                          ${SECTIONS.slice(22).join(", ")}
   --against FOLDER        compare with the build of quorate in this folder, instead of etcd and Redis
   --rtt MS                add a round trip of 1 to ${MAX_RTT_MS} ms between the members, as in zones (2) or regions (70)
   --endpoints LIST        put a running cluster under full load, with ${WITH_ENDPOINTS.join(", ")}: host:port,host:port,...
@@ -209,6 +216,11 @@ Measures ${DEFAULT.sections.join(", ")} on this machine, in less than three minu
   --quick                 only check that it works; the figures are not reliable
   --report FILE           path of the page with plots (default bench.html)
   --json                  print all measured values as JSON${IS_PACKAGED ? "" : '; use it with "npm run --silent"'}
+
+All sections, which docs/reference/benchmark.md explains:
+${SECTIONS.join(", ")
+  .replaceAll(/(.{1,100})(?: |$)/g, "  $1\n")
+  .trimEnd()}
 `;
 
 /** One hour. */
