@@ -11,8 +11,6 @@ import { COUNTED_LIMITS } from "../schedule/limits.ts";
 const ENOUGH_SEEDS = 50;
 /** Number of usual seeds of the profile `default` after which a batch must have reached all limits, and the states of upkeep. */
 const ENOUGH_FOR_LIMITS = 300;
-/** Maximum number of missed limits that the text names. */
-const SHOWN_LIMITS = 8;
 
 /** States that a batch need not reach, by profile. */
 const OPTIONAL_STATES: Readonly<Partial<Record<Profile, readonly State[]>>> = {
@@ -241,10 +239,13 @@ export class BatchReport {
       ([name, [promise, cases]]) =>
         `${promise.padEnd(33)}${numberText(checked[name] ?? 0).padStart(10)} ${inflected(cases, checked[name])}`,
     );
-    const missed = [...groups, ...this.#states].filter(([, count]) => count === 0);
-    const limits = this.#missedLimits.map((name) => `limit ${name}`);
-    const more = limits.splice(SHOWN_LIMITS).length;
-    if (more > 0) limits.push(`${plural(more, "more limit")} (see --json)`);
+    // The names of limits and of the states of upkeep mean nothing to a user, so the text only counts them.
+    const rare = new Set<string>([...STATES_OF_UPKEEP, ...COUNTED_LIMITS]);
+    const absent = [...groups, ...this.#states].filter(([, count]) => count === 0);
+    const names = [...absent.map(([name]) => name), ...this.#missedLimits];
+    const missed = names.filter((name) => !rare.has(name)).map(words);
+    const more = names.length - missed.length;
+    if (more > 0) missed.push(`${plural(more, "rare situation")} (see --json)`);
     const verdicts = {
       ok: "all properties held in these runs",
       empty: "no call of a client has succeeded, so this shows nothing: run more or longer seeds",
@@ -258,7 +259,7 @@ export class BatchReport {
       `faults    ${countsText([...groups])}`,
       `reached   ${countsText([...this.#states].filter(([state]) => shown.includes(state)))}`,
       `checked   ${linesText(guarantees)}`,
-      `missed    ${listText([...missed.map(([name]) => words(name)), ...limits])}`,
+      `missed    ${listText(missed)}`,
       `verdict   ${verdicts[verdict]}`,
     ].join("\n");
   }

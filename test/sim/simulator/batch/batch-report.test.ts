@@ -84,11 +84,13 @@ test("a batch that misses a state of its profile has the verdict unreached", () 
   expect(verdictWithout(["truncations"], { profile: "calm" })).toBe("ok");
 });
 
-test("300 usual seeds fail if they miss a limit, and fewer only name it", () => {
+test("300 usual seeds fail if they miss a limit, and fewer only count it", () => {
   const short = reportWithout(["rangeBytes"], { profile: "default", runs: 299 });
 
   expect(short.summary().verdict).toBe("ok");
-  expect(short.text()).toContain("limit rangeBytes");
+  expect(short.text()).toContain("1 rare situation (see --json)");
+  expect(short.text()).not.toContain("rangeBytes");
+  expect(short.summary().limits["rangeBytes"]).toBe(0);
   expect(verdictWithout([], { profile: "default", runs: 300 })).toBe("ok");
   expect(verdictWithout(["rangeBytes"], { profile: "default", runs: 300 })).toBe("unreached");
   expect(verdictWithout(["rangeBytes"], { profile: "raft", runs: 300 })).toBe("ok");
