@@ -38,7 +38,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.member }} is more than two minutes behind."
-          guide: docs/guides/troubleshooting.md#when-a-member-responds-but-makes-no-progress
+          guide: docs/guides/slow-members.md#when-a-member-responds-but-makes-no-progress
       - alert: QuorateFrequentElections
         expr: max by (job, namespace) (delta(quorate_term[15m])) > 7
         for: 5m
@@ -52,21 +52,21 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The disk of {{ $labels.member }} often needs more than 250 ms for a write."
-          guide: docs/guides/troubleshooting.md#when-a-member-responds-but-makes-no-progress
+          guide: docs/guides/slow-members.md#when-a-member-responds-but-makes-no-progress
       - alert: QuorateDiskFillsUp
         expr: (quorate_disk_room_bytes > 0) < quorate_disk_used_bytes / 4
         for: 15m
         labels: { severity: warning }
         annotations:
           summary: "The data of {{ $labels.member }} can grow by less than a quarter."
-          guide: docs/guides/troubleshooting.md#when-a-disk-fills-up
+          guide: docs/guides/full-disk.md
       - alert: QuorateDiskFull
         expr: quorate_disk_room_bytes == 0
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: "The cluster refuses new data, because the disk of {{ $labels.member }} is full."
-          guide: docs/guides/troubleshooting.md#when-a-disk-fills-up
+          guide: docs/guides/full-disk.md
       - alert: QuorateHeapFillsUp
         expr: quorate_memory_bytes{type="heap"} > ignoring (type) 0.8 * quorate_memory_bytes{type="heap-limit"}
         for: 10m
@@ -87,35 +87,35 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The members do not all have the same data."
-          guide: docs/guides/troubleshooting.md#when-the-states-differ
+          guide: docs/guides/different-states.md
       - alert: QuorateNotVerified
         expr: time() - max by (job, namespace) (quorate_verification_timestamp_seconds) > 2 * 86400
         for: 1h
         labels: { severity: warning }
         annotations:
           summary: "The members have not compared their data for two days."
-          guide: docs/guides/troubleshooting.md#when-the-states-differ
+          guide: docs/guides/different-states.md
       - alert: QuorateNoBackup
         expr: time() - max by (job, namespace) (quorate_backup_timestamp_seconds) > 26 * 3600
         for: 1h
         labels: { severity: warning }
         annotations:
           summary: "There was no backup for 26 hours."
-          guide: docs/guides/operations.md#backups
+          guide: docs/guides/backups.md
       - alert: QuorateCertificateExpires
         expr: quorate_certificate_expiry_timestamp_seconds - time() < 7 * 86400
         for: 0m
         labels: { severity: warning }
         annotations:
           summary: "The certificate of {{ $labels.member }} expires within a week."
-          guide: docs/guides/security.md#renew-certificates
+          guide: docs/guides/certificates.md#renew-certificates
       - alert: QuorateRefusedCallers
         expr: rate(quorate_refused_connections_total[5m]) > 0.1
         for: 15m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.member }} keeps refusing connections. Its log says whose, and why."
-          guide: docs/guides/security.md#the-log
+          guide: docs/reference/security.md#the-log
       - alert: QuorateRequestsFail
         expr: sum by (job, namespace) (rate(quorate_request_errors_total{code!="RAFT_NOT_LEADER"}[5m])) > 0.05 * sum by (job, namespace) (rate(quorate_requests_total[5m]))
         for: 10m
@@ -129,7 +129,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Writes take more than half a second on average."
-          guide: docs/guides/troubleshooting.md#when-a-member-responds-but-makes-no-progress
+          guide: docs/guides/slow-members.md#when-a-member-responds-but-makes-no-progress
       - alert: QuorateReleaseHeld
         expr: quorate_release_instances{state="held"} > 0
         for: 5m
@@ -164,7 +164,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "An upgrade has not reached all members."
-          guide: docs/guides/operations.md#everyday-tasks
+          guide: docs/guides/members.md#everyday-tasks
       - alert: QuorateDeadLetters
         expr: max by (job, namespace, queue) (quorate_jobs{state="dead"}) > 0
         for: 15m

@@ -36,5 +36,5 @@ services:
     stop_grace_period: 10m
 
 configs:
-  # The names of revoked tokens, one per line: see docs/guides/security.md#revoke-a-name.
+  # The names of revoked tokens, one per line: see docs/guides/secrets.md#revoke-a-name.
   revoked: { content: "\n" }

@@ -33,7 +33,7 @@ import { guideText } from "../support/guides.ts";
 const root = fileURLToPath(new URL("../..", import.meta.url));
 const textOf = (path: string): string => readFileSync(join(root, path), "utf8");
 const readme = textOf("README.md");
-const machines = textOf("docs/guides/state-machine.md");
+const machines = guideText("state-machine", "raft-clients", "test-state-machine", "state-on-disk");
 const jobs = guideText("jobs", "repeated-jobs", "failed-jobs", "topics", "cron", "test-jobs");
 const exampleOf = (name: string): string => textOf(`examples/${name}.mjs`);
 const filesIn = (folder: string): readonly string[] =>
@@ -88,6 +88,13 @@ test("the README has at most 900 words", () => {
   expect(wordsIn(readme)).toBeLessThanOrEqual(900);
 });
 
+test("each guide has at most 800 words outside of its code and tables", () => {
+  const long = filesIn("docs/guides").filter(
+    (path) => wordsIn(textOf(path).replaceAll(/```[^]*?```|^\|.*/gm, "")) > 800,
+  );
+  expect(long).toEqual([]);
+});
+
 test("each example is linked, and a program that follows the link to an example is a part of it", () => {
   const quote = /\]\((?:\.\.\/)*examples\/([\w/-]+)\.mjs\)(?:.+\n)+\n```[jt]s\n([\s\S]*?)```/g;
   const quotes = documents.flatMap((document) => [...textOf(document).matchAll(quote)]);
@@ -104,23 +111,21 @@ test("each example is linked, and a program that follows the link to an example 
   );
 });
 
-test("the programs of the README are the two files of its example, and one for Raft alone", () => {
-  const files = ["seats", "main"].map((name) => textOf(`examples/first/${name}.ts`));
-  const blocks = [...readme.matchAll(/^```[jt]s\n([\s\S]*?)```/gm)].map(([, text]) => text);
-  expect(blocks).toEqual([...files, expect.stringContaining("replicate(")]);
-  expect(files.join("").trimEnd().split("\n").length).toBeLessThanOrEqual(30);
+test("the README's program for the store prints what its comment says, and ends after Ctrl-C @slow", async () => {
+  const output = await outputInFolder(`${programsIn(readme)[1]} process.emit("SIGINT");`);
+  expect(readme).toContain(`// ${output.trim()}, on every instance`);
 });
 
 test("the README's program for Raft alone prints what its comment says @slow", async () => {
-  const program = programsIn(readme).at(-1) ?? "";
+  const program = programsIn(readme)[0] ?? "";
   const output = await outputInFolder(program);
   expect(readme).toContain(`state.total));    // ${output.trim()}, next time`);
 });
 
-test("each row of figures in the README is a part of a row in the benchmark's guide", () => {
+test("each row of figures in the README is a part of a row on the page of figures", () => {
   const rows = (readme.match(/^\|.*/gm) ?? []).slice(2);
   expect(rows).not.toEqual([]);
-  const guide = textOf("docs/guides/benchmark.md").replaceAll(/ +/g, " ");
+  const guide = textOf("docs/reference/figures.md").replaceAll(/ +/g, " ");
   for (const row of rows) {
     const figures = row.split("|").slice(2);
     expect(guide).toMatch(new RegExp(figures.filter((cell) => cell.trim() !== "").join(".*")));
@@ -460,9 +465,7 @@ test("the documented state machine on disk keeps the rules, and continues after 
 });
 
 test("the documented client gets results and answers of the documented counter @slow", async () => {
-  const program = /with the `Counter` from\s+above:\s+```js\n(import { RaftClient[\s\S]*?)```/.exec(
-    machines,
-  );
+  const program = /```js\n(import { RaftClient[\s\S]*?)```/.exec(machines);
   const setUp = `
     import { MemoryDisk, memoryStorage, RaftNode, TcpTransport } from "quorate/raft";
 
@@ -595,7 +598,7 @@ const exists = (name: string): boolean =>
 test("all files and folders that the documents name exist", () => {
   // A document may leave out the beginning of a path. The changelog also names what is gone. A command creates the file after ">".
   const named = new RegExp(
-    String.raw`(?<![\w./\]-]|\w > )(?:\.\./)*((?:${FOLDERS.join("|")})/[\w./-]*\w|[\w/-]+(?:\.test)?\.(?:ts|yaml)\b|(?<=\`)[a-z/-]+/(?=\`))`,
+    String.raw`(?<![\w./\]-]|\w >>? )(?:\.\./)*((?:${FOLDERS.join("|")})/[\w./-]*\w|[\w/-]+(?:\.test)?\.(?:ts|yaml)\b|(?<=\`)[a-z/-]+/(?=\`))`,
     "g",
   );
   const missing = documents

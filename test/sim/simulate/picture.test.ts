@@ -1,5 +1,5 @@
 /**
- * Makes the picture in `docs/guides/state-machine.md`, which shows how `simulate` finds a bug in a state machine:
+ * Makes the picture in `docs/guides/test-state-machine.md`, which shows how `simulate` finds a bug in a state machine:
  *
  *     PICTURE=docs/images/simulation-report.png npx vitest run test/sim/simulate/picture.test.ts
  */

@@ -1,4 +1,4 @@
-/** Runs the first program of the README and the Fastify example. The tests with faults and with pm2 are a part of `npm run acceptance`. */
+/** Runs `examples/first` and the Fastify example. The tests with faults and with pm2 are a part of `npm run acceptance`. */
 
 import { spawnSync } from "node:child_process";
 import { readdirSync, readFileSync } from "node:fs";
@@ -78,7 +78,7 @@ test("the first program runs unchanged as three processes, which agree on the ow
   expect(await Promise.all(programs.map((program) => program.stop("SIGINT")))).toEqual([0, 0, 0]);
 });
 
-test("the README's commands make one cluster of three instances of the first program @slow", async () => {
+test("the README's commands make one cluster of three instances of the first example @slow", async () => {
   const [project, port] = [await Project.of("first"), await freePorts()];
   // On one machine, a list of addresses stands for the name, and each instance must be told its own.
   const addresses = IDS.map((_, at) => `127.0.0.1:${port + at}`);

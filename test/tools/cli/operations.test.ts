@@ -22,7 +22,8 @@ const MINUTE = 60_000;
 const root = fileURLToPath(new URL("../../..", import.meta.url));
 const textOf = (path: string): string => readFileSync(join(root, path), "utf8");
 const operations = textOf("docs/guides/operations.md");
-const kubernetes = textOf("docs/guides/kubernetes.md");
+const kubernetes =
+  textOf("docs/guides/kubernetes.md") + textOf("docs/guides/kubernetes-restore.md");
 
 /** Returns the commands in the first block of shell code that contains `text`, one per line and without comments. */
 function commandsIn(page: string, text: string): readonly string[] {
@@ -92,7 +93,7 @@ describe("the documented commands for machines", () => {
       /** The tasks in the table of the guide that have not been tested yet, with their commands. */
       const tasks = new Map(
         [
-          ...(operations + textOf("docs/guides/restore.md")).matchAll(
+          ...(textOf("docs/guides/members.md") + textOf("docs/guides/restore.md")).matchAll(
             /^\| \*\*(.*?)\*\*.*?\| `(quorate .*?)`/gm,
           ),
         ].map(([, ...row]) => row as [string, string]),
@@ -326,7 +327,7 @@ describe("the documented commands for Kubernetes", () => {
     mkdirSync(join(folder, "credentials"));
     const shared = commandsIn(kubernetes, "tls.key");
     const script = [
-      ...commandsIn(textOf("docs/guides/security.md"), "for pair in"),
+      ...commandsIn(textOf("docs/guides/certificates.md"), "for pair in"),
       ...shared.filter((line) => !/^(kubectl|sed) /.test(line)),
     ];
     await shell("sh", ["-e", "-c", script.join("\n")], { cwd: join(folder, "credentials") });
