@@ -281,6 +281,25 @@ test("the write buffer of a database that began empty grows with the state, and 
   await largestLog(10, 5);
 });
 
+test.for([
+  [256, 4],
+  [352, 8],
+] as const)(
+  "a container of %i MiB limits the write buffer to %i MiB @slow",
+  async ([memoryMiB, bufferMiB]) => {
+    const limit = vi.spyOn(process, "constrainedMemory").mockReturnValue(memoryMiB * MIB);
+    const { folder, store } = await opened("any").finally(() => limit.mockRestore());
+    await store.batch([["a", randomBytes(30 * MIB)]], { sync: true });
+    await store.emptyBuffer();
+
+    for (let count = 0; count < bufferMiB + 3; count += 1)
+      await store.batch([[`key/${count}`, randomBytes(MIB)]], { sync: true });
+
+    const sizeOfLog = async () => (await stat(await named(folder, /\.log$/))).size;
+    await expect.poll(sizeOfLog).toBeLessThan(4 * MIB);
+  },
+);
+
 test("the estimate of a snapshot's size is within a fifth, although the files are compressed", async () => {
   const { files, tables } = await sender();
   let bytes = 0;
