@@ -5,7 +5,6 @@ import { availableParallelism } from "node:os";
 import { dirname, join, relative, resolve } from "node:path";
 import { defineConfig } from "vitest/config";
 import type { Plugin } from "vitest/config";
-import { DefaultReporter } from "vitest/node";
 
 /** The tags of the tests that each mode runs. */
 const TIERS: Readonly<Record<string, string[]>> = {
@@ -48,11 +47,6 @@ const builtModules: Plugin = {
   },
 };
 
-/** Prints only failures and the summary. Unlike Vitest's reporter "minimal", it shows the progress in a terminal. */
-class FailuresOnly extends DefaultReporter {
-  override printTestModule(): void {}
-}
-
 export default defineConfig(({ mode }) => ({
   // The scripts of the tiers build first. All other commands run the sources, so that they never test an old build.
   plugins: mode in TIERS ? [builtModules] : [],
@@ -70,7 +64,7 @@ export default defineConfig(({ mode }) => ({
     // The separate tests print what they measure.
     ...(mode === "separate"
       ? { reporters: ["verbose"], fileParallelism: false }
-      : { reporters: [new FailuresOnly()], silent: "passed-only" as const }),
+      : { reporters: ["./test/support/reporter.ts"], silent: "passed-only" as const }),
     // These limits only end tests that hang. Some need almost a minute when they share two cores with the others.
     testTimeout: mode === "separate" ? 300_000 : 180_000,
     expect: { poll: { timeout: 60_000 } },

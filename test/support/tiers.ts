@@ -15,12 +15,37 @@ if (process.env["MODE"] === "fast") {
   syncBuiltinESMExports();
 }
 
+// Node 20 parses these certificates at each start, which can take a quarter of a second. Only the separate tests download anything.
+if (process.env["MODE"] !== "separate") delete process.env["NODE_EXTRA_CA_CERTS"];
+
+/** Sends the output of a stream to the console, which Vitest shows only for tests that fail. */
+function redirect(stream: NodeJS.WriteStream, print: (text: string) => void): void {
+  const write = stream.write.bind(stream);
+  stream.write = (chunk: string | Uint8Array, ...rest: unknown[]): boolean => {
+    const text = Buffer.from(chunk).toString();
+    // A warning of Node can reveal a leak in a test that passes.
+    if (text.startsWith("(node:")) write(text);
+    else print(text.trimEnd());
+    const callback = rest.at(-1);
+    if (typeof callback === "function") process.nextTick(callback);
+    return true;
+  };
+}
+
 function refuse(): never {
   throw new Error('A test of the fast tier must not start a process. End its name with "@slow".');
 }
 
 // oxlint-disable-next-line import/no-default-export
 export default class extends TestRunner {
+  constructor(config: TestRunner["config"]) {
+    super(config);
+    // Node's own console writes to these streams.
+    if (config.disableConsoleIntercept) return;
+    redirect(process.stdout, (text) => console.log(text)); // oxlint-disable-line no-console
+    redirect(process.stderr, (text) => console.error(text)); // oxlint-disable-line no-console
+  }
+
   /** Turns the marks in a name into tags. With the option `tags` instead, Prettier would spread each such test over four more lines. */
   override extendTaskContext(context: TestContext): TestContext {
     const { tags, fullTestName } = context.task;

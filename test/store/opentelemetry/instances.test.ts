@@ -14,7 +14,10 @@ type Line = Readonly<
 >;
 
 async function startInstance(settings: object) {
-  const child = fork(new URL("instance.mjs", import.meta.url), [JSON.stringify(settings)]);
+  const child = fork(new URL("instance.mjs", import.meta.url), [JSON.stringify(settings)], {
+    silent: true,
+  });
+  child.stderr?.pipe(process.stderr);
   const exit = once(child, "exit");
   onTestFinished(async () => {
     child.kill("SIGKILL");
