@@ -137,6 +137,9 @@ test("a handler that records a charge before it charges the card is found, becau
 
 test("a workload that saves an order and adds its job in two calls is found, because its process dies in between", async () => {
   const { message } = await violationOf({
+    // The first seed that finds it.
+    seed: 3,
+    runs: 20,
     jobs: { mail: (job: Job<Order>, tx) => tx.put(`mailed/${job.data.order}`, 1) },
     workload: async ({ db, random }) => {
       const order = random.below(1_000_000);

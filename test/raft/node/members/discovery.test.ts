@@ -353,11 +353,13 @@ describe("rule 133: founding from a backup", () => {
 
   test.each(
     [0, 1, 5, 20, 130].flatMap((ms) =>
-      ["ae", "ea", "aa"].flatMap((ids) => [true, false].map((isPlain) => ({ ms, ids, isPlain }))),
+      ["ae", "ea", "aa"].flatMap((ids) =>
+        [true, false].map((isPlain) => [{ ms, ids, isPlain }, ms === 5 ? "" : " @slow"] as const),
+      ),
     ),
   )(
-    "two requests make at most one cluster, which has the backup if that request succeeds: %o",
-    async ({ ms, ids: [first = "", second = ""], isPlain }) => {
+    "two requests make at most one cluster, which has the backup if that request succeeds: %o%s",
+    async ({ ms, ids: [first = "", second = ""], isPlain }, _mark) => {
       const backup = await backupOfLost();
       await start("abcdef");
       const one = outcome(restore(first, backup));

@@ -47,6 +47,8 @@ beforeEach(async () => {
         ),
     },
   });
+  // Each connection has a server of its own here, and each server listens to its node.
+  for (const { node } of cluster.running) node.setMaxListeners(0);
   return () => cluster.stop();
 });
 
