@@ -10,7 +10,7 @@ import { memoryStorage } from "../../../src/raft/storage/memory.ts";
 import { durableTables } from "../../../src/raft/tables/durable.ts";
 import { checkManifest, checkTableFile } from "../../../src/raft/tables/level-check.ts";
 import type { FileSize } from "../../../src/raft/tables/level-files.ts";
-import { LevelTableStore } from "../../../src/raft/tables/level.ts";
+import { levelTables, LevelTableStore } from "../../../src/raft/tables/level.ts";
 import { temporaryFolder } from "../../tools/cli/support.ts";
 
 const MIB = 2 ** 20;
@@ -297,6 +297,30 @@ test.for([
 
     const sizeOfLog = async () => (await stat(await named(folder, /\.log$/))).size;
     await expect.poll(sizeOfLog).toBeLessThan(4 * MIB);
+  },
+);
+
+test.for([
+  [256, 60],
+  [384, 30],
+] as const)(
+  "with %i MiB of memory, reading 30 large rows twice takes %i reads from the database",
+  async ([memoryMiB, reads]) => {
+    const limit = vi.spyOn(process, "constrainedMemory").mockReturnValue(memoryMiB * MIB);
+    onTestFinished(() => limit.mockRestore());
+    const [tables, decode] = [
+      levelTables(await temporaryFolder()),
+      vi.fn<typeof TEXT.decode>(TEXT.decode),
+    ];
+    const rows = tables.table("rows", { ...TEXT, decode });
+    await tables.durable?.open("any");
+    onTestFinished(() => tables.durable?.close());
+    for (let n = 0; n < 30; n += 1) rows.set(String(n), "x".repeat(100_000));
+    await tables.durable?.flush(1, []);
+
+    for (let n = 0; n < 60; n += 1) rows.get(String(n % 30));
+
+    expect(decode).toHaveBeenCalledTimes(reads);
   },
 );
 
