@@ -41,6 +41,8 @@ async function open(): Promise<void> {
 
 async function follow(events: AsyncIterable<WatchEvent>): Promise<void> {
   for await (const { changes } of events) {
+    // An idle watch only learns its position.
+    if (changes.length === 0) continue;
     // The value is the time at which it was sent.
     latency.record(microseconds() - Number(changes.at(-1)?.value));
     onArrival();
