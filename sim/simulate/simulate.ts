@@ -155,7 +155,8 @@ function scheduleOf(settings: Settings, seed: number): Schedule {
   // The user's model describes a single cluster.
   const faults = schedule.faults.filter(({ action }) => action.type !== "new-cluster");
   const own = { ...schedule, snapshot, faults };
-  if (!settings.isForStore && seed <= RESTARTING_SEEDS) return withRestarts(own);
+  if (!settings.isForStore && profile !== "calm" && seed <= RESTARTING_SEEDS)
+    return withRestarts(own);
   if (!settings.deploys) return own;
   // A deployment does its harm without any fault, and faults often stop the calls that would show it.
   return withCallsBetweenSteps(

@@ -110,7 +110,7 @@ export class MachineChecks {
       const [found, expected] = [digestOf(digest, machine), digestOf(digest, fresh)];
       return isDeepStrictEqual(found, expected)
         ? undefined
-        : `has the state ${valueText(found)} at the end, but a new machine that applied the same commands has ${valueText(expected)}`;
+        : `has the state ${valueText(found)} at the end, but a new machine that applied the same commands has ${contrast(found, expected)}`;
     });
   }
 
@@ -143,7 +143,7 @@ export class MachineChecks {
       const [found, wanted] = [digestOf(digest, restored), digestOf(digest, expected)];
       return isDeepStrictEqual(found, wanted)
         ? undefined
-        : ` that restores the state ${valueText(found)}, but a new machine that applied the same commands has ${valueText(wanted)}`;
+        : ` that restores the state ${valueText(found)}, but a new machine that applied the same commands has ${contrast(found, wanted)}`;
     }
     const ofFresh = await bytesOf(expected);
     if (!ofFresh.equals(bytes)) {
@@ -192,7 +192,7 @@ export class MachineChecks {
     const wanted = digestOf(digest, await this.#restored(expected));
     return isDeepStrictEqual(state, wanted)
       ? undefined
-      : `${text}: it restores the state ${valueText(state)} instead of ${valueText(wanted)}`;
+      : `${text}: it restores the state ${valueText(state)} instead of ${contrast(state, wanted)}`;
   }
 
   async #restored(bytes: Buffer): Promise<StateMachine> {
@@ -237,4 +237,12 @@ async function* streamOf(bytes: Buffer): AsyncGenerator<Uint8Array> {
   const half = bytes.length >>> 1;
   if (half > 0) yield bytes.subarray(0, half);
   yield bytes.subarray(half);
+}
+
+/** Shows `expected`. Long texts are cut, so it adds their difference if that would not be visible. */
+function contrast(found: unknown, expected: unknown): string {
+  const text = valueText(expected);
+  if (text !== valueText(found) || typeof found !== "string" || typeof expected !== "string")
+    return text;
+  return `${text} (${differenceText(Buffer.from(found), Buffer.from(expected))})`;
 }

@@ -40,6 +40,22 @@ test.each([1, 2, 3])("a counter outside of the state is found with seed %i", asy
   await expect(running).rejects.toThrow("variables outside of the state");
 });
 
+test("the report shows a difference at the end of a long state, also without faults", async () => {
+  const running = simulate({
+    ...SHORT,
+    profile: "calm",
+    shrinkRuns: 0,
+    machine() {
+      let next = 0;
+      const initial = { a: "a".repeat(300), id: 0 };
+      return jsonState({ initial, apply: (state) => void (state.id = ++next) });
+    },
+    workload: ({ propose }) => propose(jsonCommand(1)),
+  });
+
+  await expect(running).rejects.toThrow(/restarts from the snapshot.*from byte 3\d\d on/);
+});
+
 test.each<[string, (list: unknown[]) => unknown]>([
   ["state[0] is an instance of RegExp", (list) => list.push(/a/)],
   ["apply has changed the state, and then thrown", (list) => list.push(1) && JSON.parse("{")],
