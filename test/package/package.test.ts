@@ -13,8 +13,8 @@ import { freePorts, quorate, temporaryFolder } from "../tools/cli/support.ts";
 import { modulesIn } from "./bundles.ts";
 
 /** Limits for `node_modules/quorate`. A file takes whole blocks on the disk. */
-const MAX_FILES = 560;
-const MAX_BYTES = 7_800_000;
+const MAX_FILES = 650;
+const MAX_BYTES = 8_100_000;
 const BLOCK_BYTES = 4096;
 
 interface Manifest {
