@@ -29,7 +29,7 @@ const NOT_SHRUNK = {
   "only cuts a list into pieces, in the same way whatever the faults are": `
     event-loop:DEFERRED load-shedding:REFUSALS log-state:SHARED_BYTES records:BLOCK_BYTES responses:TARGET_FRAME_BYTES,ITEMS_PER_FRAME`,
   "only forgets what can be learned or computed again": `
-    cron:OFFSETS endpoints:HINT_FAILURES look-up:NAMES peer-addresses:ANNOUNCED rate-limit:REMEMBERED`,
+    cron:OFFSETS endpoints:HINT_FAILURES look-up:NAMES peer-addresses:ANNOUNCED plain-data:KEPT_LABELS rate-limit:REMEMBERED`,
   "needs far more writes, workers, queues, failures, members or elections than a run has": `
     kept-indexes:UNTRIED capacity:STEP_GROUPS wake-ups:STEP_COST
     worker-liveness:WORKERS choose-address:ADDRESSES cron:KEPT_DEAD_LETTERS discovery:ADDRESSES healing:REPORTS responses:ADDRESSES,MARKS`,

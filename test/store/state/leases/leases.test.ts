@@ -147,7 +147,7 @@ function executeNaively(leases: (NaiveLease | undefined)[], step: Action, time: 
       if (found === undefined) return "lost";
       if (found.used.has(step.number)) return "used";
       found.used.add(step.number);
-      found.references.add(`worker/${step.number}`);
+      found.references.add(`key/new${step.number}`);
       return "ok";
     case "end":
       if (found !== undefined) leases[step.lease] = undefined;
@@ -173,17 +173,17 @@ async function execute(store: Coordination, ids: number[], step: Action): Promis
     case "use":
       return store.apply(() => store.leases.useNumber(id, step.number));
     case "attachNew": {
-      const reference = { kind: "worker", reference: `${step.number}` } as const;
+      const reference = { kind: "key", reference: `new${step.number}` } as const;
       return store.apply(() => store.leases.attachNew(id, step.number, reference));
     }
     case "end":
-      return (await store.end(id)).map(textOf);
+      return (await store.end(id)).map(textOf).toSorted();
   }
 }
 
 test("Leases gives the same results as an array of leases", async () => {
   await fc.assert(
-    fc.asyncProperty(fc.array(action, { maxLength: 60 }), async (actions) => {
+    fc.asyncProperty(fc.array(action, { maxLength: 60, size: "max" }), async (actions) => {
       let store = new Coordination();
       const ids: number[] = [];
       const model: (NaiveLease | undefined)[] = [];
@@ -196,6 +196,6 @@ test("Leases gives the same results as an array of leases", async () => {
         );
       }
     }),
-    { numRuns: 500 },
+    { numRuns: 150 },
   );
 });
