@@ -82,7 +82,7 @@ test.for([
 ] as const)(
   "StoreMachine returns the same results as a naive store, including ranges and transactions (%i runs)%s",
   async ([numRuns]) => {
-    const history = fc.array(fc.oneof(command, range), { maxLength: 60 });
+    const history = fc.array(fc.oneof(command, range), { maxLength: 60, size: "max" });
     await fc.assert(
       fc.asyncProperty(history, async (steps) => {
         const store = new TestStore();

@@ -84,7 +84,7 @@ const step = fc.oneof(
 
 test("store rules 9, 10 and 12: a member finds the same changes as a naive model, or none if some are forgotten", () => {
   let [complete, lost] = [0, 0];
-  const property = fc.property(fc.array(step, { maxLength: 60 }), (steps) => {
+  const property = fc.property(fc.array(step, { maxLength: 60, size: "max" }), (steps) => {
     const recent = new RecentChanges({
       ...STORE_BOUNDS,
       historyBytes: MAX_BYTES,
@@ -117,7 +117,7 @@ test("store rules 9, 10 and 12: a member finds the same changes as a naive model
       else complete += 1;
     }
   });
-  fc.assert(property, { numRuns: 1000 });
+  fc.assert(property, { numRuns: 400 });
   expect(Math.min(complete, lost)).toBeGreaterThan(100);
 });
 

@@ -37,7 +37,7 @@ const action = fc.oneof(
 );
 /** Begins with three leases. */
 const history = fc
-  .tuple(fc.tuple(grant, grant, grant), fc.array(action, { maxLength: 80 }))
+  .tuple(fc.tuple(grant, grant, grant), fc.array(action, { maxLength: 80, size: "max" }))
   .map(([grants, actions]) => [...grants, ...actions]);
 type Action = typeof action extends fc.Arbitrary<infer Each> ? Each : never;
 
@@ -95,7 +95,7 @@ test("Locks gives the same results as arrays that are searched, and has the same
         );
       }
     }),
-    { numRuns: 500 },
+    { numRuns: 150 },
   );
 });
 
