@@ -109,8 +109,9 @@ describe.runIf(process.platform === "linux")("the worst case", () => {
     for (const n of lost) await old[n - 1]?.setCredentials({ secret: createSecret() });
     await kill(...lost);
     const writtenBefore = Date.now();
-    await startAll(6);
     await expect.poll(async () => (await db.member.status()).leader).toBeUndefined();
+    // Until the leader has stepped down, it would still give its data to a new instance.
+    await startAll(6);
     // A learner may still name the survivor as its leader, but no lost voter.
     for (const { member } of old.filter((_, at) => !voters.includes(at + 1)))
       await expect
