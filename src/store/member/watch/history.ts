@@ -70,7 +70,9 @@ export class History {
     this.#keys.reset(index, isKnown ? saved.slice(count) : []);
   }
 
-  find(after: LogIndex, selection: Selection): Found | undefined {
+  find(position: LogIndex, selection: Selection): Found | undefined {
+    // After an election, thousands of idle watches ask at once, and each is seconds behind.
+    const after = this.#keys.skip(position, selection.text);
     const found = this.#changes.find(after, selection);
     if (found !== undefined && (found.changes.length > 0 || found.end === this.end)) return found;
     const keys = this.#keys.find(found?.end ?? after, selection);

@@ -147,6 +147,16 @@ export class RecentChanges {
     return { changes, end: this.#end };
   }
 
+  /** Returns a log index from `after` on, up to which no change contains `text`. It judges whole blocks, and is much faster than `find`. */
+  skip(after: LogIndex, text: string): LogIndex {
+    if (this.#start === undefined || after < this.#start) return after;
+    const wanted = Buffer.from(text);
+    const block = this.#blocks
+      .slice(this.#firstAfter(after))
+      .find(({ bytes, end }) => bytes.subarray(0, end).includes(wanted));
+    return Math.max(after, Math.min(this.#end, block ? indexAt(block.bytes, 0) - 1 : Infinity));
+  }
+
   /** Returns the position of the first block with changes after a log index. It is usually one of the last blocks. */
   #firstAfter(index: LogIndex): number {
     let at = this.#blocks.length;

@@ -6,13 +6,18 @@ import { STORE_BOUNDS } from "../../../../src/store/protocol/bounds.ts";
 import type { StoredValue } from "../../../../src/store/protocol/values.ts";
 import { answerWith, changesFrom, sizeOfChange } from "../../../../src/store/protocol/changes.ts";
 import type { Changes, KeyChange, Selection } from "../../../../src/store/protocol/changes.ts";
+import { History } from "../../../../src/store/member/watch/history.ts";
 import { RecentChanges } from "../../../../src/store/member/watch/recent-changes.ts";
 import { readInteger } from "../../../../src/raft/codec/bytes.ts";
 import { value as anyValue } from "../../support/histories.ts";
 
 const ALL: Selection = { isPrefix: true, text: "" };
 
-function read(recent: RecentChanges, after: number, selection: Selection): Changes | undefined {
+function read(
+  recent: Pick<RecentChanges, "find">,
+  after: number,
+  selection: Selection,
+): Changes | undefined {
   const found = recent.find(after, selection);
   return found && changesFrom(answerWith(found.changes, found.end).encoded);
 }
@@ -119,6 +124,24 @@ test("store rules 9, 10 and 12: a member finds the same changes as a naive model
   });
   fc.assert(property, { numRuns: 400 });
   expect(Math.min(complete, lost)).toBeGreaterThan(100);
+});
+
+test("a search that skips blocks of other keys misses no change, even if a log index spans blocks", () => {
+  const entries = fc.array(fc.array(key, { maxLength: 5 }), { maxLength: 30, size: "max" });
+  const property = fc.property(entries, key, fc.boolean(), (all, text, isPrefix) => {
+    const both = [new History({ ...STORE_BOUNDS, historyBlockBytes: 600 }), new RecentChanges()];
+    for (const each of both)
+      for (const [at, keys] of all.entries()) {
+        for (const name of keys) each.add(put(name, at, at + 1));
+        each.reach(at + 1);
+      }
+
+    for (let after = 0; after <= all.length + 1; after += 1) {
+      const [fast, plain] = both.map((each) => read(each, after, { isPrefix, text }));
+      expect(fast).toEqual(plain);
+    }
+  });
+  fc.assert(property);
 });
 
 test("a member remembers changes of almost 8 MiB", () => {
