@@ -3,7 +3,8 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Client } from "../../src/index.ts";
 import type { Clusters } from "../clusters.ts";
-import { importFrom, THIS_BUILD } from "../quorate/build.ts";
+import { importFrom } from "../quorate/build.ts";
+import type { Build } from "../quorate/build.ts";
 import { QuorateSystem } from "../quorate/cluster.ts";
 import type { Run } from "../run.ts";
 
@@ -24,7 +25,12 @@ interface Kind {
   /** Maximum number of things, if they take long to add. */
   readonly maxCount?: number;
   /** Returns a function that adds things which are due at `at`, in milliseconds since 1970. */
-  adder(db: Client, name: string, at: number): (ids: readonly string[]) => Promise<unknown>;
+  adder(
+    db: Client,
+    name: string,
+    at: number,
+    build: Build,
+  ): (ids: readonly string[]) => Promise<unknown>;
   isLeft(db: Client, name: string): Promise<boolean>;
 }
 
@@ -59,11 +65,11 @@ const KINDS: Readonly<Record<string, Kind>> = {
   },
   workflows: {
     maxCount: 100_000,
-    adder(db, name, at) {
+    adder(db, name, at, build) {
       const queue = db.queue(name);
       const configured = queue.configure({ maxWaiting: 10_000_000, maxRunning: PART });
       const working = configured.then(async () => {
-        const { workflow } = await importFrom(THIS_BUILD.folder, "quorate");
+        const { workflow } = await importFrom(build.folder, "quorate");
         const handler = workflow((_, flow) => flow.sleep("rest", { at: new Date(at) }));
         void queue.work(handler, { concurrency: PART });
       });
@@ -104,8 +110,8 @@ async function measureKind(
   run.progress.step(`adding ${load.count} ${load.unit} to ${system.name}`);
   await using db = system.connect(PATIENT);
   await using other = system.connect(PATIENT);
-  const at = await safeMoment(db, kind, load.count);
-  await addAll(load.count, kind.adder(db, "due/", at));
+  const at = await safeMoment(db, kind, load.count, system.build);
+  await addAll(load.count, kind.adder(db, "due/", at, system.build));
   if (Date.now() > at) throw new Error(`the ${load.unit} became due before all were added`);
   run.progress.step(`waiting until the ${load.unit} are due`);
   await sleep(msUntil(at - 500));
@@ -137,9 +143,9 @@ async function measureKind(
 }
 
 /** Returns a moment by which `count` things can be added. The first sample only counts once, because it also warms up the member. */
-async function safeMoment(db: Client, kind: Kind, count: number): Promise<number> {
+async function safeMoment(db: Client, kind: Kind, count: number, build: Build): Promise<number> {
   const [startedAt, sample] = [Date.now(), Math.min(SAMPLE, count)];
-  const add = kind.adder(db, "sample/", startedAt + 86_400_000);
+  const add = kind.adder(db, "sample/", startedAt + 86_400_000, build);
   await addAll(sample, add);
   const warmAt = Date.now();
   await addAll(sample, add, sample);
