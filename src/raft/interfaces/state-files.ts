@@ -9,7 +9,7 @@ export interface StateFiles {
   read(onSize: (bytes: number) => void): AsyncIterable<Uint8Array>;
   /** Estimates the size of a snapshot in bytes. Never rejects. */
   estimateSnapshot(): Promise<number>;
-  /** Checks a file that a receiver has found damaged. If it is, rejects with `RAFT_CORRUPT`, and the state counts as lost. */
+  /** Checks a file that a receiver has found damaged. If it is damaged or gone, rejects with `RAFT_CORRUPT`, and the state counts as lost. */
   checkOwn(name: string): Promise<void>;
   /** Begins to store the files of the snapshot `id`, next to the state. Returns `undefined` unless that state is empty. */
   receive(id: string, index: LogIndex): IncomingFiles | undefined;

@@ -91,6 +91,8 @@ export class LevelFiles implements StateFiles {
     const pins: (() => Promise<void>)[] = [];
     try {
       const files = await this.#owner.betweenBatches(() => this.#capture(handles, pins));
+      // The pin also holds the present write buffer, which must not fill up.
+      void this.#store.emptyBuffer();
       const header = encodeBlock(encode(pack(headerRule, { format: this.#owner.format(), files })));
       onSize(header.length + bytesIn(files));
       yield header;
@@ -129,11 +131,12 @@ export class LevelFiles implements StateFiles {
   }
 
   async checkOwn(name: string): Promise<void> {
-    // Other files are obsolete, or a compaction is still writing them.
-    const isUsed = (): boolean => this.#store.tableFiles().some((file) => file.name === name);
-    if (!isUsed()) return;
-    await checkTableFile(join(this.#path, name), this.#owner.isIntact).catch((error: unknown) => {
-      if (error instanceof DamagedFile && isUsed()) throw this.#owner.onDamage(error);
+    if (!TABLE.test(name)) return;
+    const path = join(this.#path, name);
+    await checkTableFile(path, this.#owner.isIntact).catch((error: unknown) => {
+      // A compaction has taken the data to another file, whose new checksums would hide the damage.
+      if (codeOf(error) === "ENOENT") throw this.#owner.onDamage(new DamagedFile(path, error));
+      throw error instanceof DamagedFile ? this.#owner.onDamage(error) : error;
     });
   }
 

@@ -177,11 +177,27 @@ test("a manifest of several pages is accepted, but not with a flipped bit in a l
   await expect(checkManifest(path)).rejects.toMatchObject({ code: "RAFT_CORRUPT" });
 });
 
-test("a file that the database does not use is no damage of the sender", async () => {
+test("a sender believes a report of damage if it has compacted that file since, but not if the file is intact", async () => {
   const from = await sender();
-  await writeFile(join(from.folder, "000099.ldb"), "half");
+  const name = from.store.tableFiles()[0]?.name ?? "";
+  await from.files.checkOwn(name);
+  await from.files.checkOwn("MANIFEST-* or *.log");
 
-  await expect(from.files.checkOwn("000099.ldb")).resolves.toBeUndefined();
+  await from.store.clear({ start: "data/", end: "data0" });
+
+  await expect(from.files.checkOwn(name)).rejects.toMatchObject({ code: "RAFT_CORRUPT" });
+  expect((await reopened(from, "sender")).index).toBe(0);
+});
+
+test("writes during a copy go to a write buffer that the copy does not hold", async () => {
+  const from = await sender();
+  const [pin, emptyBuffer] = [vi.spyOn(from.store, "pin"), vi.spyOn(from.store, "emptyBuffer")];
+
+  await copy(from, await opened("receiver"));
+
+  expect(Math.max(...emptyBuffer.mock.invocationCallOrder)).toBeGreaterThan(
+    Math.max(...pin.mock.invocationCallOrder),
+  );
 });
 
 test("a damaged record in an intact file is refused, and the sender then counts its state as lost", async () => {
@@ -280,6 +296,36 @@ test("the write buffer of a database that began empty grows with the state, and 
   await store.reclaim("urgent");
   await largestLog(10, 5);
 });
+
+test.for([
+  [1, 8],
+  [30, 12],
+] as const)(
+  "a state of %i MiB takes %i MiB of writes while its write buffer is emptied, and then they wait @slow",
+  async ([stateMiB, allowedMiB]) => {
+    const { store } = await opened("any");
+    const write = (key: string, mebibytes: number) =>
+      store.batch([[key, Buffer.alloc(mebibytes * MIB)]], { sync: false });
+    await store.batch([["state", randomBytes(stateMiB * MIB)]], { sync: true });
+    await store.emptyBuffer();
+    let finish = (): void => undefined;
+    vi.spyOn(store, "emptyBuffer").mockImplementationOnce(() => {
+      void LevelTableStore.prototype.emptyBuffer.call(store);
+      return new Promise<void>((resolve) => (finish = resolve));
+    });
+    await write("fills the buffer", 20);
+    await write("passes", allowedMiB - 1);
+
+    const onWritten = vi.fn<() => void>();
+    const last = write("waits", 1).then(onWritten);
+    await expect.poll(() => store.get("waits")?.length).toBe(MIB);
+    await store.checkFiles();
+
+    expect(onWritten).not.toHaveBeenCalled();
+    finish();
+    await last;
+  },
+);
 
 test.for([
   [256, 4],

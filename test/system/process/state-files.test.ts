@@ -2,7 +2,7 @@
 
 import { randomBytes } from "node:crypto";
 import { readdirSync, watch } from "node:fs";
-import { open } from "node:fs/promises";
+import { open, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { connect } from "../../../src/index.ts";
@@ -94,6 +94,26 @@ test("a damaged leader that the majority needs hands over, and keeps running @sl
   expect((await machines.leader()).id).toBe("n2");
   await moved;
   await expectEqualStates(machines, 3);
+});
+
+test("a damaged leader that has handed over sends no state when it leads again @slow", async () => {
+  const machines = await largeCluster(["n1", "n2"]);
+  await damageFilters(machines);
+  await machines.join("n3", "n2");
+  await machines.change({ add: machines.addressesOf("n3") });
+  // This stands in for a compaction, after which no receiver could see the damage.
+  await rm(
+    join(machines.folder("n1"), "state", namesIn(machines, "n1", /\.ldb$/).toSorted()[0] ?? ""),
+  );
+  await machines.transferLeadership("n1");
+  await machines.join("n4", "n2");
+
+  const adding = machines.change({ add: machines.addressesOf("n4") });
+
+  await expect(adding).rejects.toMatchObject({
+    code: "RAFT_CORRUPT",
+    message: expect.stringMatching(/\.ldb is damaged/),
+  });
 });
 
 test("the only voter keeps running with a damaged filter, and sends its records @slow", async () => {

@@ -35,8 +35,8 @@ import type { Timer } from "../../interfaces/clock.ts";
 /** Compaction keeps the entries that a follower needs after a snapshot, until the log has grown by this many times the snapshot's size. */
 const MAX_KEPT_SIZES = 4;
 
-/** Minimum time in milliseconds between two hand-overs because of damage. Damaged members would otherwise take turns forever. */
-const HAND_OVER_EVERY_MS = 600_000;
+/** The limit of hand-overs because of damage. Damaged members would otherwise take turns forever. */
+const HAND_OVERS = { count: 3, withinMs: 600_000 };
 
 /** A snapshot that is being sent to another member. */
 interface Transfer {
@@ -70,9 +70,10 @@ export class Snapshots {
   readonly #lostState: LostState;
   /** Followers whose next snapshot must not consist of files. */
   readonly #needRecords = new Set<NodeId>();
-  /** Number of files that receivers have found damaged, and that this member is checking. It captures no state meanwhile. */
-  #suspectFiles = 0;
-  #handedOverAt = -Infinity;
+  /** Files that receivers have found damaged, and that this member has not checked yet. */
+  readonly #suspectFiles = new Set<string>();
+  #isChecking = false;
+  #handedOverAt: number[] = [];
   /**
    * Ids of the complete snapshots in the storage. An id is added when its snapshot is reported to the core, so the core has accepted
    * or refused the snapshot before `settle` deletes the unused ones.
@@ -166,6 +167,7 @@ export class Snapshots {
   /** Abandons the snapshot in progress and all outgoing transfers, because the state is about to be replaced. */
   onReplacing(): void {
     this.#taker.onRestoring();
+    this.#suspectFiles.clear();
     // Their captured states end now.
     for (const transfer of this.#transfers.values()) this.#end(transfer);
   }
@@ -215,26 +217,40 @@ export class Snapshots {
 
   onChunkResponse(message: SnapshotChunkResponse, state: Readonly<RaftState>): void {
     const { from, refusedFile } = message;
-    const { logger, stateMachine, track } = this.#context;
+    const { logger, stateMachine } = this.#context;
     const sender = this.#transfers.get(from)?.sender;
     sender?.onResponse(message);
     if (sender?.needsRecords !== true || !refusedFile || stateMachine.files === undefined) return;
     logger.error(
       `${nameOf(from)} has found damage in the file ${format(refusedFile)} of this member`,
     );
-    // A damaged member stops, so that another one leads and sends its state.
-    if (!toleranceOf(state, hasState)) return this.#handOver(state);
-    this.#suspectFiles += 1;
-    track(stateMachine.files.checkOwn(refusedFile).then(() => (this.#suspectFiles -= 1)));
+    this.#suspectFiles.add(refusedFile);
+    this.#holdBackDamage(state);
   }
 
-  /** Lets an intact member send its state while the cluster needs this one. If all are damaged, they send records, which need no filters. */
-  #handOver(state: Readonly<RaftState>): void {
-    const successor = state.leadership && successorOf(state, state.leadership, hasState);
-    if (successor === undefined || state.now < this.#handedOverAt + HAND_OVER_EVERY_MS) return;
-    this.#handedOverAt = state.now;
-    const target = state.leadership?.transfer?.target ?? successor.id;
-    this.#context.report({ type: "transfer", target });
+  /**
+   * Lets an intact member send its state, and returns whether this one must hold back its own. A damaged leader stops, or hands over if the
+   * cluster needs it. If all are damaged, they send records, which need no filters.
+   */
+  #holdBackDamage(state: Readonly<RaftState>): boolean {
+    const { leadership, now, options } = state;
+    const { stateMachine, track, report } = this.#context;
+    const [{ files }, [file]] = [stateMachine, this.#suspectFiles];
+    if (this.#isChecking) return true;
+    if (file === undefined || files === undefined) return false;
+    if (toleranceOf(state, hasState)) {
+      this.#suspectFiles.delete(file);
+      this.#isChecking = true;
+      track(files.checkOwn(file).then(() => (this.#isChecking = false)));
+      return true;
+    }
+    this.#handedOverAt = this.#handedOverAt.filter((at) => now < at + HAND_OVERS.withinMs);
+    if (this.#handedOverAt.some((at) => now < at + 2 * options.electionTimeoutMs)) return true;
+    const successor = leadership && successorOf(state, leadership, hasState);
+    if (successor === undefined || this.#handedOverAt.length >= HAND_OVERS.count) return false;
+    this.#handedOverAt.push(now);
+    report({ type: "transfer", target: leadership?.transfer?.target ?? successor.id });
+    return true;
   }
 
   #receiveFiles({ snapshot, fileBytes = 0 }: SnapshotChunk): IncomingFiles | undefined {
@@ -262,10 +278,8 @@ export class Snapshots {
 
   /** Captures the state for the transfers that wait for it. Call it whenever the state machine is idle. */
   onIdle(stateIndex: LogIndex, state: Readonly<RaftState>): void {
-    const isHandingOver = state.now < this.#handedOverAt + state.options.electionTimeoutMs;
-    if (this.#suspectFiles > 0 || isHandingOver) return;
     for (const transfer of this.#transfers.values())
-      if (transfer.sender === undefined && !transfer.isPostponed)
+      if (transfer.sender === undefined && !transfer.isPostponed && !this.#holdBackDamage(state))
         this.#capture(transfer, this.#describe(stateIndex, state));
   }
 

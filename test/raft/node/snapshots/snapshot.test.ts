@@ -632,6 +632,19 @@ test("frequent snapshots on slow disks with several writes in flight are kept as
   expect(applied).toBeGreaterThan(20);
 });
 
+test("a member shows how far a slow transfer is", async () => {
+  const { cluster, wire } = await withLatecomer();
+  wire.fate = (message) => [message.type === "SnapshotChunk" ? 300 : 1];
+
+  const { node } = await cluster.boot("n3");
+  await cluster.clock.until(() => chunksOf(wire.sent).length > 5);
+
+  expect(node.status().progress).toMatch(
+    /^receives a snapshot .*: \d+ kB of \d+ kB, about \d s left$/,
+  );
+  await cluster.stop();
+});
+
 test("a member logs the start and the end of a snapshot that it receives", async () => {
   const { cluster, leader } = await withLatecomer();
 
