@@ -234,9 +234,9 @@ async function answerTo(socket: FrameSocket): Promise<Answer> {
   } catch (error) {
     if (!isRaftError(error, "RAFT_CONNECTION_LOST")) throw error;
     const hint = socket.isEncrypted
-      ? "does it refuse this certificate"
+      ? "does it refuse this secret or certificate"
       : "does it want a secret or a certificate";
-    const text = `${error.message} before it answered: has it stopped, or ${hint}?`;
+    const text = `${error.message} before it answered: has it stopped, is it too busy, or ${hint}?`;
     throw new RaftError("RAFT_CONNECTION_LOST", text, { cause: error });
   }
 }

@@ -47,7 +47,11 @@ async function start(partsOf: (clock: ManualClock) => Partial<StateMachine>) {
     for (const client of clients) await clock.settle(client.close());
     await cluster.stop();
   });
-  return { clock, clientOf: (at: number) => clients[at % clients.length] as RaftClient };
+  return {
+    clock,
+    log: cluster.log,
+    clientOf: (at: number) => clients[at % clients.length] as RaftClient,
+  };
 }
 
 function after<Value>(clock: ManualClock, delayMs: number, value: Value): Promise<Value> {
@@ -56,7 +60,7 @@ function after<Value>(clock: ManualClock, delayMs: number, value: Value): Promis
 
 test("store rule 320: the log gets only the commands that a slow apply finishes in time", async () => {
   let applied = 0;
-  const { clock, clientOf } = await start((time) => ({
+  const { clock, log, clientOf } = await start((time) => ({
     apply(commands) {
       applied += commands.length;
       return after(
@@ -70,6 +74,7 @@ test("store rule 320: the log gets only the commands that a slow apply finishes 
   const succeeded = await expectToBear(clock, (at) => clientOf(at).propose(Uint8Array.of(1)));
 
   expect(applied).toBe(succeeded);
+  expect(log.filter((line) => line.includes("RAFT_OVERLOADED"))).toHaveLength(1);
 });
 
 test("store rule 320: three times too many queries that block the member keep the full rate", async () => {

@@ -85,7 +85,7 @@ test("a member with TLS and a member without it cannot connect, and both log the
     n2.logger.warnings.until((text) => text.includes("n1")),
   ]);
   expect(plainClient).toMatch(
-    /(closed by the other side|middle of a frame|lost: .*) before it answered: has it stopped, or does it want a secret or a certificate\?$/,
+    /(closed by the other side|middle of a frame|lost: .*) before it answered: has it stopped, is it too busy, or does it want a secret or a certificate\?$/,
   );
   expect(encryptedServer).toMatch(/TLS failed: (wrong version number|packet length too long)$/);
   expect(plainServer).toContain("the other side uses TLS, but this side does not");
@@ -108,7 +108,7 @@ test("both sides log that a certificate was not accepted", async () => {
   ]);
   expect(refusing).toMatch(/TLS failed: the certificate was not accepted: [A-Z_]+$/);
   expect(refused).toMatch(
-    /before it answered: has it stopped, or does it refuse this certificate\?$/,
+    /before it answered: has it stopped, is it too busy, or does it refuse this secret or certificate\?$/,
   );
 });
 
