@@ -16,6 +16,9 @@ const ESCAPE = "\u001b";
 /** Stands for the escape character in the results of `styled`. No application can guess it. */
 const OWN_ESCAPE = randomUUID();
 
+/** Time in milliseconds between two signs of life. */
+const SIGN_OF_LIFE_MS = 10_000;
+
 /** Prints text or JSON to the standard output. */
 export function print(text: string): void {
   process.stdout.write(`${forTerminal(text)}\n`);
@@ -56,6 +59,28 @@ export async function writeAll(chunks: AsyncIterable<Uint8Array | string>): Prom
 /** Shows how far a command has come, if the standard error is a terminal. The empty text removes the line. */
 export function showProgress(text: string): void {
   if (process.stderr.isTTY) process.stderr.write(`\r${ESCAPE}[K${text}`);
+}
+
+/** Waits for `work`, and meanwhile prints the elapsed time to the standard error, followed by the `details` unless they fail. */
+export async function withSignsOfLife<Value>(
+  work: Promise<Value>,
+  details?: () => Promise<readonly string[]>,
+): Promise<Value> {
+  const startedAt = Date.now();
+  let isOver = false;
+  const report = async (): Promise<void> => {
+    showProgress("");
+    printError(`... still working after ${durationOf(Date.now() - startedAt)}`);
+    const lines = await details?.().catch(() => undefined);
+    if (!isOver) for (const line of lines ?? []) printError(`... ${visible(line)}`);
+  };
+  const timer = setInterval(() => void report(), SIGN_OF_LIFE_MS);
+  try {
+    return await work;
+  } finally {
+    isOver = true;
+    clearInterval(timer);
+  }
 }
 
 /** Returns a text that this file prints in a style. */

@@ -195,7 +195,8 @@ export async function quorate(...args: readonly string[]): Promise<Ended> {
   const output = { stdout: "", stderr: "" };
   const spies = (["stdout", "stderr"] as const).map((name) =>
     vi.spyOn(process[name], "write").mockImplementation((text) => {
-      output[name] += String(text);
+      // Signs of life depend on the speed of the machine.
+      if (name === "stdout" || !String(text).startsWith("... ")) output[name] += String(text);
       return true;
     }),
   );

@@ -35,7 +35,7 @@ import {
 import type { ClientFlags } from "../arguments.ts";
 import { withBackup, withProgress } from "../backups.ts";
 import { UsageError } from "../failures.ts";
-import { counted, print, printError, tableWithHeadings } from "../terminal.ts";
+import { counted, print, printError, tableWithHeadings, withSignsOfLife } from "../terminal.ts";
 
 /** Maximum time for the instances to start, and for each answer, unless `--timeout` is given. */
 const FOUND_TIMEOUT_MS = 60_000;
@@ -93,7 +93,9 @@ function withChecked(
   use: (read: ReadBackup) => Promise<void>,
 ): Promise<void> {
   return withBackup(file, async (path) => {
-    const { content, createdAt } = await checkBackup(path);
+    const { content, createdAt } = await withSignsOfLife(checkBackup(path), async () => [
+      "checking the backup",
+    ]);
     const { jobs = 0, schedules = 0 } = content ?? {};
     if (choice === undefined && jobs + schedules > 0)
       throw new UsageError(
@@ -119,7 +121,8 @@ async function foundAt(name: string, flags: ClientFlags, read?: ReadBackup): Pro
     const members = await whenStarted(async () => {
       const state = await read?.();
       const backup = state && { ...state, chunks: withProgress(state.chunks, "sent") };
-      return await client.found({ backup });
+      const founding = client.found({ backup });
+      return await (backup ? withSignsOfLife(founding, () => progressAt(client)) : founding);
     }, timeoutMs);
     const rows = members.map((member) => [member.id, member.address]);
     const table = tableWithHeadings(["INSTANCE", "ADDRESS"], rows);
@@ -128,6 +131,14 @@ async function foundAt(name: string, flags: ClientFlags, read?: ReadBackup): Pro
   } finally {
     await client.close();
   }
+}
+
+/** Returns a line for each member that restores or receives the state. */
+async function progressAt(client: MemberClient): Promise<readonly string[]> {
+  const { members } = await client.status();
+  if (members.length === 0) return ["sending the backup"];
+  const all = await Promise.all(members.map(({ id }) => client.status(id).catch(() => undefined)));
+  return all.flatMap((each) => (each?.progress ? `${each.id} ${each.progress}` : []));
 }
 
 function foundIn(

@@ -8,7 +8,14 @@ import type { ClientFlags } from "../arguments.ts";
 import { call } from "../call.ts";
 import type { Answer } from "../call.ts";
 import { UsageError } from "../failures.ts";
-import { durationOf, print, styled, tableWithHeadings } from "../terminal.ts";
+import {
+  durationOf,
+  print,
+  printError,
+  styled,
+  tableWithHeadings,
+  withSignsOfLife,
+} from "../terminal.ts";
 
 const FOR_A_CHECK = " to find the leader, and an hour for a check";
 
@@ -26,7 +33,7 @@ clients. The exit code is 0 only if all members were checked and are equal.`,
     )
     .action((flags) =>
       call(flags, RaftClient.connect, async (client) => {
-        const result = await client.verify({ timeoutMs: flags.timeout });
+        const result = await compare(client, flags);
         const text = [textOf(result), ...adviceOn(result)].join("\n");
         return { json: result, text, exitCode: isClean(result) ? 0 : 1 };
       }),
@@ -59,6 +66,15 @@ The majority can be the side that is wrong. So without --yes, the command only s
     );
 }
 
+function compare(client: RaftClient, flags: ClientFlags): Promise<Verification> {
+  const comparing = client.verify({ timeoutMs: flags.timeout });
+  if (flags.json) return comparing;
+  printError(
+    "Asking each member to read its whole state. This can take minutes, and writes go on.",
+  );
+  return withSignsOfLife(comparing);
+}
+
 async function heal(client: RaftClient, id: string, flags: RepairFlags): Promise<Answer> {
   const names = (await client.waitForLeader()).members.map((member) => member.id);
   const named = flags.from === undefined ? undefined : itemsOf(flags.from);
@@ -70,7 +86,7 @@ async function heal(client: RaftClient, id: string, flags: RepairFlags): Promise
   if (named?.includes(id) === true || named?.length === 0)
     throw new UsageError(`--from must name other members than ${id}`);
 
-  const before = await client.verify({ timeoutMs: flags.timeout });
+  const before = await compare(client, flags);
   const from = named ?? namesWith("equal", before).filter((name) => name !== id);
   const checksumOf = (name: string) =>
     before.members.find((member) => member.id === name)?.checksum;
@@ -98,7 +114,7 @@ async function heal(client: RaftClient, id: string, flags: RepairFlags): Promise
     print(
       `${id} has the state at index ${repaired.index}.${repaired.kept === undefined ? "" : ` Its former state is in ${repaired.kept} on its machine.`}\n`,
     );
-  const after = await client.verify({ timeoutMs: flags.timeout });
+  const after = await compare(client, flags);
   const isHealed = after.members.some((member) => member.id === id && member.result === "equal");
   const text = [textOf(after), ...adviceOn(after)].join("\n");
   return { json: { before, repaired, after }, text, exitCode: isHealed ? 0 : 1 };

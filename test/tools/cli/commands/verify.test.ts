@@ -71,6 +71,7 @@ test("a lost key is found, the member stops answering, and repair heals it, all 
   expect(await run("verify")).toMatchObject({
     code: 0,
     stdout: expect.stringMatching(/n1, n2, n3 were equal at index/),
+    stderr: expect.stringContaining("This can take minutes"),
   });
   await tamper(deleteKey);
 
@@ -114,7 +115,10 @@ test("a lost key is found, the member stops answering, and repair heals it, all 
   });
   expect(await run("repair", "n9", "--yes")).toMatchObject({ code: 2 });
   const repaired = await run("repair", "n2", "--yes");
-  expect([repaired.code, repaired.stderr]).toEqual([0, ""]);
+  expect([repaired.code, repaired.stderr]).toEqual([
+    0,
+    expect.stringMatching(/^(Asking each member.*\n){2}$/),
+  ]);
   expect(repaired.stdout).toContain("n1, n2, n3 were equal at index");
   expect(await run("status")).toMatchObject({ code: 0 });
   await endLoad();
