@@ -262,6 +262,10 @@ export class Discovery {
     const members = [...addresses.set(raft.id, address)].map(([id, at]) => ({ id, address: at }));
     const places = members.map((each) => `${nameOf(each.id)} at ${each.address}`).join(", ");
     const problems = answers.filter((answer) => typeof answer === "string");
+    if (problems.length > 0)
+      problems.push(
+        "an instance of this service must answer at each address, because a silent one may have a cluster already: start it, or remove its address from the option discover or from the DNS name",
+      );
     if (members.length < voters || members.length > MAX_LISTED_MEMBERS)
       problems.push(
         `a cluster needs ${voters} to ${MAX_LISTED_MEMBERS} instances, but found ${members.length}: ${places}`,
@@ -411,8 +415,9 @@ export class Discovery {
 
   /** A user who only reads that new instances are joining would wait, or restart the instances that have the last copies of the data. */
   #whyNotJoined(): string {
-    if (this.#since(this.#joiningSince) < DEAD_AFTER) return JOINING;
-    return 'this instance was not added, so the cluster cannot reach it or has no leader: keep all instances running, and see "quorate members"';
+    const hopefulAt = Math.max(this.#joiningSince, this.#state.leaderContact);
+    if (this.#since(hopefulAt) < DEAD_AFTER) return JOINING;
+    return 'this instance hears from no leader, so the cluster cannot reach it or has no leader: keep all instances running, and see "quorate members"';
   }
 
   /** Forgets the instances that have not answered for a while, and tells the transport about the others if they may be needed. */

@@ -69,7 +69,9 @@ describe("rule 130: founding", () => {
   test("found changes nothing if an address is silent, or if there are too few instances", async () => {
     await prepare("abc");
     cluster.crash("c");
-    await expect(found()).rejects.toThrow("c:1 does not answer");
+    await expect(found()).rejects.toThrow(
+      /c:1 does not answer.*may have a cluster.*remove its address/,
+    );
     listed.delete("c");
     await expect(found()).rejects.toMatchObject({
       code: "RAFT_CHANGE_UNSAFE",
@@ -130,6 +132,23 @@ describe("rule 130: founding", () => {
     expect(cluster.node("d").status().waitingFor).toContain(
       "no leader: keep all instances running",
     );
+  });
+
+  test("an instance that waits long for its data raises no alarm if the leader pauses briefly", async () => {
+    await founded("abc");
+    const transport = cluster.network.transport("d:1");
+    const send = transport.send.bind(transport);
+    transport.send = (message) => {
+      if (message.type === "Presence") send(message);
+    };
+    await start("d", { transport });
+    await cluster.clock.advance(9_000);
+    expect(await roles()).toBe("abc+d");
+
+    separate((await cluster.leader()).id, "d");
+    await cluster.clock.advance(6_000);
+
+    expect(cluster.node("d").status().waitingFor).toBe("it is joining the cluster");
   });
 
   test("two requests with overlapping lists make at most one cluster", async () => {
