@@ -46,10 +46,7 @@ export class Announcements {
     const { announcer } = this.#context.stateMachine;
     if (announcer?.isReady !== false || this.#state.leader === undefined)
       return announcer?.waitingFor;
-    return (
-      announcer.waitingFor ??
-      "it has not caught up with a leader, or still checks its release and builds its indexes"
-    );
+    return announcer.waitingFor ?? `it ${announcer.progress ?? "has not caught up with a leader"}`;
   }
 
   /** Sends the announcement if it or the leader has changed. Repeats it with growing pauses, because messages can be lost. */

@@ -149,7 +149,7 @@ export interface MigrationInfo {
   readonly name: string;
   /** It is `"done"` when the pass has gone through the table once, even if rows have failed. */
   readonly state: "running" | "done";
-  /** Number of rows that the pass has rewritten. */
+  /** Number of rows that the pass has rewritten. It skips those that the new code has written first. */
   readonly rows: number;
   /** Number of rows that stay unchanged, because a migration throws, or returns a misfit or a duplicate. Only the last migration of a table has any. */
   readonly failedRows: number;

@@ -38,12 +38,26 @@ export async function describeRollout(client: Client, options?: CallOptions): Pr
 function aboutRelease({ id, isInForce, changes, instances }: ReleaseInfo): string[] {
   const findings = new Set(instances.flatMap((each) => each.findings));
   const waits = !isInForce && instances.some(({ state }) => state === "ready");
-  const advice = 'go on with its rollout, or run "quorate release promote" in blue-green';
   return [
     ...(changes.length > 0 ? [`The release ${id} ${changes.join(", ")}`] : []),
-    ...(waits ? [`The release ${id} runs no commands. If it should, ${advice}`] : []),
+    ...(waits ? [`The release ${id} runs no commands. ${adviceOn(changes)}`] : []),
     ...[...findings].map((text) => `An instance of ${id} is held, because ${text}`),
   ];
+}
+
+/** Says how a release with these differences can come into force. The rules are in `store/member/releases/plan.ts`. */
+function adviceOn(changes: readonly string[]): string {
+  // The migrations of a table that only one of the releases has do not count.
+  const relevant = changes.filter((each) => {
+    const ofTable = each.replace(/migration ".*" of/s, "table");
+    return ofTable === each || !changes.includes(ofTable);
+  });
+  const has = (start: string): boolean => relevant.some((each) => each.startsWith(start));
+  if (has("lacks the migration"))
+    return "It cannot, because a migration has begun: replace its instances by code with that migration";
+  if (has("lacks the command") && !has("adds the command") && !has("adds the migration"))
+    return "If it should, stop all instances of the release in force, such as a canary whose new command was called";
+  return 'If it should, go on with its rollout, or run "quorate release promote" in blue-green';
 }
 
 function aboutMigration({

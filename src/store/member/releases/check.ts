@@ -71,6 +71,7 @@ export class Check {
     string,
     { row: Row; path: string; hash: number; hidden: readonly string[] }
   >();
+  #scanned: { readonly table: string; readonly kind: Finding["kind"]; rows: number } | undefined;
 
   constructor(machines: readonly Machine[], source: Source, clock: Clock) {
     this.#release = releaseOf(machines);
@@ -80,6 +81,14 @@ export class Check {
     this.#migrating = new Set(
       newMigrationsIn(this.#release, source.record.begun).map(({ prefix }) => prefix),
     );
+  }
+
+  /** Describes the present phase. The text follows the name of a member. */
+  get progress(): string {
+    if (this.#scanned === undefined) return "checks its release";
+    const { table, kind, rows } = this.#scanned;
+    const activity = kind === "change" ? "tries its new migrations on all" : "validates";
+    return `${activity} rows of ${table}: ${rows} so far`;
   }
 
   /** Looks for renamed machines and tables, and tries the new migrations on all rows. */
@@ -163,7 +172,9 @@ export class Check {
       limitMs === Infinity ? this.#release.indexes.filter((each) => prefixOf(each) === prefix) : [];
     /** Hashes of the unique entries, which need about 40 bytes per row. */
     const taken = new Set<number>();
+    const scanned = (this.#scanned = { table, kind, rows: 0 });
     for await (const row of this.#source.rowsOf(prefix)) {
+      scanned.rows += 1;
       const { problem, migrated, defaults, hidden = [] } = this.#inspect(row);
       if (problem !== undefined)
         this.#add(
@@ -281,10 +292,10 @@ export function missingMigration(
   );
 }
 
-export function describeFinding({ text, key, rows }: Finding): string {
-  return key === undefined
-    ? text
-    : `${text} (${format(key)}${rows > 1 ? ` and ${rows - 1} more` : ""})`;
+export function describeFinding({ kind, text, key, rows }: Finding): string {
+  // The time limit of `rows` can end the count early.
+  const more = ` and ${kind === "change" ? "" : "at least "}${rows - 1} more`;
+  return key === undefined ? text : `${text} (${format(key)}${rows > 1 ? more : ""})`;
 }
 
 /** Returns the names that only the first list has, and those that only the second one has. */

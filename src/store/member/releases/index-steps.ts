@@ -163,6 +163,8 @@ export class IndexSteps {
     const former = this.#logged;
     this.#logged = new Map();
     for (const index of this.#state.indexes.all) {
+      // Only a leader with the release in force knows whether a migration changes the index, and this one is about to hand over.
+      if (index.awaitsMigration && !this.#rollout.isInForce) continue;
       const isBuilding = index.state === "building";
       const line = isBuilding ? `builds the index ${labelOf(index)}` : describeIndex(index);
       this.#logged.set(index.id, line);

@@ -140,7 +140,7 @@ async function read<Answer>(cluster: LedCluster, query: StoreQuery): Promise<Ans
 
 function logEnd(pass: Pass, { logger }: LedCluster): void {
   const [text, [first]] = [`${labelOf(pass)} has rewritten ${pass.rows} rows`, pass.failures];
-  if (first === undefined) logger?.info(text);
+  if (first === undefined) logger?.info(`${text}, and any others had the new shape already`);
   else logger?.warn(`${text}, and kept ${pass.failedRows}: ${format(first.key)} ${first.message}`);
 }
 

@@ -23,6 +23,9 @@ import { KeptIndexes } from "./kept-indexes.ts";
 const VALIDATING_MS = 5000;
 const REPEAT_AFTER_MS = 2000;
 
+/** Minimum time in milliseconds between two lines about the progress. */
+const LOG_MS = 5000;
+
 const ROWS_PER_TURN = 200;
 
 /** Maximum length of a release as JSON. That is enough for about 4,000 commands. */
@@ -58,6 +61,8 @@ export class OwnRelease implements Announcer {
   #report: Report | undefined;
   /** When the next check may begin. */
   #checkAt = -Infinity;
+  #lastCheck: Check | undefined;
+  #loggedAt: number | undefined;
 
   /** Throws `RAFT_INVALID_OPTION`. */
   constructor(machines: readonly Machine[], releases: Releases, clock: Clock) {
@@ -81,6 +86,11 @@ export class OwnRelease implements Announcer {
       : `its release is held: ${this.findings.join("; ")}`;
   }
 
+  get progress(): string | undefined {
+    if (this.#report?.isDone !== true) return this.#lastCheck?.progress;
+    return "has checked its release, and waits for the leader to build any new indexes";
+  }
+
   onAnswer(text: string, member: AnnouncingMember): void {
     const verdict = parsed(verdictRule, text);
     if (verdict?.run !== this.#run || this.isReady) return;
@@ -90,9 +100,17 @@ export class OwnRelease implements Announcer {
     if (this.isReady) this.#announce(member.logger);
     else if (this.waitingFor !== former)
       member.logger.error(`is not ready, because ${this.waitingFor}`);
+    else if (former === undefined) this.#logProgress(member.logger);
     // The answers of the leader take the place of a timer.
     if (this.#clock.now() >= this.#checkAt && (this.#report?.isDone !== true || !this.isReady))
       void this.#check(member);
+  }
+
+  #logProgress(logger: Logger): void {
+    const [{ progress }, now] = [this, this.#clock.now()];
+    if (progress === undefined || now < (this.#loggedAt ??= now) + LOG_MS) return;
+    this.#loggedAt = now;
+    logger.info(`is not ready yet: it ${progress}`);
   }
 
   async #check({ read, logger }: AnnouncingMember): Promise<void> {
@@ -123,6 +141,7 @@ export class OwnRelease implements Announcer {
         { record: JSON.parse(found?.value as string) as ReleaseRecord, rowsOf },
         clock,
       );
+      this.#lastCheck = check;
       const dryRun = this.keptIndexes.onDryRun();
       const early = await check.changes();
       dryRun.kept = check.kept;

@@ -87,7 +87,7 @@ async function list(client: Client): Promise<Answer> {
   const parts = [
     table,
     passes.length > 0 &&
-      tableWithHeadings(["MIGRATION", "TABLE", "STATE", "ROWS", "FAILED"], passes),
+      tableWithHeadings(["MIGRATION", "TABLE", "STATE", "OLD ROWS REWRITTEN", "FAILED"], passes),
     remarks.map((line) => visible(line)).join("\n"),
   ];
   return { json, text: parts.filter(Boolean).join("\n\n") };

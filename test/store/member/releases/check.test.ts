@@ -35,7 +35,7 @@ const BAD: readonly (readonly [string, Machine, string])[] = [
   [
     "a required field",
     aged,
-    'at age: correct the rows or the code, or add a migration ("shop/users/ann" and 1 more)',
+    'at age: correct the rows or the code, or add a migration ("shop/users/ann" and at least 1 more)',
   ],
   [
     "a random default",

@@ -1,6 +1,6 @@
 /** Releases during deployments and rollbacks, on real members with a simulated network and clock. */
 
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 import { defineMachine, table } from "../../../../src/index.ts";
 import { memoryTables } from "../../../../src/raft/tables/memory.ts";
 import { pause } from "../../../../src/raft/util/scope.ts";
@@ -9,6 +9,7 @@ import { partsOf } from "../../../../src/store/client/client.ts";
 import { releaseOf } from "../../../../src/store/protocol/releases.ts";
 import { plainCodec } from "../../../../src/store/state/record-codecs.ts";
 import { testCluster } from "../../../../src/store/testing/index.ts";
+import { describeRollout } from "../../../../src/tools/dashboard/rollout.ts";
 import type { JournalOptions } from "../../../support/cluster.ts";
 import { newBilling, oldBilling } from "../../support/billing.ts";
 import { start } from "../../support/rollouts.ts";
@@ -327,5 +328,57 @@ describe("store rule 159: a program can list the releases, and wait for the end 
         instances: [{ id: "n3", state: "ready" }],
       },
     ]);
+  });
+});
+
+describe("the messages of a rollout", () => {
+  const accounts = table<{ city: string }>().index("byCity", "city");
+  const old = defineMachine("bank", { tables: { accounts } });
+  const next = defineMachine("bank", {
+    tables: {
+      accounts: accounts.migrate("cents", (row: { city: string }) => ({ ...row, cents: 0 })),
+    },
+  });
+
+  test("the advice is to stop a canary whose new command was called", async () => {
+    const { db, done, deploy } = await start([plain]);
+    const remarks = async () => (await done(describeRollout(db))).remarks.join();
+    await deploy("n3", [freezing]);
+    expect(await remarks()).toContain("go on with its rollout");
+
+    await done(db.use(freezing).freeze());
+
+    expect(await remarks()).toContain("stop all instances of the release in force");
+  });
+
+  test("a migration reports its end and the outdated instances, but no index that it leaves unchanged", async () => {
+    const { cluster, clock, db, done, deploy, lead } = await start([old]);
+    await done(db.table(old, "accounts").put("ann", { city: "Oslo" }));
+    await lead("n1");
+
+    for (const id of ["n2", "n3"]) await deploy(id, [next]);
+    await clock.advance(2000);
+
+    expect(cluster.log.join()).toContain("has rewritten 1 rows, and any others had the new shape");
+    expect(cluster.log.join()).not.toContain("waits for the migration");
+    expect((await done(describeRollout(db))).remarks.join()).toContain("replace its instances");
+  });
+
+  test("an instance shows the progress of a long dry run in its log and its status", async () => {
+    const { cluster, clock, db, done, deploy, lead } = await start([old]);
+    await done(db.table(old, "accounts").put("ann", { city: "Oslo" }));
+    await lead("n1");
+    const stalling = accounts.migrate("stall", (row: { city: string }) => {
+      // The dry run never gets its next turn.
+      vi.spyOn(clock, "defer").mockImplementationOnce(() => undefined);
+      return row;
+    });
+
+    await deploy("n3", [defineMachine("bank", { tables: { accounts: stalling } })]);
+    await clock.advance(7000);
+
+    const text = "it tries its new migrations on all rows of bank.accounts: 1 so far";
+    expect(cluster.node("n3").status().waitingFor).toBe(text);
+    expect(cluster.log.filter((line) => line.includes(text))).toHaveLength(1);
   });
 });
