@@ -9,8 +9,8 @@ export interface StateFiles {
   read(onSize: (bytes: number) => void): AsyncIterable<Uint8Array>;
   /** Estimates the size of a snapshot in bytes. Never rejects. */
   estimateSnapshot(): Promise<number>;
-  /** Checks a file that a receiver has found damaged. If it is damaged or gone, rejects with `RAFT_CORRUPT`, and the state counts as lost. */
-  checkOwn(name: string): Promise<void>;
+  /** Checks a file that a receiver has found damaged. A file that is gone counts as damaged. Never rejects. */
+  checkOwn(name: string): Promise<Damage | undefined>;
   /** Begins to store the files of the snapshot `id`, next to the state. Returns `undefined` unless that state is empty. */
   receive(id: string, index: LogIndex): IncomingFiles | undefined;
   /** Returns the argument for `StateMachine.restore` if the snapshot has arrived as files, and was not restored yet. */
@@ -18,6 +18,11 @@ export interface StateFiles {
   /** Removes the received files of this snapshot, or those of all others. */
   drop(id: string): Promise<void>;
   dropOthers(id: string): Promise<void>;
+}
+
+export interface Damage {
+  /** Marks the state as lost, and returns the `RAFT_CORRUPT` with which the member must stop. */
+  giveUp(): unknown;
 }
 
 /** Its methods never reject. */

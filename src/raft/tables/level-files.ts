@@ -16,7 +16,7 @@ import { BlockReader, encodeBlock } from "../codec/blocks.ts";
 import { decode, encode } from "../codec/msgpack.ts";
 import { anyText, arrayOf, fields, natural, pack, unpackChecked } from "../codec/rules.ts";
 import type { LogIndex } from "../core/types.ts";
-import type { IncomingFiles, StateFiles } from "../interfaces/state-files.ts";
+import type { Damage, IncomingFiles, StateFiles } from "../interfaces/state-files.ts";
 import { verify } from "../storage/checks.ts";
 import { codeOf, isRaftError, messageOf } from "../errors.ts";
 import {
@@ -130,14 +130,16 @@ export class LevelFiles implements StateFiles {
     return Math.round((plain / stored) * bytesIn(all));
   }
 
-  async checkOwn(name: string): Promise<void> {
-    if (!TABLE.test(name)) return;
+  async checkOwn(name: string): Promise<Damage | undefined> {
     const path = join(this.#path, name);
-    await checkTableFile(path, this.#owner.isIntact).catch((error: unknown) => {
-      // A compaction has taken the data to another file, whose new checksums would hide the damage.
-      if (codeOf(error) === "ENOENT") throw this.#owner.onDamage(new DamagedFile(path, error));
-      throw error instanceof DamagedFile ? this.#owner.onDamage(error) : error;
-    });
+    try {
+      if (TABLE.test(name)) await checkTableFile(path, this.#owner.isIntact);
+    } catch (error) {
+      // If it is gone, a compaction has taken the data to another file, whose new checksums would hide the damage.
+      if (error instanceof DamagedFile || codeOf(error) === "ENOENT")
+        return { giveUp: () => this.#owner.onDamage(new DamagedFile(path, error)) };
+    }
+    return undefined;
   }
 
   receive(id: string, index: LogIndex): IncomingFiles | undefined {

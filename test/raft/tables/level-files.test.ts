@@ -180,12 +180,12 @@ test("a manifest of several pages is accepted, but not with a flipped bit in a l
 test("a sender believes a report of damage if it has compacted that file since, but not if the file is intact", async () => {
   const from = await sender();
   const name = from.store.tableFiles()[0]?.name ?? "";
-  await from.files.checkOwn(name);
-  await from.files.checkOwn("MANIFEST-* or *.log");
+  expect(await from.files.checkOwn(name)).toBeUndefined();
+  expect(await from.files.checkOwn("MANIFEST-* or *.log")).toBeUndefined();
 
   await from.store.clear({ start: "data/", end: "data0" });
 
-  await expect(from.files.checkOwn(name)).rejects.toMatchObject({ code: "RAFT_CORRUPT" });
+  expect((await from.files.checkOwn(name))?.giveUp()).toMatchObject({ code: "RAFT_CORRUPT" });
   expect((await reopened(from, "sender")).index).toBe(0);
 });
 
@@ -207,7 +207,7 @@ test("a damaged record in an intact file is refused, and the sender then counts 
 
   const refusal = await copy(from, await opened("receiver"));
 
-  await expect(from.files.checkOwn(refusal?.damaged ?? "")).rejects.toMatchObject({
+  expect((await from.files.checkOwn(refusal?.damaged ?? ""))?.giveUp()).toMatchObject({
     code: "RAFT_CORRUPT",
   });
   expect((await reopened(from, "sender")).index).toBe(0);

@@ -24,7 +24,7 @@ import { snapshotChannel } from "../../util/diagnostics-channels.ts";
 import { format, sizeOf } from "../../util/check-options.ts";
 import type { NodeContext } from "../context.ts";
 import { Progress } from "../progress.ts";
-import type { IncomingFiles } from "../../interfaces/state-files.ts";
+import type { Damage, IncomingFiles } from "../../interfaces/state-files.ts";
 import { SnapshotReceiver, SnapshotSender } from "./transfer.ts";
 import { snapshotId, SnapshotTaker } from "./taker.ts";
 import { nameOf } from "../../core/founding.ts";
@@ -70,9 +70,9 @@ export class Snapshots {
   readonly #lostState: LostState;
   /** Followers whose next snapshot must not consist of files. */
   readonly #needRecords = new Set<NodeId>();
-  /** Files that receivers have found damaged, and that this member has not checked yet. */
-  readonly #suspectFiles = new Set<string>();
-  #isChecking = false;
+  /** Number of files that receivers have found damaged, and that this member is checking. */
+  #suspectFiles = 0;
+  #damage: Damage | undefined;
   #handedOverAt: number[] = [];
   /**
    * Ids of the complete snapshots in the storage. An id is added when its snapshot is reported to the core, so the core has accepted
@@ -167,7 +167,7 @@ export class Snapshots {
   /** Abandons the snapshot in progress and all outgoing transfers, because the state is about to be replaced. */
   onReplacing(): void {
     this.#taker.onRestoring();
-    this.#suspectFiles.clear();
+    this.#damage = undefined;
     // Their captured states end now.
     for (const transfer of this.#transfers.values()) this.#end(transfer);
   }
@@ -217,15 +217,20 @@ export class Snapshots {
 
   onChunkResponse(message: SnapshotChunkResponse, state: Readonly<RaftState>): void {
     const { from, refusedFile } = message;
-    const { logger, stateMachine } = this.#context;
+    const { logger, stateMachine, track } = this.#context;
     const sender = this.#transfers.get(from)?.sender;
     sender?.onResponse(message);
     if (sender?.needsRecords !== true || !refusedFile || stateMachine.files === undefined) return;
     logger.error(
       `${nameOf(from)} has found damage in the file ${format(refusedFile)} of this member`,
     );
-    this.#suspectFiles.add(refusedFile);
-    this.#holdBackDamage(state);
+    this.#suspectFiles += 1;
+    const checked = stateMachine.files.checkOwn(refusedFile).then((damage) => {
+      this.#suspectFiles -= 1;
+      this.#damage ??= damage;
+      return this.#holdBackDamage(state);
+    });
+    track(checked);
   }
 
   /**
@@ -234,14 +239,10 @@ export class Snapshots {
    */
   #holdBackDamage(state: Readonly<RaftState>): boolean {
     const { leadership, now, options } = state;
-    const { stateMachine, track, report } = this.#context;
-    const [{ files }, [file]] = [stateMachine, this.#suspectFiles];
-    if (this.#isChecking) return true;
-    if (file === undefined || files === undefined) return false;
+    const { track, report } = this.#context;
+    if (this.#damage === undefined) return this.#suspectFiles > 0;
     if (toleranceOf(state, hasState)) {
-      this.#suspectFiles.delete(file);
-      this.#isChecking = true;
-      track(files.checkOwn(file).then(() => (this.#isChecking = false)));
+      track(Promise.reject(this.#damage.giveUp()));
       return true;
     }
     this.#handedOverAt = this.#handedOverAt.filter((at) => now < at + HAND_OVERS.withinMs);

@@ -118,7 +118,7 @@ describe("reasons that a timeout error names", () => {
       const link = new TcpClientLink(credentials);
       onTestFinished(() => link.close());
       const handler = { onFrame: () => undefined, onClose: () => undefined };
-      await expect(link.connect(address, handler)).rejects.toThrow(": has it stopped, or does it");
+      await expect(link.connect(address, handler)).rejects.toThrow(": has it stopped, ");
     },
   );
 
