@@ -83,7 +83,10 @@ async function rescue({
   const { captured, chunks } = await readBackup(
     await backupOfStorage(storage, state, machine.name ?? UNNAMED, flushed),
   );
-  await restoreBackup(machine, { ...captured, chunks: inTurn(chunks) });
+  // The files of a simulated log are small, and each gives a chunk. A real chunk has many entries, and can end within one.
+  const bytes = Buffer.concat(chunks);
+  const parts = [bytes.subarray(0, bytes.length >> 3), bytes.subarray(bytes.length >> 3)];
+  await restoreBackup(machine, { ...captured, chunks: inTurn(parts) });
   if (machine.durable?.readsFlushedState === true) await machine.durable.flush(captured.index, []);
   return { ...captured, logBytes: 0, chunks: machine.snapshot() };
 }

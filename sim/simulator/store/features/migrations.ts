@@ -24,7 +24,7 @@ import type { Feature } from "./feature.ts";
 import { COIN_PREFIX } from "../checks/to-history.ts";
 import { PurseChecks, usePurses, walletOf } from "./purses.ts";
 
-/** Calls keep writing the first rows. The others are only written at the start, and members often fail to migrate the last one. */
+/** Calls keep writing the first rows. The others are rarely written after the start, and members often fail to migrate the last one. */
 const BUSY = ["m", "n", "o"];
 const KEYS = [...BUSY, "p", "q", "r", "s"];
 
@@ -109,8 +109,11 @@ function mintOf(clock: Clock, level: number, onRun?: (key: string) => void) {
     tables: { coins: declared },
     commands: {
       copy({ coins }, from: string, to: string) {
-        coins.set(to, coins.get(from) ?? worthAt(level));
-        return { level, amounts: [coins.get(to) ?? null] };
+        const amount = coins.get(from);
+        coins.set(to, amount ?? worthAt(level));
+        // This row may be old, but the command must not migrate its own write.
+        if (amount !== undefined) coins.set(from, amount, { keepTtl: true });
+        return { level, amounts: [from, to].map((key) => coins.get(key) ?? null) };
       },
     },
     queries: {

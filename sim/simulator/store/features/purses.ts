@@ -96,7 +96,8 @@ export function usePurses({ store, rng, variant }: Process, isLate: boolean): Pr
   }, options);
 }
 
+/** Half of the rows get no unknown field, because a write takes a shorter way if its schema strips nothing. */
 function turned(purse: Purse): Purse {
-  const request = { isForged: true };
+  const request = /[uvw]/i.test(purse.owner) ? { isForged: true } : {};
   return { ...purse, ...request, notes: purse.notes.toReversed() };
 }

@@ -160,6 +160,23 @@ export const runningJobs: Tour = async ({ store, clock }, name, signal) => {
   expect("the number of all idempotency keys", all.size, keys.size);
 };
 
+/** A dead letter stops only its own group, and only until the limit is raised. */
+export const groups: Tour = async ({ store }, name, signal) => {
+  const queue = store.queue(name);
+  await queue.configure({ maxDeadLetters: 1, maxAttempts: 50 });
+  const handler = withoutFrames((job) => (job.id === "a" ? job.deadLetter("a dies") : job.id));
+  queue.work(handler, { signal, graceMs: 0 }).catch(() => undefined);
+  await queue.enqueue(0, { id: "a", group: "g" });
+  await failureOf("the result of a dead letter", queue.result("a", { signal }), "RAFT_JOB_FAILED");
+  await queue.enqueueMany(["b", "c", "d"].map((id) => ({ id, data: 0, group: "g" })));
+  await queue.enqueue(0, { id: "e", group: "h" });
+  expect("the result in another group", await queue.result("e", { signal }), "e");
+  expect("the jobs of a stopped group", await idsOf(queue, "waiting", "g"), ["b", "c", "d"]);
+  expect("the jobs of another group", await idsOf(queue, "waiting", "h"), []);
+  await queue.configure({ maxDeadLetters: 2 });
+  expect("the result in a resumed group", await queue.result("d", { signal }), "d");
+};
+
 /** One command adds jobs to more queues than a small agenda keeps in memory. */
 export const manyQueues: Tour = async ({ store }, name, signal) => {
   const names = ["a", "b", "c", "d"].map((each) => `${name}/${each}`);
@@ -218,11 +235,15 @@ export const cronJobs: Tour = async ({ store, kv, clock, rng, hasCorrectClocks }
 };
 
 /** Reads a list in pages of two jobs. */
-async function idsOf(queue: Pick<Queue, "list">, state: JobState): Promise<readonly string[]> {
+async function idsOf(
+  queue: Pick<Queue, "list">,
+  state: JobState,
+  group?: string,
+): Promise<readonly string[]> {
   const ids: string[] = [];
   let after: string | undefined;
   do {
-    const { jobs, next } = await queue.list({ state, after, limit: 2 });
+    const { jobs, next } = await queue.list({ state, group, after, limit: 2 });
     ids.push(...jobs.map(({ id }) => id));
     after = next;
   } while (after !== undefined);

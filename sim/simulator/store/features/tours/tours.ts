@@ -6,7 +6,7 @@
 import { isRaftError, messageOf } from "../../../../../src/raft/errors.ts";
 import { Scope } from "../../../../../src/raft/util/scope.ts";
 import { impatience } from "./impatience.ts";
-import { cronJobs, manyQueues, runningJobs, settings, waitingJobs } from "./jobs.ts";
+import { cronJobs, groups, manyQueues, runningJobs, settings, waitingJobs } from "./jobs.ts";
 import {
   callbacks,
   elections,
@@ -44,6 +44,7 @@ const TOURS = Object.entries({
   manyQueues,
   lifetimes,
   callbacks,
+  groups,
 });
 
 /** Faults would change the results of these tours. */

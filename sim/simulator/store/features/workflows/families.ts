@@ -113,7 +113,7 @@ async function parent(process: Process, round: number, flow: Flow): Promise<unkn
   await flow.step("charge", charge, { undo: () => note(says(`undoes ${label}`, isAlone)) });
   const add = async (name: string): Promise<void> => {
     // S56 would blame a lost process for a cancellation at the same moment.
-    const options = { ...RETRIES, priority: "high" } as const;
+    const options = { ...RETRIES, priority: "high", group: name } as const;
     const result = await flow.child(name, CHILDREN, `${label}/${name}`, options);
     if (result !== `${label}/${name}`) note(broken("S91", `gets ${String(result)} in ${label}`));
   };
@@ -150,8 +150,10 @@ async function child(process: Process, label: string, flow: Flow): Promise<strin
     throw new TypeError("the child has a bug");
   if (!label.endsWith("slow")) return label;
   await flow.sleep("rest", 200);
+  // In the other rounds, the children inherit the group.
+  const group = label.endsWith("1/slow") ? id : undefined;
   const add = (name: string) =>
-    flow.child(name, CHILDREN, `${label}/${name}`, { ...RETRIES, priority: "high" });
+    flow.child(name, CHILDREN, `${label}/${name}`, { ...RETRIES, priority: "high", group });
   await (isCramped(process) ? Promise.all([add("next"), add("also next")]) : add("next")).catch(
     (error) => {
       // The limit for ancestors can be small.
