@@ -35,6 +35,8 @@ export const kvApplication: Application<KeyOperation> = {
       slot,
       clock,
       isDeployed(schedule, scheduler.nowUs),
+      // A leader with another release hands over, which would spoil the time of a drill.
+      schedule.drills === undefined,
     );
     const others = new Set(FEATURES.flatMap((feature) => feature.machines ?? []));
     const hotel = hotelFor(schedule, clock, scheduler.nowUs);

@@ -215,6 +215,18 @@ describe("store rule 156: adding or removing a command fails no call", () => {
     expect(cluster.log.join()).toContain("its new command bank.freeze was called. It now runs all");
   });
 
+  test("the successor of a stopping canary does not hand the leadership back to it", async () => {
+    const { cluster, clock, db, done, deploy } = await start([plain]);
+    await deploy("n3", [freezing]);
+    await done(db.use(freezing).freeze());
+    const logged = cluster.log.length;
+
+    await done(cluster.node("n3").stop());
+    await clock.advance(1000);
+
+    expect(cluster.log.slice(logged).join()).not.toContain("hands over to n3");
+  });
+
   test("a removed command works until its last instance has stopped", async () => {
     const { db, done, deploy, inForce } = await start([freezing]);
 

@@ -104,12 +104,14 @@ export function ledgerOptions(
   slot: number,
   clock: Clock,
   isDeployed: boolean,
+  mayBeOld: boolean,
 ): Pick<StoreOptions, "machines" | "runCommands"> {
   // The clocks of the nodes begin at times that depend on the seed.
   const rng = new Rng(Math.floor(clock.now()), `machine of node ${slot}`);
-  const machine = rng.chance(500_000)
-    ? defineMachine("ledger", { ...partsOf(clock), commands: { change: commandOf(1) } })
-    : ledgerOf(clock);
+  const machine =
+    rng.chance(500_000) && mayBeOld
+      ? defineMachine("ledger", { ...partsOf(clock), commands: { change: commandOf(1) } })
+      : ledgerOf(clock);
   return {
     machines: [isDeployed ? ledgerOf(clock, DEPLOYED) : machine],
     runCommands(run) {
