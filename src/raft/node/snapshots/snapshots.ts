@@ -246,9 +246,12 @@ export class Snapshots {
       return true;
     }
     this.#handedOverAt = this.#handedOverAt.filter((at) => now < at + HAND_OVERS.withinMs);
-    if (this.#handedOverAt.some((at) => now < at + 2 * options.electionTimeoutMs)) return true;
+    const isRecent = (at: number): boolean => now < at + 2 * options.electionTimeoutMs;
+    if (this.#handedOverAt.some(isRecent)) return true;
     const successor = leadership && successorOf(state, leadership, hasState);
-    if (successor === undefined || this.#handedOverAt.length >= HAND_OVERS.count) return false;
+    // A new leader does not know yet who has the state.
+    if (successor === undefined) return isRecent(leadership?.startedAt ?? -Infinity);
+    if (this.#handedOverAt.length >= HAND_OVERS.count) return false;
     this.#handedOverAt.push(now);
     report({ type: "transfer", target: leadership?.transfer?.target ?? successor.id });
     return true;
@@ -272,6 +275,8 @@ export class Snapshots {
     state: Readonly<RaftState>,
   ): void {
     this.#lostState.onRequest(from, state);
+    const mayAskLeader = type === "StateRequest" && !state.leadership && from !== state.leader;
+    if (this.#damage !== undefined && mayAskLeader) return;
     const isPossible = state.lastApplied >= minIndex && isTermDurable(state);
     if (isPossible && !this.#transfers.has(from))
       this.#begin({ peer: from, term: state.currentTerm }, undefined, type === "RepairRequest");

@@ -1,6 +1,7 @@
 /** Tests of snapshots: when a node takes them, how it sends them, and that it deletes them from the disk. */
 
 import { describe, expect, test } from "vitest";
+import type { StateFiles } from "../../../../src/raft/interfaces/state-files.ts";
 import { MAX_CHUNK_BYTES } from "../../../../src/raft/interfaces/storage.ts";
 import type { PeerMessage, SnapshotChunk } from "../../../../src/raft/interfaces/transport.ts";
 import { Cluster } from "../../../support/cluster.ts";
@@ -630,6 +631,73 @@ test("frequent snapshots on slow disks with several writes in flight are kept as
     blackouts: false,
   });
   expect(applied).toBeGreaterThan(20);
+});
+
+/** Returns a cluster whose first leader has handed over, because n3 has found damage in its files. n3 still needs a state. */
+async function withDamagedMember() {
+  const files: StateFiles = {
+    isLarge: true,
+    async *read(onSize) {
+      onSize(1);
+      yield Uint8Array.of(1);
+    },
+    estimateSnapshot: async () => 1,
+    checkOwn: async () => ({ giveUp: () => new Error("the majority needs this member") }),
+    receive: () => ({
+      write: async () => ({ reason: "damage", damaged: "1.ldb" }),
+      async cancel() {},
+    }),
+    find: async () => undefined,
+    async drop() {},
+    async dropOthers() {},
+  };
+  const {
+    cluster,
+    leader: damaged,
+    wire,
+  } = await withLatecomer({ machine: () => Object.assign(new Journal(), { files }) });
+  const intact = damaged.id === "n1" ? "n2" : "n1";
+  wire.fate = ({ type, from }) => {
+    if (!from.startsWith(intact)) return [1];
+    return type === "SnapshotChunk" ? [] : [20];
+  };
+  await cluster.boot("n3");
+  await cluster.clock.advance(2000);
+  expect((await cluster.leader()).id).toBe(intact);
+  wire.sent.length = 0;
+  return { cluster, damaged, wire };
+}
+
+test("a damaged member that leads again sends no state before it has heard from the intact one", async () => {
+  const { cluster, damaged, wire } = await withDamagedMember();
+
+  await cluster.clock.settle((await cluster.leader()).transferLeadership(damaged.id));
+  await cluster.clock.advance(2000);
+
+  expect(wire.count("SnapshotChunk", damaged.id)).toBe(0);
+  expect(damaged.status().role).toBe("follower");
+  await cluster.stop();
+});
+
+test("a damaged follower gives its state only to the leader", async () => {
+  const { cluster, damaged, wire } = await withDamagedMember();
+  const { options, currentTerm: term } = damaged.state;
+  const chunksFor = async (name: string): Promise<number> => {
+    const { node, transport } = cluster.server(name);
+    transport.send({
+      type: "StateRequest",
+      from: node.state.options.id,
+      to: options.id,
+      term,
+      minIndex: 1,
+    });
+    await cluster.clock.advance(200);
+    return wire.count("SnapshotChunk", damaged.id);
+  };
+
+  expect(await chunksFor("n3")).toBe(0);
+  expect(await chunksFor((await cluster.leader()).id)).toBeGreaterThan(0);
+  await cluster.stop();
 });
 
 test("a member shows how far a slow transfer is", async () => {
