@@ -42,7 +42,11 @@ export async function runWatches(db: Client, shop: Shop, job: Job): Promise<Load
     const [n, dueAt] = [Math.floor(Math.random() * keys), startedAt + (1000 * writes) / perSecond];
     if ((writes += 1) % 10 !== 0) return db.put(`visits/${n}`, others[n % others.length] ?? 0);
     if (dueAt > startedAt + job.warmUpMs) unseen.add(dueAt);
-    return db.put(keyAt(n), dueAt);
+    return db.put(keyAt(n), dueAt).catch((error: unknown) => {
+      // It counts as a failed write, and not also as a lost change.
+      unseen.delete(dueAt);
+      throw error;
+    });
   };
   const result = await runLoad(
     {

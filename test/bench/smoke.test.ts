@@ -60,52 +60,51 @@ test("the default run prints one table, says how to get etcd and Redis, and writ
   expect(await readFile(join(folder, "bench.html"), "utf8")).toContain("<svg ");
 });
 
-test("HTTP, locks, jobs, watches, busy clusters, embedded members and the core are measured @nightly", async () => {
-  const sections = [
-    "http",
-    "locks",
-    "jobs",
-    "watch",
-    "failover-busy",
-    "failover-embed",
-    "elections",
-    "overload",
-    "transfer",
-    "single-jobs",
-    "workflows",
-    "service-jobs",
-    "embedded",
-    "library",
-    "embedding",
-    "service-reads",
-    "ycsb",
-    "lifetimes",
-    "commands",
-    "indexes",
-    "scans",
-    "shop-queries",
-    "shop-commands",
-    "shop-instance",
-    "shop-watches",
-    "shop-migration",
-    "due",
-    "channels",
-    "default-reads",
-    "adapters",
-    "start",
-    "footprint",
-    "verify",
-    "core",
-  ];
-  const args = `--only ${sections.join()} --clients 4 --json`;
+test.each([
+  "http",
+  "locks",
+  "jobs",
+  "watch",
+  "failover-busy",
+  "failover-embed",
+  "elections",
+  "overload",
+  "transfer",
+  "single-jobs",
+  "workflows",
+  "service-jobs",
+  "embedded",
+  "library",
+  "embedding",
+  "service-reads",
+  "ycsb",
+  "lifetimes",
+  "commands",
+  "indexes",
+  "scans",
+  "shop-queries",
+  "shop-commands",
+  "shop-instance",
+  "shop-watches",
+  "shop-migration",
+  "due",
+  "channels",
+  "default-reads",
+  "adapters",
+  "start",
+  "footprint",
+  "verify",
+  "core",
+])("the section %s is measured @nightly", async (name) => {
+  const args = `--only ${name} --clients 4 --json`;
 
   const { figures, failures } = JSON.parse(
     (await bench(await newFolder(), args)).stdout,
   ) as Results;
 
   expect(failures).toEqual([]);
-  expect([...new Set(figures.map(({ section }) => section))]).toEqual(sections);
-}, 480_000);
+  expect([...new Set(figures.map(({ section }) => section))]).toEqual([name]);
+});
 
 test("another build is reached only through its package.json, and each build has two clusters @nightly", async () => {
   const args = "--only log,store --entries 100 --json --against .";
