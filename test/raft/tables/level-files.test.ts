@@ -308,7 +308,7 @@ test.for([
       store.batch([[key, Buffer.alloc(mebibytes * MIB)]], { sync: false });
     await store.batch([["state", randomBytes(stateMiB * MIB)]], { sync: true });
     await store.emptyBuffer();
-    let finish = (): void => undefined;
+    let finish: (() => void) | undefined;
     vi.spyOn(store, "emptyBuffer").mockImplementationOnce(() => {
       void LevelTableStore.prototype.emptyBuffer.call(store);
       return new Promise<void>((resolve) => (finish = resolve));
@@ -322,7 +322,7 @@ test.for([
     await store.checkFiles();
 
     expect(onWritten).not.toHaveBeenCalled();
-    finish();
+    finish?.();
     await last;
   },
 );
