@@ -57,9 +57,12 @@ export function logEvents(member: Pick<RaftNode, "on" | "id">, logger: Logger): 
   });
 }
 
-/** Writes the note now and after each change, with the additions of `complete`. Returns a function that waits for the writes so far. */
+/**
+ * Writes the note now and after each change, with the additions of `complete`. Returns a function that ends this, and waits for the last write.
+ * Call it before the folder is unlocked, because the last events of a member can come after its stop.
+ */
 export function keepNote(
-  member: Pick<RaftNode, "on" | "status">,
+  member: Pick<RaftNode, "on" | "off" | "status">,
   { data, others }: ServiceSettings,
   logger: Logger,
   complete = (note: MemberNote): MemberNote => note,
@@ -78,9 +81,13 @@ export function keepNote(
   };
   if (others.length === 0 && member.status().members.length <= 1)
     logger.info("is a cluster of one, because neither discover nor peers names another member");
-  for (const event of ["role", "leader", "members"] as const) member.on(event, publish);
+  const events = ["role", "leader", "members"] as const;
+  for (const event of events) member.on(event, publish);
   publish();
-  return () => written;
+  return () => {
+    for (const event of events) member.off(event, publish);
+    return written;
+  };
 }
 
 /** Replaces the member's note file atomically. */

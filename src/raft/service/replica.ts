@@ -57,10 +57,10 @@ export async function startReplica(options: Options) {
   const { storage = fileStorage(settings.data, settings.storage) } = options;
   const data = options.storage === undefined ? settings.data : undefined;
   const unlock = data === undefined ? undefined : await lock(data);
-  let written: (() => Promise<void>) | undefined;
+  let endNote: (() => Promise<void>) | undefined;
   const stop = async (): Promise<void> => {
     await node?.stop();
-    await written?.();
+    await endNote?.();
     await unlock?.();
   };
   try {
@@ -73,7 +73,7 @@ export async function startReplica(options: Options) {
     node = await RaftNode.start({ ...own, id, address, ...parts });
     logEvents(node, logger);
     logger.info(`listens on ${options.listen ?? address}, data in ${data ?? "its own storage"}`);
-    if (data !== undefined) written = keepNote(node, settings, logger);
+    if (data !== undefined) endNote = keepNote(node, settings, logger);
     const client = RaftClient.connect({
       endpoints: [address],
       stateMachine: name,

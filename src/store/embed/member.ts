@@ -43,7 +43,7 @@ export interface MemberSettings extends Pick<ServiceSettings, "data" | "storage"
 }
 
 /** A running member of the store. */
-export type Member = Pick<RaftNode, "on" | "status">;
+export type Member = Pick<RaftNode, "on" | "off" | "status">;
 
 /** The resources and callbacks that a process provides to its member. @internal */
 export interface MemberHost {

@@ -47,9 +47,9 @@ export async function serve(
   const server = await HealthServer.listen("127.0.0.1:0", path);
   const health = `http://127.0.0.1:${server.port}${path}`;
   const running = new Scope(systemClock, signal);
-  let written: (() => Promise<void>) | undefined;
+  let endNote: (() => Promise<void>) | undefined;
   const onStarted = (member: Member, code: Partial<Note>): void => {
-    written = keepNote(member, settings, logger, (common) => {
+    endNote = keepNote(member, settings, logger, (common) => {
       const note = { ...common, health, machines, ...code };
       onNote(note);
       return note;
@@ -72,7 +72,7 @@ export async function serve(
     running.end();
     running.dispose();
     server.close();
-    await written?.();
+    await endNote?.();
   }
 }
 

@@ -1,0 +1,23 @@
+/** The note that lets other processes find the running member. */
+
+import { EventEmitter } from "node:events";
+import { expect, test } from "vitest";
+import type { RaftNode } from "../../../src/raft/index.ts";
+import { keepNote, readNote } from "../../../src/raft/service/notes.ts";
+import { serviceSettingsOf } from "../../../src/raft/service/options.ts";
+import { silentLogger } from "../../../src/raft/util/logging.ts";
+import { temporaryFolder } from "../../tools/cli/support.ts";
+
+test("a late event of a stopped member writes nothing to the folder, which may have a new owner", async () => {
+  const data = await temporaryFolder();
+  let role = "leader";
+  const member = Object.assign(new EventEmitter(), { status: () => ({ role, members: [] }) });
+  const end = keepNote(member as unknown as RaftNode, serviceSettingsOf({ data }), silentLogger);
+  await end();
+
+  role = "follower";
+  member.emit("role");
+  await end();
+
+  expect(readNote(data)?.role).toBe("leader");
+});
