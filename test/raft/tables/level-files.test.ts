@@ -3,6 +3,7 @@
 import { randomBytes } from "node:crypto";
 import { cp, mkdir, readdir, readFile, rename, rm, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import koffi from "koffi";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { systemClock } from "../../../src/raft/interfaces/clock.ts";
 import { backupOfStorage } from "../../../src/raft/node/members/survivors.ts";
@@ -369,6 +370,48 @@ test.for([
     expect(decode).toHaveBeenCalledTimes(reads);
   },
 );
+
+test.runIf(process.platform === "linux").for([
+  [256, false],
+  [384, true],
+] as const)(
+  "with %i MiB of memory, 140 table files all stay open: %s @slow",
+  async ([memoryMiB, areOpen]) => {
+    const limit = vi.spyOn(process, "constrainedMemory").mockReturnValue(memoryMiB * MIB);
+    const { folder, store } = await opened("any").finally(() => limit.mockRestore());
+
+    for (let n = 0; n < 140; n += 1) {
+      await store.batch([[`key/${n}`, Buffer.of(1)]], { sync: false });
+      await store.emptyBuffer();
+    }
+
+    const mapped = (await readFile("/proc/self/maps", "utf8")).split(`${folder}/`).length - 1;
+    expect(store.tableFiles()).toHaveLength(140);
+    expect(mapped === 140).toBe(areOpen);
+  },
+);
+
+test("the check of the files returns freed memory to the system in a small container", async ({
+  skip,
+}) => {
+  skip(!(await readFile("/proc/self/maps", "utf8").catch(() => "")).includes("libc.so.6"));
+  const { store } = await opened("any");
+  const limit = vi.spyOn(process, "constrainedMemory").mockReturnValue(256 * MIB);
+  onTestFinished(() => limit.mockRestore());
+  const libc = koffi.load(null);
+  const [strdup, free] = [libc.func("void *strdup(const char *)"), libc.func("void free(void *)")];
+  // glibc keeps the 75 MiB that lie between the blocks in use.
+  const text = "x".repeat(64 * 1024);
+  const blocks = Array.from({ length: 1280 }, (): unknown => strdup(text));
+  for (const [at, block] of blocks.entries())
+    if (at % 16 === 15) onTestFinished(() => void free(block));
+    else free(block);
+  const before = process.memoryUsage.rss();
+
+  await store.checkFiles();
+
+  expect(before - process.memoryUsage.rss()).toBeGreaterThan(32 * MIB);
+});
 
 test("the estimate of a snapshot's size is within a fifth, although the files are compressed", async () => {
   const { files, tables } = await sender();
