@@ -505,8 +505,9 @@ export class Snapshots {
   }
 }
 
-function hasState({ mode, health }: Peer): boolean {
-  return mode === "replicate" && !health.isUnfit;
+/** A member that has lost its state stores entries as usual, and reports the loss only in its response to a heartbeat. */
+function hasState({ mode, round, health }: Peer): boolean {
+  return mode === "replicate" && round > 0 && !health.isUnfit;
 }
 
 /** Number of election timeouts without a chunk after which the next member is asked. */

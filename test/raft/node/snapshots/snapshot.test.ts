@@ -664,6 +664,7 @@ async function withDamagedMember() {
   await cluster.boot("n3");
   await cluster.clock.advance(2000);
   expect((await cluster.leader()).id).toBe(intact);
+  files.receive = () => undefined;
   wire.sent.length = 0;
   return { cluster, damaged, wire };
 }
@@ -676,6 +677,24 @@ test("a damaged member that leads again sends no state before it has heard from 
 
   expect(wire.count("SnapshotChunk", damaged.id)).toBe(0);
   expect(damaged.status().role).toBe("follower");
+  await cluster.stop();
+});
+
+test("a damaged new leader keeps its state until the others have said that they have theirs", async () => {
+  const { cluster, damaged, wire } = await withDamagedMember();
+  wire.fate = () => [1];
+  await cluster.agreement();
+  const { node, transport } = cluster.server("n3");
+  const [from, to] = [node.state.options.id, damaged.state.options.id];
+  // A member that has lost its state stores entries as usual. Only these responses tell the difference.
+  wire.fate = (message) => (message.type === "HeartbeatResponse" && message.to === to ? [] : [1]);
+  await cluster.clock.settle((await cluster.leader()).transferLeadership(damaged.id));
+
+  transport.send({ type: "StateRequest", from, to, term: damaged.state.currentTerm, minIndex: 1 });
+  await cluster.clock.advance(20);
+
+  expect(damaged.failure).toBeUndefined();
+  expect(wire.count("SnapshotChunk", damaged.id)).toBe(0);
   await cluster.stop();
 });
 
