@@ -232,7 +232,8 @@ class Service extends Project {
 async function reserve(port: number, seat: string, user: string): Promise<string> {
   const options = {
     method: "POST",
-    headers: { "content-type": "application/json" },
+    // A connection that stays in use keeps the old process alive after a restart, next to the new one.
+    headers: { "content-type": "application/json", connection: "close" },
     signal: AbortSignal.timeout(60_000),
   };
   return (await fetch(`http://127.0.0.1:${port}/seats/${seat}/${user}`, options)).text();
