@@ -422,10 +422,10 @@ test("React Router prerenders a page without starting workers, and finishes a re
     export default ({ loaderData }: { loaderData: string }) => <p>{loaderData}</p>;`,
   );
   service.edit("app/routes.ts", "[", '[route("about", "about.tsx"), route("late", "late.tsx"), ');
-  service.edit("app/db.server.ts", "void db.queue", 'console.log("working");\n$&');
+  service.edit("app/db.server.ts", "void db.queue", 'console.log("the workers start");\n$&');
   const output = await service.sh("npm run build");
   expect(output).toMatch(/Prerender/);
-  expect(output).not.toMatch(/working/);
+  expect(output).not.toContain("the workers start");
 
   const port = await freePorts();
   const running = service.start("NODE_ENV=production node server.js", { PORT: `${port}` });
