@@ -1,11 +1,9 @@
 // Starts a member with small files and prints its address. Run by few-files.test.ts in a process that may open few files:
 //   node few-files-process.mjs <folder>
-// Uses the built code.
+// Uses the bundles, as a service does. Node 20 opens all modules that it knows of at once, and `dist/src` has too many for that.
 
-import { RaftNode } from "../../../dist/src/raft/node/node.js";
-import { kvStore } from "../../../dist/src/store/member/kv-store.js";
-import { fileStorage } from "../../../dist/src/raft/storage/file-storage.js";
-import { TcpTransport } from "../../../dist/src/raft/transport/tcp.js";
+import { fileStorage, RaftNode, TcpTransport } from "../../../dist/bundles/src/raft/index.js";
+import { kvStore } from "../../../dist/bundles/src/store/member/index.js";
 
 const [folder = ""] = process.argv.slice(2);
 const transport = new TcpTransport({ listen: "127.0.0.1:0" });

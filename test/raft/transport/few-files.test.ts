@@ -22,13 +22,14 @@ async function startMember(): Promise<string> {
   const child = spawn("sh", ["-c", command, process.execPath, SCRIPT, folder], {
     stdio: ["ignore", "pipe", "inherit"],
   });
-  const ended = new Promise((resolve) => child.once("close", resolve));
+  const ended = new Promise((resolve) => child.once("exit", resolve));
   onTestFinished(async () => {
     child.kill("SIGKILL");
     await ended;
     await rm(folder, { recursive: true, force: true });
   });
-  return new Promise((resolve) => createInterface(child.stdout).once("line", resolve));
+  for await (const address of createInterface(child.stdout)) return address;
+  throw new Error("the member has ended before it printed its address");
 }
 
 test("idle clients are refused before they use up the file descriptors that a member needs for its storage (only Linux: needs ulimit)", async () => {
@@ -50,7 +51,7 @@ test("idle clients are refused before they use up the file descriptors that a me
   for (let count = 0; count < OPEN_FILES; count += 1) {
     const socket = connect({ host: "127.0.0.1", port }).on("error", () => undefined);
     onTestFinished(() => void socket.destroy());
-    await new Promise((resolve) => socket.once("connect", resolve));
+    await new Promise((resolve) => socket.once("connect", resolve).once("close", resolve));
   }
 
   for (let count = 0; count < 50; count += 1) await client.put("key", "x".repeat(64 * 1024));
