@@ -108,10 +108,11 @@ export class JobsApplication implements Application {
     scheduler,
   }: Parameters<Application["member"]>[0]): ApplicationMember {
     const { machines, deploy } = this.#options;
+    const isNew = isDeployed(schedule, scheduler.nowUs);
     const member = kvStore({
       clock,
       tables: store === undefined ? memoryTables() : durableTables(store, clock),
-      machines: isDeployed(schedule, scheduler.nowUs) ? deploy : machines,
+      machines: isNew ? deploy : machines,
       runCommands: (run) =>
         withTimeAndRandom(
           () => clock.wallTime(),
@@ -122,7 +123,7 @@ export class JobsApplication implements Application {
     // The wall clock jumps by hours, so that schedules occur. Keys must not end because of that.
     const stamper = member.stateMachine.stamper?.bind(member.stateMachine);
     member.stateMachine.stamper = (term) => stamper?.(term, undefined);
-    return member;
+    return { ...member, release: isNew ? "new" : "old" };
   }
 
   /** With the usual time limit, a run would depend on the speed of the computer. */

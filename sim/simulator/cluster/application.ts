@@ -42,6 +42,8 @@ export interface ApplicationMember extends Pick<
   NodeOptions,
   "stateMachine" | "onClient" | "whileLeading"
 > {
+  /** Names the code of this member, if members can have different code. */
+  readonly release?: string | undefined;
   /** Called after each batch of commands. Its return value is passed to `onApplied` of the checks. */
   readonly observe?: (lastIndex: LogIndex) => unknown;
 }

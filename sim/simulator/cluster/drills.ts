@@ -10,7 +10,6 @@ import type { RaftState } from "../../../src/raft/core/state.ts";
 import type { PeerLink } from "../network/network.ts";
 import { configurationIn, isQuorum } from "../safety/ghost.ts";
 import { SMALL_BYTES } from "../schedule/action.ts";
-import { isDeployed } from "../schedule/deployment.ts";
 import { Rng } from "../util/random.ts";
 import type { Simulation } from "./simulation.ts";
 
@@ -81,8 +80,6 @@ async function failFollower(drill: Drill): Promise<void> {
   const follower = rng.pick(followers);
   const { currentTerm: term, options } = state;
   const fault = rng.chance(200_000) ? undefined : rng.pick(OF_FOLLOWERS);
-  const hasNewCode = () => isDeployed(simulation.schedule, simulation.startsUs[follower] ?? 0);
-  const hadNewCode = hasNewCode();
 
   if (fault === undefined) simulation.crash(follower);
   else apply(drill, fault, follower);
@@ -96,10 +93,9 @@ async function failFollower(drill: Drill): Promise<void> {
   await drill.agree(`${situation}, and no client has written since: `);
   await scheduler.run(scheduler.nowUs + 1000 * options.electionTimeoutMs);
 
-  // A restart with other code can bring another release into force, and the leader then hands over.
-  const drawsIndexes =
-    fault === undefined && simulation.schedule.operations.some(({ type }) => type === "index");
-  if (drawsIndexes || hasNewCode() !== hadNewCode) return;
+  // A restart with other code than the leader's can bring that release into force, and the leader then hands over.
+  const { processes } = simulation;
+  if (fault === undefined && processes[follower]?.release !== processes[leader]?.release) return;
   const isProtected = options.preVote && options.checkQuorum;
   if (!isProtected || (state.role === "leader" && state.currentTerm === term)) return;
   safety.report("L4", `n${leader + 1} has lost its leadership only because ${situation}`, leader);

@@ -105,6 +105,8 @@ export class SimProcess {
   readonly oscillator: Oscillator;
   readonly usualDriftPpm: number;
   incarnation: Incarnation | undefined;
+  /** The `ApplicationMember.release` of its last start. */
+  release: string | undefined;
   /** Additional cost of each turn because of faults, in microseconds. */
   extraCostUs = 0;
   /** Time that the state machine takes for each batch, in microseconds. */
@@ -299,7 +301,7 @@ export class SimProcess {
       return observedStorage(new LogStorage(this.disk.openFor(actor), { segmentBytes }), events);
     };
     try {
-      const { stateMachine, onClient, whileLeading, observe } = application.member({
+      const { stateMachine, onClient, whileLeading, observe, release } = application.member({
         schedule,
         scheduler,
         slot: this.slot,
@@ -307,6 +309,7 @@ export class SimProcess {
         store: this.#state?.openFor(actor),
         report: hooks.onViolation,
       });
+      this.release = release;
       const observer = this.#machineObserver(incarnation, observe);
       if (this.isForeign && this.disk.durable.lastIndex === 0)
         await foundElsewhere(storage(), this.name, this.#parts.places(), stateMachine.name);

@@ -4,6 +4,7 @@ import type { Clock } from "../../../src/raft/interfaces/clock.ts";
 import type { ConnectionHandler } from "../../../src/raft/interfaces/transport.ts";
 import { FORMAT_VERSION } from "../../../src/store/protocol/commands.ts";
 import { storeOfBuild } from "../../../src/store/member/kv-store.ts";
+import { OwnRelease } from "../../../src/store/member/releases/own-release.ts";
 import { durableTables } from "../../../src/raft/tables/durable.ts";
 import { memoryTables } from "../../../src/raft/tables/memory.ts";
 import type { Application } from "../cluster/application.ts";
@@ -54,7 +55,12 @@ export const kvApplication: Application<KeyOperation> = {
       ...member,
       onClient: (host, connection) => reportingErrors(member.onClient(host, connection), clock),
     });
-    return { ...recorded, observe: (index) => [recorded.observe?.(index), takeEntries()] };
+    const { announcer } = member.stateMachine;
+    return {
+      ...recorded,
+      release: announcer instanceof OwnRelease ? announcer.release?.id : undefined,
+      observe: (index) => [recorded.observe?.(index), takeEntries()],
+    };
   },
   workload: (world) => new StoreWorkload(world),
   checks: (ghost, schedule) =>
