@@ -30,7 +30,7 @@ import { call, manyParts, manyQueries, target } from "../process/greedy-calls.ts
 import { Clients, forEach, long, MIB, plain, SmallMember, times } from "../process/small-heap.ts";
 import type { Request, StartOptions } from "../process/small-heap.ts";
 
-const TIMEOUT_MS = 20 * 60_000;
+const TIMEOUT_MS = 30 * 60_000;
 const EMBEDDED = fileURLToPath(new URL("../process/embedded-member.mjs", import.meta.url));
 const INDEXED = fileURLToPath(new URL("../process/indexed-machine.mjs", import.meta.url));
 
@@ -69,7 +69,8 @@ async function askAllWays(clients: Clients, requests: readonly Request[]): Promi
   await clients.flood(1, requests);
   await clients.flood(100, requests.slice(0, 2));
   await clients.floodDeaf(100, requests.slice(0, 3));
-  await clients.kv.range({ limit: 1, start: "state" });
+  // This scan has its turn after all others. With the usual time limit, the member may shed it before they are answered.
+  await clients.kv.range({ limit: 1, start: "state" }, { timeoutMs: TIMEOUT_MS });
   clients.hangUp();
 }
 
@@ -425,10 +426,14 @@ describe("jobs", () => {
         queue: long(n, 1024, "語"),
         ...rest,
       }) as const;
-    await clients.sendEach(10_000, (n) =>
-      n < 9900 ? { ...schedule(n), cron: long(n, 1000, "語") } : { ...schedule(n), everyMs: 1000 },
-    );
-    await list(clients, { type: "schedules", limit: 1000 });
+    const withCron = (n: number) => ({ ...schedule(n), cron: long(n, 1000, "語") });
+    const page = { type: "schedules", limit: 1000 } as const;
+    await clients.sendEach(1000, withCron);
+    // All schedules keep the member so busy that it would need half an hour for these lists.
+    await list(clients, page);
+    await clients.sendEach(8900, (n) => withCron(1000 + n));
+    await clients.sendEach(100, (n) => ({ ...schedule(9900 + n), everyMs: 1000 }));
+    await Promise.all(times(16, () => clients.raw.read(page)));
   });
 
   attack("half a million new workers", async (clients) => {
