@@ -116,10 +116,8 @@ export function checkErrors(
       const isNearlyLate =
         tookMs + 1 + 2 * Math.max(20, settings.retryMaxMs) >=
         0.9 * (options.timeoutMs ?? settings.timeoutMs);
-      // For a member whose clock jumps ahead, all its calls have waited.
-      const hasWaited =
-        world.schedule.faults.some(({ action }) => action.type === "clock-jump") ||
-        tookMs >= Math.min(200, (options.timeoutMs ?? settings.timeoutMs) / 8);
+      const minWaitMs = Math.min(200, (options.timeoutMs ?? settings.timeoutMs) / 8);
+      const hasWaited = tookMs >= minWaitMs / fastestClockIn(world.schedule);
       const situation = {
         schedule: world.schedule,
         isLate,
@@ -134,6 +132,15 @@ export function checkErrors(
       throw error;
     };
   });
+}
+
+/** Returns how many times too fast the faults can make the clock with which a member measures a wait. */
+function fastestClockIn({ faults }: Schedule): number {
+  const rates = faults.map(({ action }) => {
+    if (action.type === "clock-jump") return Infinity;
+    return action.type === "clock-drift" ? 1 + action.ppm / 1_000_000 : 1;
+  });
+  return Math.max(1, ...rates);
 }
 
 /** Is called at the start of a call. Returns a function that checks its error, and throws it again. */
