@@ -38,12 +38,15 @@ export class ClientChecks {
   onReturn(operation: KeyOperation): void {
     const { index, outcome, type } = operation;
     const { acknowledged: floor = 0, committed = 0 } = this.#atStart.get(operation.id) ?? {};
-    this.#atStart.delete(operation.id);
+    const hasBegunHere = this.#atStart.delete(operation.id);
     // Until a new cluster has committed an entry, a service can still hold a read lease of the one that it replaces.
     if (operation.ownRead !== undefined && committed > 0)
       this.#checkOwnRead(operation, operation.ownRead, committed);
     if (outcome === "rejected") return this.#onRejected(operation);
     if (outcome !== "ok" || index === undefined) return;
+    // `AwkwardCalls` can delay an answer until its cluster has been replaced.
+    const mayBeOlder = operation.step !== undefined && !hasBegunHere;
+    if (mayBeOlder && operation.cluster !== this.#ghost.configuration?.clusterUid) return;
 
     this.#machines.follow();
     if (index > this.#ghost.golden.lastIndex) {
