@@ -34,6 +34,9 @@ const BOOKINGS = ["flight", "hotel", "car"];
 /** The durations in milliseconds of the waits that have one. */
 const WAITS: Readonly<Record<string, number>> = { patience: 100, haste: 95, go: 200 };
 
+/** A clean-up that pauses once does so this many times, which is more than its attempts. */
+const POLLS = 4;
+
 const BUG = "the function has a bug";
 
 /** All that the processes have done and seen for one job. */
@@ -44,6 +47,8 @@ export class Trip {
   isRepaired = false;
   /** Number of signals that were accepted. */
   sent = 0;
+  /** Number of pauses of the step that cleans up after the plot "fail". */
+  polls = 0;
   /** The first value that any attempt has seen, by its subject. */
   readonly seen: Map<string, unknown> = new Map();
   readonly started: Set<string> = new Set();
@@ -138,7 +143,8 @@ export async function travel(process: Process, trip: Trip, flow: Flow): Promise<
 }
 
 /** Returns the functions with which a trip compares its attempts, and does the work of a step. */
-function toolsFor({ clock, rng, note }: Process, { id, seen }: Trip) {
+function toolsFor({ clock, rng, note }: Process, trip: Trip) {
+  const { id, plot, seen } = trip;
   const firstOf = <Value>(subject: string, value: Value): Value =>
     (seen.has(subject) ? seen : seen.set(subject, value)).get(subject) as Value;
   const see = (subject: string, value: unknown): void => {
@@ -152,7 +158,10 @@ function toolsFor({ clock, rng, note }: Process, { id, seen }: Trip) {
     step.tx.append(id, `${text};`);
     await pause(clock, rng.below(200), step.signal);
     if (step.signal.aborted) step.tx.append(id, "half;");
-    if (rng.chance(70_000)) step.retryAfter(rng.below(200));
+    const isCleanUp = name === "tidy" && plot === "fail";
+    const isPolling = rng.chance(70_000) || (isCleanUp && trip.polls % POLLS > 0);
+    if (isPolling && isCleanUp) trip.polls += 1;
+    if (isPolling) step.retryAfter(rng.below(200));
     else if (step.attempt === 1 && rng.chance(100_000)) throw new Error("the attempt fails");
   };
   return { firstOf, see, act };
