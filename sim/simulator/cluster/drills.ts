@@ -93,9 +93,10 @@ async function failFollower(drill: Drill): Promise<void> {
   await drill.agree(`${situation}, and no client has written since: `);
   await scheduler.run(scheduler.nowUs + 1000 * options.electionTimeoutMs);
 
-  // A restart with other code than the leader's can bring that release into force, and the leader then hands over.
-  const { processes } = simulation;
-  if (fault === undefined && processes[follower]?.release !== processes[leader]?.release) return;
+  // A restart with other code can bring another release into force, and the leader then hands over.
+  const releaseAt = (slot: number) => simulation.processes[slot]?.release;
+  const successor = simulation.leader() ?? follower;
+  if (fault === undefined && releaseAt(successor) !== releaseAt(leader)) return;
   const isProtected = options.preVote && options.checkQuorum;
   if (!isProtected || (state.role === "leader" && state.currentTerm === term)) return;
   safety.report("L4", `n${leader + 1} has lost its leadership only because ${situation}`, leader);

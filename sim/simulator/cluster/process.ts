@@ -105,7 +105,7 @@ export class SimProcess {
   readonly oscillator: Oscillator;
   readonly usualDriftPpm: number;
   incarnation: Incarnation | undefined;
-  /** The `ApplicationMember.release` of its last start. */
+  /** The release with which this process last started. */
   release: string | undefined;
   /** Additional cost of each turn because of faults, in microseconds. */
   extraCostUs = 0;

@@ -429,11 +429,12 @@ describe("jobs", () => {
     const withCron = (n: number) => ({ ...schedule(n), cron: long(n, 1000, "語") });
     const page = { type: "schedules", limit: 1000 } as const;
     await clients.sendEach(1000, withCron);
-    // All schedules keep the member so busy that it would need half an hour for these lists.
+    // With all 10,000 schedules, these lists would take half an hour.
     await list(clients, page);
     await clients.sendEach(8900, (n) => withCron(1000 + n));
     await clients.sendEach(100, (n) => ({ ...schedule(9900 + n), everyMs: 1000 }));
-    await Promise.all(times(16, () => clients.raw.read(page)));
+    await clients.floodDeaf(24, [{ type: "read", query: page }]);
+    await Promise.all(times(8, () => clients.raw.read(page)));
   });
 
   attack("half a million new workers", async (clients) => {

@@ -134,7 +134,7 @@ export function checkErrors(
   });
 }
 
-/** Returns how many times too fast the faults can make the clock with which a member measures a wait. */
+/** Returns the maximum rate of a member's clock. After a jump, any call may seem to have waited. */
 function fastestClockIn({ faults }: Schedule): number {
   const rates = faults.map(({ action }) => {
     if (action.type === "clock-jump") return Infinity;

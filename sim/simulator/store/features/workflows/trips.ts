@@ -34,7 +34,7 @@ const BOOKINGS = ["flight", "hotel", "car"];
 /** The durations in milliseconds of the waits that have one. */
 const WAITS: Readonly<Record<string, number>> = { patience: 100, haste: 95, go: 200 };
 
-/** A clean-up that pauses once does so this many times, which is more than its attempts. */
+/** Number of pauses in a row of a clean-up step. It must exceed `maxAttempts`. */
 const POLLS = 4;
 
 const BUG = "the function has a bug";
