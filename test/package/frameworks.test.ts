@@ -232,8 +232,7 @@ class Service extends Project {
 async function reserve(port: number, seat: string, user: string): Promise<string> {
   const options = {
     method: "POST",
-    // A connection that stays in use keeps the old process alive after a restart, next to the new one.
-    headers: { "content-type": "application/json", connection: "close" },
+    headers: { "content-type": "application/json" },
     signal: AbortSignal.timeout(60_000),
   };
   return (await fetch(`http://127.0.0.1:${port}/seats/${seat}/${user}`, options)).text();

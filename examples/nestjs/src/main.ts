@@ -1,3 +1,4 @@
+import type { Server } from "node:http";
 import { Controller, Inject, Module, Param, Post } from "@nestjs/common";
 import { NestFactory } from "@nestjs/core";
 import type { Embedded } from "quorate";
@@ -17,4 +18,10 @@ class SeatsController {
 @Module({ imports: [DbModule], controllers: [SeatsController] })
 class AppModule {}
 
-void NestFactory.create(AppModule).then((app) => app.enableShutdownHooks().listen(process.env.PORT ?? 3000));
+void NestFactory.create(AppModule).then(async (app) => {
+  const server: Server = await app.enableShutdownHooks().listen(process.env.PORT ?? 3000);
+  // Without this header, a client that keeps using its connection would keep the stopping server open.
+  server.prependListener("request", (_, response) => {
+    if (!server.listening) response.setHeader("connection", "close");
+  });
+});
