@@ -66,8 +66,8 @@ async function main(args: readonly string[]): Promise<number> {
     const all = readMutants(join(project, "test", "mutants"));
     mutants = chosen(options.explore ? all.filter(isExplorable) : all, options.only);
     // A guided search differs from run to run.
-    if (options.record || options.check)
-      mutants = mutants.filter(({ search }) => search === undefined);
+    if (options.record) mutants = mutants.filter(({ search }) => search === undefined);
+    if (options.check) mutants = mutants.filter(({ id }) => listed(id)?.seed !== undefined);
     if (mutants.length === 0) throw new RangeError("no mutant can be run with these options");
   } catch (error) {
     process.stderr.write(`${messageOf(error)}\nTry "npm run mutants -- --help".\n`);
@@ -128,8 +128,6 @@ async function judge(
 
 async function huntListedFirst(folder: string, mutant: Mutant, options: Options): Promise<Hunt> {
   const { property, seed } = listed(mutant.id) ?? {};
-  if (seed === undefined && options.check)
-    return { found: undefined, seeds: 0, seconds: 0, spoilt: 0 };
   if (seed !== undefined && (options.record || options.check)) {
     const again = await hunt(folder, mutant, { ...options, seeds: 1 }, seed);
     if (options.check)

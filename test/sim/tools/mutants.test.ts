@@ -14,6 +14,7 @@ import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { afterAll, describe, expect, test } from "vitest";
 import { takeSources } from "../../../sim/tools/mutants/build.ts";
+import { listed } from "../../../sim/tools/mutants/found.ts";
 import { changed, readMutants, WITHOUT_ASSERTIONS } from "../../../sim/tools/mutants/mutant.ts";
 import { row, scoreOf } from "../../../sim/tools/mutants/table.ts";
 
@@ -37,6 +38,12 @@ describe("mutants", () => {
       }
     },
   );
+
+  test("each mutant has a seed in FOUND.md, except those that its text explains", () => {
+    const withoutSeed = mutants.map(({ id }) => id).filter((id) => listed(id)?.seed === undefined);
+
+    expect(withoutSeed).toEqual(["M02", "M13", "M33", "N18"]);
+  });
 
   test("the error names the file if the text to replace is missing", () => {
     expect(() => changed("a", { file: "quorum.ts", find: "b", replace: "c" })).toThrow(
@@ -84,6 +91,8 @@ test("--check fails for a row of the table that is wrong, and --record corrects 
 
   await expect(run("--check")).rejects.toMatchObject({ code: 1 });
   await run("--record");
+  // This bug has no row, so there is nothing to check.
+  cpSync(join(root, "test/mutants/M33.json"), join(folder, "test/mutants/M33.json"));
 
   expect((await run("--check")).stdout).toContain("killed 1 of 1");
 });
