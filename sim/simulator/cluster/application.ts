@@ -99,7 +99,7 @@ export interface Workload<Operation extends ClientOperation> {
 }
 
 /** A call of the liveness phase. Its fields are set when it ends. */
-export interface FinalCall extends Pick<ClientOperation, "client" | "outcome" | "error"> {
+export interface FinalCall extends Pick<ClientOperation, "client" | "outcome" | "error" | "cause"> {
   /** The probable reason if the call gets no answer. */
   readonly doubt?: string;
 }

@@ -15,6 +15,7 @@ import { runDrills } from "./drills.ts";
 import { settleMembers } from "./settle-members.ts";
 import { Accidents } from "./accidents.ts";
 import { settlePlatform } from "./settle-platform.ts";
+import type { FinalCall } from "./application.ts";
 import type { Platform } from "./platform.ts";
 import type { SimProcess } from "./process.ts";
 import type { Simulation } from "./simulation.ts";
@@ -105,10 +106,12 @@ async function checkLiveness(simulation: Simulation, core: readonly number[]): P
   await scheduler.run(scheduler.nowUs + 1000 * finishMs + timeoutUs, areDone);
   if (safety.violation !== undefined) return;
   // A write that was sent in a session that the cluster does not know has no certain outcome.
-  const isExcused = (error: string | undefined): boolean =>
+  const isExcused = ({ error, cause }: FinalCall): boolean =>
     ((safety.isReplaced || losesSessions(schedule)) && error === "RAFT_SESSION_EXPIRED") ||
+    // With more writers than sessions, each new session can be evicted before its first write, until the call times out.
+    (shrinks(schedule, "maxSessions") && cause === "RAFT_SESSION_EXPIRED") ||
     (shrinks(schedule, "maxPending") && error === "RAFT_OVERLOADED");
-  const failed = calls.find(({ outcome, error }) => outcome !== "ok" && !isExcused(error));
+  const failed = calls.find((call) => call.outcome !== "ok" && !isExcused(call));
   if (failed !== undefined) {
     const text = `a call of client ${failed.client + 1} was not answered within ${CALLS_WITHIN} election timeouts: ${failed.error ?? failed.doubt ?? "no answer"}`;
     return safety.report("L2", text, undefined);

@@ -438,6 +438,7 @@ export class StoreWorkload implements Workload<KeyOperation> {
     // The loss of a lock has no outcome.
     operation.outcome = isRaftError(error) ? (error.outcome ?? "rejected") : "unknown";
     operation.error = isRaftError(error) ? error.code : String(error);
+    if (isRaftError(error) && isRaftError(error.cause)) operation.cause = error.cause.code;
     this.#return(operation);
   }
 
