@@ -137,14 +137,40 @@ function isLocated(simulation: Simulation, slots: readonly number[]): boolean {
   return slots.every((slot) => addresses?.includes(simulation.network.addresses.of(slot)));
 }
 
-/** S30: the other nodes answer a client. */
-async function checkAnswers(simulation: Simulation, down: readonly number[]): Promise<void> {
+/** Returns the nodes that have an outdated address of a member that has missed their addition. Neither can connect to the other. */
+function strandedNodes({ processes, safety }: Simulation): readonly number[] {
+  const running = processes.flatMap(({ slot, address, node }) =>
+    node === undefined ? [] : { slot, address, members: node.status().members },
+  );
+  const entry = ({ members }: (typeof running)[number], slot: number) =>
+    members.find(({ id, storeId }) => safety.ghost.view(`${id}/${storeId}`)?.slot === slot);
+  const stranded = running.filter((added) =>
+    running.some((moved) => {
+      const known = entry(added, moved.slot)?.address ?? moved.address;
+      return known !== moved.address && entry(moved, added.slot) === undefined;
+    }),
+  );
+  return stranded.map(({ slot }) => slot);
+}
+
+/** S30: the other nodes answer a client. The operator may first have to restart stranded nodes with the current addresses. */
+async function checkAnswers(
+  simulation: Simulation,
+  down: readonly number[],
+  mayRestart: boolean = true,
+): Promise<void> {
   const { scheduler, safety, workload } = simulation;
   const withinUs = ANSWER_WITHIN * timeoutUs(simulation);
   const calls = workload.callByAll(withinUs / 1000);
   const isAnswered = (): boolean => calls.some(({ outcome }) => outcome === "ok");
   if (await scheduler.run(scheduler.nowUs + withinUs, isAnswered)) return;
   if (!bears(simulation.schedule).timedCalls) return;
+  const stranded = mayRestart ? strandedNodes(simulation) : [];
+  for (const slot of stranded) {
+    simulation.crash(slot);
+    simulation.start(slot);
+  }
+  if (stranded.length > 0) return await checkAnswers(simulation, down, false);
   const without =
     down.length === 0 ? "" : ` while ${down.map((slot) => `n${slot + 1}`).join(", ")} did not run`;
   const text = `no client got an answer within ${ANSWER_WITHIN} election timeouts${without}`;
