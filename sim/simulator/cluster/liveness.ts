@@ -106,10 +106,13 @@ async function checkLiveness(simulation: Simulation, core: readonly number[]): P
   await scheduler.run(scheduler.nowUs + 1000 * finishMs + timeoutUs, areDone);
   if (safety.violation !== undefined) return;
   // A write that was sent in a session that the cluster does not know has no certain outcome.
-  const isExcused = ({ error, cause }: FinalCall): boolean =>
+  const isExcused = ({ outcome, error, cause }: FinalCall): boolean =>
     ((safety.isReplaced || losesSessions(schedule)) && error === "RAFT_SESSION_EXPIRED") ||
     // With more writers than sessions, each new session can be evicted before its first write, until the call times out.
-    (shrinks(schedule, "maxSessions") && cause === "RAFT_SESSION_EXPIRED") ||
+    (shrinks(schedule, "maxSessions") &&
+      error === "RAFT_TIMEOUT" &&
+      outcome === "rejected" &&
+      cause === "RAFT_SESSION_EXPIRED") ||
     (shrinks(schedule, "maxPending") && error === "RAFT_OVERLOADED");
   const failed = calls.find((call) => call.outcome !== "ok" && !isExcused(call));
   if (failed !== undefined) {

@@ -137,10 +137,13 @@ function isLocated(simulation: Simulation, slots: readonly number[]): boolean {
   return slots.every((slot) => addresses?.includes(simulation.network.addresses.of(slot)));
 }
 
-/** Returns the nodes that have an outdated address of a member that has missed their addition. Neither can connect to the other. */
+/** Returns the voters that have an outdated address of a voter that has missed their addition. Neither can connect to the other. */
 function strandedNodes({ processes, safety }: Simulation): readonly number[] {
+  const voters = safety.ghost.configuration?.voters ?? [];
   const running = processes.flatMap(({ slot, address, node }) =>
-    node === undefined ? [] : { slot, address, members: node.status().members },
+    node === undefined || !has(voters, node.state.options.id) || node.state.log.lastIndex === 0
+      ? []
+      : { slot, address, members: node.status().members },
   );
   const entry = ({ members }: (typeof running)[number], slot: number) =>
     members.find(({ id, storeId }) => safety.ghost.view(`${id}/${storeId}`)?.slot === slot);
@@ -165,7 +168,7 @@ async function checkAnswers(
   const isAnswered = (): boolean => calls.some(({ outcome }) => outcome === "ok");
   if (await scheduler.run(scheduler.nowUs + withinUs, isAnswered)) return;
   if (!bears(simulation.schedule).timedCalls) return;
-  const stranded = mayRestart ? strandedNodes(simulation) : [];
+  const stranded = mayRestart && simulation.leader() === undefined ? strandedNodes(simulation) : [];
   for (const slot of stranded) {
     simulation.crash(slot);
     simulation.start(slot);
