@@ -105,16 +105,7 @@ async function checkLiveness(simulation: Simulation, core: readonly number[]): P
   const areDone = (): boolean => calls.every(({ outcome }) => outcome !== undefined);
   await scheduler.run(scheduler.nowUs + 1000 * finishMs + timeoutUs, areDone);
   if (safety.violation !== undefined) return;
-  // A write that was sent in a session that the cluster does not know has no certain outcome.
-  const isExcused = ({ outcome, error, cause }: FinalCall): boolean =>
-    ((safety.isReplaced || losesSessions(schedule)) && error === "RAFT_SESSION_EXPIRED") ||
-    // With more writers than sessions, each new session can be evicted before its first write, until the call times out.
-    (shrinks(schedule, "maxSessions") &&
-      error === "RAFT_TIMEOUT" &&
-      outcome === "rejected" &&
-      cause === "RAFT_SESSION_EXPIRED") ||
-    (shrinks(schedule, "maxPending") && error === "RAFT_OVERLOADED");
-  const failed = calls.find((call) => call.outcome !== "ok" && !isExcused(call));
+  const failed = calls.find((call) => call.outcome !== "ok" && !isExcused(simulation, call));
   if (failed !== undefined) {
     const text = `a call of client ${failed.client + 1} was not answered within ${CALLS_WITHIN} election timeouts: ${failed.error ?? failed.doubt ?? "no answer"}`;
     return safety.report("L2", text, undefined);
@@ -150,6 +141,23 @@ async function checkLiveness(simulation: Simulation, core: readonly number[]): P
     });
   if (safety.violation !== undefined) return;
   await checkTransfer(simulation, core, TRANSFER_WITHIN * timeoutUs);
+}
+
+/** Returns whether L2 allows the failure of this call. */
+function isExcused(
+  { safety, schedule }: Simulation,
+  { outcome, error, cause }: FinalCall,
+): boolean {
+  return (
+    // A write that was sent in a session that the cluster does not know has no certain outcome.
+    ((safety.isReplaced || losesSessions(schedule)) && error === "RAFT_SESSION_EXPIRED") ||
+    // With more writers than sessions, each new session can be evicted before its first write, until the call times out.
+    (shrinks(schedule, "maxSessions") &&
+      error === "RAFT_TIMEOUT" &&
+      outcome === "rejected" &&
+      cause === "RAFT_SESSION_EXPIRED") ||
+    (shrinks(schedule, "maxPending") && error === "RAFT_OVERLOADED")
+  );
 }
 
 function areCallsOver({ workload }: Simulation): boolean {
