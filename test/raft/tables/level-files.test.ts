@@ -277,17 +277,18 @@ test("the backup of a member that has stopped before the move has the records of
 
 test("the write buffer of a database that began empty grows with the state, and shrinks when space is low @slow", async () => {
   const { folder, store } = await opened("any");
+  const emptyBuffer = vi.spyOn(store, "emptyBuffer");
   let count = 0;
   /** Returns the largest log that lasted while these MiB were written. */
   const largestLog = async (mebibytes: number, maxMiB: number): Promise<number> => {
     let largest = 0;
     for (const end = count + mebibytes; count < end; count += 1) {
       await store.batch([[`key/${1000 + count}`, randomBytes(MIB)]], { sync: true });
-      await vi.waitFor(async () => {
-        const { size } = await stat(await named(folder, /\.log$/));
-        expect(size).toBeLessThan(maxMiB * MIB);
-        largest = Math.max(largest, size);
-      }, 30_000);
+      // Writes that overtake the emptying may exceed the limit, as the next test shows.
+      await emptyBuffer.mock.results.at(-1)?.value;
+      const { size } = await stat(await named(folder, /\.log$/));
+      expect(size).toBeLessThan(maxMiB * MIB);
+      largest = Math.max(largest, size);
     }
     return largest / MIB;
   };
