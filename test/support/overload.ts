@@ -34,3 +34,30 @@ export async function expectToBear(
   expect(clock.now() - end).toBeLessThan(1500);
   return succeeded;
 }
+
+/** Number of clients that `expectToSpare` needs. The last one is quiet. */
+export const CLIENTS = 9;
+
+/** Expects that an overload of eight clients refuses no call of a quiet one, which sends single calls and a burst. */
+export async function expectToSpare(
+  clock: ManualClock,
+  call: (client: number, at: number) => Promise<unknown>,
+): Promise<void> {
+  const times = [...Array.from({ length: 20 }, (_, at) => 200 * at), ...Array(8).fill(5000)];
+  const quiet = Promise.allSettled(
+    times.map(async (ms: number, at) => {
+      await new Promise<void>((resolve) => clock.setTimer(ms, resolve));
+      await call(CLIENTS - 1, -1 - at);
+    }),
+  );
+  let refused = 0;
+  const flood = Array.from({ length: (3 * OVERLOAD_MS) / COST_MS }, async (_, at) => {
+    await new Promise<void>((resolve) => clock.setTimer(Math.floor((at * COST_MS) / 3), resolve));
+    await call(at % (CLIENTS - 1), at).catch(() => (refused += 1));
+  });
+
+  await clock.settle(Promise.all([quiet, ...flood]));
+
+  expect((await quiet).filter(({ status }) => status === "rejected").length).toBe(0);
+  expect(refused).toBeGreaterThan(OVERLOAD_MS / COST_MS);
+}

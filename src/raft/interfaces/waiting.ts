@@ -9,8 +9,8 @@ type Wake = (answer: (() => unknown) | undefined) => void;
  * single query.
  */
 export class Wait {
-  /** Whether the query waits for its turn, and not for a change. An overload can then refuse it. @internal */
-  isForTurn = false;
+  /** Set if the query waits for its turn, and not for a change. An overload can then refuse it. The node passes the query's sender. @internal */
+  lineUp: ((sender: unknown) => void) | undefined;
   readonly #onCancel: () => void;
   #listener: Wake | undefined;
   /** Holds the argument of `wake` if `wake` was called before `listen`. */

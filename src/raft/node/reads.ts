@@ -20,6 +20,7 @@ import { applyError } from "./failures.ts";
 import { refusalError } from "./proposals.ts";
 import type { TimeSlice } from "./time-slice.ts";
 import { atLimit } from "../util/bounds.ts";
+import { Line, Shares } from "../util/line.ts";
 import { SHED, Shedder } from "../util/load-shedding.ts";
 import type { Patience } from "../util/load-shedding.ts";
 
@@ -72,15 +73,14 @@ export class Reads<Query, Answer> {
   readonly #machine: Pick<StateMachine<unknown, Query, Answer>, "query">;
   readonly #maxReads: number;
   readonly #hooks: ReadHooks;
-  /**
-   * Queued reads by consistency. Local reads wait for the state machine to be idle, and so do confirmed reads whose handler was busy. The
-   * others wait for the next turn.
-   */
+  /** Queued reads by consistency. Local reads wait for the state machine to be idle. The others wait for the next turn. */
   readonly #queues: Record<Consistency, Read<Query, Answer>[]> = {
     linearizable: [],
     lease: [],
     local: [],
   };
+  /** Reads that were ready when their handler was busy, or the time for reads was used up. */
+  readonly #deferred = new Line<Read<Query, Answer>>();
   /** Number of the last batch that a turn has taken. */
   #batch = 0;
   readonly #unconfirmed = new Map<number, readonly Read<Query, Answer>[]>();
@@ -88,7 +88,7 @@ export class Reads<Query, Answer> {
   /** Queries whose promise is pending. */
   readonly #running = new Set<Read<Query, Answer>>();
   /** Number of reads without an answer, except those that wait or have waited for a change. */
-  #size = 0;
+  readonly #places = new Shares();
   /** Reads that wait or have waited for a change, each with its last `Wait`. */
   readonly #waiting = new Map<Read<Query, Answer>, Wait>();
   #woken: { readonly read: Read<Query, Answer>; readonly answer: (() => unknown) | undefined }[] =
@@ -115,10 +115,10 @@ export class Reads<Query, Answer> {
     consistency: Consistency,
     index?: LogIndex,
   ): RaftError | undefined {
-    if (atLimit("maxReads", this.#size >= this.#maxReads))
-      return rejection("RAFT_OVERLOADED", `${this.#size} reads are waiting already`);
-    this.#size += 1;
     const { query, handler, requestId, patience } = given;
+    if (atLimit("maxReads", this.#places.isFullFor(patience?.sender, this.#maxReads)))
+      return rejection("RAFT_OVERLOADED", `${this.#places.total} reads are waiting already`);
+    this.#places.add(patience?.sender, 1);
     const read: Read<Query, Answer> =
       consistency === "local" ? { query, handler, requestId, patience, isLocal: true } : given;
     if (index === undefined) this.#queues[consistency].push(read);
@@ -147,6 +147,7 @@ export class Reads<Query, Answer> {
   answer(lastApplied: LogIndex): void {
     const { slice, onWake } = this.#hooks;
     slice?.begin();
+    if (this.#deferred.size > 0) this.#askDeferred(lastApplied);
     for (const read of this.#takeQueue("local")) this.#askNew(read, lastApplied);
     const isReady = ({ index }: ConfirmedReads<Query, Answer>): boolean => index <= lastApplied;
     if (this.#confirmed.some(isReady)) {
@@ -154,7 +155,8 @@ export class Reads<Query, Answer> {
       this.#confirmed = this.#confirmed.filter((each) => !isReady(each));
       for (const { reads } of ready) for (const read of reads) this.#askNew(read, lastApplied);
     }
-    if (this.#queues.local.length + this.#inLine.size > 0) this.#shed();
+    if (this.#deferred.size > 0) onWake();
+    if (this.#deferred.size + this.#inLine.size > 0) this.#shed();
     if (this.#woken.length === 0) return;
     // New queries must not use up the time of these. An `answer` is meant for the present state.
     slice?.begin();
@@ -181,6 +183,7 @@ export class Reads<Query, Answer> {
       this.#takeQueue("lease"),
       ...this.#unconfirmed.values(),
       ...confirmed,
+      [...this.#deferred.all],
       this.#takeQueue("local"),
       [...new Set([...this.#running, ...this.#waiting.keys()])],
     ];
@@ -192,11 +195,8 @@ export class Reads<Query, Answer> {
 
   #shed(): void {
     this.#shedder.search(this.#hooks.clock.now(), (isLate) => {
-      for (const read of this.#inLine) if (isLate(read.patience)) this.#fail([read], SHED);
-      for (const read of this.#takeQueue("local")) {
-        if (isLate(read.patience)) this.#fail([read], SHED);
-        else this.#queues.local.push(read);
-      }
+      for (const reads of [this.#inLine, this.#deferred.all])
+        for (const read of reads) if (isLate(read.patience)) this.#fail([read], SHED);
     });
   }
 
@@ -208,9 +208,10 @@ export class Reads<Query, Answer> {
 
   /** Releases the place of a read that has ended. */
   #remove(read: Read<Query, Answer>): void {
+    if (this.#deferred.size > 0) this.#deferred.delete(read);
     const wait = this.#waiting.size === 0 ? undefined : this.#waiting.get(read);
     if (wait === undefined) {
-      this.#size -= 1;
+      this.#places.add(read.patience?.sender, -1);
       return;
     }
     this.#waiting.delete(read);
@@ -225,10 +226,17 @@ export class Reads<Query, Answer> {
   }
 
   #askNew(read: Read<Query, Answer>, index: LogIndex): void {
-    if (read.handler.isBusy?.() !== true && this.#hooks.slice?.isOver !== true)
-      return this.#ask(read, index);
-    this.#queues.local.push(read);
-    this.#hooks.onWake();
+    if (this.#canAsk(read)) this.#ask(read, index);
+    else this.#deferred.add(read, read.patience?.sender);
+  }
+
+  #askDeferred(index: LogIndex): void {
+    for (const read of Array.from(this.#deferred))
+      if (this.#canAsk(read) && this.#deferred.serve(read)) this.#ask(read, index);
+  }
+
+  #canAsk({ handler }: Read<Query, Answer>): boolean {
+    return handler.isBusy?.() !== true && this.#hooks.slice?.isOver !== true;
   }
 
   /** Runs the query of a read. If the state machine has woken the query with an `answer` function, calls that function instead. */
@@ -267,14 +275,15 @@ export class Reads<Query, Answer> {
     }
     const isFirst = !this.#waiting.has(read);
     this.#waiting.set(read, result);
-    if (result.isForTurn) this.#inLine.add(read);
+    if (result.lineUp !== undefined) this.#inLine.add(read);
+    result.lineUp?.(read.patience?.sender);
     result.listen((answer) => {
       this.#inLine.delete(read);
       this.#woken.push({ read, answer });
       this.#hooks.onWake();
     });
     if (!isFirst) return;
-    this.#size -= 1;
+    this.#places.add(read.patience?.sender, -1);
     const cancel = (error: RaftError): void => {
       if (this.#waiting.has(read)) this.#fail([read], error);
     };

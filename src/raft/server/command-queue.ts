@@ -11,6 +11,7 @@ import { URGENT } from "../protocol/requests.ts";
 import type { Clock } from "../interfaces/clock.ts";
 import type { Bounds } from "../util/bounds.ts";
 import { atLimit } from "../util/bounds.ts";
+import { Shares } from "../util/line.ts";
 import { SHED, Shedder } from "../util/load-shedding.ts";
 import type { Patience } from "../util/load-shedding.ts";
 
@@ -38,7 +39,7 @@ interface Owner {
 /** The commands of all connections of a member. */
 export class CommandLoad {
   runningBytes = 0;
-  waitingBytes = 0;
+  readonly waitingBytes: Shares = new Shares();
   /** Total weight of the commands on their way through the log. */
   logged = 0;
   isTurnDue = false;
@@ -59,6 +60,11 @@ export class CommandLoad {
 
   get isLogFull(): boolean {
     return atLimit("loggedCommands", this.logged >= this.#window);
+  }
+
+  /** The weight at which the turn of a queue ends. All queues have had one when a quarter of the window is used. */
+  get turnWeight(): number {
+    return this.#window / 4 / this.queues.size;
   }
 
   /** Adapts the window to the time that a command has taken through the log. */
@@ -89,7 +95,6 @@ export class CommandQueue {
   readonly #waiting = new Map<number, { command: Uint8Array; patience: Patience }>();
   readonly #running = new Map<number, number>();
   readonly #logged = new Map<number, { at: number; weight: number }>();
-  #waitingBytes = 0;
 
   constructor(load: CommandLoad, clock: Clock, bounds: Bounds, owner: Owner) {
     this.#load = load;
@@ -107,10 +112,11 @@ export class CommandQueue {
       this.#start(command, id, patience);
       return true;
     }
-    const bytes = Math.max(4 * this.#waitingBytes, load.waitingBytes);
-    if (atLimit("waitingCommandBytes", bytes >= this.#bounds.waitingCommandBytes)) return false;
+    const [bytes, limit] = [load.waitingBytes, this.#bounds.waitingCommandBytes];
+    const isFull = 4 * bytes.of(this) >= limit || bytes.isFullFor(this, limit);
+    if (atLimit("waitingCommandBytes", isFull)) return false;
     this.#waiting.set(id, { command, patience });
-    this.#count(command.length);
+    bytes.add(this, command.length);
     load.queues.add(this);
     return true;
   }
@@ -120,7 +126,7 @@ export class CommandQueue {
     const command = this.#waiting.get(id)?.command;
     if (command === undefined) return false;
     this.#waiting.delete(id);
-    this.#count(-command.length);
+    this.#load.waitingBytes.add(this, -command.length);
     if (this.#waiting.size === 0) this.#load.queues.delete(this);
     return true;
   }
@@ -173,8 +179,9 @@ export class CommandQueue {
       const isFull = atLimit("runningBytes", load.runningBytes >= this.#bounds.runningBytes);
       const { size } = queue.#waiting;
       let room = isFull ? 0 : TURN_PART * this.#bounds.runningBytes;
+      const end = load.logged + load.turnWeight;
       for (const [id, { command, patience }] of queue.#waiting) {
-        if (load.isLogFull || (room <= 0 && this.#isLarge(command))) break;
+        if (load.isLogFull || load.logged >= end || (room <= 0 && this.#isLarge(command))) break;
         room -= command.length;
         queue.withdraw(id);
         queue.#start(command, id, patience);
@@ -193,10 +200,5 @@ export class CommandQueue {
 
   #isLarge({ length }: Uint8Array): boolean {
     return length >= LARGE_PART * this.#bounds.runningBytes;
-  }
-
-  #count(bytes: number): void {
-    this.#waitingBytes += bytes;
-    this.#load.waitingBytes += bytes;
   }
 }

@@ -109,6 +109,7 @@ export class ServedConnection<Query, Result, Answer>
   readonly #outbox: Outbox;
   readonly #commands: CommandQueue;
   readonly #reader: Reader = { hasGone: false, onGone: new Set() };
+  readonly #sender = { refusedAt: -Infinity };
   /** The id of the last request. Ids must increase: a repeated id would overwrite a waiting request, which could then never be ended. */
   #lastId = -1;
   /** Number of requests that the node has not answered, except those that wait. */
@@ -162,8 +163,8 @@ export class ServedConnection<Query, Result, Answer>
       if (request.id <= this.#lastId)
         throw badFrame(`has the request id ${request.id} after ${this.#lastId}; ids must increase`);
       this.#lastId = request.id;
-      if (!this.#closed)
-        this.#accept(request, { since, patienceMs: request.patienceMs ?? Infinity });
+      const patienceMs = request.patienceMs ?? Infinity;
+      if (!this.#closed) this.#accept(request, { since, patienceMs, sender: this.#sender });
     }
   }
 

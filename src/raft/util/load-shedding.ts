@@ -9,6 +9,8 @@
  *
  * So a call has two limits, as in Facebook's variant of CoDel (Maurer, "Fail at Scale", 2015). It may wait for most of its time, which is
  * its patience. But if the queue has been overloaded for longer than that, this is no burst, and the call only waits briefly.
+ *
+ * Senders take turns (`line.ts`), and the brief limit is only for those whose calls were refused lately. So an overload hits those who send most.
  */
 
 import { rejection } from "../errors.ts";
@@ -20,6 +22,8 @@ export interface Patience {
   readonly since: number;
   /** `Infinity` if the call is never refused. */
   readonly patienceMs: number;
+  /** The connection of the call, if several share the queue. The `Shedder` notes when it has last refused one of its calls. */
+  readonly sender?: { refusedAt: number };
 }
 
 /** The part of its remaining time for which a call may wait in one process. It is above a half, and leaves time for the work itself. */
@@ -70,13 +74,15 @@ export class Shedder {
   }
 
   /** Returns the time in milliseconds for which a call may wait. */
-  limitMs({ since, patienceMs }: Patience): number {
+  limitMs({ since, patienceMs, sender }: Patience): number {
+    if (sender !== undefined && since > sender.refusedAt + patienceMs) return patienceMs;
     const isLasting = this.#refusedAt - this.#overloadedSince >= patienceMs;
     return isLasting && !this.#isOverAt(since) ? Math.min(BRIEF_MS, patienceMs / 2) : patienceMs;
   }
 
   /** Notes a refusal. Call it for those that `search` has not caused. */
-  onRefused({ since }: Pick<Patience, "since">, now: number): void {
+  onRefused({ since, sender }: Omit<Patience, "patienceMs">, now: number): void {
+    if (sender !== undefined) sender.refusedAt = now;
     if (this.#isOverAt(since)) this.#overloadedSince = since;
     this.#refusedAt = now;
   }

@@ -2,6 +2,7 @@
 
 import type { Clock, Timer } from "../../raft/interfaces/clock.ts";
 import { Wait } from "../../raft/interfaces/waiting.ts";
+import { Line } from "../../raft/util/line.ts";
 import { isPromise } from "../../raft/util/promises.ts";
 import { atLimit } from "../../raft/util/bounds.ts";
 
@@ -16,7 +17,7 @@ export class Scans {
   readonly #max: number;
   #running = 0;
   /** The queries that wait, each with the function that starts it. */
-  readonly #waiting = new Map<Wait, () => unknown>();
+  readonly #waiting = new Line<readonly [Wait, () => unknown]>();
   #timer: Timer | undefined;
 
   constructor(clock: Clock, max: number) {
@@ -44,23 +45,23 @@ export class Scans {
 
   #wait(scan: () => unknown): Wait {
     const wait = new Wait(() => {
-      this.#waiting.delete(wait);
+      this.#waiting.delete(waiter);
       this.#wake(0);
     });
-    wait.isForTurn = true;
-    this.#waiting.set(wait, () => this.#start(scan));
+    const waiter = [wait, () => this.#start(scan)] as const;
+    this.#waiting.add(waiter, undefined);
+    wait.lineUp = (sender) => this.#waiting.delete(waiter) && this.#waiting.add(waiter, sender);
     this.#wake(0);
     return wait;
   }
 
   /** Wakes up to `count` queries, and keeps the timer running while other queries are waiting. */
   #wake(count: number): void {
-    let rest = count;
-    // An iteration first passes all deleted entries, which takes long while many queries are cancelled.
-    for (const [wait, start] of count > 0 ? this.#waiting : []) {
-      if ((rest -= 1) < 0) break;
-      this.#waiting.delete(wait);
-      wait.wake(start);
+    for (let rest = count; rest > 0; rest -= 1) {
+      const [waiter] = this.#waiting;
+      if (waiter === undefined) break;
+      this.#waiting.serve(waiter);
+      waiter[0].wake(waiter[1]);
     }
     if (this.#waiting.size === 0) {
       this.#timer?.cancel();

@@ -10,10 +10,17 @@ import { Scans } from "../../../src/store/member/scans.ts";
 import { Cluster } from "../../support/cluster.ts";
 import type { JournalOptions } from "../../support/cluster.ts";
 import type { ManualClock } from "../../support/manual-clock.ts";
-import { COST_MS, expectToBear, MIN_SUCCESSES, TIMEOUT_MS } from "../../support/overload.ts";
+import {
+  CLIENTS,
+  COST_MS,
+  expectToBear,
+  expectToSpare,
+  MIN_SUCCESSES,
+  TIMEOUT_MS,
+} from "../../support/overload.ts";
 import { seededRandom } from "../../support/random.ts";
 
-async function start(partsOf: (clock: ManualClock) => Partial<StateMachine>) {
+async function start(partsOf: (clock: ManualClock) => Partial<StateMachine>, count = 3) {
   const cluster: Cluster = Cluster.prepare({
     size: 1,
     node: () => withClients(machine, { clock }) as unknown as JournalOptions,
@@ -34,7 +41,7 @@ async function start(partsOf: (clock: ManualClock) => Partial<StateMachine>) {
   };
   await cluster.boot(id);
   await cluster.leader();
-  const clients = [0, 1, 2].map((at) =>
+  const clients = Array.from({ length: count }, (_, at) =>
     RaftClient.connect({
       endpoints: `${id}:1`,
       link: network.clientLink(`client ${at}`),
@@ -91,6 +98,30 @@ test("store rule 320: three times too many queries that take turns at the disk k
 
   expect(await expectToBear(clock, (at) => clientOf(at).read())).toBeGreaterThan(MIN_SUCCESSES);
 });
+
+test.each<[string, (time: ManualClock) => Partial<StateMachine>]>([
+  [
+    "commands",
+    (time) => ({ apply: (all) => after(time, COST_MS * all.length, [...all].fill(0 as never)) }),
+  ],
+  ["queries", (time) => ({ query: () => time.leap(COST_MS) })],
+  [
+    "queries that take turns at the disk",
+    (time) => {
+      const scans = new Scans(time, 1);
+      return { query: () => scans.run(() => after(time, COST_MS, 0)) };
+    },
+  ],
+])(
+  "store rule 323: a flood of %s refuses no call of a quiet client @slow",
+  async (kind, partsOf) => {
+    const { clock, clientOf } = await start(partsOf, CLIENTS);
+
+    await expectToSpare(clock, (at) =>
+      kind === "commands" ? clientOf(at).propose(Uint8Array.of(1)) : clientOf(at).read(),
+    );
+  },
+);
 
 test("store rule 321: the window of the log grows again if each command is slow because of the disk", () => {
   const load = new CommandLoad(BOUNDS);

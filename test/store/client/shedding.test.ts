@@ -5,7 +5,14 @@ import { defineMachine, table } from "../../../src/index.ts";
 import type { Client } from "../../../src/index.ts";
 import { loopOf } from "../../../src/store/client/event-loop.ts";
 import { httpHandler } from "../../../src/store/http/index.ts";
-import { COST_MS, expectToBear, MIN_SUCCESSES, TIMEOUT_MS } from "../../support/overload.ts";
+import {
+  CLIENTS,
+  COST_MS,
+  expectToBear,
+  expectToSpare,
+  MIN_SUCCESSES,
+  TIMEOUT_MS,
+} from "../../support/overload.ts";
 import { World } from "../support/world.ts";
 
 let world: World;
@@ -23,7 +30,7 @@ const slow = defineMachine("slow", {
       done.set(key, true);
     },
   },
-  queries: { look: () => world.cluster.clock.leap(COST_MS) },
+  queries: { look: (_, __?: string) => world.cluster.clock.leap(COST_MS) },
 });
 
 async function start(count: number, options: Parameters<World["client"]>[1] = {}) {
@@ -68,6 +75,15 @@ test("store rule 320: three times too many queries of a machine keep the full ra
     MIN_SUCCESSES,
   );
 });
+
+test.each(["mark", "look"] as const)(
+  "store rule 323: a flood of the machine's call %s refuses no call of a quiet client @slow",
+  async (name) => {
+    const { clock, clientOf } = await start(CLIENTS);
+
+    await expectToSpare(clock, (client, at) => clientOf(client).use(slow)[name](`k${at}`));
+  },
+);
 
 test("store rule 320: three times too many transactions on one key keep the full rate @slow", async () => {
   const { clock, db } = await start(1);
