@@ -98,6 +98,7 @@ const GENTLE = {
   bytesPerTurn: [100, 1000],
   expiredPerTurn: [1, 2],
   deadlinesLength: [1, 60, 200],
+  delayLists: [1, 4],
   agendaNames: [1],
   duePerTick: [1, 1, 2, 4],
   smallLease: [0, 1],

@@ -67,8 +67,7 @@ export class Deadlines {
   /** Finds the next deadline. Must be called after the tables were opened or restored, because otherwise `next` could be too late. Ignores deadlines before `from`. */
   async load(from: number = 0): Promise<void> {
     await this.#reading?.done.catch(() => undefined);
-    this.#earliest.clear();
-    [this.#length, this.#unread, this.#next] = [0, keyOf({ time: from, id: "" }), from];
+    this.forget(from);
     while (this.#isLow) {
       const start = this.#unread;
       await this.#readAhead();
@@ -76,6 +75,12 @@ export class Deadlines {
       if (this.#unread === start) break;
     }
     await this.refresh();
+  }
+
+  /** Like `load`, but the next search reads the table. No read may be in flight. */
+  forget(from: number = 0): void {
+    this.#earliest.clear();
+    [this.#length, this.#unread, this.#next] = [0, keyOf({ time: from, id: "" }), from];
   }
 
   /** Makes `next` exact. */

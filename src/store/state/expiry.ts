@@ -64,7 +64,7 @@ export class Expiry {
   get #lists(): readonly Deadlines[] {
     const { leases, jobs, keys } = this.#state;
     const ofKeys = keys.expiries.groups.map(({ deadlines }) => deadlines);
-    return [leases.deadlines, jobs.delays, jobs.wakeUps.deadlines, ...ofKeys];
+    return [leases.deadlines, jobs.delayed.lanes.time, jobs.wakeUps.deadlines, ...ofKeys];
   }
 
   /** Returns whether something may be due at this cluster time and wall time, and has a budget. `wallTime` is -1 if it is unknown. */
@@ -75,7 +75,7 @@ export class Expiry {
     return (
       (time >= jobs.wakeUps.deadlines.next && !budget.isBehind("queues")) ||
       (time >= leases.deadlines.next && !budget.isBehind("leases")) ||
-      (time >= jobs.delays.next && !budget.isBehind("jobs")) ||
+      (time >= jobs.delayed.lanes.time.next && !budget.isBehind("jobs")) ||
       (time >= jobs.finished.deadlines.next && !budget.isBehind("finished"))
     );
   }
@@ -116,12 +116,14 @@ export class Expiry {
       await this.#wakeJobsUntil({ time: moment.time, wallTime: -1 }, moment);
   }
 
-  #wakeJobsUntil({ time, wallTime }: Times, moment: Moment): Promise<void> {
-    const { jobs } = this.#state;
-    const appointments: Source = [jobs.appointments, wallTime];
-    return this.#work("jobs", [appointments, [jobs.delays, time]], moment, ({ id }) =>
-      jobs.onDue(id, moment),
-    );
+  async #wakeJobsUntil(until: Times, moment: Moment): Promise<void> {
+    const { budget, jobs } = this.#state;
+    const due = await jobs.delayed.takeDue(until, budget.leftFor("jobs"));
+    for (const jobKey of due) {
+      jobs.onDue(jobKey, moment);
+      await this.#pace();
+    }
+    if (due.length > 0) budget.spend("jobs", due.length, moment.time);
   }
 
   async #endDue(

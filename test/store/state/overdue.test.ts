@@ -218,6 +218,77 @@ test("store rule 313: jobs with one key keep their order while they are overdue,
     expect(await slow.done(worker, await slow.claimOf(worker, id))).toBe("ok");
 });
 
+describe.each([
+  ["delays", (time: number) => ({ delayMs: time })],
+  ["appointments", (time: number) => ({ at: time })],
+])("40 %s of one queue and priority that are due together", (_, when) => {
+  async function crowded(keyOf: (id: number) => string | undefined = () => undefined) {
+    const slow = new Slow();
+    for (let id = 0; id < 40; id += 1)
+      await slow.enqueue(`low${id}`, { priority: "low", key: keyOf(id), ...when(100 + (id >> 2)) });
+    return slow;
+  }
+
+  test.each([
+    { priority: "high", delayMs: 200 },
+    { priority: "high", at: 200, key: "own" },
+    { priority: "low", queue: "r", delayMs: 200 },
+    { priority: "low", queue: "r", at: 200 },
+  ] as const)("store rule 316: do not delay %j, also after a restore", async (other) => {
+    const [first, slow] = [await crowded(String), new Slow()];
+    await first.enqueue("other", other);
+    await slow.store.machine.restore(first.store.machine.snapshot());
+    slow.store.time = 1000;
+
+    for (let step = 0; step < 3; step += 1) await slow.lead();
+
+    const { job } = await slow.query({ type: "job", queue: other.queue ?? "q", id: "other" });
+    expect(job?.state).toBe("waiting");
+    expect((await slow.status())?.delayed).toBeGreaterThan(30);
+  });
+
+  test("store rule 313: keep their place before a later job of a higher priority with the same key", async () => {
+    const slow = await crowded((id) => (id === 39 ? "k" : undefined));
+    await slow.enqueue("high", { priority: "high", key: "k", ...when(200) });
+    slow.store.time = 1000;
+
+    while (await slow.lead());
+
+    const worker = await slow.worker({ concurrency: 1 });
+    expect(await slow.running(worker)).toEqual(["low0"]);
+  });
+});
+
+test("store rule 316: many schedules of one queue do not delay the schedule of another", async () => {
+  const slow = new QueueStore(undefined, { ...STORE_BOUNDS, scheduleChecks: 4 });
+  const every = {
+    type: "set-schedule",
+    everyMs: 60_000,
+    timeZone: "UTC",
+    overlap: "allow",
+    data: "1",
+    catchUpMs: 0,
+  } as const;
+  for (const name of [...IDS, "other"])
+    await slow.store.apply({
+      ...every,
+      name,
+      queue: name === "other" ? "r" : "q",
+      cron: undefined,
+    });
+  const lead = async (): Promise<boolean> => {
+    const { time, store } = slow;
+    const command = store.machine.commandDue({ time, wallTime: time, formatVersion: 1 });
+    return command !== undefined && (await store.apply(command)).status === "ok";
+  };
+  while (await lead());
+  slow.store.time = 61_000;
+
+  await lead();
+
+  expect([(await slow.status("q"))?.waiting, (await slow.status("r"))?.waiting]).toEqual([3, 1]);
+});
+
 test("store rule 310: finished jobs are deleted in steps", async () => {
   const slow = new Slow();
   await slow.configure({ keepMs: 1000 });

@@ -159,7 +159,7 @@ export class Coordination {
     copy.index = this.index;
     copy.time = this.time;
     await copy.#tables.restore(this.#tables.snapshot());
-    for (const list of [copy.leases.deadlines, copy.jobs.delays, copy.jobs.wakeUps])
+    for (const list of [copy.leases.deadlines, copy.jobs.delayed, copy.jobs.wakeUps])
       await list.load();
     return copy;
   }

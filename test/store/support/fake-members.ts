@@ -134,7 +134,11 @@ export class FakeMembers {
   #scheduleTick(): void {
     this.#tick?.cancel();
     const { leases, jobs } = this.store;
-    const next = Math.min(leases.deadlines.next, jobs.delays.next, jobs.wakeUps.deadlines.next);
+    const next = Math.min(
+      leases.deadlines.next,
+      jobs.delayed.lanes.time.next,
+      jobs.wakeUps.deadlines.next,
+    );
     if (next === Infinity) return;
     this.#tick = this.clock.setTimer(Math.max(1, next - this.store.time), () =>
       this.whenLed(() => void this.execute(() => undefined)),

@@ -1,5 +1,14 @@
 /** A simple model of the budget for things that are due. */
 
+interface Timed {
+  readonly time: number;
+  readonly id: string;
+}
+
+export function byTime(left: Timed, right: Timed): number {
+  return left.time - right.time || (left.id < right.id ? -1 : 1);
+}
+
 export class NaiveBudget {
   /** The limit of the last tick, if it had one. */
   limit: number | undefined;
@@ -15,23 +24,23 @@ export class NaiveBudget {
   }
 
   isBehind(chore: string): boolean {
-    return this.#leftFor(chore) <= 0;
+    return this.leftFor(chore) <= 0;
   }
 
   /** Ends things in order of time and id, as far as the budget lasts. `end` returns the cost. */
-  work<Due extends { readonly time: number; readonly id: string }>(
+  work<Due extends Timed>(
     chore: string,
     due: readonly Due[],
     end: (each: Due, left: number) => number | void,
   ): void {
-    for (const each of due.toSorted((a, b) => a.time - b.time || (a.id < b.id ? -1 : 1))) {
+    for (const each of due.toSorted(byTime)) {
       if (this.isBehind(chore)) return;
-      const cost = end(each, this.#leftFor(chore)) || 1;
+      const cost = end(each, this.leftFor(chore)) || 1;
       this.spent = { ...this.spent, [chore]: (this.spent[chore] ?? 0) + cost };
     }
   }
 
-  #leftFor(chore: string): number {
+  leftFor(chore: string): number {
     return (this.limit ?? this.usualLimit) - (this.spent[chore] ?? 0);
   }
 }

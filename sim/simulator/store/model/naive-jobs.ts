@@ -29,7 +29,7 @@ import type { TransactionOperation } from "../../../../src/store/protocol/transa
 import { reasonOfSharedLoss } from "../../../../src/store/state/jobs/poison-jobs.ts";
 import { digestOf } from "../../../../src/store/state/jobs/journals.ts";
 import type { Moment } from "../../../../src/store/state/moment.ts";
-import { NaiveBudget } from "./naive-budget.ts";
+import { byTime, NaiveBudget } from "./naive-budget.ts";
 import { refusalBy, stopGroups } from "./naive-capacity.ts";
 import { showDeath, tellParent } from "./naive-children.ts";
 import type { Origin } from "./naive-children.ts";
@@ -84,6 +84,8 @@ export interface NaiveJob {
   readonly group: string | undefined;
   /** Ready jobs with the same priority and group have the same turn. The lowest one is next. */
   turn: number;
+  /** The priority in whose lane a delayed job waits. */
+  lane?: JobPriority;
   state: "delayed" | "blocked" | "ready" | "running" | "parked" | "dead";
   /** The workers that have parked the job one after another, and the start of the first such attempt. */
   parking?:
@@ -239,8 +241,7 @@ export class NaiveJobs {
     if (job.state !== "delayed" || !job.isSuspended) return;
     const dueAt = moment.time + delayMs;
     if (delayMs === 0 || job.at !== undefined) this.#addDue(job, moment);
-    else if (dueAt < job.dueAt)
-      Object.assign(job, { since: dueAt, dueAt, order: (this.#order += 1) });
+    else if (dueAt < job.dueAt) this.#delay(job, dueAt);
   }
 
   /** Gives a job the data and the journal of its next round. */
@@ -380,7 +381,7 @@ export class NaiveJobs {
     job.state = "delayed";
     this.#unblock(job.queue);
     if (isDue) this.#addDue(job, moment);
-    else Object.assign(job, { since: job.dueAt, order: (this.#order += 1) });
+    else this.#delay(job, job.dueAt);
   }
 
   subscribe({ topic, queue, isSubscribed }: StoreCommand<"subscribe">, max: number): boolean {
@@ -550,10 +551,19 @@ export class NaiveJobs {
       const { state, at, dueAt, order } = job;
       const time = at === undefined ? dueAt - now : at - wallTime;
       if (state !== "delayed" || time > 0) return [];
-      const kind = at === undefined ? "delay" : "appointment";
-      return { job, time, id: `${kind}${job.queue}\0${String(order).padStart(16, "0")}` };
+      const id = `${at === undefined ? "delay" : "appointment"}${job.queue}\0${String(order).padStart(16, "0")}`;
+      return { job, time, id, lane: `${job.queue}\0${job.lane}` };
     });
-    this.budget.work("jobs", due, ({ job }) => this.#admit(job, moment));
+    // The lanes take turns, beginning with the one that has the oldest job.
+    const turns = due.toSorted(byTime).map((each, _, all) => {
+      const lane = all.filter((other) => other.lane === each.lane);
+      return { each, round: lane.indexOf(each), time: lane[0]?.time ?? 0, id: each.lane };
+    });
+    const chosen = turns
+      .toSorted((left, right) => left.round - right.round || byTime(left, right))
+      .slice(0, Math.max(0, this.budget.leftFor("jobs")))
+      .map(({ each }) => each);
+    this.budget.work("jobs", chosen, ({ job }) => this.#admit(job, moment));
   }
 
   redrive(
@@ -662,23 +672,27 @@ export class NaiveJobs {
     return (this.#order += 1);
   }
 
+  /** Returns another delayed job that must still join the line for the key of this one. */
+  #expectedWith(job: NaiveJob): NaiveJob | undefined {
+    const isExpected = ({ queue, key, state, isFirst }: NaiveJob): boolean =>
+      queue === job.queue && key === job.key && state === "delayed" && !isFirst;
+    return this.jobs.find((other) => other !== job && isExpected(other));
+  }
+
   /** Whether another job with the same key may be overdue. */
   #mayOvertake(job: NaiveJob): boolean {
-    const isExpected = (other: NaiveJob): boolean =>
-      other !== job &&
-      other.queue === job.queue &&
-      other.key === job.key &&
-      other.state === "delayed" &&
-      !other.isFirst;
-    return this.budget.isBehind("jobs") && this.jobs.some(isExpected);
+    return this.budget.isBehind("jobs") && this.#expectedWith(job) !== undefined;
   }
 
   /** Adds a job that is due. */
   #addDue(job: NaiveJob, moment: Moment): void {
-    const needsPlace = job.key !== undefined && !job.isFirst;
-    if (!needsPlace || !this.#mayOvertake(job)) return this.#admit(job, moment);
-    const { time } = moment;
-    Object.assign(job, { state: "delayed", since: time, dueAt: time, order: this.nextOrder() });
+    if (needsPlace(job) && this.#mayOvertake(job)) this.#delay(job, moment.time);
+    else this.#admit(job, moment);
+  }
+
+  #delay(job: NaiveJob, dueAt: number): void {
+    const lane = (needsPlace(job) ? this.#expectedWith(job)?.lane : undefined) ?? job.priority;
+    Object.assign(job, { state: "delayed", since: dueAt, dueAt, lane, order: this.nextOrder() });
   }
 
   #admit(job: NaiveJob, moment: Moment): void {
@@ -719,6 +733,7 @@ export class NaiveJobs {
     };
     this.jobs.push(added);
     if (at === undefined && dueAt <= moment.time) this.#addDue(added, moment);
+    else this.#delay(added, dueAt);
     return added;
   }
 
@@ -754,7 +769,7 @@ export class NaiveJobs {
   #postpone(job: NaiveJob, dueAt: number): void {
     job.attempt -= 1;
     job.isCleared = true;
-    Object.assign(job, { state: "delayed", since: dueAt, dueAt, order: (this.#order += 1) });
+    this.#delay(job, dueAt);
   }
 
   #suspend(
@@ -801,7 +816,7 @@ export class NaiveJobs {
       );
     const seed = `${moment.index}/${job.attempt}/${job.queue}\0${job.id}`;
     const dueAt = moment.time + retryDelay({ baseMs, maxMs }, job.attempt, seed) + 1;
-    Object.assign(job, { state: "delayed", since: dueAt, dueAt, order: (this.#order += 1) });
+    this.#delay(job, dueAt);
   }
 
   #bury(job: NaiveJob, reason: string, isFinal: boolean, moment: Moment): void {
@@ -850,4 +865,9 @@ export class NaiveJobs {
     change();
     if (!hadPlace && this.#hasPlace(worker)) worker.turn = this.#order += 1;
   }
+}
+
+/** Whether a job must join the line for its key before it can start. */
+function needsPlace({ key, isFirst }: NaiveJob): boolean {
+  return key !== undefined && !isFirst;
 }

@@ -25,6 +25,8 @@ import type { StoreModel } from "./store-model.ts";
 /** Tables whose content follows from that of the others, or is not in the model. */
 const DERIVED = [
   "budget",
+  "delay-heads",
+  "delayed-jobs",
   "delayed-keys",
   "dead-letter-ids",
   "finished-ends",

@@ -3,8 +3,9 @@
 import { Cron } from "../../protocol/cron.ts";
 import type { ClockCommand, ScheduleStep } from "../../protocol/schedules.ts";
 import { MINUTE } from "../../state/jobs/schedules.ts";
-import type { Schedule, Schedules } from "../../state/jobs/schedules.ts";
+import type { OnChange, Schedule, Schedules } from "../../state/jobs/schedules.ts";
 import { atLimit } from "../../../raft/util/bounds.ts";
+import { Line } from "../../../raft/util/line.ts";
 
 /** An occurrence that is late by less than this always adds a job. Otherwise, an election could cause its loss. */
 const MIN_CATCH_UP_MS = MINUTE;
@@ -17,8 +18,8 @@ const CLOCK_NOISE_MS = 2_000;
 
 export class Scheduler {
   readonly #schedules: Pick<Schedules, "get">;
-  /** For each schedule, the wall time at which the leader must look at it. */
-  readonly #checkAt = new Map<string, number>();
+  /** For each schedule, the wall time at which the leader must look at it, and its queue. */
+  readonly #checkAt = new Map<string, readonly [at: number, queue: string]>();
   /** Cycles through all schedules, so that each pass also checks one schedule that need not be due. */
   #checks: Iterator<string> = this.#checkAt.keys();
   /** The latest wall time that this member has seen. It is reset when the clocks are set back. */
@@ -35,9 +36,9 @@ export class Scheduler {
     this.#checkAt.clear();
   }
 
-  onChange(name: string, checkAt: number | undefined): void {
-    if (checkAt === undefined) this.#checkAt.delete(name);
-    else this.#checkAt.set(name, checkAt);
+  onChange(...[name, check]: Parameters<OnChange>): void {
+    if (check === undefined) this.#checkAt.delete(name);
+    else this.#checkAt.set(name, check);
   }
 
   /** Notes a time on which the members have agreed. */
@@ -48,7 +49,7 @@ export class Scheduler {
   /** Returns the command that the leader should propose now, if there is one. `time` is the agreed wall time. */
   commandDue(time: number, nextAppointment: number): ClockCommand | undefined {
     if (time < this.#latestTime - CLOCK_NOISE_MS) {
-      for (const name of this.#checkAt.keys()) this.#checkAt.set(name, 0);
+      for (const [name, [, queue]] of this.#checkAt) this.#checkAt.set(name, [0, queue]);
       this.#latestTime = time;
     }
     this.onTime(time);
@@ -63,15 +64,18 @@ export class Scheduler {
     const checked = this.#checks.next();
     if (checked.done === true) this.#checks = this.#checkAt.keys();
     const steps: ScheduleStep[] = [];
+    // The queues take turns, so that thousands of schedules of one queue do not delay the others.
+    const due = new Line<readonly [name: string, queue: string]>();
+    for (const [name, [at, queue]] of this.#checkAt)
+      if (at <= now || name === checked.value) due.add([name, queue], queue);
     let checks = 0;
-    for (const [name, checkAt] of this.#checkAt) {
-      if (checkAt > now && name !== checked.value) continue;
+    for (const [name, queue] of due) {
       if (atLimit("scheduleChecks", checks === this.#maxChecks)) break;
       checks += 1;
       const schedule = this.#schedules.get(name);
       const step = schedule && stepOf(schedule, now);
       const { next = 0 } = schedule ?? {};
-      if (step === undefined) this.#checkAt.set(name, next > now ? next : now + MINUTE);
+      if (step === undefined) this.#checkAt.set(name, [next > now ? next : now + MINUTE, queue]);
       else steps.push(step);
     }
     return steps;

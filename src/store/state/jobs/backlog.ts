@@ -2,39 +2,36 @@
 
 import type { StateTable, Tables } from "../../../raft/interfaces/tables.ts";
 import type { Budget } from "../budget.ts";
-import type { Deadline, Deadlines } from "../deadlines.ts";
 import { appendTo, removeFrom } from "../linked-records.ts";
 import type { Relink } from "../linked-records.ts";
 import { plainCodec } from "../record-codecs.ts";
+import type { DelayedJobs } from "./delayed.ts";
 import { ReadyJobs } from "./ready.ts";
 import { keyOfJob } from "./records.ts";
 import type { DueTime, Job, JobContent, JobRecords, Queue } from "./records.ts";
+import type { JobPriority } from "../../protocol/job-operations.ts";
 import { hasStarted } from "../../protocol/journals.ts";
 
-/** Numbers are padded with zeros to this many digits, which is enough for every safe integer. */
-const ORDER_DIGITS = 16;
-
 /** The parts of `Jobs` that the backlog uses. */
-interface Context extends Readonly<Record<"delays" | "appointments", Deadlines>> {
+interface Context {
+  readonly delayed: DelayedJobs;
   readonly records: JobRecords;
 }
 
 export class Backlog {
   readonly #records: JobRecords;
   readonly #ready: ReadyJobs;
-  readonly #deadlines: Deadlines;
-  readonly #appointments: Deadlines;
+  readonly #delayed: DelayedJobs;
   readonly #budget: Budget;
-  /** For each key of jobs, the number of delayed jobs that have no place in its line yet. */
-  readonly #expected: StateTable<number>;
+  /** For each key of jobs, the number of delayed jobs that have no place in its line yet. They share the lane of one priority, so that they wake in order. */
+  readonly #expected: StateTable<readonly [count: number, lane: JobPriority]>;
 
-  constructor(tables: Tables, { records, delays, appointments }: Context, budget: Budget) {
+  constructor(tables: Tables, { records, delayed }: Context, budget: Budget) {
     this.#budget = budget;
     this.#expected = tables.table("delayed-keys", plainCodec());
     this.#records = records;
     this.#ready = new ReadyJobs(records);
-    this.#deadlines = delays;
-    this.#appointments = appointments;
+    this.#delayed = delayed;
   }
 
   /** Makes a job wait until a cluster time, or until its appointment. A job that holds its key keeps it. */
@@ -43,9 +40,8 @@ export class Backlog {
     job.worker = undefined;
     job.time = until;
     job.order = queue.order += 1;
-    this.#countDelayed(queue, job, 1);
     this.#budget.added += 1;
-    this.#deadlinesOf(job).add(deadlineOf(job));
+    this.#delayed.add(job, this.#countDelayed(queue, job, 1));
   }
 
   /** Adds a job at the end of the parked ones. It keeps its key. */
@@ -69,10 +65,8 @@ export class Backlog {
     removeFrom(list, jobKey, job, this.#relink);
   }
 
-  /** Adds the job of a deadline that has passed. Returns its queue. */
-  addDue(deadlineId: string, time: number): Queue {
-    const orderAt = deadlineId.indexOf("\0") + 1;
-    const jobKey = deadlineId.slice(0, orderAt) + deadlineId.slice(orderAt + ORDER_DIGITS + 1);
+  /** Adds a job that `DelayedJobs` has found due. Returns its queue. */
+  addDue(jobKey: string, time: number): Queue {
     const job = this.#records.jobs.linked(jobKey);
     const queue = this.#records.queues.linked(job.queue);
     this.#countDelayed(queue, job, -1);
@@ -111,11 +105,8 @@ export class Backlog {
   /** Removes a job that does not run. It keeps its key. */
   remove(queue: Queue, jobKey: string, job: Job): void {
     if (job.state === "parked") return this.#unpark(queue, jobKey, job);
-    if (job.state === "delayed") {
-      this.#deadlinesOf(job).delete(deadlineOf(job));
-      this.#countDelayed(queue, job, -1);
-      return;
-    }
+    if (job.state === "delayed")
+      return this.#delayed.delete(job, this.#countDelayed(queue, job, -1));
     if (job.state === "blocked") {
       const blocked = this.#records.keys.linked(keyOfJob(job.queue, job.key ?? ""));
       removeFrom(blocked, jobKey, job, this.#relink);
@@ -176,17 +167,15 @@ export class Backlog {
     return blocked === undefined;
   }
 
-  #countDelayed(queue: Queue, job: Job, by: number): void {
+  /** Counts a delayed job, and returns the priority in whose lane it waits. */
+  #countDelayed(queue: Queue, job: Job, by: number): JobPriority {
     queue.delayed += by;
     const line = awaitedLineOf(job);
-    if (line === undefined) return;
-    const count = (this.#expected.get(line) ?? 0) + by;
-    if (count === 0) this.#expected.delete(line);
-    else this.#expected.set(line, count);
-  }
-
-  #deadlinesOf({ at }: Pick<Job, "at">): Deadlines {
-    return at === undefined ? this.#deadlines : this.#appointments;
+    if (line === undefined) return job.priority;
+    const [count, lane] = this.#expected.get(line) ?? [0, job.priority];
+    if (count + by === 0) this.#expected.delete(line);
+    else this.#expected.set(line, [count + by, lane]);
+    return lane;
   }
 
   readonly #relink: Relink = (name, link, neighbour) => {
@@ -197,13 +186,4 @@ export class Backlog {
 /** Returns the key of the line that a job must join before it can start, if any. */
 function awaitedLineOf({ queue, key, holdsKey }: Job): string | undefined {
   return key === undefined || holdsKey ? undefined : keyOfJob(queue, key);
-}
-
-/**
- * Returns the deadline of a delayed job. The deadlines of a queue's jobs that become due at the same time are in the order in which the jobs were
- * added.
- */
-function deadlineOf({ queue, id, time, at = time, order }: Job): Deadline {
-  const position = String(order).padStart(ORDER_DIGITS, "0");
-  return { time: at, id: `${queue}\0${position}/${id}` };
 }

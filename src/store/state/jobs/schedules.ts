@@ -36,19 +36,17 @@ export interface Schedule extends ScheduleStatus, ScheduleSettings {
   readonly since?: number | undefined;
 }
 
+/** Gets the wall time at which the leader must look at a schedule, or 0 for at once. `check` is `undefined` if the schedule was deleted. */
+export type OnChange = (name: string, check?: readonly [at: number, queue: string]) => void;
+
 export class Schedules {
   readonly #table: StateTable<Schedule>;
   readonly #jobs: Jobs;
   readonly #max: number;
-  readonly #onChange: (name: string, checkAt: number | undefined) => void;
+  readonly #onChange: OnChange;
   readonly #names = new Set<string>();
 
-  /** `onChange` gets the wall time at which the leader must look at a schedule: 0 for at once, and `undefined` if it was deleted. */
-  constructor(
-    tables: UndoableTables,
-    jobs: Jobs,
-    onChange: (name: string, checkAt: number | undefined) => void,
-  ) {
+  constructor(tables: UndoableTables, jobs: Jobs, onChange: OnChange) {
     this.#table = tables.table("schedules", plainCodec());
     this.#jobs = jobs;
     this.#max = tables.bounds.schedules;
@@ -58,9 +56,9 @@ export class Schedules {
   /** Must be called after the tables were opened or restored. */
   async load(): Promise<void> {
     this.#names.clear();
-    for await (const [name] of this.#table.range()) {
+    for await (const [name, { queue }] of this.#table.range()) {
       this.#names.add(name);
-      this.#onChange(name, 0);
+      this.#onChange(name, [0, queue]);
     }
   }
 
@@ -89,14 +87,14 @@ export class Schedules {
       highest,
       since,
     });
-    this.#onChange(name, 0);
+    this.#onChange(name, [0, settings.queue]);
     return OK;
   }
 
   delete(name: string): ResultOf<"delete-schedule"> {
     this.#names.delete(name);
     this.#table.delete(name);
-    this.#onChange(name, undefined);
+    this.#onChange(name);
     return OK;
   }
 
@@ -152,7 +150,7 @@ export class Schedules {
       if (status === "taken") skips = withSkip(skips, occurrence, "overlap");
       if (status === "full") {
         // The leader tries again as long as the occurrence is not too old.
-        this.#onChange(name, Math.min(next, time + MINUTE));
+        this.#onChange(name, [Math.min(next, time + MINUTE), queue]);
         this.#table.set(name, { ...schedule, isQueueFull: true });
         return;
       }
@@ -170,7 +168,7 @@ export class Schedules {
       highest,
       since,
     });
-    this.#onChange(name, next);
+    this.#onChange(name, [next, schedule.queue]);
   }
 
   #isSkipped({ name, overlap, queue, last }: Schedule): boolean {
