@@ -1,7 +1,6 @@
 /** Tests of `fileStorage` on a real file system: options, locks, killed processes, disk space and earlier formats. */
 
 import { spawn, spawnSync } from "node:child_process";
-import { randomInt } from "node:crypto";
 import { once } from "node:events";
 import fs from "node:fs";
 import {
@@ -34,6 +33,7 @@ import type { Storage } from "../../../src/raft/interfaces/storage.ts";
 import { Rng } from "../../../sim/simulator/util/random.ts";
 import { commands, hard, identity, snapshotAt, write } from "./support.ts";
 import { pathsIn } from "../../support/paths.ts";
+import { seed } from "../../support/seed.ts";
 
 const SEGMENT_BYTES = 64 * 1024;
 const MIB = 2 ** 20;
@@ -366,7 +366,6 @@ describe("the disk space of a storage", () => {
 /**
  * `SEED=... npx vitest run test/raft/storage/file-storage` repeats the sizes and counts, but not the timing of the processes.
  */
-const seed = Number(process.env["SEED"] ?? randomInt(1_000_000));
 const ROUNDS = 5;
 const MODULE = new URL("../../../dist/src/raft/storage/file-storage.js", import.meta.url).href;
 

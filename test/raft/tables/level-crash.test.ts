@@ -4,7 +4,6 @@
  */
 
 import { spawn } from "node:child_process";
-import { randomInt } from "node:crypto";
 import { once } from "node:events";
 import { cp, mkdtemp, readdir, readFile, rm, stat, truncate, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -13,12 +12,12 @@ import { createInterface } from "node:readline";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { LevelTableStore } from "../../../src/raft/tables/level.ts";
 import { Rng } from "../../../sim/simulator/util/random.ts";
+import { seed } from "../../support/seed.ts";
 
 /**
  * `SEED=... npx vitest run test/raft/tables/level-crash` repeats the sizes, cuts and flips, but not the timing of the
  * processes.
  */
-const seed = Number(process.env["SEED"] ?? randomInt(1_000_000));
 const ROUNDS = 5;
 const CUTS = 3;
 const PARTS = 5;

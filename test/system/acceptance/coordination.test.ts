@@ -5,7 +5,6 @@
  */
 // @module-tag nightly
 
-import { randomInt } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
 import { expect, onTestFinished, test } from "vitest";
 import type { LocalCluster } from "../../../src/tools/cli/local-cluster/cluster.ts";
@@ -15,11 +14,11 @@ import { seededRandom } from "../../support/random.ts";
 import { Applications } from "./applications.ts";
 import { FileServer } from "./file-server.ts";
 import { serve } from "./serve.ts";
+import { seed } from "../../support/seed.ts";
 
 /**
  * `MINUTES=10 npm run acceptance` runs for 10 minutes. `SEED=...` repeats the order of the faults, but not the timing of the processes.
  */
-const seed = Number(process.env["SEED"] ?? randomInt(1_000_000));
 const longMs = 60_000 * Number(process.env["MINUTES"] ?? 0);
 const isLong = longMs > 0;
 

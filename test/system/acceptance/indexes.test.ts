@@ -2,7 +2,6 @@
 
 import { fork } from "node:child_process";
 import type { ChildProcess } from "node:child_process";
-import { randomInt } from "node:crypto";
 import { once } from "node:events";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -18,10 +17,10 @@ import {
   quorate,
   temporaryFolder,
 } from "../../tools/cli/support.ts";
+import { seed } from "../../support/seed.ts";
 
 vi.setConfig({ testTimeout: 600_000 });
 
-const seed = Number(process.env["SEED"] ?? randomInt(1_000_000));
 const PATIENCE = { timeout: 180_000, interval: 100 };
 const CITIES = ["Bern", "Berne", "Lagos", "Lima"];
 

@@ -5,7 +5,6 @@
  */
 // @module-tag nightly
 
-import { randomInt } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { systemClock } from "../../../src/raft/interfaces/clock.ts";
@@ -18,12 +17,12 @@ import { Applications } from "./applications.ts";
 import { ExternalServices, SERVICES } from "./external-services.ts";
 import type { Service, ServiceCall } from "./external-services.ts";
 import { serve } from "./serve.ts";
+import { seed } from "../../support/seed.ts";
 
 /**
  * `MINUTES=10 npm run acceptance` repeats everything for 10 minutes, with more orders. `SEED=...` chooses the same processes to kill, but does
  * not repeat the timing.
  */
-const seed = Number(process.env["SEED"] ?? randomInt(1_000_000));
 const longMs = 60_000 * Number(process.env["MINUTES"] ?? 0);
 const isLong = longMs > 0;
 

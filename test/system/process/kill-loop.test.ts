@@ -5,7 +5,6 @@
  */
 // @module-tag slow
 
-import { randomInt } from "node:crypto";
 import { mkdtemp, readdir, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -15,6 +14,7 @@ import type { LocalCluster } from "../../../src/tools/cli/local-cluster/cluster.
 import { systemClock } from "../../../src/raft/interfaces/clock.ts";
 import { connect, Workload } from "./workload.ts";
 import { PATIENCE_MS, QUICK, runningCluster } from "../../tools/cli/support.ts";
+import { seed } from "../../support/seed.ts";
 
 /**
  * Members to kill, in turn. The last two are the same follower. It is killed, and again soon after it has restarted: "catching-up" while it
@@ -39,7 +39,6 @@ const WRITERS = 12;
  * `SEED=... npx vitest run test/system/process` repeats the writes and the order of the kills, but not the timing of the
  * processes. With `MINUTES=...`, the kills go on for so long.
  */
-const seed = Number(process.env["SEED"] ?? randomInt(1_000_000));
 const longMs = 60_000 * Number(process.env["MINUTES"] ?? 0);
 
 let folder: string;

@@ -6,7 +6,6 @@
 
 import { fork } from "node:child_process";
 import type { ChildProcess } from "node:child_process";
-import { randomInt } from "node:crypto";
 import { once } from "node:events";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
@@ -15,9 +14,9 @@ import { pause } from "../../../src/raft/util/scope.ts";
 import { application } from "../../store/embed/application.ts";
 import { threeMembers } from "../../store/embed/members.ts";
 import { seededRandom } from "../../support/random.ts";
+import { seed } from "../../support/seed.ts";
 
 /** `SEED=...` repeats the faults, but not the timing of the processes. With `MINUTES=...`, the faults go on for so long. */
-const seed = Number(process.env["SEED"] ?? randomInt(1_000_000));
 const longMs = 60_000 * Number(process.env["MINUTES"] ?? 0);
 
 const MIN_FAULTS = 4;

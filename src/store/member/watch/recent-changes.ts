@@ -173,6 +173,7 @@ export class RecentChanges {
     const room = current === undefined ? 0 : current.bytes.length - current.end;
     if (current !== undefined && maxSizeOfChange(change) <= room) return current;
     const size = sizeOfChange(change);
+    if (current !== undefined && size <= room) return current;
     const capacity = Math.max(size, this.#bounds.historyBlockBytes);
     this.#bytes += capacity;
     let free: Buffer | undefined;

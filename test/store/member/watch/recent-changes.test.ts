@@ -153,6 +153,15 @@ test("a member remembers changes of almost 8 MiB", () => {
   expect([isKnown(100 - 8), isKnown(100 - 7)]).toEqual([false, true]);
 });
 
+test.each([9, 17, 22, 33])("a member remembers about half of its 8 MiB or more with texts of %d KiB", (size) => {
+  const recent = new RecentChanges();
+  const value = "x".repeat(size * 1024);
+  for (let index = 1; index <= 1000; index += 1) recent.add(put("k", value, index));
+  recent.reach(1000);
+
+  expect(recent.find(1000 - Math.floor(4000 / size), ALL)).toBeDefined();
+});
+
 test("a search for rare changes ends early, but never within a log index", () => {
   const recent = new RecentChanges();
   const value = "x".repeat(1000);

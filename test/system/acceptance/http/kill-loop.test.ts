@@ -3,7 +3,6 @@
  * three HTTP servers, or to nginx. Meanwhile, the test kills and pauses leaders, servers and these processes.
  */
 
-import { randomInt } from "node:crypto";
 import { EventEmitter, once } from "node:events";
 import { setTimeout as delay } from "node:timers/promises";
 import { isDeepStrictEqual } from "node:util";
@@ -15,12 +14,12 @@ import { FileServer } from "../file-server.ts";
 import { serve } from "../serve.ts";
 import { preparePython, startNginx, startStore } from "./support.ts";
 import type { Store } from "./support.ts";
+import { seed } from "../../../support/seed.ts";
 
 /**
  * `MINUTES=10 npm run acceptance -- -t "Python and Node"` runs each test for 10 minutes. `SEED=...` repeats the order of the faults, but not
  * the timing of the processes.
  */
-const seed = Number(process.env["SEED"] ?? randomInt(1_000_000));
 const longMs = 60_000 * Number(process.env["MINUTES"] ?? 0);
 
 const TTL_MS = 3000;

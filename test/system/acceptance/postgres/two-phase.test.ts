@@ -2,7 +2,6 @@
 
 import { spawn } from "node:child_process";
 import type { ChildProcess } from "node:child_process";
-import { randomInt } from "node:crypto";
 import { EventEmitter, once } from "node:events";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
@@ -24,12 +23,12 @@ import {
 import { seededRandom } from "../../../support/random.ts";
 import { startPostgres } from "./server.ts";
 import type { PostgresServer } from "./server.ts";
+import { seed } from "../../../support/seed.ts";
 
 /**
  * `MINUTES=10 npm run test:separate -- postgres -t "every step"` repeats the faults for 10 minutes. `SEED=...` repeats their order, but not the timing
  * of the processes.
  */
-const seed = Number(process.env["SEED"] ?? randomInt(1_000_000));
 const longMs = 60_000 * Number(process.env["MINUTES"] ?? 0);
 
 const PROGRAM = fileURLToPath(new URL("coordinator.mjs", import.meta.url));
