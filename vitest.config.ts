@@ -11,6 +11,8 @@ const TIERS: Readonly<Record<string, string[]>> = {
   fast: ["!slow && !nightly"],
   slow: ["slow && !nightly"],
   nightly: ["nightly"],
+  // The files with random tests, which get a new seed in this mode.
+  seeded: ["!nightly"],
   all: [],
 };
 
@@ -28,7 +30,9 @@ function filesWithout(tier: string): string[] {
   const isNeeded = (text: string): boolean =>
     tier === "fast"
       ? !text.includes("// @module-tag")
-      : RegExp(`@(module-tag )?${tier}`).test(text);
+      : tier === "seeded"
+        ? /from "(?:fast-check|.*\/support\/seed\.ts)"/.test(text)
+        : RegExp(`@(module-tag )?${tier}`).test(text);
   return readdirSync(join(import.meta.dirname, "test"), { recursive: true, encoding: "utf8" })
     .map((name) => `test/${name.replaceAll("\\", "/")}`)
     .filter((path) => path.endsWith(".test.ts"))
@@ -55,9 +59,9 @@ export default defineConfig(({ mode }) => ({
     exclude:
       mode === "separate" ? [] : SEPARATE.concat(TIERS[mode]?.length ? filesWithout(mode) : []),
     tags: [
-      { name: "slow", description: "Starts a process, measures real time or needs two seconds." },
+      { name: "slow", description: "Starts a process, measures real time or needs 250 ms." },
       { name: "nightly", description: "Takes too long for each commit." },
-      { name: "smoke", description: "Starts processes, but is a part of the fast tier." },
+      { name: "smoke", description: "Is slow, but a part of the fast tier." },
     ],
     tagsFilter: TIERS[mode] ?? [],
     runner: "test/support/tiers.ts",
@@ -72,8 +76,8 @@ export default defineConfig(({ mode }) => ({
     hookTimeout: 60_000,
     // Test files of one worker share the modules that they import, because loading them again takes longer than most tests.
     isolate: false,
-    // More than processors, because many tests wait for disks and timers. Still more workers starve the clusters of slow tests.
-    maxWorkers: availableParallelism() + 2,
+    // Each worker must warm up the same code. Only slow tests gain from more workers, because many of them wait for disks and timers.
+    maxWorkers: mode === "fast" ? availableParallelism() : availableParallelism() + 2,
     server: { deps: { external: [/\/dist\/(?:src|sim|bench|bundles)\//] } },
   },
 }));

@@ -108,7 +108,7 @@ describe.each(["src", "sim"])("the table of folders in %s/README.md", (folder) =
     expect(wrong).toEqual([]);
   });
 
-  test("the table of folders allows all imports in the source code", () => {
+  test("the table of folders allows all imports in the source code @slow", () => {
     const isAllowed = (path: string, { target, isType }: Import): boolean => {
       if (folder === "sim" && target.startsWith("src/")) return true;
       const row = rows[rowOf(path)];
@@ -182,7 +182,7 @@ function unitsInCycles(sources: readonly Source[], unitOf: (path: string) => str
   return [...imports.keys()];
 }
 
-test("the source code has no import cycles", () => {
+test("the source code has no import cycles @slow", () => {
   expect(unitsInCycles(["src", "sim", "bench"].flatMap(sourcesIn), (path) => path)).toEqual([]);
 });
 
@@ -292,7 +292,7 @@ test(`no source file is longer than ${MAX_FILE_LINES} lines`, () => {
   expect(long.map(({ path }) => path)).toEqual([]);
 });
 
-test(`no function is longer than ${MAX_FUNCTION_LINES} lines`, () => {
+test(`no function is longer than ${MAX_FUNCTION_LINES} lines @slow`, () => {
   const long = ["src", "bench", "sim"].flatMap(sourcesIn).flatMap(longFunctionsOf);
   expect(long).toEqual([]);
 });

@@ -20,7 +20,7 @@ jobs:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
-      # The oldest supported line of Node. `.ci/run` installs newer ones with micromamba.
+      # The oldest supported line of Node. `.ci/run` installs newer ones.
       - uses: actions/setup-node@v6
         with:
           node-version: 20

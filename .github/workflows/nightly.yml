@@ -15,7 +15,7 @@ permissions:
 jobs:
   tests:
     runs-on: ubuntu-24.04
-    timeout-minutes: 40
+    timeout-minutes: 90
     steps:
       - uses: actions/checkout@v6
         with:
@@ -28,6 +28,8 @@ jobs:
         with:
           init-shell: none
       - run: npm ci
+      # CI runs the slow tier only with Node 24.
+      - run: npm run test:slow
       - run: npm run test:nightly
       - run: npm run test:upgrade
       - run: .ci/nodes

@@ -1,4 +1,5 @@
 /** The clients of the benchmark. */
+// @module-tag slow
 
 import { expect, test } from "vitest";
 import { clientsFor } from "../../bench/quorate/access.ts";

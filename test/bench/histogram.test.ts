@@ -39,7 +39,7 @@ describe("a histogram", () => {
     );
   });
 
-  test("adding histograms gives the histogram of all their values", () => {
+  test("adding histograms gives the histogram of all their values @slow", () => {
     fc.assert(
       fc.property(latencies, latencies, (some, others) => {
         const added = Histogram.of(histogramOf(some).counts, histogramOf(others).counts);

@@ -116,7 +116,7 @@ test("the README's program for the store prints what its comment says, and ends 
   expect(readme).toContain(`// ${output.trim()}, on every instance`);
 });
 
-test("the README's program for Raft alone prints what its comment says @slow", async () => {
+test("the README's program for Raft alone prints what its comment says @smoke", async () => {
   const program = programsIn(readme)[0] ?? "";
   const output = await outputInFolder(program);
   expect(readme).toContain(`state.total));    // ${output.trim()}, next time`);
@@ -261,7 +261,7 @@ describe("the programs in the guides of the store and its jobs", () => {
   });
 });
 
-test("the documented workflow ships and books each paid order once, and cancels an unpaid one", async () => {
+test("the documented workflow ships and books each paid order once, and cancels an unpaid one @slow", async () => {
   const setUp = `
     import { defineQueue, workflow } from "quorate";
     import { testCluster } from "quorate/testing";
@@ -299,7 +299,7 @@ test("the documented workflow ships and books each paid order once, and cancels 
   );
 });
 
-test("the documented ranges of an index return the rows that their comments name", async () => {
+test("the documented ranges of an index return the rows that their comments name @slow", async () => {
   const guide = guideText("indexes");
   const [machine, calls = ""] = programsIn(guide);
   const program = `${machine}
@@ -485,14 +485,14 @@ test("the documented client gets results and answers of the documented counter @
 describe("the documented simulation of a state machine", () => {
   const program = exampleOf("simulate");
 
-  test("the documented simulation runs unchanged", async () => {
+  test("the documented simulation runs unchanged @slow", async () => {
     // Without the seed, it would make 20 runs. The run of this seed is short.
     expect(await simulationOf(program, 10)).toMatch(
       /^1 runs, \d{2,} calls answered, \d+ crashes survived\n$/,
     );
   });
 
-  test("the documented simulation fails with the documented message for the documented mistake", async () => {
+  test("the documented simulation fails with the documented message for the documented mistake @slow", async () => {
     const mistake = /as in `(this\.total = [^`]+)`/.exec(machines)?.[1] ?? "";
     const wrong = program.replace("text += Buffer.from(chunk).toString()", mistake);
     // The documentation does not show the events of the run, so no shorter run is needed.
@@ -595,7 +595,7 @@ function leadsSomewhere(document: string, link: string): boolean {
 const exists = (name: string): boolean =>
   paths.some((path) => `/${path}`.endsWith(`/${name.replaceAll(/^\/|\/$/g, "")}`));
 
-test("all files and folders that the documents name exist", () => {
+test("all files and folders that the documents name exist @slow", () => {
   // A document may leave out the beginning of a path. The changelog also names what is gone. A command creates the file after ">".
   const named = new RegExp(
     String.raw`(?<![\w./\]-]|\w >>? )(?:\.\./)*((?:${FOLDERS.join("|")})/[\w./-]*\w|[\w/-]+(?:\.test)?\.(?:ts|yaml)\b|(?<=\`)[a-z/-]+/(?=\`))`,

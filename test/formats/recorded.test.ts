@@ -166,7 +166,7 @@ describe.each(versions)("the recording of %s", (version) => {
   });
 
   test.each(FOLDERS)(
-    "the folder %s is intact, and has the records of the backup",
+    "the folder %s is intact, and has the records of the backup @slow",
     async (source) => {
       const folder = await folderFrom(version, source);
       expect(await verifyLog(folder)).toMatchObject({ damage: [], failure: undefined });
@@ -188,7 +188,7 @@ describe.each(versions)("the recording of %s", (version) => {
   );
 
   test.each([...FOLDERS, BACKUP])(
-    "a member that starts from %s goes on with the unfinished work",
+    "a member that starts from %s goes on with the unfinished work @slow",
     async (source) => {
       const { client, link } = await startMember(await folderFrom(version, source));
 

@@ -1,4 +1,5 @@
 /** Runs the schedules in `regressions/`. Each of them once ended in the violation that its field `violated` describes. */
+// @module-tag slow
 
 import { readdirSync } from "node:fs";
 import { join } from "node:path";

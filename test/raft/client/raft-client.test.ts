@@ -391,7 +391,7 @@ test.each([{ maxSessions: 1 }, { sessionTimeoutMs: 100 }])(
   },
 );
 
-test("a cluster with any state machine survives a crash of its leader, and applies each command once", async () => {
+test("a cluster with any state machine survives a crash of its leader, and applies each command once @slow", async () => {
   const clock = new ManualClock();
   const network = new MemoryNetwork({ clock, policy: () => [5] });
   const members = ["n1", "n2", "n3"].map((id) => ({ id, address: `${id}:1` }));

@@ -77,7 +77,7 @@ const letter = (user: string, text: string): Uint8Array => jsonCommand([user, te
 const PATIENT = { timeoutMs: 600_000 };
 
 describe("a query of any state machine can wait", () => {
-  test("the query is repeated only when its subject is notified, and writes go on meanwhile", async () => {
+  test("the query is repeated only when its subject is notified, and writes go on meanwhile @slow", async () => {
     const { cluster, clock, leader, connect, counts } = await mailboxes();
     const client = connect(leader.id);
 

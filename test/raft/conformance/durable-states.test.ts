@@ -1,4 +1,5 @@
 /** The conformance suites with durable state machines, and with one that breaks the rules. */
+// @module-tag slow
 
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";

@@ -68,11 +68,11 @@ function failuresOf(Machine: TallyClass): Promise<readonly string[]> {
   return failedCases(casesFor(Machine));
 }
 
-test("the state machine suite accepts a correct machine", async () => {
+test("the state machine suite accepts a correct machine @slow", async () => {
   expect(await failuresOf(Tally)).toEqual([]);
 });
 
-test("the state machine suite accepts a query that throws", async () => {
+test("the state machine suite accepts a query that throws @slow", async () => {
   class Strict extends Tally {
     override query(name: string): number {
       if (!this.counts.has(name)) throw new Error("no such table");

@@ -1,4 +1,5 @@
 /** A leader repairs any follower log that can occur, after few refusals (end of section 5.3; rule 32). */
+// @module-tag slow
 
 import * as fc from "fast-check";
 import { expect, test } from "vitest";

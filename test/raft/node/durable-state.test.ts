@@ -196,7 +196,7 @@ describe("restart", () => {
     }
   });
 
-  test("a member applies only a limited number of commands while a flush hangs", async () => {
+  test("a member applies only a limited number of commands while a flush hangs @slow", async () => {
     const flushes: (() => void)[] = [];
     const endFlush = (): void => flushes.pop()?.();
     const { cluster, machine } = await start(1, () => ({
@@ -241,7 +241,7 @@ test("a state that small commands have changed much is flushed soon", async () =
   await cluster.stop();
 });
 
-test("the members of a cluster flush their states at different indexes", async () => {
+test("the members of a cluster flush their states at different indexes @slow", async () => {
   const flushed = new Map<string, number[]>();
   const { cluster } = await start(3, (id) => ({
     onFlush(step, index) {
@@ -260,7 +260,7 @@ test("the members of a cluster flush their states at different indexes", async (
   }
 });
 
-test("a state in which all commands change the same data is flushed after 16 to 32 MiB of commands", async () => {
+test("a state in which all commands change the same data is flushed after 16 to 32 MiB of commands @slow", async () => {
   const { cluster, disks, machine } = await start(1, undefined, {});
   machine("n1").durable.unflushedBytes = () => 1024;
   const leader = await cluster.leader();
@@ -274,7 +274,7 @@ test("a state in which all commands change the same data is flushed after 16 to 
 });
 
 describe("a member that needs the state of another one", () => {
-  test("a follower that needs old entries gets the current state while commands are applied", async () => {
+  test("a follower that needs old entries gets the current state while commands are applied @slow", async () => {
     const { cluster, machine } = await start(3);
     await write(cluster, 1, 5);
     const leader = await cluster.leader();
@@ -322,7 +322,7 @@ describe("a member that needs the state of another one", () => {
     await cluster.stop();
   });
 
-  test("a follower gets the state although the maximum number of reads waits for this follower", async () => {
+  test("a follower gets the state although the maximum number of reads waits for this follower @slow", async () => {
     const { cluster } = await start(3, undefined, { ...SMALL, limits: { maxReads: 1 } });
     const { id } = await cluster.leader();
     const [behind, upToDate] = cluster.followersOf(cluster.node(id)).map((node) => node.id);
@@ -351,7 +351,7 @@ describe("a member that needs the state of another one", () => {
     await cluster.stop();
   });
 
-  test("a lost state is received from another member if the log is incomplete", async () => {
+  test("a lost state is received from another member if the log is incomplete @slow", async () => {
     for (const wasLeader of [false, true]) {
       const { cluster, disks, machine } = await start(3);
       await write(cluster, 1, 25);
@@ -373,7 +373,7 @@ describe("a member that needs the state of another one", () => {
     }
   });
 
-  test("a member that has lost its state ignores a late copy of an older one", async () => {
+  test("a member that has lost its state ignores a late copy of an older one @slow", async () => {
     const wire = new Wire();
     const { cluster, disks, machine } = await start(3, undefined, SMALL, wire.policy);
     const leader = await cluster.leader();
@@ -401,7 +401,7 @@ describe("a member that needs the state of another one", () => {
     await cluster.stop();
   });
 
-  test("a leader that has lost its state answers no clients, and hands over as soon as another member can lead", async () => {
+  test("a leader that has lost its state answers no clients, and hands over as soon as another member can lead @slow", async () => {
     const { cluster, disks, machine } = await start(3);
     const leader = await cluster.leader();
     const [behind = leader, upToDate = leader] = cluster.followersOf(leader);

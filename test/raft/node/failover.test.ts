@@ -2,6 +2,7 @@
  * Tests of failover with real sockets. Each member reaches each other one through a proxy of its own. The clock advances by one millisecond
  * per turn of the event loop, so the times do not depend on the load of the machine.
  */
+// @module-tag slow
 
 import { expect, onTestFinished, test } from "vitest";
 import type { Peer } from "../../../src/raft/interfaces/transport.ts";

@@ -1,4 +1,5 @@
 /** Tests of members on a network that passes heartbeats, but loses large messages (k3s-io/k3s #5101). */
+// @module-tag slow
 
 import { expect, test } from "vitest";
 import type { PeerMessage } from "../../../src/raft/interfaces/transport.ts";
@@ -52,7 +53,7 @@ test("rule 104: the leader names a follower that large messages do not reach, an
   await cluster.stop();
 });
 
-test("rule 104: a leader stays while the follower that it needs receives a snapshot slowly @slow", async () => {
+test("rule 104: a leader stays while the follower that it needs receives a snapshot slowly", async () => {
   const wire = new Wire();
   const node = { snapshot: { everyEntries: 10, keepEntries: 0 } };
   const cluster = await Cluster.startWithout("n3", { policy: wire.policy, node });

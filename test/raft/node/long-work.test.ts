@@ -34,13 +34,16 @@ async function catchUp(bytesPerMs: number, n3: string, node: JournalOptions) {
 describe("rule 123: one ordered channel without onProgress", () => {
   const snapshot = { everyEntries: 100, keepEntries: 0 };
 
-  test.each(["spare", "needed"])("a %s follower gets a snapshot at almost 1 Mbit/s", async (n3) => {
-    const { tookMs, terms } = await catchUp(125, n3, { snapshot });
-    expect(tookMs).toBeLessThan(10_000);
-    expect(terms).toBe(0);
-  });
+  test.each(["spare", "needed"])(
+    "a %s follower gets a snapshot at almost 1 Mbit/s @slow",
+    async (n3) => {
+      const { tookMs, terms } = await catchUp(125, n3, { snapshot });
+      expect(tookMs).toBeLessThan(10_000);
+      expect(terms).toBe(0);
+    },
+  );
 
-  test("a needed follower gets entries at almost 1 Mbit/s with the tuning of the reference", async () => {
+  test("a needed follower gets entries at almost 1 Mbit/s with the tuning of the reference @slow", async () => {
     const tuning = { maxAppendBytes: 8192, maxInflightBytes: 16_384 };
     const { tookMs, terms } = await catchUp(125, "needed", { tuning });
     expect(tookMs).toBeLessThan(10_000);

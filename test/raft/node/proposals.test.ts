@@ -136,7 +136,7 @@ function noOps(count: number, term: number): Entry[] {
   }));
 }
 
-test("rule 60: all 150,000 commands of a past leadership end as unknown at the deadline", () => {
+test("rule 60: all 150,000 commands of a past leadership end as unknown at the deadline @slow", () => {
   const [proposals, handler] = [proposalsWith(), new OutcomeCounter()];
   appendOneByOne(proposals, 150_000, handler);
   proposals.onLeadershipEnded(500);
@@ -145,7 +145,7 @@ test("rule 60: all 150,000 commands of a past leadership end as unknown at the d
   expect(proposals.size).toBe(0);
 });
 
-test("replacing 30,000 commands of a past leadership takes linear time", () => {
+test("replacing 30,000 commands of a past leadership takes linear time @slow", () => {
   const [proposals, handler] = [proposalsWith(), new OutcomeCounter()];
   appendOneByOne(proposals, 30_000, handler);
   proposals.onLeadershipEnded(500);
@@ -154,7 +154,7 @@ test("replacing 30,000 commands of a past leadership takes linear time", () => {
   expect(proposals.size).toBe(0);
 });
 
-test("applying 100,000 commands of as many turns takes linear time", () => {
+test("applying 100,000 commands of as many turns takes linear time @slow", () => {
   const [proposals, handler] = [proposalsWith(), new OutcomeCounter()];
   appendOneByOne(proposals, 100_000, handler);
   proposals.onApplied(noOps(100_000, 1), []);

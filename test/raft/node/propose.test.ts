@@ -266,7 +266,7 @@ test("rule 60: stop rejects queued commands, and ends those in the log as unknow
   await cluster.clock.settle(stopped);
 });
 
-test("a completion handler gets exactly one outcome for each token despite partitions and overload", async () => {
+test("a completion handler gets exactly one outcome for each token despite partitions and overload @slow", async () => {
   for (let seed = 1; seed <= 10; seed += 1) {
     const cluster = await Cluster.start({ seed, node: { tuning: { maxUncommittedBytes: 4000 } } });
     const recorder = new OutcomeRecorder();

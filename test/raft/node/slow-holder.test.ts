@@ -43,7 +43,7 @@ async function start() {
   return { syncMs, holds, write, warnings };
 }
 
-test("core rule 114: a holder with syncs of 40 ms loses its lease until it is fast again", async () => {
+test("core rule 114: a holder with syncs of 40 ms loses its lease until it is fast again @slow", async () => {
   const { syncMs, holds, write, warnings } = await start();
   const usual = await write(300);
 

@@ -137,7 +137,7 @@ test("a learner without space does not block writes, and falls behind until it h
   expect(await cluster.agreement()).toHaveLength(1);
 });
 
-test("a burst of commands takes only a part of the room, and the rest can be sent later", async () => {
+test("a burst of commands takes only a part of the room, and the rest can be sent later @slow", async () => {
   const { clock, leader, follower, propose, set } = await start();
   await set(LOW, follower);
   await clock.advance(1000);
@@ -155,7 +155,7 @@ test("a burst of commands takes only a part of the room, and the rest can be sen
   await propose(LARGE);
 });
 
-test("short commands do not make the log long on a full disk", async () => {
+test("short commands do not make the log long on a full disk @slow", async () => {
   const { cluster, clock, leader, set } = await start();
   await set({ ...FULL, freeBytes: 6 * MIB }, ...cluster.ids);
 
@@ -169,7 +169,7 @@ test("short commands do not make the log long on a full disk", async () => {
     expect(node.status().lastIndex - node.status().firstIndex).toBeLessThan(900);
 });
 
-test("an idle member with a full disk takes a snapshot, but only when it fits", async () => {
+test("an idle member with a full disk takes a snapshot, but only when it fits @slow", async () => {
   const { cluster, clock, follower, propose, set } = await start();
   const { index } = await propose(bytes("delete"));
 
@@ -182,7 +182,7 @@ test("an idle member with a full disk takes a snapshot, but only when it fits", 
   expect([without, cluster.node(follower).status().snapshotIndex]).toEqual([0, index]);
 });
 
-test("an idle member flushes its durable state, and reclaims more eagerly with less room", async () => {
+test("an idle member flushes its durable state, and reclaims more eagerly with less room @slow", async () => {
   const efforts = new Set<ReclaimEffort>();
   const machine = (): Journal => {
     const journal = new DurableJournal({ saved: undefined });
@@ -203,7 +203,7 @@ test("an idle member flushes its durable state, and reclaims more eagerly with l
   expect([...efforts]).toEqual(["usual", "urgent", "thorough"]);
 });
 
-test("a follower without room for a snapshot keeps running, is spared captures, and catches up when it has room", async () => {
+test("a follower without room for a snapshot keeps running, is spared captures, and catches up when it has room @slow", async () => {
   const steps: string[] = [];
   const machine = (): Journal => {
     const journal = new DurableJournal({ saved: undefined });

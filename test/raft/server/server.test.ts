@@ -207,7 +207,7 @@ test("the status counts the writes and reads that were answered, with their dura
   expect(status?.type === "done" && statusFrom(status.value).traffic).toEqual(traffic);
 });
 
-test("a client with 32,768 queries that wait can still write, but cannot add another one", () => {
+test("a client with 32,768 queries that wait can still write, but cannot add another one @slow", () => {
   const world = new World();
   const cancelled: string[] = [];
   for (let id = 0; id <= BOUNDS.waitingQueries; id += 1) {
@@ -358,7 +358,7 @@ test("rule 70: requests beyond maxOutstanding are refused with RAFT_OVERLOADED a
   expect(world.submitted).toHaveLength(3);
 });
 
-test("responses beyond 4 MiB are sent when the client has read the earlier ones", async () => {
+test("responses beyond 4 MiB are sent when the client has read the earlier ones @slow", async () => {
   const world = new World();
   world.connection.isSlow = true;
   const ids = Array.from({ length: 40 }, (_, n) => n + 1);
@@ -460,7 +460,7 @@ describe("the responses that clients have not read", () => {
   const REFUSED = "RAFT_OVERLOADED rejected";
   const large = new Uint8Array(MIB);
 
-  test("store rule 117: one connection gets half of the room for answers, and all of them share 64 MiB", async () => {
+  test("store rule 117: one connection gets half of the room for answers, and all of them share 64 MiB @slow", async () => {
     const world = new World();
 
     const connections = [
@@ -497,7 +497,7 @@ describe("the responses that clients have not read", () => {
     expect(handler?.refusal?.()).toBeUndefined();
   });
 
-  test("store rule 117: a slow client gets 320 results of 1 MiB, and the next one has an unknown outcome", async () => {
+  test("store rule 117: a slow client gets 320 results of 1 MiB, and the next one has an unknown outcome @slow", async () => {
     const world = new World();
     world.connection.isSlow = true;
     world.receive(...Array.from({ length: 321 }, (_, id) => propose(id)));
@@ -513,13 +513,13 @@ describe("the responses that clients have not read", () => {
     expect([numberOf(outcomes, "done"), outcomes.at(-1)]).toEqual([320, "RAFT_OVERLOADED unknown"]);
   });
 
-  test("store rule 117: texts count by their bytes as soon as they are encoded", async () => {
+  test("store rule 117: texts count by their bytes as soon as they are encoded @slow", async () => {
     const world = new World();
     const connection = await ask(world, 32, "語".repeat(MIB) as never);
     expect(numberOf(readAll(connection), "done")).toBe(11);
   });
 
-  test("store rule 117: without room, any response closes the connections that have read nothing for 10 seconds", async () => {
+  test("store rule 117: without room, any response closes the connections that have read nothing for 10 seconds @slow", async () => {
     const world = new World();
     const [slow, deaf] = [await ask(world, 32, large), await ask(world, 31, large)];
     await world.clock.advance(9_999);
@@ -550,7 +550,7 @@ describe("the queries that a member has not answered", () => {
     return world.reads.length - before;
   }
 
-  test("store rule 118: large queries share 8 MiB, and each client has a part of a reserve", () => {
+  test("store rule 118: large queries share 8 MiB, and each client has a part of a reserve @slow", () => {
     const world = new World();
     const clients = [world.connect(), world.connect(), world.connect(), world.connection];
 
@@ -560,7 +560,7 @@ describe("the queries that a member has not answered", () => {
     expect(accepted(world, world.connection, 1024)).toBe(10);
   });
 
-  test("store rule 118: when the reserve is full, each client can still send small queries and one large one", async () => {
+  test("store rule 118: when the reserve is full, each client can still send small queries and one large one @slow", async () => {
     const world = new World();
     for (let client = 0; client < 9; client += 1) accepted(world, world.connect());
     const before = world.reads.length;
@@ -573,7 +573,7 @@ describe("the queries that a member has not answered", () => {
     expect(await world.responses()).toMatchObject([{ id: 1, error: { code: "RAFT_OVERLOADED" } }]);
   });
 
-  test("store rule 118: queries that wait cannot fill the reserve", () => {
+  test("store rule 118: queries that wait cannot fill the reserve @slow", () => {
     const world = new World();
     for (let client = 1; client <= 200; client += 1) {
       const connection = world.connect();
@@ -613,7 +613,7 @@ describe("the queries that a member has not answered", () => {
     expect(await world.responses()).toMatchObject([{ id: 1024, type: "failed" }]);
   });
 
-  test("store rule 118: only about a thousand requests can wait for the members", async () => {
+  test("store rule 118: only about a thousand requests can wait for the members @slow", async () => {
     const world = new World();
     world.host.ready = ({ signal }) =>
       signal.aborted ? Promise.reject(signal.reason as Error) : new Promise(() => undefined);

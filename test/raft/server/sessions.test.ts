@@ -171,7 +171,7 @@ describe("StoreMachine with sessions", () => {
     ],
   });
   for (const { name, run } of cases)
-    test(`conformance of StoreMachine with sessions: ${name}`, () =>
+    test(`conformance of StoreMachine with sessions: ${name} @slow`, () =>
       expect(run()).resolves.toBeUndefined());
 });
 
@@ -208,7 +208,7 @@ describe("provisional results", () => {
 });
 
 describe("copies of a command", () => {
-  test("rule 61: a command is executed once and each copy gets its result, in any order and batch and after restarts", async () => {
+  test("rule 61: a command is executed once and each copy gets its result, in any order and batch and after restarts @slow", async () => {
     // A client with at most `window` unfinished commands. The log contains each command one to three times. Some copies
     // come so late that the client no longer waits for them.
     const history = fc.record({

@@ -1,4 +1,5 @@
 /** More calls than a real member with a slow state machine can serve. Disk, network and time are simulated. */
+// @module-tag slow
 
 import { expect, onTestFinished, test } from "vitest";
 import { RaftClient } from "../../../src/raft/client/client.ts";
@@ -112,16 +113,13 @@ test.each<[string, (time: ManualClock) => Partial<StateMachine>]>([
       return { query: () => scans.run(() => after(time, COST_MS, 0)) };
     },
   ],
-])(
-  "store rule 323: a flood of %s refuses no call of a quiet client @slow",
-  async (kind, partsOf) => {
-    const { clock, clientOf } = await start(partsOf, CLIENTS);
+])("store rule 323: a flood of %s refuses no call of a quiet client", async (kind, partsOf) => {
+  const { clock, clientOf } = await start(partsOf, CLIENTS);
 
-    await expectToSpare(clock, (at) =>
-      kind === "commands" ? clientOf(at).propose(Uint8Array.of(1)) : clientOf(at).read(),
-    );
-  },
-);
+  await expectToSpare(clock, (at) =>
+    kind === "commands" ? clientOf(at).propose(Uint8Array.of(1)) : clientOf(at).read(),
+  );
+});
 
 test("store rule 321: the window of the log grows again if each command is slow because of the disk", () => {
   const load = new CommandLoad(BOUNDS);

@@ -40,7 +40,7 @@ async function statusOf({ handler }: Awaited<ReturnType<typeof start>>, path: st
   return (await handler.fetch(new Request(`http://localhost${path}`))).status;
 }
 
-test("a cluster of one keeps its data after an exception in apply and a change of initial", async () => {
+test("a cluster of one keeps its data after an exception in apply and a change of initial @slow", async () => {
   const data = await temporaryFolder();
   const first = await start({ data });
   await expect(first.propose(-1)).rejects.toMatchObject({
@@ -169,7 +169,7 @@ test.each([
   await expect(replicate({ ...valid, ...(options as object) })).rejects.toThrow(text);
 });
 
-test("a member goes on after too large commands and results, and a comparison of an unfit state", async () => {
+test("a member goes on after too large commands and results, and a comparison of an unfit state @slow", async () => {
   await using texts = await replicate({
     ...QUIET,
     storage: memoryStorage(),

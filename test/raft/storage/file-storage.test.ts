@@ -107,7 +107,7 @@ test("a log with another format version is refused", async () => {
   });
 });
 
-test("a long read returns the bytes of the file, wherever its zeros begin", async () => {
+test("a long read returns the bytes of the file, wherever its zeros begin @slow", async () => {
   const [files, size] = [new FileFolder(folder, { inlineWrites: false }), 3 * MIB + 5];
   opened.push(files);
   await files.open();
@@ -294,7 +294,7 @@ describe("the disk space of a storage", () => {
     expect(await storage.readChunk("snapshot-5", 0)).toEqual(Buffer.from("state"));
   });
 
-  test("entries of any size are found after a restart", async () => {
+  test("entries of any size are found after a restart @slow", async () => {
     const sizes = [10, 20_000, 5, 300_000, 16_300, 1_000_000, 5_000_000, 1, 2_000_000];
     const storage = create();
     await storage.open(identity);
@@ -311,7 +311,7 @@ describe("the disk space of a storage", () => {
     }
   });
 
-  test("segments are reused after a compaction, and replaced after segmentBytes has changed", async () => {
+  test("segments are reused after a compaction, and replaced after segmentBytes has changed @slow", async () => {
     let last = 0;
     const fill = async (segmentBytes: number): Promise<void> => {
       const storage = create(folder, segmentBytes);

@@ -43,7 +43,7 @@ function textOf(entry: Entry): string {
   return `${entry.index}:${entry.term} ${entry.kind} ${payload}`;
 }
 
-test("an inspection of an intact log finds the state that a start finds, and no damage", async () => {
+test("an inspection of an intact log finds the state that a start finds, and no damage @slow", async () => {
   const property = fc.asyncProperty(worlds, calmSteps, async (options, sequence) => {
     const world = new LogWorld(options);
     await world.open();

@@ -172,7 +172,7 @@ function recordsOn(disk: FaultyDisk) {
   return records;
 }
 
-test("a closed log that has lost its last bytes is rejected, however many they are", async () => {
+test("a closed log that has lost its last bytes is rejected, however many they are @slow", async () => {
   const { world, segments } = await closedLog(65_536, 2);
   const [name = ""] = segments;
   const end = endOf(world.disk.bytesOf(name));
@@ -265,7 +265,7 @@ function textOf(entry: Entry): string {
   return `${entry.index}:${entry.term} ${entry.kind} ${payload}`;
 }
 
-test("a log needs at most three more segments than its entries, whatever was removed", async () => {
+test("a log needs at most three more segments than its entries, whatever was removed @slow", async () => {
   const world = new LogWorld({ seed: 1, segmentBytes: 8192 });
   await world.open();
   for (let cycle = 0; cycle < 30; cycle += 1) {

@@ -326,7 +326,7 @@ describe("the guard of a log storage", () => {
     }
   });
 
-  test("rule 71: a vote that was read after a kill is not lost unnoticed in a power failure", async () => {
+  test("rule 71: a vote that was read after a kill is not lost unnoticed in a power failure @slow", async () => {
     for (let seed = 1; seed <= 50; seed += 1) {
       disk = new FaultyDisk(seededRandom(seed));
       renew();
@@ -347,7 +347,7 @@ describe("the guard of a log storage", () => {
     }
   });
 
-  test("a kill and a power failure during the first saves of the guard do not damage it", async () => {
+  test("a kill and a power failure during the first saves of the guard do not damage it @slow", async () => {
     for (let seed = 1; seed <= 400; seed += 1) {
       disk = new FaultyDisk(seededRandom(seed));
       renew();

@@ -99,7 +99,7 @@ test("a crash at any step of a flush leaves the state and the index of one flush
   expect(steps.filter((step) => step === "before the sync")).toHaveLength(3);
 });
 
-test("a crash at any step of a restore leaves the old state or the restored one, without other records", async () => {
+test("a crash at any step of a restore leaves the old state or the restored one, without other records @slow", async () => {
   const source = await open(memoryTables());
   for (let key = 0; key < 700; key += 1) source.left.set(`${key}`, 2);
   const chunks: Uint8Array[] = [];
@@ -402,7 +402,7 @@ test("tables refuse a folder in which LevelDB would take the log of the member f
   await expect(open(levelTables(folder))).rejects.toMatchObject({ code: "RAFT_INVALID_OPTION" });
 });
 
-test("a new database does not delete other files in its folder, such as the log of the member (only Linux: log and LOG must differ)", async () => {
+test("a new database does not delete other files in its folder, such as the log of the member (only Linux: log and LOG must differ) @slow", async () => {
   const folder = mkdtempSync(join(tmpdir(), "quorate-"));
   folders.push(folder);
   const storage = fileStorage(folder);
@@ -435,7 +435,7 @@ test.each([
   },
 );
 
-test("a snapshot with a value of more than 64 MiB can be restored", async () => {
+test("a snapshot with a value of more than 64 MiB can be restored @slow", async () => {
   const codec = { encode: (value: Uint8Array) => value, decode: (bytes: Uint8Array) => bytes };
   const [original, restored] = [memoryTables(), memoryTables()];
   original.table("all", codec).set("state", Buffer.alloc(65 * 2 ** 20, 1));

@@ -1,3 +1,5 @@
+// @module-tag slow
+
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import type { KeyRange } from "../../../src/raft/interfaces/tables.ts";
@@ -20,7 +22,7 @@ function expectedIn(model: ReadonlyMap<string, number>, range: KeyRange): Entrie
   return reverse ? entries.toReversed() : entries;
 }
 
-test("a range contains the entries of its first moment in order, whatever is written during the iteration @slow", () => {
+test("a range contains the entries of its first moment in order, whatever is written during the iteration", () => {
   fc.assert(
     fc.property(fc.array(fc.tuple(keys, keys, ranges), { maxLength: 6 }), (rounds) => {
       const map = new HashedRanges<number>(256);

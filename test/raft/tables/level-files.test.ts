@@ -104,7 +104,7 @@ async function foldersIn(folder: string): Promise<readonly string[]> {
   );
 }
 
-test("a copy has the state of its capture without the notes, although all files were compacted since", async () => {
+test("a copy has the state of its capture without the notes, although all files were compacted since @slow", async () => {
   const [from, to] = [await sender(), await opened("receiver")];
   const expected = await restored(from);
 
@@ -117,7 +117,7 @@ test("a copy has the state of its capture without the notes, although all files 
   expect(await foldersIn(to.folder)).toEqual([]);
 });
 
-test("a copy works if the manifest already names a file that LevelDB does not list yet", async () => {
+test("a copy works if the manifest already names a file that LevelDB does not list yet @slow", async () => {
   let listed: readonly FileSize[] | undefined;
   class Lagging extends KeepingLog {
     override tableFiles(): readonly FileSize[] {
@@ -137,7 +137,7 @@ test("a copy works if the manifest already names a file that LevelDB does not li
   expect(await restored(to)).toEqual(await restored(from));
 });
 
-test("tables that are not empty or have other names refuse files", async () => {
+test("tables that are not empty or have other names refuse files @slow", async () => {
   const from = await sender();
 
   expect(await copy(from, await sender())).toEqual({ reason: "not empty" });
@@ -146,7 +146,7 @@ test("tables that are not empty or have other names refuse files", async () => {
   );
 });
 
-test("a flipped bit anywhere in a table file is found, except in the padding of its footer", async () => {
+test("a flipped bit anywhere in a table file is found, except in the padding of its footer @slow", async () => {
   const bytes = await readFile(await named((await sender(4)).folder, /\.ldb$/));
   const path = join(await temporaryFolder(), "file");
   const missed: number[] = [];
@@ -201,7 +201,7 @@ test("writes during a copy go to a write buffer that the copy does not hold", as
   );
 });
 
-test("a damaged record in an intact file is refused, and the sender then counts its state as lost", async () => {
+test("a damaged record in an intact file is refused, and the sender then counts its state as lost @slow", async () => {
   const first = await sender();
   await first.store.batch([["data/0000000/rows/x", Buffer.from("no checksum")]], { sync: true });
   const from = await reopened(first, "sender");
@@ -223,7 +223,7 @@ test.each([/\.log$/, /^MANIFEST/])("a copy with damage in %s is refused", async 
   expect((await copy(from, await opened("receiver")))?.damaged).toMatch(pattern);
 });
 
-test("received files are restored without litter after a crash at any step of their move", async () => {
+test("received files are restored without litter after a crash at any step of their move @slow", async () => {
   const [from, to] = [await sender(), await opened("receiver")];
   await copy(from, to);
   await to.durable.close();
@@ -250,7 +250,7 @@ test("received files are restored without litter after a crash at any step of th
   }
 });
 
-test("the backup of a member that has stopped before the move has the records of the received files", async () => {
+test("the backup of a member that has stopped before the move has the records of the received files @slow", async () => {
   const [from, to, third] = [await sender(), await opened("receiver"), await opened("third")];
   await copy(from, to);
   const storage = memoryStorage();

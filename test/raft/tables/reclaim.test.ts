@@ -1,4 +1,5 @@
 /** Tests that the space of deleted records in LevelDB returns to the file system. */
+// @module-tag slow
 
 import { randomBytes } from "node:crypto";
 import { readdir, stat } from "node:fs/promises";

@@ -117,7 +117,7 @@ async function run(disk: TestDisk, all: readonly Step[], flushed: Model[], onFlu
   await Promise.all([flushing, finishReading?.()]);
 }
 
-test("store rule 115: tables show their staged changes to all reads, also while a flush moves them", async () => {
+test("store rule 115: tables show their staged changes to all reads, also while a flush moves them @slow", async () => {
   await fc.assert(
     fc.asyncProperty(steps, async (all) => {
       await expect(run(new TestDisk(), all, [new Map()])).resolves.toBeUndefined();

@@ -1,4 +1,5 @@
 /** Properties of tables against a naive model: a `Map` for each table. */
+// @module-tag slow
 
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -176,7 +177,7 @@ describe("tables are ordered maps that change together", () => {
     );
   });
 
-  test("tables in LevelDB @slow", async () => {
+  test("tables in LevelDB", async () => {
     const actions = fc.array(action, { minLength: 40, maxLength: 100 });
     await fc.assert(
       fc.asyncProperty(actions, async (steps) => {

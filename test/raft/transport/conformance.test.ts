@@ -1,3 +1,5 @@
+// @module-tag slow
+
 import { describe, test } from "vitest";
 import { systemClock } from "../../../src/raft/interfaces/clock.ts";
 import { transportConformance } from "../../../src/raft/conformance/transport.ts";

@@ -185,7 +185,7 @@ function attempt(body: Uint8Array): PeerMessage | string {
   return codeOf(() => decodeMessage(body));
 }
 
-test("decoding an encoded message returns the same message", () => {
+test("decoding an encoded message returns the same message @slow", () => {
   fc.assert(
     fc.property(message, (value) => {
       expect(plain(decodeMessage(bodyOf(value)))).toEqual(plain(value));
@@ -198,7 +198,7 @@ function sizeOf(entries: readonly Entry[]): number {
   return entries.reduce((sum, entry) => sum + encodedSize(entry), 0);
 }
 
-test("decoding a truncated message throws RAFT_BAD_FRAME", () => {
+test("decoding a truncated message throws RAFT_BAD_FRAME @slow", () => {
   fc.assert(
     fc.property(message, (value) => {
       const body = bodyOf(value);
@@ -227,7 +227,7 @@ test("decoding a message with additional bytes throws RAFT_BAD_FRAME", () => {
   );
 });
 
-test("a framed message with a flipped bit is never returned by the frame parser", () => {
+test("a framed message with a flipped bit is never returned by the frame parser @slow", () => {
   fc.assert(
     fc.property(message, fc.nat(), (value, seed) => {
       const bytes = Buffer.concat(frameOf(encodeMessage(value)).parts);
@@ -245,7 +245,7 @@ function isOutcome(outcome: PeerMessage | string): boolean {
   return outcome === "RAFT_BAD_FRAME" || typeof outcome === "object";
 }
 
-test("decoding damaged or random bytes returns a message or throws RAFT_BAD_FRAME", () => {
+test("decoding damaged or random bytes returns a message or throws RAFT_BAD_FRAME @slow", () => {
   const damaged = fc.tuple(message, fc.array(fc.tuple(fc.nat(), fc.nat(255)), { maxLength: 4 }));
   fc.assert(
     fc.property(damaged, ([value, changes]) => {

@@ -73,7 +73,7 @@ test("the connection to the leader ends with that of the client", async () => {
   expect(n2.clientEnds.items).toHaveLength(1);
 });
 
-test("the leader has to wait for a client that does not read, and the relay loses no frame", async () => {
+test("the leader has to wait for a client that does not read, and the relay loses no frame @slow", async () => {
   const { n1, n2, client, frames } = await setUp();
   const atLeader = await n2.clients.until();
   const atRelay: Connection = await n1.clients.until();

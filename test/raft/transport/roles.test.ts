@@ -98,7 +98,7 @@ async function sendAs(name: string, own: Credentials, to: TestNode, message?: Pe
 
 describe.each(Object.entries(KINDS))("with %s", (_, kind) => {
   test.each(ROLES)(
-    "a member only receives the messages that the table allows the role %s",
+    "a member only receives the messages that the table allows the role %s @slow",
     async (role) => {
       const n1 = await TestNode.start("n1", kind.n1);
       const [name, credentials] = kind[role];

@@ -1,4 +1,5 @@
 /** Tests that neither strangers nor a greedy client can keep others out of a member's port. */
+// @module-tag slow
 
 import { once } from "node:events";
 import { connect, createServer, type AddressInfo, type Socket } from "node:net";

@@ -598,7 +598,7 @@ describe("clients", () => {
     expect(node.clientEnds.items).toHaveLength(1);
   });
 
-  test("a client that does not read is disconnected when its queue is full", async () => {
+  test("a client that does not read is disconnected when its queue is full @slow", async () => {
     const node = await TestNode.start("n1");
     const client = RawSocket.dial(node);
     client.sendJson(["client", "quorate", WIRE_VERSION, ""]);
@@ -670,7 +670,7 @@ describe("sending", () => {
     data: Buffer.alloc(128 * 1024, 7),
   };
 
-  test("rule 69: if a peer does not read, bulk messages are dropped and heartbeats overtake them", async () => {
+  test("rule 69: if a peer does not read, bulk messages are dropped and heartbeats overtake them @slow", async () => {
     const [node, peer] = await stalled();
     for (let sent = 0; sent < 400; sent += 1) {
       node.transport.send(bulk);
@@ -727,7 +727,7 @@ describe("sending", () => {
     expect(node2.admissions.items).toHaveLength(1);
   });
 
-  test("a message of exactly the maximum size arrives, and one with another byte is dropped", async () => {
+  test("a message of exactly the maximum size arrives, and one with another byte is dropped @slow", async () => {
     const { maxBodyBytes } = PEER_LIMITS;
     const node1 = await TestNode.start("n1");
     const node2 = await TestNode.start("n2");

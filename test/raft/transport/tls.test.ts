@@ -15,7 +15,7 @@ async function visit(address: string, name: string, authority = "ca"): Promise<v
   await link.close();
 }
 
-test("members whose certificates contain their names exchange messages", async () => {
+test("members whose certificates contain their names exchange messages @slow", async () => {
   const n1 = await TestNode.start("n1", { tls: certificate("n1") });
   const n2 = await TestNode.start("n2", { tls: certificate("n2") });
   n1.join(n2);
@@ -25,7 +25,7 @@ test("members whose certificates contain their names exchange messages", async (
   expect(n1.admissions.items).toContainEqual(n2.identity);
 });
 
-test("the common name of a certificate is used if there is no subjectAltName", async () => {
+test("the common name of a certificate is used if there is no subjectAltName @slow", async () => {
   const n1 = await TestNode.start("n1", { tls: certificate("n1") });
   const n2 = await TestNode.start("n2", { tls: certificate("cn") });
   n1.join(n2);

@@ -1,4 +1,5 @@
 /** `itemsOf` behaves like a generator that yields the items of all pages. */
+// @module-tag slow
 
 import fc from "fast-check";
 import { expect, test } from "vitest";

@@ -68,7 +68,7 @@ describe("the lessons", () => {
 });
 
 describe("the picture", () => {
-  test("a picture depends only on the events up to its time, and not on the way there", async () => {
+  test("a picture depends only on the events up to its time, and not on the way there @slow", async () => {
     const { events } = await traceOf(staleRead.schedule);
     const moving = new Picture(3);
 
@@ -263,13 +263,13 @@ describe("the built page", () => {
     });
   }
 
-  test("the engine in the page gives a run the same hash as the simulator", async () => {
+  test("the engine in the page gives a run the same hash as the simulator @slow", async () => {
     const schedule = { ...scheduleOfSeed(2), durationMs: 3000 };
 
     expect((await runInPage(schedule)).hash).toBe((await runProfile(schedule)).hash);
   });
 
-  test("an unhandled rejection in the worker violates S27", async () => {
+  test("an unhandled rejection in the worker violates S27 @slow", async () => {
     const { events } = await runInPage(calmSchedule(5), undefined, () =>
       listeners.get("unhandledrejection")?.({ reason: "lost" }),
     );
@@ -278,7 +278,7 @@ describe("the built page", () => {
   });
 
   test.each(BUGS)(
-    "the bug $id violates its property, and its schedule passes without it",
+    "the bug $id violates its property, and its schedule passes without it @slow",
     async ({ id, schedule }) => {
       const { events } = await runInPage(schedule, id);
 

@@ -114,7 +114,7 @@ test("a machine with a unique index and a count keeps both under faults @slow", 
   expect([names.length, new Set(names).size]).toEqual([3, 3]);
 });
 
-test("a check in a query before a write in a command is found, and the error shows the calls and how to replay them", async () => {
+test("a check in a query before a write in a command is found, and the error shows the calls and how to replay them @slow", async () => {
   const error = await violationOf({
     runs: 5,
     invariant,
@@ -150,7 +150,7 @@ test("the same check inside the command passes, with a handler that calls a comm
   expect(left).toEqual([0, 0]);
 });
 
-test("the dates and random numbers of commands depend only on the seed", async () => {
+test("the dates and random numbers of commands depend only on the seed @slow", async () => {
   const { random } = Math;
   const ends: string[] = [];
 

@@ -1,4 +1,5 @@
 /** `simulate` finds the bugs of a service that need a death, a pause or a race, and tells them in the user's terms. */
+// @module-tag slow
 
 import assert from "node:assert/strict";
 import nodeCrypto, { randomBytes, randomFillSync, randomInt, randomUUID } from "node:crypto";
@@ -43,12 +44,12 @@ test.each([
   [1, 4, 1],
   [4, 4, 1],
   [23, 24, 14],
-])("a handler that loses money at await %i of %i is found @slow", async (fatal, awaits, seed) => {
+])("a handler that loses money at await %i of %i is found", async (fatal, awaits, seed) => {
   const { message } = await violationOf({ ...transfers(fatal, awaits), seed });
   expect(message).toContain("money is lost");
 });
 
-test("the story of lost money has one death, and names its job, its await and its line @slow", async () => {
+test("the story of lost money has one death, and names its job, its await and its line", async () => {
   const { story } = await violationOf({ ...transfers(7, 8), shrinkRuns: 20 });
 
   expect(story).toMatch(/^A run with 1 member, .* and 1 fault:\n/);
@@ -80,7 +81,7 @@ test("the default runs choose each of 30 points of a handler for a death", () =>
   expect(points.size).toBe(30);
 });
 
-test("deaths and pauses alone make no dead letter, even if a job is retried at once @slow", async () => {
+test("deaths and pauses alone make no dead letter, even if a job is retried at once", async () => {
   const { unknown } = await simulate({
     ...SHORT,
     durationMs: 8000,
@@ -127,7 +128,7 @@ function underLock(usesToken: boolean): SimulateStoreOptions<Storage> {
   };
 }
 
-test("a lock that is used without its token is found by a pause, and the same seed passes with the token @slow", async () => {
+test("a lock that is used without its token is found by a pause, and the same seed passes with the token", async () => {
   const { story, seed } = await violationOf({ ...underLock(false), shrinkRuns: 20 });
 
   const steps = [
@@ -182,7 +183,7 @@ test("a correct service that only has keys passes, and one that never calls db i
   expect((await violationOf({ ...ONCE, workload: () => undefined })).property).toBe("effect");
 });
 
-test("a service that keeps renewing its leases passes, although its members are rarely at rest @slow", async () => {
+test("a service that keeps renewing its leases passes, although its members are rarely at rest", async () => {
   const { answered } = await simulate({
     ...ONCE,
     members: 3,

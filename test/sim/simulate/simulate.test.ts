@@ -1,4 +1,5 @@
 /** Tests of `simulate`: correct machines pass, and bugs are found, described and reproduced. */
+// @module-tag slow
 
 import { afterEach, describe, expect, test, vi } from "vitest";
 import { withClients } from "../../../src/raft/server/with-clients.ts";
@@ -46,7 +47,7 @@ function digest(machine: Tally): string {
 }
 
 describe("simulate with a correct machine", () => {
-  test("a correct machine passes with all faults, and the totals are the same each time @slow", async () => {
+  test("a correct machine passes with all faults, and the totals are the same each time", async () => {
     const options = { ...SHORT, machine: () => new Tally(), workload, seed: 12, runs: 2 };
     const summary = await simulate(options);
     expect(summary).toMatchObject({ runs: 2, seed: 12 });
@@ -170,7 +171,7 @@ describe("simulate finds bugs of a machine", () => {
     expect(message).toMatch(/ms {2}c\d calls propose "[abc]"/);
   });
 
-  test("an incomplete snapshot is found, and the same seed gives the same message @slow", async () => {
+  test("an incomplete snapshot is found, and the same seed gives the same message", async () => {
     // The first seed that finds it.
     const options = { ...SHORT, machine: () => new Forgetful(), workload, seed: 8, shrinkRuns: 10 };
     const found = await violationOf(options);
@@ -519,7 +520,7 @@ describe("simulate with checks of the user", () => {
         for (;;) await sleep(0);
       },
     ],
-  ])("an endless loop %s is reported @slow", async (_, endless) => {
+  ])("an endless loop %s is reported", async (_, endless) => {
     const { property, message } = await violationOf({
       ...SHORT,
       machine: () => new Tally(),

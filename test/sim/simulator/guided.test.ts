@@ -32,7 +32,7 @@ async function runsOf(
   return made;
 }
 
-test("a guided search with the same seed makes the same runs, and the file of a schedule repeats its run", async () => {
+test("a guided search with the same seed makes the same runs, and the file of a schedule repeats its run @slow", async () => {
   const runs = await runsOf(1, 6);
   expect(await runsOf(1, 6)).toEqual(runs);
   for (const { schedule, hash } of runs.slice(4)) {
@@ -74,7 +74,7 @@ describe("continued schedules", () => {
   const profile = fc.constantFrom(...PROFILES);
   const seed = fc.nat();
 
-  test("every continuation is a valid schedule with a unique id for each fault and operation", () => {
+  test("every continuation is a valid schedule with a unique id for each fault and operation @slow", () => {
     fc.assert(
       fc.property(profile, seed, fc.nat(2000), (name, first, atMs) => {
         const rng = new Rng(first, "continuations");

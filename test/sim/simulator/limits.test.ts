@@ -106,7 +106,7 @@ test("some seeds shrink each bound and each option of a node that is a limit", (
   expect(COUNTED_LIMITS.filter((name) => !shrunk.includes(name))).toEqual([]);
 });
 
-test("a run counts only the limits that it has reached itself", async () => {
+test("a run counts only the limits that it has reached itself @slow", async () => {
   const calm = { ...generate(1, { profile: "calm", nodes: 1, durationMs: 1500 }), liveness: false };
 
   const small = await runProfile({ ...calm, limits: { unsavedNumbers: 1 } });

@@ -1,4 +1,5 @@
 /** Explores the founding of a cluster with the real protocol, and with a bug in it. */
+// @module-tag slow
 
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -53,7 +54,7 @@ test.each([
   ["two requests with one common instance race", requests(["abc", "cde"], 2)],
   ["a request is repeated after a member was replaced", requests(["abc", "abd"], 3)],
   ["a request is repeated after a disk was lost", requests(["abc"], 2, 1)],
-])("rule 130: at most one cluster gets a majority if %s @slow", (_, setup) => {
+])("rule 130: at most one cluster gets a majority if %s", (_, setup) => {
   const { isWhole, founded, found } = exploreFounding(setup);
   expect({ isWhole, found }).toEqual({ isWhole: true, found: undefined });
   expect(founded).toBeGreaterThan(0);
@@ -74,7 +75,7 @@ async function exploreMutated(find: string, replace: string, setup: FoundingSetu
 test.each([
   ["any later record", "true", ["abc", "cde"], "S28"],
   ["no record of another coordinator", "false", ["abc", "bcd"], "L21"],
-])("explore finds a violation if an instance takes %s @slow", async (_, replace, lists, name) => {
+])("explore finds a violation if an instance takes %s", async (_, replace, lists, name) => {
   const find = "(common[0] === old.members[0] || 2 * common.length > old.members.length)";
   expect((await exploreMutated(find, replace, requests(lists, 2)))?.property).toBe(name);
 });

@@ -1,4 +1,5 @@
 /** Tests of the model checker with the real core, and with known bugs in the core. */
+// @module-tag slow
 
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -102,7 +103,7 @@ test("rule 73: a lost disk leads to a second leader or loses a committed entry o
   }
 });
 
-test("rule 109: the news that a leader is gone violates no property, unless a follower then forgets its vote @slow", async () => {
+test("rule 109: the news that a leader is gone violates no property, unless a follower then forgets its vote", async () => {
   const setup = { ...setupOf(2, { timeouts: 3 }), options: { preVote: true, checkQuorum: true } };
   const find = "  state.stickyUntil = state.promisedUntil;";
   const changed = await copyWith("gone", [
@@ -140,7 +141,7 @@ test.each([
   ["a removed leader and a cancellation", [1], { crashes: 1, cancels: 1 }],
   ["a removed leader and a transfer", [1], { crashes: 1, transfers: 1 }],
   ["a replaced voter and a cancellation", [0, 2], { cancels: 1 }],
-])("eager leaders lead to the same combinations of logs: %s @slow", (_, after, more) => {
+])("eager leaders lead to the same combinations of logs: %s", (_, after, more) => {
   const nodes = Math.max(1, ...after) + 1;
   const setup = { ...setupOf(nodes, { timeouts: 1, ...more }), change: { before: [0, 1], after } };
   const all = logsIn(worldsOf(setup));
@@ -220,7 +221,7 @@ describe("known bugs of the core", () => {
     ["E21", elections, "L8", 5],
     ["R08", slowDisks, "S10", 4],
     ["R10", crashes, "S9", 10],
-  ])("explore finds the known bug %s @slow", async (id, setup, property, moves) => {
+  ])("explore finds the known bug %s", async (id, setup, property, moves) => {
     const core = await copyWith(id, mutants.find((mutant) => mutant.id === id)?.changes ?? []);
     const { found } = core.explore(setup);
     expect(found?.violation.property).toBe(property);
@@ -232,7 +233,7 @@ describe("known bugs of the core", () => {
     expect(eager?.steps.length).toBeLessThanOrEqual(moves);
   });
 
-  test("explore finds the known bug E03, and storyOf describes the path to the violation @slow", async () => {
+  test("explore finds the known bug E03, and storyOf describes the path to the violation", async () => {
     const core = await copyWith("story", mutants.find(({ id }) => id === "E03")?.changes ?? []);
     const { found } = core.explore(elections);
     const lines = (found && core.storyOf(elections, found))?.split("\n") ?? [];

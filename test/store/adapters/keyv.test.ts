@@ -97,7 +97,7 @@ test("store rule 182: an entry of any key is kept apart, is listed with that key
   expect((await db.range()).entries).toMatchObject([{ key: "_keyv/default/ab/ab:k" }]);
 });
 
-test("store rule 182: namespaces are kept apart and are cleared, also if Keyv does not put them into the keys", async () => {
+test("store rule 182: namespaces are kept apart and are cleared, also if Keyv does not put them into the keys @slow", async () => {
   await using db = await testCluster();
   const all = ["a", "a:b", "a/b", ...ODD_KEYS].map(
     (namespace) => new Keyv({ store: keyvStore(db), namespace, useKeyPrefix: false }),

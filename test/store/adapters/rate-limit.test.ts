@@ -77,7 +77,7 @@ test("store rule 184: each instance can take back its request, whichever has beg
   expect(await storeOn(db).get("a")).toMatchObject({ totalHits: 0 });
 });
 
-test("store rule 182: each key of a stranger is counted apart, and expires", async () => {
+test("store rule 182: each key of a stranger is counted apart, and expires @slow", async () => {
   await using db = await testCluster();
   const store = storeOn(db);
   const body = JSON.parse('{ "toString": 1 }') as never;

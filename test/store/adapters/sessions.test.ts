@@ -67,7 +67,7 @@ describe.each(Object.entries(SESSION_APPS))("store rule 183: %s", (_, startApp) 
     expect([await slow, await ask(app)]).toEqual(["ann 0", "ann 1"]);
   });
 
-  test("many requests make one write, which keeps the session until it is idle", async () => {
+  test("many requests make one write, which keeps the session until it is idle @slow", async () => {
     await using db = await testCluster();
     const app = await startApp(db);
     const ask = await logIn(app);

@@ -1,4 +1,5 @@
 /** Tests the adapter for socket.io with three servers and their clients. */
+// @module-tag slow
 
 import { randomBytes } from "node:crypto";
 import { EventEmitter } from "node:events";

@@ -189,7 +189,7 @@ test("store rule 93: the session keeps the result of a batch until its last call
   expect(await outcome(clock, patient)).toMatchObject({ status: "ok", index: 4 });
 });
 
-test("a session has room for any number of batches, one after the other", async () => {
+test("a session has room for any number of batches, one after the other @slow", async () => {
   const setup = await connected();
   for (let n = 0; n < 1100; n += 1)
     await indexesOf(setup, [setup.client.put("a", n), setup.client.put("b", n)]);

@@ -64,7 +64,7 @@ test("leases are listed with their holder and what belongs to them, until they a
   await stop();
 });
 
-test("a list of more than 1,000 leases is complete and begins with the oldest, or ends at its limit", async () => {
+test("a list of more than 1,000 leases is complete and begins with the oldest, or ends at its limit @slow", async () => {
   const { clock, a, stop } = await start();
   const leases = await clock.settle(
     Promise.all(Array.from({ length: 1_002 }, () => a.grantLease())),
@@ -98,7 +98,7 @@ test("a client can wait for a lock for longer than ten seconds, and is listed af
   await stop();
 });
 
-test("lists of more than 1,000 items are complete, or end at their limit", async () => {
+test("lists of more than 1,000 items are complete, or end at their limit @slow", async () => {
   const { clock, a, stop } = await start();
   const names = Array.from({ length: 1_002 }, (_, at) => String(at)).toSorted();
   await clock.settle(Promise.all(names.map((name) => a.queue(name).configure({}))));
@@ -115,7 +115,7 @@ test("lists of more than 1,000 items are complete, or end at their limit", async
   await stop();
 });
 
-test("the lists of a queue say when its jobs are due, and have dead letters of more than one answer", async () => {
+test("the lists of a queue say when its jobs are due, and have dead letters of more than one answer @slow", async () => {
   const { clock, a, stop } = await start();
   const queue = a.queue("q");
   const at = new Date("2100-01-01");

@@ -10,7 +10,7 @@ const MAX_LENGTH = 256 * 1024;
 
 const KINDS = [{ durable: true }, { durable: false }];
 
-test("store rule 180: all subscribers get the messages of all publishers in one order, also while the leader is killed", async () => {
+test("store rule 180: all subscribers get the messages of all publishers in one order, also while the leader is killed @slow", async () => {
   await using db = await testCluster();
   const clients = [db, db.connect(), db.connect()];
   await db.channel("news").publish("too early");
@@ -121,7 +121,7 @@ test.each(KINDS)(
   },
 );
 
-test("store rule 181: a subscriber that falls behind gets a gap, and then the newer messages", async () => {
+test("store rule 181: a subscriber that falls behind gets a gap, and then the newer messages @slow", async () => {
   const world = await World.start({}, () => ({ watchHistoryBytes: 2 ** 20 }));
   onTestFinished(async () => void (await world.stop()));
   const { clock } = world.cluster;

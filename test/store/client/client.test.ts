@@ -216,7 +216,7 @@ describe("finding the leader", () => {
     expect(clock.now()).toBe(diedAt);
   });
 
-  test("store rule 98: the client finds a new leader within 500 ms, however long the election has taken", async () => {
+  test("store rule 98: the client finds a new leader within 500 ms, however long the election has taken @slow", async () => {
     for (const electionMs of [500, 600, 700, 800, 900, 1000]) {
       // This number results in the longest possible waits.
       const { clock, cluster, client } = setUp({ random: () => 0.999 });
@@ -454,7 +454,7 @@ describe("busy nodes", () => {
     expect(cluster.dialled.length).toBeGreaterThan(1);
   });
 
-  test("the client has at most 16 MiB in flight and sends more as the node answers", async () => {
+  test("the client has at most 16 MiB in flight and sends more as the node answers @slow", async () => {
     const { clock, cluster, client } = setUp();
     await outcome(clock, client.put("warm", "up"));
     cluster.frames.length = 0;
@@ -807,7 +807,7 @@ describe("sessions", () => {
     expect((await outcome(clock, client.get("k"))).value).toBeUndefined();
   });
 
-  test("a write whose result was forgotten is unknown and not sent again", async () => {
+  test("a write whose result was forgotten is unknown and not sent again @slow", async () => {
     const { clock, cluster, client } = setUp({ endpoints: ["n1:1"] });
     const value = "x".repeat(2 ** 20);
     await outcome(clock, client.put("k", value));
@@ -927,7 +927,7 @@ describe("back-pressure", () => {
     expect(cluster.index).toBe(102);
   });
 
-  test("a client keeps its lease although it always has as many unfinished calls as it may", async () => {
+  test("a client keeps its lease although it always has as many unfinished calls as it may @slow", async () => {
     const { clock, cluster, client } = setUp({ maxPending: 50, maxInFlight: 10 });
     const lease = await outcome(clock, client.grantLease());
     cluster.script.push(...Array.from({ length: 1000 }, () => "hold" as const));
@@ -942,7 +942,7 @@ describe("back-pressure", () => {
     expect(lease.signal.aborted).toBe(false);
   });
 
-  test("all writes succeed even if the server accepts few requests or keeps few results", async () => {
+  test("all writes succeed even if the server accepts few requests or keeps few results @slow", async () => {
     for (const limits of [{ maxOutstanding: 4 }, { maxResultsPerSession: 4 }]) {
       const { clock, client } = setUp({}, limits);
       const calls = Array.from({ length: 40 }, () => client.increment("n"));
@@ -954,7 +954,7 @@ describe("back-pressure", () => {
     }
   });
 
-  test("while the oldest write hangs, the client sends only as many others as the members keep results", async () => {
+  test("while the oldest write hangs, the client sends only as many others as the members keep results @slow", async () => {
     const { clock, cluster, client } = setUp({ attemptTimeoutMs: 60_000, timeoutMs: 50_000 });
     await outcome(clock, client.put("k", "v"));
     cluster.script.push("hold");

@@ -1,4 +1,5 @@
 /** Tests of locks, elections and services with a cluster of real members. */
+// @module-tag slow
 
 import { expect, test } from "vitest";
 import { Client } from "../../../src/store/client/client.ts";

@@ -1,4 +1,5 @@
 /** Tests of many clients with large values, at real nodes. Disks, network and time are simulated. */
+// @module-tag slow
 
 import { expect, test } from "vitest";
 import { World } from "../support/world.ts";

@@ -120,7 +120,7 @@ describe("store rule 150: a read with the default consistency goes to the own me
     expect(cluster.node(id).state.readLease.until).toBe(-Infinity);
   });
 
-  test("a single get needs no message between members, also after the leader has changed", async () => {
+  test("a single get needs no message between members, also after the leader has changed @slow", async () => {
     const { db, writer, clock, cluster, leader, observe, warmUp } = await setUp({});
     await warmUp(() => db.get("k"));
     expect(await observe(() => db.get("k"))).toMatchObject({
@@ -139,7 +139,7 @@ describe("store rule 150: a read with the default consistency goes to the own me
     });
   });
 
-  test("a get asks the member after a long value, and while a write is in flight", async () => {
+  test("a get asks the member after a long value, and while a write is in flight @slow", async () => {
     const { db, clock, observe, warmUp } = await setUp({});
     await clock.settle(db.put("long", "x".repeat(5000)));
     await warmUp(() => db.get("long"));
@@ -151,7 +151,7 @@ describe("store rule 150: a read with the default consistency goes to the own me
     });
   });
 
-  test("single gets return to the member if the client cannot reach the leader", async () => {
+  test("single gets return to the member if the client cannot reach the leader @slow", async () => {
     const { db, world, observe, warmUp } = await setUp({});
     await warmUp(() => db.get("k"));
 
@@ -161,7 +161,7 @@ describe("store rule 150: a read with the default consistency goes to the own me
       expect(await observe(() => db.get("k"))).toMatchObject({ result: { value: "old" }, ms });
   });
 
-  test("the member is a confirmation for a message without the log, but not at a deposed leader", async () => {
+  test("the member is a confirmation for a message without the log, but not at a deposed leader @slow", async () => {
     const { db, clock, cluster, leader, board, observe, warmUp } = await setUp({});
     const publish = () => db.channel("c", { durable: false }).publish(1);
     await warmUp(publish);
@@ -183,7 +183,7 @@ describe("store rule 150: a read with the default consistency goes to the own me
     expect(board.term).toBeUndefined();
   });
 
-  test("the client asks other members if its own one is cut off or does not answer", async () => {
+  test("the client asks other members if its own one is cut off or does not answer @slow", async () => {
     const { db, writer, clock, cluster, id, sent, observe } = await setUp({});
     cluster.cutOff(id);
     await clock.settle(writer.put("k", "new"));
@@ -195,7 +195,7 @@ describe("store rule 150: a read with the default consistency goes to the own me
     expect(await observe(() => db.get("k"))).toMatchObject({ asks: false, ms: 2 * DELAY_MS });
   });
 
-  test("a read keeps its time limit and its signal, and has the usual errors", async () => {
+  test("a read keeps its time limit and its signal, and has the usual errors @slow", async () => {
     const { db, clock, world, sent, observe } = await setUp();
     world.kill(db);
     sent.isHeld = true;
@@ -221,7 +221,7 @@ describe("store rule 150: a read with the default consistency goes to the own me
     ]);
   });
 
-  test("large values and very many reads at once take the other way", async () => {
+  test("large values and very many reads at once take the other way @slow", async () => {
     const { db, writer, clock, sent, warmUp, observe } = await setUp();
     await clock.settle(writer.put("large", "x".repeat(MAX_OWN_LENGTH + 1)));
     await warmUp(() => db.get("large"));
@@ -272,7 +272,7 @@ describe("store rule 151: a lease read uses a kept value until an entry changes 
     expect((await clock.settle(db.get("k"))).value).toBe("newer");
   });
 
-  test("a key with a lifetime or a lease is not read after its end", async () => {
+  test("a key with a lifetime or a lease is not read after its end @slow", async () => {
     const { db, writer, clock, warmUp } = await setUp();
     const lease = await clock.settle(writer.grantLease());
     await clock.settle(writer.put("k", "brief", { ttlMs: 1000 }));
@@ -364,7 +364,7 @@ describe("store rule 151: a lease read uses a kept value until an entry changes 
     await expect(db.get("k")).rejects.toMatchObject({ code: "RAFT_STOPPED" });
   });
 
-  test("the client forgets the values that it has not used for the longest time", async () => {
+  test("the client forgets the values that it has not used for the longest time @slow", async () => {
     const { db, writer, clock, warmUp, observe } = await setUp();
     const keys = Array.from({ length: 300 }, (_, n) => `${n}`);
     await clock.settle(Promise.all(keys.map((key) => writer.put(key, "x".repeat(60_000)))));
@@ -376,7 +376,7 @@ describe("store rule 151: a lease read uses a kept value until an entry changes 
       expect(await observe(() => db.get(key))).toMatchObject({ asks });
   });
 
-  test("the marks name every key that a random command changes", async () => {
+  test("the marks name every key that a random command changes @slow", async () => {
     const [store, rng] = [new TestStore(), new Rng(1, "marks")];
     const range = { type: "range", limit: 1000, reverse: false } as const;
     const versions = async (): Promise<Map<string, number>> => {
@@ -476,7 +476,7 @@ describe("store rule 152: a synchronous query with a lease runs in the caller's 
   });
 });
 
-test("store rule 155: a query runs in the caller's thread only while its version is in force", async () => {
+test("store rule 155: a query runs in the caller's thread only while its version is in force @slow", async () => {
   const [old, next] = [oldBilling(1), newBilling(2)];
   let machines = [old];
   const { db, cluster, clock, id, observe, warmUp } = await setUp(undefined, () => ({ machines }));

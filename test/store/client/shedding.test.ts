@@ -1,4 +1,5 @@
 /** More calls than three real members can serve. Disks, network and time are simulated, and work takes simulated time. */
+// @module-tag slow
 
 import { afterEach, expect, test, vi } from "vitest";
 import { defineMachine, table } from "../../../src/index.ts";
@@ -55,7 +56,7 @@ test.each([
   ["ten clients", 10, 256],
   ["a client whose calls wait in its own queue", 1, 3],
 ])(
-  "store rule 320: three times too many commands of %s keep the full rate, and refused ones have no effect @slow",
+  "store rule 320: three times too many commands of %s keep the full rate, and refused ones have no effect",
   async (_, count, maxInFlight) => {
     const { clock, db, clientOf } = await start(count, { maxInFlight });
 
@@ -77,7 +78,7 @@ test("store rule 320: three times too many queries of a machine keep the full ra
 });
 
 test.each(["mark", "look"] as const)(
-  "store rule 323: a flood of the machine's call %s refuses no call of a quiet client @slow",
+  "store rule 323: a flood of the machine's call %s refuses no call of a quiet client",
   async (name) => {
     const { clock, clientOf } = await start(CLIENTS);
 
@@ -85,7 +86,7 @@ test.each(["mark", "look"] as const)(
   },
 );
 
-test("store rule 320: three times too many transactions on one key keep the full rate @slow", async () => {
+test("store rule 320: three times too many transactions on one key keep the full rate", async () => {
   const { clock, db } = await start(1);
   diskMs = COST_MS;
 
@@ -140,7 +141,7 @@ test("store rule 322: a full client keeps its lock, ends its job, and gets a sta
   expect([runs, lock.signal.aborted]).toEqual([1, false]);
 });
 
-test("store rule 320: transactions on one key are refused in time in a process that often blocks @slow", async () => {
+test("store rule 320: transactions on one key are refused in time in a process that often blocks", async () => {
   const { clock, db } = await start(1);
   diskMs = COST_MS;
   vi.spyOn(loopOf(clock), "blockedMs", "get").mockImplementation(() => clock.now() / 2);
@@ -179,7 +180,7 @@ test("store rule 322: an HTTP server with a full client still says ready", async
   await clock.settle(Promise.all(calls));
 });
 
-test("store rule 322: a member is removed while the cluster is overloaded @slow", async () => {
+test("store rule 322: a member is removed while the cluster is overloaded", async () => {
   const { clock, db } = await start(1);
   const { id: leader } = (await world.cluster.leader()).status();
   const remove = world.cluster.ids.filter((id) => id !== leader).slice(0, 1);

@@ -1,4 +1,5 @@
 /** Tests the whole key-value store: a client and three nodes, with a network and disks in memory. */
+// @module-tag slow
 
 import { expect, test } from "vitest";
 import { Client } from "../../../src/store/client/client.ts";

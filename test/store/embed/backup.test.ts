@@ -1,4 +1,5 @@
 /** Tests `db.backup` (embedding rule 31). */
+// @module-tag slow
 
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";

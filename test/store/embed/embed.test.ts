@@ -33,7 +33,7 @@ describe("the member of a folder (embedding rule 12)", () => {
     }
   });
 
-  test("its handler does not ask the member for each request for expensive metrics", async () => {
+  test("its handler does not ask the member for each request for expensive metrics @slow", async () => {
     const db = await start({ data: await temporaryFolder() });
     await db.ready();
     const time = manualSystemTime();
@@ -51,7 +51,7 @@ describe("the member of a folder (embedding rule 12)", () => {
     expect([asked, answers[1]]).toEqual([1, answers[0]]);
   });
 
-  test("its events arrive with and without the member", async () => {
+  test("its events arrive with and without the member @slow", async () => {
     const { optionsOf } = await threeMembers();
     const both = [await start(optionsOf(1)), await start(optionsOf(1))];
     const events = both.flatMap(({ member }) =>
@@ -66,7 +66,7 @@ describe("the member of a folder (embedding rule 12)", () => {
 });
 
 describe("one member per folder (embedding rule 14)", () => {
-  test("a cluster of one says so, and another process takes over with its calls and locks", async () => {
+  test("a cluster of one says so, and another process takes over with its calls and locks @slow", async () => {
     const [data, logger] = [await temporaryFolder(), new Lines()];
     const first = await start({ data, logger });
     const second = await start({ data });
@@ -81,7 +81,7 @@ describe("one member per folder (embedding rule 14)", () => {
     expect([second.member.isHere, lock.signal.aborted]).toEqual([true, false]);
   });
 
-  test("one process runs the member if several start at the same moment", async () => {
+  test("one process runs the member if several start at the same moment @slow", async () => {
     const data = await temporaryFolder();
     const all = await Promise.all([1, 2, 3, 4].map(() => start({ data })));
 
@@ -186,7 +186,7 @@ describe("options (embedding rule 15)", () => {
     await expect(stranger.get("key")).rejects.toThrow(address);
   });
 
-  test("a new member waits until it is added", async () => {
+  test("a new member waits until it is added @slow", async () => {
     const { optionsOf, addressOf } = await threeMembers();
     const first = await start({ data: optionsOf(1).data, address: addressOf(1) });
     await first.ready();
@@ -224,7 +224,7 @@ test("before the founding, calls say which peers are missing, and workers wait (
   expect(await worked).toBe("hello");
 });
 
-test("close stops workers, releases locks and hands over the leadership (embedding rule 17)", async () => {
+test("close stops workers, releases locks and hands over the leadership (embedding rule 17) @slow", async () => {
   const { optionsOf } = await threeMembers();
   const [first, second] = await Promise.all([
     start(optionsOf(1)),

@@ -1,4 +1,5 @@
 /** The size of the history for watches reaches the store, from `embed` and from `quorate node`. */
+// @module-tag slow
 
 import { expect, test } from "vitest";
 import { connect } from "../../../src/store/embed/connect.ts";

@@ -38,7 +38,7 @@ test("the calls for keys have the results of Client, and a missing key or a mism
   expect(await front.call("keys/get", { key: "n", consistency: "lease" })).toEqual({ index });
 });
 
-test("keys with any characters and all kinds of values arrive unchanged in both directions (http rules 7 and 8)", async () => {
+test("keys with any characters and all kinds of values arrive unchanged in both directions (http rules 7 and 8) @slow", async () => {
   const { front, client } = await start();
   const keys = ["a//b/", "../..", "%2F%", "a\0b", "🦊/é", " ?#"];
   const bytes = new Uint8Array([0, 255, 254]);
@@ -182,7 +182,7 @@ test("a semaphore has as many holders as permits", async () => {
   expect(statuses).toEqual(["granted", "granted", "taken"]);
 });
 
-test("a worker gets the jobs of a Client with JSON data, and ends each one in its own way", async () => {
+test("a worker gets the jobs of a Client with JSON data, and ends each one in its own way @slow", async () => {
   const { front, client } = await start();
   const queue = client.queue("q");
   await queue.configure({ attemptTimeoutMs: 60_000 });
@@ -290,7 +290,7 @@ test("a job has the options of its request, and its dates are texts", async () =
   expect(await front.call("jobs/get", { queue: "q", id: "none" })).toEqual({});
 });
 
-test("a workflow shows its steps, and gets a repeated signal once", async () => {
+test("a workflow shows its steps, and gets a repeated signal once @slow", async () => {
   const { front, client } = await start();
   const [queue, job] = [client.queue("q"), { queue: "q", id: "j" }];
   const signal = { ...job, name: "paid", data: { $bytes: "AQ==" }, signalId: "event-1" };

@@ -110,7 +110,7 @@ test("the signal ends a poll, but a write that was sent still gets its answer", 
   expect((await write).status).toBe(200);
 });
 
-test("a large response counts toward the limit until it is read, cancelled, aborted or a minute old", async () => {
+test("a large response counts toward the limit until it is read, cancelled, aborted or a minute old @slow", async () => {
   const { fetch, front, client } = await start();
   const [value, caller] = ["ü".repeat(50_000), new AbortController()];
   await client.put("k", value);

@@ -28,7 +28,7 @@ function arrival(http: Server, bytes: number): Promise<ServerResponse> {
   });
 }
 
-test("each poll answers that nothing has happened when its time is over, and a request for a lock keeps its place (http rule 6)", async () => {
+test("each poll answers that nothing has happened when its time is over, and a request for a lock keeps its place (http rule 6) @slow", async () => {
   const { front, client } = await start();
   const lease = await front.grant();
   const held = await client.lock("l").acquire();
@@ -154,7 +154,7 @@ test("a server refuses a short token without quoting it, and an open address wit
   }
 });
 
-test("a body above 8 MiB gets 413 with or without a declared length (http rule 11)", async () => {
+test("a body above 8 MiB gets 413 with or without a declared length (http rule 11) @slow", async () => {
   const { front } = await start();
   const large = JSON.stringify(PUT).padEnd(8 * MIB + 1);
 
@@ -177,7 +177,7 @@ test("a body that has not arrived after 10 seconds gets 408, and its connection 
   await closed;
 });
 
-test("a large request gets 429 while 64 MiB of bodies are in progress, and a renewal succeeds (http rule 11)", async () => {
+test("a large request gets 429 while 64 MiB of bodies are in progress, and a renewal succeeds (http rule 11) @slow", async () => {
   const { front, http } = await (await Members.start()).handler();
   const lease = await front.grant();
   const statusOfLarge = async (): Promise<number> =>
@@ -224,7 +224,7 @@ test("unread answers count toward the limit of 64 MiB, and their connections clo
   expect(await statusOfLarge()).toBe(200);
 });
 
-test("the state of a watch above 8 MiB gets 413 with the advice to use a longer prefix (http rule 11)", async () => {
+test("the state of a watch above 8 MiB gets 413 with the advice to use a longer prefix (http rule 11) @slow", async () => {
   const { front, client } = await start();
   for (let number = 1; number <= 9; number += 1) await client.put(`big/${number}`, "x".repeat(MIB));
 
@@ -235,7 +235,7 @@ test("the state of a watch above 8 MiB gets 413 with the advice to use a longer 
   for (const state of await Promise.all(states)) expect(state["changes"]).toHaveLength(1);
 });
 
-test("silent connections are limited, and do not displace a caller (http rule 11)", async () => {
+test("silent connections are limited, and do not displace a caller (http rule 11) @slow", async () => {
   manualSystemTimers();
   const { front } = await start();
   const caller = await front.begin("keys/get", '{"key":"k"}');
@@ -323,7 +323,7 @@ test("the handler works in a server of a service, with a test cluster, and answe
   });
 });
 
-test("a connection without the token gets only one request parsed (http rule 16)", async () => {
+test("a connection without the token gets only one request parsed (http rule 16) @slow", async () => {
   const token = "t".repeat(16);
   const port = Number(new URL((await start({ token })).front.url).port);
 

@@ -1,4 +1,5 @@
 /** Checks the OpenAPI document, and real requests and answers against it, with an independent validator. */
+// @module-tag slow
 
 import { registerSchema, validate } from "@hyperjump/json-schema/openapi-3-1";
 import type { SchemaObject, Validator } from "@hyperjump/json-schema/openapi-3-1";

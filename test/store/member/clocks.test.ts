@@ -80,7 +80,7 @@ async function everyMinute({ cluster, clock, db }: World): Promise<() => Promise
 }
 
 test.each([8 * HOUR, -8 * HOUR, 90_000])(
-  "store rule 86: schedules and keys follow the majority while the leader's clock is wrong by %d ms",
+  "store rule 86: schedules and keys follow the majority while the leader's clock is wrong by %d ms @slow",
   async (errorMs) => {
     const world = await start(3);
     const { cluster, clock, db, errors, leader } = world;
@@ -105,7 +105,7 @@ test.each([8 * HOUR, -8 * HOUR, 90_000])(
   },
 );
 
-test("store rule 86: if one member is down and the clock of another jumps, the steady clock counts", async () => {
+test("store rule 86: if one member is down and the clock of another jumps, the steady clock counts @slow", async () => {
   const world = await start(3);
   const { cluster, clock, errors, leader, others } = world;
   const untilNext = await everyMinute(world);
@@ -185,7 +185,7 @@ test.each(
   },
 );
 
-test("store rules 1 and 88: a key lasts for its lifetime on each member, however often the cluster restarts", async () => {
+test("store rules 1 and 88: a key lasts for its lifetime on each member, however often the cluster restarts @slow", async () => {
   const { cluster, clock, db, connect, restart } = await start(3);
   await clock.settle(db.put("code", "1", { ttlMs: 30_000 }));
   const end = clock.now() + 30_000;
@@ -268,7 +268,7 @@ test("store rule 90: increment with ttlMs counts within a window that begins wit
   expect(await count()).toBe(1);
 });
 
-test("store rule 130: the dates of jobs stay the same after outages, also if the clock of a client is wrong", async () => {
+test("store rule 130: the dates of jobs stay the same after outages, also if the clock of a client is wrong @slow", async () => {
   const { clock, db, restart, cluster } = await start(3);
   await clock.advance(2_000);
   const queue = db.queue("q");

@@ -1,4 +1,5 @@
 /** Tests of the replicated format version: members of two builds in one cluster. Build 2 also supports a next format, which has no new commands. */
+// @module-tag slow
 
 import { expect, test } from "vitest";
 import type { RaftError } from "../../../src/raft/errors.ts";

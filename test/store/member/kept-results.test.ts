@@ -1,4 +1,5 @@
 /** Tests which results the sessions keep, and how expensive a snapshot of them is. */
+// @module-tag slow
 
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
@@ -131,7 +132,7 @@ test("a large result is deleted when its client no longer waits for it, and when
   expect((await bytesOf(machine.snapshot())).length).toBeLessThan(300 * KIB);
 });
 
-test("the kept results do not depend on batches and restarts, and no copy is executed @slow", async () => {
+test("the kept results do not depend on batches and restarts, and no copy is executed", async () => {
   const step = fc.oneof(
     {
       weight: 6,

@@ -91,7 +91,7 @@ test("store rule 112: the leader checks a text without parsing it, which could t
   expect(parse.mock.calls.length).toBe(0);
 });
 
-test("store rule 112: the leader accepts a text if and only if clients can parse it", () => {
+test("store rule 112: the leader accepts a text if and only if clients can parse it @slow", () => {
   const part = fc.constantFrom(
     "",
     "1e999",

@@ -110,7 +110,7 @@ describe("the context", () => {
     expect(paths()).toEqual(["request", call, `${call} > process q`, `${call} > process q > mine`]);
   });
 
-  test("each of many concurrent calls gives its job its own context", async () => {
+  test("each of many concurrent calls gives its job its own context @slow", async () => {
     const { db, named } = await start();
     const traces = new Map<string, string | undefined>();
     void db.queue("q").work(() => undefined);
@@ -256,7 +256,7 @@ describe("the context", () => {
 });
 
 describe("a workflow", () => {
-  test("each attempt of a step and an undo has one span, and none is open during a wait", async () => {
+  test("each attempt of a step and an undo has one span, and none is open during a wait @slow", async () => {
     const { db, paths, open, named } = await start();
     const other = db.connect();
     instrument(other);
@@ -318,7 +318,7 @@ describe("a workflow", () => {
     ]);
   });
 
-  test("children that wait for room in their queue share one span per attempt", async () => {
+  test("children that wait for room in their queue share one span per attempt @slow", async () => {
     const { db, named, spans } = await start();
     await db.queue("surveys").configure({ maxWaiting: 2 });
     void db.queue("surveys").work(() => undefined, { concurrency: 1 });
@@ -461,7 +461,7 @@ describe("the end of a trace", () => {
     },
   );
 
-  test("work in the background does not stay in the trace that has started it", async () => {
+  test("work in the background does not stay in the trace that has started it @slow", async () => {
     const { db, paths } = await start();
     const other = db.connect();
     instrument(other);
@@ -597,7 +597,7 @@ function poster(client: Client, more: Record<string, string>) {
 
 describe("HTTP (http rule 18)", () => {
   test.each([true, false])(
-    "traceparent reaches jobs and signals (traced: %s)",
+    "traceparent reaches jobs and signals (traced: %s) @slow",
     async (isTraced) => {
       const { db, spans, named } = await start();
       const post = poster(isTraced ? db : db.connect(), { traceparent: TRACEPARENT });
@@ -650,7 +650,7 @@ describe("HTTP (http rule 18)", () => {
   });
 });
 
-test("only a span without a parent asks for a new trace, which Sentry does not begin by itself", async () => {
+test("only a span without a parent asks for a new trace, which Sentry does not begin by itself @slow", async () => {
   const { db } = await start();
   const tracers = Object.getPrototypeOf(otel.trace.getTracer("test")) as otel.Tracer;
   const started = vi.spyOn(tracers, "startSpan");

@@ -26,7 +26,7 @@ const { data } = fc.letrec((tie) => ({
   ),
 }));
 
-test("all plain data comes back unchanged, also with fields that look like bytes or dates (store rule 170)", () => {
+test("all plain data comes back unchanged, also with fields that look like bytes or dates (store rule 170) @slow", () => {
   fc.assert(
     fc.property(data, (given) => {
       expect(fromStored(toStored(given))).toEqual(given);

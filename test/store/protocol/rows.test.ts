@@ -98,7 +98,7 @@ describe.each(Object.entries(SCHEMAS))("with %s", (_, schema) => {
     expect(inspect(all, { depth: 9, showHidden: true })).not.toContain("secret");
   });
 
-  test("store rule 351: each typed write keeps the unknown fields of each read, also in an array", async () => {
+  test("store rule 351: each typed write keeps the unknown fields of each read, also in an array @slow", async () => {
     const { db, calls, orders, reads, stored } = await start(schema);
     const rows = await reads();
     const [first] = rows as [Order];

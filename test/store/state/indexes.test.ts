@@ -1,4 +1,5 @@
 /** Compares indexes with filtering and sorting the rows, after random writes and steps of their builds. */
+// @module-tag slow
 
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";

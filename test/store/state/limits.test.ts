@@ -1,4 +1,5 @@
 /** Tests the limit on what a command touches, and that the pauses of a member change no result. */
+// @module-tag slow
 
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
@@ -224,7 +225,7 @@ describe("a member whose memory is always full", () => {
     ]),
   ];
 
-  test("store rule 114: the member has the same results and the same state as one that never pauses, also after crashes @slow", async () => {
+  test("store rule 114: the member has the same results and the same state as one that never pauses, also after crashes", async () => {
     const commands = fc.array(command, { maxLength: 60, size: "max" });
     const restarts = fc.array(fc.tuple(fc.nat(20), fc.nat(5)), { maxLength: 3 });
     const memory = fc.constantFrom(1, 500);
@@ -384,7 +385,7 @@ const work = (n: number, queue = "q") => {
   return { type: "work", ...worker, queue, concurrency: 0 } as const;
 };
 
-test("store rule 124: the leader refuses a new worker if there are 100,000, but an existing one can change @slow", async () => {
+test("store rule 124: the leader refuses a new worker if there are 100,000, but an existing one can change", async () => {
   const queues = new QueueStore();
   const { store } = queues;
   await store.applyAll(times(6, () => [0, grant]));

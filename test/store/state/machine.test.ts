@@ -1,3 +1,5 @@
+// @module-tag slow
+
 import * as fc from "fast-check";
 import { answerOf } from "../../support/waits.ts";
 import { describe, expect, test } from "vitest";
@@ -13,7 +15,7 @@ import { isPromise } from "../../../src/raft/util/promises.ts";
 import { command, range, sample, withoutLifetimes } from "../support/histories.ts";
 import { NaiveStore } from "../support/naive-store.ts";
 import { TestStore } from "../support/test-store.ts";
-import { conformanceInTiers } from "../../support/conformance.ts";
+import { quickConformance } from "../../support/conformance.ts";
 
 function entry(index: number, payload: Uint8Array): AppliedCommand {
   return { index, term: 1, time: index, payload };
@@ -63,7 +65,7 @@ function blocks(...values: readonly unknown[]): AsyncGenerator<Uint8Array> {
 
 describe("conformance of StoreMachine", () => {
   const malformed = Uint8Array.of(0xc1);
-  const cases = conformanceInTiers({
+  const cases = quickConformance({
     create: () => withoutLifetimes(new StoreMachine()),
     commands: (seed) => [...sample(command, seed, 60).map(encodeCommand), malformed],
     queries: (seed) => [
@@ -71,64 +73,51 @@ describe("conformance of StoreMachine", () => {
       ...sample(range, seed, 10),
     ],
   });
-  for (const { name, run, isSlow } of cases)
-    test(`conformance of StoreMachine: ${name}${isSlow ? " @slow" : ""}`, () =>
-      expect(run()).resolves.toBeUndefined());
+  for (const { name, run } of cases)
+    test(`conformance of StoreMachine: ${name}`, () => expect(run()).resolves.toBeUndefined());
 });
 
-test.for([
-  [100, ""],
-  [400, " @slow"],
-] as const)(
-  "StoreMachine returns the same results as a naive store, including ranges and transactions (%i runs)%s",
-  async ([numRuns]) => {
-    const history = fc.array(fc.oneof(command, range), { maxLength: 60, size: "max" });
-    await fc.assert(
-      fc.asyncProperty(history, async (steps) => {
-        const store = new TestStore();
-        withoutLifetimes(store.machine);
-        const model = new NaiveStore();
-        for (const step of steps) {
-          store.time += 10;
-          const [actual, expected] =
-            step.type === "range"
-              ? [await store.machine.query(step), model.query(step)]
-              : [await store.apply(step), model.apply(step, store)];
-          expect(actual).toEqual(expected);
-        }
-        expect(await sizeOf(store.machine)).toBe(model.state.size);
-      }),
-      { numRuns },
-    );
-  },
-);
+test("StoreMachine returns the same results as a naive store, including ranges and transactions", async () => {
+  const history = fc.array(fc.oneof(command, range), { maxLength: 60, size: "max" });
+  await fc.assert(
+    fc.asyncProperty(history, async (steps) => {
+      const store = new TestStore();
+      withoutLifetimes(store.machine);
+      const model = new NaiveStore();
+      for (const step of steps) {
+        store.time += 10;
+        const [actual, expected] =
+          step.type === "range"
+            ? [await store.machine.query(step), model.query(step)]
+            : [await store.apply(step), model.apply(step, store)];
+        expect(actual).toEqual(expected);
+      }
+      expect(await sizeOf(store.machine)).toBe(model.state.size);
+    }),
+    { numRuns: 500 },
+  );
+});
 
-test.for([
-  [100, ""],
-  [400, " @slow"],
-] as const)(
-  "rule 63: any bytes get a result instead of an exception, and the same one on every member (%i runs)%s",
-  async ([numRuns]) => {
-    const bytes = fc.oneof(
-      fc.uint8Array({ maxLength: 40 }),
-      fc.tuple(command, fc.nat(), fc.nat(255)).map(([what, at, byte]) => {
-        const flipped = Uint8Array.from(encodeCommand(what));
-        flipped[at % flipped.length] = byte;
-        return flipped;
-      }),
-      fc.jsonValue().map(encode),
-    );
-    await fc.assert(
-      fc.asyncProperty(fc.array(bytes, { maxLength: 10 }), async (payloads) => {
-        const entries = payloads.map((payload, at) => entry(at + 1, payload));
-        const [left, right] = [new StoreMachine(), new StoreMachine()];
-        const copies = entries.map((each) => ({ ...each }));
-        expect(await left.apply(entries)).toEqual(await right.apply(copies));
-      }),
-      { numRuns },
-    );
-  },
-);
+test("rule 63: any bytes get a result instead of an exception, and the same one on every member", async () => {
+  const bytes = fc.oneof(
+    fc.uint8Array({ maxLength: 40 }),
+    fc.tuple(command, fc.nat(), fc.nat(255)).map(([what, at, byte]) => {
+      const flipped = Uint8Array.from(encodeCommand(what));
+      flipped[at % flipped.length] = byte;
+      return flipped;
+    }),
+    fc.jsonValue().map(encode),
+  );
+  await fc.assert(
+    fc.asyncProperty(fc.array(bytes, { maxLength: 10 }), async (payloads) => {
+      const entries = payloads.map((payload, at) => entry(at + 1, payload));
+      const [left, right] = [new StoreMachine(), new StoreMachine()];
+      const copies = entries.map((each) => ({ ...each }));
+      expect(await left.apply(entries)).toEqual(await right.apply(copies));
+    }),
+    { numRuns: 500 },
+  );
+});
 
 test("a key that does not exist differs from a key with an empty string", () => {
   const machine = new StoreMachine();

@@ -493,7 +493,7 @@ describe("a queue with eight jobs and four workers in one process", () => {
 });
 
 test.each(["a pause", "a rate limit"])(
-  "store rule 310: 300 queues wake in steps at the end of %s, also after a restore",
+  "store rule 310: 300 queues wake in steps at the end of %s, also after a restore @slow",
   async (cause) => {
     const [first, slow] = [new Slow(), new Slow()];
     const names = Array.from({ length: 300 }, (_, at) => `q${at}`);
@@ -522,7 +522,7 @@ test.each(["a pause", "a rate limit"])(
   },
 );
 
-test("store rule 310: a new maxDeadLetters reaches 600 groups in steps, and a further change overtakes it", async () => {
+test("store rule 310: a new maxDeadLetters reaches 600 groups in steps, and a further change overtakes it @slow", async () => {
   const queues = new QueueStore();
   const worker = await queues.worker();
   for (let claim = 1; claim <= 600; claim += 1) {

@@ -1,4 +1,5 @@
 /** The codec of values has its own decoder for texts. */
+// @module-tag slow
 
 import fc from "fast-check";
 import { expect, test } from "vitest";

@@ -63,7 +63,7 @@ describe.each(["real", "fake"])("a test cluster with %s timers", (timers) => {
     expect(await shop.holder("A1")).toBeUndefined();
   });
 
-  test("commands see the time of the cluster and repeatable random numbers, and other code does not", async () => {
+  test("commands see the time of the cluster and repeatable random numbers, and other code does not @slow", async () => {
     if (timers === "fake") vi.useFakeTimers();
     const before = [Date, Math.random];
     await using db = await testCluster({ machines: [seats], now });
@@ -268,7 +268,7 @@ test("a test cluster works if node:test has faked the timers before the import, 
   expect((await run).stdout).toBe("sent\n");
 });
 
-test("a command that loops forever is rejected, and Date and Math.random are restored", async () => {
+test("a command that loops forever is rejected, and Date and Math.random are restored @slow", async () => {
   const before = [Date, Math.random];
   await using db = await testCluster({ machines: [seats], commandTimeoutMs: 100 });
 
@@ -321,7 +321,7 @@ test("invalid options and times are refused", async () => {
   await expect(db.grantLease({ ttlMs: 1 })).rejects.toMatchObject(invalid);
 });
 
-test("deploy runs two versions side by side, and calls take no time (store rule 153)", async () => {
+test("deploy runs two versions side by side, and calls take no time (store rule 153) @slow", async () => {
   const [old, next] = [oldBilling(1), newBilling(2)];
   await using db = await testCluster({ machines: [old] });
   const { add, total } = db.use(old);

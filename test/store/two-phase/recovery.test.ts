@@ -43,7 +43,7 @@ test("two-phase rule 3: recovery waits for a slow coordinator", async () => {
   expect(await shop.state()).toEqual(EVERYWHERE);
 });
 
-test("two-phase rule 3: recovery ends nothing while it only reaches a member that is cut off", async () => {
+test("two-phase rule 3: recovery ends nothing while it only reaches a member that is cut off @slow", async () => {
   const shop = await Shop.start();
   const { cluster } = shop.world;
   const [follower] = cluster.followersOf(await cluster.leader());
@@ -111,27 +111,30 @@ test("two-phase rule 7: several processes recover one transaction in their first
 test.each([
   ["is down", refuse, "connection refused"],
   ["hangs", hang, "no answer within 10000 ms"],
-])("two-phase rules 8 and 11: a source that %s delays no other one", async (_, fault, text) => {
-  const shop = await Shop.start();
-  shop.a.before = { commit: fault, abort: fault, prepared: fault };
-  void shop.process().orders.recover();
-  await shop.clock.advance(100);
-  const { before } = shop.a;
-  shop.a.before = {};
-  await leaveDecided(shop, ["a", "b"]);
-  await leaveAbandoned(shop);
-  shop.a.before = before;
+])(
+  "two-phase rules 8 and 11: a source that %s delays no other one @slow",
+  async (_, fault, text) => {
+    const shop = await Shop.start();
+    shop.a.before = { commit: fault, abort: fault, prepared: fault };
+    void shop.process().orders.recover();
+    await shop.clock.advance(100);
+    const { before } = shop.a;
+    shop.a.before = {};
+    await leaveDecided(shop, ["a", "b"]);
+    await leaveAbandoned(shop);
+    shop.a.before = before;
 
-  await shop.clock.advance(2000);
-  expect([shop.b.rows, shop.b.changes.size, shop.a.changes.size]).toEqual([["row"], 0, 2]);
-  await shop.clock.advance(12_000);
-  expect(shop.warnings).toEqual([expect.stringContaining(text), expect.stringContaining(text)]);
-  expect(shop.events.at(-1)).toMatchObject({ type: "failed", source: "a" });
+    await shop.clock.advance(2000);
+    expect([shop.b.rows, shop.b.changes.size, shop.a.changes.size]).toEqual([["row"], 0, 2]);
+    await shop.clock.advance(12_000);
+    expect(shop.warnings).toEqual([expect.stringContaining(text), expect.stringContaining(text)]);
+    expect(shop.events.at(-1)).toMatchObject({ type: "failed", source: "a" });
 
-  shop.a.before = {};
-  await shop.clock.advance(12_000);
-  expect(await shop.state()).toEqual(EVERYWHERE);
-});
+    shop.a.before = {};
+    await shop.clock.advance(12_000);
+    expect(await shop.state()).toEqual(EVERYWHERE);
+  },
+);
 
 test("two-phase rule 11: a transaction that finishes while recovery looks at it is not reported as aborted", async () => {
   const shop = await Shop.start();
@@ -159,7 +162,7 @@ test("recovery ignores the changes of other names and of other programs", async 
 });
 
 test.each([1, 35])(
-  "recovery aborts an abandoned change after %i changes of the leader",
+  "recovery aborts an abandoned change after %i changes of the leader @slow",
   async (count) => {
     const shop = await Shop.start();
     await leaveAbandoned(shop);
@@ -179,7 +182,7 @@ describe.each([0, 1, 10])(
   "members that were started from copies, %i writes before a transaction",
   (gap) => {
     test.each([0, 40])(
-      "two-phase rule 9: recovery only reports its id after %i new writes",
+      "two-phase rule 9: recovery only reports its id after %i new writes @slow",
       async (writes) => {
         const shop = await Shop.start();
         const { cluster } = shop.world;

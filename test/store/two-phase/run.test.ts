@@ -205,7 +205,7 @@ test("two-phase rule 13: the outcome is unknown if a source stays silent after i
   expect(await shop.state()).toEqual(NOWHERE);
 });
 
-test("two-phase rule 13: a source cannot begin its work after the transaction was rejected", async () => {
+test("two-phase rule 13: a source cannot begin its work after the transaction was rejected @slow", async () => {
   const shop = await Shop.start();
   const work = vi.fn<typeof write>(write);
   shop.b.before.prepare = () => new Promise<void>((done) => shop.clock.setTimer(20_000, done));

@@ -1,4 +1,5 @@
 /** Tests the reading of bodies. */
+// @module-tag slow
 
 import { PassThrough } from "node:stream";
 import { setImmediate } from "node:timers/promises";

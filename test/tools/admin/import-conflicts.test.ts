@@ -48,7 +48,7 @@ test.each<[string, Seats, Seats]>([
   ["two distant rows have swapped their values", { 0: 500, 500: 0 }, SAVED],
   ["three rows have passed their values on", { 0: 7, 7: 500, 500: 0 }, SAVED],
   ["a row that had no value has taken one", { 500: 0 }, { ...SAVED, 500: null }],
-])("an import overwrites all rows after %s", async (_, present, saved) => {
+])("an import overwrites all rows after %s @slow", async (_, present, saved) => {
   const { load, read } = await hallWith(present);
 
   expect(await load(saved)).toMatchObject({ keys: 501 });

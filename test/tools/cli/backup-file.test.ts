@@ -60,7 +60,7 @@ test("a backup contains what was written to it", async () => {
   expect(await textsIn(backup)).toEqual(CHUNKS);
 });
 
-test("a backup that is cut off at any length is refused", async () => {
+test("a backup that is cut off at any length is refused @slow", async () => {
   await writeBackup(path, sample(), { force: false });
   const whole = await readFile(path);
   for (let length = 0; length < whole.length; length += 1) {
@@ -72,7 +72,7 @@ test("a backup that is cut off at any length is refused", async () => {
   }
 });
 
-test("a backup with one flipped bit is refused", async () => {
+test("a backup with one flipped bit is refused @slow", async () => {
   await writeBackup(path, sample(), { force: false });
   const whole = await readFile(path);
   // Every third bit, so that each byte is damaged in two or three ways.

@@ -1,4 +1,5 @@
 /** Tests that the command line never passes the control characters of an application to the terminal. */
+// @module-tag slow
 
 import { expect, onTestFinished, test, vi } from "vitest";
 import { systemClock } from "../../../src/raft/index.ts";
@@ -86,7 +87,7 @@ test("store rule 109: all commands show control characters in escaped form, and 
   }
 });
 
-test("store rule 109: kv watch prints one line for each change, with tabs only between its fields @slow", async () => {
+test("store rule 109: kv watch prints one line for each change, with tabs only between its fields", async () => {
   const watch = new Program("kv", "watch", "--endpoints", (await startStore()).address);
 
   const [, fields] = await watch.shows(/\tput\t([^]*z)\n/);
@@ -105,7 +106,7 @@ test("store rule 109: kv get prints the exact value to a pipe, and escapes it fo
   expect((await run("kv", "get", EVIL)).stdout).toBe(`${SHOWN.replace("\\n\\t", "\n\t")}\n`);
 });
 
-test("store rule 109: the colours of the command line work next to the same sequence in a name @slow", async () => {
+test("store rule 109: the colours of the command line work next to the same sequence in a name", async () => {
   const { address, client } = await startStore();
   await client.queue("\u001b[1m").enqueue(1);
   vi.stubEnv("FORCE_COLOR", "1");

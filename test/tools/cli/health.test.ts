@@ -87,7 +87,7 @@ test("the server for health checks refuses an address that is in use", async () 
 test.each([
   ["silent", undefined],
   ["slow", "GET /hea"],
-])("a health check is answered while %s strangers reconnect at once", async (_, says) => {
+])("a health check is answered while %s strangers reconnect at once @slow", async (_, says) => {
   const health = await listen();
   const crowd = await strangers(health.port, connectionLimits().web + 20, {
     says,
@@ -98,7 +98,7 @@ test.each([
   expect(await ask(health, "/healthz")).toBe("200 ok\n");
 });
 
-test("a check that waits for its answer outlasts any number of strangers", async () => {
+test("a check that waits for its answer outlasts any number of strangers @slow", async () => {
   manualSystemTimers();
   const health = await listen();
   const asked = new Events<(metrics: string) => void>();

@@ -1,4 +1,5 @@
 /** Tests of the commands with the token of an application and of an operator. */
+// @module-tag slow
 
 import { existsSync } from "node:fs";
 import { writeFile } from "node:fs/promises";

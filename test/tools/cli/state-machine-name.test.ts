@@ -148,7 +148,7 @@ test("the commands for members work with any state machine, and those of the sto
   expect((await node.read()).answer).toBe(0);
 });
 
-test("a restored backup and its folder only open with their own state machine", async () => {
+test("a restored backup and its folder only open with their own state machine @slow", async () => {
   const [port, folder] = [await freePorts(), await temporaryFolder()];
   const [file, data] = [join(folder, "backup"), join(folder, "n1")];
   const { node, address } = await start(port, served("counter"));

@@ -246,7 +246,7 @@ test("the handler asks the members only when a page wants their state, and ends 
   expect(await ask("state")).toEqual({ text: "RAFT_STOPPED: the client is closed" });
 });
 
-test("the pages of a queue have each job once, in all states, in one state and in a search", async () => {
+test("the pages of a queue have each job once, in all states, in one state and in a search @slow", async () => {
   const { pages } = await mounted();
   const [dead, waiting] = [numbered("dead-", 120), numbered("waiting-", 1100)];
   await addDeadLetters("paged", dead);
@@ -348,7 +348,7 @@ test.each([
   expect(await change("add-job", { queue: "q", data: "1" })).toBe(expected);
 });
 
-test("a schedule shows its next run, and runs now with its data", async () => {
+test("a schedule shows its next run, and runs now with its data @slow", async () => {
   const { ask, change, pages } = await mounted();
   const [names, data] = [numbered("report-", 60), { since: new Date(0) }];
   await Promise.all(
@@ -386,7 +386,7 @@ test("the list of tables has machines and plain tables, also behind many other k
   expect(isPartial).toBe(true);
 });
 
-test("the list of tables skips a family of keys whose values fill a read early", async () => {
+test("the list of tables skips a family of keys whose values fill a read early @slow", async () => {
   const { ask } = await mounted();
   const [keys, value] = [numbered("cache:", 1000), "x".repeat(3000)];
   for (let at = 0; at < keys.length; at += 250)

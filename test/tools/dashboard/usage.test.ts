@@ -82,7 +82,7 @@ test("keys with odd names count once", async () => {
 test.for([
   ["many small", 40, 30_000],
   ["large", 2, 600_000],
-] as const)("measurements of %s tables do not hold up a range", async ([, count, bytes]) => {
+] as const)("measurements of %s tables do not hold up a range @slow", async ([, count, bytes]) => {
   const { clock, db } = await setUp();
   const prefixes = Array.from({ length: count }, (_, n) => `t${n}/`);
   for (const prefix of prefixes)

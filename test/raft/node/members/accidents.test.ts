@@ -1,4 +1,5 @@
 /** Bad releases, late successors and sick voters in a cluster with `discover`, with real nodes in virtual time. */
+// @module-tag slow
 
 import { afterEach, describe, expect, test } from "vitest";
 import type { ClusterOptions, JournalOptions } from "../../../support/cluster.ts";
@@ -146,7 +147,7 @@ describe("rule 132: a needed voter waits", () => {
     expect(running()).toBe("");
   });
 
-  test("a stale address delays the stop of all instances for three minutes @slow", async () => {
+  test("a stale address delays the stop of all instances for three minutes", async () => {
     await founded("abc", "", using());
     listed.set("z", "z:1");
     for (const ms of await close("abc")) expect(ms).toBeCloseTo(190_000, -4);
@@ -199,7 +200,7 @@ describe("rule 136: ephemeral disks", () => {
     expect(await roles()).toBe("d+");
   });
 
-  test("the last instances wait three minutes for new ones @slow", async () => {
+  test("the last instances wait three minutes for new ones", async () => {
     await founded("abc", "", using({ ephemeralDisk: true }));
     for (const ms of await close("abc")) expect(ms).toBeCloseTo(180_000, -4);
   });

@@ -1,4 +1,5 @@
 /** Tests the option `discover` with real nodes in virtual time. A list of addresses stands for the name server. */
+// @module-tag slow
 
 import { afterEach, describe, expect, test, vi } from "vitest";
 import { MemberClient } from "../../../../src/raft/client/index.ts";
@@ -373,7 +374,7 @@ describe("rule 133: founding from a backup", () => {
   test.each(
     [0, 1, 5, 20, 130].flatMap((ms) =>
       ["ae", "ea", "aa"].flatMap((ids) =>
-        [true, false].map((isPlain) => [{ ms, ids, isPlain }, ms === 5 ? "" : " @slow"] as const),
+        [true, false].map((isPlain) => [{ ms, ids, isPlain }, ms === 5 ? "" : ""] as const),
       ),
     ),
   )(

@@ -63,7 +63,7 @@ async function withoutFirstThree(): Promise<Cluster> {
 
 const FIRST_THREE = ["n1", "n2", "n3"];
 
-test("rule 74: blank members found no cluster while members outside their list call them, but do so after these have stopped", async () => {
+test("rule 74: blank members found no cluster while members outside their list call them, but do so after these have stopped @slow", async () => {
   const cluster = await withoutFirstThree();
   const members = membersNamed(...FIRST_THREE);
 
@@ -110,7 +110,7 @@ test("a member with data and one without do not answer each other endlessly if o
   await cluster.stop();
 });
 
-test("rule 74: members with different lists found no cluster, and all of them say why", async () => {
+test("rule 74: members with different lists found no cluster, and all of them say why @slow", async () => {
   const cluster = Cluster.prepare({ size: 5 });
   const short = { members: membersNamed("n1", "n2", "n3") };
   await cluster.boot("n1", undefined, short);
@@ -183,7 +183,7 @@ test("rules 76 and 77: a member of another cluster at a wrong address is refused
   await cluster.stop();
 });
 
-test("all members continue from their disks if one crashes while the cluster is founded", async () => {
+test("all members continue from their disks if one crashes while the cluster is founded @slow", async () => {
   for (let steps = 0; steps < 12; steps += 1) {
     const cluster = await Cluster.start({ seed: steps, policy: () => [3] });
     await cluster.clock.advance(3 * steps);

@@ -20,7 +20,7 @@ test.each([
   ["stop", "n3", "n2"],
   ["transferLeadership", "n2", "n3"],
   ["transferLeadership", "n3", "n2"],
-] as const)("%s passes over %s, which is in quarantine", async (method, wrong, right) => {
+] as const)("%s passes over %s, which is in quarantine @slow", async (method, wrong, right) => {
   const cluster = await withQuarantine(wrong);
   const term = cluster.node("n1").status().currentTerm;
 

@@ -74,7 +74,7 @@ class Writer {
   }
 }
 
-test("a cluster grows from one member to three to five and shrinks back to one while a client writes", async () => {
+test("a cluster grows from one member to three to five and shrinks back to one while a client writes @slow", async () => {
   const cluster = await startAlone(["n2", "n3", "n4", "n5"], { policy: () => [1] });
   const writer = new Writer(cluster);
 
@@ -90,7 +90,7 @@ test("a cluster grows from one member to three to five and shrinks back to one w
   await cluster.stop();
 });
 
-test("rules 88 and 89: all members are replaced one by one, also the leader, while a client writes", async () => {
+test("rules 88 and 89: all members are replaced one by one, also the leader, while a client writes @slow", async () => {
   const cluster = await Cluster.start({ policy: () => [1] });
   await cluster.leader();
   const writer = new Writer(cluster);
@@ -183,7 +183,7 @@ test("rules 79, 84 and 90: a member is replaced although any one member crashes 
   expect(repeated).toBeGreaterThan(3);
 });
 
-test("rule 87: a member that was down during its removal stops when it returns, and again after a restart", async () => {
+test("rule 87: a member that was down during its removal stops when it returns, and again after a restart @slow", async () => {
   const cluster = await Cluster.startWithout("n3");
   expect(await change(cluster, { remove: ["n3"] })).toEqual(["n1", "n2"]);
   await cluster.clock.advance(LONG_MS);
@@ -199,7 +199,7 @@ test("rule 87: a member that was down during its removal stops when it returns, 
   await cluster.stop();
 });
 
-test("NuRaft#129: a removed member is not added again with its old disk", async () => {
+test("NuRaft#129: a removed member is not added again with its old disk @slow", async () => {
   const wire = new Wire();
   const cluster = await Cluster.start({ policy: wire.policy });
   const leader = await cluster.leader();
@@ -245,7 +245,7 @@ test("a lost disk is replaced if the member is named in both lists, and a repeat
   await cluster.stop();
 });
 
-test("a change that cannot end is named in the errors of other changes, and can be cancelled", async () => {
+test("a change that cannot end is named in the errors of other changes, and can be cancelled @slow", async () => {
   const wire = new Wire();
   wire.fate = (message, _from, to) => (to === "n4" && message.type === "AppendEntries" ? [] : [0]);
   const cluster = await Cluster.start({ policy: wire.policy });
@@ -471,7 +471,7 @@ test("a member of another name or another cluster, or with old data, is not adde
   await cluster.stop();
 });
 
-test("F1: members that were started with the complete list wait for the cluster of n1, which then adds them", async () => {
+test("F1: members that were started with the complete list wait for the cluster of n1, which then adds them @slow", async () => {
   const cluster = await startAlone();
   await cluster.clock.settle(cluster.node("n1").propose(bytes("old")));
   await cluster.boot("n2", undefined, { members: membersNamed("n1", "n2", "n3", "n4") });

@@ -55,7 +55,7 @@ function after(view: View, { add, remove }: MembershipChange): View {
 
 const votersOf = ({ instances }: View) => instances.filter(({ role }) => role === "voter");
 
-test("a change keeps the number of voters, and gives votes only to learners that are fit", () => {
+test("a change keeps the number of voters, and gives votes only to learners that are fit @slow", () => {
   const property = fc.property(anyView, (view) => {
     const step = planOf(view);
     if (step.type !== "change") return;
@@ -72,7 +72,7 @@ test("a change keeps the number of voters, and gives votes only to learners that
   fc.assert(property, SETTINGS);
 });
 
-test("the changes end if nothing else happens", () => {
+test("the changes end if nothing else happens @slow", () => {
   const property = fc.property(anyView, (first) => {
     let view = first;
     for (let changes = 0, step = planOf(view); step.type === "change"; step = planOf(view)) {
@@ -103,7 +103,7 @@ const ready = (each: Instance): Instance => ({
   silence: each.silence && 1000,
 });
 
-test("a member is told to wait without a limit only if the plan can drop it in the end", () => {
+test("a member is told to wait without a limit only if the plan can drop it in the end @slow", () => {
   const property = fc.property(anyView, (first) => {
     let view: View = { ...first, instances: first.instances.map(ready) };
     const voters = votersOf(view);

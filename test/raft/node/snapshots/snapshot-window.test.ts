@@ -1,4 +1,5 @@
 /** The rate of a snapshot on lines with a long round trip or little bandwidth, in simulated time. */
+// @module-tag slow
 
 import { expect, onTestFinished, test } from "vitest";
 import { MAX_CHUNK_BYTES } from "../../../../src/raft/interfaces/storage.ts";

@@ -132,7 +132,7 @@ describe("taking a snapshot", () => {
     await cluster.stop();
   });
 
-  test("thesis 5.1.2: entries without payload count towards the growth of the log", async () => {
+  test("thesis 5.1.2: entries without payload count towards the growth of the log @slow", async () => {
     const ballastBytes = 1.1 * 2 ** 20;
     const cluster = await Cluster.start({
       size: 1,
@@ -313,7 +313,7 @@ describe("taking a snapshot", () => {
 });
 
 describe("a follower that is far behind", () => {
-  test("rule 59: a follower gets entries that the leader has only on disk", async () => {
+  test("rule 59: a follower gets entries that the leader has only on disk @slow", async () => {
     const wire = new Wire();
     let reads = 0;
     const cluster = await Cluster.startWithout("n3", {
@@ -337,7 +337,7 @@ describe("a follower that is far behind", () => {
     await cluster.stop();
   });
 
-  test("rule 58: a follower behind the compacted log gets a snapshot in several chunks, and the leader keeps its term", async () => {
+  test("rule 58: a follower behind the compacted log gets a snapshot in several chunks, and the leader keeps its term @slow", async () => {
     const { cluster, leader, wire } = await withLatecomer();
     wire.fate = (message) => [message.type === "SnapshotChunk" ? 300 : 1];
     const { currentTerm } = leader.status();
@@ -367,7 +367,7 @@ describe("a follower that is far behind", () => {
     await cluster.stop();
   });
 
-  test("rule 33: a snapshot arrives although chunks and responses are lost, duplicated and reordered", async () => {
+  test("rule 33: a snapshot arrives although chunks and responses are lost, duplicated and reordered @slow", async () => {
     for (let seed = 1; seed <= 5; seed += 1) {
       const { cluster, leader, wire } = await withLatecomer({ seed });
       wire.fate = (message) => {
@@ -438,7 +438,7 @@ describe("a follower that is far behind", () => {
     await expectNoLeftovers(cluster);
   });
 
-  test("a transfer that was given up is replaced by one with the current state", async () => {
+  test("a transfer that was given up is replaced by one with the current state @slow", async () => {
     const { cluster, leader, wire } = await withLatecomer();
     const { machine } = await cluster.boot("n3");
     // Chunks 2 and 3 are lost until the sender has given up.
@@ -460,7 +460,7 @@ describe("a follower that is far behind", () => {
     await expectNoLeftovers(cluster);
   });
 
-  test("a transfer is completed although the leader takes newer snapshots, and entries follow after it", async () => {
+  test("a transfer is completed although the leader takes newer snapshots, and entries follow after it @slow", async () => {
     const { cluster, leader, wire } = await withLatecomer();
     wire.fate = (message) => [message.type === "SnapshotChunk" ? 50 : 0];
     const { machine } = await cluster.boot("n3");
@@ -475,7 +475,7 @@ describe("a follower that is far behind", () => {
     await expectNoLeftovers(cluster);
   });
 
-  test("a follower catches up under a steady load, although the leader takes several snapshots per transfer", async () => {
+  test("a follower catches up under a steady load, although the leader takes several snapshots per transfer @slow", async () => {
     const { cluster, leader, wire } = await withLatecomer();
     wire.fate = (message, _from, to) =>
       to === "n3" ? [message.type === "SnapshotChunk" ? 100 : 20] : [0];
@@ -607,7 +607,7 @@ describe("a snapshot after a crash", () => {
   });
 });
 
-test("frequent snapshots on slow disks with several writes in flight are kept as long as they are needed", async () => {
+test("frequent snapshots on slow disks with several writes in flight are kept as long as they are needed @slow", async () => {
   // With some other seeds, members crash while the cluster is founded, and hardly a command is applied.
   const { applied } = await runChaos(5, {
     size: 5,
@@ -680,7 +680,7 @@ test("a damaged member that leads again sends no state before it has heard from 
   await cluster.stop();
 });
 
-test("a damaged new leader keeps its state until the others have said that they have theirs", async () => {
+test("a damaged new leader keeps its state until the others have said that they have theirs @slow", async () => {
   const { cluster, damaged, wire } = await withDamagedMember();
   wire.fate = () => [1];
   await cluster.agreement();

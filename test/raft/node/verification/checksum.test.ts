@@ -39,7 +39,7 @@ test("the computation never changes, because members of different versions compa
   `);
 });
 
-test("each changed, missing or additional record lies in a range that is reported", () => {
+test("each changed, missing or additional record lies in a range that is reported @slow", () => {
   const change = fc.record({
     table: fc.constantFrom("a", "b", "c", "new"),
     at: fc.nat(3000),
@@ -68,7 +68,7 @@ test("each changed, missing or additional record lies in a range that is reporte
   );
 });
 
-test("one wrong record among 100,000 is narrowed down to less than 2 % of them, in a message of bounded size", () => {
+test("one wrong record among 100,000 is narrowed down to less than 2 % of them, in a message of bounded size @slow", () => {
   const [right, wrong] = [stateOf(100_000), stateOf(100_000)];
   wrong.delete(`a/${keyAt(51_000)}`);
   const checksum = checksumOf(wrong);

@@ -1,4 +1,5 @@
 /** A member replaces its state by that of the others, while the cluster goes on. */
+// @module-tag slow
 
 import { describe, expect, test } from "vitest";
 import type { Backup } from "../../../../src/raft/interfaces/state-machine.ts";

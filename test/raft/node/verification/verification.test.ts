@@ -1,4 +1,5 @@
 /** Members compare their states, and one that differs from the majority goes into quarantine. */
+// @module-tag slow
 
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { describe, expect, onTestFinished, test } from "vitest";
@@ -381,7 +382,7 @@ test("a check ends with RAFT_NOT_LEADER when its leader is replaced, and no memb
   expect(resultsOf(await ledgers.verify())).toEqual(ALL_EQUAL);
 });
 
-test("the first check is after ten minutes by default, and the next one a day later, also across restarts @slow", async () => {
+test("the first check is after ten minutes by default, and the next one a day later, also across restarts", async () => {
   const ledgers = await start({
     node: {
       verifyEveryMs: undefined,

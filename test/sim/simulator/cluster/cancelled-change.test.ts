@@ -2,6 +2,7 @@
  * Once violated L10: a newcomer had a joint configuration that the next leader overwrote. That leader cancelled the change, and the
  * newcomer asked for votes forever. These faults are the essence of seed 100 of the profile `members`.
  */
+// @module-tag slow
 
 import { expect, test } from "vitest";
 import type { TraceEvent } from "../../../../sim/simulator/engine/trace.ts";

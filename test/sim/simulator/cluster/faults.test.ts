@@ -1,4 +1,5 @@
 /** Tests of every type of fault: it is generated, has a description, and violates no property. */
+// @module-tag slow
 
 import { runSchedule } from "../../../../sim/simulator/store/run.ts";
 import { describe, expect, test } from "vitest";
@@ -310,7 +311,7 @@ describe("permanently damaged disks", () => {
   });
 });
 
-test("followers install snapshots with several chunks if values are large @slow", async () => {
+test("followers install snapshots with several chunks if values are large", async () => {
   const operations = MANY.operations.map((operation, n) => ({
     ...operation,
     type: "put" as const,

@@ -1,4 +1,5 @@
 /** Tests of the liveness phase with clusters that make no progress although all faults have ended. */
+// @module-tag slow
 
 import { runApplication } from "../../../../sim/simulator/cluster/run.ts";
 import { expect, test } from "vitest";

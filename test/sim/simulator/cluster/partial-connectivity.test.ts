@@ -3,6 +3,7 @@
  * repeatedly at Cloudflare in November 2020. With PreVote (thesis 9.6), a server that does not receive the leader's
  * messages cannot depose it.
  */
+// @module-tag slow
 
 import { runSchedule } from "../../../../sim/simulator/store/run.ts";
 import { expect, test } from "vitest";

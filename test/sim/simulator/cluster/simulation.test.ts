@@ -1,4 +1,5 @@
 /** Tests of whole runs: they have no violations, are reproducible, and depend only on the schedule. */
+// @module-tag slow
 
 import { runProfile } from "../../../../sim/simulator/profiles/run.ts";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
@@ -32,7 +33,7 @@ describe("runs without violations", () => {
     });
 });
 
-test("clients behind a balancer get answers of the leader on connections that followers pass on @slow", async () => {
+test("clients behind a balancer get answers of the leader on connections that followers pass on", async () => {
   const { relay } = Object.getOwnPropertyDescriptors(SimTransport.prototype);
   let answers = 0;
   const spy = vi.spyOn(SimTransport.prototype, "relay");
@@ -76,14 +77,14 @@ describe("reproducible runs", () => {
     expect(first.length).toBeGreaterThan(100);
   });
 
-  test("the hash depends on the seed, but not on an event listener @slow", async () => {
+  test("the hash depends on the seed, but not on an event listener", async () => {
     const schedule = generate(76, SHORT);
     const { hash } = await runProfile(schedule);
     expect((await runProfile(schedule, { onEvent: () => undefined })).hash).toBe(hash);
     expect((await runProfile(generate(81, SHORT))).hash).not.toBe(hash);
   });
 
-  test("a single changed byte of a message changes the hash @slow", async () => {
+  test("a single changed byte of a message changes the hash", async () => {
     const options = { ...SHORT, operationsPerSecond: 50, profile: "calm", nodes: 3 } as const;
     const schedule = generate(6, options);
     const { hash } = await runProfile(schedule);
@@ -97,7 +98,7 @@ describe("reproducible runs", () => {
   });
 });
 
-test("a schedule without some nodes, faults and operations is valid @slow", async () => {
+test("a schedule without some nodes, faults and operations is valid", async () => {
   const schedule = generate(8, SHORT);
   for (const nodes of [1, 2, schedule.nodes]) {
     const part = {

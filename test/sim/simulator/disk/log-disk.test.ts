@@ -45,7 +45,7 @@ const stateOf = ({ disk: { durable } }: Rig): unknown => ({
 });
 
 describe("writes", () => {
-  test("an acknowledged write survives every crash, and a write in flight is completely kept or lost", async () => {
+  test("an acknowledged write survives every crash, and a write in flight is completely kept or lost @slow", async () => {
     const found = new Set<number>();
     for (let seed = 1; seed <= 20; seed += 1) {
       const each = rig(seed);
@@ -67,7 +67,7 @@ describe("writes", () => {
     expect(found).toEqual(new Set([20, 40]));
   });
 
-  test("a write that only the page cache has kept becomes durable when the next process opens the log", async () => {
+  test("a write that only the page cache has kept becomes durable when the next process opens the log @slow", async () => {
     let inCache = 0;
     for (let seed = 1; seed <= 120; seed += 1) {
       const each = rig(seed);
@@ -294,7 +294,7 @@ describe("damage", () => {
     expect(each.faults).toEqual([]);
   });
 
-  test("a damaged guard is only noticed if a crash has interrupted its repair before a slot was complete", async () => {
+  test("a damaged guard is only noticed if a crash has interrupted its repair before a slot was complete @slow", async () => {
     const outcomes = new Set<string>();
     for (let seed = 1; seed <= 30; seed += 1) {
       const each = rig(seed);
@@ -317,7 +317,7 @@ describe("damage", () => {
     expect([...outcomes].toSorted()).toEqual(["RAFT_CORRUPT", "started"]);
   });
 
-  test("a missing snapshot does not matter if a crash has interrupted its replacement after the record was complete", async () => {
+  test("a missing snapshot does not matter if a crash has interrupted its replacement after the record was complete @slow", async () => {
     let replaced = 0;
     for (let seed = 1; seed <= 30; seed += 1) {
       const each = rig(seed);

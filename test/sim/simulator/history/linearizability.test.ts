@@ -174,7 +174,7 @@ test("a violation contains the longest linearizable prefix and the operation tha
 describe("checkLinearizability compared with a check of all orders", () => {
   const options = { maxLength: 6, keys: [key] };
 
-  test("correct histories are accepted", () => {
+  test("correct histories are accepted @slow", () => {
     fc.assert(
       fc.property(someTrueHistory({ maxLength: 150, keys: ["k", "l"] }), ({ history }) => {
         expect(checkLinearizability(history).type).toBe("linearizable");
@@ -184,7 +184,7 @@ describe("checkLinearizability compared with a check of all orders", () => {
     );
   });
 
-  test("the verdict on damaged histories is correct", () => {
+  test("the verdict on damaged histories is correct @slow", () => {
     const verdicts = { linearizable: 0, violation: 0, undecided: 0 };
     fc.assert(
       fc.property(someBrokenHistory(options), (history) => {

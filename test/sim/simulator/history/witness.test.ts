@@ -236,7 +236,7 @@ describe("checkWitness with a golden log", () => {
 });
 
 describe("checkWitness compared with a check of all orders", () => {
-  test("correct histories are accepted with and without a golden log", () => {
+  test("correct histories are accepted with and without a golden log @slow", () => {
     fc.assert(
       fc.property(someTrueHistory({ maxLength: 40, keys: ["k", "l"] }), (drawn) => {
         const { history } = drawn;
@@ -247,7 +247,7 @@ describe("checkWitness compared with a check of all orders", () => {
     );
   });
 
-  test("every accepted history is linearizable", () => {
+  test("every accepted history is linearizable @slow", () => {
     const verdicts = { linearizable: 0, violation: 0, undecided: 0 };
     fc.assert(
       fc.property(someBrokenHistory({ maxLength: 6, keys: [key] }), (history) => {
@@ -260,7 +260,7 @@ describe("checkWitness compared with a check of all orders", () => {
     expect(Math.min(...Object.values(verdicts))).toBeGreaterThan(100);
   });
 
-  test("a long history with a single wrong result is refused", () => {
+  test("a long history with a single wrong result is refused @slow", () => {
     const { history, golden } = longHistory({ seed: 1, operations: 300, clients: 5, keys: 3 });
     for (const [at, { result }] of history.entries()) {
       if (result?.previous === undefined) continue;

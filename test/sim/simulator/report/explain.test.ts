@@ -10,7 +10,7 @@ import { generate } from "../../../../sim/simulator/profiles/generate.ts";
 import { commandOf } from "../../../../sim/simulator/batch/seed-run.ts";
 import { PROGRAM_TYPES } from "../../../../sim/simulator/store/features/features.ts";
 
-test("explain writes a report and a schedule with the violation, named after the original seed", async () => {
+test("explain writes a report and a schedule with the violation, named after the original seed @slow", async () => {
   const folder = await mkdtemp(join(tmpdir(), "quorate explain-"));
   onTestFinished(() => rm(folder, { recursive: true }));
   const schedule = generate(6, { profile: "calm", nodes: 3, durationMs: 300 });

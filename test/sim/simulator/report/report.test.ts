@@ -1,4 +1,5 @@
 /** Tests of the data that the report page draws. */
+// @module-tag slow
 
 import type { ReportData } from "../../../../sim/simulator/report/report-page.ts";
 import { runSchedule } from "../../../../sim/simulator/store/run.ts";
@@ -34,7 +35,7 @@ describe("faults in a report", () => {
     expect(faults).toMatchObject([{ fromUs: 1_500_000, toUs: calmUs }]);
   });
 
-  test("a planned crash is shown only at the time at which it was planned @slow", async () => {
+  test("a planned crash is shown only at the time at which it was planned", async () => {
     const action: Action = { type: "crash-on-write", target: 0, writes: 3, downMs: 700 };
     const { faults } = await dataOf({
       faults: [{ id: 0, when: { type: "at", atMs: 200 }, action }],
@@ -42,7 +43,7 @@ describe("faults in a report", () => {
     expect(faults).toMatchObject([{ fromUs: 200_000, toUs: 200_000 }]);
   });
 
-  test("a fault that occurs again before it has ended is shown twice with its full duration @slow", async () => {
+  test("a fault that occurs again before it has ended is shown twice with its full duration", async () => {
     const action: Action = { type: "isolate", target: "subject", forMs: 900, ...CUT };
     const { faults } = await dataOf({
       faults: [

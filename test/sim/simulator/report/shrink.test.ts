@@ -36,7 +36,7 @@ function breaksAt(timeMs: number, property: string = "S1"): Violation {
 }
 
 describe("shrink", () => {
-  test("shrink keeps only the two faults and the operation that the violation needs", async () => {
+  test("shrink keeps only the two faults and the operation that the violation needs @slow", async () => {
     const schedule = generate(2, { nodes: 5 });
     const wanted = schedule.faults.filter((_, at) => at === 3 || at === 7).map(({ id }) => id);
     const operation = schedule.operations[500];
@@ -74,7 +74,7 @@ describe("shrink", () => {
     expect(runs).toBeLessThan(1000);
   });
 
-  test("shrink makes segments longer unless the violation needs short ones", async () => {
+  test("shrink makes segments longer unless the violation needs short ones @slow", async () => {
     const schedule = generate(3);
     const short = { ...schedule, disk: { ...schedule.disk, segmentBytes: 8192 } };
     const anyway = await shrinkTo(short, () => breaksAt(40));
@@ -85,7 +85,7 @@ describe("shrink", () => {
     expect(onlyThere.schedule.disk.segmentBytes).toBe(8192);
   });
 
-  test("shrink ignores schedules that violate another property", async () => {
+  test("shrink ignores schedules that violate another property @slow", async () => {
     const { schedule, violation } = await shrinkTo(generate(4), ({ operations }) =>
       operations.length >= 6 ? breaksAt(20_000, "S7") : breaksAt(5, "S1"),
     );

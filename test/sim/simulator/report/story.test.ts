@@ -180,7 +180,7 @@ describe("causalPast", () => {
   });
 });
 
-test("every generated fault has a description", () => {
+test("every generated fault has a description @slow", () => {
   const texts = new Set<string>();
   for (let seed = 1; seed <= 60; seed += 1) {
     for (const { action } of generate(seed).faults) {

@@ -53,7 +53,7 @@ test.each([
   expect(violation?.property).toBe("S63");
 });
 
-test('"rejected" for a write without an answer violates S62, even if the write is lost', async () => {
+test('"rejected" for a write without an answer violates S62, even if the write is lost @slow', async () => {
   const action = { type: "crash-many", target: 0, count: 3, downMs: 10_000 } as const;
   const schedule: Schedule = {
     ...calm({}, { atMs: 3000, deadlineMs: 100 }),
@@ -67,7 +67,7 @@ test('"rejected" for a write without an answer violates S62, even if the write i
   expect(violation?.property).toBe("S62");
 });
 
-test("a member that may keep only one session drops the others, as the model does", async () => {
+test("a member that may keep only one session drops the others, as the model does @slow", async () => {
   const writes = [0, 1, 0, 1].map((client, at) => ({ client, atMs: 2000 + 100 * at }));
   const indexesWith = async (limits: Schedule["limits"]): Promise<number> => {
     const { violation, history } = await runSchedule({ ...calm(...writes), limits });
@@ -79,7 +79,7 @@ test("a member that may keep only one session drops the others, as the model doe
   expect(await indexesWith({ maxSessions: 1 })).toBe((await indexesWith({})) + 4);
 });
 
-test("a failover that takes longer than promised violates L17", async () => {
+test("a failover that takes longer than promised violates L17 @slow", async () => {
   const drill: Schedule = { ...generate(1, { profile: "stopwatch" }), drills: ["frozen-leader"] };
 
   const usual = await runSchedule({ ...drill, raft: {} });

@@ -22,7 +22,7 @@ function countingLink({ cluster }: World, name: string) {
   return { link, counts };
 }
 
-test("store rule 96: a write succeeds within 100 ms of each kill of the leader, while clients watch, work and are registered", async () => {
+test("store rule 96: a write succeeds within 100 ms of each kill of the leader, while clients watch, work and are registered @slow", async () => {
   const world = await World.start();
   const { cluster } = world;
   const { clock } = cluster;
@@ -119,7 +119,7 @@ test("a watch that continues after an index of another client waits until its me
   await world.stop();
 });
 
-test("store rule 103: a worker asks with pauses while a new leader cannot send jobs yet", async () => {
+test("store rule 103: a worker asks with pauses while a new leader cannot send jobs yet @slow", async () => {
   let isSlow: (() => boolean) | undefined;
   const world = await World.start({ diskMs: () => (isSlow?.() === true ? 2000 : 0) });
   const { cluster } = world;

@@ -44,7 +44,7 @@ test("every way to add data is refused, and changes nothing", async () => {
   await world.stop();
 });
 
-test("a new client can delete keys and hold a lock, even when the reserve is exhausted", async () => {
+test("a new client can delete keys and hold a lock, even when the reserve is exhausted @slow", async () => {
   const { world, clock, client, set } = await start();
   await clock.settle(Promise.all([client.put("a", 1), client.put("b", 1)]));
   await set(EXHAUSTED);

@@ -128,7 +128,7 @@ test("a client talks to the leader directly if another endpoint leads there", as
   await world.stop();
 });
 
-test("a client leaves the relay when it can reach the leader", async () => {
+test("a client leaves the relay when it can reach the leader @slow", async () => {
   const { world, clock, leader, first, behind } = await setUp();
   const { client, link } = behind({ "lb:1": [first] });
   await clock.settle(client.put("k", 1));
@@ -183,7 +183,7 @@ test("the outcome of a write is unknown if the only member that the client reach
   await world.stop();
 });
 
-test("a write behind a balancer succeeds within a second of each kill of the leader", async () => {
+test("a write behind a balancer succeeds within a second of each kill of the leader @slow", async () => {
   const { world, cluster, clock, behind, durationOf } = await setUp();
   const clients = [0, 1, 2].map(() => behind({ "lb:1": cluster.ids }).client);
 
@@ -233,7 +233,7 @@ test.each(["is cut off from them", "has become silent"])(
   },
 );
 
-test("a member that cannot connect to the leader logs it, and serves the client itself", async () => {
+test("a member that cannot connect to the leader logs it, and serves the client itself @slow", async () => {
   const { world, cluster, clock, leader, first, behind } = await setUp();
   const { client } = behind({ "lb:1": [first] });
   cluster.server(first).transport.relay = () => Promise.reject(new Error("no route"));

@@ -1,4 +1,5 @@
 /** Tests of clients whose cluster is started from older copies of all its disks (kubernetes#118501). */
+// @module-tag slow
 
 import { describe, expect, test } from "vitest";
 import { RaftClient } from "../../../../src/raft/client/client.ts";

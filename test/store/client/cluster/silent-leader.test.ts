@@ -54,7 +54,7 @@ async function setUp() {
   return { cluster, clock, leader, dials, connect, mute, unmute, freeze, timeOf };
 }
 
-test("store rule 140: a write takes effect once and within 200 ms after the leader has frozen", async () => {
+test("store rule 140: a write takes effect once and within 200 ms after the leader has frozen @slow", async () => {
   const { clock, connect, freeze, timeOf, dials } = await setUp();
   const client = await connect();
 
@@ -116,7 +116,7 @@ test("store rule 140: a client that only asks for the status stays with its memb
   expect(dials).toEqual([]);
 });
 
-test("store rule 141: a leader that is often slow causes few connections, and is watched again after a minute", async () => {
+test("store rule 141: a leader that is often slow causes few connections, and is watched again after a minute @slow", async () => {
   const { clock, connect, mute, unmute, freeze, timeOf, dials } = await setUp();
   const client = await connect();
 
@@ -134,7 +134,7 @@ test("store rule 141: a leader that is often slow causes few connections, and is
   expect(await timeOf(client.put("key", 1))).toBeLessThan(200);
 });
 
-test("store rule 141: many clients of a slow leader do not connect at once", async () => {
+test("store rule 141: many clients of a slow leader do not connect at once @slow", async () => {
   const { clock, connect, mute, unmute, dials } = await setUp();
   const clients = [];
   for (let count = 0; count < 200; count += 1) clients.push(await connect());

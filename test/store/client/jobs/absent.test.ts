@@ -21,7 +21,7 @@ async function enqueue(world: World, client: Client, count: number): Promise<voi
   for (let n = 0; n < count; n += 1) await world.cluster.clock.settle(client.queue("q").enqueue(n));
 }
 
-test("store rule 36: jobs that were never sent to a killed worker run elsewhere at once, and lose no attempt (temporal#1058)", async () => {
+test("store rule 36: jobs that were never sent to a killed worker run elsewhere at once, and lose no attempt (temporal#1058) @slow", async () => {
   const world = await World.start();
   const { clock } = world.cluster;
   const [healthy, killed] = [world.client("n1"), world.client("n2")];
@@ -38,7 +38,7 @@ test("store rule 36: jobs that were never sent to a killed worker run elsewhere 
   await world.stop();
 });
 
-test("store rules 36 and 37: after 16 s without a majority, results count, and new jobs lose no attempt", async () => {
+test("store rules 36 and 37: after 16 s without a majority, results count, and new jobs lose no attempt @slow", async () => {
   const world = await World.start();
   const { cluster } = world;
   const { clock } = cluster;

@@ -58,7 +58,7 @@ test("store rule 128: configure sets the limits for waiting jobs and dead letter
   ]);
 });
 
-test("store rule 52: a cron job keeps the settings that it is not given, except for its own limit against overlap", async () => {
+test("store rule 52: a cron job keeps the settings that it is not given, except for its own limit against overlap @slow", async () => {
   const declare = async (overlap: "skip" | "allow"): Promise<unknown> => {
     void world.client("n2").cron("report", "0 0 1 1 *", () => undefined, { overlap });
     await pass();
@@ -88,7 +88,7 @@ const failOld = (job: Job): unknown => job.data === "old" && Promise.reject(new 
 const sleep = (durationMs: number): Promise<void> =>
   new Promise((resolve) => world.cluster.clock.setTimer(durationMs, resolve));
 
-test("store rule 55: jobs with the same id have different idempotency keys, also in the queues of a topic", async () => {
+test("store rule 55: jobs with the same id have different idempotency keys, also in the queues of a topic @slow", async () => {
   const lists = [record(() => sleep(500)), record(undefined, "r")];
   for (const name of ["q", "r"]) await settle(client.topic("t").subscribe(name));
   await settle(client.topic("t").publish(1, { id: "customer-12" }));
@@ -101,7 +101,7 @@ test("store rule 55: jobs with the same id have different idempotency keys, also
   expect(lists[0]?.[0]?.idempotencyKey).toMatch(/^\w{8}-\w{4}-4\w{3}-8\w{3}-\w{12}$/);
 });
 
-test("store rule 55: a job keeps its idempotency key in all attempts and after redrive", async () => {
+test("store rule 55: a job keeps its idempotency key in all attempts and after redrive @slow", async () => {
   const attempts = record(failOld);
   await settle(queue.enqueue("old", { id: "a", maxAttempts: 2 }));
   await pass(5_000);
@@ -133,7 +133,7 @@ test("store rule 55: each step of each workflow has its own idempotency key, whi
   expect(undone.toSorted()).toEqual(ran.toSorted());
 });
 
-test("store rule 56: the attempts, the back-off and the time limit of a job replace those of its queue", async () => {
+test("store rule 56: the attempts, the back-off and the time limit of a job replace those of its queue @slow", async () => {
   await settle(queue.configure({ backoff: { baseMs: 10, maxMs: 10 } }));
   const attempts = record(({ signal }) => once(signal, "abort"));
   const limits = { maxAttempts: 2, backoff: { baseMs: 10_000 }, attemptTimeoutMs: 100 };
@@ -173,7 +173,7 @@ test("all calls that add a job return its id", async () => {
   expect(attempts.map(({ id }) => id)).toEqual(ids);
 });
 
-test("enqueueMany adds jobs in parts of 1,000 or 1 MiB, and none if one is invalid", async () => {
+test("enqueueMany adds jobs in parts of 1,000 or 1 MiB, and none if one is invalid @slow", async () => {
   const small = Array.from({ length: 1_001 }, (_, at) => ({
     data: at % 1_000,
     id: `${at % 1_000}`,
@@ -193,7 +193,7 @@ test("enqueueMany adds jobs in parts of 1,000 or 1 MiB, and none if one is inval
   expect(await settle(queue.enqueueMany([]))).toEqual([]);
 });
 
-test("enqueueMany says how many jobs it has added if it fails after the first part", async () => {
+test("enqueueMany says how many jobs it has added if it fails after the first part @slow", async () => {
   const ending = new AbortController();
   void queue.work(() => ending.abort());
   await pass();

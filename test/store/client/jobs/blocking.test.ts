@@ -82,7 +82,7 @@ test.each(["call", "lock", "watch"] as const)(
   },
 );
 
-test("store rule 35: the default time limit of a transaction leaves out the time in which other handlers block", async () => {
+test("store rule 35: the default time limit of a transaction leaves out the time in which other handlers block @slow", async () => {
   const members = await World.start();
   const { clock } = members.cluster;
   const client = members.client("n1");

@@ -66,7 +66,7 @@ test("store rule 39: cancel removes a waiting job, and returns false if no job h
   expect(await queue.status()).toMatchObject({ delayed: 0, waiting: 0 });
 });
 
-test("store rule 39: a cancelled workflow starts no further step, and is undone after its step has ended", async () => {
+test("store rule 39: a cancelled workflow starts no further step, and is undone after its step has ended @slow", async () => {
   await using db = await testCluster({ handlerWaitMs: 0 });
   const queue = db.queue("q");
   const [opened, open] = gate();

@@ -64,7 +64,7 @@ function gate(): { readonly opened: Promise<void>; readonly open: () => void } {
 }
 
 describe("children", () => {
-  test("the list of a group has its jobs in all states, and their descendants after the parent is gone", async () => {
+  test("the list of a group has its jobs in all states, and their descendants after the parent is gone @slow", async () => {
     void parents.work(
       workflow((_, flow) =>
         Promise.all([
@@ -106,7 +106,7 @@ describe("children", () => {
     expect((await kids.list({ group: "acme", state: "dead", after: next })).jobs).toEqual([]);
   });
 
-  test("dead children stop only their parent's group, which survives a restart and a redrive", async () => {
+  test("dead children stop only their parent's group, which survives a restart and a redrive @slow", async () => {
     let broken = "acme";
     await kids.configure({ maxDeadLetters: 1, maxRunning: 1, ...ONCE });
     await work(({ data }) => (data === broken ? Promise.reject(new Error("no")) : log.push(data)));
@@ -128,7 +128,7 @@ describe("children", () => {
     expect((await kids.list({ group: "acme", state: "done" })).jobs).toHaveLength(2);
   });
 
-  test("the parents of one group finish in a full queue that they share with their children", async () => {
+  test("the parents of one group finish in a full queue that they share with their children @slow", async () => {
     await kids.configure({ maxWaiting: 3, maxRunning: 1 });
     await kids.enqueueMany([2, 2, 2].map((data) => ({ data, group: "acme" })));
 
@@ -140,7 +140,7 @@ describe("children", () => {
     expect((await kids.list({ group: "acme", state: "done" })).jobs).toHaveLength(9);
   });
 
-  test("store rule 291: a child is added once, although its parent wakes often and the leader dies", async () => {
+  test("store rule 291: a child is added once, although its parent wakes often and the leader dies @slow", async () => {
     const squares = defineQueue<number, number>("kids");
     await start(async (flow) => {
       const child = flow.child("square", squares, 7, { priority: "high" });
@@ -288,7 +288,7 @@ describe("children", () => {
     expect(await parent()).toMatchObject({ state: "done", result, error: undefined });
   });
 
-  test("store rule 293: a cancelled parent waits for its children, also restarted and dead ones (temporalio/temporal#364)", async () => {
+  test("store rule 293: a cancelled parent waits for its children, also restarted and dead ones (temporalio/temporal#364) @slow", async () => {
     const { opened, open } = gate();
     await work(
       workflow(async (data: string, flow) => {
@@ -339,7 +339,7 @@ describe("children", () => {
     expect(await kids.result("c")).toBe("alone");
   });
 
-  test("store rule 294: a full queue delays the children, and keeps their order", async () => {
+  test("store rule 294: a full queue delays the children, and keeps their order @slow", async () => {
     await kids.configure({ maxWaiting: 2 });
     const all = [1, 2, 3, 4, 5, 6, 7];
     await start((flow) =>
@@ -356,7 +356,7 @@ describe("children", () => {
     expect(log).toEqual(all);
   });
 
-  test("store rule 294: the journal does not grow while a queue stays full, and the parent tries once a minute", async () => {
+  test("store rule 294: the journal does not grow while a queue stays full, and the parent tries once a minute @slow", async () => {
     const sizeOfJournal = async () => {
       const query = { type: "job", queue: "parents", id: "a" } as const;
       return (await partsOf(db).leases.calls.ask(query)).answer.job?.journal?.length;
@@ -375,7 +375,7 @@ describe("children", () => {
     expect((await parent(60_000))?.result).toBe("in");
   });
 
-  test("store rule 294: a queue that stays full does not hold back the children of another one", async () => {
+  test("store rule 294: a queue that stays full does not hold back the children of another one @slow", async () => {
     const others = db.queue("others");
     for (const queue of [kids, others]) {
       await queue.configure({ maxWaiting: 1 });
@@ -390,7 +390,7 @@ describe("children", () => {
     expect(log).toHaveLength(2);
   });
 
-  test("store rule 294: children that need several records keep their order in a full queue", async () => {
+  test("store rule 294: children that need several records keep their order in a full queue @slow", async () => {
     await kids.configure({ maxWaiting: 8 });
     await work((job) => log.push(Number(job.data)));
     const all = Array.from({ length: 40 }, (_, at) => at);
@@ -412,7 +412,7 @@ describe("children", () => {
     expect((await parent())?.waitingFor).toMatchObject([{ kind: "child", name: "second" }]);
   });
 
-  test("store rule 294: parents that fill their own queue still get their children", async () => {
+  test("store rule 294: parents that fill their own queue still get their children @slow", async () => {
     await kids.configure({ maxWaiting: 2 });
     await kids.enqueueMany([{ data: 1 }, { data: 1 }]);
     await kids.configure({ maxWaiting: 1 });
@@ -545,7 +545,7 @@ describe("restarts", () => {
     }
   });
 
-  test("store rule 295: signals that keep coming all arrive, and delay no restart (temporalio/temporal#1289, dapr/dotnet-sdk#1717, temporalio/sdk-java#1538)", async () => {
+  test("store rule 295: signals that keep coming all arrive, and delay no restart (temporalio/temporal#1289, dapr/dotnet-sdk#1717, temporalio/sdk-java#1538) @slow", async () => {
     await start(async (flow, round) => {
       const signal = await flow.receive("n");
       await flow.step("note", () => log.push(signal));
@@ -657,7 +657,7 @@ describe("restarts", () => {
     expect(await queue.get("a")).toMatchObject({ state: "dead", data: "abc", round: 2 });
   });
 
-  test("store rule 296: a worker warns once of a journal with many bytes", async () => {
+  test("store rule 296: a worker warns once of a journal with many bytes @slow", async () => {
     await start(async (flow) => {
       await Promise.all(
         Array.from({ length: 17 }, () => flow.step("large", () => "x".repeat(250_000))),

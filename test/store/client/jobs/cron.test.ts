@@ -1,4 +1,5 @@
 /** Tests of `cron` with three members and several clients, in simulated time. */
+// @module-tag slow
 
 import { expect, onTestFinished, test } from "vitest";
 import { Client } from "../../../../src/store/client/client.ts";
@@ -118,7 +119,7 @@ test.each<[CronOptions, readonly string[]]>([
   expect(service.runs).toEqual(runs);
 });
 
-test("the expression of the instance that started last stays, even if an older instance registers its worker again @slow", async () => {
+test("the expression of the instance that started last stays, even if an older instance registers its worker again", async () => {
   const service = await start();
   const old = service.instance();
   void old.cron("report", "10 * * * *", service.note);
@@ -160,7 +161,7 @@ test("a run that fails is logged and repeated, and the next occurrence runs afte
   );
 });
 
-test("old dead letters are deleted, so that a long series of failures does not stop the queue @slow", async () => {
+test("old dead letters are deleted, so that a long series of failures does not stop the queue", async () => {
   const service = await start();
   const db = service.instance();
   void db.cron("report", EVERY_MINUTE, (job) => job.deadLetter("no mail server"));
@@ -204,7 +205,7 @@ test("cron throws at once if an argument is invalid or the name is in use", asyn
   expect(service.runs).toEqual(["00:02 #1"]);
 });
 
-test("cron and work wait while no member answers and while the cluster is not founded, and warn once @slow", async () => {
+test("cron and work wait while no member answers and while the cluster is not founded, and warn once", async () => {
   const cluster: Cluster = Cluster.prepare({
     node: () => kvStore({ clock: cluster.clock }) as unknown as JournalOptions,
   });

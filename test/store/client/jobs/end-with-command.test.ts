@@ -48,7 +48,7 @@ test("store rule 163: each command takes effect once with the writes and the end
   expect(await effectsIn(db)).toEqual([305, 61, 61]);
 });
 
-test("store rule 163: a conflict runs the command again, and not the handler", async () => {
+test("store rule 163: a conflict runs the command again, and not the handler @slow", async () => {
   await using db = await testCluster({ machines: [billing] });
   const queue = db.queue<number>("payments");
   let handled = 0;
@@ -86,7 +86,7 @@ test("store rule 163: the command has no effect if its attempt no longer holds t
 
 const unknown = defineMachine("unknown", { commands: { run: () => undefined } });
 
-test("store rule 163: a job whose command no instance has is parked, and runs after the deployment", async () => {
+test("store rule 163: a job whose command no instance has is parked, and runs after the deployment @slow", async () => {
   await using db = await testCluster({ machines: [billing] });
   const queue = db.queue("payments");
   void queue.work((_, tx) => (tx.use(unknown).run(), tx.increment("calls")));

@@ -37,7 +37,7 @@ test("store rule 129: a dead letter is logged, and keeps its stack and its last 
   );
 });
 
-test("store rule 129: a worker logs one failed attempt in ten seconds, and counts the others", async () => {
+test("store rule 129: a worker logs one failed attempt in ten seconds, and counts the others @slow", async () => {
   const { db, queue, lines } = await start();
   void queue.work(({ attempt }) => attempt > 1 || sendMail("busy"));
 

@@ -143,7 +143,7 @@ test("store rule 251: a history that is larger than keep.bytes pushes out no oth
   expect(await withSteps("small", "huge")).toEqual(["small"]);
 });
 
-test("store rule 252: a list shows and selects what each workflow waits for, and since when", async () => {
+test("store rule 252: a list shows and selects what each workflow waits for, and since when @slow", async () => {
   work(async (flow, kind) => {
     if (kind === "signals") for (;;) await flow.receive(["paid", "gone"]);
     if (kind === "sleep") return flow.sleep("trial", 9 * HOUR_MS);
@@ -177,7 +177,7 @@ test("store rule 252: a list shows and selects what each workflow waits for, and
   expect(await queue.get("d")).toMatchObject({ state: "waiting", waitingFor: [] });
 });
 
-test("store rule 252: a workflow with 150 waits lists the 100 longest", async () => {
+test("store rule 252: a workflow with 150 waits lists the 100 longest @slow", async () => {
   work(async (flow) => {
     const first = flow.receive("first");
     await flow.sleep("rest", 1000);

@@ -194,7 +194,7 @@ describe("store rule 370: a workflow that does not match its journal is parked",
   });
 });
 
-test("store rule 371: each of ten workers tries a parked workflow once, and signals do not wake it", async () => {
+test("store rule 371: each of ten workers tries a parked workflow once, and signals do not wake it @slow", async () => {
   await deploy(thenWait(charge));
   await stop();
   const tries: number[] = [];
@@ -255,7 +255,7 @@ describe("store rule 372: flow.ran keeps the old path", () => {
 });
 
 describe("store rule 373: a job or a step that needs another release is parked", () => {
-  test("a canary's step that calls a new command is not repeated or refunded until its release is in force", async () => {
+  test("a canary's step that calls a new command is not repeated or refunded until its release is in force @slow", async () => {
     await db.deploy([nextShop], { members: 1 });
     await deploy((flow) => pay(flow).then(() => flow.step("ship", ship)));
 
@@ -268,7 +268,7 @@ describe("store rule 373: a job or a step that needs another release is parked",
     expect(log).toEqual(["pay", "ship", "ship"]);
   });
 
-  test("another worker gets the job only when the canary is withdrawn", async () => {
+  test("another worker gets the job only when the canary is withdrawn @slow", async () => {
     await addWorker(ship);
     const withdraw = stop;
     await addWorker(({ attempt }) => attempt);
@@ -377,7 +377,7 @@ const putWith =
   };
 
 describe("store rule 375: a worker with the release in force takes what another release has parked", () => {
-  test("a job that an old worker parks after the switch goes to a new worker", async () => {
+  test("a job that an old worker parks after the switch goes to a new worker @slow", async () => {
     await db.deploy([migrated]);
     await db.advance(10);
     await addWorker(putWith(shop, "old"), shop);
@@ -397,7 +397,7 @@ describe("store rule 375: a worker with the release in force takes what another 
     expect(log).toEqual([nextShop, shop]);
   });
 
-  test("a workflow that only its canaries can replay waits for their release", async () => {
+  test("a workflow that only its canaries can replay waits for their release @slow", async () => {
     const [next, old]: [JobHandler, JobHandler] = [
       workflow((_, flow) => flow.step("ship", ship)),
       workflow(note("old")),
@@ -425,7 +425,7 @@ test.each<[string, JobHandler]>([
   ["tx.use", (_, tx) => tx.use(wide).read()],
   ["a step", workflow((_, flow) => flow.step("s", ({ tx }) => tx.use(wide).read()))],
 ])(
-  "store rule 376: a rollout that only changes a schema wakes the job if %s has met a misfit",
+  "store rule 376: a rollout that only changes a schema wakes the job if %s has met a misfit @slow",
   async (_, handler) => {
     await db.deploy([narrow]);
     await db.table(wide, "users").put("ann", "pro");
@@ -470,7 +470,7 @@ const removeWith = (machine: typeof shop | typeof migrated) => {
 };
 
 describe("store rule 378: an undo writes no row back across a migration", () => {
-  test("the job becomes a dead letter that names the remedy", async () => {
+  test("the job becomes a dead letter that names the remedy @slow", async () => {
     await deploy(removeWith(shop));
     await db.deploy([migrated]);
     await deploy(removeWith(migrated));
@@ -494,7 +494,7 @@ describe("store rule 378: an undo writes no row back across a migration", () => 
   });
 });
 
-test("store rule 373: a parked occurrence of a cron job holds back the next ones, and goes on with its release", async () => {
+test("store rule 373: a parked occurrence of a cron job holds back the next ones, and goes on with its release @slow", async () => {
   void db.cron("report", { everyMs: 60_000 }, ship);
   await db.advance(300_000);
   expect(await db.queue("cron/report").status()).toMatchObject({ parked: 1, waiting: 0, dead: 0 });

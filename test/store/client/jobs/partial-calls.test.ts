@@ -1,4 +1,5 @@
 /** Tests of the calls of a queue that send several commands, and fail between two of them. */
+// @module-tag slow
 
 import { expect, test, vi } from "vitest";
 import { partsOf } from "../../../../src/store/client/client.ts";

@@ -25,7 +25,7 @@ async function start(): Promise<World & { readonly clock: ManualClock }> {
   return Object.assign(world, { clock });
 }
 
-test("store rule 49: a client adds jobs, and workers of other clients run them", async () => {
+test("store rule 49: a client adds jobs, and workers of other clients run them @slow", async () => {
   const world = await start();
   const { clock } = world;
   const mail = world.client("n1").queue<{ readonly order: number }>("mail");
@@ -54,7 +54,7 @@ test("store rule 49: a client adds jobs, and workers of other clients run them",
   expect(await world.stop()).toBe(0);
 });
 
-test("store rule 31: a job whose end was replicated counts as done once, even if the answer is lost", async () => {
+test("store rule 31: a job whose end was replicated counts as done once, even if the answer is lost @slow", async () => {
   const world = await start();
   const { clock, cluster } = world;
   const events: string[] = [];
@@ -78,7 +78,7 @@ test("store rule 31: a job whose end was replicated counts as done once, even if
   expect(await world.stop()).toBe(0);
 });
 
-test("store rule 32: each job is counted once while leaders are killed", async () => {
+test("store rule 32: each job is counted once while leaders are killed @slow", async () => {
   const world = await start();
   const { clock, cluster } = world;
   const names = ["n1", "n2", "n3"];
@@ -130,7 +130,7 @@ function collect(queue: Queue, signal?: AbortSignal): DeadLetter[] & { ended?: b
   return found;
 }
 
-test("store rule 33: deadLetters delivers existing and new dead letters, also if their worker has died (bullmq#3282)", async () => {
+test("store rule 33: deadLetters delivers existing and new dead letters, also if their worker has died (bullmq#3282) @slow", async () => {
   const world = await start();
   const { clock } = world;
   const [client, worker, killed] = [world.client("n1"), world.client("n2"), world.client("n3")];
@@ -217,7 +217,7 @@ test("dead letters can be redriven and deleted, and a queue can be paused", asyn
   expect(await world.stop()).toBe(0);
 });
 
-test("a client deletes more dead letters than a single command does, and a queue that does not exist has none", async () => {
+test("a client deletes more dead letters than a single command does, and a queue that does not exist has none @slow", async () => {
   const world = await start();
   const { clock } = world;
   const client = world.client("n1");
@@ -304,7 +304,7 @@ test("calls without a time limit reject if the client is closed, and all but wor
   expect(await world.stop()).toBe(0);
 });
 
-test("calls without a time limit wait if a member answers, although the cluster is not founded yet", async () => {
+test("calls without a time limit wait if a member answers, although the cluster is not founded yet @slow", async () => {
   const cluster: Cluster = Cluster.prepare({
     node: () => kvStore({ clock: cluster.clock }) as unknown as JournalOptions,
   });
@@ -404,7 +404,7 @@ test("store rule 51: a transaction writes data and adds jobs together, or does n
   expect(await world.stop()).toBe(0);
 });
 
-test("a workflow continues at another process after its worker has died", async () => {
+test("a workflow continues at another process after its worker has died @slow", async () => {
   const world = await start();
   const { clock } = world;
   const steps: string[] = [];

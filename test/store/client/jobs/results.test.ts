@@ -22,7 +22,7 @@ function gate(): { readonly opened: Promise<unknown>; readonly open: () => void 
   return { opened: once(opening.signal, "abort"), open: () => opening.abort() };
 }
 
-test("store rule 73: another client gets the result after a retry and a change of the leader, and again later", async () => {
+test("store rule 73: another client gets the result after a retry and a change of the leader, and again later @slow", async () => {
   await using db = await testCluster({ now });
   const sums = defineQueue<number[], { sum: number }>("sums");
   const queue = db.connect().queue(sums);
@@ -76,7 +76,7 @@ test.each([
   expect((await db.get("written")).value).toBe(1);
 });
 
-test("store rule 71: a job is done if its writes fit into a command only without its result", async () => {
+test("store rule 71: a job is done if its writes fit into a command only without its result @slow", async () => {
   await using db = await testCluster({ handlerWaitMs: 60_000 });
   const queue = db.queue("q");
   await queue.enqueue({}, { id: "a" });

@@ -27,7 +27,7 @@ test("a client creates, changes and deletes schedules", async () => {
   await client.close();
 });
 
-test("more than 1,000 schedules are listed in several parts", async () => {
+test("more than 1,000 schedules are listed in several parts @slow", async () => {
   const setup = setUp();
   const names = Array.from({ length: 1_001 }, (_, at) => `${at}`);
   const options = { cron: "0 0 * * *", queue: "q" };

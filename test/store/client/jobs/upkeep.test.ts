@@ -136,7 +136,7 @@ test("store rule 85: a reader of dead letters gets those of a queue that was rem
   }
 });
 
-test("store rule 85: destroy aborts running jobs, starts no others, and deletes everything of this queue alone", async () => {
+test("store rule 85: destroy aborts running jobs, starts no others, and deletes everything of this queue alone @slow", async () => {
   const world = await World.start();
   const { clock } = world.cluster;
   await clock.advance(1_000);

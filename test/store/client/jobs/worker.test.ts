@@ -76,7 +76,7 @@ test("store rule 31: a worker whose event loop was blocked for longer than the T
   expect(await world.counts()).toEqual({ finished: 2 });
 });
 
-test("store rule 31: a healthy worker runs a job for an hour, and only once (pg-boss#238)", async () => {
+test("store rule 31: a healthy worker runs a job for an hour, and only once (pg-boss#238) @slow", async () => {
   const { clock, members, events } = start();
   world.work((job) => new Promise((resolve) => clock.setTimer(3_600_000, () => resolve(job.id))));
   world.work(() => "other");

@@ -231,7 +231,7 @@ describe("store rule 227: the writes of an undo", () => {
 const failOften = ({ attempt }: StepContext) => (attempt <= 11 ? provider("mail")() : 1);
 
 describe("store rule 228: an outage of a provider", () => {
-  test("a step outlasts it for ten minutes, with pauses of at most a minute", async () => {
+  test("a step outlasts it for ten minutes, with pauses of at most a minute @slow", async () => {
     const times: number[] = [];
     await deploy((flow) => flow.step("mail", () => (times.push(db.now()), provider("mail")())));
     await db.advance(10 * MINUTE_MS);
@@ -242,7 +242,7 @@ describe("store rule 228: an outage of a provider", () => {
     expect(Math.max(...pauses)).toBeLessThan(MINUTE_MS + 100);
   });
 
-  test("ends a step sooner if its queue sets maxAttempts, even to the default of jobs", async () => {
+  test("ends a step sooner if its queue sets maxAttempts, even to the default of jobs @slow", async () => {
     await queue.configure({ maxAttempts: 5 });
     await queue.configure({ maxRunning: 7 });
     await deploy((flow) => flow.step("mail", provider("mail")));
@@ -358,7 +358,7 @@ describe("store rule 230: a step that the function has asked for", () => {
     expect(log).toEqual(["pay", "unlock", "undo unlock", "undo pay"]);
   });
 
-  test("loses no attempt by retryAfter in finally after flow.fail", async () => {
+  test("loses no attempt by retryAfter in finally after flow.fail @slow", async () => {
     const unlock = (s: StepContext) => (isDown ? s.retryAfter(1_000) : log.push("unlock"));
     await deploy(async (flow) => {
       try {
@@ -378,7 +378,7 @@ describe("store rule 230: a step that the function has asked for", () => {
   test.each([
     ["is not awaited", (): void => undefined, 1],
     ["is awaited", (step: Promise<unknown>) => step, 3],
-  ])("pauses only for a while after flow.fail if it %s", async (_, finish, freePauses) => {
+  ])("pauses only for a while after flow.fail if it %s @slow", async (_, finish, freePauses) => {
     const unlock = (s: StepContext) => (log.push("try"), s.retryAfter(4 * MINUTE_MS));
     await deploy(async (flow) => {
       try {
@@ -589,7 +589,7 @@ describe("store rule 219: a worker that looks late", () => {
     },
   );
 
-  test.each(["stops", "dies"])("keeps all timely bids if the late worker %s", async (how) => {
+  test.each(["stops", "dies"])("keeps all timely bids if the late worker %s @slow", async (how) => {
     const slow = gate();
     const main = (flow: Flow) => auction(flow, () => slow.opened);
     const stop = await deploy(main, MINUTE_MS);
@@ -601,7 +601,7 @@ describe("store rule 219: a worker that looks late", () => {
     expect(await job()).toMatchObject({ result: [0, 1, 2] });
   });
 
-  test("keeps the bids that came while the worker of a step was away", async () => {
+  test("keeps the bids that came while the worker of a step was away @slow", async () => {
     const slow = gate();
     const stop = await deploy((flow) => auction(flow, forever));
     await queue.send("a", "bid", "first");
@@ -643,7 +643,7 @@ describe("store rule 219: a worker that looks late", () => {
 });
 
 describe("store rule 221: a step that kills its process", () => {
-  test("uses up the attempts of its job, although another branch makes progress", async () => {
+  test("uses up the attempts of its job, although another branch makes progress @slow", async () => {
     const main = (flow: Flow) =>
       Promise.all([
         flow.step("killer", () => (log.push("killer"), forever())),
@@ -658,7 +658,7 @@ describe("store rule 221: a step that kills its process", () => {
 });
 
 describe("store rule 232: a wait until a moment", () => {
-  test("ends at that moment, although the leader dies in between", async () => {
+  test("ends at that moment, although the leader dies in between @slow", async () => {
     const at = new Date(db.now() + 60 * MINUTE_MS);
     await deploy((flow) =>
       flow.sleep("trial", { at }).then(() => flow.step("now", () => db.now())),

@@ -102,7 +102,7 @@ test("store rule 210: recorded steps do not run again, and get lists them with t
   expect(log).toEqual(["first", "second"]);
 });
 
-test("store rule 212: a race keeps its winner, even if it needs more promises, and a step is added next to it", async () => {
+test("store rule 212: a race keeps its winner, even if it needs more promises, and a step is added next to it @slow", async () => {
   const slow = gate();
   const main = async (flow: Flow): Promise<void> => {
     const loser = flow.step("slow", () => slow.opened);
@@ -185,7 +185,7 @@ test("store rule 214: the worker warns if the function awaits other code next to
   expect([log, warnings]).toEqual([[], [expect.stringContaining("a promise of other code")]]);
 });
 
-test("store rule 215: a step has its own attempts, back-off and time limit", async () => {
+test("store rule 215: a step has its own attempts, back-off and time limit @slow", async () => {
   const hang = ({ attempt, signal, tx }: StepContext): Promise<void> => {
     log.push(attempt);
     tx.increment("n");
@@ -465,7 +465,7 @@ test("store rule 223: a workflow that waits keeps its key and its data, and empt
   await expectJob({ state: "delayed", data: null });
 });
 
-test("store rule 225: results of 256 KiB are read in pages, and a step with another result does not run again", async () => {
+test("store rule 225: results of 256 KiB are read in pages, and a step with another result does not run again @slow", async () => {
   const largest = "x".repeat(256 * 1024 - 2);
   await deploy(async (flow) => {
     const results = [largest, largest, `${largest}x`, new Map()].map((value: unknown) =>
@@ -487,7 +487,7 @@ test("store rule 225: results of 256 KiB are read in pages, and a step with anot
   expect(log).toHaveLength(4);
 });
 
-test("store rule 225: a workflow with more than 10,000 entries aborts its steps, and is a dead letter that says so", async () => {
+test("store rule 225: a workflow with more than 10,000 entries aborts its steps, and is a dead letter that says so @slow", async () => {
   await deploy((flow) =>
     Promise.all([
       flow.step("endless", ({ signal }) =>
@@ -501,7 +501,7 @@ test("store rule 225: a workflow with more than 10,000 entries aborts its steps,
   );
 });
 
-test("store rule 225: invalid, large and too many signals are rejected", async () => {
+test("store rule 225: invalid, large and too many signals are rejected @slow", async () => {
   for (const name of ["", "a#2", "x".repeat(65), "\ud800"])
     await expect(send(name)).rejects.toMatchObject({ code: "RAFT_INVALID_OPTION" });
   await expect(send("s", "x".repeat(16_383))).rejects.toMatchObject({ code: "RAFT_TOO_LARGE" });
@@ -583,7 +583,7 @@ describe("bugs that users of other systems have reported", () => {
     expect(log).toEqual(["late"]);
   });
 
-  test("dbos-inc/dbos-transact-py#716: a workflow goes on if its worker and the leader die together", async () => {
+  test("dbos-inc/dbos-transact-py#716: a workflow goes on if its worker and the leader die together @slow", async () => {
     await deploy((flow) => undoable(flow, "pay").then(() => flow.step("ship", forever)));
     await Promise.all([stop(), db.killLeader()]);
     await deploy((flow) => undoable(flow, "pay").then(() => flow.step("ship", note("ship"))));

@@ -1,4 +1,5 @@
 /** Tests the one form of a range, `scan`, `deletePrefix`, and a watch without its state. */
+// @module-tag slow
 
 import fc from "fast-check";
 import { expect, test } from "vitest";
@@ -84,7 +85,7 @@ test("store rule 164: scan goes through all pages, also if large values end them
   await expect(keysOf(db.scan({ limit: 5 } as never))).rejects.toThrow("limit is not an option");
 });
 
-test("store rule 165: deletePrefix deletes all keys with the prefix in parts, and no others @slow", async () => {
+test("store rule 165: deletePrefix deletes all keys with the prefix in parts, and no others", async () => {
   await using db = await testCluster();
   const keys = Array.from({ length: 2100 }, (_, n) => `user/7/${n}`);
   await fill(db, [...keys, "user/7", "user/70/a", "other/a"]);

@@ -242,7 +242,7 @@ async function perform(
   return undefined;
 }
 
-test("a function reads and writes the same values as a list of the same operations", async () => {
+test("a function reads and writes the same values as a list of the same operations @slow", async () => {
   const supported = operation.filter(({ type }) => type !== "compare-and-set");
   const lists = fc.array(supported, { minLength: 1, maxLength: 8 });
   await fc.assert(
@@ -382,7 +382,7 @@ async function buy(tx: TransactionClient): Promise<boolean> {
   return stock > 0;
 }
 
-test("store rule 16: functions of one client that conflict at a key run at most twice, and each stock is sold once", async () => {
+test("store rule 16: functions of one client that conflict at a key run at most twice, and each stock is sold once @slow", async () => {
   const setup = await setUpAccounts();
   const { clock, client } = setup;
   let runs = 0;
@@ -400,7 +400,7 @@ test("store rule 16: functions of one client that conflict at a key run at most 
   expect(clock.timers).toBe(0);
 });
 
-test("500 buyers of one article at once need fewer round trips than one after another", async () => {
+test("500 buyers of one article at once need fewer round trips than one after another @slow", async () => {
   const setup = await setUpAccounts();
   const { clock, cluster, client } = setup;
   const roundTripsOf = async (call: Promise<unknown>): Promise<number> => {
@@ -489,7 +489,7 @@ const ACCOUNTS = ["a", "b", "c", "d"];
 const IDS = ["n1", "n2", "n3"];
 
 test.each([1, 2, 3])(
-  "store rule 16: concurrent transfers keep the total constant while the leader changes, with seed %i",
+  "store rule 16: concurrent transfers keep the total constant while the leader changes, with seed %i @slow",
   async (seed) => {
     const clock = new ManualClock();
     const random = seededRandom(seed);

@@ -174,7 +174,7 @@ test("the watch of an election reports the leader of a new cluster, although its
   expect((await outcome(clock, leaders.next())).value).toBe("new");
 });
 
-test("a cron job that meets the new cluster during its declaration does not undo a later expression", async () => {
+test("a cron job that meets the new cluster during its declaration does not undo a later expression @slow", async () => {
   const { clock, cluster, client, other } = start();
   await outcome(clock, client.get("k"));
   cluster.replace();

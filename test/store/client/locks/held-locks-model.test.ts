@@ -1,4 +1,5 @@
 /** Random histories of several clients, with calls that fail in all ways, pauses, aborts, and a cluster without a leader. */
+// @module-tag slow
 
 import * as fc from "fast-check";
 import { expect, test } from "vitest";

@@ -1,4 +1,5 @@
 /** Tests of a state that the client reads in several pages while it changes. */
+// @module-tag slow
 
 import { expect, test } from "vitest";
 import { encodeSessionCommand } from "../../../../src/raft/protocol/sessions.ts";

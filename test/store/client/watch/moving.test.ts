@@ -1,4 +1,5 @@
 /** Tests of watches in a cluster of real nodes whose members fail. Disks, network and time are simulated. */
+// @module-tag slow
 
 import { expect, test } from "vitest";
 import { durableTables } from "../../../../src/raft/tables/durable.ts";

@@ -168,7 +168,7 @@ function repeat(callers: number, call: () => Promise<unknown>): void {
   for (let left = callers; left > 0; left -= 1) loop();
 }
 
-test("calls that wait for seconds do not hold up a further call of their query (embedding rule 19)", async () => {
+test("calls that wait for seconds do not hold up a further call of their query (embedding rule 19) @slow", async () => {
   const { waiting } = await start();
   repeat(50, () => waiting(4000));
 
@@ -185,7 +185,7 @@ test.each(["slowAfterPromise", "slowAfterTimer", "slowAfterRange"] as const)(
   },
 );
 
-test("a query that blocks the member is not starved by other async queries (embedding rule 19)", async () => {
+test("a query that blocks the member is not starved by other async queries (embedding rule 19) @slow", async () => {
   const { waiting, slowAfterTimer } = await start();
   repeat(5, () => waiting(10));
 
@@ -201,13 +201,13 @@ test("calls that wait for seconds run together again after a stall of another ca
   expect(await timeOf(1, () => waiting(1))).toBeLessThan(1500);
 });
 
-test("queries go on after a stall even if the time limit is too short for a rest (embedding rule 19)", async () => {
+test("queries go on after a stall even if the time limit is too short for a rest (embedding rule 19) @slow", async () => {
   const { slowAfterPromise } = await start(10);
 
   expect(await timeOf(3, () => slowAfterPromise())).toBeLessThan(1000);
 });
 
-test("a fast query does not wait for a slow command after each range (embedding rule 19)", async () => {
+test("a fast query does not wait for a slow command after each range (embedding rule 19) @slow", async () => {
   const { slowCommand, manyRanges } = await start();
   const slowCalls = Promise.all(Array.from({ length: 10 }, () => slowCommand()));
   await world.cluster.clock.until(() => blocks.length > 0);

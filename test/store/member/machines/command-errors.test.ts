@@ -40,7 +40,7 @@ test.each<[string, () => unknown, object]>([
   for (const error of await errorsOf(fail)) expect(error).toMatchObject({ name, issues: [issue] });
 });
 
-test("store rule 173: a status arrives also if it is inherited, hidden or behind a getter", async () => {
+test("store rule 173: a status arrives also if it is inherited, hidden or behind a getter @slow", async () => {
   // The package http-errors defines its classes in this way.
   class Inherited extends Error {}
   const fields = { status: 404, statusCode: 404, expose: true, code: "GONE", headers: { a: "b" } };
@@ -97,7 +97,7 @@ test("store rule 173: an unfit value is left out, and the rest of its field arri
     expect(Reflect.get(error, "details")).toEqual({ id: 7, list: [1, null, null, null, 2] });
 });
 
-test("store rule 173: large, deep and repeated fields are cut to 16 KiB, and small ones remain", async () => {
+test("store rule 173: large, deep and repeated fields are cut to 16 KiB, and small ones remain @slow", async () => {
   let [doubled, cause]: unknown[] = [0, undefined];
   for (let level = 0; level < 1000; level += 1)
     [doubled, cause] = [[doubled, doubled], new Error("deep", { cause })];

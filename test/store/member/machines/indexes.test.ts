@@ -208,7 +208,7 @@ describe("store rule 233: an index equals a scan of its table", () => {
     expect(await users.total.get()).toBe(values.length);
   });
 
-  test("a query sees rows, entries and counts at one log index while writes go on", async () => {
+  test("a query sees rows, entries and counts at one log index while writes go on @slow", async () => {
     const { users, audit } = await open();
     const write = (at: number) => users.put(`u${at % 250}`, { city: `c${at % 7}`, age: at });
     await Promise.all(numbers(150).map(write));
@@ -281,7 +281,7 @@ describe("store rule 335: rows that lack a later field of an index", () => {
 });
 
 describe("store rule 234: pages of an index", () => {
-  test("a cursor stays valid after its row was deleted, and an empty one is the beginning", async () => {
+  test("a cursor stays valid after its row was deleted, and an empty one is the beginning @slow", async () => {
     const { users, inCity } = await open();
     for (const at of numbers(9))
       await users.put(`u${at}`, { city: ["Osl", "Oslo", "Oslo2"][at % 3] ?? "", age: -at });
@@ -543,7 +543,7 @@ describe("store rule 237: declaring an index builds it", () => {
     expect(await done(failure(users.put("b", { age: 1 })))).toBe("no error");
   });
 
-  test("a build goes on through writes and changes of the leader, and no call gets a partial answer", async () => {
+  test("a build goes on through writes and changes of the leader, and no call gets a partial answer @slow", async () => {
     const { db, users, done, deploy, lead, fill, states } = await start([plainOf()]);
     await fill(60);
     for (const id of ["n1", "n2", "n3"]) await deploy(id, [people], 300);
@@ -584,7 +584,7 @@ describe("store rule 237: declaring an index builds it", () => {
     expect((await done(db.waitForLeader())).note).toBeUndefined();
   });
 
-  test("an old duplicate holds the first instance with the index, until it is corrected", async () => {
+  test("an old duplicate holds the first instance with the index, until it is corrected @slow", async () => {
     const { cluster, db, users, done, deploy, fill } = await start([plainOf()]);
     await fill(5);
     await done(users.put("u3", { email: "e1" }));
@@ -623,7 +623,7 @@ describe("store rule 237: declaring an index builds it", () => {
     );
   });
 
-  test("writes and commands wait for an incomplete unique index, and hold up no other call", async () => {
+  test("writes and commands wait for an incomplete unique index, and hold up no other call @slow", async () => {
     const { db, users, done, deploy, fill, states } = await start([plainOf()], 1);
     await fill(20);
     await deploy("n1", [people], 300);
@@ -643,7 +643,7 @@ describe("store rule 237: declaring an index builds it", () => {
     ]);
   });
 
-  test("no duplicate gets in while a unique index is widened", async () => {
+  test("no duplicate gets in while a unique index is widened @slow", async () => {
     const [narrow, wide] = [uniqueBy("email"), uniqueBy("email", "city")];
     const { clock, users, done, deploy, fill } = await start([narrow]);
     await fill(40);
@@ -668,7 +668,7 @@ function uniqueBy(...fields: [keyof User, ...(keyof User)[]]) {
 }
 
 describe("store rule 238: an index follows the code that declares it", () => {
-  test("the index of a canary refuses writes until the canary is withdrawn, and is dropped later", async () => {
+  test("the index of a canary refuses writes until the canary is withdrawn, and is dropped later @slow", async () => {
     const { clock, users, done, deploy, fill, states } = await start([plainOf()]);
     await fill(5);
 
@@ -692,7 +692,7 @@ describe("store rule 238: an index follows the code that declares it", () => {
     expect(await done(failure(users.put("z", { email: "e0" })))).toMatchObject({ statusCode: 409 });
   });
 
-  test("a renamed index is not built again", async () => {
+  test("a renamed index is not built again @slow", async () => {
     const { clock, db, done, deploy, fill } = await start([peopleOf(1)]);
     await fill(5);
 

@@ -103,7 +103,7 @@ function call(client: Client, machine: Machine, name: string): Promise<unknown> 
 }
 
 describe("commands", () => {
-  test("200 concurrent commands on one key run once each, and count exactly (embedding rule 1)", async () => {
+  test("200 concurrent commands on one key run once each, and count exactly (embedding rule 1) @slow", async () => {
     const { add } = (await start()).use(shop);
 
     const results = await done(Promise.all(Array.from({ length: 200 }, () => add("n"))));
@@ -112,7 +112,7 @@ describe("commands", () => {
     expect(runs).toBe(200);
   });
 
-  test("commands end next to a steady plain writer of their key (embedding rule 1)", async () => {
+  test("commands end next to a steady plain writer of their key (embedding rule 1) @slow", async () => {
     const client = await start();
     let writes = 0;
     const stop = new AbortController();
@@ -316,7 +316,7 @@ describe("commands", () => {
       expect(await failure(each("n"))).toMatchObject({ code: "RAFT_ABORTED" });
   });
 
-  test("a command has the limits of a transaction (embedding rule 9)", async () => {
+  test("a command has the limits of a transaction (embedding rule 9) @slow", async () => {
     const { fill, count } = (await start()).use(shop);
 
     expect(await failure(fill(1025))).toMatchObject({ code: "RAFT_TOO_LARGE" });
@@ -324,7 +324,7 @@ describe("commands", () => {
     await done(fill(1024));
   });
 
-  test("an endless loop is interrupted, and the calls next to it succeed (embedding rule 9)", async () => {
+  test("an endless loop is interrupted, and the calls next to it succeed (embedding rule 9) @slow", async () => {
     const client = await start(() => ({ machines: [shop], commandTimeoutMs: 50 }));
     const { add, loop, spin, count } = client.use(shop);
 
@@ -398,7 +398,7 @@ describe("queries", () => {
     expect(await done(answer)).toEqual({ a: 1, all: { entries: all, next: "c", more: true } });
   });
 
-  test("a query that never ends is rejected (embedding rule 6)", async () => {
+  test("a query that never ends is rejected (embedding rule 6) @slow", async () => {
     await start();
     const client = world.client("n1", { attemptTimeoutMs: 9000 });
 

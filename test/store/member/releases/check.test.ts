@@ -91,19 +91,22 @@ test("the description of a rollout names a waiting release and a queue with park
 });
 
 describe("store rules 381 and 382: a bad edit halts its rollout", () => {
-  test.for(BAD)("%s is held, is found in a backup, and changes nothing", async ([, next, text]) => {
-    const db = await open();
-    const { entries } = await db.range({ prefix: "shop/" });
-    const path = join(await temporaryFolder(), "backup");
-    await db.backup((stream) => writeFile(path, stream));
+  test.for(BAD)(
+    "%s is held, is found in a backup, and changes nothing @slow",
+    async ([, next, text]) => {
+      const db = await open();
+      const { entries } = await db.range({ prefix: "shop/" });
+      const path = join(await temporaryFolder(), "backup");
+      await db.backup((stream) => writeFile(path, stream));
 
-    await expect(db.deploy([next])).rejects.toThrow(text);
+      await expect(db.deploy([next])).rejects.toThrow(text);
 
-    expect((await describeRollout(db)).remarks.join()).toContain(text);
-    expect((await checkRelease(path, [next])).problems.join()).toContain(text);
-    await db.deploy([shop]);
-    expect((await db.range({ prefix: "shop/" })).entries).toEqual(entries);
-  });
+      expect((await describeRollout(db)).remarks.join()).toContain(text);
+      expect((await checkRelease(path, [next])).problems.join()).toContain(text);
+      await db.deploy([shop]);
+      expect((await db.range({ prefix: "shop/" })).entries).toEqual(entries);
+    },
+  );
 
   test("a repeated deployment halts at the same member", async () => {
     const [db, next] = [await open(), shopOf(table(User.extend({ age: z.number() })))];
@@ -153,7 +156,7 @@ describe("store rules 381 and 382: a bad edit halts its rollout", () => {
     expect(await db.listReleases()).toMatchObject([{ machines: [{ version: "2" }] }]);
   });
 
-  test("one old bad row does not excuse a schema that refuses all rows in the same field", async () => {
+  test("one old bad row does not excuse a schema that refuses all rows in the same field @slow", async () => {
     const loose = shopOf(table(User.extend({ age: z.number().optional() })));
     const db = await open(loose);
     await db.put("shop/users/a", { email: "a", city: "Oslo", age: "x" });
@@ -197,7 +200,7 @@ describe("store rules 380 and 383: a held instance can go on", () => {
     expect(cluster.node("n2").status().waitingFor).toBeUndefined();
   });
 
-  test("a rollback past a migration cannot be accepted", async () => {
+  test("a rollback past a migration cannot be accepted @slow", async () => {
     const db = await open();
     await db.deploy([shopOf(renaming)]);
 
@@ -217,7 +220,7 @@ describe("store rule 237: uniqueness does not lapse during a migration", () => {
   test.for([
     ["renames the field", renaming, { mail: "Z", city: "Rome" }],
     ["changes its values", lowering, { email: "z", city: "Rome" }],
-  ] as const)("no duplicate gets in if it %s", async ([, users, twin]) => {
+  ] as const)("no duplicate gets in if it %s @slow", async ([, users, twin]) => {
     const { db, done, failure, deploy } = await start([
       shopOf(table(User).unique("byEmail", "email")),
     ]);
@@ -241,7 +244,7 @@ describe("store rule 237: uniqueness does not lapse during a migration", () => {
   test.for([
     ["waits for the pass if the migration changes", "Z", "done"],
     ["works during the pass if the migration keeps", "z", "running"],
-  ])("the index %s a row from after the dry run", async ([, email, state]) => {
+  ])("the index %s a row from after the dry run @slow", async ([, email, state]) => {
     const [old, next] = [shopOf(table(User).unique("byEmail", "email")), shopOf(lowering)];
     const { db, done, failure, deploy } = await start([old], { size: 4, indexRows: 1 });
     const put = (key: string) => db.put(`shop/users/${key}`, { email: key, city: "Oslo" });

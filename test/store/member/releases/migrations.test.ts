@@ -72,7 +72,7 @@ test("store rule 356: each row passes each migration once, and keeps its lifetim
   expect(await amounts()).toEqual([101]);
 });
 
-test("store rules 357, 358: new code reads before and after a migration, and only code with the begun migrations writes", async () => {
+test("store rules 357, 358: new code reads before and after a migration, and only code with the begun migrations writes @slow", async () => {
   const { db, before, after, amounts } = await start();
   const row = { user: "bob", amount: 5 };
   const readsOf = (accounts: typeof before) => [
@@ -135,7 +135,7 @@ test("store rule 357: transactions that take turns do not migrate each other's w
   expect(await amounts()).toEqual([9]);
 });
 
-test("store rule 359: failed rows stay and are listed, until they are deleted or a leader has a corrected function", async () => {
+test("store rule 359: failed rows stay and are listed, until they are deleted or a leader has a corrected function @slow", async () => {
   const { db, before, after, amounts } = await start();
   const debtors = Array.from({ length: 22 }, (_, at) => `a${10 + at}`);
   await db.deploy([next], { members: 1 });
@@ -184,7 +184,7 @@ test.each([
   });
 });
 
-test("store rule 361: an import needs rows with the migrations of their table, or the machines that bring them there", async () => {
+test("store rule 361: an import needs rows with the migrations of their table, or the machines that bring them there @slow", async () => {
   const [{ db, amounts }, other, folder] = [await start(), await start(), await temporaryFolder()];
   const exported = async (name: string): Promise<string> => {
     const path = join(folder, name);
@@ -259,7 +259,7 @@ test("store rule 360: a corrected function writes no duplicate of a value that w
   expect((await after.byUser.get("BOB"))?.key).toBe("twin");
 });
 
-test("store rule 360: failed rows can swap their unique values under a corrected function", async () => {
+test("store rule 360: failed rows can swap their unique values under a corrected function @slow", async () => {
   const { db, before, after } = await start();
   await db.deploy([next], { members: 1 });
   for (const user of ["ab", "ba"]) await before.put(user, { user, amount: -1 });

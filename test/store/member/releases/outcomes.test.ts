@@ -55,7 +55,7 @@ describe.for([
     expect((await db.get("shop/carts/ann")).value).toBe(2);
   });
 
-  test("follows a tightened field that all rows fit", async () => {
+  test("follows a tightened field that all rows fit @slow", async () => {
     const { db, stored } = await open();
 
     await db.deploy([shopOf(table(User.extend({ mail: z.string().max(1) })))], { members });
@@ -68,7 +68,7 @@ describe.for([
   test.for([
     ["a removed field", User.omit({ plan: true }), { mail: "b" }],
     ["a wider enum", User.extend({ plan: z.enum(["free", "pro"]) }), { mail: "b", plan: "pro" }],
-  ] as const)("stops at the rows of %s, and counts them", async ([, schema, bob]) => {
+  ] as const)("stops at the rows of %s, and counts them @slow", async ([, schema, bob]) => {
     const [{ db, stored }, next, metrics] = [await open(), shopOf(table(schema)), new Metrics()];
     onTestFinished(() => metrics.stop());
     await db.deploy([next], { members });
@@ -99,7 +99,7 @@ describe.for([
     await old.touch("ann");
   });
 
-  test("restores a migrated unique field, with the reverse if the migration has begun", async () => {
+  test("restores a migrated unique field, with the reverse if the migration has begun @slow", async () => {
     const { db, stored, putTwin } = await open(unique);
     const users = table(User)
       .unique("byMail", "mail")

@@ -37,7 +37,7 @@ describe("store rule 153: a release comes into force when two thirds of the inst
     ["without versions, the third total is wrong", oldBilling(), newBilling(), [100, 200, 100]],
     ["with versions, no write is lost", V1, V2, [100, 200, 300]],
     ["with the first version, no write is lost", oldBilling(), V2, [100, 200, 300]],
-  ])("an old, a new and an old member lead: %s", async (_, old, next, expected) => {
+  ])("an old, a new and an old member lead: %s @slow", async (_, old, next, expected) => {
     const { db, done, deploy, lead } = await start([old]);
     const { add } = db.use(old);
 
@@ -76,7 +76,7 @@ describe("store rule 153: a release comes into force when two thirds of the inst
     expect(await done(db.use(V1).total())).toEqual({ total: 1, code: "old" });
   });
 
-  test("a silent instance counts against the new side of blue-green, which needs a promotion", async () => {
+  test("a silent instance counts against the new side of blue-green, which needs a promotion @slow", async () => {
     const { cluster, clock, db, done, deploy, inForce } = await start([V1], { size: 4 });
     for (const id of ["n3", "n4"]) await deploy(id, [V2]);
     await cluster.shutDown("n2");
@@ -177,7 +177,7 @@ describe("store rule 155: other members pass calls on and hand over", () => {
     expect(blocked).toBeLessThan(25);
   });
 
-  test("a leader does not hand over to a member in quarantine, which would hand back", async () => {
+  test("a leader does not hand over to a member in quarantine, which would hand back @slow", async () => {
     const { cluster, clock, db, done, deploy, lead } = await start([V1]);
     await deploy("n2", [V2]);
     await cluster.shutDown("n3");
@@ -201,7 +201,7 @@ describe("store rule 155: other members pass calls on and hand over", () => {
 });
 
 describe("store rule 156: adding or removing a command fails no call", () => {
-  test("a canary runs all commands from the first call of its new one, until it is withdrawn", async () => {
+  test("a canary runs all commands from the first call of its new one, until it is withdrawn @slow", async () => {
     const { cluster, db, done, deploy, lead, inForce } = await start([plain]);
     await deploy("n3", [freezing]);
     expect(await inForce()).toBe(1);
@@ -227,7 +227,7 @@ describe("store rule 156: adding or removing a command fails no call", () => {
     expect(cluster.log.slice(logged).join()).not.toContain("hands over to n3");
   });
 
-  test("a removed command works until its last instance has stopped", async () => {
+  test("a removed command works until its last instance has stopped @slow", async () => {
     const { db, done, deploy, inForce } = await start([freezing]);
 
     for (const id of ["n1", "n2"]) await deploy(id, [plain]);
@@ -238,7 +238,7 @@ describe("store rule 156: adding or removing a command fails no call", () => {
     expect(await inForce()).toBe(1);
   });
 
-  test("a canary that has fallen silent is replaced within four seconds, and takes over only once more", async () => {
+  test("a canary that has fallen silent is replaced within four seconds, and takes over only once more @slow", async () => {
     const { cluster, db, done, failure, deploy } = await start([plain]);
     await deploy("n3", [freezing]);
 
@@ -266,7 +266,7 @@ describe("store rule 156: adding or removing a command fails no call", () => {
 });
 
 describe("store rule 157: the commonest release follows if the one in force cannot run", () => {
-  test("releases do not alternate while the instances stay the same", async () => {
+  test("releases do not alternate while the instances stay the same @slow", async () => {
     const { cluster, clock, db, done, deploy } = await start([named("a", 9)]);
     for (const number of [1, 2, 3]) await deploy(`n${number}`, [named("a", number)]);
     const first = await done(db.use(named("a")).run());
@@ -278,7 +278,7 @@ describe("store rule 157: the commonest release follows if the one in force cann
     expect(await done(db.use(named("a")).run())).toBe(first);
   });
 
-  test("a release that only a fixed learner has is replaced", async () => {
+  test("a release that only a fixed learner has is replaced @slow", async () => {
     const { db, done, deploy, join } = await start([freezing]);
     await join("n4", [freezing], true);
     await done(db.use(freezing).freeze());
@@ -363,7 +363,7 @@ describe("the messages of a rollout", () => {
     expect(await remarks()).toContain("stop all instances of the release in force");
   });
 
-  test("a migration reports its end and the outdated instances, but no index that it leaves unchanged", async () => {
+  test("a migration reports its end and the outdated instances, but no index that it leaves unchanged @slow", async () => {
     const { cluster, clock, db, done, deploy, lead } = await start([old]);
     await done(db.table(old, "accounts").put("ann", { city: "Oslo" }));
     await lead("n1");
@@ -376,7 +376,7 @@ describe("the messages of a rollout", () => {
     expect((await done(describeRollout(db))).remarks.join()).toContain("replace its instances");
   });
 
-  test("an instance shows the progress of a long dry run in its log and its status", async () => {
+  test("an instance shows the progress of a long dry run in its log and its status @slow", async () => {
     const { cluster, clock, db, done, deploy, lead } = await start([old]);
     await done(db.table(old, "accounts").put("ann", { city: "Oslo" }));
     await lead("n1");

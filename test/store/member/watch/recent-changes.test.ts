@@ -87,7 +87,7 @@ const step = fc.oneof(
   { weight: 1, arbitrary: fc.record({ gap, restore: fc.constant(true) }) },
 );
 
-test("store rules 9, 10 and 12: a member finds the same changes as a naive model, or none if some are forgotten", () => {
+test("store rules 9, 10 and 12: a member finds the same changes as a naive model, or none if some are forgotten @slow", () => {
   let [complete, lost] = [0, 0];
   const property = fc.property(fc.array(step, { maxLength: 60, size: "max" }), (steps) => {
     const recent = new RecentChanges({
@@ -126,7 +126,7 @@ test("store rules 9, 10 and 12: a member finds the same changes as a naive model
   expect(Math.min(complete, lost)).toBeGreaterThan(100);
 });
 
-test("a search that skips blocks of other keys misses no change, even if a log index spans blocks", () => {
+test("a search that skips blocks of other keys misses no change, even if a log index spans blocks @slow", () => {
   const entries = fc.array(fc.array(key, { maxLength: 5 }), { maxLength: 30, size: "max" });
   const property = fc.property(entries, key, fc.boolean(), (all, text, isPrefix) => {
     const both = [new History({ ...STORE_BOUNDS, historyBlockBytes: 600 }), new RecentChanges()];
@@ -144,7 +144,7 @@ test("a search that skips blocks of other keys misses no change, even if a log i
   fc.assert(property);
 });
 
-test("a member remembers changes of almost 8 MiB", () => {
+test("a member remembers changes of almost 8 MiB @slow", () => {
   const recent = new RecentChanges();
   const value = "x".repeat(1024 * 1024);
   for (let index = 1; index <= 100; index += 1) recent.add(put("k", value, index));
@@ -153,14 +153,17 @@ test("a member remembers changes of almost 8 MiB", () => {
   expect([isKnown(100 - 8), isKnown(100 - 7)]).toEqual([false, true]);
 });
 
-test.each([9, 17, 22, 33])("a member remembers about half of its 8 MiB or more with texts of %d KiB", (size) => {
-  const recent = new RecentChanges();
-  const value = "x".repeat(size * 1024);
-  for (let index = 1; index <= 1000; index += 1) recent.add(put("k", value, index));
-  recent.reach(1000);
+test.each([9, 17, 22, 33])(
+  "a member remembers about half of its 8 MiB or more with texts of %d KiB",
+  (size) => {
+    const recent = new RecentChanges();
+    const value = "x".repeat(size * 1024);
+    for (let index = 1; index <= 1000; index += 1) recent.add(put("k", value, index));
+    recent.reach(1000);
 
-  expect(recent.find(1000 - Math.floor(4000 / size), ALL)).toBeDefined();
-});
+    expect(recent.find(1000 - Math.floor(4000 / size), ALL)).toBeDefined();
+  },
+);
 
 test("a search for rare changes ends early, but never within a log index", () => {
   const recent = new RecentChanges();

@@ -163,7 +163,7 @@ test("a poll that ends while its key is being changed misses nothing, and does n
   expect([next.keys, other.keys]).toEqual([["a"], ["b"]]);
 });
 
-test("the event loop handles other events while many polls get a large answer", async () => {
+test("the event loop handles other events while many polls get a large answer @slow", async () => {
   const member = new Member();
   const polls = Array.from({ length: 100 }, () => member.poll({ text: "a" }));
   member.put(["a"], "x".repeat(1024 * 1024));
@@ -182,7 +182,7 @@ test("the event loop handles other events while many polls get a large answer", 
   expect(answered()).toBe(200);
 });
 
-test("store rule 119: the polls for many prefixes of one large value all get the change", async () => {
+test("store rule 119: the polls for many prefixes of one large value all get the change @slow", async () => {
   const member = new Member();
   const key = "k".repeat(40);
   const polls = Array.from({ length: 40 }, (_, length) =>

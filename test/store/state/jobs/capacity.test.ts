@@ -30,7 +30,7 @@ test.each([
   ["a", ["b", "none"]],
   [undefined, ["a", "b"]],
 ])(
-  "store rule 127: 1,000 dead letters of the group %s stop only this group",
+  "store rule 127: 1,000 dead letters of the group %s stop only this group @slow",
   async (group, others) => {
     const store = new QueueStore();
     await addLetters(store, group, 1_000);

@@ -13,7 +13,7 @@ import { durableTables } from "../../../../src/raft/tables/durable.ts";
 import { withoutWait } from "../../../support/waits.ts";
 import { TestDisk } from "../../../raft/tables/support.ts";
 import { sample } from "../../support/histories.ts";
-import { conformanceInTiers } from "../../../support/conformance.ts";
+import { quickConformance } from "../../../support/conformance.ts";
 
 /** The first commands create a lease with two workers. */
 const LEASE = 1;
@@ -108,7 +108,7 @@ function payloadsOf(commands: readonly StoreCommand[]): readonly Uint8Array[] {
 }
 
 describe("conformance of queues", () => {
-  const cases = conformanceInTiers({
+  const cases = quickConformance({
     create() {
       const machine = new StoreMachine();
       return {
@@ -125,9 +125,8 @@ describe("conformance of queues", () => {
     commands: (seed) => payloadsOf(sample(command, seed, 60)),
     queries: () => queries,
   });
-  for (const { name, run, isSlow } of cases)
-    test(`conformance of queues: ${name}${isSlow ? " @slow" : ""}`, () =>
-      expect(run()).resolves.toBeUndefined());
+  for (const { name, run } of cases)
+    test(`conformance of queues: ${name} @slow`, () => expect(run()).resolves.toBeUndefined());
 });
 
 async function bytesOf(machine: StoreMachine): Promise<Buffer> {
@@ -136,36 +135,30 @@ async function bytesOf(machine: StoreMachine): Promise<Buffer> {
   return Buffer.concat(chunks);
 }
 
-test.for([
-  [12, ""],
-  [48, " @slow"],
-] as const)(
-  "a member that restarts with its tables has the same queues as one that has applied all commands (%i runs)%s",
-  async ([numRuns]) => {
-    const commands = fc.array(command, { maxLength: 60, size: "max" });
-    const steps = fc.array(fc.tuple(fc.nat(20), fc.nat(5)), { maxLength: 4 });
-    await fc.assert(
-      fc.asyncProperty(commands, steps, async (history, restarts) => {
-        const entries = payloadsOf(history).map((payload, at): AppliedCommand => {
-          return { index: at + 1, term: 1, time: 20 * at, payload };
-        });
-        const expected = new StoreMachine();
-        await expected.apply(entries);
-        const disk = new TestDisk();
-        let last: Buffer = Buffer.alloc(0);
-        for (const [flushed, lost] of [...restarts, [entries.length, 0] as const]) {
-          const machine = new StoreMachine(durableTables(disk.store(), systemClock));
-          const start = (await machine.durable?.open("log")) ?? 0;
-          const batch = entries.slice(start, start + flushed);
-          await machine.apply(batch);
-          await machine.durable?.flush(start + batch.length, []);
-          await machine.apply(entries.slice(start + flushed, start + flushed + lost));
-          last = await bytesOf(machine);
-          disk.crash();
-        }
-        expect(last.equals(await bytesOf(expected))).toBe(true);
-      }),
-      { numRuns },
-    );
-  },
-);
+test("a member that restarts with its tables has the same queues as one that has applied all commands @slow", async () => {
+  const commands = fc.array(command, { maxLength: 60, size: "max" });
+  const steps = fc.array(fc.tuple(fc.nat(20), fc.nat(5)), { maxLength: 4 });
+  await fc.assert(
+    fc.asyncProperty(commands, steps, async (history, restarts) => {
+      const entries = payloadsOf(history).map((payload, at): AppliedCommand => {
+        return { index: at + 1, term: 1, time: 20 * at, payload };
+      });
+      const expected = new StoreMachine();
+      await expected.apply(entries);
+      const disk = new TestDisk();
+      let last: Buffer = Buffer.alloc(0);
+      for (const [flushed, lost] of [...restarts, [entries.length, 0] as const]) {
+        const machine = new StoreMachine(durableTables(disk.store(), systemClock));
+        const start = (await machine.durable?.open("log")) ?? 0;
+        const batch = entries.slice(start, start + flushed);
+        await machine.apply(batch);
+        await machine.durable?.flush(start + batch.length, []);
+        await machine.apply(entries.slice(start + flushed, start + flushed + lost));
+        last = await bytesOf(machine);
+        disk.crash();
+      }
+      expect(last.equals(await bytesOf(expected))).toBe(true);
+    }),
+    { numRuns: 60 },
+  );
+});

@@ -201,7 +201,7 @@ test("store rule 33: a query for dead letters waits for the next one, and can be
   expect(await store.query({ ...query, after: 1 })).toMatchObject({ position: 2, letters: [] });
 });
 
-test("store rule 34: a finished job that is not kept any more leaves only a counter (bull#840)", async () => {
+test("store rule 34: a finished job that is not kept any more leaves only a counter (bull#840) @slow", async () => {
   const store = new QueueStore();
   const worker = await store.worker();
   await store.configure({ keepJobs: 0 });
@@ -218,7 +218,7 @@ test("store rule 34: a finished job that is not kept any more leaves only a coun
   expect(await sizeAfter(1_000)).toBeLessThan(size + 50);
 });
 
-test("store rule 34: jobs that are forgotten before the next flush of a state on disk leave nothing to write (bull#840)", async () => {
+test("store rule 34: jobs that are forgotten before the next flush of a state on disk leave nothing to write (bull#840) @slow", async () => {
   const { store, durable } = await storeOnDisk();
   const worker = await store.worker();
   await store.configure({ keepJobs: 0 });

@@ -58,7 +58,7 @@ test("store rule 72: a queue keeps at least the last 10,000 jobs that end togeth
   expect(await listed(store)).toEqual(ids.slice(-10_000).toReversed());
 });
 
-test("store rule 72: large results are bounded by 32 MiB at once, and by a lower limit after ten seconds", async () => {
+test("store rule 72: large results are bounded by 32 MiB at once, and by a lower limit after ten seconds @slow", async () => {
   const { store, worker } = await start();
   // With its id and its data, a job has 16 KiB.
   await run(store, worker, idsUpTo(2_100), `"${"ä".repeat(8_188)}"`);
@@ -91,7 +91,7 @@ test("store rule 72: an idle cluster deletes the jobs of a day with eleven entri
   expect(entries).toBeLessThanOrEqual(11);
 });
 
-test("store rule 76: a query reads at most 1,000 jobs, also if none of them has the state", async () => {
+test("store rule 76: a query reads at most 1,000 jobs, also if none of them has the state @slow", async () => {
   const store = new QueueStore();
   await add(store, idsUpTo(2_500));
   await store.enqueue("later", { delayMs: HOUR });

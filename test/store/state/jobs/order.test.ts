@@ -141,7 +141,7 @@ test("store rule 43: a queue begins with 8 jobs again after ten failures in a ro
   expect(await store.running(worker)).toHaveLength(8);
 });
 
-test("store rule 44: jobs that failed together return at different times, after half of the back-off at the earliest (rails PR #31872)", async () => {
+test("store rule 44: jobs that failed together return at different times, after half of the back-off at the earliest (rails PR #31872) @slow", async () => {
   const store = new QueueStore();
   await store.configure({ maxRunning: 10_000, baseMs: 10_000, maxMs: 15_000 });
   const worker = await store.worker({ concurrency: 1_000 });

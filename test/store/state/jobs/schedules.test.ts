@@ -260,7 +260,7 @@ test("all schedules that are due at the same time add their jobs, and a deleted 
   expect(await store.ids()).toHaveLength(249);
 });
 
-test("a leader whose state was just loaded checks 100 schedules at a time, because it can do nothing else meanwhile", async () => {
+test("a leader whose state was just loaded checks 100 schedules at a time, because it can do nothing else meanwhile @slow", async () => {
   const store = new ScheduledStore();
   for (let n = 0; n < 250; n += 1) await store.schedule({ name: `${n}` });
   await store.lead("2030-01-01 02:00");
@@ -276,7 +276,7 @@ test("a leader whose state was just loaded checks 100 schedules at a time, becau
   expect(await copy.ids()).toHaveLength(250);
 });
 
-test("there are at most 10,000 schedules", async () => {
+test("there are at most 10,000 schedules @slow", async () => {
   const store = new ScheduledStore();
   for (let n = 0; n < STORE_BOUNDS.schedules; n += 1) await store.schedule({ name: `${n}` });
   expect(await store.schedule({ name: "more" })).toBe("full");
@@ -339,7 +339,7 @@ test("schedules and appointments start in time although keys expire all the time
   ]);
 });
 
-test("the event loop handles other events while 5,000 appointments become due", async () => {
+test("the event loop handles other events while 5,000 appointments become due @slow", async () => {
   const store = new TestStore();
   const jobs = Array.from({ length: 5_000 }, (_, n) => {
     return { type: "enqueue", queue: "q", id: `${n}`, data: "1", at: 1 } as const;

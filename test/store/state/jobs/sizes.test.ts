@@ -1,4 +1,5 @@
 /** Tests the estimated sizes of the records of jobs. They bound the memory of a member, and decide how often it writes its tables. */
+// @module-tag slow
 
 import { expect, test } from "vitest";
 import { systemClock } from "../../../../src/raft/interfaces/clock.ts";

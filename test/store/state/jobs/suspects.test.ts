@@ -78,7 +78,7 @@ test.each([
   { poison: ["poison"], queue: "q", maxAttempts: 2, durationMs: 300_000 },
   { poison: ["poison-1", "poison-2", "poison-3"], queue: "q", maxAttempts: 2, durationMs: 20_000 },
 ])(
-  "store rule 125, store rule 126: only $poison of the queue $queue dies, with $maxAttempts attempts and healthy jobs of $durationMs ms (bull#2188)",
+  "store rule 125, store rule 126: only $poison of the queue $queue dies, with $maxAttempts attempts and healthy jobs of $durationMs ms (bull#2188) @slow",
   async ({ poison, queue, maxAttempts, durationMs }) => {
     const store = new QueueStore();
     const limits = { maxAttempts };

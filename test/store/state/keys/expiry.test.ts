@@ -131,7 +131,7 @@ test("store rule 161: nothing becomes due for a key whose lifetime is extended s
   }
 });
 
-test("store rules 1, 88 and 161: only the last lifetime of a key counts, with any clocks, undone writes and snapshots", async () => {
+test("store rules 1, 88 and 161: only the last lifetime of a key counts, with any clocks, undone writes and snapshots @slow", async () => {
   const step = fc.record({
     action: fc.constantFrom("put", "put", "expire", "keep forever", "undo", "restore", "wait"),
     afterMs: fc.nat(3),
@@ -195,7 +195,7 @@ test("a store on disk reports that much has changed if many keys expire at once"
   await machine.durable?.close();
 });
 
-test("a tick takes the same time after 10,000 keys have expired in a store on disk", async () => {
+test("a tick takes the same time after 10,000 keys have expired in a store on disk @slow", async () => {
   const machine = new StoreMachine(durableTables(new TestDisk().store(), systemClock));
   await machine.durable?.open("log");
   const store = new TestStore(machine);

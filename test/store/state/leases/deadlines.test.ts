@@ -55,7 +55,7 @@ const action = fc.oneof(
   { weight: 1, arbitrary: fc.record({ type: fc.constant("restore" as const) }) },
 );
 
-test("store rule 3: Deadlines returns what is due in the same order as a sorted array", async () => {
+test("store rule 3: Deadlines returns what is due in the same order as a sorted array @slow", async () => {
   await fc.assert(
     fc.asyncProperty(
       fc.array(action, { maxLength: 40, size: "max" }),

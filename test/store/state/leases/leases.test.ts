@@ -54,7 +54,7 @@ test("store rule 5: the end of a lease returns all that belongs to it, and nothi
   expect(await store.end(other)).toHaveLength(1);
 });
 
-test("at most 20,000 things belong to a lease", async () => {
+test("at most 20,000 things belong to a lease @slow", async () => {
   const store = new Coordination();
   const lease = await store.grant();
   const attach = (reference: number): string => store.leases.attach(lease, "key", `${reference}`);
@@ -181,7 +181,7 @@ async function execute(store: Coordination, ids: number[], step: Action): Promis
   }
 }
 
-test("Leases gives the same results as an array of leases", async () => {
+test("Leases gives the same results as an array of leases @slow", async () => {
   await fc.assert(
     fc.asyncProperty(fc.array(action, { maxLength: 60, size: "max" }), async (actions) => {
       let store = new Coordination();

@@ -118,7 +118,7 @@ test("a key that was written without a lease, or with another one, survives the 
   expect([store.get("permanent")?.value, store.get("moved")]).toEqual([1, undefined]);
 });
 
-test("a put with a lease to which 20,000 things belong changes nothing, and neither does its transaction", async () => {
+test("a put with a lease to which 20,000 things belong changes nothing, and neither does its transaction @slow", async () => {
   const store = new TestStore();
   const lease = { id: await grant(store) };
   const put = (key: string) => ({ type: "put", key, value: 1, lease }) as const;
@@ -140,7 +140,7 @@ test.each([
   ["each of them has expired", { ttlMs: 1_000 }],
   ["their lease has ended", undefined],
 ])(
-  "the event loop handles other events while 5,000 keys are deleted because %s",
+  "the event loop handles other events while 5,000 keys are deleted because %s @slow",
   async (_, expiry) => {
     const store = new TestStore();
     const lease = { id: await grant(store, 2_000) };

@@ -1,4 +1,5 @@
 /** Tests of `quorate export` and `import`, and of backups in pipes and folders. */
+// @module-tag slow
 
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -89,7 +90,7 @@ async function addDeadLetter({ db }: Store, data: string): Promise<void> {
 const keys = (count: number): object[] =>
   Array.from({ length: count }, (_, at) => ({ type: "key", key: `k${at}`, value: at }));
 
-test("keys, lifetimes, jobs and schedules go through a pipe into another cluster @slow", async () => {
+test("keys, lifetimes, jobs and schedules go through a pipe into another cluster", async () => {
   const [from, to] = [await startStore(), await startStore()];
   const { db } = from;
   const values = {
@@ -270,7 +271,7 @@ test("an export of version 0.3.0 is imported", async () => {
   expect(await db.listSchedules()).toMatchObject([{ name: "yearly", cron: "0 3 1 1 *" }]);
 });
 
-test("an import reads a pipe that has a name @slow", async () => {
+test("an import reads a pipe that has a name", async () => {
   const store = await startStore();
   const script = 'cat "$0" | "$@"';
   const command = [process.execPath, PROGRAM, "import", "/dev/stdin", ...store.at];
@@ -329,7 +330,7 @@ test("an import keeps a job whose id exists in the cluster or earlier in the fil
   expect((await queue.list()).jobs.map(({ data }) => data)).toEqual([0, 2]);
 });
 
-test("an import keeps values that are too large for one transaction together @slow", async () => {
+test("an import keeps values that are too large for one transaction together", async () => {
   const store = await startStore();
   for (let at = 0; at < 20; at += 1) await store.db.put(`k${at}`, "x".repeat(1_000_000));
   expect(await importFile(store.db, fileWith(store, keys(21)))).toMatchObject({
@@ -413,7 +414,7 @@ test("an import names a bad line, and changes nothing", async () => {
   expect(await linesOf(store)).toEqual([]);
 });
 
-test("a backup goes through pipes, and can be checked @slow", async () => {
+test("a backup goes through pipes, and can be checked", async () => {
   const { db, at } = await startStore();
   await db.put("greeting", "hello");
   const { stdout: backup } = await piped("", "backup", "-", ...at);

@@ -47,7 +47,7 @@ async function json(...args: readonly string[]): Promise<unknown> {
   return JSON.parse((await kv(...args, "--json")).stdout);
 }
 
-test("store rule 170: the output for a date can be written again, and jobs show the same form", async () => {
+test("store rule 170: the output for a date can be written again, and jobs show the same form @slow", async () => {
   await using client = Client.connect(endpoints);
   const [value, text] = [
     { at: new Date(0) },
@@ -108,7 +108,7 @@ test("kv put stores JSON with --json-value, and get and cas use the same form", 
   expect(await kv("put", "user", "{", "--json-value")).toMatchObject({ code: 2 });
 });
 
-test("kv cas writes only if the expectation holds, and otherwise prints the current value", async () => {
+test("kv cas writes only if the expectation holds, and otherwise prints the current value @slow", async () => {
   expect(await kv("cas", "lock", "me", "--expect-absent")).toMatchObject({ code: 0 });
   const refused = await kv("cas", "lock", "you", "--expect-absent");
   expect(refused).toMatchObject({ code: 1, stdout: "" });
@@ -132,7 +132,7 @@ test("kv cas writes a key that expires with --ttl", async () => {
   await expect.poll(async () => (await kv("get", "turn")).code, { timeout: PATIENCE_MS }).toBe(1);
 });
 
-test("kv range prints the keys between its bounds in order", async () => {
+test("kv range prints the keys between its bounds in order @slow", async () => {
   for (const key of ["r/b", "r/c", "r/a"]) await kv("put", key, `at ${key}`);
   expect((await kv("range", "r/", "r0")).stdout).toBe("r/a\tat r/a\nr/b\tat r/b\nr/c\tat r/c\n");
   expect((await kv("range", "r/", "r/b")).stdout).toBe("r/a\tat r/a\n");
@@ -319,7 +319,7 @@ describe("quorate jobs", () => {
     ]);
   });
 
-  test("the jobs of a queue are listed with the times and processes that they wait for, until they are deleted", async () => {
+  test("the jobs of a queue are listed with the times and processes that they wait for, until they are deleted @slow", async () => {
     const queue = client.queue("trips");
     await queue.configure({});
     expect((await jobs("list", "trips")).stdout).toMatch(/^No job of the queue "trips" is waiting/);
@@ -377,7 +377,7 @@ describe("quorate jobs", () => {
     expect(await jobs("show", "sums", "b")).toMatchObject({ code: 1, stdout: "" });
   });
 
-  test("a workflow is shown with its steps and waits, and can be sent a signal", async () => {
+  test("a workflow is shown with its steps and waits, and can be sent a signal @slow", async () => {
     const queue = client.queue("orders");
     void queue.work(
       workflow(async (_, flow) => {
@@ -425,7 +425,7 @@ Steps:    DATE step "reserve": done after TIME {"$bytes":"AQ=="}
     expect(await jsonOfJobs("list")).toEqual(before);
   });
 
-  test("dead letters are listed with their reasons, and run again unless the queue is paused", async () => {
+  test("dead letters are listed with their reasons, and run again unless the queue is paused @slow", async () => {
     const queue = client.queue("mail");
     await queue.configure({});
     expect((await jobs("dead", "mail")).stdout).toBe('The queue "mail" has no dead letters.\n');
@@ -451,7 +451,7 @@ Steps:    DATE step "reserve": done after TIME {"$bytes":"AQ=="}
     expect((await jobs("list")).stdout).toMatch(/^mail +no workers +3 /m);
   });
 
-  test("all dead letters are deleted at once, and those of workflows that were not undone only with --workflows", async () => {
+  test("all dead letters are deleted at once, and those of workflows that were not undone only with --workflows @slow", async () => {
     const queue = client.queue("tours");
     await queue.configure({ maxAttempts: 1 });
     const stopping = new AbortController();
@@ -484,7 +484,7 @@ Steps:    DATE step "reserve": done after TIME {"$bytes":"AQ=="}
   });
 });
 
-test("the command line lists and ends subscriptions, and empties and removes a queue", async () => {
+test("the command line lists and ends subscriptions, and empties and removes a queue @slow", async () => {
   const client = Client.connect(endpoints.split(","));
   await client.topic("news").subscribe("old");
   await client.topic("news").publish({});
@@ -502,7 +502,7 @@ function schedules(...args: readonly string[]): ReturnType<typeof quorate> {
 }
 
 describe("quorate schedules", () => {
-  test("the list shows the next occurrence of each schedule, which the leader has computed", async () => {
+  test("the list shows the next occurrence of each schedule, which the leader has computed @slow", async () => {
     expect(await schedules()).toEqual({ code: 0, stdout: "There are no schedules.\n", stderr: "" });
     const client = Client.connect(endpoints.split(","));
     await client.schedule("yearly", { cron: "0 12 24 12 *", timeZone: "Asia/Tokyo", queue: "q" });
@@ -521,7 +521,7 @@ describe("quorate schedules", () => {
   });
 });
 
-test("every member answers a local read on its own", async () => {
+test("every member answers a local read on its own @slow", async () => {
   const { index } = (await json("put", "everywhere", "yes")) as { index: number };
   for (const endpoint of addresses.values()) {
     await expect

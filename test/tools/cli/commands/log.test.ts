@@ -72,7 +72,7 @@ function damage(name: string, text: string): void {
   writeFileSync(path, bytes);
 }
 
-test("quorate log prints the state and the decoded entries of a stopped member, and changes nothing", async () => {
+test("quorate log prints the state and the decoded entries of a stopped member, and changes nothing @slow", async () => {
   const before = filesIn(folder);
   const { code, stdout, stderr } = await quorate("log", folder);
   expect(stdout.split("\n").map((line) => line.trimEnd())).toEqual([

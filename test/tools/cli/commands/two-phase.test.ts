@@ -1,4 +1,5 @@
 /** Tests how the command line, the metrics and the page show transactions that are decided but not finished. */
+// @module-tag slow
 
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -117,7 +118,7 @@ test("the metrics have the number of unfinished transactions, and the oldest dec
   expect(await lines()).toEqual(["quorate_two_phase_unfinished{} 0"]);
 });
 
-test("the page shows the transactions that wait for a source, until they are finished @slow", async ({
+test("the page shows the transactions that wait for a source, until they are finished", async ({
   skip,
 }) => {
   skip(CHROMIUM === undefined, WHY_NOT);

@@ -1,0 +1,28 @@
+/** The tests that give the fast tier a whole cluster. The slow tier has many more of each kind. */
+
+import { expect, test } from "vitest";
+import { generate } from "../sim/simulator/profiles/generate.ts";
+import { runProfile } from "../sim/simulator/profiles/run.ts";
+import { Machines } from "./system/process/machines.ts";
+
+test("a simulated cluster with faults violates no property @smoke", async () => {
+  const { violation, counts } = await runProfile(generate(76, { durationMs: 1500, nodes: 3 }));
+
+  expect(violation).toBeUndefined();
+  expect(counts.committed).toBeGreaterThan(0);
+});
+
+test("three processes lose no write if their leader is killed @smoke", async () => {
+  const ids = ["n1", "n2", "n3"];
+  const machines = await Machines.cluster(ids, { killable: ids });
+
+  await machines.underLoad(ids, async (progress) => {
+    const leader = await machines.leader();
+    const { id } = await leader.status();
+    await leader.kill();
+    await progress();
+    await machines.start(id, ...ids);
+  });
+
+  expect(await machines.memberIds()).toEqual(ids);
+});
