@@ -111,7 +111,7 @@ test("each example is linked, and a program that follows the link to an example 
   );
 });
 
-test("the README's program for the store prints what its comment says, and ends after Ctrl-C @slow", async () => {
+test("the README's program for the store prints what its comment says, and ends after Ctrl-C @smoke", async () => {
   const output = await outputInFolder(`${programsIn(readme)[1]} process.emit("SIGINT");`);
   expect(readme).toContain(`// ${output.trim()}, on every instance`);
 });
