@@ -5,6 +5,8 @@
 
 import type { LogIndex, Confirmation } from "../core/types.ts";
 import { messageOf, rejection } from "../errors.ts";
+import type { Logger } from "../interfaces/logger.ts";
+import { warnOfJsonBug } from "../util/json-bug.ts";
 import type { Bounds } from "../util/bounds.ts";
 import { BOUNDS } from "../util/bounds.ts";
 import { abortSignal, checkOptions, milliseconds, oneOf } from "../util/check-options.ts";
@@ -50,6 +52,7 @@ export class Calls {
     bounds: Bounds = BOUNDS,
   ) {
     this.settings = clientSettingsOf(options, moreRules, fixedName);
+    warnOfJsonBug((options as { logger?: Logger }).logger);
     this.#dispatcher = new Dispatcher(this.settings, this.#cluster, bounds);
   }
 

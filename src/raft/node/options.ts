@@ -30,6 +30,7 @@ import type { Storage } from "../interfaces/storage.ts";
 import type { Transport } from "../interfaces/transport.ts";
 import { clockMethods, systemClock } from "../interfaces/clock.ts";
 import type { Clock } from "../interfaces/clock.ts";
+import { warnOfJsonBug } from "../util/json-bug.ts";
 import { silentLogger, throttled } from "../util/logging.ts";
 import type { Logger } from "../interfaces/logger.ts";
 import type { LeaderTask, StateMachine } from "../interfaces/state-machine.ts";
@@ -329,6 +330,7 @@ export function settingsOf<Result, Query, Answer>(
     ...validateMembers(options),
     ...validateSpread(options),
   ]);
+  warnOfJsonBug(options.logger);
   const addresses = new Map(members.map((member) => [member.id, member.address]));
   if (members.length > 0 && members.length % 2 === 0) {
     logger.warn(

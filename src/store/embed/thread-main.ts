@@ -4,6 +4,7 @@ import { inspect } from "node:util";
 import { workerData } from "node:worker_threads";
 import { isRaftError, messageOf } from "../../raft/errors.ts";
 import type { Logger } from "../../raft/interfaces/logger.ts";
+import { skipJsonWarning } from "../../raft/util/json-bug.ts";
 import { watchHeap } from "./heap.ts";
 import { serve } from "./run-member.ts";
 import type { Renew } from "./run-member.ts";
@@ -45,6 +46,8 @@ const logger: Logger = {
   error: (text) => log("error", text),
 };
 watchHeap(logger, advice);
+// The client in the thread of the service warns.
+skipJsonWarning();
 
 port.on("message", (order: Order) => {
   if (order === "stop") return stopping.abort();

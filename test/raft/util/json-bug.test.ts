@@ -1,0 +1,56 @@
+/** Members and clients warn of a runtime whose `JSON.parse` returns wrong field names. */
+// @module-tag slow
+
+import { expect, test } from "vitest";
+import { run } from "../../store/embed/application.ts";
+
+/** Imitates the bug, which needs an earlier call with a backslash. The member's thread loads this as the module of its machines. */
+const runtimeWith = (hasBug: boolean): string => String.raw`
+  import { defineMachine } from "quorate";
+
+  export const idle = defineMachine("idle", { tables: {} });
+  const { parse } = JSON;
+  const seen = new Set();
+  if (${String(hasBug)})
+    JSON.parse = (text, ...rest) => {
+      const wrong = String(text).replace('"\\n":', '"\\\\":');
+      seen.add(text);
+      return parse(seen.has(wrong) ? wrong : text, ...rest);
+    };`;
+
+const PROGRAMS = {
+  embed: `await (await embed({ logger, machines: new URL("./runtime.js", import.meta.url) })).close();`,
+  connect: `for (const _ of [1, 2]) await connect({ endpoints: ["127.0.0.1:1"], logger }).close();`,
+  replicate: `await (await replicate({ initial: {}, apply() {}, logger })).close();`,
+  RaftClient: `console.warn = console.log; await RaftClient.connect("127.0.0.1:1").close();`,
+};
+
+function warningsOf(program: string, hasBug: boolean): Promise<string> {
+  const main = `
+    import "./runtime.js";
+    import { connect, embed } from "quorate";
+    import { RaftClient } from "quorate/client";
+    import { replicate } from "quorate/raft";
+
+    const logger = { info() {}, warn: console.log, error: console.log };
+    ${program}`;
+  return run({ "runtime.js": runtimeWith(hasBug), "main.js": main }, "main.js");
+}
+
+test.each(Object.entries(PROGRAMS))("%s logs once which Node to install", async (_, program) => {
+  expect((await warningsOf(program, true)).match(/JSON.parse .* Install Node 24.24/g)).toHaveLength(
+    1,
+  );
+});
+
+test("the real runtime causes a warning only if it has the bug, and the probe changes no other object", async () => {
+  const program = String.raw`
+    ${PROGRAMS.embed}
+    const hasLineFeed = (first) => "\n" in JSON.parse(JSON.stringify({ [first]: 0, "\n": 0 }));
+    const kept = JSON.parse('{"a":0,"\\\\":0}');
+    console.log("has the bug:", !hasLineFeed("a"), "harmless:", hasLineFeed("b"));`;
+
+  const output = await warningsOf(program, false);
+
+  expect(output).toContain(`has the bug: ${output.includes("JSON.parse")} harmless: true`);
+});
