@@ -65,17 +65,14 @@ export function isStalled({ now, options }: Readonly<RaftState>, peer: Progress)
 }
 
 /** Returns how many of the voters that respond and store entries a leader can do without. In a joint configuration, the weaker half counts. */
-export function toleranceOf(
-  state: Readonly<RaftState>,
-  counts: (peer: Progress) => boolean = () => true,
-): number | undefined {
+export function toleranceOf(state: Readonly<RaftState>): number | undefined {
   const { leadership, now, options } = state;
   if (leadership === undefined) return undefined;
   const works = ({ id }: Member): boolean => {
     const peer = leadership.progress.get(id);
     if (peer === undefined) return id === options.id;
     const heardAt = Math.max(leadership.startedAt, peer.heardAt);
-    return now - heardAt < 2 * options.electionTimeoutMs && !isStalled(state, peer) && counts(peer);
+    return now - heardAt < 2 * options.electionTimeoutMs && !isStalled(state, peer);
   };
   const { voters, votersOutgoing } = configurationOf(state);
   const halves = [voters, votersOutgoing].filter((half) => half.length > 0);

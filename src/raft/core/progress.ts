@@ -43,6 +43,8 @@ interface Health {
   lastApplied: LogIndex;
   /** Whether the member is unfit to lead, according to the same response. */
   isUnfit: boolean;
+  /** The value of the last input `leaving`. */
+  isLeaving: boolean;
 }
 
 /** The progress of one other member, as its leader sees it. */
@@ -130,6 +132,7 @@ export function newProgress(id: NodeId, lastIndex: LogIndex): Progress {
       idleChecks: 0,
       lastApplied: 0,
       isUnfit: false,
+      isLeaving: false,
     },
   };
 }

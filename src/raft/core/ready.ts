@@ -66,6 +66,8 @@ export type Input =
    * tells a leader the same about another member, until that member's next response to a heartbeat.
    */
   | { readonly type: "fitness"; readonly isUnfit: boolean; readonly peer?: NodeId }
+  /** Tells a leader whether another member is about to stop. The leader then prefers other successors. */
+  | { readonly type: "leaving"; readonly peer: NodeId; readonly isLeaving: boolean }
   /**
    * Add and remove members (thesis, chapter 4). The core answers in the same turn, with one element of `Ready.changes`. The change
    * has ended when `change` of the last committed configuration says so. A repeated request is not carried out again, but a

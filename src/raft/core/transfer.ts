@@ -32,6 +32,12 @@ export function onFitness(state: RaftState, { peer, isUnfit }: Input & { type: "
   if (member !== undefined) member.isUnfit = isUnfit;
 }
 
+/** Notes whether a follower is about to stop. */
+export function onLeaving(state: RaftState, input: Input & { type: "leaving" }): void {
+  const health = state.leadership?.progress.get(input.peer)?.health;
+  if (health !== undefined) health.isLeaving = input.isLeaving;
+}
+
 /**
  * Whether this leader has to hand over, because a committed change has removed it or made it a learner. Until then it
  * leads without counting itself (thesis 4.2.2).
@@ -99,7 +105,8 @@ function maySucceed(state: RaftState, id: NodeId): boolean {
 
 /**
  * Chooses a successor among the members that pass `test`. It has responded within an election timeout, and is fit to lead. The longest log
- * wins, and then the latest response. Only a leader that is no longer a voter takes any voter if there is no such member.
+ * wins, and then the latest response. A member that is leaving yields to one that stays and keeps up.
+ * Only a leader that is no longer a voter takes any voter if there is no such member.
  */
 export function successorOf(
   state: Readonly<RaftState>,
@@ -112,8 +119,10 @@ export function successorOf(
   // A majority has just voted for a new leader, although it has not responded to a heartbeat yet.
   const isPresent = ({ heardAt }: Progress): boolean =>
     state.now - Math.max(startedAt, heardAt) < state.options.electionTimeoutMs;
-  const best = voters.find((peer) => isPresent(peer) && !peer.health.isUnfit);
-  return best ?? (isRetired(state) ? voters[0] : undefined);
+  const fit = voters.filter((peer) => isPresent(peer) && !peer.health.isUnfit);
+  const stays = (peer: Progress): boolean =>
+    !peer.health.isLeaving && (peer === fit[0] || peer.matchIndex >= peer.health.awaitedIndex);
+  return fit.find(stays) ?? fit[0] ?? (isRetired(state) ? voters[0] : undefined);
 }
 
 /**

@@ -9,8 +9,10 @@ export interface StateFiles {
   read(onSize: (bytes: number) => void): AsyncIterable<Uint8Array>;
   /** Estimates the size of a snapshot in bytes. Never rejects. */
   estimateSnapshot(): Promise<number>;
-  /** Checks a file that a receiver has found damaged. A file that is gone counts as damaged. Never rejects. */
-  checkOwn(name: string): Promise<Damage | undefined>;
+  /** Checks a file that a receiver has found damaged. Resolves with whether it is damaged here, too, or is gone. Never rejects. */
+  checkOwn(name: string): Promise<boolean>;
+  /** Checks all files, and makes the state unusable if one is damaged. Never rejects. */
+  checkAll(): Promise<void>;
   /** Begins to store the files of the snapshot `id`, next to the state. Returns `undefined` unless that state is empty. */
   receive(id: string, index: LogIndex): IncomingFiles | undefined;
   /** Returns the argument for `StateMachine.restore` if the snapshot has arrived as files, and was not restored yet. */
@@ -18,11 +20,6 @@ export interface StateFiles {
   /** Removes the received files of this snapshot, or those of all others. */
   drop(id: string): Promise<void>;
   dropOthers(id: string): Promise<void>;
-}
-
-export interface Damage {
-  /** Marks the state as lost, and returns the `RAFT_CORRUPT` with which the member must stop. */
-  giveUp(): unknown;
 }
 
 /** Its methods never reject. */
@@ -35,6 +32,6 @@ export interface IncomingFiles {
 
 export interface FileRefusal {
   readonly reason: string;
-  /** The name of a file, if its damage is the reason. */
+  /** The name of a file, if the reason is that it has arrived damaged. */
   readonly damaged?: string | undefined;
 }

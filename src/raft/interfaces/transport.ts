@@ -51,6 +51,8 @@ export interface StateRequest {
   readonly term: Term;
   /** Minimum log index of the state. */
   readonly minIndex: LogIndex;
+  /** Set if the sender still has a state, which it wants to replace. A member whose own state is damaged then sends nothing. */
+  readonly hasState?: boolean | undefined;
 }
 
 /** Like `StateRequest`, but even a quarantined member answers, because an operator has chosen that member's state. */

@@ -67,10 +67,11 @@ export class Availability {
     return this.#parts.repairs.current?.waitingFor ?? this.#parts.verifier.quarantine;
   }
 
-  /** Whether no leader should hand over to this member: its state is lost, is being repaired, or has differed in the last check. */
+  /** Whether no leader should hand over to this member: its state is lost or damaged, is being repaired, or has differed in the last check. */
   get isUnfit(): boolean {
     const { snapshots, verifier } = this.#parts;
-    return verifier.differs || (this.suspension ?? snapshots.waitingFor) !== undefined;
+    const isWrong = verifier.differs || this.#context.damage.isFound;
+    return isWrong || (this.suspension ?? snapshots.waitingFor) !== undefined;
   }
 
   /** The error for calls while this member may not serve. Clients then try another member. */

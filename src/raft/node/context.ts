@@ -7,9 +7,11 @@ import type { NoteChange } from "../interfaces/state-machine.ts";
 import type { PeerIdentity } from "../interfaces/transport.ts";
 import type { Settings } from "./options.ts";
 import type { Space } from "./disk-space.ts";
+import type { Damage } from "./damage.ts";
 
 export interface NodeContext extends Settings {
   readonly space: Space;
+  readonly damage: Damage;
   /** Queues a report of the node itself for the core's next turn. */
   readonly report: (input: Input) => void;
   /** Queues a peer's message for the core's next turn, unless the inbox is full. */

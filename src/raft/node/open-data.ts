@@ -3,6 +3,7 @@
 import { activeConfiguration, membersOf } from "../core/membership.ts";
 import type { LogIndex, StoredState } from "../core/types.ts";
 import type { OpenedStorage } from "../interfaces/storage.ts";
+import { damageOf } from "./failures.ts";
 import { refuseForeignState } from "./members/founding.ts";
 import { idOf } from "./members/peer-addresses.ts";
 import type { Settings } from "./options.ts";
@@ -49,7 +50,7 @@ export async function openData({
     return { ...opened, state: withCommit(opened.state, stateIndex), stateIndex, note };
   } catch (error) {
     await (stateIndex === undefined ? storage.close() : closeData({ storage, stateMachine }));
-    throw error;
+    throw damageOf({ stateMachine }) ?? error;
   }
 }
 

@@ -25,8 +25,11 @@ export interface Answer {
 
 export type Paths = Readonly<Record<string, () => Answer | Promise<Answer>>>;
 
-/** The response of `/healthz`. It only shows that the event loop works, because a member that waits for its peers must not be restarted. */
-export const ALIVE: Answer = { code: 200, text: "ok\n" };
+/** Answers `/healthz`. It fails only if the member has stopped for good, because a member that waits for its peers must not be restarted. */
+export function liveness(stoppedWith?: string): Answer {
+  if (stoppedWith === undefined) return { code: 200, text: "ok\n" };
+  return { code: 503, text: `stopped: ${stoppedWith}\n` };
+}
 
 /** Answers a GET request for one of the `paths`, whose functions must not reject. */
 export async function respond(paths: Paths, exchange: Exchange): Promise<void> {

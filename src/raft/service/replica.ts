@@ -22,7 +22,7 @@ import { createFolder, lockFolder } from "../util/folders.ts";
 import { lineLogger, throttled } from "../util/logging.ts";
 import { Scope } from "../util/scope.ts";
 import { handlerOf } from "./exchange.ts";
-import { ALIVE, readiness, respond } from "./http-responses.ts";
+import { liveness, readiness, respond } from "./http-responses.ts";
 import { addressFor, nameFor, withOwnAddress } from "./identity.ts";
 import { keepNote, logEvents, removeNote } from "./notes.ts";
 import { limitOfClose, serviceRules, serviceSettingsOf } from "./options.ts";
@@ -137,11 +137,11 @@ function linkOf(node: RaftNode, transport: Transport, served: MachineWithClients
 }
 
 function replicaOf(node: RaftNode, client: RaftClient, given: Options, stop: () => Promise<void>) {
-  let health = ALIVE;
+  let health = liveness();
   let stopped: Promise<void> | undefined;
   node.once("stopped", (failure) => {
     // Only a restart of the process starts the member again.
-    if (failure !== undefined) health = { code: 503, text: `stopped: ${failure.code}\n` };
+    health = liveness(failure?.code);
     void client.close();
   });
   const paths = { "/healthz": () => health, "/readyz": readiness(() => node) };

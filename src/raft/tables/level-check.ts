@@ -6,8 +6,9 @@
  */
 
 import { createReadStream } from "node:fs";
-import { open } from "node:fs/promises";
-import { basename } from "node:path";
+import { open, stat } from "node:fs/promises";
+import { basename, join } from "node:path";
+import { buffer as readAll } from "node:stream/consumers";
 import { RaftError } from "../errors.ts";
 
 /** The bytes are valid only during the call. */
@@ -68,6 +69,22 @@ export async function checkTableFile(path: string, isIntact: RecordCheck): Promi
   }
 }
 
+/**
+ * Checks all table files of a closed database if its last two processes have ended within a compaction. LevelDB aborts the process if it
+ * meets keys in the wrong order, and would do so after each start. Rejects like `checkTableFile`.
+ */
+export async function checkAfterAborts(folder: string, names: readonly string[]): Promise<void> {
+  for (const name of ["LOG", "LOG.old"]) {
+    const text = names.includes(name) ? await endOf(join(folder, name), READ_BYTES) : "";
+    if (text.lastIndexOf("Compacting ") <= text.lastIndexOf("compacted to")) return;
+  }
+  for (const path of names.flatMap((name) => (name.endsWith(".ldb") ? join(folder, name) : []))) {
+    // The result of the interrupted compaction has no footer.
+    const end = await endOf(path, 8);
+    if (end.length === 8 && end.readBigUInt64LE() === MAGIC) await checkTableFile(path, () => true);
+  }
+}
+
 /** Rejects like `checkTableFile`. LevelDB would take a damaged length for the end of the manifest, and delete the tables that follow. */
 export async function checkManifest(path: string): Promise<void> {
   const pages: AsyncIterable<Buffer> = createReadStream(path);
@@ -84,6 +101,10 @@ export async function checkManifest(path: string): Promise<void> {
   } catch (error) {
     throw error instanceof RangeError ? new DamagedFile(path, error) : error;
   }
+}
+
+async function endOf(path: string, bytes: number): Promise<Buffer> {
+  return readAll(createReadStream(path, { start: Math.max(0, (await stat(path)).size - bytes) }));
 }
 
 function checkPage(page: Buffer): void {

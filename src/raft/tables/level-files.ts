@@ -7,16 +7,17 @@
  */
 
 import { createHash } from "node:crypto";
-import { statSync } from "node:fs";
+import { createReadStream, statSync } from "node:fs";
 import { mkdir, open, readdir, readFile, truncate } from "node:fs/promises";
 import type { FileHandle } from "node:fs/promises";
 import { join } from "node:path";
 import { PassThrough } from "node:stream";
 import { BlockReader, encodeBlock } from "../codec/blocks.ts";
+import { continueCrc } from "../codec/bytes.ts";
 import { decode, encode } from "../codec/msgpack.ts";
 import { anyText, arrayOf, fields, natural, pack, unpackChecked } from "../codec/rules.ts";
 import type { LogIndex } from "../core/types.ts";
-import type { Damage, IncomingFiles, StateFiles } from "../interfaces/state-files.ts";
+import type { IncomingFiles, StateFiles } from "../interfaces/state-files.ts";
 import { verify } from "../storage/checks.ts";
 import { codeOf, isRaftError, messageOf } from "../errors.ts";
 import {
@@ -130,16 +131,23 @@ export class LevelFiles implements StateFiles {
     return Math.round((plain / stored) * bytesIn(all));
   }
 
-  async checkOwn(name: string): Promise<Damage | undefined> {
-    const path = join(this.#path, name);
-    try {
-      if (TABLE.test(name)) await checkTableFile(path, this.#owner.isIntact);
-    } catch (error) {
-      // If it is gone, a compaction has taken the data to another file, whose new checksums would hide the damage.
-      if (error instanceof DamagedFile || codeOf(error) === "ENOENT")
-        return { giveUp: () => this.#owner.onDamage(new DamagedFile(path, error)) };
+  async checkOwn(name: string): Promise<boolean> {
+    const error = TABLE.test(name) && (await this.#errorIn(name));
+    // If it is gone, a compaction has taken the data to another file, whose new checksums would hide the damage.
+    const isDamaged = error instanceof DamagedFile || codeOf(error) === "ENOENT";
+    if (isDamaged) this.#owner.onDamagedFile();
+    return isDamaged;
+  }
+
+  async checkAll(): Promise<void> {
+    for (const { name } of this.#store.tableFiles()) {
+      const error = await this.#errorIn(name);
+      if (error instanceof DamagedFile) return this.#owner.onDamage(error);
     }
-    return undefined;
+  }
+
+  #errorIn(name: string): Promise<unknown> {
+    return checkTableFile(join(this.#path, name), this.#owner.isIntact).catch((error) => error);
   }
 
   receive(id: string, index: LogIndex): IncomingFiles | undefined {
@@ -235,7 +243,6 @@ export class LevelFiles implements StateFiles {
     verify(isKnown && manifest !== undefined, "they have another format, or other tables");
     await mkdir(folder, { mode: PRIVATE_FOLDER });
     await this.#write(folder, files, reader.rest());
-    await checkManifest(join(folder, manifest.name));
     const copy = this.#storeAt(folder);
     try {
       await copy.open({ isNew: false }).catch(async (error: unknown) => {
@@ -268,23 +275,37 @@ export class LevelFiles implements StateFiles {
       for (const { name, size } of files) {
         const path = join(folder, name);
         const file = (unfinished = await open(path, "wx", PRIVATE_FILE));
+        let crc = 0;
         for (let left = size; left > 0;) {
           const next = rest.length > 0 ? { done: false, value: rest } : await chunks.next();
           verify(next.done !== true, "they are incomplete");
           const part = next.value.subarray(0, left);
+          crc = continueCrc(crc, part);
           await file.writeFile(part);
           [rest, left] = [next.value.subarray(part.length), left - part.length];
         }
         await Promise.all(former);
         unfinished = undefined;
-        const checks = TABLE.test(name) ? [checkTableFile(path, this.#owner.isIntact)] : [];
-        former = [syncAndClose(file), ...checks];
+        former = [syncAndClose(file), this.#checkReceived(path, name, crc)];
         void Promise.allSettled(former);
       }
       verify(rest.length === 0 && (await chunks.next()).done === true, "they are too long");
       await Promise.all(former);
     } finally {
       await Promise.allSettled([...former, unfinished?.close()]);
+    }
+  }
+
+  /** `crc` is the checksum of the bytes as they arrived. It shows whose disk has damaged the file. */
+  async #checkReceived(path: string, name: string, crc: number): Promise<void> {
+    try {
+      if (TABLE.test(name)) await checkTableFile(path, this.#owner.isIntact);
+      else if (name.startsWith("MANIFEST")) await checkManifest(path);
+    } catch (error) {
+      let stored = 0;
+      for await (const bytes of createReadStream(path)) stored = continueCrc(stored, bytes);
+      verify(stored === crc, `the disk of this member has changed ${path}`);
+      throw error;
     }
   }
 }

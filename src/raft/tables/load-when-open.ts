@@ -32,6 +32,7 @@ export function loadWhenOpen(
     discard: durable.discard?.bind(durable),
     interrupt: () => durable.interrupt?.(),
     skipDamage: () => durable.skipDamage?.(),
+    damage: () => durable.damage?.(),
     close: () => durable.close(),
   };
 }

@@ -181,13 +181,12 @@ test("a manifest of several pages is accepted, but not with a flipped bit in a l
 test("a sender believes a report of damage if it has compacted that file since, but not if the file is intact", async () => {
   const from = await sender();
   const name = from.store.tableFiles()[0]?.name ?? "";
-  expect(await from.files.checkOwn(name)).toBeUndefined();
-  expect(await from.files.checkOwn("MANIFEST-* or *.log")).toBeUndefined();
+  expect(await from.files.checkOwn(name)).toBe(false);
+  expect(await from.files.checkOwn("MANIFEST-* or *.log")).toBe(false);
 
   await from.store.clear({ start: "data/", end: "data0" });
 
-  expect((await from.files.checkOwn(name))?.giveUp()).toMatchObject({ code: "RAFT_CORRUPT" });
-  expect((await reopened(from, "sender")).index).toBe(0);
+  expect(await from.files.checkOwn(name)).toBe(true);
 });
 
 test("writes during a copy go to a write buffer that the copy does not hold", async () => {
@@ -201,18 +200,88 @@ test("writes during a copy go to a write buffer that the copy does not hold", as
   );
 });
 
-test("a damaged record in an intact file is refused, and the sender then counts its state as lost @slow", async () => {
+test("a damaged record in an intact file is refused, and the sender keeps its state @slow", async () => {
   const first = await sender();
   await first.store.batch([["data/0000000/rows/x", Buffer.from("no checksum")]], { sync: true });
   const from = await reopened(first, "sender");
 
   const refusal = await copy(from, await opened("receiver"));
 
-  expect((await from.files.checkOwn(refusal?.damaged ?? ""))?.giveUp()).toMatchObject({
-    code: "RAFT_CORRUPT",
-  });
-  expect((await reopened(from, "sender")).index).toBe(0);
+  expect(await from.files.checkOwn(refusal?.damaged ?? "")).toBe(true);
+  expect((await reopened(from, "sender")).index).toBe(2);
 });
+
+test("a receiver whose own disk changes a file does not blame the sender @slow", async () => {
+  const [from, to] = [await sender(), await opened("receiver")];
+  const chunks: Uint8Array[] = [];
+  for await (const bytes of from.files.read(() => undefined)) chunks.push(Buffer.from(bytes));
+  const all = Buffer.concat(chunks);
+  const incoming = to.files.receive("id", 2);
+  const last = from.store.tableFiles().at(-1)?.name ?? "";
+  const path = async () => join(await named(to.folder, /^received/), last);
+  await incoming?.write(all.subarray(0, -1), false);
+  await vi.waitFor(async () => expect((await stat(await path())).size).toBeGreaterThan(10));
+
+  await writeFile(await path(), "rot", { flag: "r+" });
+
+  expect(await incoming?.write(all.subarray(-1), true)).toEqual({
+    reason: expect.stringContaining("the disk of this member has changed"),
+    damaged: undefined,
+  });
+});
+
+/** Returns tables whose oldest table file `change` has damaged. */
+async function withDamage(change: (bytes: Buffer) => Uint8Array): Promise<Side> {
+  const first = await opened("any");
+  for (const key of ["a1", "b2", "c3"]) first.rows.set(key, randomBytes(3000).toString("base64"));
+  await first.durable.flush(1, []);
+  const side = await reopened(first, "any");
+  const path = await named(side.folder, /\.ldb$/);
+  await side.durable.close();
+  await writeFile(path, change(await readFile(path)));
+  return await opened("any", { folder: side.folder });
+}
+
+test("a state whose table file was cut off counts as missing @slow", async () => {
+  expect((await withDamage((bytes) => bytes.subarray(0, 100))).index).toBe(0);
+});
+
+test("a state counts as missing after a compaction has met damage, although LevelDB writes nothing more @slow", async () => {
+  // The length of the first key now leads beyond its block.
+  const side = await withDamage((bytes) => bytes.fill(0xff, 0, 3));
+  expect(side.index).toBe(1);
+  // LevelDB compacts at four files that overlap, and waits for that at twelve.
+  const addFiles = async (): Promise<void> => {
+    for (let index = 2; index < 20; index += 1) {
+      side.rows.set("a0", "overlaps");
+      await side.durable.flush(index, []);
+      await side.store.emptyBuffer();
+    }
+  };
+
+  await expect(addFiles()).rejects.toMatchObject({ code: "RAFT_CORRUPT" });
+
+  expect((await reopened(side, "any")).index).toBe(0);
+});
+
+test.each([
+  [["LOG"], true, 1],
+  [["LOG", "LOG.old"], false, 1],
+  [["LOG", "LOG.old"], true, 0],
+])(
+  "if %j end within a compaction, and a file is damaged: %s, the state has the index %i @slow",
+  async (logs, isDamaged, index) => {
+    const side = await withDamage((bytes) =>
+      bytes.with(500, (bytes[500] ?? 0) ^ Number(isDamaged)),
+    );
+    await side.durable.close();
+    for (const name of logs)
+      await writeFile(join(side.folder, name), "Compacting 1@0 + 1@1 files\n", { flag: "a" });
+    await writeFile(join(side.folder, "999999.ldb"), "the unfinished result");
+
+    expect((await opened("any", { folder: side.folder })).index).toBe(index);
+  },
+);
 
 test.each([/\.log$/, /^MANIFEST/])("a copy with damage in %s is refused", async (pattern) => {
   const from = await sender(200, KeepingLog);

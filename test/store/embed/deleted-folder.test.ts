@@ -71,6 +71,8 @@ test("a member keeps its deleted files until it is closed, and no process create
   await logger.shows(LOSS);
   expect(await failed).toMatchObject([{ message: expect.stringMatching(LOSS) }]);
   expect(await ask(db, "/readyz")).toMatch(LOSS);
+  // A restart of the container would end the process that holds the files.
+  expect(await ask(other, "/healthz")).toBe("200 ok\n");
   expect(openIn(data).join()).toMatch(/segment-.*state|state.*segment-/);
   await db.close();
   expect([openIn(data), existsSync(data)]).toEqual([[], false]);

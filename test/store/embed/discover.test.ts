@@ -1,7 +1,8 @@
 /** Tests `embed` with the option `discover`, on real sockets and disks. A list of addresses stands for the name. */
 // @module-tag slow
 
-import { existsSync, readdirSync, rmSync } from "node:fs";
+import { randomBytes } from "node:crypto";
+import { existsSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { hostname } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
@@ -127,6 +128,34 @@ describe("discover (embedding rule 30)", () => {
       .poll(async () => (await idsIn(db)).toSorted(), { timeout: 30_000 })
       .toEqual(fresh.map(({ member }) => member.id).toSorted());
     expect([(await db.get("kept")).value, (await db.get("count")).value]).toEqual(["yes", count]);
+  });
+
+  test("a leader whose file is damaged heals while a fourth instance starts and a follower leaves", async () => {
+    const { optionsOf, found } = await instances();
+    const logger = new Lines();
+    const options = { logger, snapshot: { everyEntries: 20, keepEntries: 1 }, timeoutMs: 60_000 };
+    const all = await Promise.all([0, 1, 2].map((n) => start({ ...optionsOf(n), ...options })));
+    const [db, leaving] = all as [Embedded, Embedded];
+    await found();
+    for (let n = 0; n < 80; n += 1) await db.put(`large/${n}`, randomBytes(160_000));
+    await db.transferLeadership(db.member.id);
+    const folder = join(optionsOf(0).data, "state");
+    const [largest = ""] = readdirSync(folder)
+      .flatMap((name) => (name.endsWith(".ldb") ? join(folder, name) : []))
+      .toSorted((a, b) => statSync(b).size - statSync(a).size);
+    const bytes = readFileSync(largest);
+    writeFileSync(largest, bytes.with(80_000, (bytes[80_000] ?? 0) ^ 1), { flag: "r+" });
+
+    const fourth = await start({ ...optionsOf(3), ...options });
+    await logger.shows(/as a learner/);
+    await Promise.all([leaving.close(), fourth.ready()]);
+
+    // Another leader may have sent the files. A comparison then finds the damage.
+    const members = [1, 2, 3].map(() => ({ result: "equal" }));
+    await vi.waitFor(async () => expect(await db.verify()).toMatchObject({ members }), 60_000);
+    expect(logger.text).toContain("state is damaged");
+    expect(logger.text).not.toContain("the member has stopped");
+    expect(await ask(db, "/healthz")).toBe("200 ok\n");
   });
 
   test("only the last process of a folder leaves, even if it did not run the member", async () => {

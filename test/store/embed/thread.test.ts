@@ -74,7 +74,7 @@ test("a thread that ends during writes is started again with growing pauses, and
 });
 
 test.each(["an event", "a log line"])(
-  "damaged data is %s with advice, and the process continues as a client (embedding rule 13)",
+  "a damaged log is %s with advice, and the process continues as a client (embedding rule 13)",
   async (how) => {
     const { optionsOf } = await threeMembers();
     const [logger, thread] = [new Lines(), nextThread()];
@@ -97,7 +97,7 @@ test.each(["an event", "a log line"])(
     expect(await reported).toMatch(/RAFT_CORRUPT: .*"quorate members replace n1"/);
     expect(await db.increment("key")).toMatchObject({ value: 2 });
     expect(await ask(db, "/readyz")).toMatch(/^503 not ready: the member has stopped/);
-    expect(await ask(db, "/healthz")).toBe("200 ok\n");
+    expect(await ask(db, "/healthz")).toBe("503 stopped: RAFT_CORRUPT\n");
     await expect(db.ready()).rejects.toMatchObject({ code: "RAFT_CORRUPT" });
   },
 );

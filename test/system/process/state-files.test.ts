@@ -2,7 +2,7 @@
 
 import { randomBytes } from "node:crypto";
 import { readdirSync, watch } from "node:fs";
-import { open, rm } from "node:fs/promises";
+import { open } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { connect } from "../../../src/index.ts";
@@ -66,64 +66,39 @@ async function expectEqualStates(machines: Machines, count: number): Promise<voi
     expect(namesIn(machines, id, /^(received|moving)/)).toEqual([]);
 }
 
-test("a leader with a damaged filter stops, and another member sends its files @slow", async () => {
-  const machines = await largeCluster(FIRST);
-  await damageFilters(machines);
-  const added = await machines.join("n4", "n2");
-  const moved = untilChange(machines, "n4", /^moving/);
+test.each([[FIRST], [["n1", "n2"]]])(
+  "the leader of %j hands over if a filter is damaged, keeps running, and gets another state @slow",
+  async (ids) => {
+    const machines = await largeCluster(ids);
+    await damageFilters(machines);
+    const added = await machines.join("n4", "n2");
+    const moved = untilChange(machines, "n4", /^moving/);
 
-  const change = { add: machines.addressesOf("n4") };
-  await expect(machines.change(change)).rejects.toMatchObject({ code: "RAFT_CORRUPT" });
-  await machines.change(change);
+    await machines.change({ add: machines.addressesOf("n4") });
 
-  await moved;
-  await added.logs(/cannot use the files of n1: .*is damaged/);
-  expect(await machines.member("n1").exited).toBe("RAFT_CORRUPT");
-  await machines.start("n1", ...FIRST);
-  await expectEqualStates(machines, 4);
-});
+    await moved;
+    await added.logs(/cannot use the files of n1: .*is damaged/);
+    await machines.member("n1").logs(/has replaced its state/);
+    expect((await machines.leader()).id).not.toBe("n1");
+    await expectEqualStates(machines, ids.length + 1);
+    // Its files are intact now.
+    await machines.transferLeadership("n1");
+    await machines.join("n5", "n2");
+    const movedAgain = untilChange(machines, "n5", /^moving/);
+    await machines.change({ add: machines.addressesOf("n5") });
+    await movedAgain;
+    expect((await machines.leader()).id).toBe("n1");
+  },
+);
 
-test("a damaged leader that the majority needs hands over, and keeps running @slow", async () => {
-  const machines = await largeCluster(["n1", "n2"]);
-  await damageFilters(machines);
-  await machines.join("n3", "n2");
-  const moved = untilChange(machines, "n3", /^moving/);
-
-  await machines.change({ add: machines.addressesOf("n3") });
-
-  expect((await machines.leader()).id).toBe("n2");
-  await moved;
-  await expectEqualStates(machines, 3);
-});
-
-test("a damaged leader that has handed over sends no state when it leads again @slow", async () => {
-  const machines = await largeCluster(["n1", "n2"]);
-  await damageFilters(machines);
-  await machines.join("n3", "n2");
-  await machines.change({ add: machines.addressesOf("n3") });
-  // This stands in for a compaction, after which no receiver could see the damage.
-  await rm(
-    join(machines.folder("n1"), "state", namesIn(machines, "n1", /\.ldb$/).toSorted()[0] ?? ""),
-  );
-  await machines.transferLeadership("n1");
-  await machines.join("n4", "n2");
-
-  const adding = machines.change({ add: machines.addressesOf("n4") });
-
-  await expect(adding).rejects.toMatchObject({
-    code: "RAFT_CORRUPT",
-    message: expect.stringMatching(/\.ldb is damaged/),
-  });
-});
-
-test("the only voter keeps running with a damaged filter, and sends its records @slow", async () => {
+test("the only voter keeps running with a damaged filter, sends its records, and heals from the new member @slow", async () => {
   const machines = await largeCluster(["n1"]);
   await damageFilters(machines);
   await machines.join("n2", "n1");
 
   expect(await machines.change({ add: machines.addressesOf("n2") })).toEqual(["n1", "n2"]);
 
-  await machines.member("n1").logs(/n2 has found damage in the file "\d+\.ldb"/);
+  await machines.member("n1").logs(/has replaced its state/);
   await expectEqualStates(machines, 2);
 });
 

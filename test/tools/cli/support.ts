@@ -163,7 +163,7 @@ export class Member {
     const settings = settingsOf();
     const log = (line: string): void => this.#output.add("stderr", line);
     void runNode(settings, {
-      transport: new TcpTransport(settings.transport),
+      newTransport: () => new TcpTransport(settings.transport),
       stopping: once(this.#stop.signal, "abort"),
       log,
       report: () => undefined,

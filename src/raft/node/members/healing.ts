@@ -33,6 +33,7 @@ export interface HealingDriver {
   readonly members: Members;
   readonly space: Space;
   readonly announcements: { readonly advice: VoteAdvice };
+  report(input: Input): void;
   requestChange(
     input: Input & { type: "changeMembers" | "cancelChange" },
     onAnswer: (answer: ChangeAnswer) => void,
@@ -72,9 +73,12 @@ export class Healing {
   /** Notes a report. Returns the advice for an instance that is leaving. */
   onPresence(presence: Presence): LeavingAdvice | undefined {
     const { from, leavingMs } = presence;
+    const isLeaving = leavingMs !== undefined;
+    if (this.leadership.progress.get(from)?.health.isLeaving === !isLeaving)
+      this.#driver.report({ type: "leaving", peer: from, isLeaving });
     if (this.#reports.has(from) || this.#reports.size < MAX_REPORTS)
       this.#reports.set(from, { ...presence, at: this.#settings.clock.now() });
-    return leavingMs === undefined ? undefined : adviceFor(this.#view(), from);
+    return isLeaving ? adviceFor(this.#view(), from) : undefined;
   }
 
   /** Returns what a member has last reported. */

@@ -131,6 +131,8 @@ export function adviceFor(view: View, id: NodeId): LeavingAdvice {
     (each) => isHere(each) || (isStaying(each) && hasKeptUp(each, STEADY_AFTER)),
   );
   if (staying.length >= view.voters) return "wait";
+  // The voters that stay may need its state.
+  if (staying.length > 0 && staying.every(isBroken) && !isBroken(self)) return "linger";
   const missing = majority(voters.length) - staying.length;
   if (missing <= 0) return "stop";
   // A silent learner may be a successor that is cut off.
@@ -412,6 +414,7 @@ function isStaying({ isLeaving, silence }: Instance): boolean {
 /** Whether an instance stays, and has said so to this leader. */
 const isHere: Test = (each) => isStaying(each) && each.zone !== undefined;
 const isSick: Test = ({ sickFor }) => sickFor >= DEAD_AFTER;
+const isBroken: Test = ({ health }) => health === "broken";
 const isBehind: Test = ({ current }) => current === undefined;
 const isWorking: Test = (each) => isHere(each) && !isBehind(each);
 const hasRoom: Test = ({ health }) => health === "ok" || health === "low";

@@ -6,9 +6,6 @@
 import type { InstallSnapshot } from "../../core/message.ts";
 import type { SendSnapshot } from "../../core/ready.ts";
 import { isTermDurable } from "../../core/durability.ts";
-import { toleranceOf } from "../../core/health.ts";
-import type { Progress as Peer } from "../../core/progress.ts";
-import { successorOf } from "../../core/transfer.ts";
 import { termAt } from "../../core/log.ts";
 import { configurationAt, membersOf } from "../../core/membership.ts";
 import type { RaftState } from "../../core/state.ts";
@@ -24,7 +21,7 @@ import { snapshotChannel } from "../../util/diagnostics-channels.ts";
 import { format, sizeOf } from "../../util/check-options.ts";
 import type { NodeContext } from "../context.ts";
 import { Progress } from "../progress.ts";
-import type { Damage, IncomingFiles } from "../../interfaces/state-files.ts";
+import type { IncomingFiles } from "../../interfaces/state-files.ts";
 import { SnapshotReceiver, SnapshotSender } from "./transfer.ts";
 import { snapshotId, SnapshotTaker } from "./taker.ts";
 import { nameOf } from "../../core/founding.ts";
@@ -34,9 +31,6 @@ import type { Timer } from "../../interfaces/clock.ts";
 
 /** Compaction keeps the entries that a follower needs after a snapshot, until the log has grown by this many times the snapshot's size. */
 const MAX_KEPT_SIZES = 4;
-
-/** The limit of hand-overs because of damage. Damaged members would otherwise take turns forever. */
-const HAND_OVERS = { count: 3, withinMs: 600_000 };
 
 /** A snapshot that is being sent to another member. */
 interface Transfer {
@@ -72,8 +66,6 @@ export class Snapshots {
   readonly #needRecords = new Set<NodeId>();
   /** Number of files that receivers have found damaged, and that this member is checking. */
   #suspectFiles = 0;
-  #damage: Damage | undefined;
-  #handedOverAt: number[] = [];
   /**
    * Ids of the complete snapshots in the storage. An id is added when its snapshot is reported to the core, so the core has accepted
    * or refused the snapshot before `settle` deletes the unused ones.
@@ -167,7 +159,6 @@ export class Snapshots {
   /** Abandons the snapshot in progress and all outgoing transfers, because the state is about to be replaced. */
   onReplacing(): void {
     this.#taker.onRestoring();
-    this.#damage = undefined;
     // Their captured states end now.
     for (const transfer of this.#transfers.values()) this.#end(transfer);
   }
@@ -215,46 +206,20 @@ export class Snapshots {
     this.#context.transport.send({ ...message, snapshotId: snapshot.id, next: 0, ...why });
   }
 
-  onChunkResponse(message: SnapshotChunkResponse, state: Readonly<RaftState>): void {
+  onChunkResponse(message: SnapshotChunkResponse): void {
     const { from, refusedFile } = message;
-    const { logger, stateMachine, track } = this.#context;
+    const { damage, logger, stateMachine, track } = this.#context;
     const sender = this.#transfers.get(from)?.sender;
     sender?.onResponse(message);
     if (sender?.needsRecords !== true || !refusedFile || stateMachine.files === undefined) return;
-    logger.error(
-      `${nameOf(from)} has found damage in the file ${format(refusedFile)} of this member`,
-    );
+    const file = `the file ${format(refusedFile)}`;
     this.#suspectFiles += 1;
-    const checked = stateMachine.files.checkOwn(refusedFile).then((damage) => {
+    const checked = stateMachine.files.checkOwn(refusedFile).then((isDamaged) => {
       this.#suspectFiles -= 1;
-      this.#damage ??= damage;
-      return this.#holdBackDamage(state);
+      if (isDamaged) damage.onFound(file);
+      else logger.warn(`sends records to ${nameOf(from)}, which cannot use ${file}`);
     });
     track(checked);
-  }
-
-  /**
-   * Lets an intact member send its state, and returns whether this one must hold back its own. A damaged leader stops, or hands over if the
-   * cluster needs it. If all are damaged, they send records, which need no filters.
-   */
-  #holdBackDamage(state: Readonly<RaftState>): boolean {
-    const { leadership, now, options } = state;
-    const { track, report } = this.#context;
-    if (this.#damage === undefined) return this.#suspectFiles > 0;
-    if (toleranceOf(state, hasState)) {
-      track(Promise.reject(this.#damage.giveUp()));
-      return true;
-    }
-    this.#handedOverAt = this.#handedOverAt.filter((at) => now < at + HAND_OVERS.withinMs);
-    const isRecent = (at: number): boolean => now < at + 2 * options.electionTimeoutMs;
-    if (this.#handedOverAt.some(isRecent)) return true;
-    const successor = leadership && successorOf(state, leadership, hasState);
-    // A new leader does not know yet who has the state.
-    if (successor === undefined) return isRecent(leadership?.startedAt ?? -Infinity);
-    if (this.#handedOverAt.length >= HAND_OVERS.count) return false;
-    this.#handedOverAt.push(now);
-    report({ type: "transfer", target: leadership?.transfer?.target ?? successor.id });
-    return true;
   }
 
   #receiveFiles({ snapshot, fileBytes = 0 }: SnapshotChunk): IncomingFiles | undefined {
@@ -271,12 +236,13 @@ export class Snapshots {
 
   /** Sends the current state to a member that has lost its own. */
   onStateRequest(
-    { type, from, minIndex }: StateRequest | RepairRequest,
+    { type, from, minIndex, hasState }: StateRequest | RepairRequest,
     state: Readonly<RaftState>,
   ): void {
     this.#lostState.onRequest(from, state);
-    const mayAskLeader = type === "StateRequest" && !state.leadership && from !== state.leader;
-    if (this.#damage !== undefined && mayAskLeader) return;
+    // A damaged record would end this state, so it is only the last resort.
+    const hasChoice = hasState === true || (!state.leadership && from !== state.leader);
+    if (this.#context.damage.isFound && type === "StateRequest" && hasChoice) return;
     const isPossible = state.lastApplied >= minIndex && isTermDurable(state);
     if (isPossible && !this.#transfers.has(from))
       this.#begin({ peer: from, term: state.currentTerm }, undefined, type === "RepairRequest");
@@ -284,8 +250,10 @@ export class Snapshots {
 
   /** Captures the state for the transfers that wait for it. Call it whenever the state machine is idle. */
   onIdle(stateIndex: LogIndex, state: Readonly<RaftState>): void {
+    // An intact member should send its state.
+    if (this.#suspectFiles > 0 || this.#context.damage.mayHandOver) return;
     for (const transfer of this.#transfers.values())
-      if (transfer.sender === undefined && !transfer.isPostponed && !this.#holdBackDamage(state))
+      if (transfer.sender === undefined && !transfer.isPostponed)
         this.#capture(transfer, this.#describe(stateIndex, state));
   }
 
@@ -418,10 +386,9 @@ export class Snapshots {
     if (snapshot === undefined) return this.#end(transfer);
     const { peer, term, request } = transfer;
     const { files: own } = this.#context.stateMachine;
-    const files =
-      request !== undefined && !this.#needRecords.delete(peer) && own?.isLarge === true
-        ? own
-        : undefined;
+    const mayUseFiles = request !== undefined && !this.#needRecords.delete(peer);
+    // A compaction can have hidden the damage, but a record has a checksum of its own.
+    const files = mayUseFiles && !this.#context.damage.isFound && own?.isLarge ? own : undefined;
     const sender = new SnapshotSender({ peer, term, snapshot, files }, this.#context, (delivered) =>
       this.#onEnd(transfer, delivered),
     );
@@ -503,11 +470,6 @@ export class Snapshots {
     }
     return last;
   }
-}
-
-/** A member that has lost its state stores entries as usual, and reports the loss only in its response to a heartbeat. */
-function hasState({ mode, round, health }: Peer): boolean {
-  return mode === "replicate" && round > 0 && !health.isUnfit;
 }
 
 /** Number of election timeouts without a chunk after which the next member is asked. */
@@ -634,7 +596,8 @@ class LostState {
     const { raft, transport } = this.#context;
     const term = state.currentTerm;
     const type = this.#sources?.get(to) ?? "StateRequest";
-    transport.send({ type, from: raft.id, to, term, minIndex: this.#minIndex });
+    const repair = this.#sources !== undefined && { hasState: true };
+    transport.send({ type, from: raft.id, to, term, minIndex: this.#minIndex, ...repair });
   }
 
   #end(received: ReceivedState | undefined): void {

@@ -45,12 +45,24 @@ export class Repairs {
     this.current = new Repair(this.#context, this.#host, from, last);
     return this.current.result;
   }
+
+  /** Like `request`, for a damaged state. It keeps no backup, because no operator would delete it. A failure is only logged. */
+  heal(last: Verification | undefined): void {
+    const from = membersOf(configurationOf(this.#host.state))
+      .flatMap(({ id }) => (verdictFor(id, last)?.strikes ? [] : nameOf(id)))
+      .filter((name) => name !== this.#context.name);
+    if (from.length === 0) return;
+    this.current = new Repair(this.#context, this.#host, from, undefined);
+    this.current.keepsBackup = false;
+    this.current.result.catch(() => undefined);
+  }
 }
 
 class Repair {
   /** Settles with the result for the caller. */
   readonly result: Promise<Repaired>;
   hasBegun = false;
+  keepsBackup = true;
   #isStopped = false;
   readonly #context: NodeContext;
   readonly #host: RepairHost;
@@ -164,7 +176,7 @@ class Repair {
   async #keepAside(): Promise<string | undefined> {
     const { storage, stateMachine, stateMachineName, clock } = this.#context;
     const { applier, snapshots, state } = this.#host;
-    if (storage.keepAside === undefined) return undefined;
+    if (storage.keepAside === undefined || !this.keepsBackup) return undefined;
     // The cluster would refuse new data if the backup took more.
     let room = storage.diskUsage?.roomBytes ?? Infinity;
     const isStopped = (): boolean => this.#isStopped;

@@ -108,7 +108,7 @@ export function describeVerification({ outcome, index, members }: Verification):
   return texts[outcome] + unchecked.join("");
 }
 
-function isDamaged({ parts }: Checksum): boolean {
+export function isDamaged({ parts }: Checksum): boolean {
   return parts.some((part) => part.isDamaged);
 }
 

@@ -257,3 +257,17 @@ describe("rule 137: sick voters", () => {
     },
   );
 });
+
+describe("a leader prefers a successor that stays (rule 148)", () => {
+  test.each([0, 1])("if the follower %i is leaving", async (at) => {
+    await founded("abc");
+    const leader = await cluster.leader();
+    const followers = ["a", "b", "c"].filter((id) => id !== leader.id);
+    void cluster.node(followers[at] ?? "").leave();
+    await cluster.clock.advance(100);
+
+    await cluster.clock.settle(leader.transferLeadership());
+
+    expect((await cluster.leader()).id).toBe(followers[1 - at]);
+  });
+});

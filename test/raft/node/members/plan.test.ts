@@ -224,3 +224,9 @@ test("a learner that stores all entries, but applies them late, replaces a voter
   expect(votersAmong({}, {}, { silence: 2 * DEAD_AFTER }, slow)).toBe("013");
   expect(votersAmong({}, {}, { isLeaving: true, leavingFor: DEAD_AFTER }, slow)).toBe("013");
 });
+
+test("a leaving voter waits if no voter that stays has an intact state (rule 148)", () => {
+  const [leaving, broken] = [{ isLeaving: true }, { health: "broken" }] as const;
+  expect(adviceFor(viewWith(leaving, broken, {}), "0/1")).toBe("stop");
+  expect(adviceFor(viewWith(leaving, broken, broken), "0/1")).toBe("linger");
+});

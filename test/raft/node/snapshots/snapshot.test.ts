@@ -642,7 +642,8 @@ async function withDamagedMember() {
       yield Uint8Array.of(1);
     },
     estimateSnapshot: async () => 1,
-    checkOwn: async () => ({ giveUp: () => new Error("the majority needs this member") }),
+    checkOwn: async () => true,
+    async checkAll() {},
     receive: () => ({
       write: async () => ({ reason: "damage", damaged: "1.ldb" }),
       async cancel() {},
@@ -669,37 +670,25 @@ async function withDamagedMember() {
   return { cluster, damaged, wire };
 }
 
-test("a damaged member that leads again sends no state before it has heard from the intact one", async () => {
+test("a leader with a damaged file hands over without sending records, keeps running, and gets another state @slow", async () => {
   const { cluster, damaged, wire } = await withDamagedMember();
+  expect(cluster.log.filter((line) => line.includes("state is damaged"))).toHaveLength(1);
+  expect(damaged.status().waitingFor).toContain("is being repaired");
 
-  await cluster.clock.settle((await cluster.leader()).transferLeadership(damaged.id));
-  await cluster.clock.advance(2000);
-
-  expect(wire.count("SnapshotChunk", damaged.id)).toBe(0);
-  expect(damaged.status().role).toBe("follower");
-  await cluster.stop();
-});
-
-test("a damaged new leader keeps its state until the others have said that they have theirs @slow", async () => {
-  const { cluster, damaged, wire } = await withDamagedMember();
   wire.fate = () => [1];
-  await cluster.agreement();
-  const { node, transport } = cluster.server("n3");
-  const [from, to] = [node.state.options.id, damaged.state.options.id];
-  // A member that has lost its state stores entries as usual. Only these responses tell the difference.
-  wire.fate = (message) => (message.type === "HeartbeatResponse" && message.to === to ? [] : [1]);
-  await cluster.clock.settle((await cluster.leader()).transferLeadership(damaged.id));
+  await cluster.clock.settle(damaged.ready());
 
-  transport.send({ type: "StateRequest", from, to, term: damaged.state.currentTerm, minIndex: 1 });
-  await cluster.clock.advance(20);
-
-  expect(damaged.failure).toBeUndefined();
   expect(wire.count("SnapshotChunk", damaged.id)).toBe(0);
+  expect(cluster.log.join()).toContain("has replaced its state");
+  await cluster.clock.advance(100);
+  await cluster.clock.settle((await cluster.leader()).transferLeadership(damaged.id));
   await cluster.stop();
 });
 
-test("a damaged follower gives its state only to the leader", async () => {
+test("a damaged follower gives its state only to the leader @slow", async () => {
   const { cluster, damaged, wire } = await withDamagedMember();
+  // The repair gives up, because no chunk arrives.
+  await cluster.clock.until(() => damaged.status().waitingFor === undefined);
   const { options, currentTerm: term } = damaged.state;
   const chunksFor = async (name: string): Promise<number> => {
     const { node, transport } = cluster.server(name);
@@ -710,7 +699,7 @@ test("a damaged follower gives its state only to the leader", async () => {
       term,
       minIndex: 1,
     });
-    await cluster.clock.advance(200);
+    await cluster.clock.advance(100);
     return wire.count("SnapshotChunk", damaged.id);
   };
 

@@ -265,29 +265,34 @@ test("learners are checked, but are no part of the majority", async () => {
 });
 
 describe("a disk that has changed behind the back of its member", () => {
+  test("a lost record is found and repaired, although the member has the right value in its cache @slow", async () => {
+    const ledgers = await start();
+    const { cluster } = ledgers;
+    ledgers.disk("n2").records.apply([[ledgers.recordOf("n2", "k100")[0], undefined]]);
+    const { members } = await ledgers.verify();
+    expect(members[1]?.differences[0]).toMatchObject({ table: "counts", first: "k100" });
+    expect(ledgers.quarantined).toEqual(["n2"]);
+    await cluster.clock.settle(cluster.node("n2").repair());
+    expect(resultsOf(await ledgers.verify())).toEqual(ALL_EQUAL);
+  });
+
   test.each<[string, (path: string, value: Uint8Array) => [string, Uint8Array | undefined][]]>([
-    ["a lost record", (path) => [[path, undefined]]],
-    ["a changed bit in a value", (path, value) => [[path, flipped(value)]]],
+    ["value", (path, value) => [[path, flipped(value)]]],
     [
-      "a changed bit in a key",
+      "key",
       (path, value) => [
         [path, undefined],
         [path.replace("k100", "k10p"), value],
       ],
     ],
-  ])(
-    "is found and repaired, although the member has the right value in its cache: %s",
-    async (_, damage) => {
-      const ledgers = await start();
-      const { cluster } = ledgers;
-      ledgers.disk("n2").records.apply(damage(...ledgers.recordOf("n2", "k100")));
-      const { members } = await ledgers.verify();
-      expect(members[1]?.differences[0]).toMatchObject({ table: "counts", first: "k100" });
-      expect(ledgers.quarantined).toEqual(["n2"]);
-      await cluster.clock.settle(cluster.node("n2").repair());
-      expect(resultsOf(await ledgers.verify())).toEqual(ALL_EQUAL);
-    },
-  );
+  ])("a changed bit in a %s is found, and needs no operator @slow", async (_, damage) => {
+    const ledgers = await start();
+    ledgers.disk("n2").records.apply(damage(...ledgers.recordOf("n2", "k100")));
+    const { members } = await ledgers.verify();
+    expect(members[1]?.differences[0]).toMatchObject({ table: "counts", first: "k100" });
+    expect(ledgers.quarantined).toEqual([]);
+    expect(resultsOf(await ledgers.verify())).toEqual(ALL_EQUAL);
+  });
 
   test("a cluster of one member finds the damage too, and goes on", async () => {
     const ledgers = await Ledgers.start({ size: 1 });
