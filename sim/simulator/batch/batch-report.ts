@@ -76,6 +76,7 @@ const STATE_WORDS: Readonly<Record<string, string>> = {
   configurationsDropped: "a snapshot that replaces a change of the members",
   slowHolders: "slow holders of read leases",
   commandsBeforeCaptures: "commands between a flush and a capture",
+  damagedRecordsRead: "damaged records of a state",
   watchesAfterStopAndCrash: "watches after a stop and a crash",
   clustersRecovered: "a recovery after the loss of a majority",
 } satisfies Partial<Record<State, string>>;

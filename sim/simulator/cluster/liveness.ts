@@ -286,7 +286,7 @@ function heal(simulation: Simulation, core: readonly number[]): void {
   clients.healAll();
   network.addresses.correctEndpoints();
   for (const process of processes) {
-    process.disk.heal();
+    process.healDisks();
     process.extraCostUs = 0;
     process.applyUs = 0;
     process.setTurnCost(0);

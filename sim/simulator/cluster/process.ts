@@ -35,8 +35,9 @@ import type { Actor, Scheduler } from "../engine/scheduler.ts";
 import { slowed, withSlowSnapshots } from "./slow-machine.ts";
 import { misreading } from "./wrapped-machine.ts";
 
-/** Chance that a crash loses the state of a fragile node, in millionths. */
+/** Chances that a crash loses the state of a fragile node, or else damages one of its records, in millionths. */
 const LOST_STATE_PPM = 300_000;
+const ROTTEN_STATE_PPM = 500_000;
 
 export interface Incarnation {
   readonly number: number;
@@ -48,6 +49,8 @@ export interface Incarnation {
   isHurt: boolean;
   /** Whether the process has found permanently damaged or missing records. It must stop then. */
   isDamaged: boolean;
+  /** Whether the process has read a damaged record of its state. It may stop with `RAFT_STATE_DAMAGED` then. */
+  hasReadRot: boolean;
   /** Whether an orderly stop has begun. */
   isStopping: boolean;
 }
@@ -59,6 +62,8 @@ interface ProcessHooks {
   readonly onStartFailed: (process: SimProcess, incarnation: Incarnation, error: unknown) => void;
   /** The node is about to be notified that a write has failed. */
   readonly onWriteFailed: (process: SimProcess) => void;
+  /** The node has read a damaged record of its state. */
+  readonly onRot: () => void;
   /** The node has reached a situation that the recorder counts. */
   readonly onReached: (state: State) => void;
   /** The node requests a snapshot from its state machine. */
@@ -174,6 +179,7 @@ export class SimProcess {
       observer: undefined,
       isHurt: false,
       isDamaged: false,
+      hasReadRot: false,
       isStopping: false,
     };
     this.incarnation = incarnation;
@@ -261,11 +267,18 @@ export class SimProcess {
 
   #crashState(): void {
     const { schedule, hasOneVoter } = this.#parts;
-    const isFragile = schedule.stateOnDisk?.fragile === this.slot;
     // No other member has the state of an only voter, whose log may be compacted.
-    const isLost = isFragile && !hasOneVoter() && this.disk.device.rng.chance(LOST_STATE_PPM);
-    if (isLost) this.#state?.erase();
-    else this.#state?.crash();
+    const isFragile = schedule.stateOnDisk?.fragile === this.slot && !hasOneVoter();
+    const { rng } = this.disk.device;
+    if (isFragile && rng.chance(LOST_STATE_PPM)) return this.#state?.erase();
+    this.#state?.crash();
+    if (isFragile && rng.chance(ROTTEN_STATE_PPM)) this.#state?.rot();
+  }
+
+  /** Ends the faults of the log's disk and of the state. */
+  healDisks(): void {
+    this.disk.heal();
+    this.#state?.heal();
   }
 
   /** Pauses the process until `untilUs`. The rest of the simulation continues. */
@@ -306,7 +319,10 @@ export class SimProcess {
         scheduler,
         slot: this.slot,
         clock: incarnation.clock,
-        store: this.#state?.openFor(actor),
+        store: this.#state?.openFor(actor, () => {
+          incarnation.hasReadRot = true;
+          hooks.onRot();
+        }),
         report: hooks.onViolation,
       });
       this.release = release;

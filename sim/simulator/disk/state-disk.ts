@@ -21,6 +21,9 @@ export class StateDisk {
   /** The batch in flight. A crash may keep it. */
   #inFlight: readonly TableChange[] | undefined;
 
+  /** The record that is read with a wrong bit, until it is overwritten. */
+  #rotten: Uint8Array | undefined;
+
   constructor(device: Device) {
     this.#device = device;
   }
@@ -36,22 +39,45 @@ export class StateDisk {
     this.#records.crash(kept);
   }
 
+  /** Damages one record of the tables, if there is one. */
+  rot(): void {
+    const pages = this.#records.pages({ start: "data/", end: "data0", reverse: false });
+    const records = [...pages].flat().filter(([key]) => !/^data\/\w+\/~[^~]/.test(key));
+    if (records.length > 0) [, this.#rotten] = this.#device.rng.pick(records);
+  }
+
+  /** Undoes `rot`. A node that has noticed the damage must still heal. */
+  heal(): void {
+    this.#rotten = undefined;
+  }
+
   /** Loses everything, as if the folder was deleted. */
   erase(): void {
     this.#inFlight = undefined;
     this.#records.erase();
   }
 
-  /** Returns the store for one incarnation of the node. It stops working when the node dies. */
-  openFor(actor: Actor): TableStore {
+  /** Returns the store for one incarnation of the node. It stops working when the node dies. Only with `onRot` does it show damage. */
+  openFor(actor: Actor, onRot?: () => void): TableStore {
     const device = this.#device;
     const records = this.#records;
+    const read = (value: Uint8Array): Uint8Array => {
+      if (value !== this.#rotten || onRot === undefined) return value;
+      onRot();
+      return value.with(0, (value[0] ?? 0) ^ 1);
+    };
     return {
       open: ({ isNew }) => device.read(actor, () => (isNew ? records.erase() : undefined)),
-      get: (key) => records.get(key),
+      get(key) {
+        const value = records.get(key);
+        return value && read(value);
+      },
       async *pages(range) {
         try {
-          for (const page of records.pages(range)) yield await device.read(actor, () => page);
+          for (const page of records.pages(range))
+            yield await device.read(actor, () =>
+              page.map(([key, value]) => [key, read(value)] as const),
+            );
         } catch (error) {
           throw storageFailure(error, "cannot read the database");
         }

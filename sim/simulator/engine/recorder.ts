@@ -25,6 +25,8 @@ export const STATES_OF_UPKEEP = [
   "backupsOfDeposedLeaders",
   /** A committed command has waited while the state was flushed for a capture. */
   "commandsBeforeCaptures",
+  /** A member has read a damaged record of its state. */
+  "damagedRecordsRead",
   /** Watches have resumed on a member that has restarted in an orderly way, flushed further commands, and crashed. */
   "watchesAfterStopAndCrash",
 ] as const;
@@ -117,6 +119,7 @@ export class Recorder {
       backupsOfLateFollowers: 0,
       backupsOfDeposedLeaders: 0,
       commandsBeforeCaptures: 0,
+      damagedRecordsRead: 0,
       watchesAfterStopAndCrash: 0,
     };
   }

@@ -22,6 +22,8 @@ import { Repetition } from "./repetition.ts";
 export const MISREAD_TABLE = "zz-misread";
 
 export class MessageChecks {
+  /** The members that have read a damaged record of their state. */
+  readonly rotten: Set<NodeId | undefined> = new Set();
   /** Nodes at rest: they may send each other only heartbeats. */
   silent: readonly number[] = [];
   readonly #ghost: Ghost;
@@ -143,6 +145,11 @@ export class MessageChecks {
   #checkVerdict(view: NodeView, verification: Verification): void {
     const tables = verification.members.flatMap(({ differences }) => differences);
     if (tables.length > 0 && tables.every(({ table }) => table === MISREAD_TABLE)) return;
+    const checked = verification.members.filter(({ checksum }) => checksum !== undefined);
+    const intact = checked.filter(({ id, storeId }) => !this.rotten.has(`${id}/${storeId}`));
+    const isRot =
+      intact.length < checked.length && new Set(intact.map(({ checksum }) => checksum)).size <= 1;
+    if (isRot && verification.outcome !== "equal") return;
     if (verification.outcome === "equal") this.#ghost.onChecked("compared");
     if (verification.outcome === "different" || verification.outcome === "no-majority")
       this.#ghost.report("S54", describeVerification(verification), view.slot);
