@@ -35,14 +35,14 @@ export async function expectToBear(
   return succeeded;
 }
 
-/** Number of clients that `expectToSpare` needs. The last one is quiet. */
+/** Number of clients that `refusalsOfQuiet` needs. The last one is quiet. */
 export const CLIENTS = 9;
 
-/** Expects that an overload of eight clients refuses no call of a quiet one, which sends single calls and a burst. */
-export async function expectToSpare(
+/** Lets eight clients cause an overload. Returns the number of refused calls of a quiet one, which sends single calls and a burst. */
+export async function refusalsOfQuiet(
   clock: ManualClock,
   call: (client: number, at: number) => Promise<unknown>,
-): Promise<void> {
+): Promise<number> {
   const times = [...Array.from({ length: 20 }, (_, at) => 200 * at), ...Array(8).fill(5000)];
   const quiet = Promise.allSettled(
     times.map(async (ms: number, at) => {
@@ -58,6 +58,6 @@ export async function expectToSpare(
 
   await clock.settle(Promise.all([quiet, ...flood]));
 
-  expect((await quiet).filter(({ status }) => status === "rejected").length).toBe(0);
   expect(refused).toBeGreaterThan(OVERLOAD_MS / COST_MS);
+  return (await quiet).filter(({ status }) => status === "rejected").length;
 }

@@ -15,7 +15,7 @@ import {
   CLIENTS,
   COST_MS,
   expectToBear,
-  expectToSpare,
+  refusalsOfQuiet,
   MIN_SUCCESSES,
   TIMEOUT_MS,
 } from "../../support/overload.ts";
@@ -116,9 +116,11 @@ test.each<[string, (time: ManualClock) => Partial<StateMachine>]>([
 ])("store rule 323: a flood of %s refuses no call of a quiet client", async (kind, partsOf) => {
   const { clock, clientOf } = await start(partsOf, CLIENTS);
 
-  await expectToSpare(clock, (at) =>
+  const refused = await refusalsOfQuiet(clock, (at) =>
     kind === "commands" ? clientOf(at).propose(Uint8Array.of(1)) : clientOf(at).read(),
   );
+
+  expect(refused).toBe(0);
 });
 
 test("store rule 321: the window of the log grows again if each command is slow because of the disk", () => {

@@ -10,7 +10,7 @@ import {
   CLIENTS,
   COST_MS,
   expectToBear,
-  expectToSpare,
+  refusalsOfQuiet,
   MIN_SUCCESSES,
   TIMEOUT_MS,
 } from "../../support/overload.ts";
@@ -31,7 +31,7 @@ const slow = defineMachine("slow", {
       done.set(key, true);
     },
   },
-  queries: { look: (_, __?: string) => world.cluster.clock.leap(COST_MS) },
+  queries: { look: () => world.cluster.clock.leap(COST_MS) },
 });
 
 async function start(count: number, options: Parameters<World["client"]>[1] = {}) {
@@ -82,7 +82,12 @@ test.each(["mark", "look"] as const)(
   async (name) => {
     const { clock, clientOf } = await start(CLIENTS);
 
-    await expectToSpare(clock, (client, at) => clientOf(client).use(slow)[name](`k${at}`));
+    const refused = await refusalsOfQuiet(clock, (client, at) => {
+      const calls = clientOf(client).use(slow);
+      return name === "mark" ? calls.mark(`k${at}`) : calls.look();
+    });
+
+    expect(refused).toBe(0);
   },
 );
 

@@ -222,7 +222,7 @@ describe.each([
   ["delays", (time: number) => ({ delayMs: time })],
   ["appointments", (time: number) => ({ at: time })],
 ])("40 %s of one queue and priority that are due together", (_, when) => {
-  async function crowded(keyOf: (id: number) => string | undefined = () => undefined) {
+  async function withBacklog(keyOf: (id: number) => string | undefined = () => undefined) {
     const slow = new Slow();
     for (let id = 0; id < 40; id += 1)
       await slow.enqueue(`low${id}`, { priority: "low", key: keyOf(id), ...when(100 + (id >> 2)) });
@@ -235,7 +235,7 @@ describe.each([
     { priority: "low", queue: "r", delayMs: 200 },
     { priority: "low", queue: "r", at: 200 },
   ] as const)("store rule 316: do not delay %j, also after a restore", async (other) => {
-    const [first, slow] = [await crowded(String), new Slow()];
+    const [first, slow] = [await withBacklog(String), new Slow()];
     await first.enqueue("other", other);
     await slow.store.machine.restore(first.store.machine.snapshot());
     slow.store.time = 1000;
@@ -248,7 +248,7 @@ describe.each([
   });
 
   test("store rule 313: keep their place before a later job of a higher priority with the same key", async () => {
-    const slow = await crowded((id) => (id === 39 ? "k" : undefined));
+    const slow = await withBacklog((id) => (id === 39 ? "k" : undefined));
     await slow.enqueue("high", { priority: "high", key: "k", ...when(200) });
     slow.store.time = 1000;
 
