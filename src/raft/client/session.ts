@@ -1,9 +1,14 @@
 /**
  * Manages the session of a client. Opens it when a write needs one, and opens another one when the members have
  * forgotten it. All attempts of a write use the same session and sequence number.
+ *
+ * If more clients write than the members keep sessions, each new session evicts another one, often before its first write. Clients that
+ * reopen at once would then do nothing else. So a client waits longer after each session that has served no write.
  */
 
 import type { LogIndex } from "../core/types.ts";
+import { retryDelay } from "./operation.ts";
+import type { ClientSettings } from "./options.ts";
 import { randomBits } from "../util/random.ts";
 import { DEFAULT_RESULTS_PER_SESSION } from "../protocol/sessions.ts";
 
@@ -12,18 +17,31 @@ interface SessionWrite {
   session: ClientSession | undefined;
   sequence: number;
   readonly maybeApplied: boolean;
+  readonly deadline: number;
 }
 
 /** Sequence numbers that only urgent writes may use. Otherwise one slow write and many quick ones would keep a lease from being renewed. */
 const RESERVED_NUMBERS = 64;
 
+/** The wait doubles after a useless session, and halves after this many useful ones. So most sessions are useful, however many clients compete. */
+const USEFUL_PER_HALVING = 16;
+const MAX_DOUBLINGS = 7;
+
+/** A write waits for at most this part of its remaining time, so the writes that have waited longest get the most attempts. */
+const WAIT_PART = 1 / 4;
+
 export class SessionManager {
-  readonly #random: () => number;
+  /** The earliest time at which the client may ask for the next session, in milliseconds of the clock. */
+  opensAt: number = -Infinity;
+  readonly #settings: ClientSettings;
   #session: ClientSession | undefined;
   #requestedKey: bigint | undefined;
+  #openedAt = 0;
+  #isUseful = false;
+  #doublings = 0;
 
-  constructor(random: () => number) {
-    this.#random = random;
+  constructor(settings: ClientSettings) {
+    this.#settings = settings;
   }
 
   get current(): ClientSession | undefined {
@@ -36,7 +54,7 @@ export class SessionManager {
    */
   open(): bigint | undefined {
     if (this.#session !== undefined || this.#requestedKey !== undefined) return undefined;
-    this.#requestedKey = randomBits(this.#random);
+    this.#requestedKey = randomBits(this.#settings.random);
     return this.#requestedKey;
   }
 
@@ -46,6 +64,13 @@ export class SessionManager {
       throw new TypeError("a session was opened without a request");
     this.#session = new ClientSession(id, this.#requestedKey);
     this.#requestedKey = undefined;
+    this.#openedAt = this.#settings.clock.now();
+    this.#isUseful = false;
+  }
+
+  /** Records that the members have applied a write. */
+  onApplied(): void {
+    this.#isUseful = true;
   }
 
   /** The request for a session has failed, or its response was lost. */
@@ -54,8 +79,16 @@ export class SessionManager {
   }
 
   /** Forgets the session of this write, because a member has reported that the session does not exist. */
-  onExpired({ session }: SessionWrite): void {
-    if (session === this.#session) this.#session = undefined;
+  onExpired({ session, deadline }: SessionWrite): void {
+    if (session !== this.#session) return;
+    this.#session = undefined;
+    const step = this.#isUseful ? -1 / USEFUL_PER_HALVING : 1;
+    this.#doublings = Math.min(MAX_DOUBLINGS, Math.max(0, this.#doublings + step));
+    if (this.#doublings === 0) return;
+    const now = this.#settings.clock.now();
+    // The wait counts from the opening, so a session that has lasted is replaced at once.
+    const dueAt = this.#openedAt + retryDelay(Math.floor(this.#doublings), this.#settings, true);
+    this.opensAt = Math.min(dueAt, now + WAIT_PART * (deadline - now));
   }
 
   /**

@@ -16,6 +16,7 @@ import type {
   StateMachine,
 } from "../../../src/raft/interfaces/state-machine.ts";
 import type { StateTable, Tables } from "../../../src/raft/interfaces/tables.ts";
+import type { ClientLink } from "../../../src/raft/interfaces/transport.ts";
 import type { StoreParts } from "../../../src/store/member/kv-store.ts";
 import { RaftNode } from "../../../src/raft/node/node.ts";
 import { MemoryDisk, memoryStorage } from "../../../src/raft/storage/memory.ts";
@@ -28,6 +29,7 @@ import { MemoryNetwork } from "../../../src/raft/transport/memory.ts";
 import { failure, outcome } from "../../store/support/client.ts";
 import { FakeCluster } from "../../store/support/fake-cluster.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
+import { seededRandom } from "../../support/random.ts";
 import { numberCodec, TestDisk } from "../tables/support.ts";
 import { quickConformance } from "../../support/conformance.ts";
 
@@ -390,6 +392,43 @@ test.each([{ maxSessions: 1 }, { sessionTimeoutMs: 100 }])(
     await outcome(clock, Promise.all(nodes.map((node) => node.stop())));
   },
 );
+
+test.each([
+  { writers: 12, maxSessions: 1, timeoutMs: 10_000 },
+  { writers: 24, maxSessions: 3, timeoutMs: 3000 },
+])(
+  "rule 61: $writers clients that share $maxSessions sessions take turns, and open few sessions",
+  async ({ writers, maxSessions, timeoutMs }) => {
+    const clock = new ManualClock();
+    const cluster = new FakeCluster(clock);
+    const counter = new Counter();
+    cluster.store = withClients(counter, { clock, maxSessions }) as unknown as StoreParts;
+    const write = async (seed: number): Promise<void> => {
+      const random = seededRandom(seed);
+      const link = withDelay(cluster, 40 + 20 * random());
+      const client = RaftClient.connect({ endpoints: ["n1:1"], link, clock, random, timeoutMs });
+      for (const by of [1, 2]) await client.propose(Uint8Array.of(by));
+    };
+
+    await outcome(clock, Promise.all(Array.from({ length: writers }, (_, at) => write(at + 1))));
+
+    expect(counter.total).toBe(3 * writers);
+    expect(cluster.index).toBeLessThan(20 * writers);
+  },
+);
+
+/** Returns a link on which each request takes this time. */
+function withDelay(cluster: FakeCluster, delayMs: number): ClientLink {
+  return {
+    close: () => cluster.close(),
+    async connect(address, handler, signal) {
+      const connection = await cluster.connect(address, handler, signal);
+      const send = connection.send.bind(connection);
+      connection.send = (frame) => void cluster.clock.setTimer(delayMs, () => send(frame));
+      return connection;
+    },
+  };
+}
 
 test("a cluster with any state machine survives a crash of its leader, and applies each command once @slow", async () => {
   const clock = new ManualClock();
