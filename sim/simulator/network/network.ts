@@ -64,11 +64,12 @@ export class SimNetwork {
   readonly #links: readonly (readonly PeerLink[])[];
   readonly #rngs: readonly (readonly Rng[])[];
   /**
-   * Generators of their own for the message that a full link loses, for the time to connect, and for reports of peers that
+   * Generators of their own for the message that a full link loses, for the times to connect and to ask, and for reports of peers that
    * are gone, so that these draws do not change others.
    */
   readonly #overflowRng: Rng;
   readonly #connectRng: Rng;
+  readonly #identifyRng: Rng;
   readonly #goneRng: Rng;
   readonly #usual: NetworkModel;
   readonly #running: (SimTransport | undefined)[];
@@ -90,6 +91,7 @@ export class SimNetwork {
     const all = Array.from({ length: nodes }, (_, node) => node);
     this.#overflowRng = new Rng(seed, "overflow");
     this.#connectRng = new Rng(seed, "connect");
+    this.#identifyRng = new Rng(seed, "identify");
     this.#goneRng = new Rng(seed, "gone");
     this.#links = all.map(() => all.map(() => new Link()));
     this.#rngs = all.map((from) => all.map((to) => new Rng(seed, `link ${from} ${to}`)));
@@ -324,7 +326,7 @@ export class SimNetwork {
       return Promise.resolve({ ...asker.handler.introduce(), ...other });
     }
     const { minDelayUs, maxDelayUs } = this.model;
-    const delayUs = 2 * this.#connectRng.between(minDelayUs, maxDelayUs);
+    const delayUs = 2 * this.#identifyRng.between(minDelayUs, maxDelayUs);
     const from = asker.actor.slot;
     return new Promise((resolve, reject) => {
       this.scheduler.after(delayUs, KIND.admit, asker.actor, () => {

@@ -35,6 +35,7 @@ export class Machines {
   /** The last start of each member. It may have ended. */
   readonly #members = new Map<string, Member>();
   readonly #disks = new Map<string, string>();
+  readonly #ports = new Map<string, number>();
   readonly #killable: readonly string[];
   readonly #snapshot: MemberSettings["snapshot"];
   readonly #folder: string;
@@ -72,7 +73,7 @@ export class Machines {
   }
 
   address(id: string): string {
-    return `127.0.0.1:${this.#basePort + Number(id.slice(1)) - 1}`;
+    return `127.0.0.1:${this.#ports.get(id) ?? this.#basePort + Number(id.slice(1)) - 1}`;
   }
 
   addressesOf(...ids: readonly string[]): { readonly id: string; readonly address: string }[] {
@@ -82,6 +83,11 @@ export class Machines {
   /** Chooses other ports for all members. */
   async move(): Promise<void> {
     this.#basePort = await freeBasePort(PORTS);
+  }
+
+  /** Chooses another port for one member. */
+  async moveOne(id: string): Promise<void> {
+    this.#ports.set(id, await freeBasePort(1));
   }
 
   /** Starts a member of a new cluster or on its old disk. */

@@ -117,3 +117,18 @@ test("no call fails while machines are replaced, restart or lose their disk, and
     left.map((id) => machines.address(id)),
   );
 });
+
+test("rule 91: two voters elect a leader although one has moved and missed the addition of the other, and the third is lost", async () => {
+  const machines = await Machines.cluster(FIRST, { killable: ["n1"] });
+  await machines.transferLeadership("n1");
+  await machines.member("n2").stop();
+  await machines.join("n4", "n1");
+  await machines.change({ add: machines.addressesOf("n4"), remove: ["n3"] });
+  await machines.member("n3").exited;
+  await machines.member("n1").kill();
+
+  await machines.moveOne("n2");
+  await machines.start("n2", "n1", "n2", "n4");
+
+  expect(await machines.change({ remove: ["n1"] })).toEqual(["n2", "n4"]);
+});

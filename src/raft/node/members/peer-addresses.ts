@@ -66,7 +66,7 @@ export class Members {
   #former: Configurations = [];
   #forgetAt = Infinity;
   #isAnnounced = false;
-  /** The instances that the option `discover` has found. `undefined` without this option. */
+  /** The instances that a search has found. Without the option `discover`, it is `undefined` while the log is empty. */
   #hints: readonly Member[] | undefined;
   #hasNewHints = false;
   /** Whether the last configuration lists this member. */
@@ -201,19 +201,20 @@ export class Members {
    * of its removal. During a disk replacement, the list includes the other member with the same name.
    */
   peers(): readonly Peer[] {
+    const { id: self, address: here } = this.#self;
     const peers = new Map<string, string[]>();
     const add = (name: string, address: string | undefined): void => {
       const addresses = peers.get(name) ?? [];
       peers.set(name, addresses);
-      if (address !== undefined && !addresses.includes(address)) addresses.push(address);
+      // This member may have taken over the address of another one, or of its own old disk.
+      if (address !== undefined && address !== here && !addresses.includes(address))
+        addresses.push(address);
     };
     // The last configuration comes first, because its addresses are the newest in the log.
     const logged = [...this.#former, ...this.#current]
       .toReversed()
       .flatMap(({ configuration }) => membersOf(configuration));
-    // A new disk that replaces the old one at the same address finds only itself there.
-    const { id: self, address: here } = this.#self;
-    const others = logged.filter(({ id, address }) => id !== self && address !== here);
+    const others = logged.filter(({ id }) => id !== self);
     for (const { id } of others) add(nameOf(id), this.#announced.get(id)?.peer.address);
     for (const { id } of others) add(nameOf(id), this.#configuredFor(id));
     for (const { id, address } of others) add(nameOf(id), address);
@@ -224,7 +225,8 @@ export class Members {
     }
     const last = this.#last;
     const needed = this.#isJoining ? [] : last;
-    return [...peers].map(([name, addresses]) => {
+    return [...peers].flatMap(([name, addresses]) => {
+      if (addresses.length === 0) return [];
       const isOptional = last.length > 0 && !needed.some(({ id }) => nameOf(id) === name);
       return isOptional ? { name, addresses, isOptional } : { name, addresses };
     });

@@ -5,7 +5,7 @@ import type { RaftError } from "../../../../src/raft/errors.ts";
 import type { MemberChange } from "../../../../src/raft/interfaces/members.ts";
 import { MemoryDisk } from "../../../../src/raft/storage/memory.ts";
 import { Cluster } from "../../../support/cluster.ts";
-import type { JournalNode } from "../../../support/cluster.ts";
+import type { JournalNode, JournalOptions } from "../../../support/cluster.ts";
 import {
   change,
   join,
@@ -658,5 +658,82 @@ test("rule 87: a member that received nothing during its removal stops as soon a
 
   wire.fate = () => [0];
   await removed(cluster, id);
+  await cluster.stop();
+});
+
+/** Makes n2 miss the addition of n3, and loses the only other voter. */
+async function missAddition(): Promise<Cluster> {
+  const cluster = await startAlone(["n2", "n3", "n4"]);
+  await change(cluster, { add: membersNamed("n2", "n4") });
+  await cluster.clock.settle(cluster.node("n2").ready());
+  await cluster.shutDown("n2");
+  await change(cluster, { add: membersNamed("n3"), remove: ["n4"] });
+  await removed(cluster, "n4");
+  await cluster.agreement();
+  cluster.crash("n1");
+  return cluster;
+}
+
+const MOVED = { id: "n2", address: "n2:2" };
+
+test.each<[string, JournalOptions]>([
+  ["members", { members: [MOVED, ...membersNamed("n1", "n3")] }],
+  [
+    "members, under the name of the lost voter",
+    { members: [MOVED, { id: "n1", address: "n3:1" }] },
+  ],
+  ["join", { members: undefined, join: ["n1:1", "n3:1"], address: MOVED.address }],
+])(
+  "rule 91: a member that moves and misses the addition of another one finds it through the option %s",
+  async (_, options) => {
+    const cluster = await missAddition();
+
+    const transport = cluster.network.transport(MOVED.address);
+    await cluster.boot("n2", undefined, { ...options, transport });
+
+    await cluster.clock.settle((await cluster.leader()).propose(bytes("x")));
+    expect(await cluster.agreement()).toHaveLength(1);
+    await cluster.stop();
+  },
+);
+
+test("rule 91: a new member finds one that has moved and missed its addition, if the option join has the new address", async () => {
+  const cluster = await missAddition();
+  const transport = cluster.network.transport(MOVED.address);
+  await cluster.boot("n2", undefined, { members: [MOVED], transport });
+
+  await cluster.shutDown("n3");
+  await cluster.boot("n3", undefined, { ...joining("n3"), join: [MOVED.address] });
+
+  expect((await cluster.leader()).id).toBe("n3");
+  await cluster.stop();
+});
+
+test("rule 91: two members elect a leader after they have swapped their addresses", async () => {
+  const cluster = await Cluster.startWithout("n3");
+  await cluster.stop();
+
+  const members = [
+    { id: "n1", address: "n2:1" },
+    { id: "n2", address: "n1:1" },
+  ];
+  for (const { id, address } of members)
+    await cluster.boot(id, undefined, { members, transport: cluster.network.transport(address) });
+
+  await cluster.clock.settle((await cluster.leader()).propose(bytes("x")));
+  expect(await cluster.agreement()).toHaveLength(1);
+  await cluster.stop();
+});
+
+test("a member without a leader does not connect to another cluster at an old address in its options", async () => {
+  const cluster = await Cluster.startWithout("n3");
+  await cluster.stop();
+  await cluster.boot("n4", undefined, { members: membersNamed("n4") });
+  await cluster.leader();
+
+  await cluster.boot("n1", undefined, { members: membersNamed("n1", "n2", "n3", "n4") });
+  await cluster.clock.advance(LONG_MS);
+
+  expect(cluster.server("n1").transport.dials(cluster.server("n4").transport)).toBe(false);
   await cluster.stop();
 });
