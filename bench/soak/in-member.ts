@@ -3,7 +3,7 @@
 import { once } from "node:events";
 import { BroadcastChannel, isMainThread } from "node:worker_threads";
 import { defineMachine, table } from "../../src/index.ts";
-import { sessionDefaults } from "../../src/raft/server/sessions.ts";
+import { STORE_BOUNDS } from "../../src/store/protocol/bounds.ts";
 
 export const counter = defineMachine("counter", {
   tables: { counts: table<number>() },
@@ -51,5 +51,5 @@ export async function liveMibOfMember(): Promise<number> {
 if (!isMainThread) {
   probe.addEventListener("message", () => send(liveMib()));
   // `embed` has no such option, because members with different values would diverge.
-  Object.assign(sessionDefaults, { sessionTimeoutMs: 300_000 });
+  Object.assign(STORE_BOUNDS, { sessionTimeoutMs: 300_000 });
 }

@@ -23,7 +23,7 @@ import { BOUNDS } from "../util/bounds.ts";
  * Default number of results that members keep per session. It is defined here so that clients need not load the server code, which would
  * take longer than running many commands.
  */
-export const DEFAULT_RESULTS_PER_SESSION = 1024;
+export const DEFAULT_RESULTS_PER_SESSION: number = BOUNDS.maxResultsPerSession;
 
 /** Maximum number of calls of a client that share one command; see `client/write-batch.ts`. */
 export const MAX_BATCHED_CALLS: number = BOUNDS.batchedCalls;
@@ -142,9 +142,11 @@ export function withPayload(bytes: Uint8Array, payload: Uint8Array, count = 1): 
 }
 
 /** Returns an encoded command that opens a session with these limits instead of any others. Returns other commands as they are. */
-export function withLimits(bytes: Uint8Array, limits: SessionLimits): Uint8Array {
+export function withLimits(bytes: Uint8Array, limitsNow: () => SessionLimits): Uint8Array {
   const command = bytes[0] === CODES.open ? decodeSessionCommand(bytes) : undefined;
-  return command?.type === "open" ? encodeSessionCommand({ ...command, limits }) : bytes;
+  return command?.type === "open"
+    ? encodeSessionCommand({ ...command, limits: limitsNow() })
+    : bytes;
 }
 
 /** Returns the limits in the order in which they are stored; no numbers if there are no limits. */

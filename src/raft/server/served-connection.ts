@@ -101,7 +101,6 @@ export class ServedConnection<Query, Result, Answer>
     },
     failed: (id, error) => this.#fail(id, error),
   };
-  readonly #maxOutstanding: number;
   readonly #bounds: Bounds;
   readonly #backup: BackupSender;
   #upload: BackupReceiver | undefined;
@@ -132,7 +131,6 @@ export class ServedConnection<Query, Result, Answer>
     this.#host = host;
     this.#connection = connection;
     this.#options = options;
-    this.#maxOutstanding = options.maxOutstanding ?? 1024;
     this.#bounds = bounds;
     this.#commands = new CommandQueue(server.load, clock, bounds, {
       run: (command, id, patience) => this.#propose(command, id, patience),
@@ -431,6 +429,10 @@ export class ServedConnection<Query, Result, Answer>
       ({ index, value }) => this.#answer({ type: "done", id, index, value }),
       (error: unknown) => this.#fail(id, failureOf(error)),
     );
+  }
+
+  get #maxOutstanding(): number {
+    return this.#options.maxOutstanding ?? this.#bounds.maxOutstanding;
   }
 
   #refusal(): RaftError | undefined {

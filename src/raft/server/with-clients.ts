@@ -6,7 +6,7 @@ import type { StateMachine } from "../interfaces/state-machine.ts";
 import type { Connection, ConnectionHandler } from "../interfaces/transport.ts";
 import { encodeImmutable, encodeResult } from "../protocol/encoded-result.ts";
 import { packSessionResult, payloadIn, withLimits } from "../protocol/sessions.ts";
-import type { SessionResult } from "../protocol/sessions.ts";
+import type { SessionLimits, SessionResult } from "../protocol/sessions.ts";
 import type { Bounds } from "../util/bounds.ts";
 import { BOUNDS } from "../util/bounds.ts";
 import {
@@ -17,13 +17,12 @@ import {
   spreadGroup,
   stateMachineRule,
   throwIfInvalid,
-  withDefaults,
 } from "../util/check-options.ts";
 import type { Rules } from "../util/check-options.ts";
 import { ServedConnection } from "./served-connection.ts";
 import { ClientServer } from "./server.ts";
 import type { ClientHost, ClientServerOptions } from "./server.ts";
-import { sessionDefaults, sessionRules, withSessions } from "./sessions.ts";
+import { sessionLimitsOf, sessionRules, withSessions } from "./sessions.ts";
 import type { SessionOptions } from "./sessions.ts";
 import { Timeline } from "./timeline.ts";
 
@@ -145,7 +144,7 @@ export function withHooks<Result, Query, Answer, Command extends Uint8Array>(
   const { clock = systemClock, maxOutstanding, parseQuery, ...sessions } = options;
   const encode = given === undefined ? encodeResult : encodeImmutable;
   const timeline = new Timeline();
-  const limits = withDefaults(sessions, sessionDefaults);
+  const limits = (): SessionLimits => sessionLimitsOf(sessions, bounds);
   const server = {
     clock,
     maxOutstanding,

@@ -1,9 +1,14 @@
 /**
- * Large internal limits that users cannot configure. They are in one object so that the simulator can lower them. Otherwise the code that
- * handles these limits would never run in a short simulation.
+ * Large limits, most of which users cannot configure. They are in one object so that the simulator can lower them. Otherwise the code that
+ * handles these limits would never run in a short simulation. If a limit makes calls fail, read it at each use, so that it can be raised again.
  */
 
 export const BOUNDS = {
+  /** The defaults of the options with these names; see `ServerOptions`. */
+  sessionTimeoutMs: 3_600_000,
+  maxSessions: 10_000,
+  maxResultsPerSession: 1024,
+  maxOutstanding: 1024,
   /**
    * Maximum bytes of all large results that sessions keep: about 16 KiB for each of the 1024 results of one session. Results depend on
    * it, so all members must have the same value.

@@ -111,11 +111,11 @@ export function storeOfBuild(
     machines = [],
     commandTimeoutMs = 200,
     runCommands = runWithTimeLimit,
-    watchHistoryBytes: historyBytes = limits.historyBytes,
+    watchHistoryBytes: historyBytes,
     ...server
   } = options;
   const { tables = memoryTables(), clock = systemClock } = server;
-  const bounds = { ...limits, historyBytes };
+  const bounds = historyBytes === undefined ? limits : { ...limits, historyBytes };
   const byName = new Map(machines.map((each) => [each.name, each]));
   const names = [...new Set(machines)].map(({ name }) => name);
   throwIfInvalid(duplicatesIn("machines", names));

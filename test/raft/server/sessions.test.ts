@@ -2,7 +2,8 @@ import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { encodeSessionCommand, withLimits } from "../../../src/raft/protocol/sessions.ts";
 import type { SessionResult } from "../../../src/raft/protocol/sessions.ts";
-import { sessionDefaults, withSessions } from "../../../src/raft/server/sessions.ts";
+import { sessionLimitsOf, withSessions } from "../../../src/raft/server/sessions.ts";
+import { BOUNDS } from "../../../src/raft/util/bounds.ts";
 import type { LoggedResult, SessionOptions } from "../../../src/raft/server/sessions.ts";
 import type { AppliedCommand, StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
 import { encodeCommand } from "../../../src/store/protocol/commands.ts";
@@ -378,9 +379,9 @@ describe("the end of a session", () => {
 
   test("the limits in the log replace those of the member and of the client, even after a restart", async () => {
     const log = new Log({ sessionTimeoutMs: 10 });
-    const limits = { ...sessionDefaults, sessionTimeoutMs: 100 };
-    const forged = encodeSessionCommand({ type: "open", sessionKey: KEY, limits: sessionDefaults });
-    await log.apply(withLimits(forged, limits));
+    const limits = sessionLimitsOf({ sessionTimeoutMs: 100 }, BOUNDS);
+    const forged = encodeSessionCommand({ type: "open", sessionKey: KEY, limits: BOUNDS });
+    await log.apply(withLimits(forged, () => limits));
     await log.restart();
 
     log.time = 100;

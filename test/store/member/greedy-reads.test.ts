@@ -62,10 +62,7 @@ describe("queries that read many records", () => {
 
 function startViews() {
   const keys = memoryTables().table("keys", versionedValueCodec);
-  const views = new Views(
-    { table: keys, releases: { marked: (_, row) => row } },
-    STORE_BOUNDS.viewsLength,
-  );
+  const views = new Views({ table: keys, releases: { marked: (_, row) => row } }, STORE_BOUNDS);
   const put = (key: string, value: string): void => {
     views.keep(key);
     keys.set(key, { value, modifiedIndex: 1 });
