@@ -115,6 +115,9 @@ export interface BatchSummary {
   readonly states: Readonly<Record<string, number>>;
   /** Number of times that each guarantee was checked. */
   readonly checked: Readonly<Record<string, number>>;
+  /** Number of seeds that have used each excuse, and any of them. */
+  readonly excuses: Readonly<Record<string, number>>;
+  readonly excusedSeeds: number;
   /** The states and limits that a batch of this size had to reach, but did not. */
   readonly unreached: readonly string[];
   /** Number of times that each limit was reached. */
@@ -127,7 +130,7 @@ export class BatchReport {
   readonly #runs: number;
   readonly #time: number | undefined;
   readonly #workers: number;
-  readonly #excused: readonly State[];
+  readonly #optional: readonly State[];
   readonly #beginMs = performance.now();
   readonly #beginCpu = process.cpuUsage();
   readonly #bad: SeedResult[] = [];
@@ -138,6 +141,8 @@ export class BatchReport {
   readonly #limits = new Map(COUNTED_LIMITS.map((name) => [name, 0]));
   /** The part of the seeds that counts toward `ENOUGH_FOR_LIMITS`. */
   readonly #usualShare: number;
+  readonly #excuses = new Map<string, number>();
+  #excusedSeeds = 0;
   #seeds = 0;
   #events = 0;
   #operations = 0;
@@ -152,14 +157,14 @@ export class BatchReport {
     this.#runs = runs;
     this.#workers = workers;
     this.#time = time;
-    const excusedIn = (profile: Profile): readonly State[] => [
+    const optionalIn = (profile: Profile): readonly State[] => [
       ...(guided || profile === "stopwatch" ? STATES : []),
       ...(OPTIONAL_STATES[profile] ?? []),
       ...STATES.filter((state) => PROFILES_OF_STATE[state]?.includes(profile) === false),
       ...(nodes < 3 ? OPTIONAL_IN_SMALL_CLUSTERS : []),
     ];
     // In a mix, each profile has only a part of the seeds.
-    this.#excused = [...profiles.flatMap(excusedIn), ...STATES_OF_UPKEEP];
+    this.#optional = [...profiles.flatMap(optionalIn), ...STATES_OF_UPKEEP];
   }
 
   add(result: SeedResult): void {
@@ -172,6 +177,9 @@ export class BatchReport {
     addTo(this.#limits, result.counts.limits);
     addTo(this.#lost, result.counts.lost);
     addTo(this.#states, result.counts.states);
+    const excuses = Object.keys(result.counts.excuses);
+    for (const name of excuses) addTo(this.#excuses, { [name]: 1 });
+    if (excuses.length > 0) this.#excusedSeeds += 1;
     if (result.violation !== undefined) this.#bad.push(result);
   }
 
@@ -198,7 +206,9 @@ export class BatchReport {
     const unreached: string[] =
       this.#seeds < ENOUGH_SEEDS
         ? []
-        : STATES.filter((state) => this.#states.get(state) === 0 && !this.#excused.includes(state));
+        : STATES.filter(
+            (state) => this.#states.get(state) === 0 && !this.#optional.includes(state),
+          );
     if (this.#usualShare * this.#seeds >= ENOUGH_FOR_LIMITS) {
       const states = STATES_OF_UPKEEP.filter((state) => this.#states.get(state) === 0);
       unreached.push(...states, ...this.#missedLimits);
@@ -219,6 +229,8 @@ export class BatchReport {
       lost: Object.fromEntries(this.#lost),
       states: Object.fromEntries(this.#states),
       checked: Object.fromEntries(this.#checked),
+      excuses: Object.fromEntries(this.#excuses),
+      excusedSeeds: this.#excusedSeeds,
       unreached,
       limits: Object.fromEntries(this.#limits),
       verdict: violations > 0 ? "violation" : unreached.length > 0 ? "unreached" : held,
@@ -247,6 +259,9 @@ export class BatchReport {
     const missed = names.filter((name) => !rare.has(name)).map(words);
     const more = names.length - missed.length;
     if (more > 0) missed.push(`${plural(more, "rare situation")} (see --json)`);
+    const excuses = [...this.#excuses]
+      .toSorted(([, a], [, b]) => b - a)
+      .map(([name, count]) => `${count} for ${words(name)}`);
     const verdicts = {
       ok: "all properties held in these runs",
       empty: "no call of a client has succeeded, so this shows nothing: run more or longer seeds",
@@ -261,6 +276,7 @@ export class BatchReport {
       `reached   ${countsText([...this.#states].filter(([state]) => shown.includes(state)))}`,
       `checked   ${linesText(guarantees)}`,
       `missed    ${listText(missed)}`,
+      `excused   ${listText([`${this.#excusedSeeds} of ${plural(seeds, "seed")}`, ...excuses])}`,
       `verdict   ${verdicts[verdict]}`,
     ].join("\n");
   }

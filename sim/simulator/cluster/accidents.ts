@@ -114,6 +114,7 @@ export class Accidents {
       if (sickness === "hanging disk")
         disk.device.stalledUntilUs = simulation.scheduler.nowUs + 1e9;
       else disk.device.level = "full";
+      if (disk.device.level === "full") simulation.excuses.note("quota");
       return () => disk.heal();
     });
     if (sickness === "all full") {

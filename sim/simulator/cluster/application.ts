@@ -10,8 +10,9 @@ import type { Clock } from "../../../src/raft/interfaces/clock.ts";
 import type { NodeOptions, RaftNode } from "../../../src/raft/node/node.ts";
 import type { TableStore } from "../../../src/raft/tables/records.ts";
 import type { ClientNetwork } from "../network/client-link.ts";
+import type { Excuses } from "../safety/excuses.ts";
 import type { Ghost } from "../safety/ghost.ts";
-import type { Schedule } from "../schedule/schedule.ts";
+import type { Limits, Schedule } from "../schedule/schedule.ts";
 import type { Oscillator } from "../engine/clock.ts";
 import type { State } from "../engine/recorder.ts";
 import type { Actor, Scheduler } from "../engine/scheduler.ts";
@@ -30,11 +31,13 @@ export interface Application<Operation extends ClientOperation = ClientOperation
 
 interface MemberPlace {
   readonly schedule: Schedule;
+  readonly limits: Limits;
   readonly scheduler: Scheduler;
   readonly slot: number;
   readonly clock: Clock;
   readonly store?: TableStore | undefined;
   readonly report?: (property: string, text: string) => void;
+  readonly excuses?: Excuses;
 }
 
 /** A new, empty state machine, the handler for clients that connect to its node, and the function that the leader calls. */
@@ -51,6 +54,7 @@ export interface ApplicationMember extends Pick<
 /** The environment that clients run in. */
 export interface WorkloadWorld<Operation extends ClientOperation> {
   readonly schedule: Schedule;
+  readonly limits: Limits;
   readonly scheduler: Scheduler;
   readonly network: ClientNetwork;
   /** Returns the member that runs on a node, for calls that need no connection. */
@@ -99,7 +103,7 @@ export interface Workload<Operation extends ClientOperation> {
 }
 
 /** A call of the liveness phase. Its fields are set when it ends. */
-export interface FinalCall extends Pick<ClientOperation, "client" | "outcome" | "error" | "cause"> {
+export interface FinalCall extends Pick<ClientOperation, "client" | "outcome" | "error"> {
   /** The probable reason if the call gets no answer. */
   readonly doubt?: string;
 }

@@ -96,9 +96,10 @@ async function failFollower(drill: Drill): Promise<void> {
   // A crash or a restart changes the shares of the releases. If another one comes into force, the leader hands over.
   const releaseAt = (slot: number) => simulation.processes[slot]?.release;
   const successor = simulation.leader() ?? follower;
-  if (fault === undefined && releaseAt(successor) !== releaseAt(leader)) return;
   const isProtected = options.preVote && options.checkQuorum;
   if (!isProtected || (state.role === "leader" && state.currentTerm === term)) return;
+  if (fault === undefined && releaseAt(successor) !== releaseAt(leader))
+    return void safety.excuses.allow("otherRelease");
   safety.report("L4", `n${leader + 1} has lost its leadership only because ${situation}`, leader);
 }
 

@@ -1,6 +1,6 @@
 /**
  * The liveness phase, which follows the faults. It chooses a random majority of the nodes, called the core. The core is
- * healed and restarted, all other nodes stay down, and there are no more faults.
+ * healed and restarted, all other nodes stay down, there are no more faults, and the usual limits return.
  *
  * Then the core must, each within a time limit, elect a leader (L1), reach the same state (L3), answer a write and a
  * read of every client (L2), reach the same state again, send nothing but heartbeats (L5), keep its leader (L4), and
@@ -9,7 +9,7 @@
 
 import { membersOf } from "../../../src/raft/core/membership.ts";
 import type { RaftState } from "../../../src/raft/core/state.ts";
-import { losesSessions, measuresDisks, shrinks } from "../schedule/limits.ts";
+import { restoreLimits } from "../schedule/limits.ts";
 import { Rng } from "../util/random.ts";
 import { runDrills } from "./drills.ts";
 import { settleMembers } from "./settle-members.ts";
@@ -38,8 +38,14 @@ const LAST_CALLS_MS = 10_000;
 
 /** Runs the liveness phase and returns the core. Violations are reported to `simulation.safety`. */
 export async function runLiveness(simulation: Simulation): Promise<readonly number[]> {
-  const { processes, platform } = simulation;
-  if (platform !== undefined) return runOnPlatform(simulation, platform);
+  const { platform, safety, excuses } = simulation;
+  const core = await (platform ? runOnPlatform(simulation, platform) : runWithOperator(simulation));
+  if (core.length === 0 && safety.violation === undefined) excuses.allow("lostMajority");
+  return core;
+}
+
+async function runWithOperator(simulation: Simulation): Promise<readonly number[]> {
+  const { processes } = simulation;
   for (const process of processes) {
     if (!process.isForeign && process.listed === Infinity) continue;
     simulation.crash(process.slot);
@@ -80,7 +86,7 @@ async function runOnPlatform(
 }
 
 async function checkLiveness(simulation: Simulation, core: readonly number[]): Promise<void> {
-  const { scheduler, schedule, safety, workload } = simulation;
+  const { scheduler, schedule, safety, excuses, workload } = simulation;
   const timeoutUs = 2 * (schedule.raft.electionTimeoutMs ?? 500) * 1000;
   const startUs = scheduler.nowUs;
   const led = await scheduler.run(startUs + LEADER_WITHIN * timeoutUs, () =>
@@ -98,18 +104,14 @@ async function checkLiveness(simulation: Simulation, core: readonly number[]): P
   await checkAgreement(simulation, core, LEADER_WITHIN * timeoutUs);
   if (safety.violation !== undefined) return;
 
-  if (measuresDisks(schedule)) await scheduler.run(scheduler.nowUs + REPORT_LIFE_US);
+  if (excuses.hasHappened("quota")) await scheduler.run(scheduler.nowUs + REPORT_LIFE_US);
   const callsMs = (CALLS_WITHIN * timeoutUs) / 1000;
-  const finishMs = Math.max(callsMs, workload.finishMs ?? 0);
-  const calls = [...workload.callByAll(callsMs), ...(workload.finish?.(finishMs) ?? [])];
-  const areDone = (): boolean => calls.every(({ outcome }) => outcome !== undefined);
-  await scheduler.run(scheduler.nowUs + 1000 * finishMs + timeoutUs, areDone);
+  await checkCalls(simulation, workload.callByAll(callsMs), 1000 * callsMs + timeoutUs);
   if (safety.violation !== undefined) return;
-  const failed = calls.find((call) => call.outcome !== "ok" && !isExcused(simulation, call));
-  if (failed !== undefined) {
-    const text = `a call of client ${failed.client + 1} was not answered within ${CALLS_WITHIN} election timeouts: ${failed.error ?? failed.doubt ?? "no answer"}`;
-    return safety.report("L2", text, undefined);
-  }
+  restoreLimits(simulation.limits);
+  const finishMs = Math.max(callsMs, workload.finishMs ?? 0);
+  await checkCalls(simulation, workload.finish?.(finishMs) ?? [], 1000 * finishMs + timeoutUs);
+  if (safety.violation !== undefined) return;
 
   await checkAgreement(simulation, core, LEADER_WITHIN * timeoutUs);
   if (safety.violation !== undefined) return;
@@ -119,7 +121,9 @@ async function checkLiveness(simulation: Simulation, core: readonly number[]): P
   // The last responses may still be in flight, and the last keys and leases have to expire.
   await scheduler.run(scheduler.nowUs + timeoutUs + 1000 * (workload.maxTtlMs ?? 0));
   const leaderBefore = leaderOf(simulation);
-  if (areCallsOver(simulation) && workload.isNeverSilent !== true) safety.messages.silent = core;
+  const isBusy = workload.history.some(({ outcome }) => outcome === undefined);
+  if (workload.isNeverSilent !== true && !(isBusy && excuses.allow("openCall")))
+    safety.messages.silent = core;
   await scheduler.run(scheduler.nowUs + QUIET_FOR * timeoutUs);
   safety.messages.silent = [];
   if (safety.violation !== undefined) return;
@@ -143,25 +147,22 @@ async function checkLiveness(simulation: Simulation, core: readonly number[]): P
   await checkTransfer(simulation, core, TRANSFER_WITHIN * timeoutUs);
 }
 
-/** Returns whether L2 allows the failure of this call. */
-function isExcused(
-  { safety, schedule }: Simulation,
-  { outcome, error, cause }: FinalCall,
-): boolean {
-  return (
-    // A write that was sent in a session that the cluster does not know has no certain outcome.
-    ((safety.isReplaced || losesSessions(schedule)) && error === "RAFT_SESSION_EXPIRED") ||
-    // With more writers than sessions, each new session can be evicted before its first write, until the call times out.
-    (shrinks(schedule, "maxSessions") &&
-      error === "RAFT_TIMEOUT" &&
-      outcome === "rejected" &&
-      cause === "RAFT_SESSION_EXPIRED") ||
-    (shrinks(schedule, "maxPending") && error === "RAFT_OVERLOADED")
+/** L2: these calls succeed in time. */
+async function checkCalls(
+  { scheduler, safety }: Simulation,
+  calls: readonly FinalCall[],
+  withinUs: number,
+): Promise<void> {
+  const areDone = (): boolean => calls.every(({ outcome }) => outcome !== undefined);
+  await scheduler.run(scheduler.nowUs + withinUs, areDone);
+  const failed = calls.find(
+    (call) =>
+      call.outcome !== "ok" &&
+      !(call.error === "RAFT_SESSION_EXPIRED" && safety.excuses.allow("lostSession")),
   );
-}
-
-function areCallsOver({ workload }: Simulation): boolean {
-  return workload.history.every(({ outcome }) => outcome !== undefined);
+  if (failed === undefined) return;
+  const text = `a call of client ${failed.client + 1} was not answered within ${CALLS_WITHIN} election timeouts: ${failed.error ?? failed.doubt ?? "no answer"}`;
+  safety.report("L2", text, undefined);
 }
 
 async function awaitLastCalls(simulation: Simulation): Promise<void> {
@@ -282,6 +283,8 @@ function checkWaiting({ processes, safety }: Simulation, waiting: readonly numbe
 function heal(simulation: Simulation, core: readonly number[]): void {
   const { nemesis, network, clients, processes } = simulation;
   nemesis.freeze();
+  // Clients must make progress even if they outnumber the sessions, so this limit stays until each has made a call.
+  restoreLimits(simulation.limits, "maxSessions");
   network.heal();
   clients.healAll();
   network.addresses.correctEndpoints();

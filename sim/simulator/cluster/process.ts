@@ -28,7 +28,8 @@ import { readingFlushedState } from "./flushed-machine.ts";
 import { observed } from "./observed-machine.ts";
 import { observedStorage } from "./observed-storage.ts";
 import { Rng } from "../util/random.ts";
-import type { Schedule } from "../schedule/schedule.ts";
+import type { Limits, Schedule } from "../schedule/schedule.ts";
+import type { Excuses } from "../safety/excuses.ts";
 import type { NodeObserver } from "../safety/observer.ts";
 import { KIND } from "../engine/scheduler.ts";
 import type { Actor, Scheduler } from "../engine/scheduler.ts";
@@ -81,6 +82,8 @@ export interface ProcessParts {
   readonly application: Application;
   readonly slot: number;
   readonly schedule: Schedule;
+  readonly limits: Limits;
+  readonly excuses: Excuses;
   readonly scheduler: Scheduler;
   readonly network: SimNetwork;
   readonly disk: SimDisk;
@@ -241,7 +244,7 @@ export class SimProcess {
 
   /** Returns the log and the state machine of this node, which must be down. Neither is opened yet. */
   offlineData(actor: Actor): OfflineData {
-    const { application, schedule, scheduler, slot } = this.#parts;
+    const { application, schedule, limits, scheduler, slot } = this.#parts;
     const clock = new SimClock(
       scheduler,
       this.oscillator,
@@ -254,7 +257,8 @@ export class SimProcess {
     const { segmentBytes } = schedule.disk;
     return {
       storage: new LogStorage(this.disk.openFor(actor), { segmentBytes }),
-      stateMachine: application.member({ schedule, scheduler, slot, clock, store }).stateMachine,
+      stateMachine: application.member({ schedule, limits, scheduler, slot, clock, store })
+        .stateMachine,
     };
   }
 
@@ -298,6 +302,7 @@ export class SimProcess {
       ? usual
       : withOptionsOfStart(usual, this.slot, incarnation.number);
     this.hasOtherOptions = schedule !== usual;
+    const limits = this.hasOtherOptions ? limitsOf(schedule) : this.#parts.limits;
     const { actor } = incarnation;
     const storage = (): Storage => {
       const { segmentBytes } = schedule.disk;
@@ -316,6 +321,7 @@ export class SimProcess {
     try {
       const { stateMachine, onClient, whileLeading, observe, release } = application.member({
         schedule,
+        limits,
         scheduler,
         slot: this.slot,
         clock: incarnation.clock,
@@ -324,6 +330,7 @@ export class SimProcess {
           hooks.onRot();
         }),
         report: hooks.onViolation,
+        excuses: this.#parts.excuses,
       });
       this.release = release;
       const observer = this.#machineObserver(incarnation, observe);
@@ -342,6 +349,7 @@ export class SimProcess {
         onClient: this.isForeign ? undefined : onClient,
         whileLeading,
         schedule,
+        bounds: limits,
         id: this.name,
         place: this.#place(),
         storage: storage(),
@@ -448,9 +456,11 @@ export class SimProcess {
   }
 }
 
-interface NodeParts extends Pick<NodeOptions, "stateMachine" | "onClient" | "whileLeading"> {
+interface NodeParts extends Pick<
+  NodeOptions,
+  "id" | "stateMachine" | "onClient" | "whileLeading" | "bounds"
+> {
   readonly schedule: Schedule;
-  readonly id: string;
   readonly place: Pick<NodeOptions, "members" | "join" | "address">;
   readonly storage: Storage;
   readonly transport: SimTransport;
@@ -459,34 +469,16 @@ interface NodeParts extends Pick<NodeOptions, "stateMachine" | "onClient" | "whi
 }
 
 /** Starts the same `RaftNode` that users run, with simulated storage, transport and clock. */
-function startNode({
-  stateMachine,
-  onClient,
-  whileLeading,
-  schedule,
-  id,
-  place,
-  storage,
-  transport,
-  clock,
-  rng,
-}: NodeParts): Promise<RaftNode> {
+function startNode({ schedule, place, rng, ...parts }: NodeParts): Promise<RaftNode> {
   const { electionTimeoutMs, heartbeatIntervalMs, leaderGraceMs, ...tuning } = schedule.raft;
   return RaftNode.start({
     electionTimeoutMs,
     heartbeatIntervalMs,
     leaderGraceMs,
     tuning,
-    id,
     ...place,
-    stateMachine,
-    onClient,
-    whileLeading,
-    storage,
-    transport,
-    clock,
+    ...parts,
     snapshot: schedule.snapshot,
-    bounds: limitsOf(schedule),
     verifyEveryMs: schedule.verifyEveryMs ?? 0,
     ...(schedule.inbox === undefined ? {} : { limits: schedule.inbox }),
     random: () => rng.fraction(),

@@ -7,7 +7,6 @@
  * If a change adds a disk that is lost since, the operator cancels it.
  */
 
-import { bears } from "../schedule/limits.ts";
 import {
   activeConfiguration,
   has,
@@ -95,7 +94,7 @@ function hasData(simulation: Simulation, id: string): boolean {
 async function checkMoves(simulation: Simulation, core: readonly number[]): Promise<void> {
   const { scheduler, safety, workload, network } = simulation;
   const withinUs = ANSWER_WITHIN * timeoutUs(simulation);
-  if (core.length < 2 || !bears(simulation.schedule).timedCalls) return;
+  if (core.length < 2) return;
   // A member looks for the others that its log names, and a change does not wait for learners.
   const { lastIndex } = safety.ghost.golden;
   await scheduler.run(scheduler.nowUs + withinUs, () =>
@@ -116,9 +115,10 @@ async function checkMoves(simulation: Simulation, core: readonly number[]): Prom
     const areDone = (): boolean => calls.every(({ outcome }) => outcome !== undefined);
     await scheduler.run(scheduler.nowUs + withinUs + timeoutUs(simulation), areDone);
     if (safety.violation !== undefined) return;
-    // Only the leader reports an expired session, so that client has found it.
     const failed = calls.find(
-      ({ outcome, error }) => outcome !== "ok" && error !== "RAFT_SESSION_EXPIRED",
+      ({ outcome, error }) =>
+        outcome !== "ok" &&
+        !(error === "RAFT_SESSION_EXPIRED" && safety.excuses.allow("lostSession")),
     );
     if (isFound && failed === undefined) continue;
     const who = failed === undefined ? "the leader" : `client ${failed.client + 1}`;
@@ -137,43 +137,13 @@ function isLocated(simulation: Simulation, slots: readonly number[]): boolean {
   return slots.every((slot) => addresses?.includes(simulation.network.addresses.of(slot)));
 }
 
-/** Returns the voters that have an outdated address of a voter that has missed their addition. Neither can connect to the other. */
-function strandedNodes({ processes, safety }: Simulation): readonly number[] {
-  const voters = safety.ghost.configuration?.voters ?? [];
-  const running = processes.flatMap(({ slot, address, node }) =>
-    node === undefined || !has(voters, node.state.options.id) || node.state.log.lastIndex === 0
-      ? []
-      : { slot, address, members: node.status().members },
-  );
-  const entry = ({ members }: (typeof running)[number], slot: number) =>
-    members.find(({ id, storeId }) => safety.ghost.view(`${id}/${storeId}`)?.slot === slot);
-  const stranded = running.filter((added) =>
-    running.some((moved) => {
-      const known = entry(added, moved.slot)?.address ?? moved.address;
-      return known !== moved.address && entry(moved, added.slot) === undefined;
-    }),
-  );
-  return stranded.map(({ slot }) => slot);
-}
-
-/** S30: the other nodes answer a client. The operator may first have to restart stranded nodes with the current addresses. */
-async function checkAnswers(
-  simulation: Simulation,
-  down: readonly number[],
-  mayRestart: boolean = true,
-): Promise<void> {
+/** S30: the other nodes answer a client. */
+async function checkAnswers(simulation: Simulation, down: readonly number[]): Promise<void> {
   const { scheduler, safety, workload } = simulation;
   const withinUs = ANSWER_WITHIN * timeoutUs(simulation);
   const calls = workload.callByAll(withinUs / 1000);
   const isAnswered = (): boolean => calls.some(({ outcome }) => outcome === "ok");
   if (await scheduler.run(scheduler.nowUs + withinUs, isAnswered)) return;
-  if (!bears(simulation.schedule).timedCalls) return;
-  const stranded = mayRestart && simulation.leader() === undefined ? strandedNodes(simulation) : [];
-  for (const slot of stranded) {
-    simulation.crash(slot);
-    simulation.start(slot);
-  }
-  if (stranded.length > 0) return await checkAnswers(simulation, down, false);
   const without =
     down.length === 0 ? "" : ` while ${down.map((slot) => `n${slot + 1}`).join(", ")} did not run`;
   const text = `no client got an answer within ${ANSWER_WITHIN} election timeouts${without}`;

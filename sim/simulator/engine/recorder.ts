@@ -71,6 +71,8 @@ export interface Counts {
   /** Number of times that each fault happened. */
   readonly faults: Readonly<Partial<Record<ActionType, number>>>;
   readonly states: Readonly<Record<State, number>>;
+  /** Number of times that each excuse was used. */
+  readonly excuses: Readonly<Record<string, number>>;
   /** Number of times that each limit was reached. Runs that overlap in one thread share these counts. */
   readonly limits: Readonly<Record<string, number>>;
   /** Number of messages sent between nodes. */
@@ -91,7 +93,7 @@ export class Recorder {
   readonly #faults: Partial<Record<ActionType, number>> = {};
   readonly #checked: Partial<Record<Guarantee, number>> = {};
   readonly #lost: Partial<Record<LossReason, number>> = {};
-  readonly #states: Record<State, number>;
+  readonly #states = Object.fromEntries(STATES.map((each) => [each, 0])) as Record<State, number>;
   readonly #limitsBefore = new Map(limitsReached);
   #messages = 0;
   #operations = 0;
@@ -99,29 +101,6 @@ export class Recorder {
   constructor(scheduler: Scheduler, listener: ((event: TraceEvent) => void) | undefined) {
     this.#scheduler = scheduler;
     this.#listener = listener;
-    this.#states = {
-      elections: 0,
-      truncations: 0,
-      snapshotsTaken: 0,
-      snapshotsInstalled: 0,
-      duplicatesSuppressed: 0,
-      unsyncedBatchesLost: 0,
-      restarts: 0,
-      damagesNoticed: 0,
-      unknownOutcomes: 0,
-      operationsOk: 0,
-      segmentsMade: 0,
-      segmentsGivenUp: 0,
-      membersChanged: 0,
-      configurationsDropped: 0,
-      clustersRecovered: 0,
-      slowHolders: 0,
-      backupsOfLateFollowers: 0,
-      backupsOfDeposedLeaders: 0,
-      commandsBeforeCaptures: 0,
-      damagedRecordsRead: 0,
-      watchesAfterStopAndCrash: 0,
-    };
   }
 
   /** Whether there is a listener. Without one, there is no need to create costly events. */
@@ -129,8 +108,8 @@ export class Recorder {
     return this.#listener !== undefined;
   }
 
-  /** Returns all counts. The two arguments are not counted here. */
-  counts(committed: number, duplicatesSuppressed: number): Counts {
+  /** Returns all counts. The arguments are not counted here. */
+  counts(committed: number, duplicatesSuppressed: number, excuses: Counts["excuses"]): Counts {
     const limits = [...limitsReached]
       .map(([name, count]) => [name, count - (this.#limitsBefore.get(name) ?? 0)] as const)
       .filter(([, count]) => count > 0)
@@ -142,6 +121,7 @@ export class Recorder {
         damage: this.#states.damagesNoticed,
       },
       faults: this.#faults,
+      excuses,
       states: { ...this.#states, duplicatesSuppressed },
       limits: Object.fromEntries(limits),
       messages: this.#messages,

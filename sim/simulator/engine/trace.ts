@@ -140,8 +140,6 @@ export interface ClientOperation {
   outcome: "ok" | "rejected" | "unknown" | undefined;
   /** Code of the error, if the call failed. */
   error: string | undefined;
-  /** Code of that error's cause. For a timeout, it says why the last attempt failed. */
-  cause?: string;
   /** If the outcome is `"ok"`: the log index of the write, or an index whose state the read reflects. */
   index: LogIndex | undefined;
   /** If the outcome is `"ok"`: the answer as text. */

@@ -3,7 +3,6 @@
 import { durableTables } from "../../../src/raft/tables/durable.ts";
 import { memoryTables } from "../../../src/raft/tables/memory.ts";
 import type { Application, ApplicationMember } from "../cluster/application.ts";
-import { limitsOf } from "../schedule/limits.ts";
 import { ChecksumChecks } from "./checks.ts";
 import { checksumMachine, jsonChecksumMachine, usesJson } from "./machine.ts";
 import { notedMachine, usesNotes } from "./noted-machine.ts";
@@ -14,12 +13,11 @@ import type { DirectCall } from "./workload.ts";
 const CANARY_US = 10_000_000;
 
 export const raftApplication: Application<DirectCall> = {
-  member({ clock, store, schedule, scheduler }) {
+  member({ clock, store, schedule, limits, scheduler }) {
     const hasReleases = schedule.platform?.accident === "bad-release" && schedule.seed % 2 === 0;
     const memberOf = (stateMachine: ApplicationMember["stateMachine"]) =>
       hasReleases ? withRelease(stateMachine, scheduler) : { stateMachine };
     if (usesJson(schedule)) return memberOf(jsonChecksumMachine());
-    const limits = limitsOf(schedule);
     const machine = checksumMachine(
       store === undefined ? memoryTables() : durableTables(store, clock, limits),
     );

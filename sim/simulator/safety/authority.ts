@@ -51,14 +51,14 @@ export class AuthorityChecks {
   }
 
   #checkCandidate({ currentTerm }: Readonly<RaftState>, arrived: readonly PeerMessage[]): void {
-    // A node with a small inbox may drop messages, but never the first one of a turn.
-    const heard = this.#ghost.isCrowded ? arrived.slice(0, 1) : arrived;
-    const fromLeader = heard.find(
+    const fromLeader = arrived.find(
       (message) =>
         (message.type === "AppendEntries" || message.type === "Heartbeat") &&
         message.term === currentTerm,
     );
     if (fromLeader === undefined) return;
+    // The first message of a turn always fits.
+    if (fromLeader !== arrived[0] && this.#ghost.excuses.allow("fullInbox")) return;
     this.#report(
       `is still a candidate after a message from ${fromLeader.from}, the leader of term ${currentTerm}`,
     );

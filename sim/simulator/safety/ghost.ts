@@ -18,6 +18,7 @@ import type { MemberChange } from "../../../src/raft/interfaces/members.ts";
 import type { DurableState } from "../disk/durable-state.ts";
 import { deepEqual } from "../util/deep-equal.ts";
 import type { Guarantee } from "../engine/recorder.ts";
+import { Excuses } from "./excuses.ts";
 
 /** The parts of a member that checks can read. A member is a name and a disk, so a new disk is another member. */
 export interface NodeView {
@@ -70,10 +71,9 @@ export class Ghost {
   /** The requests of the operator that may change the members, because they were not rejected. */
   readonly requests: Set<MemberChange> = new Set();
   readonly report: Report;
+  readonly excuses: Excuses;
   /** Counts a check for the summary. */
   onChecked: (guarantee: Guarantee) => void = () => undefined;
-  /** Whether nodes have such small inboxes that they drop some messages unread. */
-  isCrowded = false;
   /** The option `voters`, if leaders change the members by themselves. */
   voters: number | undefined;
   /** The option `ephemeralDisk`. */
@@ -85,8 +85,9 @@ export class Ghost {
   readonly #votes = new Map<NodeId, Map<Term, NodeId>>();
   readonly #now: () => number;
 
-  constructor(report: Report, now: () => number) {
+  constructor(report: Report, now: () => number, excuses: Excuses = new Excuses()) {
     this.report = report;
+    this.excuses = excuses;
     this.#now = now;
   }
 

@@ -9,6 +9,7 @@ import type { TriggerEvent } from "../schedule/schedule.ts";
 import type { Scheduler } from "../engine/scheduler.ts";
 import type { ClientOperation, Violation } from "../engine/trace.ts";
 import { checkStillDurable } from "./commit.ts";
+import type { Excuses } from "./excuses.ts";
 import { Ghost } from "./ghost.ts";
 import { eventsOfAppend, eventsOfCommit } from "./member-events.ts";
 import type { NodeView } from "./ghost.ts";
@@ -45,6 +46,7 @@ interface FormerCluster extends ClusterChecks {
 }
 
 export class Safety {
+  readonly excuses: Excuses;
   readonly #checks: (ghost: Ghost) => ApplicationChecks<ClientOperation>;
   #cluster: ClusterChecks;
   readonly #former: FormerCluster[] = [];
@@ -61,10 +63,12 @@ export class Safety {
     checks: (ghost: Ghost) => ApplicationChecks<ClientOperation>,
     scheduler: Scheduler,
     recorder: Recorder,
+    excuses: Excuses,
     hooks: SafetyHooks,
   ) {
     this.#scheduler = scheduler;
     this.#recorder = recorder;
+    this.excuses = excuses;
     this.#hooks = hooks;
     this.#checks = checks;
     this.#cluster = this.#newCluster();
@@ -72,11 +76,6 @@ export class Safety {
 
   get ghost(): Ghost {
     return this.#cluster.ghost;
-  }
-
-  /** Whether a new cluster has replaced an earlier one. Sessions of clients may then belong to the earlier one. */
-  get isReplaced(): boolean {
-    return this.#former.length > 0;
   }
 
   get messages(): MessageChecks {
@@ -93,15 +92,15 @@ export class Safety {
     // Copied, because calls in flight never end for the former cluster.
     this.#former.push({ ...this.#cluster, history: history.map((call) => ({ ...call })) });
     this.#past = new Set(history.filter(({ outcome }) => outcome !== undefined));
-    const { isCrowded } = this.ghost;
     this.#cluster = this.#newCluster();
-    this.ghost.isCrowded = isCrowded;
+    this.excuses.note("new cluster");
   }
 
   #newCluster(): ClusterChecks {
     const ghost = new Ghost(
       (property, text, slot) => this.report(property, text, slot),
       () => this.#scheduler.nowUs,
+      this.excuses,
     );
     ghost.onChecked = (guarantee) => this.#recorder.onChecked(guarantee);
     const messages = new MessageChecks(ghost);
@@ -155,12 +154,12 @@ export class Safety {
       onCommit: (node, { commitIndex: index, currentTerm: term, role, configurations }, before) => {
         this.application.onCommit();
         const holder = role === "leader" ? this.#hooks.leaderLeaseBefore(term) : undefined;
-        if (holder !== undefined) {
+        if (holder !== undefined && !this.excuses.allow("wrongClock")) {
           const text = `${view.id} has committed entry ${index} in term ${term}, but ${holder} still holds a leader lease of an earlier term`;
           this.report("S20", text, node);
         }
         const reader = role === "leader" ? this.#hooks.holderWithout?.(index, term) : undefined;
-        if (reader !== undefined)
+        if (reader !== undefined && !this.excuses.allow("wrongClock"))
           this.report("S59", `${reader} holds a read lease, but lacks entry ${index}`, node);
         recorder.emit({ type: "commit", node, index, term });
         this.#hooks.onTrigger("commits", node);

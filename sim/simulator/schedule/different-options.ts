@@ -31,7 +31,6 @@ export function withOptionsOfStart(schedule: Schedule, slot: number, start: numb
   return { ...schedule, raft, limits: { ...schedule.limits, ...other.limits } };
 }
 
-/** The limits of sessions only grow, because the checks must know whether a session can end. */
 function drawOptions(rng: Rng, { raft, limits = {} }: Schedule, factor: number): OtherOptions {
   const { electionTimeoutMs = 500, heartbeatIntervalMs = 50 } = raft;
   const { maxSessions, sessionTimeoutMs } = limits;

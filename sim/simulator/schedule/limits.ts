@@ -3,27 +3,16 @@
  * "FoundationDB: A Distributed Unbundled Transactional Key Value Store", 2021, section 4).
  */
 
-import { STORE_BOUNDS } from "../../../src/store/protocol/bounds.ts";
+import { REPLICATED, STORE_BOUNDS } from "../../../src/store/protocol/bounds.ts";
 import { Rng } from "../util/random.ts";
 import type { Fault, Limits, Schedule } from "./schedule.ts";
 import { atLimit } from "../../../src/raft/util/bounds.ts";
 import type { RaftState } from "../../../src/raft/core/state.ts";
 import { tailEntries } from "../../../src/raft/core/log.ts";
 
-export type Bearable = Readonly<
-  Record<
-    "timedCalls" | "contention" | "busyWorkers" | "promptReleases" | "lastingLeases" | "rest",
-    boolean
-  >
->;
-
 /** The limits of a run that shrinks none. */
 export const USUAL_LIMITS: Limits = {
   ...STORE_BOUNDS,
-  sessionTimeoutMs: 3_600_000,
-  maxSessions: 10_000,
-  maxResultsPerSession: 1024,
-  maxOutstanding: 1024,
   maxPending: 1000,
   maxInFlight: 256,
 };
@@ -185,37 +174,14 @@ export function shrinks({ limits = {} }: Schedule, ...names: readonly (keyof Lim
   return names.some((name) => name in limits);
 }
 
-/** Returns whether the members of a run can forget a session or a result that a client still needs. */
-export function losesSessions(schedule: Schedule): boolean {
-  return shrinks(schedule, "maxSessions", "sessionTimeoutMs", "keptResultBytes");
-}
-
 /**
- * Returns which checks of time and rest a run can bear. If such a check raises a false alarm, narrow its runs here, and leave the check
- * without an exception.
+ * Gives the limits that make calls fail or wait their usual values, without a restart, which would also cure a member that is stuck.
+ * Those on which results depend must stay, because a member can apply the log again.
  */
-export function bears(schedule: Schedule): Bearable {
-  // In the smallest room for responses, the refusal of one query leaves no space for the answers to the others.
-  const hasRoomForAnswers = limitsOf(schedule).unreadBytes > 100;
-  // A call fails if its result finds no room among the responses, and its session cannot keep it.
-  const losesResults = shrinks(schedule, "unreadBytes") && shrinks(schedule, "keptResultBytes");
-  return {
-    // This limit can fail a call in a healthy cluster.
-    timedCalls: !shrinks(schedule, "maxPending"),
-    // With these limits, a call of a machine may never get its turn next to a steady writer.
-    contention:
-      !shrinks(schedule, "conflicts", "viewsLength") && hasRoomForAnswers && !losesResults,
-    // If a session takes one command at a time, the renewal of a lease can wait behind the other commands until it is too late.
-    busyWorkers: schedule.limits?.maxResultsPerSession !== 1 && hasRoomForAnswers,
-    // A release is repeated only after a second if its result is dropped and its session has expired.
-    promptReleases: !(shrinks(schedule, "unreadBytes") && losesSessions(schedule)),
-    // A leader whose monotonic clock jumps ends leases before their holders expect it.
-    lastingLeases: !schedule.faults.some(
-      ({ action }) => action.type === "clock-jump" && action.byMs > 1,
-    ),
-    // Hostile clients leave schedules that never occur, and queues that stay full.
-    rest: !schedule.operations.some(({ type }) => type === "hostile"),
-  };
+export function restoreLimits(limits: Limits, ...kept: readonly (keyof Limits)[]): void {
+  for (const name of Object.keys({ ...HARSH, ...SCARCE }) as (keyof Limits)[])
+    if (!(name in GENTLE || name in REPLICATED || ["keptResultBytes", ...kept].includes(name)))
+      Object.assign(limits, { [name]: USUAL_LIMITS[name] });
 }
 
 /** Shrinks limits in four of five seeds. Each limit has its own random numbers, so that a new one leaves the others as they are. */

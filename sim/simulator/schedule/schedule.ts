@@ -80,19 +80,8 @@ export interface Schedule {
   readonly faults: readonly Fault[];
 }
 
-/** The limits that no user can set, and the options that limit sessions and calls. */
-export type Limits = StoreBounds &
-  Readonly<
-    Record<
-      | "sessionTimeoutMs"
-      | "maxSessions"
-      | "maxResultsPerSession"
-      | "maxOutstanding"
-      | "maxPending"
-      | "maxInFlight",
-      number
-    >
-  >;
+/** The limits of members, and the options that limit the calls of a client. */
+export type Limits = StoreBounds & Readonly<Record<"maxPending" | "maxInFlight", number>>;
 
 /** `store/drills/stopwatch.ts` says what each drill measures. */
 export const DRILL_NAMES = [

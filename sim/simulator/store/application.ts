@@ -9,7 +9,6 @@ import { durableTables } from "../../../src/raft/tables/durable.ts";
 import { memoryTables } from "../../../src/raft/tables/memory.ts";
 import type { Application } from "../cluster/application.ts";
 import { isDeployed } from "../schedule/deployment.ts";
-import { allowsLeases } from "../schedule/leases.ts";
 import { limitsOf } from "../schedule/limits.ts";
 import { StoreChecks } from "./checks/checks.ts";
 import { ledgerOptions } from "./features/ledger/machine.ts";
@@ -24,13 +23,10 @@ import { FEATURES } from "./features/features.ts";
 import { mintFor } from "./features/migrations.ts";
 
 export const kvApplication: Application<KeyOperation> = {
-  member: ({ schedule, scheduler, slot, clock, store, report }) => {
+  member: ({ schedule, limits, scheduler, slot, clock, store, report, excuses }) => {
     // An upgraded cluster refuses to add a node with the old build.
     const isFounding = scheduler.nowUs === 0 && slot < (schedule.founders ?? schedule.nodes);
     const isUpgraded = schedule.upgrades === true && !isFounding;
-    const limits = limitsOf(schedule);
-    const { sessionTimeoutMs, maxSessions, maxResultsPerSession, maxOutstanding } = limits;
-    const server = { sessionTimeoutMs, maxSessions, maxResultsPerSession, maxOutstanding };
     const tables = store === undefined ? memoryTables() : durableTables(store, clock, limits);
     const { machines = [], runCommands } = ledgerOptions(
       slot,
@@ -45,12 +41,8 @@ export const kvApplication: Application<KeyOperation> = {
     for (const each of mintFor(schedule, clock, scheduler.nowUs)) others.add(each);
     const takeEntries = recordEntries(tables);
     const options = { clock, tables, machines: [...machines, ...others], runCommands };
-    const member = storeOfBuild(
-      FORMAT_VERSION + Number(isUpgraded),
-      { ...options, ...server },
-      limits,
-    );
-    if (report !== undefined) checkWakeUps(member.stateMachine, clock, schedule, report);
+    const member = storeOfBuild(FORMAT_VERSION + Number(isUpgraded), options, limits);
+    if (report && excuses) checkWakeUps(member.stateMachine, clock, excuses, report);
     const recorded = withDeliveries({
       ...member,
       onClient: (host, connection) => reportingErrors(member.onClient(host, connection), clock),
@@ -64,12 +56,7 @@ export const kvApplication: Application<KeyOperation> = {
   },
   workload: (world) => new StoreWorkload(world),
   checks: (ghost, schedule) =>
-    new StoreChecks(
-      ghost,
-      allowsLeases(schedule),
-      steadyClocksOf(schedule)?.wrong?.untilUs,
-      limitsOf(schedule),
-    ),
+    new StoreChecks(ghost, steadyClocksOf(schedule)?.wrong?.untilUs, limitsOf(schedule)),
 };
 
 /** No client sends an invalid frame. So an exception must not just close its connection, but becomes an uncaught one (S27). */

@@ -5,7 +5,12 @@ import { basename } from "node:path";
 import { expect, test } from "vitest";
 import { generate } from "../../../sim/simulator/profiles/generate.ts";
 import { runProfile } from "../../../sim/simulator/profiles/run.ts";
-import { bears, COUNTED_LIMITS } from "../../../sim/simulator/schedule/limits.ts";
+import {
+  COUNTED_LIMITS,
+  limitsOf,
+  restoreLimits,
+  USUAL_LIMITS,
+} from "../../../sim/simulator/schedule/limits.ts";
 import { canBeSimulated } from "../../../sim/tools/coverage/scope.ts";
 import { defaultRaftOptions } from "../../../src/raft/core/options.ts";
 import { defaultNodeLimits } from "../../../src/raft/node/options.ts";
@@ -116,10 +121,33 @@ test("a run counts only the limits that it has reached itself @slow", async () =
   expect(usual.counts.limits).not.toHaveProperty("unsavedNumbers");
 });
 
-test("most seeds bear the checks of time, and most bear those of rest", () => {
-  const all = Array.from({ length: 100 }, (_, seed) => bears(generate(seed, { durationMs: 1000 })));
+test("the liveness phase restores the limits that make calls fail, but none on which results depend", () => {
+  const lasting = { journalEntries: 8, keptResultBytes: 1, chunkBytes: 200 };
+  const limits = limitsOf({ limits: { ...lasting, maxPending: 6, conflicts: 0, unreadBytes: 50 } });
 
-  expect(all.filter(({ timedCalls }) => timedCalls).length).toBeGreaterThan(50);
-  expect(all.filter(({ busyWorkers }) => busyWorkers).length).toBeGreaterThan(50);
-  expect(all.filter(({ rest }) => rest).length).toBeGreaterThan(50);
+  restoreLimits(limits);
+
+  expect(limits).toEqual({ ...USUAL_LIMITS, ...lasting });
 });
+
+test.each([
+  { maxPending: 1 },
+  { conflicts: 0, viewsLength: 1 },
+  { unreadBytes: 50, smallBytes: 16 },
+])(
+  "running members and clients get their usual limits back after %j, and need no excuse @slow",
+  async (limits) => {
+    const calm = generate(1, {
+      profile: "calm",
+      nodes: 1,
+      durationMs: 500,
+      operationsPerSecond: 0,
+    });
+    const ledger = { id: 1, atMs: 400, client: 0, type: "ledger", key: 0, deadlineMs: 100 };
+
+    const { violation, counts } = await runProfile({ ...calm, operations: [ledger], limits });
+
+    expect(violation).toBeUndefined();
+    expect(counts.excuses).toEqual({});
+  },
+);

@@ -23,16 +23,10 @@ export class StoreChecks implements ApplicationChecks<KeyOperation> {
   readonly #clients: ClientChecks;
   readonly #leases: LeaseChecks;
   readonly #features: readonly FeatureChecks[];
-  readonly #hasSimilarClocks: boolean;
   readonly #wrongUntilUs: number;
 
-  /** `hasSimilarClocks`: whether the clocks run at such similar speeds that leases are reliable. `wrongUntilUs`: until when one wall clock can be wrong. */
-  constructor(
-    ghost: Ghost,
-    hasSimilarClocks: boolean = true,
-    wrongUntilUs: number = 0,
-    limits?: Limits,
-  ) {
+  /** `wrongUntilUs`: until when one wall clock can be wrong. */
+  constructor(ghost: Ghost, wrongUntilUs: number = 0, limits?: Limits) {
     this.#wrongUntilUs = wrongUntilUs;
     this.#ghost = ghost;
     this.#machines = new MachineChecks(ghost, true, limits);
@@ -41,7 +35,6 @@ export class StoreChecks implements ApplicationChecks<KeyOperation> {
     this.#features = FEATURES.flatMap(({ checks = [] }) => checks).map(
       (Checks) => new Checks(ghost, this.#machines),
     );
-    this.#hasSimilarClocks = hasSimilarClocks;
   }
 
   get duplicates(): number {
@@ -62,7 +55,7 @@ export class StoreChecks implements ApplicationChecks<KeyOperation> {
   onCommit(): void {
     this.#clients.onCommit();
     for (const checks of this.#features) checks.onCommit?.();
-    if (this.#hasSimilarClocks) this.#leases.onCommit();
+    this.#leases.onCommit();
     const { golden } = this.#ghost;
     const last = golden.at(golden.lastIndex);
     if (last === undefined || last.timeUs >= this.#wrongUntilUs) return;
@@ -103,7 +96,7 @@ export class StoreChecks implements ApplicationChecks<KeyOperation> {
     if (isAtRest) {
       this.#leases.checkRest(this.#machines.model.store);
       for (const checks of this.#features) checks.checkRest?.();
-    }
+    } else if (settled.length > 0) this.#ghost.excuses.allow("openCall");
     const verdict = checkWitness(historyOf(history), { golden: this.#machines.executed() });
     if (verdict.type === "linearizable") return;
     const text =
@@ -114,13 +107,16 @@ export class StoreChecks implements ApplicationChecks<KeyOperation> {
   }
 
   #sceneOf(operation: KeyOperation): Scene {
-    const { cluster } = operation;
+    const { configuration, excuses } = this.#ghost;
     this.#machines.follow();
     return {
       operation,
       model: this.#machines.model,
-      isPresent: cluster !== undefined && cluster === this.#ghost.configuration?.clusterUid,
-      hasSimilarClocks: this.#hasSimilarClocks,
+      get isPresent() {
+        const { cluster = "" } = operation;
+        return cluster === configuration?.clusterUid || !excuses.allow("newCluster");
+      },
+      excuses,
       report: (property, text) => this.#report(operation, property, text),
       checksOf: (type) => {
         for (const checks of this.#features) if (checks instanceof type) return checks;

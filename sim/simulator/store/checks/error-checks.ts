@@ -8,8 +8,8 @@ import { isObject } from "../../../../src/raft/util/check-options.ts";
 import { partsOf } from "../../../../src/store/client/client.ts";
 import type { Client } from "../../../../src/store/client/client.ts";
 import type { WorkloadWorld } from "../../cluster/application.ts";
-import { limitsOf, losesSessions, measuresDisks, shrinks } from "../../schedule/limits.ts";
-import type { Schedule } from "../../schedule/schedule.ts";
+import { EXCUSES } from "../../safety/excuses.ts";
+import type { Excuses, Happened } from "../../safety/excuses.ts";
 
 /** A call at its start. */
 interface StartedCall {
@@ -21,7 +21,9 @@ interface StartedCall {
 /** A call that has failed. */
 interface Failure extends StartedCall {
   readonly error: RaftError;
-  readonly schedule: Schedule;
+  readonly excuses: Excuses;
+  /** Knows what has happened during the call. */
+  readonly during: Happened;
   readonly isLate: boolean;
   /** Whether too little time is left to repeat the call after a pause. A client keeps up to a tenth of the time for the last attempt. */
   readonly isNearlyLate: boolean;
@@ -38,6 +40,7 @@ const NESTING = /^(table\.|channel\.|election\.|service)|\.(run|destroy)$|^trans
 
 const READS =
   /(^|\.)(get|range|list\w*|status|cache|service|result|reached|look|scan|watch|waitFor\w+)$/;
+const WATCHES = /watch|cache|^service|^election\.|^channel\.subscribe/;
 const IN_PARTS = /enqueueMany|deletePrefix|^queue\.(redrive|deleteDeadLetters|empty|destroy)$/;
 
 const ALLOWED: Readonly<Partial<Record<RaftErrorCode, (failure: Failure) => boolean>>> = {
@@ -47,22 +50,18 @@ const ALLOWED: Readonly<Partial<Record<RaftErrorCode, (failure: Failure) => bool
   RAFT_STOPPED: ({ isClosed, method }) => isClosed || method === "cache.reached",
   RAFT_OVERLOADED: (failure) =>
     isCertain(failure) &&
-    (shrinks(failure.schedule, "maxPending") ||
+    (failure.during("maxPending") ||
       // Slow disks and tiny limits cause overloads, but no call is shed without a wait.
-      (failure.error.message.endsWith(SHED.message) && failure.hasWaited) ||
-      // `AwkwardCalls` and `rangeBytes` shorten the pages of a watch's state, so a short history can end between two of them.
-      (failure.error.message.startsWith("the store changes faster") &&
-        limitsOf(failure.schedule).historyBytes <=
-          (shrinks(failure.schedule, "rangeBytes") ? 1024 : 256)) ||
-      (failure.method === "channel.publish" && shrinks(failure.schedule, "waitingMessagesLength"))),
+      (isShed(failure.error) && failure.hasWaited) ||
+      (failure.method === "channel.publish" && failure.during("waitingMessagesLength")) ||
+      (WATCHES.test(failure.method) && failure.excuses.allow("forgottenChanges", failure.during))),
   RAFT_FULL: (failure) =>
     isCertain(failure) &&
-    (failure.method.includes("enqueue") ||
-      (failure.method === "transaction" && /^the queue .* is full/.test(failure.error.message)) ||
-      (failure.method === "schedule" && shrinks(failure.schedule, "schedules")) ||
-      (failure.method === "topic.subscribe" && shrinks(failure.schedule, "subscriptions")) ||
-      (failure.method === "queue.send" && shrinks(failure.schedule, "unreadSignals")) ||
-      (hasLease(failure) && shrinks(failure.schedule, "leaseReferences", "lockWaiters"))),
+    (/enqueue|^transaction$/.test(failure.method) ||
+      (failure.method === "schedule" && failure.during("schedules")) ||
+      (failure.method === "topic.subscribe" && failure.during("subscriptions")) ||
+      (failure.method === "queue.send" && failure.during("unreadSignals")) ||
+      (hasLease(failure) && failure.during("leaseReferences", "lockWaiters"))),
   RAFT_NOT_READY: (failure) => isCertain(failure) && failure.isNearlyLate,
   RAFT_OTHER_RELEASE: (failure) =>
     isCertain(failure) &&
@@ -71,10 +70,10 @@ const ALLOWED: Readonly<Partial<Record<RaftErrorCode, (failure: Failure) => bool
   RAFT_CONFLICT: (failure) =>
     isCertain(failure) &&
     (failure.isNearlyLate || failure.error.message.startsWith("several rows")),
-  RAFT_NO_SPACE: ({ method, schedule }) => !READS.test(method) && measuresDisks(schedule),
+  RAFT_NO_SPACE: ({ method, excuses }) => !READS.test(method) && excuses.hasHappened("quota"),
   RAFT_SESSION_EXPIRED: (failure) =>
     (failure.error.outcome === "unknown" || hasLease(failure)) &&
-    (isReplaced(failure) || losesSessions(failure.schedule)),
+    failure.excuses.hasHappened(...EXCUSES.lostSession),
   RAFT_LOST: (failure) =>
     hasLease(failure) ||
     isReplaced(failure) ||
@@ -85,9 +84,7 @@ const ALLOWED: Readonly<Partial<Record<RaftErrorCode, (failure: Failure) => bool
       (/pause|resume/.test(failure.method) && isReplaced(failure))),
   RAFT_COMMAND_FAILED: (failure) => isCertain(failure) && failure.method.startsWith("use."),
   // A member measures the time of a query with its own clock.
-  RAFT_QUERY_FAILED: ({ error, schedule }) =>
-    / took (too long|more than)/.test(error.message) &&
-    schedule.faults.some(({ action }) => action.type === "clock-jump"),
+  RAFT_QUERY_FAILED: ({ during }) => during("clock-jump"),
   RAFT_JOB_FAILED: ({ method }) => method === "queue.result",
   RAFT_UNKNOWN_JOB: ({ method }) => method === "queue.result",
   RAFT_ID_IN_USE: (failure) => isCertain(failure) && failure.method === "queue.enqueue",
@@ -101,11 +98,13 @@ const checkedErrors = new WeakSet<object>();
 /** Checks the errors of all methods of a client, and of the objects that they return. */
 export function checkErrors(
   client: Client,
-  world: Pick<WorkloadWorld<never>, "schedule" | "ghost">,
+  world: Pick<WorkloadWorld<never>, "scheduler" | "ghost">,
 ): Client {
   const { settings, closing } = partsOf(client).calls;
   return withChecks(client, "", {}, ({ method, options }) => {
-    const startedAt = settings.clock.now();
+    const { excuses } = world.ghost();
+    const [startedAt, startUs] = [settings.clock.now(), world.scheduler.nowUs];
+    const during = excuses.watch();
     return (error) => {
       if (!isRaftError(error) || INJECTED_ERRORS.has(error)) throw error;
       if (checkedErrors.has(error) && NESTING.test(method)) throw error;
@@ -117,12 +116,13 @@ export function checkErrors(
         tookMs + 1 + 2 * Math.max(20, settings.retryMaxMs) >=
         0.9 * (options.timeoutMs ?? settings.timeoutMs);
       const minWaitMs = Math.min(200, (options.timeoutMs ?? settings.timeoutMs) / 8);
-      const hasWaited = tookMs >= minWaitMs / fastestClockIn(world.schedule);
+      const gainMs = excuses.gainMs(world.scheduler.nowUs) - excuses.gainMs(startUs);
       const situation = {
-        schedule: world.schedule,
+        excuses,
+        during,
         isLate,
         isNearlyLate,
-        hasWaited,
+        hasWaited: tookMs + gainMs >= minWaitMs,
         isClosed: closing.aborted,
       };
       const isAllowed = ALLOWED[error.code]?.({ method, options, error, ...situation }) === true;
@@ -132,15 +132,6 @@ export function checkErrors(
       throw error;
     };
   });
-}
-
-/** Returns the maximum rate of a member's clock. After a jump, any call may seem to have waited. */
-function fastestClockIn({ faults }: Schedule): number {
-  const rates = faults.map(({ action }) => {
-    if (action.type === "clock-jump") return Infinity;
-    return action.type === "clock-drift" ? 1 + action.ppm / 1_000_000 : 1;
-  });
-  return Math.max(1, ...rates);
 }
 
 /** Is called at the start of a call. Returns a function that checks its error, and throws it again. */
@@ -195,6 +186,10 @@ function hasLease({ method, options }: StartedCall): boolean {
   return /^(lock\.|semaphore\.|election\.run|register)/.test(method) || "lease" in options;
 }
 
-function isReplaced({ schedule }: Failure): boolean {
-  return schedule.faults.some(({ action }) => action.type === "new-cluster");
+function isReplaced({ excuses }: Failure): boolean {
+  return excuses.hasHappened("new cluster");
+}
+
+function isShed(error: unknown): boolean {
+  return error === SHED || (isRaftError(error) && isShed(error.cause));
 }

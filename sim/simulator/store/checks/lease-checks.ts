@@ -1,6 +1,6 @@
 /**
  * S31: a lease with any TTL would last at least that long after its client has sent the last renewal that was applied. The checks take
- * every write as such a renewal, and measure the time with the fastest clock that leases allow.
+ * every write as such a renewal, and measure the time with the fastest clock.
  * L12: at rest, nothing is left that has expired, such as the lock of a dead client.
  */
 
@@ -19,7 +19,7 @@ const LONG_LEASE_MS = 60_000;
 
 export class LeaseChecks {
   readonly #ghost: Ghost;
-  /** Highest difference between cluster time and the fastest clock that leases allow, in milliseconds. */
+  /** Highest difference between cluster time and the fastest clock, in milliseconds. */
   #maxLeadMs = Infinity;
   /** The last entry that was checked. */
   #checked: LogIndex = 0;
@@ -34,7 +34,7 @@ export class LeaseChecks {
       this.#checked += 1;
       const found = golden.at(this.#checked);
       if (found === undefined) continue;
-      const excessMs = found.entry.time - fastestMs(found.timeUs) - this.#maxLeadMs;
+      const excessMs = found.entry.time - this.#fastestMs(found.timeUs) - this.#maxLeadMs;
       if (excessMs <= 1) continue;
       const text = `by entry ${this.#checked}, leases end ${Math.ceil(excessMs)} ms earlier after their last renewal than any clock allows`;
       this.#ghost.report("S31", text, undefined);
@@ -46,7 +46,7 @@ export class LeaseChecks {
     const isWrite = status !== undefined || result !== undefined;
     const time = this.#ghost.golden.at(index ?? 0)?.entry.time;
     if (!isWrite || time === undefined) return;
-    this.#maxLeadMs = Math.min(this.#maxLeadMs, time - fastestMs(startUs));
+    this.#maxLeadMs = Math.min(this.#maxLeadMs, time - this.#fastestMs(startUs));
   }
 
   /** Checks that all leases and keys that can expire have done so. */
@@ -65,9 +65,11 @@ export class LeaseChecks {
         undefined,
       );
   }
-}
 
-/** Returns the time on a clock that is as fast as leases allow. */
-function fastestMs(trueUs: number): number {
-  return (trueUs * (1 + MAX_LEASE_DRIFT_PPM / MILLION)) / 1000;
+  /** Returns the time on a clock that is as fast as leases allow, and has gained as much as all wrong clocks together. */
+  #fastestMs(trueUs: number): number {
+    return (
+      (trueUs * (1 + MAX_LEASE_DRIFT_PPM / MILLION)) / 1000 + this.#ghost.excuses.gainMs(trueUs)
+    );
+  }
 }

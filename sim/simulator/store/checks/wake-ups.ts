@@ -6,24 +6,21 @@ import { Wait } from "../../../../src/raft/interfaces/waiting.ts";
 import type { StoreQuery } from "../../../../src/store/member/state-machine.ts";
 import { attempt } from "../../../../src/store/protocol/error-fields.ts";
 import type { MachineAnswer } from "../../../../src/store/protocol/queries.ts";
-import { shrinks } from "../../schedule/limits.ts";
-import type { Schedule } from "../../schedule/schedule.ts";
+import type { Excuses } from "../../safety/excuses.ts";
 
 /** These queries wait for nothing but a change, and a repetition has no effect. */
-const REPEATABLE = ["releases", "request", "worker", "job", "journal", "dead-letters"];
+const REPEATABLE = ["releases", "request", "worker", "job", "journal", "dead-letters", "aside"];
 const REPEAT_EVERY_MS = 100;
 
 /** Repeats the sleeping queries of a member before it applies commands. Each must wait again, and none may be older than a restore. */
 export function checkWakeUps(
   machine: StateMachine<unknown, StoreQuery>,
   clock: Clock,
-  schedule: Schedule,
+  excuses: Excuses,
   report: (property: string, text: string) => void,
 ): void {
   const [query, apply] = [machine.query.bind(machine), machine.apply.bind(machine)];
   const restore = machine.restore.bind(machine);
-  // A leader may forget the cursor of a subscriber that waits.
-  const types = shrinks(schedule, "broadcasts") ? REPEATABLE : [...REPEATABLE, "aside"];
   const sleepers = new Map<Wait, { asked: StoreQuery; restores: number }>();
   let [restores, dueAt] = [0, 0];
   const hasAnswer = (asked: StoreQuery): boolean => {
@@ -56,7 +53,10 @@ export function checkWakeUps(
     for (const [wait, { asked, restores: before }] of sleepers)
       if (
         before < restores ||
-        (types.includes(asked.type) && hasAnswer(asked) && sleepers.has(wait))
+        (REPEATABLE.includes(asked.type) &&
+          hasAnswer(asked) &&
+          sleepers.has(wait) &&
+          !(asked.type === "aside" && excuses.allow("forgottenBroadcast")))
       )
         report("L20", `has not woken the query ${JSON.stringify(asked)}`);
     return apply(...batch);

@@ -21,7 +21,7 @@ import { Oscillator, SimClock } from "../../engine/clock.ts";
 import type { Actor } from "../../engine/scheduler.ts";
 import { SimClientLink } from "../../network/client-link.ts";
 import type { SimClientLinkOptions } from "../../network/client-link.ts";
-import { limitsOf, USUAL_LIMITS } from "../../schedule/limits.ts";
+import { USUAL_LIMITS } from "../../schedule/limits.ts";
 import { addressOf } from "../../schedule/schedule.ts";
 import type { ClientPlan } from "../../schedule/schedule.ts";
 import { Rng } from "../../util/random.ts";
@@ -44,7 +44,7 @@ export interface ClientProcess extends Handles {
 /** The environment of the clients of the store. */
 export interface ClientWorld extends Pick<
   WorkloadWorld<never>,
-  "scheduler" | "network" | "schedule" | "ghost"
+  "scheduler" | "network" | "schedule" | "limits" | "ghost"
 > {
   readonly attempts?: Attempts;
 }
@@ -72,9 +72,8 @@ export function connect(
   driftPpm: number = 0,
   delaysMs: readonly number[] = [0],
 ): ClientProcess {
-  const { scheduler, network, schedule, attempts = new Attempts(world.ghost) } = world;
+  const { scheduler, network, schedule, limits, attempts = new Attempts(world.ghost) } = world;
   const { seed, nodes } = schedule;
-  const limits = limitsOf(schedule);
   // A client has as many places for queries that wait as all its members together.
   const bounds = { ...limits, waitingQueries: USUAL_LIMITS.waitingQueries };
   const actor: Actor = { slot: nodes + number, isAlive: true, gateUs: 0 };
@@ -89,7 +88,7 @@ export function connect(
     // Like a real balancer, it leaves out nodes whose port is closed.
     return choose(network.network.running().map((node) => node.actor.slot));
   };
-  const optionsWith = (own: Rng, maxPending: number) => ({
+  const optionsWith = (own: Rng) => ({
     endpoints: plan.hasBalancer === true ? [BALANCER] : addresses,
     link: new SimClientLink({ clients: network, actor, seed, resolve }),
     clock,
@@ -97,16 +96,17 @@ export function connect(
     attemptTimeoutMs: plan.attemptTimeoutMs,
     retryBaseMs: plan.retryBaseMs,
     retryMaxMs: 400,
-    maxPending,
+    maxPending: USUAL_LIMITS.maxPending,
     maxInFlight: limits.maxInFlight,
   });
+  const observed = new ObservedCalls(optionsWith(rng), bounds, attempts);
   // Few places for calls would keep the programs from ending their work.
-  const isPlanned = number < schedule.clients.length;
-  const { maxPending } = isPlanned ? limits : USUAL_LIMITS;
-  const kv = clientOf(new ObservedCalls(optionsWith(rng, maxPending), bounds, attempts), bounds);
+  if (number < schedule.clients.length)
+    Object.defineProperty(observed.settings, "maxPending", { get: () => limits.maxPending });
+  const kv = clientOf(observed, limits);
   const calls = new AwkwardCalls(
     new Rng(seed, `polls of client ${number}`),
-    optionsWith(new Rng(seed, `commands of client ${number}`), USUAL_LIMITS.maxPending),
+    optionsWith(new Rng(seed, `commands of client ${number}`)),
     bounds,
     attempts,
   );
@@ -114,7 +114,7 @@ export function connect(
   const maxDelayMs = renewals.pick(delaysMs);
   const member = plan.hasBalancer === true ? BALANCER : addressOf(number % nodes);
   const machines = schedule.callsNewCode === true ? new NewQueries(calls, member) : undefined;
-  const handles = handlesOf(calls, number, renewals, maxDelayMs, { bounds, machines });
+  const handles = handlesOf(calls, number, renewals, maxDelayMs, { bounds: limits, machines });
   return { number, actor, clock, kv, calls, ...handles };
 }
 

@@ -13,7 +13,7 @@ import type { ClientOperation } from "../../engine/trace.ts";
 import type { Rng } from "../../util/random.ts";
 import type { Model } from "../model/model.ts";
 import type { AwkwardCalls } from "./awkward-calls.ts";
-import type { Bearable } from "../../schedule/limits.ts";
+import type { Excuses } from "../../safety/excuses.ts";
 
 /** One step of a program. It says what the program has seen or believes, and brings the checks of this claim. */
 export interface Step {
@@ -33,10 +33,9 @@ export type StepCheck = (scene: Scene) => void;
 export interface Scene {
   readonly operation: ClientOperation;
   readonly model: Model;
-  /** Whether the client has used only this cluster. The model describes no other one. */
+  /** Whether the client has used only this cluster. The model describes no other one. Reading `false` counts as an excuse. */
   readonly isPresent: boolean;
-  /** Whether the clocks run at such similar speeds that leases are reliable. */
-  readonly hasSimilarClocks: boolean;
+  readonly excuses: Excuses;
   /** Reports a violation by the client, unless `text` is `undefined`. */
   readonly report: (property: string, text: string | undefined) => void;
   /** Returns this cluster's instance of a class that a feature lists in `checks`. */
@@ -54,8 +53,7 @@ export interface Process extends Handles {
   readonly rng: Rng;
   /** Maximum duration of a watch, or of each call of another program. */
   readonly timeoutMs: number;
-  /** The checks of time and rest that this run can bear. */
-  readonly bears: Bearable;
+  readonly excuses: Excuses;
   /** Whether all wall clocks are correct. */
   readonly hasCorrectClocks: boolean;
   /** See `Schedule.callsNewCode`. */

@@ -19,7 +19,6 @@ import { newOperation } from "../../engine/trace.ts";
 import { SimClientLink } from "../../network/client-link.ts";
 import { isDeployed } from "../../schedule/deployment.ts";
 import { allowsLeases } from "../../schedule/leases.ts";
-import { limitsOf } from "../../schedule/limits.ts";
 import { addressOf } from "../../schedule/schedule.ts";
 import { Rng } from "../../util/random.ts";
 import { clientOf } from "./client-process.ts";
@@ -106,7 +105,7 @@ export class Services {
       this.#checkConfirmation(confirmation);
       return read(query, accept, given, confirmation);
     };
-    const kv = clientOf(calls, limitsOf(schedule));
+    const kv = clientOf(calls, this.#world.limits);
     checkErrors(kv, this.#world);
     const reads = new OwnReads(kv);
     const service = { slot, actor, clock, kv, reads, detach: undefined, restsUntilUs: 0 };

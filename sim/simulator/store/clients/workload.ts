@@ -48,7 +48,6 @@ import { readEnded, steadyClocksOf } from "../checks/wall-clocks.ts";
 import type { Ending, Feature } from "../features/feature.ts";
 import { FEATURES } from "../features/features.ts";
 import { END_SCHEDULES } from "../features/jobs/end-schedules.ts";
-import { bears } from "../../schedule/limits.ts";
 
 /** The type of an operation on a single key. */
 type KeyOperationType = Exclude<CallType, "command">;
@@ -355,7 +354,7 @@ export class StoreWorkload implements Workload<KeyOperation> {
     return {
       ...client,
       variant: key,
-      bears: bears(schedule),
+      excuses: this.#world.ghost().excuses,
       rng: new Rng(schedule.seed, `program ${id}`),
       timeoutMs,
       hasCorrectClocks: this.#hasCorrectClocks,
@@ -438,7 +437,6 @@ export class StoreWorkload implements Workload<KeyOperation> {
     // The loss of a lock has no outcome.
     operation.outcome = isRaftError(error) ? (error.outcome ?? "rejected") : "unknown";
     operation.error = isRaftError(error) ? error.code : String(error);
-    if (isRaftError(error) && isRaftError(error.cause)) operation.cause = error.cause.code;
     this.#return(operation);
   }
 

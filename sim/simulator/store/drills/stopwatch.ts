@@ -545,6 +545,7 @@ async function fill(lab: Lab): Promise<number> {
     }
   };
   device.level = "full";
+  lab.simulation.excuses.note("quota");
   const refusedMs = await lab.time(putUntil(true));
   const { db: newcomer } = await lab.client(lab.leader);
   await newcomer.delete(key);

@@ -75,9 +75,8 @@ export function ownsNothing(lease: LogIndex | undefined, live: readonly LogIndex
   });
 }
 
-/** Without similar clocks, a lease can end before its holder knows. */
-function mayHaveEnded({ model, hasSimilarClocks }: Scene, leases: readonly LogIndex[]): boolean {
+function mayHaveEnded({ model, excuses }: Scene, leases: readonly LogIndex[]): boolean {
   const hasEnded = (lease: LogIndex): boolean =>
     model.store.locks.leases.every(({ id }) => id !== lease);
-  return !hasSimilarClocks && leases.some(hasEnded);
+  return leases.some(hasEnded) && excuses.allow("wrongClock");
 }

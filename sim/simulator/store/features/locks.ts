@@ -216,7 +216,7 @@ async function watchLeaders({ note }: Process, leaders: AsyncIterable<unknown>):
 export async function settle(process: Process, keptLease?: number): Promise<Step> {
   const { store, clock, timeoutMs } = process;
   for (let writes = 0; writes < 3; writes += 1) {
-    await pause(clock, process.bears.promptReleases ? 50 : 450);
+    await pause(clock, 50);
     await store.transaction({ then: [] }, { timeoutMs });
   }
   return says("has released everything", ownsNothing(keptLease, process.liveLeases()));

@@ -21,6 +21,7 @@ function reportWithout(
     checked: { durable: 30 },
     faults: { swizzle: 1, cut: 2, "disk-slow": 1 },
     lost: {},
+    excuses: {},
     states,
     limits: Object.fromEntries(
       COUNTED_LIMITS.map((name) => [name, Number(!missing.includes(name))]),
@@ -39,7 +40,10 @@ function reportWithout(
       events: 1,
       simulatedMs: 1000,
       realMs: 1,
-      counts,
+      counts: {
+        ...counts,
+        excuses: seed % 10 === 0 ? { newCluster: 7, ...(seed === 10 && { lateTour: 1 }) } : {},
+      },
       command: "",
     });
   }
@@ -61,6 +65,16 @@ test("the summary groups the faults, counts each guarantee of the README, and na
   expect(text).toContain("faults    150 network faults, 50 disk faults\n");
   expect(text).toMatch(/An acknowledged write is durable +1,500 committed commands/);
   expect(text).toMatch(/missed .*clock faults.*changes of the members/s);
+});
+
+test("the summary counts the seeds that have used each excuse", () => {
+  const report = reportWithout([], { profile: "default" });
+
+  expect(report.text()).toContain("excused   5 of 50 seeds, 5 for new cluster, 1 for late tour\n");
+  expect(report.summary()).toMatchObject({
+    excusedSeeds: 5,
+    excuses: { newCluster: 5, lateTour: 1 },
+  });
 });
 
 test("the summary uses the singular for a count of one", () => {

@@ -870,7 +870,10 @@ describe("checks of results", () => {
     // The fastest clock counts 2,100 ms in two seconds.
     commitAt(2, 7100, 2_010_000);
     expect(properties()).toEqual([]);
-    commitAt(3, 7105, 2_011_000);
+    ghost.excuses.onClock(2_010_000, { byMs: 100 });
+    commitAt(3, 7200, 2_010_500);
+    expect(properties()).toEqual([]);
+    commitAt(4, 7205, 2_011_000);
     expect(properties()).toEqual(["S31"]);
   });
 

@@ -30,7 +30,7 @@ beforeEach(() => {
     () => 0,
   );
   ghost.golden.configuration = { clusterUid: "uid", voters: [], votersOutgoing: [], learners: [] };
-  checks = new StoreChecks(ghost, true);
+  checks = new StoreChecks(ghost);
 });
 
 /** Commits a command. Returns its index. */
@@ -72,7 +72,7 @@ function violatedBy(check: StepCheck, cluster: string = "uid"): readonly string[
   return properties;
 }
 
-test("a client that still believes to hold a lock that it has lost violates S32, unless clocks differ or it uses another cluster", () => {
+test("a client that still believes to hold a lock that it has lost violates S32, unless a clock was wrong or it uses another cluster", () => {
   const held = acquire(0, "write");
   expect(violatedBy(holds(held))).toEqual([]);
   expect(violatedBy(hasReleased(LOCK, held.token))).toEqual(["S32"]);
@@ -80,8 +80,10 @@ test("a client that still believes to hold a lock that it has lost violates S32,
   commit({ type: "end-lease", lease: held.lease });
 
   expect(violatedBy(holds(held))).toEqual(["S32"]);
+  expect(violatedBy(holds(held), "former")).toEqual(["S32"]);
+  ghost.excuses.note("new cluster");
   expect(violatedBy(holds(held), "former")).toEqual([]);
-  checks = new StoreChecks(ghost, false);
+  ghost.excuses.onClock(0, { byMs: 1000 });
   expect(violatedBy(holds(held))).toEqual([]);
   expect(violatedBy(holds({ ...held, leases: [] }))).toEqual(["S32"]);
 });

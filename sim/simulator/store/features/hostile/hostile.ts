@@ -128,7 +128,8 @@ async function* visit(
   who: number,
   isCalm: boolean,
 ): AsyncGenerator<Step, Step | undefined> {
-  const { rng, ending } = process;
+  const { rng, ending, excuses } = process;
+  const hasHappened = excuses.watch();
   const caller = HOSTILE_CALLERS[who] as Caller;
   const scope = new Scope(process.clock);
   try {
@@ -146,7 +147,7 @@ async function* visit(
       const body = oddRequest(material, caller, session);
       const reply = await send(body);
       if (reply.type === "lost" && !isCalm) break;
-      yield judged(caller, body, reply);
+      yield judged(caller, body, reply, () => excuses.allow("failedDisk", hasHappened));
       if (ending.aborted && !isCalm) break;
     }
     return says("leaves");
@@ -227,14 +228,13 @@ function isValidFrame(body: RequestBody): boolean {
   }
 }
 
-function judged(caller: Caller, body: RequestBody, reply: Reply): Step {
+function judged(caller: Caller, body: RequestBody, reply: Reply, isExcused: () => boolean): Step {
   const what = `sends ${textOf(body)} as the ${caller.role} ${caller.name}`;
   if (reply.type === "lost") return broken("L16", `${what}, and gets no answer`);
   if (reply.type !== "failed")
     return isForbidden(caller, body) ? broken("S53", `${what}, and is not refused`) : says(what);
   const { code, message } = reply.error;
-  // A member stops if its disk fails, whatever the request is.
-  if (UNCLEAR.includes(code) && !message.endsWith(": injected"))
+  if (UNCLEAR.includes(code) && !isExcused())
     return broken("L16", `${what}, and gets ${code}: ${message}`);
   return says(`${what}, and gets ${code}`);
 }

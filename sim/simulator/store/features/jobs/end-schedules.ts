@@ -2,6 +2,9 @@
 
 import { pause } from "../../../../../src/raft/util/scope.ts";
 import { storeCalls } from "../../../../../src/store/client/calls.ts";
+import { Cron } from "../../../../../src/store/protocol/cron.ts";
+import { attempt } from "../../../../../src/store/protocol/error-fields.ts";
+import type { ScheduleSettings } from "../../../../../src/store/protocol/schedules.ts";
 import type { Process, Step } from "../../clients/process.ts";
 import { says } from "../../clients/process.ts";
 import type { Ending } from "../feature.ts";
@@ -21,7 +24,7 @@ export const END_SCHEDULES: Ending = {
  * rest, because the wall clock jumps.
  */
 async function endSchedules(process: Process): Promise<Step> {
-  const { kv, clock, bears } = process;
+  const { kv, clock, excuses } = process;
   const calls = storeCalls(process.calls);
   const schedules = async () =>
     (await calls.ask({ type: "schedules", limit: 1000 })).answer.schedules;
@@ -30,7 +33,12 @@ async function endSchedules(process: Process): Promise<Step> {
   await pause(clock, 1000);
   let all = await schedules();
   const late = (): string | undefined =>
-    bears.rest ? all.find(({ next = 0 }) => next <= clock.wallTime())?.name : undefined;
+    all.find(
+      (each) =>
+        (each.next ?? 0) <= clock.wallTime() &&
+        canOccur(each) &&
+        !(each.isQueueFull && excuses.allow("fullQueue")),
+    )?.name;
   while (late() !== undefined && clock.now() < deadline) {
     await pause(clock, 100);
     all = await schedules();
@@ -40,4 +48,9 @@ async function endSchedules(process: Process): Promise<Step> {
   return says("has deleted all schedules", ({ checksOf }) =>
     checksOf(JobChecks).onSchedulesEnded(left),
   );
+}
+
+/** A hostile client can store any text as a cron expression or a time zone. */
+function canOccur({ cron, timeZone }: Pick<ScheduleSettings, "cron" | "timeZone">): boolean {
+  return cron === undefined || attempt(() => new Cron(cron, timeZone)) !== undefined;
 }

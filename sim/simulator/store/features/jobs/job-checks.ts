@@ -24,9 +24,7 @@ interface AddedJob extends JobData {
 
 /** The handler of a job begins at this moment, or runs and has not been told to stop. */
 export function hasClaim(id: string, attempt: number): StepCheck {
-  return ({ checksOf, operation, hasSimilarClocks }) => {
-    if (hasSimilarClocks) checksOf(JobChecks).checkClaim(operation.client, id, attempt);
-  };
+  return ({ checksOf, operation }) => checksOf(JobChecks).checkClaim(operation.client, id, attempt);
 }
 
 export class JobChecks {
@@ -45,7 +43,9 @@ export class JobChecks {
     // A job that is neither there nor done can be from an earlier cluster.
     const isKnown = found !== undefined || this.#isDone(id);
     const isClaimed = found?.state === "running" && found.attempt === attempt;
-    if (isClaimed || !isKnown) return;
+    const { excuses } = this.#ghost;
+    if (isClaimed || (!isKnown && excuses.allow("newCluster")) || excuses.allow("wrongClock"))
+      return;
     const text = `client ${client + 1} runs attempt ${attempt} of the job ${id}, but has no valid claim on it`;
     this.#report("S35", text);
   }

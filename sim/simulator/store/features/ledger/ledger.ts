@@ -20,8 +20,6 @@ const UNEXPECTED: ReadonlySet<string> = new Set(["RAFT_INTERNAL", "RAFT_ROLLED_B
 
 /** Time limit in milliseconds of a call after the faults, next to a steady writer. */
 const CONTENDED_MS = 10_000;
-/** The time limit in runs in which such a call need not succeed. */
-const BRIEF_MS = 100;
 
 /** Number of plain writes that the steady writer keeps in flight. */
 const STEADY_WRITES = 3;
@@ -105,8 +103,7 @@ async function loseAnswers(process: Process, nextId: () => string): Promise<void
 
 /** L14: after the faults, commands and queries end, although another client writes their key all the time. */
 async function contend(process: Process): Promise<Step> {
-  const { kv, clock, number, bears } = process;
-  const timeoutMs = bears.contention ? CONTENDED_MS : BRIEF_MS;
+  const { kv, clock, number } = process;
   const [cell = ""] = CELLS;
   const over = new AbortController();
   let writes = 0;
@@ -117,13 +114,13 @@ async function contend(process: Process): Promise<Step> {
   });
   const plan = { reads: [cell], writes: [{ cell, change: "small" }], addsJob: false } as const;
   const calls = async (): Promise<readonly CallStep[]> => [
-    await change(process, { ...plan, id: `${number + 1}.1`, throws: "never" }, timeoutMs),
-    await change(process, { ...plan, id: `${number + 1}.2`, throws: "always" }, timeoutMs),
-    ...(await Promise.all([1, 2, 3].map(() => query(process, "", timeoutMs)))),
+    await change(process, { ...plan, id: `${number + 1}.1`, throws: "never" }, CONTENDED_MS),
+    await change(process, { ...plan, id: `${number + 1}.2`, throws: "always" }, CONTENDED_MS),
+    ...(await Promise.all([1, 2, 3].map(() => query(process, "", CONTENDED_MS)))),
   ];
   const [steps] = await Promise.all([calls().finally(() => over.abort()), ...writers]);
   const failed = steps.find(({ isAnswered }) => isAnswered !== true);
-  if (failed === undefined || !bears.contention) return says("has competed");
+  if (failed === undefined) return says("has competed");
   return broken("L14", `${failed.answer} next to a steady writer, after the faults have ended`);
 }
 

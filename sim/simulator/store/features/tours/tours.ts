@@ -125,8 +125,11 @@ async function* tour(process: Process): AsyncGenerator<Step, Step> {
   } catch (error) {
     const isRefusal = isRaftError(error) && REFUSALS.includes(error.code);
     if (!isRefusal && !(error instanceof Mismatch)) throw error;
-    const mayHaveLost = [leases, elections].includes(run) && !process.bears.lastingLeases;
-    const isExcused = mayHaveLost || scope.hasEnded || process.onlyCluster() === undefined;
+    const { excuses } = process;
+    const isExcused =
+      (scope.hasEnded && excuses.allow("lateTour")) ||
+      (process.onlyCluster() === undefined && excuses.allow("newCluster")) ||
+      ([leases, elections].includes(run) && excuses.allow("wrongClock"));
     if (isExcused) return says(`gives up the tour of ${subject}`);
     return broken("S64", isRefusal ? `gets ${error.code}: ${error.message}` : error.message);
   } finally {

@@ -209,7 +209,9 @@ async function finishFamilies(process: Process): Promise<Step> {
       left += waiting + delayed + running + dead;
       if (dead === 0) continue;
       for (const { id, error = "" } of (await queue.list({ state: "dead" })).jobs)
-        await (error.includes(JOURNAL_IS_FULL) ? queue.delete(id) : queue.redrive({ id }));
+        await (error.includes(JOURNAL_IS_FULL) && process.excuses.allow("fullJournal")
+          ? queue.delete(id)
+          : queue.redrive({ id }));
     }
     return left === 0;
   };
@@ -223,8 +225,7 @@ async function finishFamilies(process: Process): Promise<Step> {
     const left = scene.model.store.jobs.jobs.find(
       ({ queue }) => queue === PARENTS || queue === CHILDREN,
     );
-    if (process.bears.busyWorkers)
-      scene.report("L19", left && `finds that ${left.id} has not ended: it is ${left.state}`);
+    scene.report("L19", left && `finds that ${left.id} has not ended: it is ${left.state}`);
     for (const family of all) checkWrites(scene, family);
   });
 }

@@ -107,7 +107,8 @@ function work(process: Process, revision: Revision, signal: AbortSignal): Promis
 function runPlain({ note, ending }: Process, { id, attempt }: Job): void {
   const problemIn = (scene: Scene): string | undefined => {
     const job = parcelIn(scene, id);
-    if (!scene.hasSimilarClocks || (job?.state === "running" && job.attempt === attempt)) return;
+    if ((job?.state === "running" && job.attempt === attempt) || scene.excuses.allow("wrongClock"))
+      return;
     return `runs attempt ${attempt} of ${id}, which is ${job?.state} with ${job?.attempt} attempts`;
   };
   note(says(`runs ${id}`, inModel("S106", problemIn)));
@@ -165,11 +166,11 @@ async function finishParcels(process: Process): Promise<Step> {
   stopping.abort();
   await Promise.all(working);
   return says("has finished all parcels", (scene) => {
-    // A run can have journals that are too small for all rounds.
     const left = scene.model.store.jobs.jobs.find(
-      (job) => job.queue === PARCELS && job.reason !== JOURNAL_IS_FULL,
+      (job) =>
+        job.queue === PARCELS &&
+        !(job.reason === JOURNAL_IS_FULL && scene.excuses.allow("fullJournal")),
     );
-    if (process.bears.busyWorkers)
-      scene.report("L19", left && `finds that ${left.id} has not ended: it is ${left.state}`);
+    scene.report("L19", left && `finds that ${left.id} has not ended: it is ${left.state}`);
   });
 }

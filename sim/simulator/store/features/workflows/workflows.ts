@@ -112,7 +112,8 @@ async function finishTrips(process: Process): Promise<Step> {
     if (waiting + delayed + running > 0) return false;
     for (const trip of trips) trip.isRepaired = true;
     for (const { id, error = "" } of (await queue.list({ state: "dead" })).jobs)
-      if (error.includes(JOURNAL_IS_FULL)) await queue.delete(id);
+      if (error.includes(JOURNAL_IS_FULL) && process.excuses.allow("fullJournal"))
+        await queue.delete(id);
     await queue.redrive();
     return dead === 0;
   };
@@ -128,8 +129,7 @@ async function finishTrips(process: Process): Promise<Step> {
     .catch(ignoreFault);
   return says("has finished all workflows", (scene) => {
     const left = scene.model.store.jobs.jobs.find((job) => job.queue === TRIPS);
-    if (process.bears.busyWorkers)
-      scene.report("L19", left && `finds that ${left.id} has not ended: it is ${left.state}`);
+    scene.report("L19", left && `finds that ${left.id} has not ended: it is ${left.state}`);
     for (const trip of trips) checkTrip(scene, trip);
     if (jobs === undefined || !hasEnded) return;
     for (const [at, trip] of trips.entries())
