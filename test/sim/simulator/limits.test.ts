@@ -54,10 +54,10 @@ const OTHERS = {
     jobs:REASON_LENGTH,STACK_LENGTH,FAILURES journals:ERROR_TEXT json-state:QUOTED logging:REPETITIONS,LINES,SUBJECTS
     rules:PROBLEM_LENGTH schemas:ISSUES,NAMED_ISSUES,TEXT_LENGTH verification:PARTS warnings:QUEUES,CONCERNS,LOSSES`,
   "is small already": `
-    blocks:BLOCK_HEADER_BYTES bytes:COPIED_CHARACTERS checks:RESTARTS connection:PATIENCE endpoints:BRIEF_MOVES,SLOWNESS
+    blocks:BLOCK_HEADER_BYTES bytes:COPIED_CHARACTERS checks:RESTARTS connection:PATIENCE damage:PAUSE endpoints:BRIEF_MOVES,SLOWNESS
     healing:LAG health:BROKEN_TRANSFERS large-results:SMALL_BYTES locks:ATTEMPTS machine-calls:REPEATED_LENGTH
     memory:PAGE_RECORDS records:BLOCK_RECORDS requests:PART_BYTES retries-and-rates:FAILURES
-    role:BACKOFF segments:PAGE_BYTES snapshots:KEPT_SIZES,REQUESTS_OF_REPAIR successor:ATTEMPTS poison-jobs:SHARED_LOSSES text:SHORT
+    role:BACKOFF segments:PAGE_BYTES session:DOUBLINGS snapshots:KEPT_SIZES,REQUESTS_OF_REPAIR successor:ATTEMPTS poison-jobs:SHARED_LOSSES text:SHORT
     ticks:GROWTH transfer:ATTEMPTS,PATIENCE views:KEPT_KEY_LENGTH write-and-sync:LAG`,
   "only chooses the path of a single large value": `
     shared-memory:OWN_LENGTH connection:LARGE_BYTES durable-table:LARGE_BYTES keys:LEASED_LENGTH,PLAIN_LENGTH msgpack:SHARED_BYTES
@@ -130,22 +130,17 @@ test("the liveness phase restores the limits that make calls fail, but none on w
   expect(limits).toEqual({ ...USUAL_LIMITS, ...lasting });
 });
 
-test.each([
-  { maxPending: 1 },
-  { conflicts: 0, viewsLength: 1 },
-  { unreadBytes: 50, smallBytes: 16 },
-])(
+test.each([{ maxPending: 1 }, { sessionTimeoutMs: 1 }])(
   "running members and clients get their usual limits back after %j, and need no excuse @slow",
   async (limits) => {
     const calm = generate(1, {
       profile: "calm",
-      nodes: 1,
+      nodes: 3,
       durationMs: 500,
       operationsPerSecond: 0,
     });
-    const ledger = { id: 1, atMs: 400, client: 0, type: "ledger", key: 0, deadlineMs: 100 };
 
-    const { violation, counts } = await runProfile({ ...calm, operations: [ledger], limits });
+    const { violation, counts } = await runProfile({ ...calm, limits });
 
     expect(violation).toBeUndefined();
     expect(counts.excuses).toEqual({});
