@@ -24,7 +24,6 @@ import type { LogIndex, Confirmation } from "../core/types.ts";
 import type { RaftErrorCode } from "../errors.ts";
 import type { ClientSession } from "./session.ts";
 import type { ReadType } from "../protocol/requests.ts";
-import type { ClientSettings } from "./options.ts";
 import { PATIENCE } from "../util/load-shedding.ts";
 import type { Patience } from "../util/load-shedding.ts";
 
@@ -370,26 +369,8 @@ const MEMBERS_ADVICE: typeof ADVICE = {
   RAFT_HANDSHAKE_REFUSED: "give up",
 };
 
-/**
- * Factor by which the maximum wait grows while a member is too full to accept the client. Each attempt costs the member a handshake, so a
- * few hundred refused clients would leave it no time for other work.
- */
-const FULL_FACTOR = 10;
-
 /** Returns how to react to an error with this code. `request` is `undefined` for the client's own requests, such as opening a session. */
 export function adviceOn(code: RaftErrorCode, request: OperationRequest | undefined): Advice {
   const special = request?.type === "members" ? MEMBERS_ADVICE[code] : undefined;
   return special ?? ADVICE[code] ?? "move on";
-}
-
-/**
- * Returns the time to wait before a retry, in milliseconds. `waits` is the number of earlier waits since the last success.
- * The times grow exponentially and are partly random, so that clients which failed at the same time do not retry at the
- * same time. `isFull` says that a member had no room for the client.
- */
-export function retryDelay(waits: number, settings: ClientSettings, isFull = false): number {
-  const { retryBaseMs, random } = settings;
-  const retryMaxMs = settings.retryMaxMs * (isFull ? FULL_FACTOR : 1);
-  const longest = Math.min(retryMaxMs, retryBaseMs * 2 ** Math.min(waits, 30));
-  return (longest * (1 + random())) / 2;
 }

@@ -213,3 +213,21 @@ function listIn<Other>(given: string | Other): readonly string[] | Other {
 function isList(value: readonly string[] | object): value is readonly string[] {
   return Array.isArray(value);
 }
+
+/**
+ * Factor by which the maximum wait grows while a member is too full to accept the client. Each attempt costs the member a handshake, so a
+ * few hundred refused clients would leave it no time for other work.
+ */
+const FULL_FACTOR = 10;
+
+/**
+ * Returns the time to wait before a retry, in milliseconds. `waits` is the number of earlier waits since the last success.
+ * The times grow exponentially and are partly random, so that clients which failed at the same time do not retry at the
+ * same time. `isFull` says that a member had no room for the client.
+ */
+export function retryDelay(waits: number, settings: ClientSettings, isFull = false): number {
+  const { retryBaseMs, random } = settings;
+  const retryMaxMs = settings.retryMaxMs * (isFull ? FULL_FACTOR : 1);
+  const longest = Math.min(retryMaxMs, retryBaseMs * 2 ** Math.min(waits, 30));
+  return (longest * (1 + random())) / 2;
+}

@@ -20,8 +20,7 @@ import { applyError } from "./failures.ts";
 import { refusalError } from "./proposals.ts";
 import type { TimeSlice } from "./time-slice.ts";
 import { atLimit } from "../util/bounds.ts";
-import { Line, Shares } from "../util/line.ts";
-import { SHED, Shedder } from "../util/load-shedding.ts";
+import { Line, Shares, SHED, Shedder } from "../util/load-shedding.ts";
 import type { Patience } from "../util/load-shedding.ts";
 
 /** The kinds of reads, which `NodeReadOptions` describes. */

@@ -11,8 +11,7 @@ import { URGENT } from "../protocol/requests.ts";
 import type { Clock } from "../interfaces/clock.ts";
 import type { Bounds } from "../util/bounds.ts";
 import { atLimit } from "../util/bounds.ts";
-import { Shares } from "../util/line.ts";
-import { SHED, Shedder } from "../util/load-shedding.ts";
+import { Shares, SHED, Shedder } from "../util/load-shedding.ts";
 import type { Patience } from "../util/load-shedding.ts";
 
 /** A command counts as large from this part of `Bounds.runningBytes` on: 1 KiB by default. */

@@ -12,7 +12,6 @@ import {
   trueOrFalse,
 } from "../util/check-options.ts";
 import type { Rules } from "../util/check-options.ts";
-import { writeBackup } from "./backup-file.ts";
 import { FileFolder } from "./log/file-folder.ts";
 import { LogStorage } from "./log/storage.ts";
 import { rm } from "../util/folders.ts";
@@ -73,6 +72,7 @@ export function fileStorage(folder: string, options: FileStorageOptions = {}): S
         if (/^before-repair-\d+-\d+\.backup\.\d+\.incomplete$/.test(name))
           await rm(resolve(folder, name));
       const path = resolve(folder, `before-repair-${backup.index}-${backup.createdAt}.backup`);
+      const { writeBackup } = await import("./backup-file.ts");
       await writeBackup(path, backup);
       return path;
     },

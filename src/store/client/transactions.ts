@@ -5,7 +5,7 @@
 
 import { callRules } from "../../raft/client/calls.ts";
 import type { CallOptions, ClientSettings } from "../../raft/client/options.ts";
-import { retryDelay } from "../../raft/client/operation.ts";
+import { retryDelay } from "../../raft/client/options.ts";
 import type { LogIndex } from "../../raft/core/types.ts";
 import { isRaftError, rejection } from "../../raft/errors.ts";
 import type { RaftError } from "../../raft/errors.ts";

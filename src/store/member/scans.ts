@@ -2,7 +2,7 @@
 
 import type { Clock, Timer } from "../../raft/interfaces/clock.ts";
 import { Wait } from "../../raft/interfaces/waiting.ts";
-import { Line } from "../../raft/util/line.ts";
+import { Line } from "../../raft/util/load-shedding.ts";
 import { isPromise } from "../../raft/util/promises.ts";
 import { atLimit } from "../../raft/util/bounds.ts";
 

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { Line, Shares } from "../../../src/raft/util/line.ts";
+import { Line, Shares } from "../../../src/raft/util/load-shedding.ts";
 
 function lineOf(calls: string): Line<string> {
   const line = new Line<string>();

@@ -5,7 +5,7 @@ import type { ClockCommand, ScheduleStep } from "../../protocol/schedules.ts";
 import { MINUTE } from "../../state/jobs/schedules.ts";
 import type { OnChange, Schedule, Schedules } from "../../state/jobs/schedules.ts";
 import { atLimit } from "../../../raft/util/bounds.ts";
-import { Line } from "../../../raft/util/line.ts";
+import { Line } from "../../../raft/util/load-shedding.ts";
 
 /** An occurrence that is late by less than this always adds a job. Otherwise, an election could cause its loss. */
 const MIN_CATCH_UP_MS = MINUTE;
