@@ -1,136 +1,273 @@
 /**
- * Converts states, commands and results to JSON and back. `JSON.stringify` alone would silently turn `Infinity` into `null`, and a `Map`
- * into `{}`. The format of `v8.serialize` depends on the version of Node, and people cannot read it.
+ * Converts commands and results to JSON and back, and says which values can be stored. `JSON.stringify` alone would silently turn `Infinity`
+ * into `null`, and a `Map` into `{}`. The format of `v8.serialize` depends on the version of Node, and people cannot read it.
  *
  * A value that JSON lacks becomes an object with one tag, such as `{"$Set":[1,2]}`. A field with the name of a tag gets one more `$`.
  */
 
-import { isDate } from "node:util/types";
+import { inspect } from "node:util";
+import { isDate, isProxy } from "node:util/types";
 import { isObject } from "../util/check-options.ts";
+
+type Fields = Record<string, unknown>;
+
+/** Gets what is wrong with a value, such as `"is a function"`. */
+type OnUnfit = (problem: string) => void;
 
 /** Maximum nesting depth. The limit of the stack would differ between members. */
 const MAX_DEPTH = 500;
 
 const RESERVED =
-  /^(?:\$+(?:Map|Set|Date|bare|sparse|number|bigint|undefined|same|error)|\$*__proto__)$/;
+  /^(?:\$+(?:Map|Set|Date|Buffer|Uint8Array|bare|sparse|number|bigint|undefined)|\$*__proto__)$/;
 
-const FIT = "only JSON values, undefined, Infinity, NaN, bigint, Map, Set and Date can be stored";
+const FIT =
+  "only JSON values, undefined, Infinity, NaN, bigint, Map, Set, Date, Uint8Array and Buffer can be stored";
+
+/** The methods that immer replaces when it freezes a `Map` or a `Set`. */
+export const MUTATORS: readonly string[] = ["set", "add", "clear", "delete"];
 
 /**
- * Returns a JSON value for `value`. Throws a `TypeError` with the path of a part that would come back changed, beginning with `name`.
- *
- * A snapshot passes `onUnfit`, which gets that message instead. Only the fields of such a part are then kept. In a snapshot, an object that
- * occurs twice also stays one object, because a later command can change it through either path.
+ * Returns one line of JSON. Throws a `TypeError` with the path of a part that would come back changed, beginning with `name`. A `"command"`
+ * must have no holes. A `"result"` or an `"answer"` never enters the state, so its getters run, and its hidden fields are left out.
  */
-export function toJson(name: string, value: unknown, onUnfit?: (text: string) => void): unknown {
-  const path: (string | number)[] = [];
-  const parents: object[] = [];
-  const numbers = onUnfit && new Map<object, number>();
-  const unfit = (problem: string): object => {
-    const steps = path.map((step) => (typeof step === "number" ? `[${step}]` : `.${step}`));
-    const text = `${name}${steps.slice(0, 20).join("")} ${problem}`;
-    if (onUnfit === undefined) throw new TypeError(text);
-    onUnfit(text);
-    return { $undefined: 0 };
-  };
-  const partAt = (item: unknown, step: string | number): unknown => {
-    path.push(step);
-    const json = convert(item);
-    path.pop();
-    return json;
-  };
-  const convert = (item: unknown): unknown => {
-    if (item === null || typeof item === "string" || typeof item === "boolean") return item;
-    if (Object.is(item, -0)) return { $number: "-0" };
-    if (typeof item === "number") return Number.isFinite(item) ? item : { $number: `${item}` };
-    if (typeof item === "bigint") return { $bigint: `${item}` };
-    if (item === undefined) return { $undefined: 0 };
-    if (!isObject(item)) return unfit(`is a ${typeof item}, but ${FIT}`);
-    if (parents.includes(item)) unfit("contains itself");
-    if (numbers?.has(item) === true) return { $same: numbers.get(item) };
-    if (path.length >= MAX_DEPTH) return unfit(`is nested more than ${MAX_DEPTH} levels deep`);
-    numbers?.set(item, numbers.size);
-    parents.push(item);
-    const json = convertObject(item, kindOf(item));
-    parents.pop();
-    return json;
-  };
-  const convertObject = (item: object, kind: string): unknown => {
-    if (kind === "Date") return { $Date: `${Number(item)}` };
-    if (kind === "Map" || kind === "Set")
-      return { [`$${kind}`]: Array.from(item as Iterable<unknown>, partAt) };
-    const keys = Object.keys(item);
-    const length = kind === "Array" ? (item as unknown[]).length : -1;
-    // Indexes come before other keys.
-    if (keys.length === length && (length === 0 || keys.at(-1) === `${length - 1}`))
-      return Array.from(item as unknown[], partAt);
-    if (kind === "Array" && name === "command") unfit("has holes or named fields");
-    if (kind !== "Object" && kind !== "bare" && kind !== "Array")
-      unfit(`is an instance of ${kind}, but ${FIT}`);
-    const fields: Record<string, unknown> = {};
-    for (const key of keys) {
-      // A getter counts as a function.
-      const field: { get?: unknown; value?: unknown } =
-        Object.getOwnPropertyDescriptor(item, key) ?? {};
-      fields[RESERVED.test(key) ? `$${key}` : key] = partAt(field.get ?? field.value, key);
-    }
-    if (kind === "Array") return { $sparse: { ...fields, length } };
-    return kind === "bare" ? { $bare: fields } : fields;
-  };
-  return convert(value);
+export function toText(name: string, value: unknown): string {
+  return JSON.stringify(isJsonLeaf(value) ? value : new Converter(name, false).convert(value));
 }
 
 /**
- * Reverses `toJson`. Throws a `SyntaxError` for invalid input. `objects` is a new list, for those that occur twice. A command passes none,
- * and can then have neither shared objects nor holes, with which a few bytes could keep every member busy forever.
+ * Reverses `toText`. Throws a `SyntaxError` for invalid input. Only a trusted text can have holes, with which a few bytes could keep every
+ * member busy forever.
  */
-export function fromJson(json: unknown, objects?: object[], depth = 0): unknown {
-  if (!isObject(json)) return json;
-  if (depth > MAX_DEPTH) throw new SyntaxError("the value is nested too deeply");
-  const part = (item: unknown): unknown => fromJson(item, objects, depth + 1);
-  const noted = <Value extends object>(value: Value): Value => (objects?.push(value), value);
-  const { $number, $bigint, $Date, $Map, $Set, $same, $bare, $sparse } = json;
-  if (($sparse ?? $same) !== undefined && !objects) throw new SyntaxError("invalid command");
-  if ("$undefined" in json) return undefined;
-  if (typeof $number === "string") return Number($number);
-  if (typeof $bigint === "string") return BigInt($bigint);
-  if (typeof $same === "number") return objects?.[$same];
-  // oxlint-disable-next-line no-restricted-globals -- This reads no clock.
-  if (typeof $Date === "string") return noted(new Date(Number($Date)));
-  if (Array.isArray($Set))
-    return $Set.reduce<Set<unknown>>((set, item) => set.add(part(item)), noted(new Set()));
-  if (Array.isArray($Map)) {
-    const map = noted(new Map());
-    for (const entry of $Map.map(part)) if (isObject(entry)) map.set(entry[0], entry[1]);
-    return map;
-  }
-  if (Array.isArray(json)) {
-    const list = noted<unknown[]>([]);
-    for (const item of json) list.push(part(item));
-    return list;
-  }
-  const value = noted<object>($bare ? (Object.create(null) as object) : $sparse ? [] : {});
-  const own = { writable: true, enumerable: true, configurable: true };
-  for (const [key, item] of Object.entries($bare ?? $sparse ?? json)) {
-    if (!RESERVED.test(key)) (value as Record<string, unknown>)[key] = part(item);
-    else Object.defineProperty(value, key.replace("$", ""), { ...own, value: part(item) });
-  }
-  return value;
+export function fromText(text: string, isTrusted = false): unknown {
+  return revived(JSON.parse(text), isTrusted, 0);
 }
 
-/** Returns a deep copy. Throws like `toJson`. */
+/** Returns a deep copy in which nothing is frozen. Throws like `toText`. */
 export function copyOf<Value>(name: string, value: Value): Value {
-  return fromJson(toJson(name, value), []) as Value;
+  return isJsonLeaf(value) ? value : (new Converter(name, true).convert(value) as Value);
 }
 
 /** Returns the name of an object's class, or `"bare"` if it has none. A test runner can have other classes with the same names. */
 export function kindOf(value: object): string {
+  const prototype = Object.getPrototypeOf(value) as object | null;
+  if (prototype === Object.prototype) return "Object";
+  if (prototype === Array.prototype) return "Array";
   // Fake timers replace the class.
   if (isDate(value)) return "Date";
-  const prototype = Object.getPrototypeOf(value) as object | null;
   if (prototype === null) return "bare";
   // After `rows[key] = row` with the key `__proto__`, the prototype is data from a command.
-  return prototype.constructor?.prototype === prototype
-    ? prototype.constructor.name
-    : "a value that was assigned to __proto__";
+  if (prototype.constructor?.prototype !== prototype)
+    return "a value that was assigned to __proto__";
+  const { name } = prototype.constructor;
+  const isImitation = isCollection(name) && Reflect.get(prototype, Symbol.toStringTag) !== name;
+  return isImitation ? `a library's own ${name}` : name;
+}
+
+export const isCollection = (kind: string): boolean => kind === "Map" || kind === "Set";
+export const isBytes = (kind: string): boolean => kind === "Uint8Array" || kind === "Buffer";
+
+/** Returns the JSON value for anything but an object. */
+export function leafToJson(value: unknown, onUnfit: OnUnfit): unknown {
+  if (isJsonLeaf(value)) return value;
+  if (typeof value === "number") return { $number: value === 0 ? "-0" : `${value}` };
+  if (typeof value === "bigint") return { $bigint: `${value}` };
+  if (value !== undefined) onUnfit(`is a ${typeof value}, but ${FIT}`);
+  return { $undefined: 0 };
+}
+
+/** Returns the names of the fields, or `undefined` if the object has only items. If `isStrict`, it also looks for hidden fields. */
+export function keysOf(
+  item: object,
+  kind: string,
+  onUnfit: OnUnfit,
+  isStrict = true,
+): string[] | undefined {
+  const symbol = isStrict ? Object.getOwnPropertySymbols(item)[0] : undefined;
+  if (symbol !== undefined) onUnfit(`has the key ${String(symbol)}, but symbols cannot be stored`);
+  if (kind === "Object" || kind === "bare")
+    return isStrict ? Object.getOwnPropertyNames(item) : Object.keys(item);
+  if (kind === "Array") return isDense(item as unknown[]) ? undefined : Object.keys(item);
+  if (isBytes(kind)) return undefined;
+  if (kind !== "Date" && !isCollection(kind)) {
+    onUnfit(`is an instance of ${kind}, but ${FIT}`);
+    return Object.keys(item);
+  }
+  for (const key of isStrict ? Object.getOwnPropertyNames(item) : [])
+    if (
+      !(kind === "Date" ? key === "constructor" : MUTATORS.includes(key) && Object.isFrozen(item))
+    )
+      onUnfit(`is a ${kind} with the field ${key}, which cannot be stored`);
+  return undefined;
+}
+
+/** Returns the value of a field, or its getter, which must not run. */
+export function fieldOf(item: object, key: string, onUnfit: OnUnfit): unknown {
+  const field = Object.getOwnPropertyDescriptor(item, key) as Fields | undefined;
+  if (field === undefined) return undefined;
+  if (field["writable"] === undefined) return field["get"] ?? field["set"];
+  if (!field["enumerable"]) onUnfit("is not enumerable, which cannot be stored");
+  else if (!(field["writable"] && field["configurable"]) && Object.isExtensible(item))
+    onUnfit("is locked, but only whole objects can be stored as frozen");
+  return field["value"];
+}
+
+/** Sets a field, also one that is named `__proto__`. */
+export function putField(item: object, key: string, value: unknown): void {
+  if (key !== "__proto__") (item as Fields)[key] = value;
+  else
+    Object.defineProperty(item, key, {
+      value,
+      writable: true,
+      enumerable: true,
+      configurable: true,
+    });
+}
+
+/** Returns a new object of a kind. `size` is the length of an array or of bytes, or the time of a `Date`. */
+export function emptyOf(kind: string, size = 0): object {
+  if (kind === "Object") return {};
+  if (kind === "Array") return size === 0 ? [] : Object.assign([], { length: size });
+  if (isCollection(kind)) return kind === "Map" ? new Map() : new Set();
+  if (isBytes(kind)) return kind === "Buffer" ? Buffer.alloc(size) : new Uint8Array(size);
+  // oxlint-disable-next-line no-restricted-globals -- This reads no clock.
+  if (kind === "Date") return new Date(size);
+  return kind === "bare" ? (Object.create(null) as object) : {};
+}
+
+export function base64Of({ buffer, byteOffset, length }: Uint8Array): string {
+  return length === 0 ? "" : Buffer.from(buffer, byteOffset, length).toString("base64");
+}
+
+/** Returns a step of a path, such as `.name` or `[3]`. */
+export const stepOf = (key: string | number): string =>
+  typeof key === "number" ? `[${key}]` : `.${key}`;
+
+/** Replaces the tags in a parsed value, in place. */
+export function revived(json: unknown, isTrusted: boolean, depth: number): unknown {
+  if (!isObject(json)) return json;
+  if (depth > MAX_DEPTH) throw new SyntaxError("the value is nested too deeply");
+  if (Array.isArray(json)) {
+    for (let at = 0; at < json.length; at += 1) json[at] = revived(json[at], isTrusted, depth + 1);
+    return json;
+  }
+  const keys = Object.keys(json);
+  if (keys.some(isReserved)) return untagged(json, isTrusted, depth);
+  for (const key of keys)
+    if (typeof json[key] === "object")
+      putField(json, key, revived(json[key], isTrusted, depth + 1));
+  return json;
+}
+
+function untagged(json: Fields, isTrusted: boolean, depth: number): unknown {
+  const part = (item: unknown): unknown => revived(item, isTrusted, depth + 1);
+  const { $number, $bigint, $Date, $Map, $Set, $Buffer, $Uint8Array, $bare, $sparse } = json;
+  if ("$undefined" in json) return undefined;
+  if (typeof $number === "string") return Number($number);
+  if (typeof $bigint === "string") return BigInt($bigint);
+  if (typeof $Date === "string") return emptyOf("Date", Number($Date));
+  if (typeof $Buffer === "string") return bytesOf("Buffer", Buffer.from($Buffer, "base64"));
+  if (typeof $Uint8Array === "string")
+    return bytesOf("Uint8Array", Buffer.from($Uint8Array, "base64"));
+  if (Array.isArray($Set)) return new Set($Set.map(part));
+  if (Array.isArray($Map)) return new Map($Map.map(part).filter(Array.isArray) as []);
+  const fields = $bare ?? $sparse ?? json;
+  if (!isObject(fields) || ($sparse !== undefined && !isTrusted))
+    throw new SyntaxError("invalid tag");
+  const value = emptyOf($bare ? "bare" : $sparse ? "Array" : "Object");
+  for (const [key, item] of Object.entries(fields))
+    putField(value, isReserved(key) ? key.replace("$", "") : key, part(item));
+  return value;
+}
+
+/** Makes a copy of a value, or its JSON value. */
+class Converter {
+  readonly #name: string;
+  readonly #isCopy: boolean;
+  readonly #path: (string | number)[] = [];
+  readonly #parents: object[] = [];
+
+  constructor(name: string, isCopy: boolean) {
+    this.#name = name;
+    this.#isCopy = isCopy;
+  }
+
+  convert(item: unknown): unknown {
+    if (!isObject(item)) {
+      const json = leafToJson(item, this.#refuse);
+      return this.#isCopy ? item : json;
+    }
+    if (this.#parents.includes(item)) this.#refuse("contains itself");
+    if (this.#parents.push(item) > MAX_DEPTH)
+      this.#refuse(`is nested more than ${MAX_DEPTH} levels deep`);
+    const converted = this.#object(item, kindOf(item));
+    this.#parents.pop();
+    return converted;
+  }
+
+  readonly #refuse = (problem: string): never => {
+    throw new TypeError(`${this.#name}${this.#path.slice(0, 20).map(stepOf).join("")} ${problem}`);
+  };
+
+  #object(item: Fields, kind: string): unknown {
+    const isStrict = this.#name !== "result" && this.#name !== "answer";
+    const keys = keysOf(item, kind, this.#refuse, isStrict);
+    if (keys === undefined) return this.#items(item, kind);
+    if (kind === "Array" && this.#name === "command") this.#refuse("has holes or named fields");
+    const fields = this.#isCopy ? emptyOf(kind) : {};
+    for (const key of keys) {
+      this.#path.push(key);
+      const part = this.convert(isStrict ? fieldOf(item, key, this.#refuse) : item[key]);
+      putField(fields, !this.#isCopy && isReserved(key) ? `$${key}` : key, part);
+      this.#path.pop();
+    }
+    if (kind === "Array") putField(fields, "length", item["length"]);
+    if (this.#isCopy || kind === "Object") return fields;
+    return kind === "bare" ? { $bare: fields } : { $sparse: fields };
+  }
+
+  #items(item: object, kind: string): unknown {
+    if (kind === "Date")
+      return this.#isCopy ? emptyOf(kind, Number(item)) : { $Date: `${Number(item)}` };
+    if (isBytes(kind))
+      return this.#isCopy
+        ? bytesOf(kind, item as Uint8Array)
+        : { [`$${kind}`]: base64Of(item as Uint8Array) };
+    const items: unknown[] = [];
+    for (const part of item as Iterable<unknown>) {
+      this.#path.push(items.length);
+      items.push(this.convert(part));
+      this.#path.pop();
+    }
+    if (kind === "Array") return items;
+    if (!this.#isCopy) return { [`$${kind}`]: items };
+    return kind === "Set" ? new Set(items) : new Map(items as []);
+  }
+}
+
+function isJsonLeaf(value: unknown): boolean {
+  if (typeof value === "number") return Number.isFinite(value) && !Object.is(value, -0);
+  return typeof value === "string" || typeof value === "boolean" || value === null;
+}
+
+function isReserved(key: string): boolean {
+  return (key.startsWith("$") || key === "__proto__") && RESERVED.test(key);
+}
+
+/** Whether an array has neither holes nor named fields. */
+function isDense(list: readonly unknown[]): boolean {
+  // Only `inspect` finds the named fields without making a string of each index.
+  if (list.length > 200 && !isProxy(list) && !list.includes(undefined)) {
+    const text = inspect(list, { maxArrayLength: 0, depth: 0, customInspect: false });
+    if (text === `[ ... ${list.length} more items ]`) return true;
+  }
+  const keys = Object.keys(list);
+  // Indexes come before other keys.
+  return keys.length === list.length && (keys.length === 0 || keys.at(-1) === `${keys.length - 1}`);
+}
+
+/** Copies bytes to memory of their own. The pool of `Buffer` has other content on each member. */
+function bytesOf(kind: string, source: Uint8Array): Uint8Array {
+  const bytes = emptyOf(kind, source.length) as Uint8Array;
+  bytes.set(source);
+  return bytes;
 }

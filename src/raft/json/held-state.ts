@@ -1,0 +1,609 @@
+/**
+ * Holds the state of a definition, and saves, restores and compares it in slices, so that heartbeats go on.
+ *
+ * Plain objects cannot be captured cheaply, so commands wait while the state is walked. The output is buffered, so that they never wait for a
+ * disk or a network. Some steps cannot be sliced, such as listing the keys of a huge object. `graceMs` makes the members allow for those.
+ *
+ * A snapshot has lines of JSON: `[FORMAT, header]`, and then lists of tokens. A line can end anywhere in the state.
+ *
+ * | token | meaning |
+ * |---|---|
+ * | `[kind, size?]` | An object begins. Its items follow, or its keys and values in turn. `[]` is short for `["Object"]`. |
+ * | `[-1 - lock]` | The object ends. `lock` is a position in `LOCKS`. |
+ * | `[n]` | The n-th object again. A later command can change it through either path. |
+ * | others | A primitive value, as in `values.ts`. |
+ */
+
+import { isProxy } from "node:util/types";
+import { getHeapStatistics } from "node:v8";
+import { crc32 } from "node:zlib";
+import { sortedByKey } from "../codec/text.ts";
+import { RaftError, rejection } from "../errors.ts";
+import type { Clock } from "../interfaces/clock.ts";
+import type { MachineHost } from "../interfaces/state-machine.ts";
+import type { StateRecord } from "../interfaces/verification.ts";
+import { isObject, sizeOf } from "../util/check-options.ts";
+import { isSmall, readOnly, SMALL_VALUES } from "./read-only.ts";
+import {
+  base64Of,
+  emptyOf,
+  fieldOf,
+  isBytes,
+  isCollection,
+  keysOf,
+  kindOf,
+  leafToJson,
+  MUTATORS,
+  putField,
+  revived,
+  stepOf,
+} from "./values.ts";
+
+const FORMAT = "state 2";
+
+/** Time in milliseconds after which the event loop gets a turn. */
+const SLICE_MS = 8;
+
+/** Number of values in a step, a line or a page. A string counts once more for each 64 characters. */
+const STEP = 2048;
+const PIECE_BYTES = 49_152;
+
+/** Time in milliseconds for which V8 may block: per key of the largest object, and per object. It allows for growth and a busy machine. */
+const GRACE_MS = { perKey: 0.004, perObject: 0.0005, unit: 50, max: 10_000 };
+
+/** Minimum time in milliseconds between two looks at the heap. */
+const HEAP_INTERVAL_MS = 100;
+
+/** The part of V8's limit that only new objects can use, in bytes. */
+const YOUNG_BYTES = (Number.parseInt(process.versions.node) > 22 ? 192 : 48) * 2 ** 20;
+
+/** More records than this stay in the order of the state, because sorting them would block. */
+const MAX_SORTED = 30_000;
+
+/** Runs the steps, and lets the event loop turn if they take long. Returns a promise only then. */
+export function inSlices<T>(steps: Generator<void, T>, clock: Clock | undefined): T | Promise<T> {
+  const slice = (): IteratorResult<void, T> => {
+    const end = (clock?.now() ?? 0) + SLICE_MS;
+    let step = steps.next();
+    while (step.done !== true && (clock?.now() ?? 0) < end) step = steps.next();
+    return step;
+  };
+  const rest = async (): Promise<T> => {
+    for (;;) {
+      await nextTurn(clock);
+      const step = slice();
+      if (step.done === true) return step.value;
+    }
+  };
+  const first = slice();
+  return first.done === true ? first.value : rest();
+}
+
+export class HeldState {
+  value: object;
+  /** Without it, nothing is sliced or logged. */
+  host: MachineHost | undefined;
+  /** See `Supervised.unfit`. */
+  unfit: string | undefined;
+  /** The walks for which commands wait. */
+  readonly #holds = new Set<Promise<void>>();
+  /** `undefined` if the state has to be measured again. */
+  #isSmall: boolean | undefined;
+  #graceMs = 0;
+  #applied = 0;
+  #isChecking = false;
+  /** The next check begins at this number of commands, or at this size of the heap in bytes. */
+  readonly #checkAt = { applied: 0, heap: 0 };
+  #heapSeenAt = -Infinity;
+  /** The share of the heap that causes the next warning. A restore needs room for a second state. */
+  #warnAt = 0.5;
+
+  constructor(value: object) {
+    this.value = value;
+  }
+
+  /** Set while the state must not change. It never rejects. Look again when it has resolved. */
+  get busy(): Promise<void> | undefined {
+    return this.#holds.size === 0 ? undefined : this.#holds.values().next().value;
+  }
+
+  /** The state for a read. Only a small one is guarded, because the guard makes a scan a hundred times slower. */
+  get view(): object {
+    return (this.#isSmall ??= isSmall(this.value)) ? readOnly(this.value) : this.value;
+  }
+
+  /** Looks for unfit values long before the first snapshot, at growing intervals. Commands do not wait for that. */
+  onApplied(commands: number): void {
+    if (this.#isSmall === true) this.#isSmall = undefined;
+    this.#applied += commands;
+    const heap = this.#watchHeap();
+    const due = this.#checkAt;
+    if (this.#isChecking || (this.#applied < due.applied && heap <= due.heap)) return;
+    due.heap = Math.max(due.heap, 1.5 * heap);
+    const done = this.#run(new Walk(this.value, { leaf() {}, open() {}, again() {}, close() {} }));
+    this.#isChecking = done !== undefined;
+    // It fails only if the node stops.
+    void done?.catch(() => undefined).then(() => (this.#isChecking = false));
+  }
+
+  /** Captures the state when the first chunk is requested. `header` is a JSON value. */
+  async *snapshot(header: unknown): AsyncGenerator<Uint8Array> {
+    const writer = new Writer([FORMAT, header]);
+    const walk = new Walk(this.value, writer);
+    const done = this.#hold(walk);
+    try {
+      while (!walk.isOver || writer.lines.length > 0) {
+        if (writer.lines.length === 0) await nextTurn(this.host?.clock);
+        yield* writer.lines.splice(0);
+      }
+      await done;
+    } finally {
+      walk.isOver = true;
+    }
+  }
+
+  /** Replaces the state, unless `check` throws. Rejects with `RAFT_FORMAT_VERSION` or `RAFT_CORRUPT`. */
+  async restore<Header>(
+    chunks: AsyncIterable<Uint8Array>,
+    check: (header: Header) => void,
+  ): Promise<Header> {
+    const clock = this.host?.clock;
+    const reader = new Reader();
+    let first: unknown[] | undefined;
+    let since = clock?.now() ?? 0;
+    for await (const line of linesOf(chunks)) {
+      if (first !== undefined) reader.read(JSON.parse(line) as unknown[]);
+      else if (!line.startsWith(`["${FORMAT}",`)) break;
+      else check((first = JSON.parse(line) as unknown[])[1] as Header);
+      if (clock === undefined || clock.now() - since < SLICE_MS) continue;
+      this.#report(Math.max(this.#graceMs, graceOf(reader)));
+      await nextTurn(clock);
+      since = clock.now();
+    }
+    if (first === undefined)
+      throw new RaftError(
+        "RAFT_FORMAT_VERSION",
+        "the snapshot has another format: start the version of quorate that wrote it",
+      );
+    if (reader.root === undefined)
+      throw new RaftError("RAFT_CORRUPT", "the snapshot ends too early");
+    this.value = reader.root;
+    this.unfit = undefined;
+    this.#isSmall = reader.widest > SMALL_VALUES ? false : undefined;
+    this.#report(graceOf(reader));
+    this.#checkAt.applied = this.#applied + reader.objects;
+    this.#checkAt.heap = 1.5 * this.#watchHeap();
+    return first[1] as Header;
+  }
+
+  /** Yields `more`, and a hash for each row outside of the top-level fields `omit`. The first page comes when commands can go on. */
+  async *records(
+    omit: ReadonlySet<string>,
+    more: readonly StateRecord[],
+  ): AsyncGenerator<readonly StateRecord[]> {
+    const hasher = new Hasher();
+    await this.#hold(new Walk(this.value, hasher, omit));
+    yield more;
+    const { paths, hashes } = hasher;
+    const size = paths.length > MAX_SORTED ? STEP : MAX_SORTED;
+    for (let from = 0; from < paths.length; from += size) {
+      const page = paths
+        .slice(from, from + size)
+        .map((path, at): StateRecord => [path, `${hashes[from + at]}`]);
+      yield size === STEP ? page : sortedByKey(page);
+    }
+  }
+
+  #hold(walk: Walk): Promise<void> | undefined {
+    const done = this.#run(walk);
+    if (done === undefined) return undefined;
+    const release = (): void => {
+      this.#holds.delete(hold);
+      this.#report();
+    };
+    const hold: Promise<void> = done.then(release, release);
+    this.#holds.add(hold);
+    this.#report();
+    return done;
+  }
+
+  #run(walk: Walk): Promise<undefined> | undefined {
+    return inSlices(this.#stepsOf(walk), this.host?.clock);
+  }
+
+  *#stepsOf(walk: Walk): Generator<void, undefined> {
+    const applied = this.#applied;
+    try {
+      while (walk.step()) {
+        this.#report(Math.max(this.#graceMs, graceOf(walk)));
+        yield;
+        if (walk.isOver || this.host?.load?.isStopped === true)
+          throw rejection("RAFT_STOPPED", "this node has stopped");
+      }
+    } finally {
+      walk.isOver = true;
+    }
+    this.#report(graceOf(walk));
+    this.#checkAt.applied = 2 * this.#applied + (walk.values >> 5);
+    if (walk.values <= SMALL_VALUES) this.#isSmall = undefined;
+    if (walk.unfit !== undefined && walk.unfit !== this.unfit)
+      this.host?.logger.error(`${walk.unfit}. A restart can change this value, so correct apply`);
+    // A check may have missed what the commands did meanwhile.
+    if (walk.unfit !== undefined || applied === this.#applied) this.unfit = walk.unfit;
+  }
+
+  #report(graceMs = this.#graceMs): void {
+    this.#graceMs = graceMs;
+    const load = this.host?.load;
+    if (load === undefined) return;
+    load.graceMs = graceMs;
+    load.isHolding = this.#holds.size > 0;
+    load.steps += 1;
+  }
+
+  /** Warns if the heap fills up. Returns its size in bytes, or 0 if the state is small or the last look was recent. */
+  #watchHeap(): number {
+    const { host } = this;
+    if (host === undefined || host.clock.now() < this.#heapSeenAt + HEAP_INTERVAL_MS) return 0;
+    this.#heapSeenAt = host.clock.now();
+    if ((this.#isSmall ??= isSmall(this.value))) return 0;
+    const { used_heap_size: used, heap_size_limit: total } = getHeapStatistics();
+    const limit = Math.max(total - YOUNG_BYTES, total / 4);
+    if (used < this.#warnAt * limit) return used;
+    this.#warnAt = used / limit + 0.15;
+    host.logger.warn(
+      `the heap has ${sizeOf(used)} of about ${sizeOf(limit)} in use, and a snapshot needs room, too: restart the members one by one with a larger --max-old-space-size, or delete data`,
+    );
+    return used;
+  }
+}
+
+/** Gets the values of a state, depth first. Objects are numbered in the order in which they open. */
+interface Visitor {
+  leaf(json: unknown, parent: Cursor): void;
+  open(cursor: Cursor, parent: Cursor | undefined): void;
+  again(id: number, parent: Cursor): void;
+  close(cursor: Cursor, parent: Cursor | undefined): void;
+  /** Whether to open the current object of `parent`, even if it has occurred before. */
+  reopens?(parent: Cursor): boolean;
+  endStep?(): void;
+}
+
+/** A position in an object. The items of a `Map` are its keys and values in turn, and those of bytes are pieces of base64. */
+class Cursor {
+  readonly item: object;
+  readonly id: number;
+  readonly kind: string;
+  keys: string[] | undefined;
+  at = -1;
+  value: unknown;
+  /** The name of `value` in a path. */
+  key: string | number = 0;
+  /** For `Hasher`: the hash so far. If the parts are records: a hash of what those leave out, the path and the budget. */
+  hash = 0;
+  outline = 0;
+  path = "";
+  budget = 0;
+  #iterator: Iterator<[unknown, unknown], undefined> | undefined;
+  #entry: [unknown, unknown] | undefined;
+
+  constructor(item: object, id: number, onUnfit: (problem: string) => void) {
+    this.item = item;
+    this.id = id;
+    this.kind = kindOf(item);
+    this.keys = keysOf(item, this.kind, onUnfit);
+  }
+
+  get size(): number {
+    return (
+      this.keys?.length ?? (this.item as Set<unknown>).size ?? (this.item as unknown[]).length ?? 0
+    );
+  }
+
+  get isAtMapKey(): boolean {
+    return this.kind === "Map" && this.at % 2 === 0;
+  }
+
+  /** Moves to the next value, and returns whether there is one. */
+  next(onUnfit: (problem: string) => void): boolean {
+    const { item, kind, keys } = this;
+    const at = (this.at += 1);
+    if (keys !== undefined) {
+      if (at < keys.length) this.value = fieldOf(item, (this.key = keys[at] as string), onUnfit);
+      return at < keys.length;
+    }
+    if (kind === "Array") {
+      this.value = (item as unknown[])[(this.key = at)];
+      return at < (item as unknown[]).length;
+    }
+    if (kind === "Date") return false;
+    if (isBytes(kind)) {
+      this.value = base64Of(
+        (item as Uint8Array).subarray(at * PIECE_BYTES, (at + 1) * PIECE_BYTES),
+      );
+      return this.value !== "";
+    }
+    const isNew = kind === "Set" || this.isAtMapKey;
+    if (isNew) this.#entry = (this.#iterator ??= (item as Set<unknown>).entries()).next().value;
+    const key = this.#entry?.[0];
+    this.key =
+      typeof key === "string" || typeof key === "number" ? key : kind === "Set" ? at : at >> 1;
+    this.value = isNew ? key : this.#entry?.[1];
+    return this.#entry !== undefined;
+  }
+}
+
+/** Visits a state in steps. It has a stack of its own, so any depth and any cycle is fine. */
+class Walk {
+  unfit: string | undefined;
+  isOver = false;
+  values = 0;
+  objects = 0;
+  /** Number of keys of the largest object. */
+  widest = 0;
+  readonly #visitor: Visitor;
+  readonly #stack: Cursor[] = [];
+  /** The numbers of the objects, newest first. One `Map` holds at most 2^24 entries. */
+  readonly #ids = [new Map<object, number>()];
+
+  constructor(root: object, visitor: Visitor, omit?: ReadonlySet<string>) {
+    this.#visitor = visitor;
+    const cursor = this.#open(root);
+    if (omit !== undefined && omit.size > 0)
+      cursor.keys = cursor.keys?.filter((key) => !omit.has(key));
+    // The hashes in a cycle depend on where the walk enters it.
+    if (omit !== undefined && cursor.size <= STEP) cursor.keys?.sort();
+    visitor.open(cursor, undefined);
+  }
+
+  /** Visits some values, and returns whether more are left. */
+  step(): boolean {
+    const [stack, visitor] = [this.#stack, this.#visitor];
+    for (const end = this.values + STEP; this.values < end && stack.length > 0; this.values += 1) {
+      const top = stack.at(-1) as Cursor;
+      if (!top.next(this.#onUnfit)) visitor.close(stack.pop() as Cursor, stack.at(-1));
+      else if (isObject(top.value)) {
+        const id = visitor.reopens?.(top) === true ? undefined : this.#idOf(top.value);
+        if (id === undefined) visitor.open(this.#open(top.value), top);
+        else visitor.again(id, top);
+      } else {
+        if (typeof top.value === "string") this.values += top.value.length >> 6;
+        visitor.leaf(leafToJson(top.value, this.#onUnfit), top);
+      }
+    }
+    visitor.endStep?.();
+    return stack.length > 0;
+  }
+
+  #idOf(item: object): number | undefined {
+    let id: number | undefined;
+    for (const ids of this.#ids) id ??= ids.get(item);
+    return id;
+  }
+
+  #open(item: object): Cursor {
+    const id = this.objects++;
+    if (this.#ids[0]?.set(item, id).size === 2 ** 22) this.#ids.unshift(new Map());
+    let cursor: Cursor;
+    if (isProxy(item)) this.#onUnfit("is a Proxy, which cannot be stored");
+    try {
+      cursor = new Cursor(item, id, this.#onUnfit);
+    } catch {
+      // A draft of immer is revoked, for example. An exception would stop every member.
+      this.#onUnfit("cannot be read");
+      cursor = new Cursor({}, id, this.#onUnfit);
+    }
+    this.widest = Math.max(this.widest, cursor.keys?.length ?? 0);
+    this.#stack.push(cursor);
+    return cursor;
+  }
+
+  readonly #onUnfit = (problem: string): void => {
+    this.unfit ??= `state${this.#stack
+      .slice(0, 20)
+      .map(({ key }) => stepOf(key))
+      .join("")} ${problem}`;
+  };
+}
+
+/** What a restore does to a finished object. A command that fails on a frozen part must fail on every member. */
+const LOCKS: readonly ((item: object) => unknown)[] = [
+  () => undefined,
+  Object.preventExtensions,
+  Object.seal,
+  Object.freeze,
+  (item) => {
+    for (const name of MUTATORS) Object.defineProperty(item, name, { value: refuseChange });
+    return Object.freeze(item);
+  },
+];
+
+function lockOf({ item, kind }: Cursor): number {
+  if (Object.isExtensible(item)) return 0;
+  if (isCollection(kind) && Object.hasOwn(item, "clear")) return 4;
+  if (isBytes(kind) || !Object.isSealed(item)) return 1;
+  return Object.isFrozen(item) ? 3 : 2;
+}
+
+function refuseChange(): never {
+  throw new TypeError("this Map or Set is frozen");
+}
+
+class Writer implements Visitor {
+  readonly lines: Uint8Array[] = [];
+  #tokens: unknown[];
+
+  constructor(firstLine: unknown[]) {
+    this.#tokens = firstLine;
+    this.endStep();
+  }
+
+  leaf(token: unknown, parent: Cursor | undefined): void {
+    if (parent?.keys !== undefined) this.#tokens.push(parent.key);
+    this.#tokens.push(token);
+  }
+
+  open({ item, kind, keys }: Cursor, parent: Cursor | undefined): void {
+    if (kind === "Date") this.leaf([kind, `${Number(item)}`], parent);
+    else if (isBytes(kind) || (kind === "Array" && keys))
+      this.leaf([kind, (item as unknown[]).length], parent);
+    else this.leaf(keys && kind !== "bare" ? [] : [kind], parent);
+  }
+
+  again(id: number, parent: Cursor): void {
+    this.leaf([id], parent);
+  }
+
+  close(cursor: Cursor): void {
+    this.#tokens.push([-1 - lockOf(cursor)]);
+  }
+
+  endStep(): void {
+    this.lines.push(Buffer.from(`${JSON.stringify(this.#tokens)}\n`));
+    this.#tokens = [];
+  }
+}
+
+class Reader {
+  /** Set when the state is complete. */
+  root: object | undefined;
+  widest = 0;
+  readonly #objects: object[] = [];
+  readonly #stack: { item: object; kind: string; at: number; key: unknown }[] = [];
+
+  get objects(): number {
+    return this.#objects.length;
+  }
+
+  read(tokens: readonly unknown[]): void {
+    for (const token of tokens) {
+      if (!Array.isArray(token)) this.#add(revived(token, true, 0));
+      else if (typeof token[0] !== "number") this.#open(token[0] as string | undefined, token[1]);
+      else if (token[0] >= 0) this.#add(this.#objects[token[0]]);
+      else {
+        const item = this.#stack.pop()?.item as object;
+        LOCKS[-1 - token[0]]?.(item);
+        if (this.#stack.length === 0) this.root = item;
+      }
+    }
+  }
+
+  #open(kind = "Object", size?: unknown): void {
+    const item = emptyOf(kind, Number(size ?? 0));
+    const isSparse = kind === "Array" && size !== undefined;
+    this.#add(item);
+    this.#objects.push(item);
+    this.#stack.push({ item, kind: isSparse ? "Object" : kind, at: 0, key: undefined });
+  }
+
+  #add(value: unknown): void {
+    const top = this.#stack.at(-1);
+    if (top === undefined) return;
+    const { item, kind } = top;
+    const at = top.at++;
+    if (kind === "Array") (item as unknown[]).push(value);
+    else if (kind === "Set") (item as Set<unknown>).add(value);
+    else if (isBytes(kind))
+      (item as Uint8Array).set(Buffer.from(value as string, "base64"), at * PIECE_BYTES);
+    else if (at % 2 === 0) top.key = value;
+    else if (kind === "Map") (item as Map<unknown, unknown>).set(top.key, value);
+    else {
+      putField(item, top.key as string, value);
+      this.widest = Math.max(this.widest, top.at / 2);
+    }
+  }
+}
+
+/**
+ * Computes a hash for each row. The parts of the root are rows, and so are theirs, as long as a budget lasts that each level divides among its
+ * parts. The order of fields does not count. Nor does it count whether equal objects are one: a constant of the code is shared only until a restart.
+ */
+class Hasher implements Visitor {
+  readonly paths: string[] = [];
+  readonly hashes: number[] = [];
+  readonly #byId: number[] = [];
+
+  reopens(parent: Cursor): boolean {
+    return parent.budget > 1 && !parent.isAtMapKey;
+  }
+
+  leaf(json: unknown, parent: Cursor): void {
+    if (typeof json === "string") this.#add(hashOf(json), parent);
+    else if (typeof json === "number" && (json | 0) === json) this.#add(mix(-1, json), parent);
+    else this.#add(~hashOf(isObject(json) ? JSON.stringify(json) : String(json)), parent);
+  }
+
+  open(cursor: Cursor, parent: Cursor | undefined): void {
+    const { item, kind } = cursor;
+    this.#byId.push(0);
+    cursor.hash = hashOf(kind === "Date" ? `${Number(item)}` : kind);
+    if (kind === "Array" && cursor.keys) cursor.hash ^= (item as unknown[]).length;
+    if (parent !== undefined && !this.reopens(parent)) return;
+    cursor.outline = cursor.hash;
+    cursor.path = parent === undefined ? ROOT : pathIn(parent);
+    if (!isBytes(kind)) cursor.budget = (parent?.budget ?? 256) / Math.max(4, cursor.size);
+  }
+
+  again(id: number, parent: Cursor): void {
+    this.#add(this.#byId[id] as number, parent);
+  }
+
+  close({ id, hash, outline, budget }: Cursor, parent: Cursor | undefined): void {
+    this.#byId[id] = hash;
+    const recorded = budget > 0 ? outline : hash;
+    if (parent === undefined) this.#record(ROOT, recorded);
+    else this.#add(hash, parent, recorded);
+  }
+
+  #add(hash: number, parent: Cursor, recorded = hash): void {
+    if (parent.keys === undefined) parent.hash = mix(parent.hash, hash);
+    else parent.hash = (parent.hash + mix(hashOf(parent.key as string), hash)) | 0;
+    if (parent.budget === 0) return;
+    if (parent.isAtMapKey || parent.kind === "Set") parent.outline = mix(parent.outline, hash);
+    if (!parent.isAtMapKey) this.#record(pathIn(parent), recorded);
+  }
+
+  #record(path: string, hash: number): void {
+    this.paths.push(path);
+    this.hashes.push(hash);
+  }
+}
+
+const ROOT = "state/";
+
+function pathIn({ path, key }: Cursor): string {
+  return path === ROOT ? `${path}${key}` : path + stepOf(key);
+}
+
+function hashOf(text: string): number {
+  if (text.length > 100) return crc32(text) | 0;
+  let hash = text.length;
+  for (let at = 0; at < text.length; at += 1) hash = mix(hash, text.charCodeAt(at));
+  return hash;
+}
+
+function mix(hash: number, value: number): number {
+  const product = Math.imul(Math.imul(hash + 1, 0x9e3779b1) ^ value, 0x85ebca6b);
+  return product ^ (product >>> 15);
+}
+
+function graceOf({ widest, objects }: Walk | Reader): number {
+  const { perKey, perObject, unit, max } = GRACE_MS;
+  return Math.min(max, unit * Math.floor((widest * perKey + objects * perObject) / unit));
+}
+
+function nextTurn(clock: Clock | undefined): Promise<void> {
+  return new Promise((resolve) => (clock === undefined ? resolve() : clock.defer(resolve)));
+}
+
+async function* linesOf(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<string> {
+  const parts: Uint8Array[] = [];
+  for await (const chunk of chunks) {
+    let rest = Buffer.from(chunk);
+    for (let end = rest.indexOf(0x0a); end >= 0; end = rest.indexOf(0x0a)) {
+      yield Buffer.concat([...parts.splice(0), rest.subarray(0, end)]).toString();
+      rest = rest.subarray(end + 1);
+    }
+    parts.push(rest);
+  }
+}
