@@ -9,6 +9,7 @@ import type { MemberOptions } from "./embedded-cluster.ts";
 const { build, id, members, folder } = JSON.parse(process.argv[2] ?? "") as MemberOptions;
 const { replicate } = await importFrom(build, "quorate/raft");
 const counter = await replicate({
+  name: "counter",
   initial: { total: 0 },
   apply: (state, add: number) => (state.total += add),
   id,

@@ -2,9 +2,13 @@
 
 import { messageOf } from "../../src/raft/errors.ts";
 import type { StateMachine } from "../../src/raft/interfaces/state-machine.ts";
-import { definitionRules, machineOf, resultFrom } from "../../src/raft/json/definition.ts";
+import {
+  definitionRules,
+  jsonCommand,
+  machineOf,
+  resultFrom,
+} from "../../src/raft/json/definition.ts";
 import type { Definition } from "../../src/raft/json/definition.ts";
-import { jsonCommand } from "../../src/raft/json/json-state.ts";
 import { toJson } from "../../src/raft/json/values.ts";
 import type { NodeReadOptions } from "../../src/raft/node/call.ts";
 import { anyFunction, isObject, throwIfInvalid } from "../../src/raft/util/check-options.ts";

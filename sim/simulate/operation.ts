@@ -1,7 +1,7 @@
 /** The requests of a simulated client, and functions that format and copy their values. */
 
 import { inspect } from "node:util";
-import { commandFrom } from "../../src/raft/json/json-state.ts";
+import { commandFrom } from "../../src/raft/json/definition.ts";
 import type { ClientOperation } from "../simulator/engine/trace.ts";
 
 export type Request =
@@ -30,7 +30,8 @@ export function requestText(request: Request): string {
 }
 
 function commandText(command: Uint8Array): string {
-  return commandFrom(command) ? oneLine(Buffer.from(command).toString()) : bytesText(command);
+  const text = Buffer.from(command).toString();
+  return commandFrom(text) ? oneLine(text) : bytesText(command);
 }
 
 function oneLine(text: string): string {

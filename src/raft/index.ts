@@ -7,8 +7,8 @@ export { isRaftError, RaftError } from "./errors.ts";
 export type { DataIssue, LeaderHint, Outcome, RaftErrorCode, RaftErrorOptions } from "./errors.ts";
 export { systemClock } from "./interfaces/clock.ts";
 export type { Clock, Timer } from "./interfaces/clock.ts";
-export { jsonCommand, jsonState } from "./json/json-state.ts";
-export type { JsonCommand, JsonStateOptions } from "./json/json-state.ts";
+export { jsonState } from "./json/json-state.ts";
+export type { DeepReadonly } from "./json/read-only.ts";
 export type { Logger } from "./interfaces/logger.ts";
 export type {
   MemberChange,
@@ -64,7 +64,8 @@ export { RaftNode } from "./node/node.ts";
 export type { NodeOptions, RepairOptions } from "./node/node.ts";
 export type { Discover, NodeLimits, SnapshotPolicy } from "./node/options.ts";
 export type { Diagnostics, NodeStatus } from "./node/status.ts";
-export type { Definition } from "./json/definition.ts";
+export { isRefusal, jsonCommand, Refusal } from "./json/definition.ts";
+export type { CommandInfo, Definition, JsonCommand } from "./json/definition.ts";
 export type { ReplicateOptions } from "./service/options.ts";
 export { replicate } from "./service/replicate.ts";
 export type { Replica, Replicated } from "./service/replicate.ts";

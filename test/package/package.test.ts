@@ -196,7 +196,7 @@ describe("the code that a program loads", () => {
   test("a program with replicate loads nothing of the store", async () => {
     const { parts } = await loadedBy(`
       import { replicate } from "quorate/raft";
-      const list = await replicate({ initial: [], apply: (all) => all.push(1), data: ${JSON.stringify(await temporaryFolder())} });
+      const list = await replicate({ name: "test", initial: [], apply: (all) => all.push(1), data: ${JSON.stringify(await temporaryFolder())} });
       await list.propose(1);
       await list.close();`);
 

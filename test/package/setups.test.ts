@@ -15,7 +15,11 @@ import { temporaryFolder } from "../tools/cli/support.ts";
 const root = fileURLToPath(new URL("../..", import.meta.url));
 
 const counter = () =>
-  jsonState({ initial: { total: 0 }, apply: (state, add: number) => (state.total += add) });
+  jsonState({
+    name: "test",
+    initial: { total: 0 },
+    apply: (state, add: number) => (state.total += add),
+  });
 
 const commands = () => Array.from({ length: 20 }, (_, add) => jsonCommand(add));
 

@@ -9,11 +9,12 @@ import { MISREAD_TABLE } from "../safety/messages.ts";
 export function wrapped<Result, Query, Answer>(
   machine: StateMachine<Result, Query, Answer>,
 ): Required<StateMachine<Result, Query, Answer>> {
-  const { name, formatVersion, announcer, durable, stopsEarly } = machine;
+  const { name, formatVersion, announcer, supervised, durable, stopsEarly } = machine;
   return {
     name,
     formatVersion,
     announcer,
+    supervised,
     durable,
     stopsEarly,
     apply: (commands, maxBytes) => machine.apply(commands, maxBytes),

@@ -3,7 +3,8 @@
  * It also keeps the last large commands, so that some snapshots have several chunks.
  */
 
-import { jsonCommand, jsonState } from "../../../src/raft/json/json-state.ts";
+import { jsonCommand } from "../../../src/raft/json/definition.ts";
+import { jsonState } from "../../../src/raft/json/json-state.ts";
 import type { StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
 import type { Tables, ValueCodec } from "../../../src/raft/interfaces/tables.ts";
 import type { Schedule } from "../schedule/schedule.ts";
@@ -58,6 +59,7 @@ export function usesJson({ seed, stateOnDisk }: Schedule): boolean {
 export function jsonChecksumMachine(): ChecksumMachine {
   const empty: Record<string, string> = {};
   const machine = jsonState({
+    name: "test",
     initial: { head: { checksum: 0 }, records: empty },
     apply({ head, records }, command: string) {
       const table = {

@@ -20,6 +20,7 @@ import type {
   ReadArguments,
   ResultOf,
 } from "../interfaces/results.ts";
+import { resultFor } from "../interfaces/state-machine.ts";
 import type { StateMachine } from "../interfaces/state-machine.ts";
 import type { Verification } from "../interfaces/verification.ts";
 import { format, identifier, throwIfInvalid } from "../util/check-options.ts";
@@ -111,7 +112,9 @@ export class RaftClient<Machine extends StateMachine = StateMachine> implements 
         const text = `a command must be a Uint8Array, not ${format(command)}`;
         throw rejection("RAFT_INVALID_COMMAND", text);
       }
-      return this.#calls.propose(new Uint8Array(command), acceptResult<ResultOf<Machine>>, options);
+      return this.#calls
+        .propose(new Uint8Array(command), acceptResult<ResultOf<Machine>>, options)
+        .then(({ index, result }) => ({ index, result: resultFor(command, result) }));
     });
   }
 

@@ -68,7 +68,7 @@ export interface WriteConditions {
   /** Weight of the command in `maxInFlight`. Default 1. It must be a fraction that binary numbers represent exactly. */
   readonly weight?: number;
   /**
-   * Lets the command share a log entry with commands that have the same batcher and a different `key`. Do not combine it with `timeline`,
+   * Lets the command share a log entry with commands that have the same batcher and no equal `key`. Do not combine it with `timeline`,
    * `isUrgent`, `isVital` or `isWaiter`.
    */
   readonly batcher?: Batcher | undefined;

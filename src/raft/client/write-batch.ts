@@ -37,7 +37,8 @@ export class Batch implements SharedCommand {
           atLimit("writeBatchBytes", bytes > bounds.writeBatchBytes)
         )
           break;
-        if (next.session !== undefined || keys.has(request.key)) break;
+        if (next.session !== undefined) break;
+        if (request.key !== undefined && keys.has(request.key)) break;
         keys.add(request.key);
         calls.push(next);
       }

@@ -10,7 +10,7 @@ import { sendAfterVote } from "./durability.ts";
 import { adoptCommit } from "./heartbeat.ts";
 import { configurationAt, membersOf } from "./membership.ts";
 import type { ReadIndexResponse } from "./message.ts";
-import type { Refusal } from "./ready.ts";
+import type { CallRefusal } from "./ready.ts";
 import { headerTo } from "./state.ts";
 import type { RaftState } from "./state.ts";
 
@@ -89,6 +89,6 @@ function isCommittedMember({ configurations, commitIndex, options }: RaftState):
   return membersOf(configuration).some(({ id }) => id === options.id);
 }
 
-function refuse({ outbox }: RaftState, batch: number, refusal: Refusal): void {
+function refuse({ outbox }: RaftState, batch: number, refusal: CallRefusal): void {
   outbox.reads.push({ batch, index: undefined, refusal });
 }

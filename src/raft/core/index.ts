@@ -33,7 +33,7 @@ export type {
   ReadEntries,
   ReadOutcome,
   Ready,
-  Refusal,
+  CallRefusal,
   SendSnapshot,
 } from "./ready.ts";
 export type { PeerStatus, RaftStatus } from "./status.ts";

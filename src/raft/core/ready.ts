@@ -117,7 +117,7 @@ export type Input =
  * The reason why a core refuses a command or a read. `not leader`: this server is not the leader. For a read, it also means that no leader
  * has answered. `overloaded`: a limit in `RaftOptions` has been reached.
  */
-export type Refusal = "not leader" | "transferring" | "overloaded";
+export type CallRefusal = "not leader" | "transferring" | "overloaded";
 
 /**
  * The result of a `propose` input. `accepted` commands were appended to the log, starting at `first`. The remaining commands were refused.
@@ -126,7 +126,7 @@ export interface Proposed {
   readonly first: EntryId;
   readonly accepted: number;
   /** The reason why commands were refused, or `undefined` if all commands were accepted. */
-  readonly refusal: Refusal | undefined;
+  readonly refusal: CallRefusal | undefined;
 }
 
 /**
@@ -146,7 +146,7 @@ export type ChangeAnswer =
 /** Answers a `read` input: queries may run as soon as `index` is applied (thesis 6.4), or the read was refused. */
 export type ReadOutcome =
   | { readonly batch: number; readonly index: LogIndex; readonly refusal: undefined }
-  | { readonly batch: number; readonly index: undefined; readonly refusal: Refusal };
+  | { readonly batch: number; readonly index: undefined; readonly refusal: CallRefusal };
 
 /** A task for the state machine. When the task is done, pass the input `applied` to `step`. The core issues only one task at a time. */
 export type ApplyTask =

@@ -8,7 +8,7 @@ import { append, lastAtMost, sizeOf, tailEntries, termAt } from "./log.ts";
 import type { AppendEntriesRefusal } from "./message.ts";
 import { advanceMatch, becomeProbe, becomeReplicate, becomeSnapshot, sent } from "./progress.ts";
 import type { Progress } from "./progress.ts";
-import type { Input, Refusal } from "./ready.ts";
+import type { Input, CallRefusal } from "./ready.ts";
 import { nextEntryId } from "./role.ts";
 import { headerTo } from "./state.ts";
 import type { Leadership, RaftState } from "./state.ts";
@@ -18,7 +18,7 @@ import type { Entry, LogIndex } from "./types.ts";
 export function onPropose(state: RaftState, input: Input & { type: "propose" }): void {
   const first = nextEntryId(state);
   let accepted = 0;
-  let refusal: Refusal | undefined;
+  let refusal: CallRefusal | undefined;
   for (const payload of input.commands) {
     refusal = refusalOf(state);
     if (refusal !== undefined) break;
@@ -94,7 +94,7 @@ export function probeForLostAppends(state: RaftState, progress: Progress): void 
   sendAppend(state, progress, []);
 }
 
-function refusalOf(state: RaftState): Refusal | undefined {
+function refusalOf(state: RaftState): CallRefusal | undefined {
   const { leadership, options } = state;
   if (leadership === undefined) return "not leader";
   if (leadership.transfer !== undefined) return "transferring";

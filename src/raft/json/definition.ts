@@ -1,154 +1,278 @@
 /**
- * The state machine for a definition of `replicate`.
+ * A definition: the state and the functions that a user writes. This file also encodes its commands and results.
  *
- * A member that replays its log begins with `initial`. So an edit of `initial` would change the past, but only on members without a snapshot.
- * Therefore the leader writes each field of `initial` to the log once, and accepts no command before that. Until then, a member uses the value
- * in its own code. The leader logs the current value, because older code may have created the field in `apply`.
+ * A command is one line of JSON. From version 2 on, its version comes first, as in `2:{"add":5}`. A result is one line, too. Other lines begin
+ * with a `MARK`, with which no JSON begins.
  */
 
-import { isAsyncFunction, isPromise } from "node:util/types";
-import { isStackOverflow, RaftError, rejection } from "../errors.ts";
-import type { AppliedCommand } from "../interfaces/state-machine.ts";
+import { isAsyncFunction } from "node:util/types";
+import { isError, messageOf, RaftError, rejection } from "../errors.ts";
+import type { Outcome, RaftErrorCode } from "../errors.ts";
+import { DECODE_RESULT } from "../interfaces/state-machine.ts";
 import {
   anyFunction,
   format,
+  group,
   identifier,
+  integer,
   isObject,
   must,
   throwIfInvalid,
 } from "../util/check-options.ts";
-import { commandFrom, jsonParts } from "./json-state.ts";
-import type { JsonStateOptions } from "./json-state.ts";
-import { readOnly } from "./read-only.ts";
-import { copyOf, fromJson, kindOf, toJson } from "./values.ts";
+import type { Rules } from "../util/check-options.ts";
+import type { DeepReadonly } from "./read-only.ts";
+import { fromText, toText } from "./values.ts";
 
-/** A state and the function that changes it, for `replicate` and `simulate`. It suits states of up to a few megabytes. */
-export interface Definition<State extends object, Command, Result> extends Pick<
-  JsonStateOptions<State, Command, Result, void, State>,
-  "initial" | "check" | "logger"
-> {
-  /** The name of the state machine, see `StateMachine.name`. Default `"replicated"`. */
-  readonly name?: string | undefined;
+/** The third argument of a definition's `apply`. It is the same on every member. */
+export interface CommandInfo {
   /**
-   * Changes the state, and returns the result of the command. Each member runs it, and again after a restart. So it must use no clock,
-   * randomness, I/O or variable outside of the state, and later versions must do the same for the same command. An exception rejects only
-   * this call, but the changes before it stay.
+   * The number of the command: unique in this cluster and ascending, with gaps. It can serve as a fencing token or an idempotency key.
+   * Commands can share a log entry, so it can exceed the log index in a status.
    */
-  readonly apply: (state: State, command: Command, entry: AppliedCommand) => Result;
+  readonly index: number;
+  readonly term: number;
+  /** Time of the cluster in milliseconds. It is no date: it never goes back, and stands still without a leader. */
+  readonly time: number;
+  /** The version in force. */
+  readonly version: number;
+}
+
+/** A state and the function that changes it, for `replicate`, `jsonState` and `simulate`. `Previous` is the type of `previous`. */
+export interface Definition<State extends object, Command, Result, Previous = never> {
+  /** Says what the data means, in 1 to 64 characters. Members, folders and backups with another name are refused, so never change it. */
+  readonly name: string;
+  /**
+   * The state before the first command, of at most 8 MB as JSON. The cluster stores each field once: you can add fields later, but another
+   * value for a stored field has no effect.
+   *
+   * The state, commands and results may contain JSON values, `undefined`, `Infinity`, `NaN`, `bigint`, `Map`, `Set`, `Date` and bytes. If
+   * `apply` puts another value into the state, `simulate` and the log name it, because a snapshot would change it.
+   */
+  readonly initial: State;
+  /**
+   * Changes the state, and returns the result of the command. Each member runs it, and again after a crash. So it must use no clock,
+   * randomness, I/O or variable outside of the state. Also avoid `**`, `Math.pow`, `exp`, `log` and `sin`: runtimes round them differently.
+   *
+   * Throw a `Refusal` to refuse the command. Any other exception is a bug, and fails the call with `RAFT_APPLY_FAILED` once the members
+   * agree on it. In both cases, earlier changes stay.
+   */
+  readonly apply: (state: State, command: Command, info: CommandInfo) => Result;
+  /**
+   * Checks a command before it enters the log, perhaps more than once. If it returns false or throws, the call rejects with
+   * `RAFT_INVALID_COMMAND`. By default, all except `null` and `undefined` is accepted.
+   */
+  readonly check?: ((command: unknown, info: Pick<CommandInfo, "version">) => boolean) | undefined;
+  /**
+   * Returns a command that is due, such as an expiry, or `undefined`. The leader calls it every one to two heartbeat intervals, and less often
+   * if it is slow. The command skips `check`. It can come twice or after other commands, so `apply` must decide again. An exception is logged.
+   */
+  readonly whileLeading?:
+    | ((
+        state: DeepReadonly<NoInfer<State>>,
+        info: Pick<CommandInfo, "time" | "version">,
+      ) => NoInfer<Command> | undefined)
+    | undefined;
+  /**
+   * Raise it by one if `apply` gets a new command, or does something else for an old one. One log entry puts it in force, as soon as all
+   * members have it. A new cluster begins with it. Default 1. The model is the machine version of RabbitMQ's ra.
+   */
+  readonly version?: number | undefined;
+  /**
+   * The definition of the version before. Its functions run until the switch, so the new ones never meet an old state or command. You can
+   * remove it afterwards. A member that lacks the version in force stops with `RAFT_FORMAT_VERSION`.
+   */
+  readonly previous?: Previous | undefined;
+  /**
+   * Converts the state of `previous` at the switch, under the rules of `apply`. It returns the whole new state, or changes the old one and
+   * returns nothing. In that case, and by default, missing fields come from `initial`. If it throws, the state and the version stay as they were.
+   */
+  readonly upgrade?:
+    | ((
+        state: Previous extends { readonly initial: infer Old } ? Old : never,
+        info: CommandInfo,
+      ) => NoInfer<State> | void)
+    | undefined;
+  /** Holds back the switch to any higher version, so that you can still roll back. To release it, restart the members without this option. */
+  readonly maxVersion?: number | undefined;
+}
+
+/** The types of the states, commands and results of a definition, and of those before it. */
+export type TypesOf<Given> = Given extends {
+  readonly initial: infer State;
+  readonly apply: (state: never, command: infer Command, info: never) => infer Result;
+  readonly previous?: infer Previous;
+}
+  ? { state: State; command: Command; result: Result } | TypesOf<Previous>
+  : never;
+
+/** A definition without its types. @internal */
+export interface AnyDefinition extends Omit<Definition<object, unknown, unknown>, "previous"> {
+  readonly previous?: AnyDefinition | undefined;
+  readonly query?: ((state: object, query: unknown) => unknown) | undefined;
+}
+
+declare const COMMAND: unique symbol;
+
+/** The bytes of a command for `jsonState`. The `COMMAND` property carries the command's type, and does not exist at runtime. */
+export type JsonCommand<Command> = Uint8Array & { readonly [COMMAND]: Command };
+
+/**
+ * Refuses a command. Throw it in `apply` before any change, and `propose` rejects with a copy.
+ *
+ * ```ts
+ * if (owners.has(seat)) throw new Refusal("SEAT_TAKEN", { owner: owners.get(seat) });
+ * ```
+ */
+export class Refusal extends Error {
+  override readonly name: string = "Refusal";
+  /** Your own code for the reason. It never begins with `RAFT_`. */
+  readonly code: string;
+  /** Details for the caller. They may contain the same values as a result. */
+  readonly fields: Readonly<Record<string, unknown>>;
+
+  /** Throws a `TypeError` if `code` is empty or begins with `RAFT_`. */
+  constructor(code: string, fields: Readonly<Record<string, unknown>> = {}) {
+    if (typeof code !== "string" || /^(?:RAFT_|$)/.test(code))
+      throw new TypeError(`a refusal needs a code without RAFT_, not ${format(code)}`);
+    super(`the command was refused: ${code}`);
+    this.code = code;
+    this.fields = fields;
+  }
+}
+
+/** Returns whether `error` is a `Refusal`, optionally with this code. Also recognizes those of another copy of the package. */
+export function isRefusal(error: unknown, code?: string): error is Refusal {
+  if (!isError(error) || error.name !== "Refusal" || !("fields" in error)) return false;
+  return "code" in error && (code === undefined || error.code === code);
+}
+
+/**
+ * Encodes a command for this `version` of a definition. Pass the result itself to `propose`, because a copy of its bytes gets an encoded
+ * result. Throws `RAFT_INVALID_COMMAND` with the path of a value that cannot be stored.
+ */
+export function jsonCommand<Command>(command: Command, version: number = 1): JsonCommand<Command> {
+  throwIfInvalid(definitionRules.version("version", version));
+  const bytes: Uint8Array = Buffer.from(lineOf(command, version));
+  return Object.defineProperty(bytes, DECODE_RESULT, { value: resultFrom }) as JsonCommand<Command>;
+}
+
+/** The first characters of payloads and results that are not plain JSON. @internal */
+export const MARK = {
+  /** A payload with one command in each line. The first line names the sender. The result has one line for each command. */
+  batch: "*",
+  /** A payload with a `Decision` of the leader. */
+  decision: "=",
+  refusal: "!",
+  error: "?",
+  /** A result for which its batch has no room. The sender's member keeps it under the number that follows. */
+  kept: ">",
+} as const;
+
+/** Maximum number of characters of a command in an error message. */
+const MAX_QUOTED = 200;
+
+const synchronous = must(
+  "a function without async",
+  (value) => typeof value === "function" && !isAsyncFunction(value),
+);
+
+/** @internal */
+export const REQUIRED = ["name", "initial", "apply"] as const;
+
+/** @internal */
+export const definitionRules: Rules<keyof AnyDefinition> = {
+  name: identifier,
+  initial: must("an object, such as { total: 0 }", isObject),
+  apply: synchronous,
+  check: synchronous,
+  query: anyFunction,
+  whileLeading: synchronous,
+  version: integer(1, 2 ** 31),
+  previous: (name, value) => group(definitionRules, REQUIRED)(name, value),
+  upgrade: synchronous,
+  maxVersion: integer(1),
+};
+
+/** Returns a definition and those before it, by version. Throws `RAFT_INVALID_OPTION`. @internal */
+export function versionsOf(definition: AnyDefinition): Map<number, AnyDefinition> {
+  const { name, version = 1, previous, upgrade } = definition;
+  if (previous === undefined && upgrade === undefined) return new Map([[version, definition]]);
+  const refuse = (text: string) => rejection("RAFT_INVALID_OPTION", text);
+  if (previous === undefined)
+    throw refuse("upgrade needs previous: the old definition, which runs until the switch");
+  const expected = (previous.version ?? 1) + 1;
+  if (version !== expected)
+    throw refuse(`version must be ${expected}, one more than that of previous, not ${version}`);
+  if (name !== previous.name) throw refuse(`name must stay ${format(previous.name)}`);
+  // That happens with `{ ...v2, version: 3, previous: v2 }`.
+  if (upgrade !== undefined && upgrade === previous.upgrade)
+    throw refuse("the upgrade of previous would run a second time: pass another one, or undefined");
+  return versionsOf(previous).set(version, definition);
+}
+
+/** Encodes a command. Throws `RAFT_INVALID_COMMAND`. @internal */
+export function lineOf(command: unknown, version: number): string {
+  try {
+    const text = toText("command", command);
+    return version === 1 ? text : `${version}:${text}`;
+  } catch (cause) {
+    throw rejection("RAFT_INVALID_COMMAND", messageOf(cause), { cause });
+  }
+}
+
+/** Reverses `lineOf`. Returns `undefined` for an invalid line, because an exception would stop every member. @internal */
+export function commandFrom(line: string): { value: unknown; version: number } | undefined {
+  const [prefix = "", version = 1] = /^(\d{1,10}):/.exec(line) ?? [];
+  try {
+    return { value: fromText(line.slice(prefix.length)), version: Number(version) };
+  } catch (error) {
+    if (!(error instanceof SyntaxError)) throw error;
+    return undefined;
+  }
+}
+
+/** Runs the `check` of a definition. Throws `RAFT_INVALID_COMMAND`. @internal */
+export function assertAccepted({ check, version = 1 }: AnyDefinition, command: unknown): void {
+  try {
+    if (check ? check(command, { version }) : command !== null && command !== undefined) return;
+  } catch (cause) {
+    throw rejection("RAFT_INVALID_COMMAND", describeThrown(cause), { cause });
+  }
+  const quoted = lineOf(command, 1).slice(0, MAX_QUOTED);
+  const text = `version ${version} of the state machine does not accept the command ${quoted}`;
+  throw rejection("RAFT_INVALID_COMMAND", text);
+}
+
+/** Encodes what `apply` has returned, or its refusal. Never throws. @internal */
+export function resultLine(result: unknown): string {
+  try {
+    if (result === undefined) return "";
+    if (!isObject(result) || !isRefusal(result)) return toText("result", result);
+    return MARK.refusal + toText("refusal", { code: result.code, fields: result.fields });
+  } catch (error) {
+    const text = `the command was applied, but ${describeThrown(error)}`;
+    return errorLine("RAFT_APPLY_FAILED", "unknown", text);
+  }
 }
 
 /** @internal */
-export const definitionRules = {
-  name: identifier,
-  initial: must("an object, such as { total: 0 }", isObject),
-  apply: must("a function without async", (f) => typeof f === "function" && !isAsyncFunction(f)),
-  check: anyFunction,
-};
-
-type Fields = [index: number, entries: [name: string, value: unknown][]];
-
-/** Maximum size of `initial` in bytes. It must fit into one command. */
-const MAX_INITIAL_BYTES = 8_000_000;
-
-/** Returns whether a command has fields of `initial`. No JSON begins with `=`, so `checkCommand` refuses it from clients. @internal */
-export const isInitial = (payload: Uint8Array): boolean => payload[0] === 0x3d;
-
-/** Returns the options `stateMachine` and `whileLeading` of a node. Throws `RAFT_INVALID_OPTION`. @internal */
-export function machineOf(definition: Definition<object, never, unknown>, leads = () => true) {
-  const { held, machine } = jsonParts(definition, (entry): unknown => {
-    if (isInitial(entry.payload)) return setFields(entry.payload.subarray(1));
-    held.index = entry.index;
-    return resultOf(definition, held.state, entry);
-  });
-  // A state such as an array or a `Map` counts as one field.
-  const hasFields = kindOf(held.state) === "Object";
-  const fields = () => (hasFields ? held.state : held) as Record<string, unknown>;
-  const initial = copyOf("initial", hasFields ? fields() : { state: held.state });
-  let unlogged = Object.keys(initial);
-  let isTooLarge = false;
-  const addNewFields = (): void => {
-    isTooLarge = false;
-    const logged = new Set(held.logged);
-    unlogged = Object.keys(initial).filter((key) => !logged.has(key));
-    for (const key of unlogged)
-      if (!Object.hasOwn(fields(), key)) fields()[key] = copyOf(key, initial[key]);
-  };
-  const setFields = (text: Uint8Array): void => {
-    const logged = new Set(held.logged);
-    const [index, entries] = fromJson(JSON.parse(Buffer.from(text).toString()), []) as Fields;
-    // A command that has waited for the election may have changed the values. The leader then tries again.
-    if (index !== held.index) return;
-    for (const [key, value] of entries.filter(([each]) => !logged.has(each))) {
-      // All members get the same order of fields.
-      delete fields()[key];
-      fields()[key] = value;
-      held.logged.push(key);
-    }
-    addNewFields();
-  };
-  const assertLogged = (): void => {
-    if (isTooLarge)
-      throw new RangeError(
-        `new fields have grown beyond ${MAX_INITIAL_BYTES} bytes: remove ${unlogged.join(", ")} from initial, and let apply create them`,
-      );
-    // Clients retry after this code.
-    if (unlogged.length > 0)
-      throw rejection("RAFT_OVERLOADED", `initial.${unlogged[0]} is not in the log yet`);
-  };
-  const stateMachine = {
-    ...machine,
-    name: definition.name ?? "replicated",
-    checkCommand(payload: Uint8Array): void {
-      // A follower must send the client on to the leader, which may have older code.
-      if (leads()) assertLogged();
-      machine.checkCommand(payload);
-    },
-    records: () => (assertLogged(), machine.records()),
-    restore: (chunks: AsyncIterable<Uint8Array>) => machine.restore(chunks).then(addNewFields),
-    // Another process cannot send a function, and gets the whole state.
-    query: (select: unknown): unknown =>
-      copyOf<unknown>(
-        "answer",
-        typeof select === "function" ? select(readOnly(held.state)) : held.state,
-      ),
-  };
-  const whileLeading = (): Uint8Array | undefined => {
-    if (unlogged.length === 0 || isTooLarge) return undefined;
-    const entries = unlogged.map((key) => [key, fields()[key]]);
-    const command = Buffer.from(
-      `=${JSON.stringify(toJson("state", [held.index, entries], () => undefined))}`,
-    );
-    isTooLarge = command.length > MAX_INITIAL_BYTES;
-    return isTooLarge ? undefined : command;
-  };
-  if (unlogged.length > 0 && whileLeading() === undefined)
-    throwIfInvalid([`initial must have at most ${MAX_INITIAL_BYTES} bytes as JSON`]);
-  return { stateMachine, whileLeading };
+export function errorLine(code: RaftErrorCode, outcome: Outcome, message: string): string {
+  return MARK.error + JSON.stringify([code, outcome, message]);
 }
 
-/** Decodes a result of the machine. Throws `RAFT_APPLY_FAILED` if `apply` has thrown, or has returned an unfit value. @internal */
-export function resultFrom(json: unknown): unknown {
-  if (!isObject(json) || typeof json["$error"] !== "string") return fromJson(json, []);
-  throw new RaftError("RAFT_APPLY_FAILED", json["$error"], { outcome: "unknown" });
-}
-
-function resultOf(
-  definition: Definition<object, never, unknown>,
-  state: object,
-  entry: AppliedCommand,
-): unknown {
-  const command = commandFrom(entry.payload);
-  try {
-    const result = command && definition.apply(state, command.value as never, entry);
-    // A promise is refused below. Its rejection would end every process, also after a restart.
-    if (isPromise(result)) result.catch(() => undefined);
-    return result === undefined ? undefined : toJson("result", result);
-  } catch (error) {
-    // Other members may have a larger stack.
-    if (isStackOverflow(error)) throw error;
-    const message = isObject(error) ? error["message"] : error;
-    const $error = typeof message === "string" ? message : format(error);
-    definition.logger?.warn(`apply has failed: ${$error}`);
-    return { $error };
+/** Decodes a result. Throws the `Refusal` or the `RaftError` that it stands for. @internal */
+export function resultFrom(line: string): unknown {
+  if (line.startsWith(MARK.refusal)) {
+    const { code, fields } = fromText(line.slice(1), true) as Refusal;
+    throw new Refusal(code, fields);
   }
+  if (!line.startsWith(MARK.error)) return line === "" ? undefined : fromText(line, true);
+  const [code, outcome, message] = JSON.parse(line.slice(1)) as Parameters<typeof errorLine>;
+  throw new RaftError(code, message, { outcome });
+}
+
+/** Returns a short text for any value that a user's code has thrown. @internal */
+export function describeThrown(error: unknown): string {
+  const message = isObject(error) ? error["message"] : error;
+  return (typeof message === "string" ? message : format(error)).slice(0, 1000).toWellFormed();
 }

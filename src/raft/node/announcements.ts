@@ -3,6 +3,7 @@
 import { nameOf } from "../core/founding.ts";
 import { isVoter, membersOf } from "../core/membership.ts";
 import type { Progress } from "../core/progress.ts";
+import { hasQuorum } from "../core/quorum.ts";
 import { configurationOf } from "../core/state.ts";
 import type { Leadership, RaftState } from "../core/state.ts";
 import { successorOf } from "../core/transfer.ts";
@@ -77,17 +78,23 @@ export class Announcements {
     if (stateMachine.announcer === undefined) return undefined;
     const configuration = configurationOf(this.#state);
     // Silence counts until the previous call. After a pause of this leader, all members would otherwise seem silent.
-    const silentBefore = this.#listedAt - ABSENT_AFTER * options.electionTimeoutMs;
+    const listedAt = this.#listedAt;
     this.#listedAt = now;
     const all = membersOf(configuration).map(({ id }): LedMember => {
       const [isSelf, peer] = [id === options.id, leadership.progress.get(id)];
       const heardAt = isSelf ? now : (peer?.heardAt ?? -Infinity);
       const isFit = now - heardAt < options.electionTimeoutMs && peer?.health.isUnfit !== true;
+      const silentMs = listedAt - Math.max(heardAt, leadership.startedAt);
       return {
         id,
         name: nameOf(id),
         announcement: isSelf ? stateMachine.announcer?.announcement : peer && this.#texts.get(peer),
-        isSilent: Math.max(heardAt, leadership.startedAt) < silentBefore,
+        silentMs,
+        isSilent: silentMs > ABSENT_AFTER * options.electionTimeoutMs,
+        formatVersion: (isSelf ? this.#context : this.#context.introductionOf(id))?.formatVersion,
+        needsSnapshot:
+          peer !== undefined &&
+          (peer.mode === "snapshot" || peer.nextIndex <= this.#state.log.compacted.index),
         canLead: isFit && isVoter(configuration, id),
         answer: (text) => {
           const answer = { type: "AnnouncementResponse", from: options.id, to: id, text } as const;
@@ -98,6 +105,7 @@ export class Announcements {
     });
     return {
       all,
+      isMajority: (some) => hasQuorum(configuration, (id) => some.some((each) => each.id === id)),
       advise: (advice) => void (this.advice = advice),
       handOver: (to) =>
         this.#handOver(

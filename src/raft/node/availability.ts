@@ -1,6 +1,6 @@
 /**
  * Says whether a member may serve clients. It may not after its stop, before it has a cluster, while its state is lost, and while it is
- * suspended: in quarantine, or being repaired. With the option `discover`, it also needs enough voters. Except after its stop, it still
+ * suspended: in quarantine, in a lasting doubt, or being repaired. With the option `discover`, it also needs enough voters. Except after its stop, it still
  * votes and stores entries.
  */
 
@@ -25,6 +25,7 @@ interface Parts {
   readonly snapshots: Snapshots;
   readonly verifier: Verifier;
   readonly repairs: Repairs;
+  readonly supervisor: { readonly suspension: string | undefined } | undefined;
 }
 
 export class Availability {
@@ -64,7 +65,8 @@ export class Availability {
 
   /** Explains why this member is suspended, if it is. */
   get suspension(): string | undefined {
-    return this.#parts.repairs.current?.waitingFor ?? this.#parts.verifier.quarantine;
+    const { repairs, supervisor, verifier } = this.#parts;
+    return repairs.current?.waitingFor ?? supervisor?.suspension ?? verifier.quarantine;
   }
 
   /** Whether no leader should hand over to this member: its state is lost or damaged, is being repaired, or has differed in the last check. */
@@ -105,9 +107,9 @@ export class Availability {
     return refusalError("not leader", this.#parts.leaderHint());
   }
 
-  /** The error for a new repair, which a member in quarantine accepts. */
+  /** The error for a new repair, which a suspended member accepts. */
   get repairError(): RaftError | undefined {
-    return this.#parts.verifier.quarantine === undefined ? this.error : this.#stoppedError;
+    return this.suspension === undefined ? this.error : this.#stoppedError;
   }
 
   /** Lets a leader that may not serve hand over. It first waits for the answers of a majority, which show who can take over. */

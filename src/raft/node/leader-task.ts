@@ -49,13 +49,10 @@ export class LeaderTaskCaller {
     this.#calledAt = now;
     this.#calledInTerm = term;
     this.#isHurried = false;
-    // A silent member may have gone back to an older build since it introduced itself, also just before the last one was upgraded.
-    const { heartbeatIntervalMs } = this.#settings.raft;
-    const heardSince = Math.max(members.announcedAt, now - 2 * heartbeatIntervalMs);
     const command = this.#call({
       term,
       time: clusterTimeNow(raft.state, leadership),
-      formatVersion: members.lowestFormatVersion(leadership, heardSince),
+      formatVersion: members.formatVersionOfAll(raft.state),
       wallTime: clocks.agreedTime(),
       logger: this.#settings.logger,
       members: this.#driver.announcements.membersOf(leadership),
@@ -79,7 +76,9 @@ export class LeaderTaskCaller {
 
   #call(cluster: LedCluster): Uint8Array | undefined {
     try {
-      const command: unknown = this.#settings.whileLeading(cluster);
+      let command: unknown = this.#settings.whileLeading(cluster);
+      if (command === undefined)
+        command = this.#settings.stateMachine.supervised?.whileLeading(cluster);
       if (command === undefined) return undefined;
       if (command instanceof Uint8Array)
         return this.#settings.stateMachine.encodeCommand?.(command, true) ?? command;

@@ -6,7 +6,7 @@
  * command, which certainly has no effect.
  */
 
-import type { Proposed, Refusal } from "../core/ready.ts";
+import type { Proposed, CallRefusal } from "../core/ready.ts";
 import type { Entry, LogIndex, Term } from "../core/types.ts";
 import { RaftError, rejection } from "../errors.ts";
 import type { LeaderHint } from "../errors.ts";
@@ -193,10 +193,15 @@ export class Proposals<Result> {
   failAll(rejected: RaftError, unknown: RaftError): void {
     const proposed = this.#proposed;
     this.#proposed = undefined;
-    this.#takeQueue().fail(rejected);
+    this.failQueued(rejected);
     proposed?.fail(unknown);
     this.onLeadershipEnded(Infinity);
     this.#failPast(unknown);
+  }
+
+  /** Fails the commands that the core has not received. */
+  failQueued(error: RaftError): void {
+    this.#takeQueue().fail(error);
   }
 
   #takeQueue(): Queue<Result> {
@@ -247,7 +252,7 @@ export class Proposals<Result> {
   }
 }
 
-export function refusalError(refusal: Refusal, leader: LeaderHint | undefined): RaftError {
+export function refusalError(refusal: CallRefusal, leader: LeaderHint | undefined): RaftError {
   switch (refusal) {
     case "not leader":
       return rejection("RAFT_NOT_LEADER", "this member does not lead", { leader });

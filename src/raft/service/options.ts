@@ -84,6 +84,8 @@ export interface ServiceOptions
 
 /** Options of `replicate`, in addition to the state machine. */
 export interface ReplicateOptions extends ServiceOptions {
+  /** Maximum number of unfinished commands of this process. Further ones reject with `RAFT_OVERLOADED`. Default 10,000. */
+  readonly maxPending?: number | undefined;
   /** Replaces the data folder. With `discover`, you must then set `id`. */
   readonly storage?: MemberOptions["storage"] | undefined;
   /** Replaces TCP, with its options such as `secret`. Commands reach the leader through `Transport.relay`. */

@@ -1,15 +1,15 @@
-/** Starts the member of `replicate`. Commands go through a client with a session, and reads go straight to the member. */
+/** Starts and stops the member of `replicate`. */
 
-import { callRules, readRules } from "../client/calls.ts";
-import { RaftClient } from "../client/client.ts";
-import { DEFAULT_ATTEMPT_TIMEOUT_MS, DEFAULT_TIMEOUT_MS } from "../client/options.ts";
-import type { CallOptions, ReadOptions } from "../client/options.ts";
-import { isRaftError, RaftError, rejection, storageFailure } from "../errors.ts";
+import { Calls } from "../client/calls.ts";
+import { DEFAULT_ATTEMPT_TIMEOUT_MS } from "../client/options.ts";
+import type { CallOptions } from "../client/options.ts";
+import { RaftError, storageFailure } from "../errors.ts";
 import { systemClock } from "../interfaces/clock.ts";
 import { UNNAMED } from "../interfaces/state-machine.ts";
 import type { ClientLink, Transport } from "../interfaces/transport.ts";
-import { definitionRules, isInitial, machineOf, resultFrom } from "../json/definition.ts";
-import { jsonCommand } from "../json/json-state.ts";
+import { definitionRules, MARK, REQUIRED } from "../json/definition.ts";
+import type { AnyDefinition } from "../json/definition.ts";
+import { stateMachineOf } from "../json/json-state.ts";
 import { RaftNode } from "../node/node.ts";
 import type { NodeOptions } from "../node/node.ts";
 import { withClients } from "../server/with-clients.ts";
@@ -19,8 +19,8 @@ import { MemoryConnection } from "../transport/memory.ts";
 import { TcpTransport } from "../transport/tcp.ts";
 import { anything, checkOptions, throwIfInvalid } from "../util/check-options.ts";
 import { createFolder, lockFolder } from "../util/folders.ts";
-import { lineLogger, throttled } from "../util/logging.ts";
-import { Scope } from "../util/scope.ts";
+import { lineLogger } from "../util/logging.ts";
+import { DefinitionCalls, MemberCalls } from "./calls.ts";
 import { handlerOf } from "./exchange.ts";
 import { liveness, readiness, respond } from "./http-responses.ts";
 import { addressFor, nameFor, withOwnAddress } from "./identity.ts";
@@ -30,9 +30,6 @@ import type { ReplicateOptions, ServiceSettings } from "./options.ts";
 import { prepareFolder } from "./prepare-folder.ts";
 
 type Options = ReplicateOptions & Partial<Pick<NodeOptions, "stateMachine" | "whileLeading">>;
-
-/** Time in milliseconds between two attempts of a read while there is no leader. */
-const RETRY_MS = 20;
 
 /** @internal */
 export async function startReplica(options: Options) {
@@ -45,12 +42,11 @@ export async function startReplica(options: Options) {
       (line) => void process.stderr.write(line),
     ),
   } = options;
-  const isDefinition = options.stateMachine === undefined;
   let node: RaftNode | undefined;
-  const definition = { ...options, logger: throttled(logger, systemClock) };
-  const { stateMachine, whileLeading } = isDefinition
-    ? machineOf(definition as Parameters<typeof machineOf>[0], () => node?.isLeader === true)
-    : (options as NodeOptions);
+  const defined = options.stateMachine ? undefined : stateMachineOf(options as AnyDefinition);
+  const { stateMachine, whileLeading } = (
+    defined ? { stateMachine: defined } : options
+  ) as NodeOptions;
   const served = withClients(stateMachine);
   const { name = UNNAMED } = stateMachine;
   const { transport = new TcpTransport(settings.tcp), timeoutMs, consistency } = options;
@@ -64,7 +60,8 @@ export async function startReplica(options: Options) {
     await unlock?.();
   };
   try {
-    const isIdle = (command: Uint8Array): boolean => isDefinition && isInitial(command);
+    const isIdle = ([first]: Uint8Array): boolean =>
+      defined !== undefined && first === MARK.decision.charCodeAt(0);
     if (data !== undefined) await prepareFolder(settings, { name, isIdle }, logger);
     id ||= await nameFor(settings.data);
     const own = await withOwnAddress(settings, data);
@@ -74,7 +71,7 @@ export async function startReplica(options: Options) {
     logEvents(node, logger);
     logger.info(`listens on ${options.listen ?? address}, data in ${data ?? "its own storage"}`);
     if (data !== undefined) endNote = keepNote(node, settings, logger);
-    const client = RaftClient.connect({
+    const client = new Calls({
       endpoints: [address],
       stateMachine: name,
       link: linkOf(node, transport, served),
@@ -82,8 +79,12 @@ export async function startReplica(options: Options) {
       attemptTimeoutMs: Math.max(DEFAULT_ATTEMPT_TIMEOUT_MS, 2 * electionTimeoutMs),
       timeoutMs,
       consistency,
+      maxPending: options.maxPending,
     });
-    return replicaOf(node, client, options, stop);
+    const member = new MemberCalls(node, client);
+    const { propose, read, ready } = member;
+    const calls = defined ? new DefinitionCalls(member, defined.machine) : { propose, read, ready };
+    return Object.assign(replicaOf(node, client, stop), calls);
   } catch (error) {
     await stop();
     throw error;
@@ -91,9 +92,9 @@ export async function startReplica(options: Options) {
 }
 
 function settingsOf(options: Options): ServiceSettings {
-  const rules = { ...serviceRules, storage: anything, transport: anything };
+  const rules = { ...serviceRules, storage: anything, transport: anything, maxPending: anything };
   if ((options as Options | undefined)?.stateMachine === undefined)
-    checkOptions(options, { ...definitionRules, ...rules }, ["initial", "apply"]);
+    checkOptions(options, { ...definitionRules, ...rules }, REQUIRED);
   else checkOptions(options, { stateMachine: anything, whileLeading: anything, ...rules });
   const settings = serviceSettingsOf(options);
   const excluded = (part: "storage" | "transport", others: object): string[] =>
@@ -136,7 +137,7 @@ function linkOf(node: RaftNode, transport: Transport, served: MachineWithClients
   };
 }
 
-function replicaOf(node: RaftNode, client: RaftClient, given: Options, stop: () => Promise<void>) {
+function replicaOf(node: RaftNode, client: Calls, stop: () => Promise<void>) {
   let health = liveness();
   let stopped: Promise<void> | undefined;
   node.once("stopped", (failure) => {
@@ -155,49 +156,7 @@ function replicaOf(node: RaftNode, client: RaftClient, given: Options, stop: () 
   return {
     node,
     handler: handlerOf((exchange) => respond(paths, exchange)),
-    async propose(command: Uint8Array, options?: CallOptions): Promise<unknown> {
-      const { failure: cause } = node;
-      if (cause !== undefined)
-        throw rejection("RAFT_STOPPED", `the member has stopped: ${cause.message}`, { cause });
-      if (given.stateMachine !== undefined) return (await client.propose(command, options)).result;
-      return resultFrom((await client.propose(jsonCommand(command), options)).result);
-    },
-    async read(query: unknown, options: ReadOptions = {}): Promise<unknown> {
-      checkOptions(options, readRules);
-      const { timeoutMs = given.timeoutMs ?? DEFAULT_TIMEOUT_MS } = options;
-      const { consistency = given.consistency } = options;
-      const read = (signal: AbortSignal) => node.read(query, { signal, consistency });
-      return (await retried(node, { signal: options.signal, timeoutMs }, read)).answer;
-    },
-    async ready(options: CallOptions = {}): Promise<void> {
-      checkOptions(options, callRules);
-      await retried(node, options, (signal) => node.ready({ signal }));
-    },
     close,
     [Symbol.asyncDispose]: close,
   };
-}
-
-/** Repeats a call of the member while it has no leader or no cluster. */
-async function retried<Value>(
-  node: RaftNode,
-  { signal, timeoutMs }: CallOptions,
-  call: (signal: AbortSignal) => Promise<Value>,
-): Promise<Value> {
-  const scope = new Scope(systemClock, signal);
-  if (timeoutMs !== undefined) scope.endAfter(timeoutMs);
-  const attempt = async (): Promise<Value> => {
-    for (; ; await scope.sleep(RETRY_MS)) {
-      try {
-        return await call(scope.signal);
-      } catch (error) {
-        if (isRaftError(error, "RAFT_NOT_LEADER") || isRaftError(error, "RAFT_NOT_ADMITTED"))
-          continue;
-        if (!scope.hasEnded || signal?.aborted === true) throw error;
-        const { waitingFor = "it may not have caught up with a leader" } = node.status();
-        throw rejection("RAFT_TIMEOUT", `${node.id} has waited for ${timeoutMs} ms: ${waitingFor}`);
-      }
-    }
-  };
-  return attempt().finally(() => scope.dispose());
 }

@@ -3,7 +3,8 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { CallOptions, ReadOptions } from "../client/options.ts";
 import type { ReadArguments } from "../interfaces/results.ts";
-import type { Definition } from "../json/definition.ts";
+import type { CommandInfo, Definition, TypesOf } from "../json/definition.ts";
+import type { DeepReadonly } from "../json/read-only.ts";
 import type { NodeOptions, RaftNode } from "../node/node.ts";
 import type { ReplicateOptions } from "./options.ts";
 
@@ -18,7 +19,7 @@ export interface Replica<Command, Result> extends AsyncDisposable {
   };
   /**
    * Replicates a command, and resolves with a copy of its result. The command takes effect at most once, also if it has to be sent again.
-   * Rejects like `RaftClient.propose`, and with `RAFT_APPLY_FAILED` if `apply` throws.
+   * Rejects like `RaftClient.propose`.
    */
   propose(this: void, command: Command, options?: CallOptions): Promise<Result>;
   /** Resolves when the member has caught up with a leader. By default it waits without a limit. Rejects with `RAFT_TIMEOUT`, or like `RaftNode.ready`. */
@@ -30,17 +31,50 @@ export interface Replica<Command, Result> extends AsyncDisposable {
   close(this: void, options?: Pick<CallOptions, "timeoutMs">): Promise<void>;
 }
 
-/** The result of `replicate` for a definition. */
+/** Picks a value from the state. It must be synchronous, and must not change the state. */
+type Select<State, Answer> = (
+  state: DeepReadonly<State>,
+  info: Pick<CommandInfo, "version">,
+) => Answer;
+
+/** The result of `replicate` for a definition. Until a switch, the state and the results are those of `previous`. */
 export interface Replicated<State, Command, Result> extends Replica<Command, Result> {
   /**
-   * Resolves with a copy of the value that `select` returns, or of the whole state. The read is linearizable by default. Rejects with
-   * `RAFT_QUERY_FAILED` if `select` throws or tries to change the state, and with `RAFT_TIMEOUT`, `RAFT_ABORTED` or `RAFT_STOPPED`.
+   * Like `Replica.propose`. It also rejects with the `Refusal` of `apply`, and with `RAFT_APPLY_FAILED` after any other exception.
+   *
+   * The command is for one `version`, by default the one in force on this member. Under any other, it has no effect, and rejects with
+   * `RAFT_OTHER_RELEASE`. So pass `version` with a command that the previous version would misread.
+   */
+  propose(
+    this: void,
+    command: Command,
+    options?: CallOptions & { readonly version?: number | undefined },
+  ): Promise<Result>;
+  /**
+   * Resolves with a copy of the value that `select` returns, or of the whole state. The read is linearizable by default. A local one sees at
+   * least the acknowledged commands of this process. Rejects with `RAFT_QUERY_FAILED` if `select` throws or tries to change a small state, and
+   * with `RAFT_TIMEOUT`, `RAFT_ABORTED` or `RAFT_STOPPED`. Only the types protect a large state.
    */
   read<Answer = State>(
     this: void,
-    select?: (state: State) => Answer,
+    select?: Select<State, Answer>,
     options?: ReadOptions,
   ): Promise<Answer>;
+  /**
+   * Yields what `read` would return, and then each different value, as this member applies commands. A slow consumer skips values, but gets
+   * the last one. `select` runs at most every 10 ms, and all watches together take about a fifth of the time at most.
+   *
+   * The loop ends with `signal` or `close`. It throws like `read`, but after the first value it waits for a leader without a limit.
+   */
+  watch<Answer = State>(
+    this: void,
+    select?: Select<State, Answer>,
+    options?: Pick<CallOptions, "signal">,
+  ): AsyncIterableIterator<Answer>;
+  /** Resolves with the version in force. Rejects like `read`. */
+  version(this: void, options?: CallOptions): Promise<number>;
+  /** Resolves when this version or a later one is in force. Waits and rejects like `ready`, and with `RAFT_INVALID_OPTION` for a version above the definition's. */
+  waitForVersion(this: void, version: number, options?: CallOptions): Promise<void>;
 }
 
 /**
@@ -48,19 +82,23 @@ export interface Replicated<State, Command, Result> extends Replica<Command, Res
  * environment variables of `embed`.
  *
  * ```ts
- * const counter = await replicate({ initial: { total: 0 }, apply: (state, add: number) => (state.total += add) });
+ * const counter = await replicate({ name: "counter", initial: { total: 0 }, apply: (state, add: number) => (state.total += add) });
  * await counter.propose(5);
  * await counter.read((state) => state.total);
  * ```
  *
- * The cluster stores each field of `initial` once. A later version can add fields, but another value for a stored field has no effect.
- *
  * Resolves when the member has started, which can be before the cluster has a leader. Rejects with `RAFT_INVALID_OPTION`,
- * `RAFT_DATA_IN_USE`, `RAFT_WRONG_CLUSTER` if the folder does not fit `peers`, or like `RaftNode.start`.
+ * `RAFT_DATA_IN_USE`, `RAFT_WRONG_CLUSTER` if the folder does not fit `name` or `peers`, or like `RaftNode.start`.
  */
-export function replicate<State extends object, Command, Result>(
-  options: Definition<State, Command, Result> & ReplicateOptions,
-): Promise<Replicated<State, Command, Result>>;
+export function replicate<State extends object, Command, Result, Previous = never>(
+  options: Definition<State, Command, Result, Previous> & ReplicateOptions,
+): Promise<
+  Replicated<
+    State | TypesOf<Previous>["state"],
+    Command | TypesOf<Previous>["command"],
+    Result | TypesOf<Previous>["result"]
+  >
+>;
 /** Starts a member for a full `StateMachine`. Its results must be plain data, as `withClients` describes. */
 export function replicate<Result, Query, Answer, Command extends Uint8Array = Uint8Array>(
   options: Pick<NodeOptions<Result, Query, Answer, Command>, "stateMachine" | "whileLeading"> &

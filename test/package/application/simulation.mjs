@@ -9,7 +9,11 @@ export async function simulation() {
   const machine = await simulate({
     ...options,
     machine: () =>
-      jsonState({ initial: { total: 0 }, apply: (state, add) => (state.total += add) }),
+      jsonState({
+        name: "test",
+        initial: { total: 0 },
+        apply: (state, add) => (state.total += add),
+      }),
     workload: ({ propose }) => propose(jsonCommand(1)),
   });
   const jobs = await simulate({

@@ -3,7 +3,8 @@
 import { describe, expect, test } from "vitest";
 import { RaftClient } from "../../../src/raft/client/client.ts";
 import { withClients } from "../../../src/raft/server/with-clients.ts";
-import { jsonCommand, jsonState } from "../../../src/raft/json/json-state.ts";
+import { jsonCommand } from "../../../src/raft/json/definition.ts";
+import { jsonState } from "../../../src/raft/json/json-state.ts";
 import type { ClientLink } from "../../../src/raft/interfaces/transport.ts";
 import { Notifier } from "../../../src/raft/interfaces/waiting.ts";
 import { World } from "../../store/support/world.ts";
@@ -26,6 +27,7 @@ async function mailboxes() {
     const own = new Notifier();
     notifier.set(id, own);
     return jsonState({
+      name: "test",
       initial: NO_LETTERS,
       apply: (letters, [user, text]: readonly [string, string]) => {
         letters[user] = text;

@@ -2,8 +2,7 @@
 
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { machineOf } from "../../../src/raft/json/definition.ts";
-import { jsonCommand } from "../../../src/raft/json/json-state.ts";
+import { jsonCommand, machineOf } from "../../../src/raft/json/definition.ts";
 import { fromJson, toJson } from "../../../src/raft/json/values.ts";
 import { Lines } from "../../store/embed/members.ts";
 

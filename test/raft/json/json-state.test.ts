@@ -1,7 +1,8 @@
 /** `jsonState`: a state machine for plain JSON. */
 
 import { describe, expect, test } from "vitest";
-import { jsonCommand, jsonState } from "../../../src/raft/json/json-state.ts";
+import { jsonCommand } from "../../../src/raft/json/definition.ts";
+import { jsonState } from "../../../src/raft/json/json-state.ts";
 import type {
   AppliedCommand,
   LeaderTask,
@@ -29,6 +30,7 @@ const INITIAL: Totals = { start: 1 };
 
 function totals(): StateMachine<number | undefined, void, Totals> {
   return jsonState({
+    name: "test",
     initial: INITIAL,
     apply: (state, { name, by }: Addition) => (state[name] = (state[name] ?? 0) + by),
   });
@@ -83,6 +85,7 @@ async function startCounter(check?: (command: unknown) => boolean, whileLeading?
   const clock = new ManualClock();
   const network = new MemoryNetwork({ clock });
   const machine = jsonState({
+    name: "test",
     initial: { total: 0 },
     check,
     apply: (state, { add }: { add: number }) => (state.total += add),
@@ -150,7 +153,7 @@ test("after apply has thrown, a corrected version continues with all data, as th
       storage: memoryStorage(disk),
       transport: new MemoryNetwork({ clock }).transport("n1:1"),
       clock,
-      stateMachine: jsonState({ initial: [0], apply }),
+      stateMachine: jsonState({ name: "test", initial: [0], apply }),
     });
     const node = await clock.settle(starting);
     await clock.settle(node.waitForLeader());
@@ -176,6 +179,7 @@ test("after apply has thrown, a corrected version continues with all data, as th
 
 test("later commands change neither a result nor an answer that is a part of the state", () => {
   const machine = jsonState({
+    name: "test",
     initial: { desk: { last: 0 } },
     apply({ desk }) {
       desk.last += 1;
@@ -192,7 +196,7 @@ test("later commands change neither a result nor an answer that is a part of the
 
 test("a wait, an error and a buffer are returned as they are", () => {
   for (const value of [new Notifier().wait("a"), new RangeError("sold out"), Buffer.from("a")]) {
-    const machine = jsonState({ initial: {}, apply: () => 0, query: () => value });
+    const machine = jsonState({ name: "test", initial: {}, apply: () => 0, query: () => value });
     expect(machine.query()).toBe(value);
   }
 });
@@ -213,6 +217,7 @@ test.each<[string, (desk: object) => unknown]>([
   ["a map", (desk) => new Map([["a", desk]])],
 ])("%s keeps its class as a result, and later commands do not change it", (_, wrap) => {
   const machine = jsonState({
+    name: "test",
     initial: { desk: { last: 0 } },
     apply({ desk }) {
       desk.last += 1;

@@ -16,6 +16,7 @@ async function start(
 ) {
   const counter = await replicate({
     ...QUIET,
+    name: "test",
     ...options,
     initial,
     apply(state, add: number) {
@@ -160,18 +161,20 @@ test("a member whose disk fails ends its calls and fails its health check", asyn
 
 test.each([
   [{ apply: async () => 1 }, "without async"],
+  [{ name: undefined }, "name must be"],
   [{ initial: 0 }, "initial must be an object"],
   [{ transport: new MemoryNetwork().transport(), insecure: true }, "transport excludes insecure"],
   [{ discover: "a:1" }, "needs id"],
   [{ timeoutMs: -1 }, "timeoutMs must be"],
 ])("invalid options are refused by name, case %#", async (options, text) => {
-  const valid = { ...QUIET, initial: {}, apply: () => 1, storage: memoryStorage() };
+  const valid = { ...QUIET, name: "test", initial: {}, apply: () => 1, storage: memoryStorage() };
   await expect(replicate({ ...valid, ...(options as object) })).rejects.toThrow(text);
 });
 
 test("a member goes on after too large commands and results, and a comparison of an unfit state @slow", async () => {
   await using texts = await replicate({
     ...QUIET,
+    name: "test",
     storage: memoryStorage(),
     initial: {},
     apply: (state, text: string) => Object.assign(state, { odd: /a/ }) && text.repeat(1000),

@@ -31,7 +31,11 @@ test.each([1, 2, 3])("a counter outside of the state is found with seed %i", asy
     shrinkRuns: 0,
     machine() {
       let next = 0;
-      return jsonState({ initial: { id: 0 }, apply: (state) => void (state.id = ++next) });
+      return jsonState({
+        name: "test",
+        initial: { id: 0 },
+        apply: (state) => void (state.id = ++next),
+      });
     },
     workload: ({ propose }) => propose(jsonCommand(1)),
     invariant: ({ machine }) => expect(machine.query().id).toBeGreaterThan(0),
@@ -48,7 +52,7 @@ test("the report shows a difference at the end of a long state, also without fau
     machine() {
       let next = 0;
       const initial = { a: "a".repeat(300), id: 0 };
-      return jsonState({ initial, apply: (state) => void (state.id = ++next) });
+      return jsonState({ name: "test", initial, apply: (state) => void (state.id = ++next) });
     },
     workload: ({ propose }) => propose(jsonCommand(1)),
   });

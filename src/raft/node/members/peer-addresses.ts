@@ -195,6 +195,14 @@ export class Members {
       : undefined;
   }
 
+  /** Implements `LedCluster.formatVersion`. */
+  formatVersionOfAll({ leadership, now, options }: Readonly<RaftState>): number | undefined {
+    // A silent member may have gone back to an older build since it introduced itself, also just before the last one was upgraded.
+    const heardSince = Math.max(this.announcedAt, now - 2 * options.heartbeatIntervalMs);
+    if (leadership === undefined || this.#isAnnounced) return undefined;
+    return this.lowestFormatVersion(leadership, heardSince);
+  }
+
   /**
    * Returns the members that this member stays connected to: the members in its log. If the log is empty, returns the members in the
    * options and the members that have introduced themselves. A removed member stays in the list for an election timeout, so that it learns

@@ -284,7 +284,8 @@ export class Snapshots {
   /** Takes a snapshot if one is due because time has passed or space is low. Call it after a turn, unless `apply` is running. */
   onTime(stateIndex: LogIndex, state: Readonly<RaftState>): void {
     const isCurrent = this.#applied.index >= state.snapshot.lastIncluded.index;
-    if ((this.#context.space.isMeasured || this.#taker.isForced) && isCurrent)
+    const { space, stateMachine } = this.#context;
+    if ((space.isMeasured || this.#taker.isForced || stateMachine.supervised) && isCurrent)
       this.#takeIfDue(stateIndex, state);
   }
 

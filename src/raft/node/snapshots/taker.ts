@@ -36,6 +36,9 @@ const FLUSH_MS = 40_000;
 const URGENT_FLUSH_MS = 1000;
 const URGENT_SNAPSHOT_MS = 5000;
 
+/** A snapshot that the state machine asks for waits this many times as long as the last one took. */
+const REST = 10;
+
 type SnapshotTaken = Extract<Input, { readonly type: "snapshotTaken" }>;
 
 /** A snapshot in progress. */
@@ -68,6 +71,7 @@ export class SnapshotTaker {
   /** When the last snapshot has ended, and whether it was abandoned because the disk had no room. */
   #endedAt: number;
   #lackedRoom = false;
+  #tookMs = 0;
 
   constructor(context: NodeContext) {
     this.#context = context;
@@ -132,7 +136,9 @@ export class SnapshotTaker {
    */
   #cut(): LogIndex {
     const { space } = this.#context;
-    const usual = this.#marks.cut();
+    const { supervised } = this.#context.stateMachine;
+    // Without the first entry, a new member gets the present state instead of the old commands.
+    const usual = Math.max(this.#marks.cut(), supervised ? supervised.snapshotThrough || 1 : 0);
     if (!space.isMeasured) return usual;
     return Math.max(usual, Math.min(this.#marks.within(space.logBytes), space.slowestIndex));
   }
@@ -178,6 +184,9 @@ export class SnapshotTaker {
     // Each turn asks, also those that only answer reads.
     if (entries === 0 && !this.isForced) return false;
     if (this.#lackedRoom && this.#ageMs < URGENT_SNAPSHOT_MS) return false;
+    const { doubt, snapshotThrough = 0 } = stateMachine.supervised ?? {};
+    if (doubt !== undefined) return false;
+    if (snapshotThrough > this.#taken.index && this.#ageMs >= REST * this.#tookMs) return true;
     if (this.isForced || this.#savesSpace(entries)) return true;
     const bytes = this.#commandBytes;
     const { durable } = stateMachine;
@@ -205,6 +214,7 @@ export class SnapshotTaker {
     this.isForced = false;
     const { stateMachine, storage, space, clock } = this.#context;
     const id = snapshotId(index, this.#context);
+    const startedAt = clock.now();
     const taking = { isWanted: true };
     this.#taking = taking;
     try {
@@ -237,6 +247,7 @@ export class SnapshotTaker {
       this.#taking = undefined;
       this.flushing = undefined;
       this.#endedAt = clock.now();
+      this.#tookMs = this.#endedAt - startedAt;
     }
     return { type: "snapshotTaken", id, index, time, compactTo };
   }

@@ -5,7 +5,8 @@ import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { RaftClient, withClients } from "../../../../src/raft/client/index.ts";
 import { checkOf } from "../../../../src/tools/dashboard/members.ts";
-import { jsonCommand, jsonState } from "../../../../src/raft/json/json-state.ts";
+import { jsonCommand } from "../../../../src/raft/json/definition.ts";
+import { jsonState } from "../../../../src/raft/json/json-state.ts";
 import type { ClientLink } from "../../../../src/raft/interfaces/transport.ts";
 import { Metrics } from "../../../../src/store/metrics/index.ts";
 import { Cluster } from "../../../support/cluster.ts";
@@ -127,7 +128,7 @@ test("a client that only reaches a member in quarantine is passed on to the lead
   const cluster = await Cluster.start({
     node: (id) =>
       withClients({
-        ...jsonState({ initial: {}, apply: () => 1, query: () => id }),
+        ...jsonState({ name: "test", initial: {}, apply: () => 1, query: () => id }),
         records: () => [["table/key", String(id === "n2")]],
       } as unknown as Ledger),
   });
@@ -447,6 +448,7 @@ test("jsonState takes part, and shows the field into which apply has written the
   const cluster = await Cluster.start({
     node: (id) => ({
       stateMachine: jsonState({
+        name: "test",
         initial: { count: 0, seats: { A1: 0, B2: 0, C3: 0 } },
         apply(state, seat: "A1" | "B2" | "C3") {
           state.seats[seat] = seat === "B2" ? (skews.get(id) ?? 0) : 0;

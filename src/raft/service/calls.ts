@@ -1,0 +1,292 @@
+/** The calls of `replicate`. Commands go through a client with a session, and reads go straight to the member. */
+
+import { callRules, readRules } from "../client/calls.ts";
+import type { Calls } from "../client/calls.ts";
+import { RaftClient } from "../client/client.ts";
+import type { Batcher, WriteConditions } from "../client/operation.ts";
+import type { CallOptions, ReadOptions } from "../client/options.ts";
+import type { LogIndex } from "../core/types.ts";
+import { codeOf, isRaftError, RaftError, rejection } from "../errors.ts";
+import { commandFrom, errorLine, lineOf, MARK, resultFrom } from "../json/definition.ts";
+import type { Machine } from "../json/machine.ts";
+import { fromText, toText } from "../json/values.ts";
+import type { RaftNode } from "../node/node.ts";
+import { decodeResult } from "../protocol/encoded-result.ts";
+import { anyFunction, checkOptions, integer, throwIfInvalid } from "../util/check-options.ts";
+import { orReject } from "../util/promises.ts";
+import { randomHex } from "../util/random.ts";
+import { Scope } from "../util/scope.ts";
+
+type ProposeOptions = CallOptions & { readonly version?: number | undefined };
+type Select = (state: unknown, info: unknown) => unknown;
+
+const proposeRules = { ...callRules, version: integer(1) };
+const LOCAL = { consistency: "local" } as const;
+const NEWLINE = Buffer.from("\n");
+
+/** Time in milliseconds between two attempts of a read while there is no leader. */
+const RETRY_MS = 20;
+
+/** The leader refuses a whole batch with these codes, although only one of its commands may be the reason. */
+const BATCH_REFUSALS = new Set(["RAFT_INVALID_COMMAND", "RAFT_OTHER_RELEASE", "RAFT_NO_SPACE"]);
+
+/** Time in milliseconds for which a large result is kept for its caller. */
+const KEEP_MS = 60_000;
+
+/** A watch looks at most once in `minMs`. All watches together rest `rest` times as long as they work, with `ownMs` besides each `select`. */
+const WATCH = { minMs: 10, rest: 4, ownMs: 0.05, maxRestMs: 5000 };
+
+/** The calls for any state machine. */
+export class MemberCalls {
+  readonly node: RaftNode;
+  readonly calls: Calls;
+  /** Log index of the last command of this process that has its result. */
+  acknowledged: LogIndex = 0;
+  readonly #client: RaftClient;
+
+  constructor(node: RaftNode, calls: Calls) {
+    this.node = node;
+    this.calls = calls;
+    this.#client = new RaftClient(calls);
+  }
+
+  readonly propose = async (command: Uint8Array, options?: CallOptions): Promise<unknown> => {
+    this.assertRunning();
+    const { index, result } = await this.#client.propose(command, options);
+    this.acknowledged = Math.max(this.acknowledged, index);
+    return result;
+  };
+
+  readonly read = async (query: unknown, options: ReadOptions = {}): Promise<unknown> => {
+    checkOptions(options, readRules);
+    const { node, acknowledged, calls } = this;
+    const { timeoutMs = calls.settings.timeoutMs } = options;
+    const { consistency = calls.settings.consistency } = options;
+    return await this.retried({ signal: options.signal, timeoutMs }, async (signal) => {
+      if (consistency === "local" && node.state.lastApplied < acknowledged)
+        await node.waitForApplied(acknowledged, { signal });
+      return (await node.read(query, { signal, consistency })).answer;
+    });
+  };
+
+  readonly ready = async (options: CallOptions = {}): Promise<void> => {
+    checkOptions(options, callRules);
+    await this.retried(options, (signal) => this.node.ready({ signal }));
+  };
+
+  assertRunning(): void {
+    const { failure: cause } = this.node;
+    if (cause !== undefined)
+      throw rejection("RAFT_STOPPED", `the member has stopped: ${cause.message}`, { cause });
+  }
+
+  /** Repeats a call of the member while it has no leader or no cluster. */
+  async retried<Value>(
+    { signal, timeoutMs }: CallOptions,
+    call: (signal: AbortSignal) => Promise<Value>,
+  ): Promise<Value> {
+    const { node } = this;
+    const scope = new Scope(this.calls.settings.clock, signal);
+    if (timeoutMs !== undefined) scope.endAfter(timeoutMs);
+    const attempt = async (): Promise<Value> => {
+      for (; ; await scope.sleep(RETRY_MS)) {
+        try {
+          return await call(scope.signal);
+        } catch (error) {
+          if (isRaftError(error, "RAFT_NOT_LEADER") || isRaftError(error, "RAFT_NOT_ADMITTED"))
+            continue;
+          if (!scope.hasEnded || signal?.aborted === true) throw error;
+          const { waitingFor = "it may not have caught up with a leader" } = node.status();
+          const text = `${node.id} has waited for ${timeoutMs} ms: ${waitingFor}`;
+          throw rejection("RAFT_TIMEOUT", text);
+        }
+      }
+    };
+    return attempt().finally(() => scope.dispose());
+  }
+}
+
+/** The calls for a definition. `Replicated` describes them. */
+export class DefinitionCalls {
+  readonly #member: MemberCalls;
+  readonly #machine: Machine;
+  readonly #batched: WriteConditions;
+  /** The results for which their batch had no room, by the number of the command. This member has computed them, too. */
+  readonly #kept = new Map<number, { readonly line: string; readonly at: number }>();
+  #wasReady = false;
+  #watchesRestUntil = -Infinity;
+
+  constructor(member: MemberCalls, machine: Machine) {
+    this.#member = member;
+    this.#machine = machine;
+    const own = randomHex(member.calls.settings.random);
+    this.#batched = { batcher: batcherOf(own) };
+    machine.keep = (sender, index, line) => {
+      for (const [old, { at }] of this.#kept) if (this.#now > at + KEEP_MS) this.#kept.delete(old);
+      if (sender === own) this.#kept.set(index, { line, at: this.#now });
+    };
+  }
+
+  readonly propose = (command: unknown, options?: ProposeOptions): Promise<unknown> =>
+    orReject(() => {
+      this.#member.assertRunning();
+      if (options !== undefined) checkOptions(options, proposeRules);
+      const version = options?.version ?? this.#machine.version;
+      const line = lineOf(command, version);
+      if (!this.#knowsVersion)
+        return this.#whenReady(options, (rest) => this.propose(commandFrom(line)?.value, rest));
+      this.#machine.check(command, version);
+      return this.#send(Buffer.from(line), options, this.#batched);
+    });
+
+  readonly read = async (select: unknown, options?: ReadOptions): Promise<unknown> => {
+    const { read } = this.#member;
+    if (this.#knowsVersion || options?.consistency === "local") return read(select, options);
+    return this.#whenReady(options, (rest) => read(select, rest));
+  };
+
+  readonly ready = async (options?: CallOptions): Promise<void> => {
+    await this.#member.ready(options);
+    this.#wasReady = true;
+  };
+
+  readonly version = async (options?: CallOptions): Promise<number> =>
+    (await this.read(() => this.#machine.version, options)) as number;
+
+  readonly waitForVersion = async (version: number, options: CallOptions = {}): Promise<void> => {
+    const machine = this.#machine;
+    throwIfInvalid(integer(1, machine.newest)("version", version));
+    checkOptions(options, callRules);
+    await this.#poll(() => machine.header.version >= version || machine.nextChange(), options);
+  };
+
+  readonly watch = (
+    select: Select = (state) => state,
+    options: Pick<CallOptions, "signal"> = {},
+  ): AsyncIterableIterator<unknown> => {
+    throwIfInvalid(anyFunction("select", select));
+    checkOptions(options, { signal: callRules.signal });
+    const scope = new Scope(this.#member.calls.settings.clock);
+    const values = this.#values(select, scope, options.signal);
+    const end = values.return.bind(values);
+    // A generator would first wait for its next value.
+    return Object.assign(values, { return: () => (scope.end(), end()) });
+  };
+
+  get #now(): number {
+    return this.#member.calls.settings.clock.now();
+  }
+
+  /** A member that starts may not have applied the last switch yet. */
+  get #knowsVersion(): boolean {
+    const { versions, header, newest } = this.#machine;
+    return this.#wasReady || versions.size === 1 || header.version === newest;
+  }
+
+  async #whenReady(options: CallOptions | undefined, call: (rest: CallOptions) => unknown) {
+    const startedAt = this.#now;
+    const { signal, timeoutMs = this.#member.calls.settings.timeoutMs } = options ?? {};
+    await this.ready({ signal, timeoutMs });
+    return call(this.#restOf(options, startedAt));
+  }
+
+  /** Returns the options of a call, with the time that it has left. */
+  #restOf(options: CallOptions | undefined, startedAt: number): CallOptions {
+    const { signal, timeoutMs = this.#member.calls.settings.timeoutMs } = options ?? {};
+    const leftMs = Math.max(1, Math.ceil(timeoutMs - (this.#now - startedAt)));
+    return { ...options, signal, timeoutMs: leftMs };
+  }
+
+  #send(bytes: Uint8Array, options?: CallOptions, conditions?: WriteConditions): Promise<unknown> {
+    const startedAt = this.#now;
+    return this.#member.calls.propose(bytes, this.#accept, options, proposeRules, conditions).then(
+      (line) =>
+        line.startsWith(MARK.kept)
+          ? this.#keptResult(Number(line.slice(1)), this.#restOf(options, startedAt))
+          : resultFrom(line),
+      (error: RaftError) => {
+        if (!conditions || error.outcome !== "rejected" || !BATCH_REFUSALS.has(error.code))
+          throw error;
+        return this.#send(bytes, this.#restOf(options, startedAt));
+      },
+    );
+  }
+
+  readonly #accept = (index: LogIndex, result: unknown): string => {
+    this.#member.acknowledged = Math.max(this.#member.acknowledged, index);
+    return Array.isArray(result) ? (result[0] as string) : textOf(result);
+  };
+
+  async #keptResult(index: number, { signal, timeoutMs }: CallOptions): Promise<unknown> {
+    const line = await this.#member
+      .read(() => this.#kept.get(index)?.line, { signal, timeoutMs, ...LOCAL })
+      .catch(() => undefined);
+    this.#kept.delete(index);
+    if (typeof line === "string") return resultFrom(line);
+    const text = "the command was applied, but this member has not computed its large result";
+    throw new RaftError("RAFT_APPLY_FAILED", text, { outcome: "unknown" });
+  }
+
+  /** Runs a query that can wait for a change. By default, it has no time limit. */
+  async #poll(query: Select, options: CallOptions): Promise<unknown> {
+    const read = (signal: AbortSignal) => this.#member.node.read(query, { signal, ...LOCAL });
+    return (await this.#member.retried(options, read)).answer;
+  }
+
+  async *#values(select: Select, scope: Scope, given?: AbortSignal): AsyncGenerator<unknown, void> {
+    const [machine, { node, calls }] = [this.#machine, this.#member];
+    const { signal } = scope.endWith(given).endWith(calls.closing);
+    let [revision, lookedAt, last] = [-1, -Infinity, ""];
+    const look: Select = (state, info) => {
+      if (revision === machine.revision) return machine.nextChange();
+      [revision, lookedAt] = [machine.revision, this.#now];
+      const text = toText("answer", select(state, info));
+      const restMs = Math.min(WATCH.rest * (this.#now - lookedAt + WATCH.ownMs), WATCH.maxRestMs);
+      this.#watchesRestUntil = Math.max(this.#watchesRestUntil, this.#now) + restMs;
+      return text;
+    };
+    try {
+      last = (await this.read(look, { signal })) as string;
+      yield fromText(last, true);
+      for (;;) {
+        await scope.sleep(Math.max(this.#watchesRestUntil, lookedAt + WATCH.minMs) - this.#now);
+        const text = await this.#poll(look, { signal }).catch((error: unknown) => {
+          if (codeOf(error) !== "RAFT_OVERLOADED") throw error;
+          lookedAt = this.#now;
+        });
+        if (typeof text === "string" && text !== last) yield fromText((last = text), true);
+      }
+    } catch (error) {
+      if (!scope.hasEnded || node.failure !== undefined) throw node.failure ?? error;
+    } finally {
+      scope.dispose();
+    }
+  }
+}
+
+/** Joins commands to the payload that `MARK.batch` describes. Each call gets its result in an array, which no single result is. */
+function batcherOf(sender: string): Batcher {
+  const head = Buffer.from(MARK.batch + sender);
+  let last: { result?: unknown; lines: string[] } = { lines: [] };
+  return {
+    join(commands) {
+      const parts: Uint8Array[] = [head];
+      for (const command of commands) {
+        parts.push(NEWLINE);
+        if (command !== undefined) parts.push(command);
+      }
+      return Buffer.concat(parts);
+    },
+    resultAt(result, position) {
+      if (last.result !== result) last = { result, lines: textOf(result).split("\n") };
+      return [last.lines[position]];
+    },
+  };
+}
+
+function textOf(result: unknown): string {
+  const decoded = decodeResult(result);
+  if ("value" in decoded) return decoded.value as string;
+  const text = `the command was applied, but its result cannot be sent: ${decoded.problem}`;
+  return errorLine("RAFT_APPLY_FAILED", "unknown", text);
+}

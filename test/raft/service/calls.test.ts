@@ -1,0 +1,156 @@
+/** The calls of a definition: batches, watches, local reads and `whileLeading`. */
+
+import { expect, test } from "vitest";
+import { Refusal } from "../../../src/raft/index.ts";
+import type { CommandInfo, Definition } from "../../../src/raft/index.ts";
+import { membersOf } from "./members.ts";
+
+type Total = { total: number };
+const counter = {
+  name: "counter",
+  initial: { total: 0 },
+  apply: (state: Total, add: number) => (state.total += add),
+};
+
+test("commands that share an entry keep their own check, refusal, signal and index", async () => {
+  const definition = {
+    ...counter,
+    check: (command: string) => command !== "bad",
+    apply(_: Total, command: string, { index }: CommandInfo) {
+      if (command === "no") throw new Refusal("NO");
+      return index;
+    },
+  };
+  const { at, settle, propose, deploy } = await membersOf(definition);
+  const first = (await propose(1, "a")) as number;
+  const aborting = new AbortController();
+  const calls = ["a\nb", "bad", "no", "gone", "2:a"].map((each) =>
+    at(1).propose(each, each === "gone" ? { signal: aborting.signal } : {}),
+  );
+
+  aborting.abort();
+
+  expect(await settle(Promise.allSettled(calls))).toMatchObject([
+    { value: first + 1 },
+    { reason: { code: "RAFT_INVALID_COMMAND" } },
+    { reason: { code: "NO" } },
+    { reason: { code: "RAFT_ABORTED", outcome: "rejected" } },
+    { value: first + 3 },
+  ]);
+  expect(at(1).node.status().lastApplied).toBe(first + 1);
+  const indexes = await settle(Promise.all(Array.from({ length: 50 }, () => at(1).propose("a"))));
+  await deploy(definition, 1);
+  expect(await propose(1, "a")).toBeGreaterThan(indexes.at(-1) as number);
+});
+
+test("a leader with a stricter check refuses only the bad command of a batch", async () => {
+  const { at, settle } = await membersOf({ ...counter, check: (add: number) => add > 0 }, counter);
+
+  const ends = await settle(Promise.allSettled([1, -1, 2].map((add) => at(2).propose(add))));
+
+  expect(ends).toMatchObject([{ value: 1 }, { reason: { outcome: "rejected" } }, { value: 3 }]);
+});
+
+test("the results of a batch may exceed the limit of a response @slow", async () => {
+  const texts = { ...counter, apply: (_: Total, n: number) => "€".repeat(900_000 + n) };
+  const { at, settle } = await membersOf(texts, texts);
+  const numbers = [0, 1, 2, 3, 4, 5];
+
+  const results = await settle(Promise.all(numbers.map((n) => at(2).propose(n))));
+
+  expect(results.map((text) => (text as string).length - 900_000)).toEqual(numbers);
+});
+
+test("a local read waits for the acknowledged commands of its own process", async () => {
+  const { at, settle, propose, network, clock } = await membersOf(counter, counter, counter);
+  network.cut("n1", "n3");
+  await propose(3, 5);
+
+  const reading = at(3).read(undefined, { consistency: "local" });
+  await clock.advance(10);
+  network.healAll();
+
+  expect(await settle(reading)).toEqual({ total: 5 });
+});
+
+test("a watch yields the present value and each new one, and a slow consumer gets the last", async () => {
+  const { at, settle, propose, clock } = await membersOf<Total>(counter, counter);
+  await propose(1, 1);
+  const totals = at(2).watch(({ total }) => [total]);
+  expect((await settle(totals.next())).value).toEqual([1]);
+
+  const waiting = totals.next();
+  for (const add of [0, 1, 1, 1]) await propose(1, add).then(() => clock.advance(100));
+
+  expect([(await waiting).value, (await settle(totals.next())).value]).toEqual([[2], [4]]);
+});
+
+test("a watch sees a state that has come as a snapshot @slow", async () => {
+  const wrong = { ...counter, apply: () => 0 };
+  const { at, settle, propose } = await membersOf<Total>(counter, counter, wrong);
+  const totals = at(3).watch(({ total }) => total);
+  await propose(1, 5);
+  await settle(totals.next());
+  const waiting = totals.next();
+
+  await settle(at(3).node.repair({ from: ["n1"] }));
+
+  expect((await settle(waiting)).value).toBe(5);
+});
+
+test.each(["signal", "return", "close"])("%s ends a watch that waits", async (how) => {
+  const { at, settle, clock } = await membersOf(counter);
+  const aborting = new AbortController();
+  const states = at(1).watch(undefined, { signal: aborting.signal });
+  await settle(states.next());
+  const waiting = states.next();
+  await clock.advance(100);
+
+  if (how === "signal") aborting.abort();
+  else await (how === "close" ? at(1).close() : states.return?.());
+
+  expect((await settle(waiting)).done).toBe(true);
+});
+
+test("a slow select runs less often under load, and its exception ends the watch @slow", async () => {
+  const { at, propose, clock } = await membersOf<Total>(counter);
+  let runs = 0;
+  const watching = at(1).watch(({ total }) => {
+    runs += 1;
+    clock.leap(10);
+    if (total === 200) throw new Error("enough");
+  });
+  const ended = watching
+    .next()
+    .then(() => watching.next())
+    .catch((error: unknown) => error);
+
+  for (let n = 0; n < 200; n += 1) await propose(1, 1).then(() => clock.advance(1));
+
+  expect(await clock.settle(ended)).toMatchObject({ code: "RAFT_QUERY_FAILED" });
+  expect(runs).toBeLessThan(8);
+});
+
+test("whileLeading lets entries expire, also under the next leader and after an exception @slow", async () => {
+  let calls = 0;
+  const hold: Definition<{ until: number }, "hold" | "expire", void> = {
+    name: "hold",
+    initial: { until: Infinity },
+    check: (command) => command === "hold",
+    apply: (state, command, { time }) =>
+      void (state.until = command === "hold" ? time + 1000 : Infinity),
+    whileLeading({ until }, { time }) {
+      if ((calls += 1) === 1) throw new Error("once");
+      return time >= until ? "expire" : undefined;
+    },
+  };
+  const { propose, read, clock, lead, at } = await membersOf(hold, hold);
+  await propose(1, "hold");
+  await lead(2);
+  expect((await read(1))["until"]).toBeLessThan(Infinity);
+
+  await clock.advance(1000);
+
+  expect(await read(1)).toEqual({ until: Infinity });
+  expect(at(1).logger.text + at(2).logger.text).toContain("whileLeading has failed: once");
+});

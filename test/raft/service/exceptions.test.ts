@@ -1,0 +1,143 @@
+/** Refusals, and exceptions of `apply` on all members or on some. */
+
+import { expect, test } from "vitest";
+import { isRaftError, isRefusal, Refusal } from "../../../src/raft/index.ts";
+import { membersOf } from "./members.ts";
+
+/** Returns a definition that stores these commands, and throws for all others. */
+function knowing(...known: string[]) {
+  return {
+    name: "bank",
+    initial: { done: [] },
+    apply({ done }: { done: string[] }, command: string) {
+      if (command === "overdraw") throw new Refusal("TOO_POOR", { has: 5n });
+      if (!known.includes(command)) throw new TypeError(`cannot ${command}`);
+      return done.push(command);
+    },
+  };
+}
+
+const [old, next] = [knowing("pay"), knowing("pay", "freeze")];
+const FAILED = { code: "RAFT_APPLY_FAILED", outcome: "unknown" };
+
+test("a refusal reaches the caller with its code and fields, and is no error of Raft", async () => {
+  const { propose, at } = await membersOf(old);
+
+  const error = await propose(1, "overdraw").catch((thrown: unknown) => thrown);
+
+  expect(error).toMatchObject({ code: "TOO_POOR", fields: { has: 5n } });
+  expect([isRefusal(error, "TOO_POOR"), isRefusal(error, "X"), isRaftError(error)]).toEqual([
+    true,
+    false,
+    false,
+  ]);
+  expect(at(1).logger.text).not.toContain("bug");
+  expect(() => new Refusal("RAFT_TIMEOUT")).toThrow("without RAFT_");
+});
+
+test("if all members throw, only those calls fail, and the cluster goes on at once", async () => {
+  const { at, settle, clock, read } = await membersOf(old, old, old);
+  const [startedAt, { term }] = [clock.now(), at(1).node.status()];
+  const commands = Array.from({ length: 300 }, (_, n) => (n % 3 === 0 ? "pay" : "freeze"));
+
+  const ends = await settle(Promise.allSettled(commands.map((each) => at(2).propose(each))));
+
+  expect(ends).toMatchObject(
+    commands.map((_, n) => (n % 3 === 0 ? { value: n / 3 + 1 } : { reason: FAILED })),
+  );
+  expect((await read(3))["done"]).toHaveLength(100);
+  expect(clock.now() - startedAt).toBeLessThan(200);
+  expect(at(1).node.status().term).toBe(term);
+});
+
+test.each([1, 2])(
+  "members that throw answer nothing and outvote nobody until fitting code heals them, if n%i leads @slow",
+  async (leader) => {
+    const { at, settle, clock, read, propose, lead, deploy } = await membersOf(next, old, old);
+    await lead(leader);
+
+    expect(await propose(3, "freeze")).toBe(1);
+
+    await expect(read(2)).rejects.toThrow(/n2 answers no clients.*cannot freeze/);
+    await expect(settle(at(3).read(undefined, { consistency: "local" }))).rejects.toThrow(
+      "same code",
+    );
+    await expect(settle(at(3).ready({ timeoutMs: 100 }))).rejects.toThrow("cannot freeze");
+    for (const _ of [1, 2]) await settle(at(1).node.verify());
+    await expect(propose(1, "odd")).rejects.toMatchObject(FAILED);
+    await clock.advance(1000);
+    expect(await propose(1, "pay")).toBe(2);
+    await deploy(next, 2, 3);
+    for (const n of [1, 2, 3]) expect(await read(n)).toEqual({ done: ["freeze", "pay"] });
+  },
+);
+
+test("a majority that threw goes on after 10 s without the member that did not @slow", async () => {
+  const { at, settle, clock, read, propose, start } = await membersOf(next, old, old);
+  await propose(1, "freeze");
+  await clock.advance(3000);
+  await at(1).kill();
+  const killedAt = clock.now();
+
+  expect(await propose(2, "pay", { timeoutMs: 20_000 })).toBe(1);
+
+  expect(clock.now() - killedAt).toSatisfy((ms: number) => ms >= 10_000 && ms < 13_000);
+  await expect(propose(2, "odd", { timeoutMs: 200 })).rejects.toMatchObject(FAILED);
+  await settle((await start(1, next)).ready());
+  expect(await read(1)).toEqual({ done: ["pay"] });
+});
+
+test("a rollback of the only member that did not throw lets the others go on @slow", async () => {
+  const { clock, read, propose, deploy } = await membersOf(next, old, old);
+  await propose(1, "freeze");
+  await clock.advance(1000);
+
+  await deploy(old, 1);
+
+  expect(await propose(2, "pay")).toBe(1);
+  for (const n of [1, 2, 3]) expect(await read(n)).toEqual({ done: ["pay"] });
+});
+
+test("a repair heals a member that has thrown @slow", async () => {
+  const { at, settle, clock, read, propose } = await membersOf(next, next, old);
+  await propose(1, "freeze");
+  await clock.advance(1000);
+
+  await settle(at(3).node.repair({ from: ["n1"] }));
+
+  expect(await read(3)).toEqual({ done: ["freeze"] });
+});
+
+test("an exception is confirmed although the only other member needs a snapshot @slow", async () => {
+  const { at, clock, read, propose, start, network } = await membersOf(old, old, old);
+  await at(3).kill();
+  await expect(propose(1, "odd", { timeoutMs: 20_000 })).rejects.toMatchObject(FAILED);
+  const carry = network.carry.bind(network);
+  network.carry = (sender, message) => {
+    if (message.type !== "Announcement" || !message.from.startsWith("n2")) carry(sender, message);
+  };
+  void at(1)
+    .propose("odd")
+    .catch(() => undefined);
+  await clock.advance(100);
+
+  await at(2).kill();
+  await start(3, old);
+
+  expect(await propose(1, "pay", { timeoutMs: 30_000 })).toBe(1);
+  expect(await read(3)).toEqual({ done: ["pay"] });
+});
+
+test.each(["close", "kill"] as const)(
+  "a fix does not run the commands that have failed before a %s",
+  async (end) => {
+    const { at, read, propose, start, clock } = await membersOf(old);
+    for (const _ of [1, 2, 3]) await expect(propose(1, "freeze")).rejects.toMatchObject(FAILED);
+    await clock.advance(100);
+
+    await at(1)[end]();
+    await start(1, next);
+
+    expect(await read(1)).toEqual({ done: [] });
+  },
+);

@@ -1,0 +1,80 @@
+/** Members with the machine and the calls of `replicate`, on a manual clock. Each member can run other code. */
+
+import { Calls } from "../../../src/raft/client/calls.ts";
+import { withClients } from "../../../src/raft/client/index.ts";
+import { MemoryDisk, MemoryNetwork, memoryStorage, RaftNode } from "../../../src/raft/index.ts";
+import type { Replicated } from "../../../src/raft/index.ts";
+import type { AnyDefinition } from "../../../src/raft/json/definition.ts";
+import { stateMachineOf } from "../../../src/raft/json/json-state.ts";
+import { DefinitionCalls, MemberCalls } from "../../../src/raft/service/calls.ts";
+import { Rng } from "../../../sim/simulator/util/random.ts";
+import { Lines } from "../../store/embed/members.ts";
+import { ManualClock } from "../../support/manual-clock.ts";
+
+type Member<State> = Replicated<State, unknown, unknown> & { logger: Lines; kill(): Promise<void> };
+
+/** Starts one member for each definition. They are numbered from 1, and the first one leads. */
+export async function membersOf<State = Record<string, unknown>>(...definitions: object[]) {
+  const clock = new ManualClock();
+  const network = new MemoryNetwork({ clock });
+  const rng = new Rng(1, "members");
+  const random = () => rng.below(2 ** 30) / 2 ** 30;
+  const members = definitions.map((_, at) => ({ id: `n${at + 1}`, address: `n${at + 1}:1` }));
+  const disks: MemoryDisk[] = [];
+  const running: Member<State>[] = [];
+  const at = (n: number) => running[n] as Member<State>;
+  const settle = <Value>(promise: Promise<Value>) => clock.settle(promise);
+
+  async function start(n: number, definition: object): Promise<Member<State>> {
+    const [id, logger, disk] = [`n${n}`, new Lines(), (disks[n] ??= new MemoryDisk())];
+    const stateMachine = stateMachineOf(definition as AnyDefinition);
+    const endpoints = members.map(({ address }) => address);
+    const place = n <= members.length ? { members } : { join: endpoints, address: `${id}:1` };
+    const parts = { storage: memoryStorage(disk), transport: network.transport(`${id}:1`) };
+    const served = withClients(stateMachine, { clock });
+    const node = await settle(
+      RaftNode.start({ id, clock, random, logger, ...place, ...parts, ...served }),
+    );
+    node.on("error", () => undefined);
+    const link = network.clientLink(`c${n}`);
+    const client = new Calls({ endpoints, stateMachine: stateMachine.name, link, clock, random });
+    const close = () => settle(client.close().then(() => node.stop()));
+    const kill = () => (network.crash(id), disk.crash(), close());
+    const calls = new DefinitionCalls(
+      new MemberCalls(node as RaftNode, client),
+      stateMachine.machine,
+    );
+    return (running[n] = Object.assign(calls, { node, logger, close, kill }) as never);
+  }
+
+  async function lead(n: number): Promise<void> {
+    await settle(at(n).ready());
+    const leader = running.find((each) => each?.node.isLeader) as Member<State>;
+    await settle(leader.node.transferLeadership(`n${n}`));
+    await clock.advance(200);
+  }
+
+  /** Restarts these members one after the other with other code. */
+  async function deploy(definition: object, ...numbers: number[]): Promise<void> {
+    for (const n of numbers) {
+      await at(n).close();
+      await settle((await start(n, definition)).ready());
+    }
+  }
+
+  for (const [position, definition] of definitions.entries()) await start(position + 1, definition);
+  await lead(1);
+  return {
+    clock,
+    network,
+    at,
+    settle,
+    start,
+    lead,
+    deploy,
+    propose: (n: number, ...call: Parameters<Member<State>["propose"]>) =>
+      settle(at(n).propose(...call)),
+    read: (n: number) => settle(at(n).read()),
+    waitingFor: (n: number) => at(n).node.status().waitingFor,
+  };
+}
