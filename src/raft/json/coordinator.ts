@@ -4,6 +4,7 @@
  */
 
 import type { LogIndex } from "../core/types.ts";
+import { DOUBT_MS } from "../interfaces/state-machine.ts";
 import type {
   Announcer,
   LedCluster,
@@ -37,22 +38,19 @@ interface Report {
 
 type Reporter = LedMember & Report;
 
-/** Time in milliseconds for which the members that have thrown wait for one that may have applied the command. */
-const PATIENCE_MS = 10_000;
-
 /** Time in milliseconds after which a notice is sent again, and after which a member is named as silent. */
 const REPEAT_MS = 100;
 const SILENT_MS = 1000;
 
 const MAX_REPORTED_FIELDS = 100;
 
-/** The leader rests this many times as long as `whileLeading` has taken, but at most for `PATIENCE_MS`. */
+/** The leader rests this many times as long as `whileLeading` has taken, but at most for `MAX_REST_MS`. */
 const REST = 9;
+const MAX_REST_MS = 10_000;
 
 export class Coordinator implements Supervised, Announcer {
   /** The highest version that this member wants in force. */
   readonly wanted: number;
-  isConfirming = false;
   readonly #machine: Machine;
   #notice: Notice = {};
   #report = { revision: -1, text: "" };
@@ -85,6 +83,10 @@ export class Coordinator implements Supervised, Announcer {
 
   get doubt(): string | undefined {
     return this.#machine.doubt;
+  }
+
+  get isWrong(): boolean {
+    return this.#machine.mismatch !== undefined;
   }
 
   get holdsCommands(): boolean {
@@ -129,7 +131,6 @@ export class Coordinator implements Supervised, Announcer {
     const all = members.all.map((each) => ({ ...parsed(each.announcement), ...each }) as Reporter);
     if (cluster.term !== this.#term) this.#owedSince.clear();
     this.#term = cluster.term;
-    this.isConfirming = false;
     const { initial } = definition;
     if (header.version === 0)
       return encoded({ type: "begin", version: newest, initial, hasPeers: all.length > 1 });
@@ -157,7 +158,7 @@ export class Coordinator implements Supervised, Announcer {
       return undefined;
     } finally {
       const now = host.clock.now();
-      this.#restsUntil = now + Math.min(PATIENCE_MS, REST * (now - startedAt));
+      this.#restsUntil = now + Math.min(MAX_REST_MS, REST * (now - startedAt));
     }
   }
 
@@ -170,9 +171,9 @@ export class Coordinator implements Supervised, Announcer {
 
   /** The member that came furthest without an exception is right, because it may have acknowledged those commands. */
   #confirmExceptions(all: Reporter[], members: LedMembers, time: number): Uint8Array | undefined {
-    const { header, mismatch, state } = this.#machine;
+    const { header, state } = this.#machine;
     const after = header.changedAt;
-    const present = all.filter(({ silentMs }) => silentMs < PATIENCE_MS);
+    const present = all.filter(({ silentMs }) => silentMs < DOUBT_MS);
     const answered = present.filter((each) => each.exceptions && each.notice?.asksAt === after);
     const [best] = answered
       .flatMap(({ exceptions: own = "wrong" }) => (own === "wrong" ? [] : [own]))
@@ -183,11 +184,10 @@ export class Coordinator implements Supervised, Announcer {
     this.#owedSince = new Map(owing.map(({ id }) => [id, this.#owedSince.get(id) ?? time]));
     if (best?.[0] === 0) members.handOver(answered.filter((each) => each.exceptions?.[0] === 0));
     if (best === undefined || best[0] === 0 || !members.isMajority(heard)) return undefined;
-    if ([...this.#owedSince.values()].some((since) => time < since + PATIENCE_MS)) return undefined;
+    if ([...this.#owedSince.values()].some((since) => time < since + DOUBT_MS)) return undefined;
     const absent = all.filter((each) => !heard.includes(each)).map(({ name }) => name);
     if (absent.length > 0)
       state.host?.logger.warn(`goes on after an exception without ${absent.join(", ")}`);
-    this.isConfirming = mismatch === undefined && best.join() === header.exceptions.join();
     return encoded({ type: "exceptions", after, exceptions: best });
   }
 

@@ -86,7 +86,7 @@ export class Machine {
   readonly #changes = new Notifier();
   /** The exceptions so far. The header gets them at the end of an entry. */
   #exceptions = NO_EXCEPTIONS;
-  #firstMessage = "";
+  #firstMessage = "on the member that has sent the state";
 
   /** Takes a definition that satisfies `definitionRules`. Throws `RAFT_INVALID_OPTION`. */
   constructor(definition: AnyDefinition) {

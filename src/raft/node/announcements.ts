@@ -92,9 +92,7 @@ export class Announcements {
         silentMs,
         isSilent: silentMs > ABSENT_AFTER * options.electionTimeoutMs,
         formatVersion: (isSelf ? this.#context : this.#context.introductionOf(id))?.formatVersion,
-        needsSnapshot:
-          peer !== undefined &&
-          (peer.mode === "snapshot" || peer.nextIndex <= this.#state.log.compacted.index),
+        needsSnapshot: peer !== undefined && needsSnapshot(peer, this.#state.log),
         canLead: isFit && isVoter(configuration, id),
         answer: (text) => {
           const answer = { type: "AnnouncementResponse", from: options.id, to: id, text } as const;
@@ -129,4 +127,8 @@ export class Announcements {
     this.#context.report({ type: "transfer", target: best.id });
     return nameOf(best.id);
   }
+}
+
+export function needsSnapshot({ mode, nextIndex }: Progress, log: RaftState["log"]): boolean {
+  return mode === "snapshot" || nextIndex <= log.compacted.index;
 }

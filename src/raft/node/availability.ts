@@ -117,6 +117,8 @@ export class Availability {
     const { state } = this.#parts;
     const { leadership } = state;
     if (leadership === undefined || this.#ownProblem === undefined) return;
+    // The machine knows best who has applied the command. A transfer to another member would block its decision.
+    if (this.#ownProblem === this.#parts.supervisor?.suspension) return;
     if (leadership.transfer !== undefined || state.commitIndex < leadership.firstIndex) return;
     const target = successorOf(state, leadership)?.id;
     if (target !== undefined) this.#context.report({ type: "transfer", target });

@@ -1,9 +1,13 @@
 /** Appends the decisions of a `Supervised` machine ahead of the waiting commands, and hides its state while that is in doubt. */
 
 import { clusterTimeNow } from "../core/cluster-time.ts";
+import { hasQuorum } from "../core/quorum.ts";
 import type { Raft } from "../core/raft.ts";
-import type { Entry } from "../core/types.ts";
+import { configurationOf } from "../core/state.ts";
+import type { Entry, NodeId } from "../core/types.ts";
+import { DOUBT_MS } from "../interfaces/state-machine.ts";
 import type { Supervised } from "../interfaces/state-machine.ts";
+import { needsSnapshot } from "./announcements.ts";
 import type { Announcements } from "./announcements.ts";
 import type { Members } from "./members/peer-addresses.ts";
 import type { Settings } from "./options.ts";
@@ -42,9 +46,19 @@ export class Supervisor<Result> {
     return this.#machine.doubt !== undefined;
   }
 
-  /** Whether this leader has appended the entry that ends its doubt. A follower may need its state to store that entry. */
-  get isConfirming(): boolean {
-    return this.#machine.isConfirming && this.#isDeciding;
+  /** Whether this leader must send a state that is in doubt, because it can commit nothing without a follower that needs a snapshot. */
+  get mustSendState(): boolean {
+    const { state } = this.#node.raft;
+    const { leadership, now, log, options } = state;
+    if (leadership === undefined || this.suspension === undefined || this.#machine.isWrong)
+      return false;
+    const mayStore = (id: NodeId): boolean => {
+      const peer = leadership.progress.get(id);
+      if (peer === undefined) return true;
+      const silentMs = now - Math.max(peer.heardAt, leadership.startedAt);
+      return silentMs < 2 * options.electionTimeoutMs && !needsSnapshot(peer, log);
+    };
+    return now >= this.#doubtSince + DOUBT_MS && !hasQuorum(configurationOf(state), mayStore);
   }
 
   get #isDeciding(): boolean {
@@ -94,15 +108,14 @@ export class Supervisor<Result> {
   }
 
   onTurn(): void {
-    const { now, role, options } = this.#node.raft.state;
+    const { now, options } = this.#node.raft.state;
     const { doubt } = this.#machine;
     if (doubt !== this.#doubt) [this.#doubt, this.#doubtSince] = [doubt, now];
-    // The leader waits longer, so that it does not hand over to a follower with the same doubt.
-    const limitMs = (role === "leader" ? 2 : 1) * options.electionTimeoutMs;
-    const hasLasted = this.suspension !== undefined || now > this.#doubtSince + limitMs;
+    const hasLasted =
+      this.suspension !== undefined || now > this.#doubtSince + options.electionTimeoutMs;
     const { name, logger } = this.#settings;
     const before = this.suspension;
-    const isSuspended = doubt !== undefined && hasLasted && !this.isConfirming;
+    const isSuspended = doubt !== undefined && hasLasted;
     this.suspension = isSuspended ? `${name} answers no clients, because ${doubt}` : undefined;
     if (this.suspension === before) return;
     if (this.suspension === undefined) logger.info(`${name} answers clients again`);

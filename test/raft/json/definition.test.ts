@@ -2,25 +2,26 @@
 
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { jsonCommand, machineOf } from "../../../src/raft/json/definition.ts";
-import { fromJson, toJson } from "../../../src/raft/json/values.ts";
+import { Coordinator } from "../../../src/raft/json/coordinator.ts";
+import { jsonCommand, resultFrom } from "../../../src/raft/json/definition.ts";
+import { Machine } from "../../../src/raft/json/machine.ts";
+import { fromText, toText } from "../../../src/raft/json/values.ts";
 import { Lines } from "../../store/embed/members.ts";
+import { ManualTimers } from "../../support/manual-clock.ts";
 
 function member<State extends object>(initial: State, apply: (state: State) => unknown = () => 0) {
   const logger = new Lines();
-  const { stateMachine, whileLeading } = machineOf({
-    initial,
-    apply: (state) => apply(state as State),
+  const machine = new Machine({ name: "test", initial, apply: (state) => apply(state as State) });
+  const coordinator = new Coordinator(machine);
+  coordinator.start({ logger, clock: new ManualTimers() });
+  return Object.assign(machine, {
     logger,
-  });
-  return {
-    ...stateMachine,
-    logger,
-    whileLeading,
+    coordinator,
+    decide: () => coordinator.decide({ term: 1, time: 0, formatVersion: 1 }, { all: [] } as never),
     run: (index: number, payload: Uint8Array = jsonCommand(1)) =>
-      stateMachine.apply([{ index, term: 1, time: 0, payload }]),
-    read: (select?: (state: State) => unknown) => stateMachine.query(select),
-  };
+      (machine.apply([{ index, term: 1, time: 0, payload }]) as [string])[0],
+    read: (select?: (state: State) => unknown) => machine.query(select),
+  });
 }
 
 test("every fit value comes back unchanged, also with fields that look like tags", () => {
@@ -48,7 +49,7 @@ test("every fit value comes back unchanged, also with fields that look like tags
   const sparse = Object.assign([], { 3: 1, name: "a" });
   fc.assert(
     fc.property(values, (value) => {
-      expect(fromJson(JSON.parse(JSON.stringify(toJson("value", value))), [])).toStrictEqual(value);
+      expect(fromText(toText("value", value), true)).toStrictEqual(value);
     }),
     { numRuns: 300, examples: [[[Infinity, -0, NaN, sparse]]] },
   );
@@ -80,8 +81,7 @@ test("an unfit value is refused with its path in initial and in a command", () =
 
 test.each<[string, (state: object) => unknown]>([
   ["is an instance of RegExp", () => /a/],
-  ["contains itself", (state) => state],
-  ["is nested more than", () => JSON.parse("[".repeat(20_000) + "]".repeat(20_000))],
+  ["is a function", () => parseInt],
 ])("a value in the state that %s is logged, and snapshots go on", async (text, make) => {
   const machine = member({ total: 1 }, (state) => void Object.assign(state, { odd: make(state) }));
 
@@ -119,25 +119,27 @@ test("old code, a replay and a restore agree on a new field once it is in the lo
   const old = member({ total: 0 }, (state) => (state.total += 1));
   const next = () => member({ calls: 0, total: 100 }, (state) => [state.calls++, state.total++]);
   const [replayed, restored] = [next(), next()];
-  const first = old.whileLeading();
+  const first = old.decide();
   for (const each of [old, replayed]) {
     each.run(1, first);
     each.run(2);
   }
   await restored.restore(old.snapshot());
-  expect(() => restored.checkCommand(jsonCommand(1))).toThrow("initial.calls is not in the log");
+  expect(restored.coordinator.holdsCommands).toBe(true);
   const all = [old, replayed, restored];
 
-  const outdated = restored.whileLeading();
+  const outdated = restored.decide();
   for (const each of all) {
     each.run(3);
     each.run(4, outdated);
   }
-  const current = restored.whileLeading();
+  const current = restored.decide();
   for (const each of all) each.run(5, current);
 
-  expect(all.map((each) => each.stateText())).toEqual(all.map(() => '{"total":2,"calls":1}'));
-  expect(restored.whileLeading()).toBeUndefined();
+  expect(all.map((each) => JSON.stringify(each.read()))).toEqual(
+    all.map(() => '{"total":2,"calls":1}'),
+  );
+  expect(restored.decide()).toBeUndefined();
   expect(() => restored.checkCommand(current as Uint8Array)).toThrow("not JSON");
 });
 
@@ -183,7 +185,7 @@ test.each([2 ** 32 - 1, -1])("a short command cannot claim an array of length %i
   const payload = Buffer.from(JSON.stringify({ $sparse: { length } }));
 
   expect(() => machine.checkCommand(payload)).toThrow("not JSON");
-  expect(machine.run(1, payload)).toEqual([undefined]);
+  expect(() => resultFrom(machine.run(1, payload))).toThrow("not JSON");
   expect(() => jsonCommand({ list: Object.assign([], { 9: 1 }) })).toThrow("command.list has");
 });
 
@@ -193,13 +195,37 @@ test.each<() => unknown>([
     throw thrown as Error;
   }),
 ])("an unusual failure of apply fails only its call, case %#", (apply) => {
-  expect(member({}, apply).run(1)).toEqual([{ $error: expect.any(String) }]);
+  const result = member({}, apply).run(1);
+
+  expect(() => resultFrom(result)).toThrow(expect.objectContaining({ code: "RAFT_APPLY_FAILED" }));
 });
 
-test("a new field that has outgrown a command is not proposed, and callers learn the remedy", () => {
+test("a new field that has outgrown a command is logged without its value, and the log says so", () => {
   const machine = member({ text: "" }, (state) => void (state.text = "a".repeat(9_000_000)));
-  machine.run(1);
+  machine.run(1, member({}).decide());
+  machine.run(2);
 
-  expect(machine.whileLeading()?.length).toBeUndefined();
-  expect(() => machine.checkCommand(jsonCommand(1))).toThrow("remove text from initial");
+  machine.run(3, machine.decide());
+
+  expect([machine.decide(), machine.read(({ text }) => text.length)]).toEqual([undefined, 9e6]);
+  expect(machine.logger.text).toContain("cannot log the values of text");
+});
+
+test("a replay with a fix finds that the command has failed in the cluster", () => {
+  const [buggy, fixed] = [member({}, () => JSON.parse("{")), member({})];
+  for (const each of [buggy, fixed]) each.run(7);
+  const decision = { type: "exceptions", after: 7, exceptions: buggy.header.exceptions };
+
+  for (const each of [buggy, fixed]) each.run(8, Buffer.from(`=${JSON.stringify(decision)}`));
+
+  expect(buggy.doubt).toBeUndefined();
+  expect(fixed.doubt).toMatch(/command 7 has failed.*needs a new version/);
+});
+
+test("a state that apply has frozen takes the next command", () => {
+  const machine = member({ users: 0 }, (state) => ((state.users += 1), Object.freeze(state)));
+
+  for (const index of [1, 2]) machine.run(index);
+
+  expect(machine.read()).toEqual({ users: 2 });
 });

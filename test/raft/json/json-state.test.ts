@@ -15,6 +15,7 @@ import {
   memoryStorage,
   Notifier,
   RaftNode,
+  Refusal,
 } from "../../../src/raft/index.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import { quickConformance } from "../../support/conformance.ts";
@@ -52,13 +53,13 @@ describe("a jsonState", () => {
   });
 });
 
-test("a command that is not JSON has the result undefined and changes nothing", async () => {
+test("a command that is not JSON is rejected and changes nothing", async () => {
   const machine = totals();
   const results = machine.apply([
     entry(1, Buffer.from("{")),
     entry(2, jsonCommand({ name: "a", by: 2 })),
   ]);
-  expect(results).toEqual([undefined, 2]);
+  expect(results).toEqual([expect.stringContaining("RAFT_INVALID_COMMAND"), "2"]);
   expect(machine.query()).toEqual({ start: 1, a: 2 });
 });
 
@@ -88,7 +89,10 @@ async function startCounter(check?: (command: unknown) => boolean, whileLeading?
     name: "test",
     initial: { total: 0 },
     check,
-    apply: (state, { add }: { add: number }) => (state.total += add),
+    apply(state, { add }: { add: number }) {
+      if (add < 0) throw new Refusal("NEGATIVE", { at: new Date(5) });
+      return (state.total += add);
+    },
   });
   const starting = RaftNode.start({
     id: "n1",
@@ -143,7 +147,7 @@ test("a command is rejected if the option check returns false or throws", async 
   await close();
 });
 
-test("after apply has thrown, a corrected version continues with all data, as the guide says", async () => {
+test("after apply has thrown, the node goes on, and a corrected version continues with all data", async () => {
   const clock = new ManualClock();
   const disk = new MemoryDisk();
   const start = async (apply: (list: number[], command: { items?: number[] }) => number) => {
@@ -160,15 +164,12 @@ test("after apply has thrown, a corrected version continues with all data, as th
     return node;
   };
   const wrong = await start((list, { items }) => list.push(...(items as number[])));
-  const failure = new Promise((resolve) => wrong.once("error", resolve));
   await clock.settle(wrong.propose(jsonCommand({ items: [1] })));
   await expect(clock.settle(wrong.propose(jsonCommand({})))).rejects.toMatchObject({
+    code: "RAFT_APPLY_FAILED",
     outcome: "unknown",
   });
-  expect(await clock.settle(failure)).toMatchObject({
-    code: "RAFT_APPLY_FAILED",
-    cause: expect.any(TypeError),
-  });
+  expect((await clock.settle(wrong.read())).answer).toEqual([0, 1]);
   await clock.settle(wrong.stop());
 
   const right = await start((list, { items = [] }) => list.push(...items));
@@ -191,43 +192,25 @@ test("later commands change neither a result nor an answer that is a part of the
 
   const results = machine.apply([1, 2].map((index) => entry(index, jsonCommand({}))));
 
-  expect([answer, results]).toEqual([{ desk: { last: 0 } }, [{ last: 1 }, { last: 2 }]]);
+  expect([answer, results]).toEqual([{ desk: { last: 0 } }, ['{"last":1}', '{"last":2}']]);
 });
 
-test("a wait, an error and a buffer are returned as they are", () => {
-  for (const value of [new Notifier().wait("a"), new RangeError("sold out"), Buffer.from("a")]) {
-    const machine = jsonState({ name: "test", initial: {}, apply: () => 0, query: () => value });
-    expect(machine.query()).toBe(value);
-  }
+test("a wait is returned as it is", () => {
+  const wait = new Notifier().wait("a");
+
+  expect(jsonState({ name: "test", initial: {}, apply: () => 0, query: () => wait }).query()).toBe(
+    wait,
+  );
 });
 
-class Ticket {
-  readonly desk: object;
-  readonly self = this;
+test("a refusal reaches the callers of a node and of a client, as with replicate", async () => {
+  const { clock, node, client, close } = await startCounter();
 
-  constructor(desk: object) {
-    this.desk = desk;
-  }
-}
+  const calls = [node, client].map((each) => each.propose(jsonCommand({ add: -1 })));
 
-test.each<[string, (desk: object) => unknown]>([
-  ["an error", (desk) => Object.assign(new RangeError("sold out", { cause: desk }), { desk })],
-  ["an object with a function", (desk) => ({ desk, run: parseInt })],
-  ["an instance of a class", (desk) => [new Ticket(desk)]],
-  ["a map", (desk) => new Map([["a", desk]])],
-])("%s keeps its class as a result, and later commands do not change it", (_, wrap) => {
-  const machine = jsonState({
-    name: "test",
-    initial: { desk: { last: 0 } },
-    apply({ desk }) {
-      desk.last += 1;
-      return wrap(desk);
-    },
-  });
-
-  const results = machine.apply([1, 2].map((index) => entry(index, jsonCommand({}))));
-
-  expect(results).toStrictEqual([wrap({ last: 1 }), wrap({ last: 2 })]);
+  const reason = { name: "Refusal", code: "NEGATIVE", fields: { at: new Date(5) } };
+  expect(await clock.settle(Promise.allSettled(calls))).toMatchObject([{ reason }, { reason }]);
+  await close();
 });
 
 test("a machine in withClients gets the commands of whileLeading", async () => {

@@ -37,7 +37,7 @@ test("a refusal reaches the caller with its code and fields, and is no error of 
 
 test("if all members throw, only those calls fail, and the cluster goes on at once", async () => {
   const { at, settle, clock, read } = await membersOf(old, old, old);
-  const [startedAt, { term }] = [clock.now(), at(1).node.status()];
+  const [startedAt, { currentTerm }] = [clock.now(), at(1).node.status()];
   const commands = Array.from({ length: 300 }, (_, n) => (n % 3 === 0 ? "pay" : "freeze"));
 
   const ends = await settle(Promise.allSettled(commands.map((each) => at(2).propose(each))));
@@ -47,7 +47,7 @@ test("if all members throw, only those calls fail, and the cluster goes on at on
   );
   expect((await read(3))["done"]).toHaveLength(100);
   expect(clock.now() - startedAt).toBeLessThan(200);
-  expect(at(1).node.status().term).toBe(term);
+  expect(at(1).node.status().currentTerm).toBe(currentTerm);
 });
 
 test.each([1, 2])(

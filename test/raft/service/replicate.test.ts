@@ -186,3 +186,26 @@ test("a member goes on after too large commands and results, and a comparison of
 
   expect(await texts.propose("")).toBe("");
 });
+
+test("the folder of another name is refused with advice, and keeps its data @slow", async () => {
+  const data = await temporaryFolder();
+  const counter = await start({ data });
+  await counter.propose(5);
+  await counter.close();
+
+  const seats = replicate({ ...QUIET, data, name: "seats", initial: {}, apply: () => 0 });
+
+  await expect(seats).rejects.toMatchObject({
+    code: "RAFT_WRONG_CLUSTER",
+    message: expect.stringMatching(/"test".*"seats".*folder/),
+  });
+  expect(await (await start({ data })).read()).toEqual({ total: 5 });
+});
+
+test("commands beyond maxPending are rejected", async () => {
+  const { propose } = await start({ storage: memoryStorage(), maxPending: 2 });
+
+  const ends = await Promise.allSettled([1, 1, 1].map((add) => propose(add)));
+
+  expect(ends).toMatchObject([{ value: 1 }, { value: 2 }, { reason: { code: "RAFT_OVERLOADED" } }]);
+});
