@@ -1,0 +1,54 @@
+/** Three processes of `replicate` with a million rows, under load. */
+// @module-tag nightly
+
+import { fork } from "node:child_process";
+import { once } from "node:events";
+import { rm } from "node:fs/promises";
+import { expect, onTestFinished, test } from "vitest";
+import { threeMembers } from "../../store/embed/members.ts";
+
+test("a million rows go through a release, a kill and a wiped member without a lost write", async () => {
+  const { optionsOf, addressOf } = await threeMembers();
+  const paid: string[] = [];
+  async function start(n: number, version: number) {
+    const { id, peers, data } = optionsOf(n);
+    const args = [`${version}`, JSON.stringify({ id, peers, data })];
+    const child = fork(new URL("million-member.mjs", import.meta.url), args, { execArgv: [] });
+    const exited = once(child, "exit");
+    const kill = async () => void (child.kill("SIGKILL"), await exited);
+    onTestFinished(kill);
+    child.on("message", (message: { paid?: string[]; answer?: unknown }) =>
+      message.paid ? paid.push(...message.paid) : child.emit("answer", message.answer),
+    );
+    await once(child, "answer");
+    const ask = async (...request: unknown[]): Promise<unknown> => {
+      child.send(request);
+      const died = exited.then(() => Promise.reject(new Error(`${id} has ended`)));
+      return (await Promise.race([once(child, "answer"), died]))[0];
+    };
+    return { n, ask, kill };
+  }
+  const members = await Promise.all([1, 2, 3].map((n) => start(n, 1)));
+  const restart = async (n: number) => (members[n - 1] = await start(n, 2));
+  async function leader() {
+    for (;;) for (const member of members) if (await member.ask("leads")) return member;
+  }
+  for (let n = 0; n < 100; n += 1) await members[0]?.ask("fill", 10_000);
+
+  for (const { n, ask, kill } of members) {
+    await ask("close").then(kill);
+    await (await restart(n)).ask("ready");
+  }
+  const killed = await leader();
+  await killed.kill();
+  const wiped = await restart(killed.n);
+  await wiped.ask("ready").then(wiped.kill);
+  await rm(optionsOf(wiped.n).data as string, { recursive: true });
+  await restart(wiped.n);
+  await (await leader()).ask("replace", { id: `n${wiped.n}`, address: addressOf(wiped.n) });
+
+  expect(paid.length).toBeGreaterThan(1000);
+  for (const { ask } of members)
+    expect(await ask("audit", paid)).toEqual({ rows: 1e6, cents: 100, wrong: [] });
+  expect(await (await leader()).ask("verify")).toEqual(["equal", "equal", "equal"]);
+}, 600_000);
