@@ -34,7 +34,7 @@ export const TITLES: Readonly<Record<Section, string>> = {
   "service-jobs": "Workflows with five steps and jobs, 1,000 at a time, in a service on a follower",
   embedded: "Writes and reads from inside the members",
   library:
-    "A counter in three processes with TCP and synced logs; the callers are in that of the leader",
+    "A counter (commands) and a bank (transfers) in three processes with TCP and synced logs; the callers are in that of the leader",
   embedding: "Services that call embed: the member in its own thread, and a command of a machine",
   "service-reads":
     "One read at a time in a service on a follower, of 10,000 keys that it has read before",

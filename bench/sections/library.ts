@@ -1,4 +1,4 @@
-/** Section `library`: a counter with `replicate` and with hashicorp/raft. The callers are in the leader's process, as hashicorp/raft requires. */
+/** Section `library`: a counter with `replicate` and with hashicorp/raft, and a bank. The callers are in the leader's process, as hashicorp/raft requires. */
 
 import { execFile } from "node:child_process";
 import { join } from "node:path";
@@ -20,15 +20,26 @@ const PACKAGES = {
 };
 
 export async function measureLibrary(run: Run, clusters: Clusters): Promise<void> {
-  const command = [process.execPath, programPath("quorate/replicated-member.js")];
-  const systems = await hashicorpOf(clusters);
+  await measureState(run, clusters, "counter");
+  await clusters.stop();
+  await measureState(run, clusters, "bank");
+}
+
+async function measureState(
+  run: Run,
+  clusters: Clusters,
+  state: "counter" | "bank",
+): Promise<void> {
+  const command = [process.execPath, programPath("quorate/replicated-member.js"), state];
+  const systems = state === "counter" ? await hashicorpOf(clusters) : [];
+  const what = state === "counter" ? "commands" : "transfers";
   for (const build of clusters.builds)
     systems.push(
       ...(await clusters.add(EmbeddedSystem.start(build, 3, { snapshots: true, command }))),
     );
   for (const count of run.plan.clients) {
     const job = { concurrency: count, connections: 1 };
-    await run.measureLoad(systems, { what: "commands", load: { count, unit: "callers" }, job });
+    await run.measureLoad(systems, { what, load: { count, unit: "callers" }, job });
   }
 }
 
