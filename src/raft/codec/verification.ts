@@ -23,6 +23,8 @@ export const checksumRule = fields({
   ),
 });
 
+export const costRule = optional(fields({ heldMs: natural, workedMs: natural }));
+
 const maybeText = optional(anyText);
 
 /** The encoding rule for a `Verification`. It accepts unknown fields, outcomes and results, so that later versions can add them. */

@@ -164,7 +164,7 @@ export interface ChecksumRequest {
 
 /**
  * Answers a `ChecksumRequest`. `checksum` or `problem` is set once the computation has ended. A report with `number` 0 asks for a new
- * check.
+ * check; with `progress` 1, only for a cheap one.
  */
 export interface ChecksumReport extends Omit<ChecksumRequest, "type" | "index" | "isAwaited"> {
   readonly type: "ChecksumReport";
@@ -172,6 +172,7 @@ export interface ChecksumReport extends Omit<ChecksumRequest, "type" | "index" |
   readonly progress: number;
   readonly checksum?: Checksum | undefined;
   readonly problem?: string | undefined;
+  readonly cost?: CheckCost | undefined;
 }
 
 /** Tells a member the result of the last check. */
@@ -180,7 +181,11 @@ export interface VerdictMessage {
   readonly from: NodeId;
   readonly to: NodeId;
   readonly verification: Verification;
+  readonly cost?: CheckCost | undefined;
 }
+
+/** For how many milliseconds a checksum has held commands, and has used the processor. Only measured for the state of a definition. */
+export type CheckCost = Readonly<Record<"heldMs" | "workedMs", number>>;
 
 /** The messages with which members compare their states. */
 export type VerificationMessage = ChecksumRequest | ChecksumReport | VerdictMessage;

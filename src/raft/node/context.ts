@@ -25,6 +25,8 @@ export interface NodeContext extends Settings {
    * request.
    */
   readonly isSuspended: () => boolean;
+  /** See `Verifier.isDisputed`. */
+  readonly isDisputed: () => boolean;
   /** See `Applier.capture`. */
   readonly capture: <Value>(start: () => Promise<Value>, flushes?: boolean) => Promise<Value>;
   /** Returns the node's own notes for a flush. */

@@ -1,6 +1,6 @@
 /**
- * Support for restarts of one member after another: a leader hands over the leadership before it stops, and a member reports
- * when it is ready again.
+ * Support for restarts of one member after another: a leader hands over the leadership before it stops, a member with a definition
+ * saves its state, and a member reports when it is ready again.
  */
 
 import { nameOf } from "../core/founding.ts";
@@ -15,16 +15,29 @@ import type { Settings } from "./options.ts";
 import { NO_QUERY } from "./reads.ts";
 import type { Waiters } from "./call.ts";
 import { Scope } from "../util/scope.ts";
+import type { Supervised } from "../interfaces/state-machine.ts";
+import { isMajority } from "./verification/verdict.ts";
+
+/** Election timeouts for which a member that stops waits for its comparison, and for its snapshot to begin. */
+const STOP_TIMEOUTS = { comparison: 4, snapshot: 60 };
 
 type TransferDriver = Pick<
   Driver<never, never, never>,
-  "raft" | "availability" | "turns" | "report" | "submitRead" | "proposals"
+  | "raft"
+  | "availability"
+  | "turns"
+  | "report"
+  | "submitRead"
+  | "proposals"
+  | "verifier"
+  | "saveLast"
 >;
 
 export class LeadershipTransfer {
   readonly #settings: Settings;
   readonly #driver: TransferDriver;
   readonly #waiters: Waiters;
+  #isComparedSinceStart: (() => boolean) | undefined;
 
   constructor(settings: Settings, driver: TransferDriver, waiters: Waiters) {
     this.#settings = settings;
@@ -101,8 +114,85 @@ export class LeadershipTransfer {
     }
   }
 
+  /**
+   * Prepares the stop of a member with a definition. It saves a snapshot, so that the next release does not apply old commands again. That
+   * would also make a wrong state permanent, so the members compare first. A leader hands over between the two steps: members that stop
+   * together need it for their comparison. `limit` ends all but the hand-over. Never rejects.
+   */
+  async retire(machine: Supervised, limit: Scope): Promise<void> {
+    const { verifier, raft } = this.#driver;
+    const lacksMajority = () => !isMajority(configurationOf(raft.state), verifier.checks.present);
+    const handOver = async (): Promise<void> => {
+      const isDeserted = () => verifier.checks.present.length <= 1;
+      if (this.hasSuccessor) await this.#attempt(() => this.leave(), isDeserted);
+    };
+    await this.#attempt((signal) => this.#compare(machine, signal), lacksMajority, limit);
+    const ledIn = raft.state.leadership && raft.state.currentTerm;
+    await handOver();
+    const obstacle = await this.#save(machine, limit).catch(() => "its time is up");
+    if (obstacle && this.#driver.availability.stopReason === undefined)
+      this.#settings.logger.warn(
+        `stops without a snapshot, so the next start applies its last commands again: ${obstacle}`,
+      );
+    // Another member that stops may have handed over to this one.
+    if (raft.state.currentTerm !== ledIn) await handOver();
+  }
+
+  /** Waits until `work` has ended or failed, is futile, or takes too long. */
+  async #attempt(
+    work: (signal: AbortSignal) => Promise<void>,
+    isFutile: () => boolean,
+    limit?: Scope,
+  ): Promise<void> {
+    const { clock, raft } = this.#settings;
+    const scope = new Scope(clock, limit).endAfter(
+      STOP_TIMEOUTS.comparison * raft.electionTimeoutMs,
+    );
+    const futile = this.#waiters.until(scope.signal, () => isFutile() || undefined);
+    await Promise.race([futile, work(scope.signal)]).catch(() => undefined);
+    scope.end();
+    scope.dispose();
+  }
+
+  async #compare(machine: Supervised, signal: AbortSignal): Promise<void> {
+    const { state } = this.#driver.raft;
+    // A follower can get the result of a command before it applies that command.
+    if (machine.doubt === undefined) await this.#isCurrent(signal);
+    const { lastIndex } = state.log;
+    await this.#waiters.until(signal, () => state.lastApplied >= lastIndex || undefined);
+    const isCompared = this.#driver.verifier.comparison();
+    await this.#waiters.until(signal, () => isCompared() || undefined);
+  }
+
+  /** Resolves with the reason why no snapshot was saved, or with `""` if the disk has all commands in one. */
+  async #save(machine: Supervised, limit: Scope): Promise<string> {
+    const { availability, verifier, raft } = this.#driver;
+    const { changedAt } = machine;
+    if (changedAt <= raft.state.snapshot.lastIncluded.index) return "";
+    const giveUpAt =
+      raft.state.now + STOP_TIMEOUTS.snapshot * this.#settings.raft.electionTimeoutMs;
+    return await this.#waiters.until(limit.signal, () => {
+      const obstacle =
+        machine.doubt ?? (verifier.isDisputed ? "the members differ" : availability.suspension);
+      if (obstacle !== undefined) return obstacle;
+      const step = this.#driver.saveLast(changedAt);
+      if (step === "refused") return machine.unfit ?? "the disk has no room";
+      if (step === "due" && raft.state.now > giveUpAt) return "its state is busy";
+      return step === "saved" ? "" : undefined;
+    });
+  }
+
   /** Implements `RaftNode.ready`. */
   async ready(signal: AbortSignal | undefined): Promise<void> {
+    await this.#catchUp(signal);
+    if (this.#settings.stateMachine.supervised === undefined) return;
+    const { verifier, availability } = this.#driver;
+    const isCompared = (this.#isComparedSinceStart ??= verifier.comparison());
+    const agrees = () => isCompared() && !verifier.differs && availability.error === undefined;
+    await this.#waiters.until(signal, () => agrees() || undefined);
+  }
+
+  async #catchUp(signal: AbortSignal | undefined): Promise<void> {
     const { state } = this.#driver.raft;
     let turn = -1;
     do {

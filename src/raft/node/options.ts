@@ -138,7 +138,8 @@ export interface MemberOptions<
   readonly snapshot?: Defaulted<SnapshotPolicy> | undefined;
   /**
    * Time in milliseconds between two comparisons of the members' states, if the state machine has `records`. The first comparison starts
-   * within ten minutes. 0 turns the comparisons off. Only the leader's value is used. Default: one day.
+   * within ten minutes. A small state of a definition is also compared after commands, at a start and at a stop. 0 turns all of them off.
+   * Give all members the same value. Default: one day.
    */
   readonly verifyEveryMs?: number | undefined;
   /** Limits on the number and size of queued calls and messages. Omitted fields use their defaults. */

@@ -150,6 +150,7 @@ function replicaOf(node: RaftNode, client: Calls, stop: () => Promise<void>) {
     const limit = limitOfClose(options);
     await client.close();
     await Promise.race([stopped ?? node.leave(), limit.ended()]);
+    await node.stop({ signal: limit.signal });
     limit.dispose();
     await (stopped ??= stop());
   };

@@ -140,6 +140,21 @@ export class Snapshots {
     this.#taker.isForced = true;
   }
 
+  /** Saves a snapshot that includes `index` before a stop. Call it after each turn, until it returns `"saved"` or `"refused"`. */
+  saveLast(
+    index: LogIndex,
+    { snapshot }: Readonly<RaftState>,
+  ): "due" | "saving" | "saved" | "refused" {
+    const taker = this.#taker;
+    taker.isLast = true;
+    if (snapshot.lastIncluded.index >= index)
+      return this.#current[0] === snapshot.id ? "saved" : "saving";
+    if (taker.activity !== undefined) return taker.activity;
+    if (!taker.isForced) this.#context.report({ type: "tick" });
+    this.force();
+    return "due";
+  }
+
   /** Cancels a forced snapshot that has not begun, and returns whether there was one. */
   takeForced(): boolean {
     const { isForced } = this.#taker;
@@ -313,7 +328,7 @@ export class Snapshots {
     if (taking === undefined) return;
     const { track, report } = this.#context;
     const reported = taking.then((input) => {
-      if (input === undefined) return;
+      if (input === undefined) return this.#taker.isLast ? report({ type: "tick" }) : undefined;
       this.#kept.add(input.id);
       this.#publish("taken", input.index);
       report(input);

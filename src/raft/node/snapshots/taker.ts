@@ -21,6 +21,9 @@ import { atLimit } from "../../util/bounds.ts";
  */
 const EXPANSION_FACTOR = 4;
 
+/** While members differ, the limits are this many times as high. Until the next snapshot, a restart with the right code heals a member. */
+const DISPUTE_FACTOR = 8;
+
 /**
  * Each flush of a durable state is due at a random fraction of the limits, between this value and 1. If all members flushed at the same
  * time, no majority could write at full speed.
@@ -55,6 +58,9 @@ export function snapshotId(index: LogIndex, { random }: Pick<NodeContext, "rando
 export class SnapshotTaker {
   /** Whether a snapshot is due, whatever the policy says. */
   isForced = false;
+  /** Whether the node is about to stop. It then drops a snapshot that would change a value, because the log still gives the right one. */
+  isLast = false;
+  #wasUnfit = false;
   readonly #context: NodeContext;
   readonly #marks: LogMarks;
   /** Position of the last snapshot that was taken or restored. */
@@ -103,6 +109,12 @@ export class SnapshotTaker {
     const bytes = Math.max(this.#commandBytes, this.#unflushedBytes(durable));
     const { unflushedBytes } = this.#context.bounds;
     return atLimit("unflushedBytes", bytes > unflushedBytes) ? this.flushing : undefined;
+  }
+
+  /** Whether a snapshot is being taken, or the last one could not be kept. */
+  get activity(): "saving" | "refused" | undefined {
+    if (this.#taking !== undefined) return "saving";
+    return this.#wasUnfit || this.#lackedRoom ? "refused" : undefined;
   }
 
   /** Abandons the current snapshot, if there is one. */
@@ -190,7 +202,8 @@ export class SnapshotTaker {
     if (this.isForced || this.#savesSpace(entries)) return true;
     const bytes = this.#commandBytes;
     const { durable } = stateMachine;
-    const share = durable === undefined ? 1 : this.#flushShare;
+    const factor = this.#context.isDisputed() ? DISPUTE_FACTOR : 1;
+    const share = durable === undefined ? factor : this.#flushShare;
     const isLong =
       atLimit("everyEntries", entries >= share * snapshot.everyEntries) ||
       atLimit("everyBytes", bytes >= share * snapshot.everyBytes);
@@ -237,7 +250,8 @@ export class SnapshotTaker {
         await storage.stageChunk(id, chunk++, bytes);
         size += bytes.length;
       }
-      if (!taking.isWanted) {
+      this.#wasUnfit = this.isLast && stateMachine.supervised?.unfit !== undefined;
+      if (!taking.isWanted || this.#wasUnfit) {
         // If the node is stopping, the storage deletes the staged chunks when it is opened again.
         if (!this.#stopped) await storage.dropSnapshot(id);
         return undefined;

@@ -5,13 +5,14 @@
  * to capture its state. If a member gets the request too late, the leader begins again.
  */
 
-import { membersOf } from "../../core/membership.ts";
+import { has, membersOf } from "../../core/membership.ts";
 import { configurationOf } from "../../core/state.ts";
 import type { RaftState } from "../../core/state.ts";
 import type { NodeId } from "../../core/types.ts";
 import { rejection } from "../../errors.ts";
 import type { RaftError } from "../../errors.ts";
 import type {
+  CheckCost,
   ChecksumReport,
   ChecksumRequest,
   VerdictMessage,
@@ -37,6 +38,14 @@ const MAX_RESTARTS = 3;
 /** Maximum time in milliseconds until a cluster's first check, and until the next check after an inconclusive result. */
 const SOON_MS = 600_000;
 
+/**
+ * The state of a definition is also compared after commands, if that holds them for at most `heldMs`. Until that was measured, the size of the
+ * snapshot decides. The pause between two such checks is `rest` times their work, and at least `pauseMs`.
+ */
+const CHEAP = { heldMs: 200, snapshotBytes: 8_000_000, rest: 35, pauseMs: 5000 };
+
+export const ABSENT = "it does not respond";
+
 /** The rest of the node, as far as the leader needs it. */
 export interface CheckHost {
   readonly state: Readonly<RaftState>;
@@ -58,6 +67,9 @@ interface Check {
   readonly request: Pick<ChecksumRequest, "term" | "number" | "index">;
   readonly startedAt: number;
   readonly restarts: number;
+  /** Whether a member waits for the result, to say ready or to stop. */
+  isAwaited: boolean;
+  readonly costs: CheckCost[];
   readonly findings: Map<NodeId, Finding>;
   /** The members that have no result yet. */
   readonly working: Map<NodeId, { heardAt: number; progress: number; progressAt: number }>;
@@ -66,6 +78,11 @@ interface Check {
 }
 
 export class Checks {
+  /** The cost of the last check. Each result carries it, so a new leader knows it. */
+  cost: CheckCost | undefined;
+  /** The members whose connection has ended. */
+  readonly #gone = new Set<NodeId>();
+  #endedAt: number;
   readonly #settings: Settings;
   readonly #host: CheckHost;
   readonly #startedAt: number;
@@ -80,7 +97,21 @@ export class Checks {
   constructor(settings: Settings, host: CheckHost) {
     this.#settings = settings;
     this.#host = host;
-    this.#startedAt = settings.clock.now();
+    this.#startedAt = this.#endedAt = settings.clock.now();
+  }
+
+  /** Whether the state is compared after commands, at a start and at a stop. */
+  get isCheap(): boolean {
+    const { stateMachine, storage, verifyEveryMs } = this.#settings;
+    if (stateMachine.supervised === undefined || verifyEveryMs === 0) return false;
+    if (this.cost !== undefined) return this.cost.heldMs <= CHEAP.heldMs;
+    return (storage.snapshotBytes?.(this.#host.state.snapshot.id) ?? 0) <= CHEAP.snapshotBytes;
+  }
+
+  /** This member, and the members that may still be connected to it. */
+  get present(): NodeId[] {
+    const ids = membersOf(configurationOf(this.#host.state)).map(({ id }) => id);
+    return ids.filter((id) => this.#host.isKnown(id) && !this.#gone.has(id));
   }
 
   /** Resolves with the result of the next check. This member must lead. */
@@ -100,11 +131,13 @@ export class Checks {
     if (now >= this.#sentAt + this.#timeOf(REPEAT_TIMEOUTS)) this.#announce(this.#host.last(), now);
   }
 
-  onReport({ from, term, number, progress, checksum, problem }: ChecksumReport): void {
+  onReport({ from, term, number, progress, checksum, problem, cost }: ChecksumReport): void {
     const now = this.#settings.clock.now();
     const check = this.#check;
-    // The member has another state than the last result says.
-    if (number === 0) this.#isWanted ||= check === undefined;
+    this.#gone.delete(from);
+    // The last result does not cover the state of the member.
+    if (number === 0 && (progress === 0 || this.isCheap)) this.#isWanted ||= check === undefined;
+    if (number === 0 && check !== undefined) check.isAwaited = this.isCheap;
     const working = check?.working.get(from);
     if (working === undefined || term !== check?.request.term || number !== check.request.number)
       return;
@@ -112,13 +145,20 @@ export class Checks {
     if (problem === MISSED && isEarly) return this.#begin(now, check.restarts + 1);
     working.heardAt = now;
     if (progress > working.progress) Object.assign(working, { progress, progressAt: now });
+    if (cost !== undefined) check.costs.push(cost);
     const finding = checksum ?? problem;
     if (finding !== undefined) settle(check, from, finding);
   }
 
   /** Schedules the last result to be sent again. Call it when a member connects, because it may have lost the result in a restart. */
-  onPeer(): void {
+  onPeer(id: NodeId): void {
     this.#sentAt = -Infinity;
+    this.#gone.delete(id);
+  }
+
+  onPeerGone(id: NodeId): void {
+    const members = membersOf(configurationOf(this.#host.state));
+    for (const each of this.#gone.add(id)) if (!has(members, each)) this.#gone.delete(each);
   }
 
   /** Ends the check in progress, and rejects all callers. */
@@ -142,6 +182,9 @@ export class Checks {
     if (suspects.some(({ result }) => result === "differs")) return true;
     if (last !== undefined && this.#hasLostOneSide(last)) return true;
     if (everyMs === 0 || stateMachine.records === undefined) return false;
+    const hasChanged = (stateMachine.supervised?.changedAt ?? 0) > (last?.index ?? 0);
+    const pauseMs = Math.max(CHEAP.pauseMs, CHEAP.rest * (this.cost?.workedMs ?? 0));
+    if (hasChanged && now >= this.#endedAt + pauseMs && this.isCheap) return true;
     const soonMs = Math.min(everyMs, SOON_MS);
     if (last === undefined) return now >= this.#startedAt + soonMs;
     const isOpen =
@@ -161,19 +204,22 @@ export class Checks {
   #begin(now: number, restarts: number): void {
     const { state, isKnown } = this.#host;
     this.#number += 1;
+    const isAwaited = this.#check?.isAwaited ?? (this.#isWanted && this.isCheap);
     this.#isWanted = false;
     this.#callers.push(...this.#nextCallers.splice(0));
     const check: Check = {
       request: { term: state.currentTerm, number: this.#number, index: state.log.lastIndex },
       startedAt: now,
       restarts,
+      isAwaited,
+      costs: [],
       findings: new Map(),
       working: new Map(),
       askedAt: -Infinity,
       majorityAt: undefined,
     };
     for (const { id } of membersOf(configurationOf(state))) {
-      if (!isKnown(id)) check.findings.set(id, "it does not respond");
+      if (!isKnown(id)) check.findings.set(id, ABSENT);
       else check.working.set(id, { heardAt: now, progress: 0, progressAt: now });
     }
     this.#check = check;
@@ -185,25 +231,29 @@ export class Checks {
     const from = this.#settings.raft.id;
     check.askedAt = now;
     // A caller that waits for the next check must also wait for this one.
-    const haste = this.#callers.length + this.#nextCallers.length > 0 && { isAwaited: true };
+    const isAwaited = check.isAwaited || this.#callers.length + this.#nextCallers.length > 0;
+    const haste = isAwaited && { isAwaited };
     for (const to of check.working.keys())
       this.#host.send({ type: "ChecksumRequest", from, to, ...check.request, ...haste });
   }
 
   #continue(check: Check, now: number): void {
     const configuration = configurationOf(this.#host.state);
+    // The next cheap check comes soon, so this one need not wait for a member that is down.
+    if (this.isCheap)
+      for (const id of check.working.keys()) if (this.#isDown(id)) settle(check, id, ABSENT);
     if (now >= check.askedAt + this.#timeOf(1)) {
       const done = [...check.findings].flatMap(([id, found]) =>
         typeof found === "string" ? [] : id,
       );
       if (isMajority(configuration, done)) check.majorityAt ??= now;
-      const stuckMs = this.#timeOf(STUCK_TIMEOUTS);
+      const stuckMs = this.#timeOf(this.isCheap ? SILENT_TIMEOUTS : STUCK_TIMEOUTS);
       const allowedMs = Math.max(
         stuckMs,
         SLOW_FACTOR * ((check.majorityAt ?? Infinity) - check.startedAt),
       );
       for (const [id, { heardAt, progressAt }] of check.working) {
-        if (now > heardAt + this.#timeOf(SILENT_TIMEOUTS)) settle(check, id, "it does not respond");
+        if (now > heardAt + this.#timeOf(SILENT_TIMEOUTS)) settle(check, id, ABSENT);
         else if (now > Math.min(progressAt + stuckMs, check.startedAt + allowedMs))
           settle(check, id, "it is too slow");
       }
@@ -213,9 +263,24 @@ export class Checks {
     const time = Math.max(0, Math.floor(this.#settings.clock.wallTime()));
     const verdict = verdictOf(configuration, check.findings, this.#host.last());
     const verification = { ...verdict, ...check.request, time };
+    // The median, because a pause of one process must not end the cheap checks for a day.
+    const costs = check.costs.toSorted((left, right) => left.heldMs - right.heldMs);
+    this.cost = costs[(costs.length - 1) >> 1] ?? this.cost;
+    this.#endedAt = now;
     this.#check = undefined;
     for (const caller of this.#callers.splice(0)) caller.resolve(verification);
     this.#announce(withoutKeys(verification), now);
+  }
+
+  #isDown(id: NodeId): boolean {
+    const { leadership, now } = this.#host.state;
+    const heardAt = Math.max(
+      leadership?.progress.get(id)?.heardAt ?? now,
+      leadership?.startedAt ?? 0,
+    );
+    const reportedAt = this.#check?.working.get(id)?.heardAt;
+    const hasReported = reportedAt !== this.#check?.startedAt;
+    return this.#gone.has(id) || (!hasReported && now > heardAt + this.#timeOf(1));
   }
 
   /** Sends the result to all members. It is called repeatedly, for members that have missed the message or were restarted. */
@@ -224,7 +289,14 @@ export class Checks {
     if (verification === undefined) return;
     const from = this.#settings.raft.id;
     for (const { id: to } of membersOf(configurationOf(this.#host.state)))
-      if (this.#host.isKnown(to)) this.#host.send({ type: "Verdict", from, to, verification });
+      if (this.#host.isKnown(to))
+        this.#host.send({
+          type: "Verdict",
+          from,
+          to,
+          verification,
+          ...(this.cost && { cost: this.cost }),
+        });
   }
 
   #timeOf(electionTimeouts: number): number {

@@ -19,6 +19,9 @@ const REST = { usual: 9, awaited: 2 };
 /** The reason that a member reports if it had already applied later commands when the request arrived. */
 export const MISSED = "it had passed the log index of the check";
 
+/** The reason that a member reports while `Supervised.doubt` is set. */
+export const IN_DOUBT = "apply has thrown on it";
+
 export class Reading {
   readonly request: ChecksumRequest;
   /** When the leader last asked for this checksum. */
@@ -26,12 +29,14 @@ export class Reading {
   /** Whether a caller of `verify` was waiting at that time. */
   isAwaited = false;
   /** The checksum, or the reason why there is none. `undefined` until the computation has ended. */
-  result: Pick<ChecksumReport, "checksum" | "problem"> | undefined;
+  result: Pick<ChecksumReport, "checksum" | "problem" | "cost"> | undefined;
   readonly #builder = new ChecksumBuilder();
   readonly #clock: Clock;
   readonly #stateIndex: () => LogIndex;
   readonly #ending = new AbortController();
   #hasBegun = false;
+  #firstPageAt: number | undefined;
+  #restedMs = 0;
 
   constructor(request: ChecksumRequest, clock: Clock, stateIndex: () => LogIndex) {
     this.request = request;
@@ -61,11 +66,18 @@ export class Reading {
     capture,
   }: Pick<NodeContext, "stateMachine" | "capture">): Promise<void> {
     this.#hasBegun = true;
+    if (stateMachine.supervised?.doubt !== undefined) return this.giveUp(IN_DOUBT);
+    const startedAt = this.#clock.now();
     try {
       await capture(() => this.#compute(stateMachine.records?.()));
     } catch (error) {
       this.giveUp(`it cannot read its state: ${messageOf(error).slice(0, 300)}`);
     }
+    if (stateMachine.supervised === undefined) return;
+    const now = this.#clock.now();
+    const heldMs = Math.round((this.#firstPageAt ?? now) - startedAt);
+    const workedMs = Math.max(heldMs, Math.round(now - startedAt - this.#restedMs));
+    this.result = { ...this.result, cost: { heldMs, workedMs } };
   }
 
   async #compute(
@@ -81,6 +93,7 @@ export class Reading {
     const clock = this.#clock;
     let [since, index] = [clock.now(), this.#stateIndex()];
     for await (const page of pages) {
+      this.#firstPageAt ??= clock.now();
       if (this.result !== undefined) return;
       for (const record of page) this.#builder.add(record);
       const workedMs = clock.now() - since;
@@ -91,6 +104,7 @@ export class Reading {
       // A longer time was a pause of the process.
       if (isBusy) await pause(clock, rest * Math.min(workedMs, 10 * TURN_MS), this.#ending.signal);
       else await new Promise<void>((resolve) => clock.defer(resolve));
+      this.#restedMs += clock.now() - since - workedMs;
       since = clock.now();
     }
   }

@@ -1,0 +1,55 @@
+/** The snapshot that `close` of `replicate` saves, with real folders and sockets. */
+
+import { expect, onTestFinished, test } from "vitest";
+import { replicate } from "../../../src/raft/index.ts";
+import type { ReplicateOptions } from "../../../src/raft/index.ts";
+import { silentLogger } from "../../../src/raft/util/logging.ts";
+import { threeMembers } from "../../store/embed/members.ts";
+import { PATIENCE_MS } from "../../tools/cli/support.ts";
+
+async function start(options: ReplicateOptions, round = Math.floor) {
+  const member = await replicate({
+    logger: silentLogger,
+    timeoutMs: PATIENCE_MS,
+    ...options,
+    name: "savings",
+    initial: { total: 0 },
+    apply: (state, years: number) => (state.total += round(1000 * 1.05 ** years)),
+  });
+  onTestFinished(() => member.close({ timeoutMs: 1 }));
+  return member;
+}
+
+test.each([1, 3])(
+  "another rounding does not change the past after %i members have closed @slow",
+  async (size) => {
+    const { optionsOf } = await threeMembers();
+    const all =
+      size === 1 ? [{ data: optionsOf(1).data }] : [optionsOf(1), optionsOf(2), optionsOf(3)];
+    const before = await Promise.all(all.map((options) => start(options)));
+    await Promise.all(before.map((member) => member.ready()));
+    await (before.find(({ node }) => !node.isLeader) ?? before[0])?.propose(3);
+
+    const t = performance.now(); //T
+    await Promise.all(before.map((member) => member.close()));
+    console.log("CLOSE", size, performance.now() - t); //T
+    const after = await Promise.all(all.map((options) => start(options, Math.ceil)));
+
+    for (const member of after) expect(await member.read()).toEqual({ total: 1157 });
+  },
+);
+
+test("a cluster of one without commands is still unused after close @slow", async () => {
+  const { optionsOf } = await threeMembers();
+  const alone = await start({ data: optionsOf(1).data });
+  await alone.ready();
+  await alone.close();
+
+  const [first] = await Promise.all([
+    start(optionsOf(1)),
+    start(optionsOf(2)),
+    start(optionsOf(3)),
+  ]);
+
+  expect(await first.propose(0)).toBe(1000);
+});
