@@ -122,8 +122,8 @@ export class LeadershipTransfer {
   async retire(machine: Supervised, limit: Scope): Promise<void> {
     const { verifier, raft } = this.#driver;
     const lacksMajority = () => !isMajority(configurationOf(raft.state), verifier.checks.present);
+    const isDeserted = () => verifier.checks.present.length <= 1;
     const handOver = async (): Promise<void> => {
-      const isDeserted = () => verifier.checks.present.length <= 1;
       if (this.hasSuccessor) await this.#attempt(() => this.leave(), isDeserted);
     };
     await this.#attempt((signal) => this.#compare(machine, signal), lacksMajority, limit);

@@ -1,11 +1,13 @@
 /** The snapshot that `close` of `replicate` saves, with real folders and sockets. */
 
+import { execFile } from "node:child_process";
+import { promisify } from "node:util";
 import { expect, onTestFinished, test } from "vitest";
 import { replicate } from "../../../src/raft/index.ts";
 import type { ReplicateOptions } from "../../../src/raft/index.ts";
 import { silentLogger } from "../../../src/raft/util/logging.ts";
 import { threeMembers } from "../../store/embed/members.ts";
-import { PATIENCE_MS } from "../../tools/cli/support.ts";
+import { PATIENCE_MS, PROGRAM } from "../../tools/cli/support.ts";
 
 async function start(options: ReplicateOptions, round = Math.floor) {
   const member = await replicate({
@@ -30,9 +32,7 @@ test.each([1, 3])(
     await Promise.all(before.map((member) => member.ready()));
     await (before.find(({ node }) => !node.isLeader) ?? before[0])?.propose(3);
 
-    const t = performance.now(); //T
     await Promise.all(before.map((member) => member.close()));
-    console.log("CLOSE", size, performance.now() - t); //T
     const after = await Promise.all(all.map((options) => start(options, Math.ceil)));
 
     for (const member of after) expect(await member.read()).toEqual({ total: 1157 });
@@ -52,4 +52,28 @@ test("a cluster of one without commands is still unused after close @slow", asyn
   ]);
 
   expect(await first.propose(0)).toBe(1000);
+});
+
+test("a member that differs is not ready after a restart, until quorate repair has run @slow", async () => {
+  const { optionsOf, addressOf } = await threeMembers();
+  const [n1, , n3] = await Promise.all([
+    start(optionsOf(1)),
+    start(optionsOf(2)),
+    start(optionsOf(3), Math.ceil),
+  ]);
+  await n1.propose(3);
+  await n3.close();
+  const again = await start(optionsOf(3), Math.ceil);
+  let isReady = false;
+  const ready = again.ready().then(() => (isReady = true));
+  await expect
+    .poll(() => again.node.status().waitingFor, { timeout: PATIENCE_MS })
+    .toContain("quorate repair n3");
+  expect(isReady).toBe(false);
+
+  const command = [PROGRAM, "repair", "n3", "--yes", "--endpoints", addressOf(1)];
+  await promisify(execFile)(process.execPath, command);
+
+  await ready;
+  expect(await again.read()).toEqual({ total: 1157 });
 });

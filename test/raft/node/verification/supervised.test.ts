@@ -20,11 +20,19 @@ async function start(codes: readonly Code[], options: JournalOptions = {}) {
   >();
   const boot = async (id: string, code: Code) => {
     const state = { balance: 0, changedAt: 0, unfit: undefined, doubt: undefined };
-    const hooks = { start: () => undefined, whileLeading: () => undefined };
+    const hooks = {
+      start: () => undefined,
+      decide: () => undefined,
+      whileLeading: () => undefined,
+    };
     states.set(id, state);
     const stateMachine: JournalOptions["stateMachine"] = {
       name: "balance",
-      supervised: Object.assign(state, hooks),
+      supervised: Object.assign(state, hooks, {
+        isWrong: false,
+        holdsCommands: false,
+        snapshotThrough: 0,
+      }),
       apply: (commands) =>
         commands.map(({ index, payload }) => {
           state.changedAt = index;
@@ -103,7 +111,7 @@ describe("comparisons after commands @slow", () => {
     await add(1000);
     await clock.advance(7000);
 
-    cluster.network.heal();
+    cluster.network.healAll();
     await clock.advance(15_000);
 
     expect(cluster.node("n3").status().waitingFor).toContain("differs");
