@@ -39,7 +39,12 @@ export async function membersOf<State = Record<string, unknown>>(...definitions:
     const link = network.clientLink(`c${n}`);
     const client = new Calls({ endpoints, stateMachine: stateMachine.name, link, clock, random });
     const close = () => settle(client.close().then(() => node.stop()));
-    const kill = () => (network.crash(id), disk.crash(), close());
+    const kill = () => {
+      network.crash(id);
+      disk.crash();
+      void node.stop({ signal: AbortSignal.abort() });
+      return close();
+    };
     const calls = new DefinitionCalls(
       new MemberCalls(node as RaftNode, client),
       stateMachine.machine,
