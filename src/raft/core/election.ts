@@ -114,6 +114,18 @@ export function checkSilence(state: RaftState): void {
     limitMs < options.electionTimeoutMs ? state.suspect.since + limitMs : Infinity;
 }
 
+/** Whether the leader of this follower may only be blocked by its large state. */
+export function excusesLeader({
+  leader,
+  suspect,
+  now,
+  leaderContact,
+  graceMs,
+}: RaftState): boolean {
+  const isGone = leader === undefined || (suspect?.id === leader && suspect.since === -Infinity);
+  return !isGone && now < leaderContact + graceMs;
+}
+
 /** Records that a message, or part of a message, has arrived from `peer`. If `peer` is the suspected leader, clears the suspicion. */
 export function onSignOfLife(state: RaftState, peer: NodeId): void {
   const { suspect, now } = state;
@@ -192,7 +204,8 @@ export function onVoteDurable(state: RaftState): void {
  * sender.
  */
 export function onPreVote(state: RaftState, message: PreVote): void {
-  const hasLeader = isSticky(state, message.from);
+  const isExcused = message.from !== state.leader && excusesLeader(state);
+  const hasLeader = isExcused || isSticky(state, message.from);
   if (hasLeader && state.role === "follower") state.earlyPreVote = message;
   const isOpen = mayVote(state) && message.term > state.currentTerm && !hasLeader;
   const isRace = isOpen && isHurrying(state) && state.role !== "candidate";

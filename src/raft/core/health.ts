@@ -131,13 +131,15 @@ function problemOf(
     voters.filter(test).map(({ id }) => id);
   const isQuorum = (ids: readonly NodeId[]): boolean =>
     hasQuorum(configuration, (id) => id === options.id || ids.includes(id));
+  const responds = (peer: Progress): boolean =>
+    peer.active || state.now - peer.heardAt < state.graceMs;
 
   if (hasWorseDisk(state, voters)) return { reason: "disk", members: [] };
-  if (!isQuorum(idsOf(({ active }) => active))) {
+  if (!isQuorum(idsOf(responds))) {
     const members = idsOf(({ active }) => !active);
     return options.checkQuorum ? { reason: "silence", members } : undefined;
   }
-  if (isQuorum(idsOf((peer) => peer.active && !isStalled(state, peer)))) return undefined;
+  if (isQuorum(idsOf((peer) => responds(peer) && !isStalled(state, peer)))) return undefined;
   return { reason: "stall", members: idsOf((peer) => isStalled(state, peer)) };
 }
 
@@ -146,7 +148,7 @@ function problemOf(
  * another voter has already stored. If all disks are slow, another leader would do no better.
  */
 function hasWorseDisk(state: RaftState, voters: readonly Progress[]): boolean {
-  const timeouts = oldestWriteMs(state) / state.options.electionTimeoutMs;
+  const timeouts = (oldestWriteMs(state) - state.graceMs) / state.options.electionTimeoutMs;
   // A write without entries, such as a compaction, only matters if entries wait behind it.
   const { durability, log } = state;
   const lastIndex = Math.max(durability.inFlight[0]?.lastIndex ?? 0, log.durableIndex + 1);
@@ -165,7 +167,7 @@ function fasterVoter(state: RaftState, leadership: Leadership): NodeId | undefin
     ({ active, health }) => active && health.lastApplied >= applying,
   );
   const isIdle = faster !== undefined && lastApplied === leadership.checkedApplied;
-  leadership.idleApplyChecks = isIdle ? leadership.idleApplyChecks + 1 : 0;
+  leadership.idleApplyChecks = isIdle && !state.isHolding ? leadership.idleApplyChecks + 1 : 0;
   leadership.checkedApplied = lastApplied;
   const checks = leadership.isCrowded ? SLOW_WORK_TIMEOUTS : STALLED_AFTER_CHECKS;
   leadership.isCrowded = false;

@@ -29,6 +29,8 @@ export type Input =
    * next check, a leader hands over only if its state machine has been stuck for 20 election timeouts.
    */
   | { readonly type: "crowded" }
+  /** Sets `graceMs` and `isHolding` of the state. */
+  | { readonly type: "load"; readonly graceMs: number; readonly isHolding: boolean }
   /**
    * The process of this member seems to have ended, for example because it refuses connections. If it is the leader, its followers elect
    * another one without waiting for their election timeouts. This is a hint: it may be wrong, late or missing. It has no effect without the

@@ -238,7 +238,6 @@ export class HeldState {
     if (load === undefined) return;
     load.graceMs = graceMs;
     load.isHolding = this.#holds.size > 0;
-    load.steps += 1;
   }
 
   /** Warns if the heap fills up. Returns its size in bytes, or 0 if the state is small or the last look was recent. */

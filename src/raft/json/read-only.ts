@@ -1,7 +1,7 @@
 /** A view of a state that refuses changes. A read runs on one member, so a change would make the members differ. A copy would be slow. */
 
 import { isObject } from "../util/check-options.ts";
-import { copyOf, emptyOf, isBytes, isCollection, kindOf, putField } from "./values.ts";
+import { copyOf, emptyOf, isBytes, isCollection, kindOf, MUTATORS, putField } from "./values.ts";
 
 /** A value that cannot be changed at any depth. For example, its arrays have `toSorted`, but no `sort`. */
 export type DeepReadonly<T> = T extends string | number | bigint | boolean | Date | Uint8Array
@@ -72,7 +72,7 @@ export function readOnly<State>(state: State): State {
     const value: unknown = Reflect.get(target, key);
     const kind = typeof value === "function" && key !== "constructor" && kindOf(target);
     if (kind !== "Map" && kind !== "Set") return viewOf(value);
-    if (/^(?:set|add|delete|clear|getOrInsert)/.test(String(key))) return refuse;
+    if (MUTATORS.includes(String(key))) return refuse;
     if (key === "get" || key === "has")
       return (item: unknown) => viewOf((value as Method).call(target, originals.get(item) ?? item));
     const items = Array.from(target as Iterable<unknown>, viewOf);

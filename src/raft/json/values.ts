@@ -24,7 +24,14 @@ const FIT =
   "only JSON values, undefined, Infinity, NaN, bigint, Map, Set, Date, Uint8Array and Buffer can be stored";
 
 /** The methods that immer replaces when it freezes a `Map` or a `Set`. */
-export const MUTATORS: readonly string[] = ["set", "add", "clear", "delete"];
+export const MUTATORS: readonly string[] = [
+  "set",
+  "add",
+  "clear",
+  "delete",
+  "getOrInsert",
+  "getOrInsertComputed",
+];
 
 /**
  * Returns one line of JSON. Throws a `TypeError` with the path of a part that would come back changed, beginning with `name`. A `"command"`

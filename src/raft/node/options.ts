@@ -33,7 +33,7 @@ import type { Clock } from "../interfaces/clock.ts";
 import { warnOfJsonBug } from "../util/json-bug.ts";
 import { silentLogger, throttled } from "../util/logging.ts";
 import type { Logger } from "../interfaces/logger.ts";
-import type { LeaderTask, StateMachine } from "../interfaces/state-machine.ts";
+import type { LeaderTask, MachineLoad, StateMachine } from "../interfaces/state-machine.ts";
 import { UNNAMED } from "../interfaces/state-machine.ts";
 import { BOUNDS } from "../util/bounds.ts";
 import type { Bounds } from "../util/bounds.ts";
@@ -161,6 +161,8 @@ export interface MemberOptions<
 
 /** All options with their defaults, checked. */
 export interface Settings<Result = unknown, Query = unknown, Answer = unknown> {
+  /** @internal */
+  readonly load: MachineLoad;
   readonly raft: RaftOptions;
   /** Name of this member. `raft.id` is incomplete until the storage is open, because it contains the store id. */
   readonly name: string;
@@ -339,6 +341,7 @@ export function settingsOf<Result, Query, Answer>(
     );
   }
   return {
+    load: { graceMs: 0, isHolding: false, isStopped: false },
     raft,
     name: id,
     address: options.address ?? addresses.get(id) ?? "",

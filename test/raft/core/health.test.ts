@@ -259,3 +259,42 @@ test("rule 107: a follower that acknowledges an entry long after its commit lear
 
   expect(c.applied.at(-1)?.command).toBe("x");
 });
+
+describe("members allow for the pauses of a large state", () => {
+  function silenced(): Network {
+    const network = new Network().elect("a");
+    for (const each of network.all())
+      each.step({ type: "load", graceMs: 10 * ELECTION_MS, isHolding: false });
+    network.isolate("a");
+    return network;
+  }
+
+  test("a silent leader is replaced only after the grace", () => {
+    const network = silenced();
+
+    network.advance(9 * ELECTION_MS);
+    expect(leaders(network)).toEqual(["a"]);
+    network.advance(6 * ELECTION_MS);
+
+    expect(leaders(network).join()).toMatch(/^[bc]$/);
+  });
+
+  test("a leader whose process is gone gets no grace", () => {
+    const network = silenced();
+
+    for (const id of "bc") network.server(id).step({ type: "peerGone", from: "a" });
+    network.advance(3 * ELECTION_MS);
+
+    expect(leaders(network).join()).toMatch(/[bc]/);
+  });
+
+  test("a leader does not hand over while it captures its state", () => {
+    const network = new Network().elect("a");
+    const a = network.server("a").hold("applies").propose("x");
+
+    a.step({ type: "load", graceMs: 0, isHolding: true });
+    network.advance(30 * ELECTION_MS);
+
+    expect(leaders(network)).toEqual(["a"]);
+  });
+});

@@ -13,7 +13,7 @@ import { Lines } from "../../store/embed/members.ts";
 function held(value: object) {
   let now = 0;
   const clock = Object.assign(Object.create(systemClock) as Clock, { now: () => (now += 10) });
-  const load = { graceMs: 0, isHolding: false, steps: 0, isStopped: false };
+  const load = { graceMs: 0, isHolding: false, isStopped: false };
   const [state, logger] = [new HeldState(value), new Lines()];
   Object.assign(state, { host: { clock, logger, load } });
   return { state, logger, load };

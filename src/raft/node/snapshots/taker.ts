@@ -203,7 +203,9 @@ export class SnapshotTaker {
     const bytes = this.#commandBytes;
     const { durable } = stateMachine;
     const factor = this.#context.isDisputed() ? DISPUTE_FACTOR : 1;
-    const share = durable === undefined ? factor : this.#flushShare;
+    // Commands wait for the snapshot of a large definition, so its members should take turns.
+    const stagger = this.#context.load.graceMs === 0 ? 1 : this.#flushShare;
+    const share = durable === undefined ? factor * stagger : this.#flushShare;
     const isLong =
       atLimit("everyEntries", entries >= share * snapshot.everyEntries) ||
       atLimit("everyBytes", bytes >= share * snapshot.everyBytes);
@@ -214,7 +216,7 @@ export class SnapshotTaker {
     if (!isLong || !atLimit("smallSnapshotBytes", this.#size > bounds.smallSnapshotBytes))
       return isLong;
     // Includes the headers of the entries, because commands without payload make the log grow, too.
-    return bytes + entries * ENTRY_HEADER_BYTES >= EXPANSION_FACTOR * this.#size;
+    return bytes + entries * ENTRY_HEADER_BYTES >= (EXPANSION_FACTOR * this.#size) / stagger;
   }
 
   async #take(

@@ -300,7 +300,8 @@ export class Checks {
   }
 
   #timeOf(electionTimeouts: number): number {
-    return electionTimeouts * this.#settings.raft.electionTimeoutMs;
+    const { raft, load } = this.#settings;
+    return electionTimeouts * Math.max(raft.electionTimeoutMs, load.graceMs / 2);
   }
 }
 
