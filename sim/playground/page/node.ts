@@ -64,6 +64,7 @@ export function crc32(data: Uint8Array | string, start = 0): number {
 export const channel = (): object => ({ hasSubscribers: false });
 export const inspect = (value: unknown): string => JSON.stringify(value);
 export const isDate = (value: unknown): boolean => value instanceof Date;
+export const isProxy = (): boolean => false;
 export const isIPv6 = (text: string): boolean => /^[\da-f.]*(?::[\da-f.]*){2,7}$/i.test(text);
 export const readFileSync = ({ pathname }: URL): unknown =>
   Reflect.get(JSON.parse(FILES), pathname.split("/").at(-1) ?? "");
@@ -71,4 +72,4 @@ export const readFileSync = ({ pathname }: URL): unknown =>
 function missing(): never {
   throw new Error("this function of Node is missing in a browser");
 }
-export { missing as createRequire, missing as randomInt };
+export { missing as createRequire, missing as getHeapStatistics, missing as randomInt };

@@ -54,9 +54,6 @@ const GRACE_MS = { perKey: 0.004, perObject: 0.0005, unit: 50, max: 10_000 };
 /** Minimum time in milliseconds between two looks at the heap. */
 const HEAP_INTERVAL_MS = 100;
 
-/** The part of V8's limit that only new objects can use, in bytes. */
-const YOUNG_BYTES = (Number.parseInt(process.versions.node) > 22 ? 192 : 48) * 2 ** 20;
-
 /** More records than this stay in the order of the state, because sorting them would block. */
 const MAX_SORTED = 30_000;
 
@@ -247,7 +244,9 @@ export class HeldState {
     this.#heapSeenAt = host.clock.now();
     if ((this.#isSmall ??= isSmall(this.value))) return 0;
     const { used_heap_size: used, heap_size_limit: total } = getHeapStatistics();
-    const limit = Math.max(total - YOUNG_BYTES, total / 4);
+    // Only new objects can use this part of the limit.
+    const young = (Number.parseInt(process.versions.node) > 22 ? 192 : 48) * 2 ** 20;
+    const limit = Math.max(total - young, total / 4);
     if (used < this.#warnAt * limit) return used;
     this.#warnAt = used / limit + 0.15;
     host.logger.warn(

@@ -91,8 +91,11 @@ export function keysOf(
 ): string[] | undefined {
   const symbol = isStrict ? Object.getOwnPropertySymbols(item)[0] : undefined;
   if (symbol !== undefined) onUnfit(`has the key ${String(symbol)}, but symbols cannot be stored`);
-  if (kind === "Object" || kind === "bare")
-    return isStrict ? Object.getOwnPropertyNames(item) : Object.keys(item);
+  if (kind === "Object" || kind === "bare") {
+    const keys = Object.keys(item);
+    // For a huge object, the search for hidden fields would triple the longest block.
+    return isStrict && keys.length < 10_000 ? Object.getOwnPropertyNames(item) : keys;
+  }
   if (kind === "Array") return isDense(item as unknown[]) ? undefined : Object.keys(item);
   if (isBytes(kind)) return undefined;
   if (kind !== "Date" && !isCollection(kind)) {
