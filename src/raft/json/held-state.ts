@@ -106,7 +106,8 @@ export class HeldState {
 
   /** The state for a read. Only a small one is guarded, because the guard makes a scan a hundred times slower. */
   get view(): object {
-    return (this.#isSmall ??= isSmall(this.value)) ? readOnly(this.value) : this.value;
+    this.#isSmall ??= isSmall(this.value);
+    return this.#isSmall ? readOnly(this.value) : this.value;
   }
 
   /** Looks for unfit values long before the first snapshot, at growing intervals. Commands do not wait for that. */
