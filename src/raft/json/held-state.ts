@@ -405,7 +405,7 @@ class Walk {
   };
 }
 
-/** What a restore does to a finished object. A command that fails on a frozen part must fail on every member. */
+/** The ways to lock a restored object. A command that fails on a frozen part must fail on every member. */
 const LOCKS: readonly ((item: object) => unknown)[] = [
   () => undefined,
   Object.preventExtensions,
