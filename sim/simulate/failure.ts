@@ -25,11 +25,14 @@ export class SimulationError extends Error {
    * The violated property:
    *
    * - `"workload"`, `"invariant"`, `"digest"` or `"atEnd"`: this function threw an error, which is the `cause`.
-   * - `"state"`: the state has a value that a snapshot would change, or `apply` has thrown after a change.
+   * - `"state"`: the state has a value that a snapshot would change, or `apply` has refused a command after a change.
+   * - `"exception"`: `apply`, `upgrade` or `whileLeading` of a definition has thrown the `cause`.
+   * - `"version"`: a command that needs the next version of a definition is sent before the switch.
    * - `"endless"`: a call of the workload, a handler or a command does not end.
    * - `"workflow"`: outside of its steps, a workflow has an effect, uses the clock or randomness, or differs between attempts.
    * - `"determinism"`: two runs with the same seed differed. The message shows the first difference.
-   * - `"effect"`: no call of `db`, `propose` or `read` was answered in any run, and no handler has returned.
+   * - `"effect"`: no call of `db`, `propose` or `read` was answered in any run, and no handler has returned. Or no command has changed
+   *   the state of a definition, or its new version never came into force.
    * - `"S0"`, `"S27"`: a member stopped, or an error was not caught.
    * - `"S13"`, `"S14"`, `"S17"` to `"S19"`: a state machine, a snapshot or the result of a client is wrong.
    * - `"L1"` to `"L4"`: the cluster makes no progress although all faults have ended.
@@ -72,6 +75,10 @@ const HINTS: Readonly<Partial<Record<string, string>>> = {
   digest:
     "`digest` must return a string, a number or bytes for every state, including the initial one",
   state: "keep only plain values in the state, and let `apply` throw only before its first change",
+  exception:
+    "to refuse a command, throw a `Refusal` in `apply`; any other exception is a bug, and `cause` has its stack",
+  version:
+    "the previous code runs until all members have the new one. Send a new command only if `await version()` allows it, in your service and in the workload. If both meanings are intended, say so with `propose(command, { version: await version() })`",
   atEnd:
     '`cause` is the error that was thrown; remember that a command with the outcome "unknown" may or may not have been applied',
   endless: "look for an endless loop in the workload, a handler or a command",
@@ -96,6 +103,7 @@ const HINTS: Readonly<Partial<Record<string, string>>> = {
 const HINT_OF_LIBRARY = "this is probably a bug in quorate: please report it with this message";
 
 function hintOf({ property, text }: Violation): string {
+  if (text.includes("the command is for version")) return HINTS["version"] as string;
   return HINTS[text.includes(NEVER) ? "L2" : property] ?? HINT_OF_LIBRARY;
 }
 

@@ -21,11 +21,17 @@ import {
   validateOptions,
 } from "../../src/raft/util/check-options.ts";
 import type { Rules } from "../../src/raft/util/check-options.ts";
-import type { AppliedCommand, StateMachine } from "../../src/raft/interfaces/state-machine.ts";
+import type {
+  AppliedCommand,
+  LedCluster,
+  StateMachine,
+} from "../../src/raft/interfaces/state-machine.ts";
+import type { AnyDefinition } from "../../src/raft/json/definition.ts";
 import { machineRule } from "../../src/store/protocol/define-machine.ts";
 import { PROFILES } from "../simulator/schedule/schedule.ts";
 import type { FaultProfile } from "../simulator/schedule/schedule.ts";
 import type { ActionType } from "../simulator/schedule/action.ts";
+import { innerOf } from "./state-machine/definition-checks.ts";
 import type { Digest } from "./state-machine/digest.ts";
 
 /** Options of `simulate`. Only `machine` and `workload` are required. */
@@ -44,6 +50,9 @@ export interface SimulateOptions<Machine extends StateMachine, Model = undefined
    * error or its `cause` comes from a `propose` or `read` that failed because of a fault.
    */
   readonly workload: (client: SimulatedClient<Machine, Model>) => unknown;
+  /** Like the option of `RaftNode.start`. It also gets the state machine of the leader, which it must not change. */
+  readonly whileLeading?:
+    ((cluster: LedCluster, machine: Machine) => Uint8Array | undefined) | undefined;
   /**
    * Creates the model of a run: an object of your own in which the run can record what it expects. It is passed to
    * `workload`, `invariant` and `atEnd`.
@@ -75,11 +84,11 @@ export interface SimulateOptions<Machine extends StateMachine, Model = undefined
    * `runs`: only that seed is run.
    */
   readonly seed?: number | undefined;
-  /** Number of members: 1 to 7. Default: 3 if `deploy` is set, and otherwise a number that depends on the seed. */
+  /** Number of members: 1 to 7. Default: 3 with `deploy` or `previous`, and otherwise a number that depends on the seed. */
   readonly members?: number | undefined;
   /** The kinds of faults. Default: `"default"`, which includes all kinds; each seed chooses some of them. */
   readonly profile?: FaultProfile | undefined;
-  /** Duration of the faults in each run: 100 to 3,600,000 simulated milliseconds. Default: 3000. */
+  /** Duration of the faults in each run: 100 to 3,600,000 simulated milliseconds. Default: 3000, or 6000 with `previous`. */
   readonly durationMs?: number | undefined;
   /** Number of calls of the workload per simulated second, by all clients together: 1 to 1000. Default: 50, or 10 without `machine`. */
   readonly callsPerSecond?: number | undefined;
@@ -180,7 +189,10 @@ export interface SimulationSummary {
 }
 
 /** The options for any types of machine and model. */
-export type CustomOptions = SimulateOptions<StateMachine, unknown>;
+export type CustomOptions = SimulateOptions<StateMachine, unknown> & {
+  /** The definition that the user has passed as `machine`. */
+  readonly definition?: AnyDefinition | undefined;
+};
 
 export interface Settings {
   readonly firstSeed: number;
@@ -193,13 +205,16 @@ export interface Settings {
   readonly isForStore: boolean;
   /** Whether the machine is a `jsonState` or a definition. */
   readonly hasStateText: boolean;
+  /** Whether the runs release the next version of a definition. */
+  readonly rollsOut: boolean;
   readonly deploys: boolean;
   readonly rollsBack: boolean;
 }
 
-const rules: Rules<keyof CustomOptions> = {
+const rules: Rules<keyof SimulateOptions<StateMachine>> = {
   machine: anyFunction,
   workload: anyFunction,
+  whileLeading: anyFunction,
   model: anyFunction,
   invariant: anyFunction,
   atEnd: anyFunction,
@@ -209,7 +224,8 @@ const rules: Rules<keyof CustomOptions> = {
   members: integer(1, 7),
   profile: oneOf(
     ...PROFILES.filter(
-      (name) => !["raft", "platform", "stopwatch", "indexes", "releases"].includes(name),
+      (name) =>
+        !["raft", "platform", "stopwatch", "indexes", "releases", "definitions"].includes(name),
     ),
   ),
   durationMs: integer(100, 3_600_000),
@@ -218,7 +234,7 @@ const rules: Rules<keyof CustomOptions> = {
   report: must("the name of a file", (value) => typeof value === "string" && value !== ""),
 };
 
-const { machine: _, digest: __, ...rulesOfRuns } = rules;
+const { machine: _, digest: __, whileLeading: ___, ...rulesOfRuns } = rules;
 const rulesForStore: Rules = {
   ...rulesOfRuns,
   machines: listOf("machines", machineRule),
@@ -231,7 +247,11 @@ const rulesForStore: Rules = {
 };
 
 /** Throws `RAFT_INVALID_OPTION` with a list of all problems. `seedVariable` is the value of QUORATE_SEED, if it is set. */
-export function settingsOf(options: CustomOptions, seedVariable: string | undefined): Settings {
+export function settingsOf(
+  options: CustomOptions,
+  seedVariable: string | undefined,
+  definition?: AnyDefinition,
+): Settings {
   const isForStore = isObject(options) && usesStore(options);
   const isReplay = seedVariable !== undefined;
   const onlySeed = /^\d+$/.test(seedVariable ?? "") ? Number(seedVariable) : seedVariable;
@@ -241,9 +261,15 @@ export function settingsOf(options: CustomOptions, seedVariable: string | undefi
       : validateOptions("", options, rules, ["machine", "workload"])),
     ...(isReplay ? rules.seed("QUORATE_SEED", onlySeed) : []),
   ]);
-  const hasStateText = !isForStore && "stateText" in checked(options.machine());
+  const hasStateText = !isForStore && innerOf(checked(options.machine())) !== undefined;
+  // While the members change, one with old code could join after the switch, and would rightly stop.
+  const rollsOut = definition?.previous !== undefined && options.profile !== "members";
   const { seed, runs = seed === undefined ? 20 : 1, members: nodes, profile = "default" } = options;
-  const { durationMs = 3000, callsPerSecond = isForStore ? 10 : 50, shrinkRuns = 200 } = options;
+  const {
+    durationMs = rollsOut ? 6000 : 3000,
+    callsPerSecond = isForStore ? 10 : 50,
+    shrinkRuns = 200,
+  } = options;
   return {
     firstSeed: isReplay ? Number(seedVariable) : (seed ?? 1),
     runs: isReplay ? 1 : runs,
@@ -254,6 +280,7 @@ export function settingsOf(options: CustomOptions, seedVariable: string | undefi
     shrinkRuns,
     isForStore,
     hasStateText,
+    rollsOut,
     deploys: Reflect.get(options, "deploy") !== undefined,
     rollsBack: Reflect.get(options, "rollBack") === true,
   };

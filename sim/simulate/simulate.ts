@@ -5,7 +5,11 @@ import { createHash } from "node:crypto";
 import { RaftError } from "../../src/raft/errors.ts";
 import type { StateMachine } from "../../src/raft/interfaces/state-machine.ts";
 import { throwIfInvalid } from "../../src/raft/util/check-options.ts";
-import { withCallsBetweenSteps, withDeployment } from "../simulator/schedule/deployment.ts";
+import {
+  withCallsBetweenSteps,
+  withDeployment,
+  withRollout,
+} from "../simulator/schedule/deployment.ts";
 import { generate } from "../simulator/profiles/generate.ts";
 import { Rng } from "../simulator/util/random.ts";
 import { writeOutput } from "../simulator/util/writable.ts";
@@ -17,7 +21,8 @@ import { storyOf } from "../simulator/report/story.ts";
 import { inNextTurn } from "../simulator/engine/scheduler.ts";
 import type { TraceEvent } from "../simulator/engine/trace.ts";
 import { CustomApplication } from "./state-machine/application.ts";
-import { stateText, withMachine } from "./definition.ts";
+import { stateText } from "./state-machine/definition-checks.ts";
+import { withMachine } from "./definition.ts";
 import type { SimulateDefinitionOptions } from "./definition.ts";
 import { firstDifference, remarksOf } from "./difference.ts";
 import type { Remark } from "./difference.ts";
@@ -77,19 +82,25 @@ export async function simulate<Machine extends StateMachine, Model = undefined>(
   options: SimulateOptions<Machine, Model>,
 ): Promise<SimulationSummary>;
 /**
- * Tests the definition of `replicate` in the same way. It also reports a value in the state that a snapshot would change, and a command
- * that throws after it has changed the state.
+ * Tests the definition of `replicate` in the same way. It also reports a value in the state that a snapshot would change, a change
+ * before a `Refusal`, and any other exception. With `previous`, it releases the new version, and reports a command that is sent too early.
  *
  * ```ts
  * await simulate({
- *   machine: { initial: { total: 0 }, apply: (state, add: number) => (state.total += add) },
+ *   machine: { name: "sum", initial: { total: 0 }, apply: (state, add: number) => (state.total += add) },
  *   workload: ({ propose, random }) => propose(random.between(1, 9)),
  *   invariant: ({ machine }) => assert(machine.query().total > 0),
  * });
  * ```
  */
-export async function simulate<State extends object, Command, Result, Model = undefined>(
-  options: SimulateDefinitionOptions<State, Command, Result, Model>,
+export async function simulate<
+  State extends object,
+  Command,
+  Result,
+  Model = undefined,
+  Previous = never,
+>(
+  options: SimulateDefinitionOptions<State, Command, Result, Model, Previous>,
 ): Promise<SimulationSummary>;
 /**
  * Tests a service that uses keys, locks, machines or queues. It runs the key-value store, and processes that call your workload and your handlers.
@@ -122,10 +133,17 @@ export async function simulate(options: object): Promise<SimulationSummary> {
       "simulate does not work in Bun or Deno: run this test with Node",
     );
   // The types of the machine and the model are irrelevant from here on.
-  const given = withMachine(options);
-  const settings = settingsOf(given, process.env["QUORATE_SEED"]);
-  const own = settings.hasStateText ? { ...given, digest: given.digest ?? stateText } : given;
+  const [given, definition] = withMachine(options);
+  const settings = settingsOf(given, process.env["QUORATE_SEED"], definition);
+  // Without a release, the members begin with the newest version.
+  const released = settings.rollsOut
+    ? definition
+    : definition && { ...definition, previous: undefined };
+  const own = settings.hasStateText
+    ? { ...given, definition: released, digest: given.digest ?? stateText }
+    : given;
   const sums = new Sums(settings);
+  let [hasChanged, hasSwitched] = [false, false];
   for (let nth = 0; nth < settings.runs; nth += 1) {
     const schedule = scheduleOf(settings, settings.firstSeed + nth);
     const run = await runOnce(own, { schedule });
@@ -133,9 +151,26 @@ export async function simulate(options: object): Promise<SimulationSummary> {
     if (found !== undefined) throw await explained(own, run, found, settings);
     if (nth === 0) await checkDeterminism(own, run);
     sums.add(run.outcome);
+    hasChanged ||= run.reached?.hasChanged === true;
+    hasSwitched ||= run.reached?.version === definition?.version;
   }
   const summary = sums.summary();
-  checkEffect(summary);
+  if (summary.answered === 0)
+    throw withoutEffect(
+      summary,
+      "no call of db, propose or read was answered and no handler has returned, so nothing was tested",
+    );
+  if (settings.hasStateText && !hasChanged)
+    throw withoutEffect(
+      summary,
+      "no command has changed the state. apply must change it in place: what it returns is only the caller's result. For a reducer, write Object.assign(state, reducer(state, command))",
+    );
+  // The faults of a single run can prevent the switch.
+  if (settings.rollsOut && !hasSwitched && settings.runs > 1)
+    throw withoutEffect(
+      summary,
+      "the new version never came into force, so it was not tested: raise durationMs",
+    );
   return summary;
 }
 
@@ -143,7 +178,7 @@ function scheduleOf(settings: Settings, seed: number): Schedule {
   const { nodes, profile, durationMs, callsPerSecond: operationsPerSecond } = settings;
   const schedule = generate(seed, {
     // A single member never runs two versions, and many members leave too little time for each step.
-    nodes: nodes ?? (settings.deploys ? 3 : undefined),
+    nodes: nodes ?? (settings.deploys || settings.rollsOut ? 3 : undefined),
     profile,
     durationMs,
     operationsPerSecond,
@@ -155,6 +190,8 @@ function scheduleOf(settings: Settings, seed: number): Schedule {
   // The user's model describes a single cluster.
   const faults = schedule.faults.filter(({ action }) => action.type !== "new-cluster");
   const own = { ...schedule, snapshot, faults };
+  // The switch needs all members, so faults often prevent it.
+  if (settings.rollsOut) return withRollout(seed % 2 === 0 ? own : { ...own, faults: [] });
   if (!settings.isForStore && profile !== "calm" && seed <= RESTARTING_SEEDS)
     return withRestarts(own);
   if (!settings.deploys) return own;
@@ -189,6 +226,8 @@ interface Run {
   /** Empty unless the run was traced. */
   readonly events: readonly TraceEvent[];
   readonly remarks: () => readonly Remark[];
+  /** How far a run with a definition has come. */
+  readonly reached?: { readonly hasChanged: boolean; readonly version: number };
   /** Only a run with the store has these. */
   readonly fates?: Plan["fates"];
   readonly journal?: Journal | undefined;
@@ -211,7 +250,13 @@ async function runOnce(options: CustomOptions, plan: Plan, isTraced = false): Pr
   // `begin` runs the events and their promises before it returns.
   const enter = (begin: () => void): void => inNextTurn(() => seededMeanwhile(rng, begin));
   const outcome = await runApplication(application, plan.schedule, { ...hooks, enter });
-  return { outcome, cause: application.cause, events, remarks: () => remarksOf(outcome.history) };
+  return {
+    outcome,
+    cause: application.cause,
+    reached: application.definitionChecks,
+    events,
+    remarks: () => remarksOf(outcome.history),
+  };
 }
 
 function foundIn({ outcome: { schedule, violation }, fates }: Run): Found | undefined {
@@ -299,14 +344,16 @@ async function checkDeterminism(options: CustomOptions, first: Run): Promise<voi
   });
 }
 
-/** Rejects a workload that has no effect, because such a test can never fail. */
-function checkEffect({ answered, events, simulatedMs, seed, runs }: SimulationSummary): void {
-  if (answered > 0) return;
-  throw new SimulationError({
+/** Returns the error for a workload that has no effect, because such a test can never fail. */
+function withoutEffect(
+  { events, simulatedMs, seed, runs }: SimulationSummary,
+  problem: string,
+): SimulationError {
+  return new SimulationError({
     seed,
     violation: {
       property: "effect",
-      text: `in ${runs} runs, no call of db, propose or read was answered and no handler has returned, so nothing was tested`,
+      text: `in ${runs} runs, ${problem}`,
       node: undefined,
       step: events,
       timeUs: simulatedMs * 1000,

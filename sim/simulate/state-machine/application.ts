@@ -10,12 +10,17 @@ import type { AppliedCommand, StateMachine } from "../../../src/raft/interfaces/
 import type {
   Application,
   ApplicationMember,
+  MemberPlace,
   Workload,
   WorkloadWorld,
 } from "../../simulator/cluster/application.ts";
 import type { Ghost } from "../../simulator/safety/ghost.ts";
 import { ClientChecks } from "./client-checks.ts";
-import { stateText } from "../definition.ts";
+import { MARK } from "../../../src/raft/json/definition.ts";
+import { stateMachineOf } from "../../../src/raft/json/json-state.ts";
+import { codeFor } from "../../simulator/cluster/rollout.ts";
+import { definitionClient } from "../definition.ts";
+import { DefinitionChecks, innerOf } from "./definition-checks.ts";
 import { digestOf } from "./digest.ts";
 import { MachineChecks } from "./machine-checks.ts";
 import type { CustomOperation } from "../operation.ts";
@@ -24,39 +29,62 @@ import { Exchange, Service } from "./connection.ts";
 import { problemAtEnd } from "../settles.ts";
 import { CustomWorkload } from "./workload.ts";
 
-/** Names of the options whose functions can find a violation, and `"state"` for a JSON state that is invalid. The violation has the same name. */
-type Finder = "workload" | "invariant" | "digest" | "state";
+/** Names of the options whose functions can find a violation. The violation has the same name. */
+type Finder = "workload" | "invariant" | "digest";
 
 /** The application of a single run. */
 export class CustomApplication implements Application<CustomOperation> {
   /** The error thrown by the user's function that found the violation. */
   cause: unknown;
+  readonly definitionChecks: DefinitionChecks;
   readonly #options: CustomOptions;
   readonly #model: unknown;
   readonly #exchange = new Exchange();
   /** State machine of the latest incarnation of each member. */
   readonly #machines = new Map<number, StateMachine>();
+  #clients: ClientChecks | undefined;
   #ghost: Ghost | undefined;
 
   constructor(options: CustomOptions) {
     this.#options = options;
     this.#model = options.model?.();
+    this.definitionChecks = new DefinitionChecks(options.definition, (property, text, cause) => {
+      this.cause ??= cause;
+      this.#ghost?.report(property, text, undefined);
+    });
   }
 
-  member({ slot }: { readonly slot: number }): ApplicationMember {
-    const machine = this.#options.machine();
+  member(place: MemberPlace): ApplicationMember {
+    const { slot } = place;
+    const { definition, whileLeading } = this.#options;
+    const machine = definition?.previous
+      ? stateMachineOf(codeFor(definition, place, this.#ghost))
+      : this.#options.machine();
+    const [inner, { supervised }] = [innerOf(machine), machine];
+    if (inner !== undefined) this.definitionChecks.watch(inner);
+    if (supervised !== undefined) {
+      supervised.decide = this.#noted(supervised.decide.bind(supervised));
+      supervised.whileLeading = this.#noted(supervised.whileLeading.bind(supervised));
+    }
     this.#machines.set(slot, machine);
     return {
       stateMachine: machine,
+      whileLeading: whileLeading && this.#noted((cluster) => whileLeading(cluster, machine)),
       onClient: (node, connection) => new Service(node, connection, this.#exchange),
       observe: (index) => this.#observe(slot, machine, index),
     };
   }
 
   workload(world: WorkloadWorld<CustomOperation>): Workload<CustomOperation> {
+    const { definition, workload, whileLeading, machine } = this.#options;
+    const checks = this.definitionChecks;
     return new CustomWorkload({
       world,
-      workload: this.#options.workload,
+      workload: definition
+        ? (client) => workload(definitionClient(client, checks) as never)
+        : workload,
+      leaderWrites: (whileLeading ?? machine().supervised) !== undefined,
+      version: () => checks.version,
       model: this.#model,
       exchange: this.#exchange,
       onThrow: (error, client) =>
@@ -68,7 +96,7 @@ export class CustomApplication implements Application<CustomOperation> {
   checks(ghost: Ghost): ApplicationChecks<CustomOperation> {
     this.#ghost = ghost;
     const machines = new MachineChecks(ghost, this.#options);
-    const clients = new ClientChecks(ghost, machines);
+    const clients = (this.#clients = new ClientChecks(ghost, machines));
     return {
       duplicates: 0,
       onCommit: () => clients.onCommit(),
@@ -89,14 +117,25 @@ export class CustomApplication implements Application<CustomOperation> {
     };
   }
 
+  /** Wraps a function whose commands the leader proposes, so that the checks expect them in the log. */
+  #noted<Given extends unknown[]>(task: (...given: Given) => Uint8Array | undefined): typeof task {
+    return (...given) => {
+      const command = task(...given);
+      if (command instanceof Uint8Array) this.#clients?.onLeaderCommand(command);
+      return command;
+    };
+  }
+
   #observe(slot: number, machine: StateMachine, index: LogIndex): unknown {
     const { invariant, digest } = this.#options;
     const member = idOf(slot);
-    let finder: Finder = "state";
+    const inner = innerOf(machine);
+    if (inner !== undefined) this.definitionChecks.onApplied(inner);
+    let finder: Finder = "invariant";
     try {
-      if ("stateText" in machine) stateText(machine);
-      finder = "invariant";
-      invariant?.({ machine, member, index, model: this.#model });
+      // The entry that logs `initial` is no command.
+      if (inner?.header.changedAt !== 0)
+        invariant?.({ machine, member, index, model: this.#model });
       finder = "digest";
       return digest && digestOf(digest, machine);
     } catch (error) {
@@ -111,7 +150,11 @@ export class CustomApplication implements Application<CustomOperation> {
       const machine = this.#machines.get(slot);
       if (machine !== undefined) machines.set(idOf(slot), machine);
     }
-    const end = { machines, commands: commandsOf(ghost), model: this.#model };
+    const hasDecisions = [...machines.values()].some(({ supervised }) => supervised);
+    const commands = commandsOf(ghost).filter(
+      ({ payload }) => !hasDecisions || payload[0] !== MARK.decision.charCodeAt(0),
+    );
+    const end = { machines, commands, model: this.#model };
     const problem = await problemAtEnd(() => this.#options.atEnd?.(end));
     if (problem === undefined) return;
     this.cause ??= problem.cause;
@@ -120,8 +163,7 @@ export class CustomApplication implements Application<CustomOperation> {
 
   #found(finder: Finder, error: unknown, where: string, slot: number | undefined): void {
     this.cause ??= error;
-    const what =
-      finder === "digest" ? "failed" : finder === "state" ? "is invalid" : "threw an error";
+    const what = finder === "digest" ? "failed" : "threw an error";
     this.#ghost?.report(finder, `${finder} ${what} ${where}: ${messageOf(error)}`, slot);
   }
 }

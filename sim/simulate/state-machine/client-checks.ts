@@ -38,6 +38,11 @@ export class ClientChecks {
     if (request.type === "propose") this.#copiesOf(request.command).proposed += 1;
   }
 
+  /** Notes a command that a leader proposes by itself. */
+  onLeaderCommand(command: Uint8Array): void {
+    this.#copiesOf(command).proposed += 1;
+  }
+
   onReturn(operation: CustomOperation): void {
     const { id, request, outcome, index } = operation;
     const floor = this.#atStart.get(id) ?? 0;

@@ -14,7 +14,7 @@ import { messageOf } from "../../../src/raft/errors.ts";
 import type { StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
 import type { Ghost, NodeView } from "../../simulator/safety/ghost.ts";
 import { checkCommitted } from "../../simulator/safety/applied.ts";
-import { stateText } from "../definition.ts";
+import { innerOf, stateText } from "./definition-checks.ts";
 import { differenceText } from "../difference.ts";
 import { digestOf } from "./digest.ts";
 import { kept, valueText } from "../operation.ts";
@@ -86,6 +86,10 @@ export class MachineChecks {
   onAnswer({ request, index = 0, value, call, client }: CustomOperation): void {
     const isRead = request.type === "read";
     this.#later(isRead ? "S19" : "S17", { id: `c${client + 1}`, slot: undefined }, async () => {
+      // Until the log has `initial`, a member answers from that of its own release.
+      const isReleasing = isRead && this.#options.definition?.previous !== undefined;
+      if (isReleasing && innerOf(await this.#replays.at(index))?.header.version === 0)
+        return undefined;
       const expected = isRead
         ? (await this.#replays.at(index)).query(request.query)
         : await this.#replays.resultAt(index);

@@ -4,6 +4,8 @@ import { addressOf } from "../../simulator/schedule/schedule.ts";
 import type { NodeReadOptions } from "../../../src/raft/node/call.ts";
 import type { Answered, Applied } from "../../../src/raft/interfaces/results.ts";
 import type { StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
+import { DECODE_RESULT } from "../../../src/raft/interfaces/state-machine.ts";
+import { commandFrom } from "../../../src/raft/json/definition.ts";
 import { isRaftError, RaftError } from "../../../src/raft/errors.ts";
 import type { FinalCall, Workload, WorkloadWorld } from "../../simulator/cluster/application.ts";
 import { SimClientLink } from "../../simulator/network/client-link.ts";
@@ -27,6 +29,10 @@ export interface CustomWorkloadParts {
   readonly workload: CustomOptions["workload"];
   readonly model: unknown;
   readonly exchange: Exchange;
+  /** Whether a leader can write without a call. */
+  readonly leaderWrites: boolean;
+  /** Returns the version of the definition that is in force. */
+  readonly version: () => number;
   /** The workload threw an error. */
   readonly onThrow: (error: unknown, client: number) => void;
   /** A call of the workload exceeded `MAX_ACTIONS`. */
@@ -43,6 +49,8 @@ interface Client {
 interface WorkloadCall {
   readonly client: Client;
   readonly deadlineMs: number;
+  /** The version in force when the call began. */
+  readonly version: number;
   /** Number of uses of `propose`, `read` and `sleep`. */
   actions: number;
 }
@@ -56,6 +64,8 @@ const ENDLESS = `has proposed, read or slept ${MAX_ACTIONS} times and continues:
 
 export class CustomWorkload implements Workload<CustomOperation> {
   readonly history: CustomOperation[] = [];
+  readonly isNeverSilent: boolean;
+  readonly endsInAgreement: boolean;
   readonly #parts: CustomWorkloadParts;
   readonly #calls: PlannedCalls<Client>;
   /** Errors of `propose` and `read` that the workload may throw. */
@@ -65,6 +75,7 @@ export class CustomWorkload implements Workload<CustomOperation> {
 
   constructor(parts: CustomWorkloadParts) {
     this.#parts = parts;
+    this.isNeverSilent = this.endsInAgreement = parts.leaderWrites;
     const { schedule, scheduler } = parts.world;
     this.#calls = new PlannedCalls<Client>({
       schedule,
@@ -119,7 +130,7 @@ export class CustomWorkload implements Workload<CustomOperation> {
     deadlineMs: number,
   ): SimulatedClient<StateMachine, unknown> {
     const { model, world } = this.#parts;
-    const call: WorkloadCall = { client, deadlineMs, actions: 0 };
+    const call: WorkloadCall = { client, deadlineMs, version: this.#parts.version(), actions: 0 };
     return {
       client: client.number,
       model,
@@ -146,8 +157,18 @@ export class CustomWorkload implements Workload<CustomOperation> {
       throw new RaftError("RAFT_INVALID_COMMAND", text);
     }
     const request = { type: "propose", command: new Uint8Array(command) } as const;
-    const { index, value: result } = await this.#request(call, request);
-    return { index, result };
+    const decode = Reflect.get(command, DECODE_RESULT) as ((value: unknown) => unknown) | undefined;
+    const inForce = this.#parts.version();
+    try {
+      const { index, value } = await this.#request(call, request);
+      return { index, result: decode === undefined ? value : decode(value) };
+    } catch (error) {
+      // The switch can overtake any command, but one that is ahead of the switch is a mistake.
+      const { version = 0 } = commandFrom(Buffer.from(command).toString()) ?? {};
+      if (isRaftError(error, "RAFT_OTHER_RELEASE") && call.version <= version && version <= inForce)
+        this.#excused.add(error);
+      throw error;
+    }
   }
 
   async #read(

@@ -29,6 +29,7 @@ const OPTIONAL_STATES: Readonly<Partial<Record<Profile, readonly State[]>>> = {
   members: ["damagesNoticed"],
   platform: ["duplicatesSuppressed", "damagesNoticed"],
   releases: ["damagesNoticed"],
+  definitions: ["duplicatesSuppressed", "damagesNoticed"],
   raft: ["duplicatesSuppressed"],
   clock: ["restarts", "damagesNoticed", "unsyncedBatchesLost", "snapshotsInstalled", "truncations"],
 };

@@ -71,6 +71,7 @@ const MIX: readonly Profile[] = [
   "indexes",
   "platform",
   "releases",
+  "definitions",
 ];
 
 /** Options that cannot be combined with `--schedule`, because the schedule defines them. */

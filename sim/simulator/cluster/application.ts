@@ -29,7 +29,7 @@ export interface Application<Operation extends ClientOperation = ClientOperation
   checks(ghost: Ghost, schedule: Schedule): ApplicationChecks<Operation>;
 }
 
-interface MemberPlace {
+export interface MemberPlace {
   readonly schedule: Schedule;
   readonly limits: Limits;
   readonly scheduler: Scheduler;
@@ -88,6 +88,8 @@ export interface Workload<Operation extends ClientOperation> {
   readonly maxTtlMs?: number;
   /** Whether the cluster can write at any time without calls, for example because of a schedule. Default false. */
   readonly isNeverSilent?: boolean;
+  /** Whether `checkEnd` needs a moment at which all members have applied such writes. Default false. */
+  readonly endsInAgreement?: boolean;
   /** Time in milliseconds that `finish` may need, if this is longer than calls usually take. */
   readonly finishMs?: number;
   /** Called when a member has started, before its first turn. */

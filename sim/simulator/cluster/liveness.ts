@@ -145,6 +145,8 @@ async function checkLiveness(simulation: Simulation, core: readonly number[]): P
     });
   if (safety.violation !== undefined) return;
   await checkTransfer(simulation, core, TRANSFER_WITHIN * timeoutUs);
+  if (workload.endsInAgreement === true && safety.violation === undefined)
+    await checkAgreement(simulation, core, LEADER_WITHIN * timeoutUs);
 }
 
 /** L2: these calls succeed in time. */

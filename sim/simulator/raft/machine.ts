@@ -3,7 +3,7 @@
  * It also keeps the last large commands, so that some snapshots have several chunks.
  */
 
-import { jsonCommand } from "../../../src/raft/json/definition.ts";
+import { jsonCommand, resultFrom } from "../../../src/raft/json/definition.ts";
 import { jsonState } from "../../../src/raft/json/json-state.ts";
 import type { StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
 import type { Tables, ValueCodec } from "../../../src/raft/interfaces/tables.ts";
@@ -73,13 +73,19 @@ export function jsonChecksumMachine(): ChecksumMachine {
   const state = () => machine.query();
   return {
     ...wrapped(machine as unknown as ChecksumMachine),
+    // These checks expect only commands in the log. The profile `definitions` has the decisions of the leader, too.
+    supervised: undefined,
+    announcer: undefined,
+    writesIn: () => 1,
     checkCommand: () => undefined,
     apply(commands) {
       const encoded = commands.map((each) => ({
         ...each,
         payload: jsonCommand(textFrom(each.payload)),
       }));
-      return (machine.apply(encoded) as { checksum: number }[]).map(({ checksum }) => checksum);
+      return (machine.apply(encoded) as unknown as string[]).map(
+        (line) => (resultFrom(line) as { checksum: number }).checksum,
+      );
     },
     query: () => state().head.checksum,
     contents: async () =>

@@ -36,13 +36,22 @@ interface Request extends Pick<PlannedOperation, "id" | "client" | "deadlineMs" 
 
 type End = Partial<Pick<ClientOperation, "outcome" | "error" | "index" | "answer">>;
 
+/** Makes a call on a member. */
+export type Send = (
+  node: RaftNode,
+  request: Request,
+  signal: AbortSignal | undefined,
+) => Promise<End>;
+
 export class DirectWorkload implements Workload<DirectCall> {
   readonly history: DirectCall[] = [];
   readonly #world: WorkloadWorld<DirectCall>;
   readonly #rng: Rng;
+  readonly #send: Send;
   #unplanned = FIRST_UNPLANNED;
 
-  constructor(world: WorkloadWorld<DirectCall>) {
+  constructor(world: WorkloadWorld<DirectCall>, send: Send = sendToNode) {
+    this.#send = send;
     this.#world = world;
     this.#rng = new Rng(world.schedule.seed, "final calls");
   }
@@ -124,7 +133,7 @@ export class DirectWorkload implements Workload<DirectCall> {
     });
     const node = nodeAt(slot);
     if (node === undefined) return end({ outcome: "rejected", error: "RAFT_STOPPED" });
-    send(node, request, aborter?.signal).then(end, (error: unknown) => {
+    this.#send(node, request, aborter?.signal).then(end, (error: unknown) => {
       const isRejected = isRaftError(error) && error.outcome === "rejected";
       end({ outcome: isRejected ? "rejected" : "unknown", error: codeOf(error) });
     });
@@ -137,7 +146,7 @@ function kindOf({ type, lease }: PlannedOperation, hasLeases: boolean): Kind {
   return lease === true && hasLeases ? "lease" : "linearizable";
 }
 
-async function send(
+async function sendToNode(
   node: RaftNode,
   { id, kind, bytes = COMMAND_BYTES }: Request,
   signal: AbortSignal | undefined,

@@ -93,7 +93,7 @@ export async function writeRun(
     if (problem !== undefined) return problem;
   }
   if (history === undefined) return undefined;
-  if (schedule.profile === "raft" || schedule.profile === "platform")
+  if (["raft", "platform", "definitions"].includes(schedule.profile))
     return `--history needs clients of the key-value store, which the profile ${schedule.profile} does not have`;
   return writeOutput(history, toJsonLines(historyOf((await runSchedule(schedule)).history)));
 }

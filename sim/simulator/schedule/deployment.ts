@@ -71,3 +71,38 @@ export function isDeployed(
 ): boolean {
   return nowUs >= 1000 * deployAtMs && nowUs < 1000 * rollBackAtMs;
 }
+
+/** Releases the next version of a definition in three equal periods: some members get it, they lose it again, and then all get it. */
+export function withRollout(schedule: Schedule): Schedule {
+  const { seed, nodes, durationMs, faults } = schedule;
+  const rng = new Rng(seed, "generate rollout");
+  const periodMs = Math.floor(durationMs / 7);
+  const all = rng.shuffled(Array.from({ length: nodes }, (_, slot) => slot));
+  const some = all.filter((slot) => slot > 0).slice(0, rng.between(1, nodes));
+  let id = Math.max(0, ...faults.map((each) => each.id));
+  const restarts = [some, some, all].flatMap((slots, period) =>
+    slots.map((target, at) => {
+      const atMs = Math.floor((2 + period + at / slots.length) * periodMs);
+      const type = rng.pick(["stop", "stop", "crash"] as const);
+      return {
+        id: ++id,
+        when: { type: "at", atMs },
+        action: { type, target, downMs: 20 },
+      } as const;
+    }),
+  );
+  return {
+    ...schedule,
+    deployAtMs: 2 * periodMs,
+    rollBackAtMs: 3 * periodMs,
+    faults: [...faults, ...restarts],
+  };
+}
+
+/** Returns whether a member that starts at this time of `withRollout` gets the next version. The first one waits, so that the others can go back. */
+export function isRolledOut(schedule: Schedule, slot: number, nowUs: number): boolean {
+  const { deployAtMs = 0, rollBackAtMs = Infinity } = schedule;
+  return (
+    nowUs >= 1000 * (2 * rollBackAtMs - deployAtMs) || (slot > 0 && isDeployed(schedule, nowUs))
+  );
+}

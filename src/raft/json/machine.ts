@@ -364,7 +364,7 @@ function initialOf({ initial }: AnyDefinition): object {
 }
 
 /** Returns the state after `upgrade`. Throws for a value that was returned by mistake, as by `(state) => (state.tags = {})`. */
-function upgraded(old: object, returned: unknown, initial: object): object {
+export function upgraded(old: object, returned: unknown, initial: object): object {
   const state = returned === undefined ? old : returned;
   const rule = "upgrade must return the whole new state";
   if (!isObject(state) || kindOf(state) !== kindOf(initial))

@@ -1,0 +1,246 @@
+/**
+ * The profile `definitions`: the machine and the calls of `replicate`, with sessions and batches, during a release. Some commands throw on all
+ * members, and some only on a member with broken code.
+ *
+ * The state lists all commands, and each answer is the whole list. So the answers alone show whether the members have one history.
+ */
+
+import { Calls } from "../../../src/raft/client/calls.ts";
+import { withClients } from "../../../src/raft/client/index.ts";
+import { isRaftError } from "../../../src/raft/errors.ts";
+import type { AnyDefinition } from "../../../src/raft/json/definition.ts";
+import { stateMachineOf } from "../../../src/raft/json/json-state.ts";
+import type { Machine } from "../../../src/raft/json/machine.ts";
+import type { RaftNode } from "../../../src/raft/node/node.ts";
+import { DefinitionCalls, MemberCalls } from "../../../src/raft/service/calls.ts";
+import type {
+  Application,
+  ApplicationMember,
+  MemberPlace,
+  StartedMember,
+  Workload,
+  WorkloadWorld,
+} from "../cluster/application.ts";
+import { codeFor } from "../cluster/rollout.ts";
+import { Oscillator, SimClock } from "../engine/clock.ts";
+import { SimClientLink } from "../network/client-link.ts";
+import type { ApplicationChecks } from "../safety/application-checks.ts";
+import { checkCommitted } from "../safety/applied.ts";
+import type { Ghost } from "../safety/ghost.ts";
+import { withRollout } from "../schedule/deployment.ts";
+import { generateWith } from "../schedule/generate.ts";
+import type { GenerateOptions } from "../schedule/generate.ts";
+import { addressOf } from "../schedule/schedule.ts";
+import type { Schedule } from "../schedule/schedule.ts";
+import { Rng } from "../util/random.ts";
+import { DirectWorkload } from "./workload.ts";
+import type { DirectCall, Send } from "./workload.ts";
+
+/** A command as `apply` has seen it. */
+type Row = readonly [id: number, index: number, version: number];
+
+const NAME = "rows";
+/** The ids of the rows that `upgrade` and the broken code add. */
+const [UPGRADED, BROKEN] = [-1, -2];
+/** The member that has broken code in half of the seeds, until a crash at this time. It is too early for a majority to go on without the others. */
+const [BROKEN_SLOT, MENDED_AT_MS] = [1, 5000];
+const MAX_BURST = 8;
+
+export function generateForDefinitions(seed: number, options: GenerateOptions): Schedule {
+  const {
+    nodes = new Rng(seed, "generate definitions").pick([1, 2, 3, 3, 3, 3, 5]),
+    operationsPerSecond = 20,
+  } = options;
+  const durationMs = Math.max(options.durationMs ?? 0, MENDED_AT_MS + 1000);
+  const drawn = generateWith(seed, "default", { nodes, operationsPerSecond, durationMs });
+  const mend = {
+    id: Math.max(0, ...drawn.faults.map(({ id }) => id)) + 1,
+    when: { type: "at", atMs: MENDED_AT_MS },
+    action: { type: "crash", target: BROKEN_SLOT, downMs: 20 },
+  } as const;
+  return withRollout({
+    ...drawn,
+    profile: "definitions",
+    // The limits of the liveness phase count election timeouts, and a leader waits 10 seconds for a silent member.
+    raft: { ...drawn.raft, electionTimeoutMs: Math.max(500, drawn.raft.electionTimeoutMs ?? 0) },
+    faults: hasBrokenMember(drawn) ? [...drawn.faults, mend] : drawn.faults,
+  });
+}
+
+export class DefinitionsApplication implements Application<DirectCall> {
+  readonly #machines = new Map<number, Machine>();
+  readonly #calls = new Map<
+    RaftNode,
+    { calls: DefinitionCalls; machine: Machine; ownRows: number }
+  >();
+  /** The version for which each command was proposed, by its id. Rejected commands are removed. */
+  readonly #proposed = new Map([[UPGRADED, 2]]);
+  /** The longest answer so far. */
+  #rows: readonly Row[] = [];
+  #ghost: Ghost | undefined;
+
+  member(place: MemberPlace): ApplicationMember {
+    const { schedule, slot, scheduler, clock } = place;
+    const isBroken =
+      hasBrokenMember(schedule) && slot === BROKEN_SLOT && scheduler.nowUs < 1000 * MENDED_AT_MS;
+    const stateMachine = stateMachineOf(
+      codeFor(definitionOf(schedule, isBroken), place, this.#ghost),
+    );
+    this.#machines.set(slot, stateMachine.machine);
+    return withClients(stateMachine, { clock }) as ApplicationMember;
+  }
+
+  workload(world: WorkloadWorld<DirectCall>): Workload<DirectCall> {
+    const direct = new DirectWorkload(world, this.#send);
+    return {
+      history: direct.history,
+      // Sessions and comparisons write by themselves.
+      isNeverSilent: true,
+      endsInAgreement: true,
+      onStarted: (member) => this.#connect(world, member),
+      start: () => direct.start(),
+      burst: (slot, count) => direct.burst(slot, Math.min(count, MAX_BURST)),
+      callByAll: (deadlineMs) => direct.callByAll(deadlineMs),
+    };
+  }
+
+  checks(ghost: Ghost, { nodes }: Schedule): ApplicationChecks<DirectCall> {
+    this.#ghost = ghost;
+    return {
+      duplicates: 0,
+      onCommit: () => undefined,
+      onApplied: (view, { commands }) => void checkCommitted(ghost, view, commands),
+      async checkSnapshot({ id }, index, chunks) {
+        if (Buffer.concat(chunks).includes(`["Array"],${BROKEN},`))
+          ghost.report(
+            "S14",
+            `${id} has a snapshot at ${index} with a change of broken code`,
+            undefined,
+          );
+      },
+      onInvoke: () => undefined,
+      onReturn: () => undefined,
+      checkEnd: (_, settled) => {
+        const machines = settled.flatMap((slot) => this.#machines.get(slot) ?? []);
+        const isReleased = machines.filter(({ newest }) => newest === 2).length === nodes;
+        for (const { state, doubt, version } of machines) {
+          this.#check("a member at the end", state.value as Row[], this.#rows.length);
+          if (doubt !== undefined) this.#report("L3", `a member is still in doubt: ${doubt}`);
+          if (isReleased && version !== 2)
+            this.#report("L3", "all members have version 2, but it is not in force");
+        }
+      },
+    };
+  }
+
+  #connect(
+    { schedule, scheduler, network }: WorkloadWorld<DirectCall>,
+    member: StartedMember,
+  ): void {
+    const { seed, nodes } = schedule;
+    if (member.isForeign) return;
+    const actor = {
+      slot: nodes + this.#calls.size,
+      gateUs: 0,
+      get isAlive() {
+        return member.actor.isAlive;
+      },
+    };
+    const rng = new Rng(seed, `client ${actor.slot}`);
+    const resolve = (address: string): number | undefined => {
+      const slot = network.network.addresses.hostAt(address);
+      return slot >= 0 && slot < nodes ? slot : undefined;
+    };
+    const client = new Calls({
+      endpoints: [addressOf(member.slot)],
+      stateMachine: NAME,
+      link: new SimClientLink({ clients: network, actor, seed, resolve }),
+      clock: new SimClock(scheduler, new Oscillator(scheduler, 0, 0), actor, rng),
+      random: () => rng.fraction(),
+    });
+    const machine = this.#machines.get(member.slot) as Machine;
+    const calls = new DefinitionCalls(new MemberCalls(member.node, client), machine);
+    this.#calls.set(member.node, { calls, machine, ownRows: 0 });
+  }
+
+  readonly #send: Send = async (node, { id, kind, deadlineMs: timeoutMs }, signal) => {
+    const member = this.#calls.get(node);
+    if (member === undefined) return { outcome: "rejected", error: "RAFT_STOPPED" };
+    const {
+      calls,
+      machine: { version },
+    } = member;
+    const minRows = kind === "local" ? member.ownRows : this.#rows.length;
+    const who = `call ${id} on ${node.id}`;
+    if (kind !== "write") {
+      const rows = (await calls.read(undefined, { signal, timeoutMs, consistency: kind })) as Row[];
+      this.#check(who, rows, minRows);
+      return { outcome: "ok", answer: `returns ${rows.length} rows` };
+    }
+    this.#proposed.set(id, version);
+    try {
+      const rows = (await calls.propose(id, { signal, timeoutMs, version })) as Row[];
+      if (rows.at(-1)?.[0] !== id) this.#report("S17", `${who} got the result of another command`);
+      this.#check(who, rows, minRows + 1);
+      member.ownRows = Math.max(member.ownRows, rows.length);
+      return { outcome: "ok", answer: `returns ${rows.length} rows` };
+    } catch (error) {
+      if (!isRaftError(error) || error.message === "broken")
+        this.#report("S17", `${who} failed with ${String(error)}`);
+      else if (error.outcome === "rejected") this.#proposed.delete(id);
+      throw error;
+    }
+  };
+
+  #check(who: string, rows: readonly Row[], minRows: number): void {
+    const ids = new Set<number>();
+    for (const [at, row] of rows.entries()) {
+      const [id, index, version] = row;
+      const report = (property: string, text: string): void =>
+        this.#report(property, `${who} has the row [${row.join()}], ${text}`);
+      if (id === BROKEN) report("S13", "which only broken code has added");
+      if (this.#rows[at]?.some((part, n) => part !== row[n]))
+        report("S13", `but an earlier answer had [${this.#rows[at].join()}]`);
+      if (ids.has(id)) report("S18", "whose command was applied before");
+      ids.add(id);
+      if (index <= (rows[at - 1]?.[1] ?? 0)) report("S13", "whose index does not ascend");
+      if (version !== (ids.has(UPGRADED) ? 2 : 1)) report("S13", "whose version was not in force");
+      if (version !== this.#proposed.get(id))
+        report("S17", "whose command was rejected, or is for another version");
+    }
+    if (rows.length < minRows)
+      this.#report("S19", `${who} has ${rows.length} rows, expected at least ${minRows}`);
+    if (rows.length > this.#rows.length) this.#rows = rows;
+  }
+
+  #report(property: string, text: string): void {
+    this.#ghost?.report(property, text, undefined);
+  }
+}
+
+function hasBrokenMember({ seed, nodes }: Schedule): boolean {
+  return nodes >= 3 && seed % 2 === 0;
+}
+
+function definitionOf({ seed, operations }: Schedule, isBroken: boolean): AnyDefinition {
+  const codeOf = (version: number): AnyDefinition => ({
+    name: NAME,
+    version,
+    initial: [],
+    apply(state, command, { index }) {
+      const id = command as number;
+      const breaks = isBroken && id % 7 === 3;
+      (state as Row[]).push([breaks ? BROKEN : id, index, version]);
+      if (breaks) throw new TypeError("broken");
+      // The calls of the liveness phase have higher ids.
+      if (seed % 3 > 0 && id % 13 === 5 && id < operations.length)
+        throw new TypeError("a bug of all members");
+      return state;
+    },
+  });
+  return {
+    ...codeOf(2),
+    previous: codeOf(1),
+    upgrade: (rows: Row[], { index }) => [...rows, [UPGRADED, index, 2]],
+  };
+}
