@@ -53,6 +53,8 @@ export function generateForDefinitions(seed: number, options: GenerateOptions): 
   } = options;
   const durationMs = Math.max(options.durationMs ?? 0, MENDED_AT_MS + 1000);
   const drawn = generateWith(seed, "default", { nodes, operationsPerSecond, durationMs });
+  // The checks describe a single cluster.
+  const faults = drawn.faults.filter(({ action }) => action.type !== "new-cluster");
   const mend = {
     id: Math.max(0, ...drawn.faults.map(({ id }) => id)) + 1,
     when: { type: "at", atMs: MENDED_AT_MS },
@@ -63,7 +65,7 @@ export function generateForDefinitions(seed: number, options: GenerateOptions): 
     profile: "definitions",
     // The limits of the liveness phase count election timeouts, and a leader waits 10 seconds for a silent member.
     raft: { ...drawn.raft, electionTimeoutMs: Math.max(500, drawn.raft.electionTimeoutMs ?? 0) },
-    faults: hasBrokenMember(drawn) ? [...drawn.faults, mend] : drawn.faults,
+    faults: hasBrokenMember(drawn) ? [...faults, mend] : faults,
   });
 }
 
