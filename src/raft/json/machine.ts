@@ -269,7 +269,9 @@ export class Machine {
     if (decision.type === "upgrade") return this.#upgrade(decision, entry);
     if (decision.type === "exceptions") {
       this.mismatch ??= mismatchOf(header.exceptions, decision.exceptions);
-      header.exceptions = this.#exceptions = NO_EXCEPTIONS;
+      this.#exceptions = NO_EXCEPTIONS;
+      // It counts as a change. A leader that stays in doubt would otherwise confirm the same reports again, and make all members wrong.
+      this.#endEntry(entry);
       // A replay would fail after the bug is fixed.
       this.snapshotThrough = entry.index;
     } else if (decision.type === "fields") {
