@@ -27,7 +27,7 @@ export class EventEmitter {
   }
 }
 
-export const process = new EventEmitter();
+export const process = Object.assign(new EventEmitter(), { versions: { node: "" } });
 addEventListener("unhandledrejection", ({ reason }) => process.emit("unhandledRejection", reason));
 // This has no effect if the browser has the symbol.
 Reflect.set(Symbol, "asyncDispose", Symbol("asyncDispose"));
@@ -63,6 +63,9 @@ export function crc32(data: Uint8Array | string, start = 0): number {
 
 export const channel = (): object => ({ hasSubscribers: false });
 export const inspect = (value: unknown): string => JSON.stringify(value);
+export const isAsyncFunction = (): boolean => false;
+export const isProxy = (): boolean => false;
+export const isPromise = (value: unknown): boolean => value instanceof Promise;
 export const isDate = (value: unknown): boolean => value instanceof Date;
 export const isProxy = (): boolean => false;
 export const isIPv6 = (text: string): boolean => /^[\da-f.]*(?::[\da-f.]*){2,7}$/i.test(text);
