@@ -231,7 +231,8 @@ function definitionOf({ seed, operations }: Schedule, isBroken: boolean): AnyDef
     initial: [],
     apply(state, command, { index }) {
       const id = command as number;
-      const breaks = isBroken && id % 7 === 3;
+      // Only a comparison of the states can tell members apart that throw at the same command.
+      const breaks = isBroken && id % 7 === 3 && id % 13 !== 5;
       (state as Row[]).push([breaks ? BROKEN : id, index, version]);
       if (breaks) throw new TypeError("broken");
       // The calls of the liveness phase have higher ids.
