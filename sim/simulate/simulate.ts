@@ -123,7 +123,7 @@ export async function simulate<
  * ```
  */
 export async function simulate<Model = undefined>(
-  options: SimulateStoreOptions<Model>,
+  options: SimulateStoreOptions<Model> & { readonly machine?: undefined },
 ): Promise<SimulationSummary>;
 export async function simulate(options: object): Promise<SimulationSummary> {
   // They run promises at other moments, so the checks would report violations that do not exist.
@@ -142,6 +142,10 @@ export async function simulate(options: object): Promise<SimulationSummary> {
   const own = settings.hasStateText
     ? { ...given, definition: released, digest: given.digest ?? stateText }
     : given;
+  return runSeeds(own, settings);
+}
+
+async function runSeeds(own: CustomOptions, settings: Settings): Promise<SimulationSummary> {
   const sums = new Sums(settings);
   let [hasChanged, hasSwitched] = [false, false];
   for (let nth = 0; nth < settings.runs; nth += 1) {
@@ -152,7 +156,7 @@ export async function simulate(options: object): Promise<SimulationSummary> {
     if (nth === 0) await checkDeterminism(own, run);
     sums.add(run.outcome);
     hasChanged ||= run.reached?.hasChanged === true;
-    hasSwitched ||= run.reached?.version === definition?.version;
+    hasSwitched ||= run.reached?.version === own.definition?.version;
   }
   const summary = sums.summary();
   if (summary.answered === 0)
@@ -226,7 +230,7 @@ interface Run {
   /** Empty unless the run was traced. */
   readonly events: readonly TraceEvent[];
   readonly remarks: () => readonly Remark[];
-  /** How far a run with a definition has come. */
+  /** The progress of a run with a definition. */
   readonly reached?: { readonly hasChanged: boolean; readonly version: number };
   /** Only a run with the store has these. */
   readonly fates?: Plan["fates"];
