@@ -109,8 +109,9 @@ test("a refusal reaches the workload of a jsonState with its fields", async () =
   expect(refusals).toContainEqual({ why: 1n });
 });
 
+const reducer = ({ total }: { total: number }, n: number) => ({ total: total + n });
+
 test("a reducer as apply fails, and passes with the advice", async () => {
-  const reducer = ({ total }: { total: number }, n: number) => ({ total: total + n });
   const run = (apply: typeof reducer) =>
     simulate({
       ...CALM,
@@ -132,10 +133,10 @@ test("a read that sorts a large state fails", async () => {
   await expect(running).rejects.toThrow("a read must not change the state");
 });
 
-test("whileLeading runs as a part of a definition, and as an option", async () => {
-  const atEnd = ({ machines }: { machines: ReadonlyMap<string, { query(): number[] }> }) =>
-    expect([...machines.values()][0]?.query().at(-1)).toBe(0);
+const atEnd = ({ machines }: { machines: ReadonlyMap<string, { query(): number[] }> }) =>
+  expect([...machines.values()][0]?.query().at(-1)).toBe(0);
 
+test("whileLeading runs as a part of a definition, and as an option", async () => {
   await simulate({
     ...CALM,
     machine: { ...list, whileLeading: () => 0 },
@@ -175,7 +176,7 @@ test("a correct release is withdrawn and rolled out, and most runs reach the swi
     callsPerSecond: 10,
     shrinkRuns: 0,
     machine: v2,
-    model: () => (runs[runs.length] = { code: {} as Record<string, string>, version: 1 }),
+    model: (): (typeof runs)[0] => (runs[runs.length] = { code: {}, version: 1 }),
     async workload({ propose, read, version }) {
       await propose({ euros: 0.07 });
       await read((state) => ("cents" in state ? state.cents : state.euros), {
