@@ -60,7 +60,7 @@ type DefinitionClient = Parameters<
   SimulateDefinitionOptions<object, unknown, unknown, unknown>["workload"]
 >[0];
 
-/** Replaces a definition in the options by its state machine, and also returns the definition. Other options stay unchanged. */
+/** Replaces a definition in the options by its state machine, and also returns the definition. Other options stay unchanged. @internal */
 export function withMachine(options: unknown): [CustomOptions, AnyDefinition?] {
   if (!isObject(options) || !isObject(options["machine"]) || !("initial" in options["machine"]))
     return [options as CustomOptions];
@@ -81,7 +81,7 @@ export function withMachine(options: unknown): [CustomOptions, AnyDefinition?] {
   ];
 }
 
-/** Returns the client for one call of the workload. */
+/** Returns the client for one call of the workload. @internal */
 export function definitionClient(
   { propose, read, ...client }: SimulatedClient<StateMachine, unknown>,
   checks: DefinitionChecks,

@@ -190,7 +190,7 @@ export interface SimulationSummary {
 
 /** The options for any types of machine and model. */
 export type CustomOptions = SimulateOptions<StateMachine, unknown> & {
-  /** The definition that the user has passed as `machine`. */
+  /** The definition that the user has passed as `machine`. @internal */
   readonly definition?: AnyDefinition | undefined;
 };
 
@@ -246,7 +246,7 @@ const rulesForStore: Rules = {
   }),
 };
 
-/** Throws `RAFT_INVALID_OPTION` with a list of all problems. `seedVariable` is the value of QUORATE_SEED, if it is set. */
+/** Throws `RAFT_INVALID_OPTION` with a list of all problems. `seedVariable` is the value of QUORATE_SEED, if it is set. @internal */
 export function settingsOf(
   options: CustomOptions,
   seedVariable: string | undefined,
