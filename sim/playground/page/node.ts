@@ -64,7 +64,6 @@ export function crc32(data: Uint8Array | string, start = 0): number {
 export const channel = (): object => ({ hasSubscribers: false });
 export const inspect = (value: unknown): string => JSON.stringify(value);
 export const isAsyncFunction = (): boolean => false;
-export const isProxy = (): boolean => false;
 export const isPromise = (value: unknown): boolean => value instanceof Promise;
 export const isDate = (value: unknown): boolean => value instanceof Date;
 export const isProxy = (): boolean => false;

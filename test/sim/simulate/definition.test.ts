@@ -137,6 +137,8 @@ const atEnd = ({ machines }: { machines: ReadonlyMap<string, { query(): number[]
   expect([...machines.values()][0]?.query().at(-1)).toBe(0);
 
 test("whileLeading runs as a part of a definition, and as an option", async () => {
+  expect.hasAssertions();
+
   await simulate({
     ...CALM,
     machine: { ...list, whileLeading: () => 0 },
