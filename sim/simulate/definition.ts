@@ -9,7 +9,7 @@ import type {
   TypesOf,
 } from "../../src/raft/json/definition.ts";
 import { stateMachineOf } from "../../src/raft/json/json-state.ts";
-import type { DeepReadonly } from "../../src/raft/json/read-only.ts";
+import type { DeepReadonly } from "../../src/raft/json/values.ts";
 import type { NodeReadOptions } from "../../src/raft/node/call.ts";
 import { group, isObject, throwIfInvalid } from "../../src/raft/util/check-options.ts";
 import type { CustomOptions, SimulatedClient, SimulateOptions } from "./options.ts";

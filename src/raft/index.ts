@@ -8,7 +8,7 @@ export type { DataIssue, LeaderHint, Outcome, RaftErrorCode, RaftErrorOptions } 
 export { systemClock } from "./interfaces/clock.ts";
 export type { Clock, Timer } from "./interfaces/clock.ts";
 export { jsonState } from "./json/json-state.ts";
-export type { DeepReadonly } from "./json/read-only.ts";
+export type { DeepReadonly } from "./json/values.ts";
 export type { Logger } from "./interfaces/logger.ts";
 export type {
   MemberChange,

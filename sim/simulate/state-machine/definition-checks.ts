@@ -13,8 +13,7 @@ import type { AnyDefinition, CommandInfo } from "../../../src/raft/json/definiti
 import { HeldState } from "../../../src/raft/json/held-state.ts";
 import { upgraded } from "../../../src/raft/json/machine.ts";
 import type { Machine } from "../../../src/raft/json/machine.ts";
-import { readOnly } from "../../../src/raft/json/read-only.ts";
-import { kindOf, toText } from "../../../src/raft/json/values.ts";
+import { kindOf, readOnly, toText } from "../../../src/raft/json/values.ts";
 import { differenceText } from "../difference.ts";
 import { valueText } from "../operation.ts";
 

@@ -165,7 +165,7 @@ const rules: Rules<keyof RaftClientOptions> = {
   stateMachine: identifier,
 };
 
-export const DEFAULT_TIMEOUT_MS = 10_000;
+const DEFAULT_TIMEOUT_MS = 10_000;
 export const DEFAULT_ATTEMPT_TIMEOUT_MS = 1000;
 
 const defaults = {

@@ -20,7 +20,7 @@ import {
   throwIfInvalid,
 } from "../util/check-options.ts";
 import type { Rules } from "../util/check-options.ts";
-import type { DeepReadonly } from "./read-only.ts";
+import type { DeepReadonly } from "./values.ts";
 import { fromText, toText } from "./values.ts";
 
 /** The third argument of a definition's `apply`. It is the same on every member. */

@@ -23,19 +23,21 @@ import type { Clock } from "../interfaces/clock.ts";
 import type { MachineHost } from "../interfaces/state-machine.ts";
 import type { StateRecord } from "../interfaces/verification.ts";
 import { isObject, sizeOf } from "../util/check-options.ts";
-import { isSmall, readOnly, SMALL_VALUES } from "./read-only.ts";
 import {
   base64Of,
   emptyOf,
   fieldOf,
   isBytes,
   isCollection,
+  isSmall,
   keysOf,
   kindOf,
   leafToJson,
   MUTATORS,
   putField,
+  readOnly,
   revived,
+  SMALL_VALUES,
   stepOf,
 } from "./values.ts";
 

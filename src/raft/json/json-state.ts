@@ -7,7 +7,7 @@ import { Coordinator } from "./coordinator.ts";
 import { definitionRules, MARK, REQUIRED } from "./definition.ts";
 import type { AnyDefinition, Definition, JsonCommand, TypesOf } from "./definition.ts";
 import { Machine } from "./machine.ts";
-import type { DeepReadonly } from "./read-only.ts";
+import type { DeepReadonly } from "./values.ts";
 
 const NEWLINE = 0x0a;
 

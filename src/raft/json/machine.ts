@@ -5,7 +5,7 @@
  * past. A field that is added later is *provisional* until a leader logs it: this member uses it, but does not compare it.
  *
  * **The log confirms exceptions.** To stop at an exception would let one odd command stop the cluster. To go on is wrong if another member has
- * not thrown. So the machine goes on, but is *in doubt*: its node shows the state to nobody until an entry confirms the same exceptions.
+ * not thrown. So the machine goes on, but is *in doubt*: its node hides the state until an entry confirms the same exceptions.
  */
 
 import { isPromise } from "node:util/types";

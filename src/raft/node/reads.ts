@@ -18,7 +18,7 @@ import { repeated, Wait } from "../interfaces/waiting.ts";
 import { isPromise } from "../util/promises.ts";
 import { applyError } from "./failures.ts";
 import { refusalError } from "./proposals.ts";
-import type { TimeSlice } from "./time-slice.ts";
+import type { TimeSlice } from "./applier.ts";
 import { atLimit } from "../util/bounds.ts";
 import { Line, Shares, SHED, Shedder } from "../util/load-shedding.ts";
 import type { Patience } from "../util/load-shedding.ts";

@@ -4,7 +4,7 @@ import type { IncomingMessage, ServerResponse } from "node:http";
 import type { CallOptions, ReadOptions } from "../client/options.ts";
 import type { ReadArguments } from "../interfaces/results.ts";
 import type { CommandInfo, Definition, TypesOf } from "../json/definition.ts";
-import type { DeepReadonly } from "../json/read-only.ts";
+import type { DeepReadonly } from "../json/values.ts";
 import type { NodeOptions, RaftNode } from "../node/node.ts";
 import type { ReplicateOptions } from "./options.ts";
 

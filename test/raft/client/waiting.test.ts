@@ -27,7 +27,7 @@ async function mailboxes() {
     const own = new Notifier();
     notifier.set(id, own);
     return jsonState({
-      name: "test",
+      name: "unnamed",
       initial: NO_LETTERS,
       apply: (letters, [user, text]: readonly [string, string]) => {
         letters[user] = text;

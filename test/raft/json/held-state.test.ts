@@ -5,7 +5,7 @@ import { expect, test } from "vitest";
 import { systemClock } from "../../../src/raft/interfaces/clock.ts";
 import type { Clock } from "../../../src/raft/interfaces/clock.ts";
 import { HeldState } from "../../../src/raft/json/held-state.ts";
-import type { DeepReadonly } from "../../../src/raft/json/read-only.ts";
+import type { DeepReadonly } from "../../../src/raft/json/values.ts";
 import { copyOf, fromText, toText } from "../../../src/raft/json/values.ts";
 import { Lines } from "../../store/embed/members.ts";
 

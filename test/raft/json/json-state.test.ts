@@ -31,7 +31,7 @@ const INITIAL: Totals = { start: 1 };
 
 function totals(): StateMachine<number | undefined, void, Totals> {
   return jsonState({
-    name: "test",
+    name: "unnamed",
     initial: INITIAL,
     apply: (state, { name, by }: Addition) => (state[name] = (state[name] ?? 0) + by),
   });
@@ -86,7 +86,7 @@ async function startCounter(check?: (command: unknown) => boolean, whileLeading?
   const clock = new ManualClock();
   const network = new MemoryNetwork({ clock });
   const machine = jsonState({
-    name: "test",
+    name: "unnamed",
     initial: { total: 0 },
     check,
     apply(state, { add }: { add: number }) {
@@ -157,7 +157,7 @@ test("after apply has thrown, the node goes on, and a corrected version continue
       storage: memoryStorage(disk),
       transport: new MemoryNetwork({ clock }).transport("n1:1"),
       clock,
-      stateMachine: jsonState({ name: "test", initial: [0], apply }),
+      stateMachine: jsonState({ name: "unnamed", initial: [0], apply }),
     });
     const node = await clock.settle(starting);
     await clock.settle(node.waitForLeader());
@@ -180,7 +180,7 @@ test("after apply has thrown, the node goes on, and a corrected version continue
 
 test("later commands change neither a result nor an answer that is a part of the state", () => {
   const machine = jsonState({
-    name: "test",
+    name: "unnamed",
     initial: { desk: { last: 0 } },
     apply({ desk }) {
       desk.last += 1;
@@ -198,9 +198,9 @@ test("later commands change neither a result nor an answer that is a part of the
 test("a wait is returned as it is", () => {
   const wait = new Notifier().wait("a");
 
-  expect(jsonState({ name: "test", initial: {}, apply: () => 0, query: () => wait }).query()).toBe(
-    wait,
-  );
+  expect(
+    jsonState({ name: "unnamed", initial: {}, apply: () => 0, query: () => wait }).query(),
+  ).toBe(wait);
 });
 
 test("a refusal reaches the callers of a node and of a client, as with replicate", async () => {

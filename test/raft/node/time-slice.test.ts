@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 import { systemClock } from "../../../src/raft/interfaces/clock.ts";
-import { TimeSlice } from "../../../src/raft/node/time-slice.ts";
+import { TimeSlice } from "../../../src/raft/node/applier.ts";
 
 test("one slow command does not let the later calls block for as long", () => {
   let now = 0;

@@ -45,10 +45,7 @@ export async function membersOf<State = Record<string, unknown>>(...definitions:
       void node.stop({ signal: AbortSignal.abort() });
       return close();
     };
-    const calls = new DefinitionCalls(
-      new MemberCalls(node as RaftNode, client),
-      stateMachine.machine,
-    );
+    const calls = new DefinitionCalls(new MemberCalls(node, client), stateMachine.machine);
     return (running[n] = Object.assign(calls, { node, logger, close, kill }) as never);
   }
 

@@ -19,7 +19,7 @@ import type {
 } from "../../interfaces/transport.ts";
 import type { MemberVerdict, Verification } from "../../interfaces/verification.ts";
 import type { Settings } from "../options.ts";
-import { MISSED } from "./reading.ts";
+import { MISSED } from "./checksum.ts";
 import { isMajority, verdictFor, verdictOf, withoutKeys } from "./verdict.ts";
 import type { Finding } from "./verdict.ts";
 
@@ -265,7 +265,11 @@ export class Checks {
     const verification = { ...verdict, ...check.request, time };
     // The median, because a pause of one process must not end the cheap checks for a day.
     const costs = check.costs.toSorted((left, right) => left.heldMs - right.heldMs);
-    this.cost = costs[(costs.length - 1) >> 1] ?? this.cost;
+    const cost = costs[(costs.length - 1) >> 1] ?? this.cost;
+    // Nor must one pause of all, if the state is small and the check before was quick.
+    const { heldMs } = CHEAP;
+    const wasQuick = this.#settings.load.graceMs === 0 && (this.cost?.heldMs ?? heldMs) < heldMs;
+    this.cost = wasQuick && cost && cost.heldMs > heldMs ? { heldMs, workedMs: heldMs } : cost;
     this.#endedAt = now;
     this.#check = undefined;
     for (const caller of this.#callers.splice(0)) caller.resolve(verification);

@@ -7,11 +7,10 @@ import type { Entry, LogIndex } from "../../core/types.ts";
 import { messageOf, storageFailure } from "../../errors.ts";
 import type { RaftError } from "../../errors.ts";
 import type { Change, FoundRecord, SegmentHeader } from "./format.ts";
-import { entriesIn } from "./entry-reader.ts";
+import { entriesIn, LogReader, recoverLog } from "./read-segments.ts";
 import type { LogFolder } from "./folder.ts";
 import { GUARD, Guard } from "./guard.ts";
 import { LogState } from "./log-state.ts";
-import { LogReader, recoverLog } from "./read-segments.ts";
 import { SLOT_BYTES, snapshotName, Snapshots } from "./snapshots.ts";
 
 /** A damaged place in a file of a data folder. */

@@ -1,5 +1,5 @@
 /**
- * Reads the segments of a log, when it is opened or inspected.
+ * Reads the segments of a log, when it is opened or inspected. Also reads entries, while later writes append, cut off or compact others.
  *
  * Records are written one at a time, so a crash can only interrupt the last one. It is left out, because it was never
  * acknowledged. Any other gap means that the disk has lost data, and is an error: without the entries after the gap, the member
@@ -7,7 +7,7 @@
  */
 
 import { messageOf, RaftError } from "../../errors.ts";
-import type { StorageIdentity } from "../../interfaces/storage.ts";
+import type { EntryRange, StorageIdentity } from "../../interfaces/storage.ts";
 import { verify } from "../checks.ts";
 import { withFile } from "./folder.ts";
 import type { LogFolder } from "./folder.ts";
@@ -15,7 +15,10 @@ import { decodeHeader, HEADER_BYTES, nextHeaderAfter, recordAt, seedOf } from ".
 import type { FoundRecord, SegmentHeader } from "./format.ts";
 import { LogState } from "./log-state.ts";
 import { nameOf, segmentNumbers } from "./segments.ts";
-import type { Segment } from "./segments.ts";
+import type { Segment, Segments } from "./segments.ts";
+import type { Entry } from "../../core/types.ts";
+import { decodeEntries, encodedSize, verifyChecksums } from "../../codec/log-entries.ts";
+import type { EntryPlace } from "./log-state.ts";
 
 export interface RecoveredLog extends Pick<LogReader, "segments" | "header" | "number"> {
   readonly state: LogState;
@@ -161,5 +164,71 @@ export class LogReader {
 
   #report(segment: number, position: number, text: string): void {
     this.#visitor.onDamage(new RaftError("RAFT_CORRUPT", text), nameOf(segment), position);
+  }
+}
+
+/**
+ * Returns the first entries of a range, from a single segment. It looks up all locations before it reads, so concurrent writes do not
+ * affect the result. Throws `RAFT_COMPACTED` if the first entry is not in the log or is being replaced, and `RAFT_CORRUPT` if an entry is
+ * damaged or missing.
+ */
+export async function readEntries(
+  segments: Segments,
+  { places, runs, compacted, lastIndex }: LogState,
+  { from, to, maxBytes }: EntryRange,
+): Promise<readonly Entry[]> {
+  const first = places.find(from);
+  const start = places.at(first).address;
+  const segment = segments.at(start);
+  const isBeingWritten = segment !== undefined && start >= segment.base + segment.end;
+  if (from <= compacted.index || from > lastIndex || isBeingWritten) {
+    throw new RaftError(
+      "RAFT_COMPACTED",
+      `entry ${from} is not in the log, which has entries ${compacted.index + 1} to ${lastIndex}`,
+    );
+  }
+  verify(first >= 0 && segment !== undefined, `entry ${from} is missing from the log`);
+  const end = Math.min(to, lastIndex);
+  const pieces: EntryPlace[] = [];
+  let length = 0;
+  for (let nth = first; nth < places.count; nth += 1) {
+    const place = places.at(nth);
+    if (place.index > end || place.address >= segment.base + segment.end) break;
+    // The next read begins with the piece that has no room, so no piece is decoded twice.
+    if (nth > first && length + place.length > maxBytes) break;
+    pieces.push(place);
+    length += place.length;
+  }
+  const last = pieces.at(-1) ?? places.at(first);
+  const bytes = await segments.read(segment, start, last.address + last.length - start);
+
+  const entries: Entry[] = [];
+  let size = 0;
+  for (const place of pieces) {
+    const at = place.address - start;
+    for (const entry of entriesIn(bytes.subarray(at, at + place.length))) {
+      const { index, term } = entry;
+      if (index !== from + entries.length || index > end) continue;
+      // An entry that was replaced has another term than the log has at its index.
+      if (term !== runs.findLast(({ firstIndex }) => firstIndex <= index)?.term) continue;
+      size += encodedSize(entry);
+      if (size > maxBytes && entries.length > 0) return entries;
+      entries.push(entry);
+    }
+  }
+  verify(entries.length > 0, `entry ${from} is missing from the log`);
+  return entries;
+}
+
+/** Decodes entries from a disk. Throws `RAFT_CORRUPT` if one of them is damaged. */
+export function entriesIn(bytes: Uint8Array): readonly Entry[] {
+  try {
+    const entries = decodeEntries(bytes);
+    verifyChecksums(entries);
+    return entries;
+  } catch (cause) {
+    throw new RaftError("RAFT_CORRUPT", `an entry of the log is damaged: ${messageOf(cause)}`, {
+      cause,
+    });
   }
 }

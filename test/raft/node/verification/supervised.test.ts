@@ -160,6 +160,18 @@ describe("comparisons after commands @slow", () => {
     expect(costs.readings).toBe(3);
   });
 
+  test("one pause of all members does not end the frequent comparisons", async () => {
+    const { clock, costs, add } = await start(THREE);
+
+    for (const heldMs of [10, 300, 10]) {
+      Object.assign(costs, { heldMs, readings: 0 });
+      await add(1);
+      await clock.advance(10_000);
+    }
+
+    expect(costs.readings).toBe(3);
+  });
+
   test("a large snapshot counts as expensive after a restart of all members", async () => {
     const { clock, costs, boot, stopAll } = await start([right]);
     costs.padding = 8_100_000;

@@ -128,7 +128,7 @@ test("a client that only reaches a member in quarantine is passed on to the lead
   const cluster = await Cluster.start({
     node: (id) =>
       withClients({
-        ...jsonState({ name: "test", initial: {}, apply: () => 1, query: () => id }),
+        ...jsonState({ name: "unnamed", initial: {}, apply: () => 1, query: () => id }),
         records: () => [["table/key", String(id === "n2")]],
       } as unknown as Ledger),
   });
@@ -448,7 +448,7 @@ test("jsonState takes part, and shows the field into which apply has written the
   const cluster = await Cluster.start({
     node: (id) => ({
       stateMachine: jsonState({
-        name: "test",
+        name: "unnamed",
         initial: { count: 0, seats: { A1: 0, B2: 0, C3: 0 } },
         apply(state, seat: "A1" | "B2" | "C3") {
           state.seats[seat] = seat === "B2" ? (skews.get(id) ?? 0) : 0;
