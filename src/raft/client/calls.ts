@@ -6,7 +6,7 @@
 import type { LogIndex, Confirmation } from "../core/types.ts";
 import { messageOf, rejection } from "../errors.ts";
 import type { Logger } from "../interfaces/logger.ts";
-import { warnOfJsonBug } from "../util/json-bug.ts";
+import { warnOfJsonBug } from "../util/logging.ts";
 import type { Bounds } from "../util/bounds.ts";
 import { BOUNDS } from "../util/bounds.ts";
 import { abortSignal, checkOptions, milliseconds, oneOf } from "../util/check-options.ts";

@@ -10,7 +10,6 @@ import { isError, messageOf, RaftError, rejection } from "../errors.ts";
 import type { Outcome, RaftErrorCode } from "../errors.ts";
 import { DECODE_RESULT } from "../interfaces/state-machine.ts";
 import {
-  anyFunction,
   format,
   group,
   identifier,
@@ -185,7 +184,7 @@ export const definitionRules: Rules<keyof AnyDefinition> = {
   initial: must("an object, such as { total: 0 }", isObject),
   apply: synchronous,
   check: synchronous,
-  query: anyFunction,
+  query: synchronous,
   whileLeading: synchronous,
   version: integer(1, 2 ** 31),
   previous: (name, value) => group(definitionRules, REQUIRED)(name, value),

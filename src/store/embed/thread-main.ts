@@ -4,7 +4,7 @@ import { inspect } from "node:util";
 import { workerData } from "node:worker_threads";
 import { isRaftError, messageOf } from "../../raft/errors.ts";
 import type { Logger } from "../../raft/interfaces/logger.ts";
-import { skipJsonWarning } from "../../raft/util/json-bug.ts";
+import { skipJsonWarning } from "../../raft/util/logging.ts";
 import { watchHeap } from "./heap.ts";
 import { serve } from "./run-member.ts";
 import type { Renew } from "./run-member.ts";

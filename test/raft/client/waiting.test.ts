@@ -26,20 +26,23 @@ async function mailboxes() {
   const machine = (id: string) => {
     const own = new Notifier();
     notifier.set(id, own);
-    return jsonState({
+    const inner = jsonState({
       name: "unnamed",
       initial: NO_LETTERS,
       apply: (letters, [user, text]: readonly [string, string]) => {
         letters[user] = text;
         own.notify(user);
       },
-      query: (letters, user: string) => {
-        counts.queries += 1;
-        if (user !== "slow" && user !== "remote") return letters[user] ?? own.wait(user);
-        const result = user === "slow" ? "late" : (letters["ann"] ?? own.wait("ann"));
-        return new Promise((resolve) => cluster.clock.setTimer(5000, () => resolve(result)));
-      },
+      query: (letters, user: string) => letters[user] ?? own.wait(user),
     });
+    // The query of a definition must be synchronous.
+    const query = (user: string) => {
+      counts.queries += 1;
+      if (user !== "slow" && user !== "remote") return inner.query(user);
+      const result = user === "slow" ? "late" : inner.query("ann");
+      return new Promise((resolve) => cluster.clock.setTimer(5000, () => resolve(result)));
+    };
+    return { ...inner, query };
   };
   const cluster: Cluster = Cluster.prepare({
     policy: wire.policy,

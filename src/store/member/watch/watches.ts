@@ -9,7 +9,7 @@ import type { Clock } from "../../../raft/interfaces/clock.ts";
 import type { TableMemory } from "../../../raft/interfaces/tables.ts";
 import { repeated } from "../../../raft/interfaces/waiting.ts";
 import type { Wait } from "../../../raft/interfaces/waiting.ts";
-import { Pace } from "../../../raft/util/load-shedding.ts";
+import { Pace } from "../../../raft/util/pace.ts";
 import type { StoreBounds } from "../../protocol/bounds.ts";
 import { STORE_BOUNDS } from "../../protocol/bounds.ts";
 import { answerWith, LOST } from "../../protocol/changes.ts";
