@@ -27,7 +27,8 @@ export type {
   LedCluster,
   StateMachine,
 } from "./interfaces/state-machine.ts";
-export { emptySnapshot, MAX_CHUNK_BYTES } from "./interfaces/storage.ts";
+export { emptySnapshot } from "./core/log.ts";
+export { MAX_CHUNK_BYTES } from "./interfaces/storage.ts";
 export type {
   DiskUsage,
   EntryRange,
@@ -71,6 +72,9 @@ export { replicate } from "./service/replicate.ts";
 export type { Replica, Replicated } from "./service/replicate.ts";
 export { fileStorage } from "./storage/file-storage.ts";
 export type { FileStorageOptions } from "./storage/file-storage.ts";
+export { keyValueStorage } from "./storage/key-value.ts";
+export type { KeyValueDatabase } from "./storage/key-value.ts";
+export { levelStorage } from "./storage/level-storage.ts";
 export { MemoryDisk, memoryStorage } from "./storage/memory.ts";
 export { levelTables } from "./tables/level.ts";
 export { memoryTables } from "./tables/memory.ts";
@@ -83,7 +87,9 @@ export type {
   MemoryTransport,
 } from "./transport/memory.ts";
 export { decodeMessage, encodeMessage, WIRE_VERSION } from "./transport/messages.ts";
-export { TcpTransport } from "./transport/tcp.ts";
+export type { Dial } from "./transport/dial.ts";
+export type { Listen } from "./transport/tcp-server.ts";
+export { streamTransport, TcpTransport } from "./transport/tcp.ts";
 export type { TcpTransportOptions } from "./transport/tcp.ts";
 export type { TlsOptions } from "./transport/tls.ts";
 export { createSecret, createToken } from "./transport/tokens.ts";

@@ -166,6 +166,21 @@ test("the example of a waiting query receives its letter @slow", async () => {
   expect(await outputOfFile("examples/mailboxes.mjs")).toBe("ann has received: hello\n");
 });
 
+test("the example runs a cluster through WebSockets @slow", async () => {
+  expect(await outputOfFile("examples/websocket.mjs")).toBe("n3 reads 5\n");
+});
+
+test.each([
+  ["own-storage", "5\n"],
+  ["own-transport", "5\n"],
+  ["core", "a applies 42\nb applies 42\nc applies 42\na restarts with 3 entries\n"],
+])("the program of the guide %s prints its result @slow", async (name, output) => {
+  const [, code = ""] =
+    /```ts\n([^]*?)```/.exec(readFileSync(join(root, `docs/guides/${name}.md`), "utf8")) ?? [];
+
+  expect(await outputInFolder(transformSync(code, { loader: "ts" }).code)).toBe(output);
+});
+
 /** Runs a program that writes data. Returns its output. */
 async function outputInFolder(program: string): Promise<string> {
   // The script is inside of the package, so that it can import the package by name.

@@ -9,7 +9,7 @@ import { verifyLog } from "../../src/tools/admin/log.ts";
 import { foundCluster } from "../../src/tools/admin/found.ts";
 import { storeIn } from "../../src/store/embed/member.ts";
 import type { Tables } from "../../src/raft/interfaces/tables.ts";
-import { TO_MEMBER } from "../../src/raft/interfaces/transport.ts";
+import { TO_MEMBER } from "../../src/raft/util/address.ts";
 import type { ClientLink } from "../../src/raft/interfaces/transport.ts";
 import { Client } from "../../src/store/client/client.ts";
 import { workflow } from "../../src/store/client/jobs/workflow.ts";

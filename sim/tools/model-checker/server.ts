@@ -10,7 +10,7 @@
 import { checkMessage, checkWrite } from "./disk-properties.ts";
 import { defaultRaftOptions } from "../../../src/raft/core/options.ts";
 import type { RaftOptions } from "../../../src/raft/core/options.ts";
-import { dropFromTail } from "../../../src/raft/core/log.ts";
+import { dropFromTail, emptySnapshot } from "../../../src/raft/core/log.ts";
 import type { Message } from "../../../src/raft/core/message.ts";
 import { Raft } from "../../../src/raft/core/raft.ts";
 import type { Input, Ready } from "../../../src/raft/core/ready.ts";
@@ -23,7 +23,6 @@ import type {
   NodeId,
   Write,
 } from "../../../src/raft/core/types.ts";
-import { emptySnapshot } from "../../../src/raft/interfaces/storage.ts";
 import { Disk } from "./disk.ts";
 
 const NOW = 1;

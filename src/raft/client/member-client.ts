@@ -6,7 +6,7 @@ import { repairedRule } from "../codec/verification.ts";
 import { isRaftError, RaftError } from "../errors.ts";
 import type { MemberStatus } from "../interfaces/members.ts";
 import type { CapturedState, FirstState } from "../interfaces/state-machine.ts";
-import { TO_MEMBER } from "../interfaces/transport.ts";
+import { TO_MEMBER } from "../util/address.ts";
 import type { ClientLink } from "../interfaces/transport.ts";
 import type { Repaired } from "../interfaces/verification.ts";
 import { encodeMemberRequest } from "../protocol/requests.ts";

@@ -49,3 +49,6 @@ export const verificationRule = namedFields({
 });
 
 export const repairedRule = namedFields({ index: natural, kept: maybeText });
+
+/** Minimum number of `strikes` at which a member is quarantined and answers no clients. */
+export const QUARANTINE_STRIKES = 2;

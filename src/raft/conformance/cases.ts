@@ -15,12 +15,15 @@ import type { Configuration, ConfigurationEntry, Entry, SnapshotMeta } from "../
 /** One requirement of an interface and its test. */
 export interface ConformanceCase {
   readonly name: string;
-  /** Rejects with an `AssertionError` if the implementation does not meet the requirement. */
-  readonly run: () => Promise<void>;
+  /**
+   * Rejects with an `AssertionError` if the implementation does not meet the requirement. A case that cannot run with the fixture calls `skip` of
+   * the context that `node:test` and Vitest pass. Without a context, it prints that it was skipped.
+   */
+  readonly run: (context?: object) => Promise<void>;
 }
 
-/** The tests of a suite, by name. Each test receives the object under test, such as an open storage. */
-export type Tests<Subject> = Readonly<Record<string, (subject: Subject) => Promise<void>>>;
+/** The tests of a suite, by name. Each test receives the object under test, such as an open storage. One that cannot run returns the reason. */
+export type Tests<Subject> = Readonly<Record<string, (subject: Subject) => Promise<string | void>>>;
 
 /** Returns the cases of a suite. `withSubject` creates the subject of a test, runs the test and cleans up. */
 export function casesOf<Subject>(
@@ -30,7 +33,14 @@ export function casesOf<Subject>(
 ): readonly ConformanceCase[] {
   return Object.entries(tests).map(([name, test]) => ({
     name: `${suite}: ${name}`,
-    run: () => withSubject(test),
+    // Jest would pass a callback to a function with a declared parameter.
+    async run(...[context]: [{ skip?: (reason: string) => void }?]) {
+      let reason: string | void = undefined;
+      await withSubject(async (subject) => void (reason = await test(subject)));
+      if (typeof reason !== "string") return;
+      if (context?.skip) context.skip(reason);
+      else process.emitWarning(`skipped "${suite}: ${name}": ${String(reason)}`);
+    },
   }));
 }
 

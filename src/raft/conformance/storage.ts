@@ -8,7 +8,8 @@
 import assert from "node:assert/strict";
 import type { FoundingRecord } from "../core/founding.ts";
 import type { Entry, SnapshotMeta, Write } from "../core/types.ts";
-import { emptySnapshot, MAX_CHUNK_BYTES } from "../interfaces/storage.ts";
+import { emptySnapshot } from "../core/log.ts";
+import { MAX_CHUNK_BYTES } from "../interfaces/storage.ts";
 import {
   assertRejects,
   casesOf,
@@ -21,14 +22,20 @@ import {
   snapshotAt,
 } from "./cases.ts";
 import type { ConformanceCase, Tests } from "./cases.ts";
+import { killWhileWriting } from "./storage-kills.ts";
 import type { OpenedStorage, Storage, StorageIdentity } from "../interfaces/storage.ts";
 
 /** Provides an empty data location for one test case, and creates storages on it. */
 export interface StorageFixture {
   /** Returns a new storage on this fixture's data. The test case opens the storage. */
   readonly create: () => Storage;
-  /** Simulates a crash of the process and the machine. Writes that are not durable are lost. */
+  /** Simulates a crash of the process and the machine. Writes that are not durable are lost. Only this can show a missing sync. */
   readonly crash?: () => Promise<void>;
+  /**
+   * A module that Node can import, with the default export `(folder: string) => Storage`. One case runs it in a process of its own, and kills
+   * that 20 times in the middle of writes. This takes some seconds. It finds lost and partial writes, but no missing sync.
+   */
+  readonly module?: URL;
   /** Removes the data. It is called after all storages are closed. */
   readonly dispose: () => Promise<void>;
 }
@@ -252,13 +259,21 @@ const LOG_TESTS: Tests<Run> = {
     assert.equal(state.lastIndex, 1);
   },
 
+  async "a killed process leaves all acknowledged writes, and no part of a write"({ fixture }) {
+    return fixture.module
+      ? killWhileWriting(fixture.module, IDENTITY)
+      : "the fixture has no module";
+  },
+
   async "a crash while a founding record is replaced leaves the old or the new one"(run) {
+    if (run.fixture.crash === undefined)
+      return "the fixture has no crash, so no case can see a missing sync";
     await run.open();
     await run.storage.recordFounding(RECORD);
     const recording = run.storage.recordFounding(NEXT_RECORD).catch(() => undefined);
     const { founding } = await run.again();
     await recording;
-    assert.deepEqual(founding, founding?.attempt === 1 ? RECORD : NEXT_RECORD);
+    return assert.deepEqual(founding, founding?.attempt === 1 ? RECORD : NEXT_RECORD);
   },
 
   async "close waits for running writes, and a second close has no effect"(run) {
@@ -446,12 +461,12 @@ const SNAPSHOT_TESTS: Tests<Run> = {
 
 /** An open storage of the fixture, with helpers to write and to reopen it. */
 class Run {
-  readonly #fixture: StorageFixture;
+  readonly fixture: StorageFixture;
   #storage: Storage;
   #sequence = 0;
 
   constructor(fixture: StorageFixture) {
-    this.#fixture = fixture;
+    this.fixture = fixture;
     this.#storage = fixture.create();
   }
 
@@ -477,19 +492,19 @@ class Run {
   }
 
   async again(identity?: StorageIdentity): Promise<OpenedStorage> {
-    await (this.#fixture.crash?.() ?? this.#storage.close());
+    await (this.fixture.crash?.() ?? this.#storage.close());
     this.renew();
     return await this.open(identity);
   }
 
   /** Replaces the storage with a new one on the same data. */
   renew(): void {
-    this.#storage = this.#fixture.create();
+    this.#storage = this.fixture.create();
     this.#sequence = 0;
   }
 
   create(): Storage {
-    return this.#fixture.create();
+    return this.fixture.create();
   }
 
   /** Reads entries and returns `index:term` of each. */

@@ -2,6 +2,8 @@
 
 export { InvariantViolation } from "./assert.ts";
 export type { Obstacle } from "./change.ts";
+export { emptySnapshot, storedStateOf } from "./log.ts";
+export type { StoredParts } from "./log.ts";
 export type {
   AppendEntries,
   AppendEntriesRefusal,

@@ -16,6 +16,7 @@ import { assert } from "./assert.ts";
 import type {
   Entry,
   EntryId,
+  HardState,
   LogIndex,
   SnapshotMeta,
   StoredState,
@@ -215,4 +216,46 @@ function runOf(log: Log, index: LogIndex): number {
     else high = middle;
   }
   return low - 1;
+}
+
+/** The first snapshot of every log: an empty state at index 0, without members. */
+export const emptySnapshot: SnapshotMeta = {
+  id: "",
+  lastIncluded: { term: 0, index: 0 },
+  time: 0,
+  configuration: {
+    index: 0,
+    configuration: { clusterUid: "", voters: [], votersOutgoing: [], learners: [] },
+  },
+};
+
+/** The parts of a stored log, for `storedStateOf`. */
+export interface StoredParts {
+  /** The last `hardState` that was written. */
+  readonly hardState?: HardState | undefined;
+  readonly snapshot?: SnapshotMeta | undefined;
+  /** The entries in order. Those that the snapshot includes are ignored. */
+  readonly entries?: Iterable<Entry> | undefined;
+}
+
+/** Returns the state for `Raft.open`: that of a new server, or that of the parts which its writes have stored. */
+export function storedStateOf({
+  hardState = { currentTerm: 0, votedFor: undefined, commitIndex: 0, promiseMs: 0 },
+  snapshot = emptySnapshot,
+  entries = [],
+}: StoredParts = {}): StoredState {
+  const compacted = snapshot.lastIncluded;
+  const runs: TermRun[] = [];
+  const configurations = [snapshot.configuration];
+  let [lastIndex, lastTime] = [compacted.index, snapshot.time];
+  for (const entry of entries) {
+    const { index, term, time } = entry;
+    if (index <= compacted.index) continue;
+    assert(index === lastIndex + 1, "the stored entries follow the snapshot without a gap");
+    if (term !== runs.at(-1)?.term) runs.push({ term, firstIndex: index });
+    if (entry.kind === "configuration")
+      configurations.push({ index, configuration: entry.configuration });
+    [lastIndex, lastTime] = [index, time];
+  }
+  return { hardState, snapshot, compacted, lastIndex, lastTime, runs, configurations };
 }

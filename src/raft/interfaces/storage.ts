@@ -1,7 +1,7 @@
 /** The storage interface: persists the log, the vote and snapshots. */
 
 import type { FoundingRecord } from "../core/founding.ts";
-import type { Entry, LogIndex, SnapshotMeta, StoredState, Write } from "../core/types.ts";
+import type { Entry, LogIndex, StoredState, Write } from "../core/types.ts";
 import type { Backup } from "./state-machine.ts";
 
 /**
@@ -57,7 +57,7 @@ export interface EntryRange {
 }
 
 /**
- * Persists the log, the vote and the snapshots of one member.
+ * Persists the log, the vote and the snapshots of one member. `keyValueStorage` implements it on four methods of a database.
  *
  * **Writes** are atomic and ordered. The node may call `write` again before earlier calls have resolved; the storage keeps the
  * order and may merge waiting writes. When a write resolves, it and all earlier ones are on disk, and the next `open` finds
@@ -147,14 +147,3 @@ export interface Storage {
 
 /** Maximum size of a snapshot chunk in bytes. On a connection, a heartbeat waits behind at most one chunk. */
 export const MAX_CHUNK_BYTES: number = 128 * 1024;
-
-/** The first snapshot of every log: an empty state at index 0, without members. */
-export const emptySnapshot: SnapshotMeta = {
-  id: "",
-  lastIncluded: { term: 0, index: 0 },
-  time: 0,
-  configuration: {
-    index: 0,
-    configuration: { clusterUid: "", voters: [], votersOutgoing: [], learners: [] },
-  },
-};

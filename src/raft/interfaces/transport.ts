@@ -288,9 +288,6 @@ export interface ConnectionHandler {
   onClose(error: Error | undefined): void;
 }
 
-/** Prefix of a `relayTo` that asks for a specific member instead of the leader. Names never contain a slash. @internal */
-export const TO_MEMBER = "member/";
-
 /** Connects clients to members. Replaceable like the transport, so that the simulator can run the real client. */
 export interface ClientLink {
   /**

@@ -59,9 +59,6 @@ export interface Difference {
   readonly last: string | undefined;
 }
 
-/** Minimum number of `strikes` at which a member is quarantined and answers no clients. @internal */
-export const QUARANTINE_STRIKES = 2;
-
 /** The checksum of consecutive records of one table. */
 export interface ChecksumPart {
   readonly table: string;

@@ -19,3 +19,9 @@ export function verifyVersion(what: string, found: unknown, expected: number): v
 export function assertContract(condition: boolean, message: string): asserts condition {
   if (!condition) throw new RaftError("RAFT_INTERNAL", `the storage was misused: ${message}`);
 }
+
+export function alreadyOpened(): RaftError {
+  const text =
+    "this storage was already opened or closed: create a new one for each start of a node";
+  return new RaftError("RAFT_INVALID_OPTION", text);
+}

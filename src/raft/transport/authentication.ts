@@ -128,6 +128,14 @@ export class Security {
     return this.#loaded.credentials;
   }
 
+  /** Throws `RAFT_INVALID_OPTION` without credentials. No address says who can reach a stream of the user. */
+  assertFitForStreams(): void {
+    if (this.#loaded.context === undefined)
+      throwIfInvalid([
+        'your own streams can be public, so they need a secret or tls: create one with "quorate secret", and set QUORATE_SECRET',
+      ]);
+  }
+
   /** The applications that are connected with a token of the second secret. */
   get lagging(): readonly string[] {
     const second = this.#loaded.secrets[1]?.id;

@@ -7,6 +7,7 @@
 import { RaftError } from "../errors.ts";
 import type { Timer } from "../interfaces/clock.ts";
 import { FRAME_HEADER_BYTES, frameOf } from "./frame.ts";
+import type { Dial } from "./dial.ts";
 import type { FrameSocket } from "./frame-socket.ts";
 import type { LogOnce } from "../util/logging.ts";
 import { decodeMessage, encodeMessage, isBulk } from "./messages.ts";
@@ -22,6 +23,7 @@ import type {
 /** The parts of a started `TcpTransport` that its connections use. */
 export interface TcpContext extends TransportContext {
   readonly handler: TransportHandler;
+  readonly dial?: Dial | undefined;
   readonly security: Security;
   readonly log: LogOnce;
   /** Random id of this start of the member. */

@@ -6,10 +6,16 @@ import { messageOf, RaftError } from "../errors.ts";
 import { clockMethods, systemClock } from "../interfaces/clock.ts";
 import type { Clock } from "../interfaces/clock.ts";
 import { addressFrom } from "../util/address.ts";
-import { checkOptions, hasMethods, identifier, type Rules } from "../util/check-options.ts";
+import {
+  anyFunction,
+  checkOptions,
+  hasMethods,
+  identifier,
+  type Rules,
+} from "../util/check-options.ts";
 import { Scope } from "../util/scope.ts";
 import { chooseAddress } from "./choose-address.ts";
-import { abortWith, dial, rotated } from "./dial.ts";
+import { abortWith, dial, rotated, type Dial } from "./dial.ts";
 import { greetAs } from "./handshake.ts";
 import { addressesOf, learn } from "./look-up.ts";
 import { credentialRules, Security, type Credentials } from "./authentication.ts";
@@ -20,6 +26,8 @@ import { CLIENT_LIMITS, HANDSHAKE_TIMEOUT_MS } from "./frame-socket.ts";
 
 /** Options of a `TcpClientLink`. All of them are optional. */
 export interface TcpClientLinkOptions extends Credentials {
+  /** Replaces TCP, for members with `streamTransport`. It needs a secret, a token or certificates. */
+  readonly dial?: Dial | undefined;
   /** The clock for the handshake timeout. Default: the system clock. */
   readonly clock?: Clock | undefined;
   /** The name of the expected cluster. The link refuses members of other clusters. By default every cluster is accepted. */
@@ -27,6 +35,7 @@ export interface TcpClientLinkOptions extends Credentials {
 }
 
 const rules: Rules<keyof TcpClientLinkOptions> = {
+  dial: anyFunction,
   clock: hasMethods(...clockMethods),
   // In a handshake, an empty id stands for any cluster, so it is refused here.
   clusterId: identifier,
@@ -48,6 +57,7 @@ export class TcpClientLink implements ClientLink {
     checkOptions(options, rules);
     this.#options = { ...options, clock: options.clock ?? systemClock };
     this.#security = new Security(options, "client");
+    if (options.dial !== undefined) this.#security.assertFitForStreams();
   }
 
   /**
@@ -79,13 +89,19 @@ export class TcpClientLink implements ClientLink {
     const detach = abortWith(signal, opening, address);
     try {
       const onProgress = (): void => handler.onProgress?.();
-      const options = { security: this.#security, clock, controller: opening, onProgress };
+      const options = {
+        dial: this.#options.dial,
+        security: this.#security,
+        clock,
+        controller: opening,
+        onProgress,
+      };
       const open = (host: LookupAddress | undefined, controller: AbortController) =>
         dial(address, { ...options, hosts: host && [host], controller }, async (socket) => {
           const { peer } = await greetAs("client", socket, address, clusterId, relayTo);
           return { connection: new TcpConnection(socket, clock), clusterUid: peer.clusterUid };
         });
-      const hosts = await hostsOf(address, clock, opening.signal);
+      const hosts = options.dial ? [] : await hostsOf(address, clock, opening.signal);
       const { connection, clusterUid } = await (hosts.length > 1
         ? chooseAddress(address, hosts, this.#clusterUid, options, open)
         : open(hosts[0], opening));
@@ -103,7 +119,8 @@ export class TcpClientLink implements ClientLink {
   /** Looks up the host name of `address` in the background, so that `connect` works even if the name server fails later. */
   prepare(address: string): void {
     const host = addressFrom(address)?.host;
-    if (host !== undefined && isIP(host) === 0) learn(host, this.#options.clock);
+    if (host !== undefined && isIP(host) === 0 && !this.#options.dial)
+      learn(host, this.#options.clock);
   }
 
   /** Closes all connections and aborts the attempts to connect. Idempotent. */

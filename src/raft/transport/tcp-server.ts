@@ -4,18 +4,30 @@
  */
 
 import { createServer, type Server, type Socket } from "node:net";
+import type { Duplex } from "node:stream";
 import { createServer as createTlsServer, Server as TlsServer, type TLSSocket } from "node:tls";
 import { BACKLOG, cannotListen, WaitingRoom } from "../util/ports.ts";
 import { formatAddress, type Address } from "../util/address.ts";
 import { codeOf, isRaftError, messageOf } from "../errors.ts";
 import type { Clock } from "../interfaces/clock.ts";
+import { tie, withRemote } from "./dial.ts";
 import { HANDSHAKE_TIMEOUT_MS } from "./frame-socket.ts";
 import type { Security } from "./authentication.ts";
 
 /** Maximum number of failed handshakes that are logged in a minute. Strangers can cause any number of different errors. */
 const MAX_WARNINGS_PER_MINUTE = 20;
 
+/**
+ * Passes each incoming stream of bytes to `accept`, which authenticates it. `host` names its sender in the log, and lets the limits on connections
+ * tell senders apart. Returns the function that stops listening.
+ */
+export type Listen = (
+  accept: (stream: Duplex, host?: string) => void,
+) => (() => unknown) | Promise<() => unknown>;
+
 export interface TcpServerOptions {
+  /** Replaces TCP. */
+  readonly listen?: Listen | undefined;
   readonly address: Address;
   readonly security: Security;
   /** Maximum number of connections that have not completed the handshake. */
@@ -40,6 +52,8 @@ export class TcpServer {
   /** Number of warnings about handshakes in the minute that has started at `since`. */
   #warnings = { count: 0, since: -Infinity };
   #listening: Promise<void> | undefined;
+  #stopListening: unknown;
+  #streams = 0;
   #closed = false;
 
   constructor(options: TcpServerOptions) {
@@ -57,13 +71,16 @@ export class TcpServer {
           ? this.#warn(host, `no handshake within ${HANDSHAKE_TIMEOUT_MS} ms`)
           : this.#warn(host, "too many connections without a handshake: the oldest are closed"),
     });
-    this.#server = tls === undefined ? createServer() : createTlsServer(tls);
+    this.#server = tls === undefined ? createServer() : this.#secured(createTlsServer(tls));
     this.#server.on("connection", (socket: Socket) => {
       this.#admit(socket);
       if (tls === undefined && !socket.destroyed) void this.#serve(socket);
     });
-    this.#server.on("secureConnection", (socket: Socket) => void this.#serve(socket));
-    this.#server.on("tlsClientError", (error: Error, socket: TLSSocket) => {
+  }
+
+  #secured(server: TlsServer, host?: string): TlsServer {
+    server.on("secureConnection", (socket: Socket) => void this.#serve(socket));
+    server.on("tlsClientError", (error: Error, socket: TLSSocket) => {
       // A connection that just ends is a check of the port, or was closed by the waiting room.
       const hasEnded = "code" in error && error.code === "ECONNRESET" && !socket.authorizationError;
       // OpenSSL does not show the bytes that it has refused.
@@ -72,15 +89,32 @@ export class TcpServer {
         : "";
       if (!hasEnded)
         this.#warn(
-          socket.remoteAddress ?? "unknown",
-          `${hint}TLS failed: ${security.failureOf(socket) ?? tlsReason(error, socket)}`,
+          host ?? socket.remoteAddress ?? "unknown",
+          `${hint}TLS failed: ${this.#options.security.failureOf(socket) ?? tlsReason(error, socket)}`,
         );
       socket.destroy();
     });
+    return server;
+  }
+
+  /** Each stream gets a TLS server of its own, because a TLS socket does not say to which stream it belongs. */
+  #onStream(stream: Duplex, host = "unknown"): void {
+    const remote = { host, port: (this.#streams += 1) };
+    this.#admit(
+      withRemote(
+        stream.on("error", () => undefined),
+        remote,
+      ),
+    );
+    if (stream.destroyed) return;
+    const server = createTlsServer({ ...this.#options.security.serverOptions() });
+    server.on("secureConnection", (socket) => tie(socket, stream, remote));
+    this.#secured(server, host).emit("connection", stream);
   }
 
   /** The address as `host:port`, or `undefined` while the server is not listening. */
   get address(): string | undefined {
+    if (this.#options.listen) return formatAddress(this.#options.address);
     const bound = this.#server.address();
     return bound === null || typeof bound === "string"
       ? undefined
@@ -92,6 +126,8 @@ export class TcpServer {
    * this machine.
    */
   listen(): Promise<void> {
+    const { listen } = this.#options;
+    if (listen !== undefined) return (this.#listening = this.#listenWith(listen));
     this.#listening = new Promise((resolve, reject) => {
       this.#server.once("error", (error) => reject(cannotListen(this.#options.address, error)));
       // Otherwise the workers of `node:cluster` would share the port, and a connection could reach any of them.
@@ -101,6 +137,14 @@ export class TcpServer {
       });
     });
     return this.#listening;
+  }
+
+  async #listenWith(listen: Listen): Promise<void> {
+    try {
+      this.#stopListening = await listen((stream, host) => this.#onStream(stream, host));
+    } catch (error) {
+      throw cannotListen(this.#options.address, Object(error) as Error);
+    }
   }
 
   /** Uses the current certificates from now on. This is not needed for secrets, because each handshake reads the current secrets. */
@@ -118,6 +162,7 @@ export class TcpServer {
     this.#room.clear();
     for (const socket of this.#sockets) socket.destroy();
     await this.#listening?.catch(() => undefined);
+    if (typeof this.#stopListening === "function") await this.#stopListening();
     await new Promise((resolve) => this.#server.close(resolve));
   }
 

@@ -48,3 +48,6 @@ export function familyOf(text: string): 0 | 4 | 6 {
 export function isLoopback(host: string): boolean {
   return host === "localhost" || host === "::1" || /^127(?:\.\d{1,3}){3}$/.test(host);
 }
+
+/** Prefix of a `relayTo` that asks for a specific member instead of the leader. Names never contain a slash. */
+export const TO_MEMBER = "member/";

@@ -11,7 +11,7 @@ import type {
   Write,
 } from "../../../src/raft/core/types.ts";
 import { RaftError } from "../../../src/raft/errors.ts";
-import { emptySnapshot } from "../../../src/raft/interfaces/storage.ts";
+import { emptySnapshot } from "../../../src/raft/core/log.ts";
 import type {
   EntryRange,
   OpenedStorage,

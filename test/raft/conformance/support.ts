@@ -5,7 +5,7 @@ import type { ConformanceCase } from "../../../src/store/testing/index.ts";
 export async function failedCases(cases: readonly ConformanceCase[]): Promise<readonly string[]> {
   const failed: string[] = [];
   for (const { name, run } of cases) {
-    await run().catch(() => failed.push(name));
+    await run({ skip() {} }).catch(() => failed.push(name));
   }
   return failed;
 }

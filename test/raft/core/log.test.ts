@@ -6,6 +6,7 @@ import {
   append,
   compactTo,
   createLog,
+  emptySnapshot,
   isUpToDate,
   lastAtMost,
   lastEntryId,
@@ -18,7 +19,6 @@ import {
 } from "../../../src/raft/core/log.ts";
 import type { Log } from "../../../src/raft/core/log.ts";
 import type { Entry, EntryId } from "../../../src/raft/core/types.ts";
-import { emptySnapshot } from "../../../src/raft/interfaces/storage.ts";
 import { entries, entry } from "./support/world.ts";
 
 class NaiveLog {

@@ -1,37 +1,126 @@
-import { mkdtemp, rm } from "node:fs/promises";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { Level } from "level";
 import { describe, expect, test } from "vitest";
-import { fileStorage } from "../../../src/raft/storage/file-storage.ts";
-import { MemoryDisk, memoryStorage } from "../../../src/raft/storage/memory.ts";
+import { commandsFrom, snapshotAt } from "../../../src/raft/conformance/cases.ts";
 import { storageConformance } from "../../../src/raft/conformance/storage.ts";
+import type { StorageFixture } from "../../../src/raft/conformance/storage.ts";
+import type { Write } from "../../../src/raft/core/index.ts";
+import {
+  fileStorage,
+  keyValueStorage,
+  levelStorage,
+  MemoryDisk,
+  memoryStorage,
+} from "../../../src/raft/index.ts";
+import { temporaryFolder } from "../../tools/cli/support.ts";
 
-describe("a memory storage", () => {
-  test.each(
-    storageConformance(async () => {
-      const disk = new MemoryDisk();
-      return {
-        create: () => memoryStorage(disk),
-        crash: async () => disk.crash(),
-        dispose: async () => undefined,
-      };
-    }),
-  )("$name", async ({ run }) => {
-    await expect(run()).resolves.toBeUndefined();
-  });
+const dispose = async () => undefined;
+const inFiles = (inlineWrites: boolean) => (folder: string) => ({
+  create: () => fileStorage(join(folder, "some", "data"), { inlineWrites, segmentBytes: 65_536 }),
 });
 
-describe.each([true, false])("a file storage with inlineWrites: %j", (inlineWrites) => {
-  test.each(
-    storageConformance(async () => {
-      const folder = await mkdtemp(join(tmpdir(), "quorate-storage-"));
-      return {
-        create: () =>
-          fileStorage(join(folder, "some", "data"), { inlineWrites, segmentBytes: 65_536 }),
-        dispose: () => rm(folder, { recursive: true }),
-      };
+describe.each<[string, (folder: string) => Omit<StorageFixture, "dispose">]>([
+  [
+    "a memory storage",
+    (_, disk = new MemoryDisk()) => ({
+      create: () => memoryStorage(disk),
+      crash: async () => disk.crash(),
     }),
-  )("$name", async ({ run }) => {
-    await expect(run()).resolves.toBeUndefined();
+  ],
+  ["a file storage with inline writes", inFiles(true)],
+  ["a file storage without inline writes", inFiles(false)],
+  ["a storage on level", (folder) => ({ create: () => levelStorage(new Level(folder)) })],
+])("%s", (_, fixtureIn) => {
+  const cases = storageConformance(async () => ({
+    ...fixtureIn(await temporaryFolder()),
+    dispose,
+  }));
+  // oxlint-disable-next-line vitest/expect-expect -- The cases assert by themselves.
+  test.for(cases)("$name", ({ run }, context) => run(context));
+});
+
+test("the cases that a fixture cannot run are skipped", async () => {
+  const reasons: string[] = [];
+  const cases = storageConformance(async () => ({ create: memoryStorage, dispose }));
+
+  for (const { name, run } of cases)
+    if (/crash|killed/.test(name)) await run({ skip: (reason: string) => reasons.push(reason) });
+
+  expect(reasons).toEqual([
+    expect.stringContaining("no module"),
+    expect.stringContaining("no crash"),
+  ]);
+});
+
+function kill(kind: string) {
+  const module = new URL(`killed.mjs?${kind}`, import.meta.url);
+  const cases = storageConformance(async () => ({ create: memoryStorage, module, dispose }));
+  return cases.find(({ name }) => name.includes("killed"))?.run();
+}
+
+test.each(["file", "level"])("the %s storage survives kills in its writes @slow", async (kind) => {
+  await expect(kill(kind)).resolves.toBeUndefined();
+});
+
+test.each(["piecemeal", "late"])("the kills find a storage that writes %s @slow", async (kind) => {
+  await expect(kill(kind)).rejects.toThrow(/after [1-9]\d* kills.*(?:missing|lost)/);
+});
+
+describe("a storage on keys and values", () => {
+  const IDENTITY = { clusterId: "c", name: "a", stateMachine: "s", newStoreId: "1" };
+
+  async function opened(values: Map<string, Uint8Array>) {
+    const storage = keyValueStorage({
+      open() {},
+      close() {},
+      get: (keys) => keys.map((key) => values.get(key)),
+      write: (changes) =>
+        changes.forEach((value, key) =>
+          value ? values.set(key, Buffer.from(value)) : values.delete(key),
+        ),
+    });
+    await storage.open(IDENTITY);
+    return {
+      storage,
+      write: (parts: Partial<Write>) => storage.write({ entries: [], ...parts } as Write),
+    };
+  }
+
+  test("deletes compacted entries in steps, also after a restart", async () => {
+    const values = new Map<string, Uint8Array>();
+    const { write } = await opened(values);
+    await write({ entries: commandsFrom(1, 1500, 1) });
+
+    await write({ snapshot: snapshotAt(2 ** 40, 2) });
+    const { size } = values;
+    await opened(values);
+
+    expect([size, [...values.keys()]]).toEqual([501, ["head"]]);
+  });
+
+  test.each(["head", "entry", "chunk"])("notices a damaged %s", async (kind) => {
+    const values = new Map<string, Uint8Array>();
+    const { storage, write } = await opened(values);
+    await storage.stageChunk("s", 0, Buffer.from("state"));
+    await write({ snapshot: snapshotAt(1, 1, "s"), entries: commandsFrom(2, 2, 1) });
+
+    for (const [key, value] of values) if (key.startsWith(kind)) value.fill(7, value.length - 1);
+
+    await expect(
+      opened(values).then((again) => again.storage.readChunk("s", 0)),
+    ).rejects.toMatchObject({ code: "RAFT_CORRUPT" });
+  });
+
+  test("writes nothing after a failed write", async () => {
+    const values = new Map<string, Uint8Array>();
+    const { write } = await opened(values);
+    values.set = () => (Reflect.deleteProperty(values, "set"), JSON.parse("{") as never);
+
+    const ends = await Promise.allSettled(
+      [1, 2].map((n) => write({ entries: commandsFrom(n, n, 1) })),
+    );
+
+    expect(ends).toMatchObject(ends.map(() => ({ reason: { code: "RAFT_STORAGE_FAILED" } })));
+    expect(values.size).toBe(1);
   });
 });

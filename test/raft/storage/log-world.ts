@@ -15,7 +15,7 @@ import type {
 } from "../../../src/raft/core/types.ts";
 import { RaftError } from "../../../src/raft/errors.ts";
 import type { OpenedStorage } from "../../../src/raft/interfaces/storage.ts";
-import { emptySnapshot } from "../../../src/raft/interfaces/storage.ts";
+import { emptySnapshot } from "../../../src/raft/core/log.ts";
 import { LogStorage } from "../../../src/raft/storage/log/storage.ts";
 import { FaultyDisk } from "../../support/faulty-disk.ts";
 import type { Call, Crash, Fate } from "../../support/faulty-disk.ts";

@@ -8,7 +8,7 @@ import type {
   SnapshotMeta,
   Write,
 } from "../../../src/raft/core/types.ts";
-import { emptySnapshot } from "../../../src/raft/interfaces/storage.ts";
+import { emptySnapshot } from "../../../src/raft/core/log.ts";
 import type { StorageIdentity } from "../../../src/raft/interfaces/storage.ts";
 
 export const identity: StorageIdentity = {

@@ -1,13 +1,19 @@
 // @module-tag slow
 
-import { describe, test } from "vitest";
+import { once } from "node:events";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
+import { PassThrough } from "node:stream";
+import { describe, expect, onTestFinished, test } from "vitest";
 import { systemClock } from "../../../src/raft/interfaces/clock.ts";
 import { transportConformance } from "../../../src/raft/conformance/transport.ts";
 import type { TransportFixture } from "../../../src/raft/conformance/transport.ts";
 import { MemoryNetwork, MemoryTransport } from "../../../src/raft/transport/memory.ts";
 import { createSecret } from "../../../src/raft/transport/tokens.ts";
 import { TcpClientLink } from "../../../src/raft/transport/tcp-client.ts";
-import { TcpTransport } from "../../../src/raft/transport/tcp.ts";
+import { Node } from "../../../src/raft/conformance/transport-world.ts";
+import type { Dial, Listen } from "../../../src/raft/index.ts";
+import { streamTransport, TcpTransport } from "../../../src/raft/transport/tcp.ts";
 import { type Credentials } from "../../../src/raft/transport/authentication.ts";
 import type { Transport } from "../../../src/raft/interfaces/transport.ts";
 import { certificate } from "./fixtures.ts";
@@ -36,11 +42,73 @@ function tcp(credentialsOf: (name: string) => Credentials): TransportFixture {
   };
 }
 
+const example = new URL("../../../examples/websocket.mjs", import.meta.url).href;
+const { dial, listenOn } = (await import(example)) as {
+  dial: Dial;
+  listenOn: (server: object) => Listen;
+};
+
+function webSockets(credentialsOf: (name: string) => Credentials): TransportFixture {
+  const addresses = new WeakMap<Transport, string>();
+  return {
+    clock: systemClock,
+    transport(name, address = ":0") {
+      const listen: Listen = async (accept) => {
+        const server = createServer().listen(Number(address.split(":")[1]), "127.0.0.1");
+        await once(server, "listening");
+        addresses.set(transport, `127.0.0.1:${(server.address() as AddressInfo).port}`);
+        await listenOn(server)(accept);
+        return () => (server.close().closeAllConnections(), once(server, "close"));
+      };
+      const transport = streamTransport({ ...credentialsOf(name), dial, listen });
+      return transport;
+    },
+    addressOf: (transport) => addresses.get(transport) ?? "not started",
+    clientLink: () => new TcpClientLink({ dial, ...credentialsOf("client") }),
+  };
+}
+
+const IGNORE = { onFrame() {}, onClose() {} };
+
+test("streams need a secret, and refuse another one", async () => {
+  const node = new Node(
+    webSockets(() => ({ secret })),
+    "n1/a",
+  );
+  await node.start();
+  onTestFinished(() => node.transport.close());
+
+  const stranger = new TcpClientLink({ dial, secret: createSecret() });
+
+  await expect(stranger.connect(node.address, IGNORE)).rejects.toMatchObject({
+    code: "RAFT_HANDSHAKE_REFUSED",
+  });
+  expect(() => streamTransport({ dial, listen: () => () => 0 })).toThrow("need a secret");
+  expect(() => new TcpClientLink({ dial })).toThrow("need a secret");
+});
+
+test("a stream that comes after its caller has given up is destroyed", async () => {
+  const [stream, aborting] = [new PassThrough(), new AbortController()];
+  const link = new TcpClientLink({ secret, dial: () => once(stream, "late").then(() => stream) });
+  const connecting = link.connect("a:1", IGNORE, aborting.signal);
+
+  aborting.abort();
+
+  await expect(connecting).rejects.toMatchObject({ code: "RAFT_ABORTED" });
+  stream.emit("late");
+  await once(stream, "close");
+});
+
 describe.each([
   ["memory", memory],
   ["tcp", () => tcp(() => ({}))],
   ["tcp with certificates", () => tcp((name) => ({ tls: certificate(name) }))],
   ["tcp with a secret", () => tcp(() => ({ secret }))],
+  ["the WebSocket example", () => webSockets(() => ({ secret }))],
+  [
+    "WebSocket with certificates @nightly",
+    () => webSockets((name) => ({ tls: certificate(name) })),
+  ],
 ] as const)("conformance of the transport: %s", (_name, open) => {
   // eslint-disable-next-line vitest/expect-expect -- the checks assert by themselves
   test.each(transportConformance(open))("$name", (check) => check.run());

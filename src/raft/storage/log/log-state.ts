@@ -6,15 +6,18 @@
  */
 
 import type {
+  Entry,
   EntryId,
   HardState,
   LoggedConfiguration,
   LogIndex,
+  StoredState,
   Term,
   TermRun,
 } from "../../core/types.ts";
 import type { FoundingRecord } from "../../core/founding.ts";
-import { emptySnapshot } from "../../interfaces/storage.ts";
+import { emptySnapshot } from "../../core/log.ts";
+import type { EntryRange } from "../../interfaces/storage.ts";
 import { decodeEntries, EntryHeads } from "../../codec/log-entries.ts";
 import { assertContract } from "../checks.ts";
 import type { Change, Checkpoint, SnapshotMark } from "./format.ts";
@@ -46,6 +49,19 @@ export class LogState implements Checkpoint {
   get checkpoint(): Checkpoint {
     const { hardState, founding, snapshot, compacted, lastIndex, runs, configurations } = this;
     return { hardState, founding, snapshot, compacted, lastIndex, runs, configurations };
+  }
+
+  /** Returns the state for a core. It reads the last entry. */
+  async storedState(read: (range: EntryRange) => Promise<readonly Entry[]>): Promise<StoredState> {
+    const { hardState, compacted, lastIndex, runs } = this;
+    const snapshot = this.snapshot.meta;
+    const configurations = [snapshot.configuration, ...this.configurations];
+    const [last] =
+      lastIndex === compacted.index
+        ? []
+        : await read({ from: lastIndex, to: lastIndex, maxBytes: 1 });
+    const lastTime = last?.time ?? snapshot.time;
+    return { hardState, snapshot, compacted, lastIndex, lastTime, runs, configurations };
   }
 
   /** Applies the changes of a record, whose entries begin at `address`. Throws `RAFT_INTERNAL` if they contradict the state. */
@@ -87,7 +103,7 @@ export class LogState implements Checkpoint {
     );
     this.snapshot = snapshot;
     this.configurations = this.configurations.filter(({ index }) => index > lastIncluded.index);
-    if (this.#termAt(lastIncluded.index) === lastIncluded.term) return;
+    if (this.termAt(lastIncluded.index) === lastIncluded.term) return;
     assertContract(
       this.lastIndex <= lastIncluded.index,
       `the log conflicts with the snapshot at entry ${lastIncluded.index}, and continues after it`,
@@ -131,7 +147,7 @@ export class LogState implements Checkpoint {
   #compact(id: EntryId): void {
     if (id.index <= this.compacted.index) return;
     assertContract(
-      id.index <= this.snapshot.meta.lastIncluded.index && this.#termAt(id.index) === id.term,
+      id.index <= this.snapshot.meta.lastIncluded.index && this.termAt(id.index) === id.term,
       `cannot compact up to entry ${id.index} of term ${id.term}: it must be in the log and in the snapshot`,
     );
     if (id.index === this.lastIndex) return this.#restartAfter(id);
@@ -156,7 +172,7 @@ export class LogState implements Checkpoint {
   }
 
   /** Returns the term of the entry at `index`, or `undefined` if the log does not have the entry. The last compacted entry counts, too. */
-  #termAt(index: LogIndex): Term | undefined {
+  termAt(index: LogIndex): Term | undefined {
     if (index === this.compacted.index) return this.compacted.term;
     if (index < this.compacted.index || index > this.lastIndex) return undefined;
     return this.runs.findLast(({ firstIndex }) => firstIndex <= index)?.term;

@@ -52,8 +52,8 @@ export async function recoverLog(
   return { state, segments, header, number };
 }
 
-function compareIdentity(
-  { clusterId, name, stateMachine }: SegmentHeader,
+export function compareIdentity(
+  { clusterId, name, stateMachine }: Omit<StorageIdentity, "newStoreId">,
   expected: StorageIdentity,
 ): void {
   if (clusterId !== expected.clusterId) {

@@ -1,7 +1,7 @@
 /** A storage that keeps the log, the vote and snapshots in files of its own. `docs/reference/data-folder.md` shows these files. */
 
 import type { FoundingRecord } from "../../core/founding.ts";
-import type { Entry, StoredState, Write } from "../../core/types.ts";
+import type { Entry, Write } from "../../core/types.ts";
 import { RaftError, storageFailure } from "../../errors.ts";
 import { MAX_CHUNK_BYTES } from "../../interfaces/storage.ts";
 import type {
@@ -12,14 +12,13 @@ import type {
   StorageIdentity,
 } from "../../interfaces/storage.ts";
 import { encodeEntries } from "../../codec/log-entries.ts";
-import { assertContract } from "../checks.ts";
+import { alreadyOpened, assertContract } from "../checks.ts";
 import { DiskMeter } from "./disk-meter.ts";
 import type { SpaceSettings } from "./disk-meter.ts";
 import { readEntries, recoverLog } from "./read-segments.ts";
 import { UNFINISHED_NAME } from "./folder.ts";
 import type { LogFolder } from "./folder.ts";
 import { Guard } from "./guard.ts";
-import type { LogState } from "./log-state.ts";
 import { Segments, verifyLogVersion } from "./segments.ts";
 import { Snapshots } from "./snapshots.ts";
 import { Writer } from "./write-and-sync.ts";
@@ -56,12 +55,7 @@ export class LogStorage implements Storage {
   }
 
   async open(identity: StorageIdentity): Promise<OpenedStorage> {
-    if (this.#opening !== undefined || this.#closing !== undefined) {
-      throw new RaftError(
-        "RAFT_INVALID_OPTION",
-        "this storage was already opened or closed: create a new one for each start of a node",
-      );
-    }
+    if (this.#opening !== undefined || this.#closing !== undefined) throw alreadyOpened();
     const opening = this.#open(identity);
     this.#opening = opening.catch(() => undefined);
     try {
@@ -166,7 +160,8 @@ export class LogStorage implements Storage {
     if (number === 0) await writer.add({});
     await guard.save(writer.number);
     if (this.#meter !== undefined) await this.#meter.start(() => snapshots.sizes);
-    return { state: await storedState(segments, state), storeId, founding: state.founding };
+    const stored = await state.storedState((range) => readEntries(segments, state, range));
+    return { state: stored, storeId, founding: state.founding };
   }
 
   /** Closes everything, beginning with the last part, and then rejects with the first error. */
@@ -185,20 +180,4 @@ export class LogStorage implements Storage {
     if (session.writer.failure !== undefined) throw session.writer.failure;
     return session;
   }
-}
-
-async function storedState(segments: Segments, state: LogState): Promise<StoredState> {
-  const { hardState, snapshot, compacted, lastIndex, runs, configurations } = state;
-  const { meta } = snapshot;
-  const last = { from: lastIndex, to: lastIndex, maxBytes: 1 };
-  const [entry] = lastIndex === compacted.index ? [] : await readEntries(segments, state, last);
-  return {
-    hardState,
-    snapshot: meta,
-    compacted,
-    lastIndex,
-    lastTime: entry?.time ?? meta.time,
-    runs,
-    configurations: [meta.configuration, ...configurations],
-  };
 }

@@ -2,7 +2,7 @@
 
 import { describe, expect, test } from "vitest";
 import type { Configuration, EntryId, LogIndex, Term } from "../../../../src/raft/core/types.ts";
-import { emptySnapshot } from "../../../../src/raft/interfaces/storage.ts";
+import { emptySnapshot } from "../../../../src/raft/core/log.ts";
 import { NodeCall } from "../../../../src/raft/node/call.ts";
 import { foundFrom } from "../../../../src/raft/node/members/first-snapshot.ts";
 import { backupOfStorage, mostRecent } from "../../../../src/raft/node/members/survivors.ts";
