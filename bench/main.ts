@@ -164,9 +164,10 @@ async function findBuild(build: Build): Promise<Found> {
   };
 }
 
-async function findOthers({ isSummary, rttMs }: Options): Promise<Found> {
+async function findOthers({ isSummary, rttMs, plan }: Options): Promise<Found> {
   const quorate = await describeBuild(THIS_BUILD);
-  if (running !== undefined) return { compared: NO_OTHERS, versions: { quorate }, absent: [] };
+  if (running !== undefined || plan.machine !== undefined)
+    return { compared: NO_OTHERS, versions: { quorate }, absent: [] };
   // Redis has no replica, and the bare line has no relay.
   const isDirect = rttMs === undefined;
   progress.step(isDirect ? "looking for etcd and Redis" : "looking for etcd");

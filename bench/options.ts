@@ -1,5 +1,7 @@
 /** Command-line options of the benchmark, and the plans that they choose. */
 
+import { existsSync } from "node:fs";
+import { resolve } from "node:path";
 import { parseArgs } from "node:util";
 import { invocation, IS_PACKAGED } from "../sim/simulator/util/invocation.ts";
 import { parseInteger } from "../sim/simulator/util/parse-integer.ts";
@@ -110,6 +112,10 @@ export interface Plan {
   /** The data set of the shop, and its number of orders. By default, each section has its own number. */
   readonly data: Shop["data"];
   readonly orders?: number | undefined;
+  /** The file of `--machine`. */
+  readonly machine?: string | undefined;
+  /** Whether `library` measures only the counter, for the summary. */
+  readonly isBrief?: boolean;
 }
 
 /** The addresses of a running cluster, and the credentials of its clients. */
@@ -133,7 +139,7 @@ export interface Options {
 }
 
 export const DEFAULT: Plan = {
-  sections: ["writes", "reads", "latency", "failover", "failover-frozen"],
+  sections: ["writes", "reads", "latency", "failover", "failover-frozen", "library"],
   clients: [1, 64, 1000],
   rates: [2000],
   warmUpFactor: 1,
@@ -185,7 +191,7 @@ const MAX_RTT_MS = 250;
 
 export const USAGE: string = `usage: ${invocation("bench", "[options]")}
 
-Measures ${DEFAULT.sections.join(", ")} on this machine, in less than three minutes. See docs/guides/benchmark.md.
+Measures ${DEFAULT.sections.join(", ")} on this machine, in about three minutes. See docs/guides/benchmark.md.
 
 The main sections, as in --only writes,jobs:
   writes, reads           calls per second
@@ -199,6 +205,7 @@ The main sections, as in --only writes,jobs:
 Options:
   --only SECTION[,..]     only these sections
   --all                   all sections, with more loads and longer measurements; takes about an hour
+  --machine FILE          measure your own code: a module that exports machine and workload, and optionally storage and transport
   --against FOLDER        compare with the build of quorate in this folder, instead of etcd and Redis
   --rtt MS                add a round trip of 1 to ${MAX_RTT_MS} ms between the members, as in zones (2) or regions (70)
   --endpoints LIST        put a running cluster under full load, with ${WITH_ENDPOINTS.join(", ")}: host:port,host:port,...
@@ -245,6 +252,7 @@ function valuesOf(args: readonly string[]) {
     options: {
       all: flag,
       only: text,
+      machine: text,
       against: text,
       rtt: text,
       endpoints: text,
@@ -284,11 +292,15 @@ function parse(args: readonly string[]): Options {
   const data = DATA_SETS.find((name) => name === (values["data-set"] ?? base.data));
   if (data === undefined)
     throw new Error(`--data-set takes ${DATA_SETS.join(" or ")}, not ${values["data-set"]}`);
+  const machine = machineFrom(values);
+  const isSummary = !all && (only ?? against ?? machine) === undefined;
   const plan: Plan = {
     ...base,
+    machine,
+    isBrief: isSummary,
     data,
     orders: numberFrom("orders", values.orders) ?? base.orders,
-    sections: sectionsFor(values, base.sections),
+    sections: machine !== undefined ? ["library"] : sectionsFor(values, base.sections),
     clients: numbersFrom("clients", values.clients) ?? base.clients,
     warmUpFactor,
     measureMs: seconds * 1000,
@@ -296,8 +308,17 @@ function parse(args: readonly string[]): Options {
     kills: numberFrom("kills", values.kills) ?? base.kills,
     entries: numbersFrom("entries", values.entries) ?? base.entries,
   };
-  const isSummary = !all && only === undefined && against === undefined;
   return { plan, isSummary, json, against, rttMs, running, report };
+}
+
+function machineFrom(values: Values): string | undefined {
+  if (values.machine === undefined) return undefined;
+  const other = (["only", "all", "rtt", "endpoints"] as const).find((name) => values[name]);
+  if (other !== undefined)
+    throw new Error(`--machine starts three members of its own, and excludes --${other}`);
+  if (!existsSync(values.machine))
+    throw new Error(`--machine takes a file, but ${values.machine} does not exist`);
+  return resolve(values.machine);
 }
 
 /** A measurement must last many round trips. A warm-up gets less time, because it would always take its maximum. */

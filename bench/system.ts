@@ -30,6 +30,7 @@ export type SystemName =
   | "etcd Mutex"
   | "etcd v3lock"
   | "hashicorp/raft"
+  | "with levelStorage"
   | "Redis"
   | "ioredis"
   | "BullMQ"

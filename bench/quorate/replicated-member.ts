@@ -1,14 +1,33 @@
-/** A process that calls `replicate` for a small state: `replicated-member.js counter|bank OPTIONS`, where OPTIONS is a `MemberOptions` as JSON. */
+/**
+ * A process that calls `replicate`: `replicated-member.js SUBJECT OPTIONS`. SUBJECT is `counter`, `level`, `bank` or the file of `--machine`, and
+ * OPTIONS is a `MemberOptions` as JSON.
+ */
 
+import { mkdir } from "node:fs/promises";
+import { setTimeout as sleep } from "node:timers/promises";
+import { pathToFileURL } from "node:url";
+import { Rng } from "../../sim/simulator/util/random.ts";
+import { messageOf } from "../../src/raft/errors.ts";
+import type { Definition, Storage, Transport } from "../../src/raft/index.ts";
+import { orReject } from "../../src/raft/util/promises.ts";
 import { runLoad, serveJobs, tellParent } from "../load/serve-jobs.ts";
 import { settle } from "../load/target.ts";
 import type { Target } from "../load/target.ts";
 import { importFrom } from "./build.ts";
 import type { MemberOptions } from "./embedded-cluster.ts";
 
+type Place = Readonly<Record<"id" | "address" | "folder", string>>;
+
+/** The exports of the file of `--machine`. */
+interface Subject {
+  /** A definition, or a function that returns a `StateMachine`. */
+  readonly machine: object | (() => object);
+  readonly workload: (client: { propose: (command: unknown) => Promise<unknown> }) => unknown;
+  readonly storage?: (place: Place) => Storage | Promise<Storage>;
+  readonly transport?: (place: Place) => Transport | Promise<Transport>;
+}
+
 interface Transfer {
-  readonly type: "transfer";
-  readonly id: string;
   readonly from: string;
   readonly to: string;
   readonly amount: number;
@@ -16,46 +35,32 @@ interface Transfer {
 
 const ACCOUNTS = 1000;
 
-const { build, id, members, folder } = JSON.parse(process.argv[3] ?? "") as MemberOptions;
-const { replicate } = await importFrom(build, "quorate/raft");
-const options = {
-  id,
-  peers: members.map((member) => `${member.id}=${member.address}`).join(),
-  data: folder,
-};
-const { replica, propose, read } = await (process.argv[2] === "bank"
-  ? startBank()
-  : startCounter());
-const target: Target = {
-  prepare: () => replica.ready(),
-  put: (token, _key, _value, outcome) => settle(propose(), token, outcome),
-  get: (token, _key, outcome) => settle(read(), token, outcome),
-};
-replica.node.on("role", ({ role }) => tellParent({ type: "role", role }));
-serveJobs(
-  (job) => runLoad(target, job),
-  () => process.exit(0),
-);
-tellParent({ type: "ready" });
+const [subjectName = "", options = ""] = process.argv.slice(2);
+const { build, id, members, folder } = JSON.parse(options) as MemberOptions;
+const raft = await importFrom(build, "quorate/raft");
 
-async function startCounter() {
-  const counter = await replicate({
+const counter: Subject = {
+  machine: {
     name: "counter",
     initial: { total: 0 },
-    apply: (state, add: number) => (state.total += add),
-    ...options,
-  });
-  return { replica: counter, read: () => counter.read(), propose: () => counter.propose(1) };
-}
+    apply: (state: { total: number }, add: number) => (state.total += add),
+  },
+  workload: ({ propose }) => propose(1),
+};
+const level: Subject = {
+  ...counter,
+  storage: async () => raft.levelStorage(new (await import("level")).Level(folder)),
+};
 
-async function startBank() {
-  const accounts = new Map(
-    Array.from({ length: ACCOUNTS }, (_, n) => [accountOf(n), { balance: 1_000_000 }]),
-  );
-  const bank = await replicate({
+const accounts = new Map(
+  Array.from({ length: ACCOUNTS }, (_, n) => [accountOf(n), { balance: 1_000_000 }]),
+);
+let transfers = 0;
+const bank: Subject = {
+  machine: {
     name: "bank",
     initial: { accounts },
-    apply(state, transfer: Transfer) {
+    apply(state: { accounts: typeof accounts }, transfer: Transfer) {
       const [from, to] = [state.accounts.get(transfer.from), state.accounts.get(transfer.to)];
       if (from === undefined || to === undefined || from.balance < transfer.amount)
         return { ok: false };
@@ -63,15 +68,60 @@ async function startBank() {
       to.balance += transfer.amount;
       return { ok: true, balance: from.balance };
     },
-    ...options,
+  },
+  workload({ propose }) {
+    transfers += 1;
+    const [from, to] = [accountOf(transfers), accountOf(7 * transfers + 1)];
+    return propose({ type: "transfer", id: `t${transfers}`, from, to, amount: 5 });
+  },
+};
+
+// The parent reads its messages from the standard output.
+console.log = console.info = console.error;
+try {
+  await serve(
+    { counter, level, bank }[subjectName] ??
+      ((await import(pathToFileURL(subjectName).href)) as Subject),
+  );
+} catch (error) {
+  tellParent({ type: "error", message: `${subjectName}: ${messageOf(error)}` });
+}
+
+async function serve({ machine, workload, storage, transport }: Subject): Promise<void> {
+  if (!machine || typeof workload !== "function")
+    throw new Error("it must export machine and the function workload");
+  const place = { id, folder, address: members.find((each) => each.id === id)?.address ?? "" };
+  if (storage) await mkdir(folder, { recursive: true });
+  const replica = await raft.replicate<object, unknown, unknown>({
+    ...((typeof machine === "function"
+      ? { stateMachine: (machine as () => object)() }
+      : machine) as Definition<object, unknown, unknown>),
+    id,
+    peers: members.map((member) => `${member.id}=${member.address}`).join(),
+    ...(storage ? { storage: await storage(place) } : { data: folder }),
+    transport: await transport?.(place),
   });
-  let count = 0;
-  const transfer = () => {
-    count += 1;
-    const [from, to] = [accountOf(count), accountOf(7 * count + 1)];
-    return bank.propose({ type: "transfer", id: `t${count}`, from, to, amount: 5 });
+  const { propose, read, version } = replica;
+  const random = new Rng(1, id);
+  const put: Target["put"] = (token, _key, _value, outcome) => {
+    const client = { propose, read, version, random, sleep, client: token };
+    settle(
+      orReject(() => Promise.resolve(workload(client))),
+      token,
+      outcome,
+    );
   };
-  return { replica: bank, read: () => bank.read(), propose: transfer };
+  const target: Target = {
+    prepare: () => replica.ready(),
+    put,
+    get: (token, _key, outcome) => settle(read(), token, outcome),
+  };
+  replica.node.on("role", ({ role }) => tellParent({ type: "role", role }));
+  serveJobs(
+    (job) => runLoad(target, job),
+    () => process.exit(0),
+  );
+  tellParent({ type: "ready" });
 }
 
 function accountOf(number: number): string {

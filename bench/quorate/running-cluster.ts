@@ -5,6 +5,9 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { plural } from "../../sim/simulator/util/plural.ts";
 import { shellWord } from "../../sim/simulator/util/shell-quote.ts";
 import type { Client } from "../../src/index.ts";
+import { RaftClient, TcpClientLink } from "../../src/raft/client/index.ts";
+import { rejection } from "../../src/raft/errors.ts";
+import { STORE_NAME } from "../../src/store/protocol/commands.ts";
 import { describeFailure } from "../../src/tools/cli/failures.ts";
 import { Child } from "../child.ts";
 import type { Job } from "../load/job.ts";
@@ -46,8 +49,20 @@ export class RunningCluster implements System {
     const access = { ...given, folder: THIS_BUILD.folder };
     const client = (await clientsFor(access))({ timeoutMs: TIMEOUT_MS });
     try {
-      await client.waitForLeader();
-      const { members } = await client.status();
+      const any = RaftClient.connect({
+        endpoints: given.endpoints,
+        link: new TcpClientLink(given.credentials),
+        timeoutMs: TIMEOUT_MS,
+      });
+      const { members, stateMachine } = await any
+        .waitForLeader()
+        .then(() => any.status())
+        .finally(() => any.close());
+      if (stateMachine !== STORE_NAME)
+        throw rejection(
+          "RAFT_INVALID_OPTION",
+          `--endpoints measures the store, but this cluster runs your own state machine "${stateMachine}". Measure that with --machine FILE`,
+        );
       const description = `${given.endpoints.join(", ")} has ${plural(members.length, "member")}`;
       return new RunningCluster(access, client, description);
     } catch (error) {

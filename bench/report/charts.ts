@@ -21,6 +21,7 @@ const COLOURS: Readonly<Record<SystemName, string>> = {
   secret: "#2a9d8f",
   certificates: "#b5651d",
   "etcd v3lock": "#8a5a2b",
+  "with levelStorage": "#8c6d31",
   "hashicorp/raft": "#0f8a7e",
   Redis: "#d1365e",
   ioredis: "#d1365e",

@@ -33,8 +33,7 @@ export const TITLES: Readonly<Record<Section, string>> = {
   workflows: "Workflows with five steps, 1,000 at a time, and one member with sleeping workflows",
   "service-jobs": "Workflows with five steps and jobs, 1,000 at a time, in a service on a follower",
   embedded: "Writes and reads from inside the members",
-  library:
-    "A counter (commands) and a bank (transfers) in three processes with TCP and synced logs; the callers are in that of the leader",
+  library: "Raft alone: three members of replicate, with the callers in the leader's process",
   embedding: "Services that call embed: the member in its own thread, and a command of a machine",
   "service-reads":
     "One read at a time in a service on a follower, of 10,000 keys that it has read before",

@@ -20,23 +20,26 @@ const PACKAGES = {
 };
 
 export async function measureLibrary(run: Run, clusters: Clusters): Promise<void> {
-  await measureState(run, clusters, "counter");
+  const { machine, isBrief } = run.plan;
+  const clustersOf = (subject: string) => {
+    const command = [process.execPath, programPath("quorate/replicated-member.js"), subject];
+    return clusters.ofEachBuild((build) =>
+      EmbeddedSystem.start(build, 3, { snapshots: true, command }),
+    );
+  };
+  if (machine !== undefined)
+    return measureCalls(run, await clustersOf(machine), "calls of workload");
+  if (isBrief) return measureCalls(run, await clustersOf("counter"), "Raft alone: commands");
+  const systems = [...(await hashicorpOf(clusters)), ...(await clustersOf("counter"))];
+  if (clusters.compared.otherBuild === undefined)
+    for (const each of await clustersOf("level"))
+      systems.push(variantOf(each, "with levelStorage", {}));
+  await measureCalls(run, systems, "commands");
   await clusters.stop();
-  await measureState(run, clusters, "bank");
+  await measureCalls(run, await clustersOf("bank"), "transfers");
 }
 
-async function measureState(
-  run: Run,
-  clusters: Clusters,
-  state: "counter" | "bank",
-): Promise<void> {
-  const command = [process.execPath, programPath("quorate/replicated-member.js"), state];
-  const systems = state === "counter" ? await hashicorpOf(clusters) : [];
-  const what = state === "counter" ? "commands" : "transfers";
-  for (const build of clusters.builds)
-    systems.push(
-      ...(await clusters.add(EmbeddedSystem.start(build, 3, { snapshots: true, command }))),
-    );
+async function measureCalls(run: Run, systems: readonly System[], what: string): Promise<void> {
   for (const count of run.plan.clients) {
     const job = { concurrency: count, connections: 1 };
     await run.measureLoad(systems, { what, load: { count, unit: "callers" }, job });

@@ -6,7 +6,7 @@ import { figure, results } from "./support.ts";
 describe("the command line", () => {
   test("a run without arguments is a summary of five sections, and writes the page", () => {
     expect(optionsFrom([])).toMatchObject({
-      plan: { sections: ["writes", "reads", "latency", "failover", "failover-frozen"] },
+      plan: { sections: ["writes", "reads", "latency", "failover", "failover-frozen", "library"] },
       isSummary: true,
       report: "bench.html",
     });

@@ -4,9 +4,10 @@
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
+import { RunningCluster } from "../../bench/quorate/running-cluster.ts";
 import type { Results } from "../../bench/results.ts";
 import { connect } from "../../src/index.ts";
-import { createSecret, createToken } from "../../src/raft/index.ts";
+import { createSecret, createToken, memoryStorage, replicate } from "../../src/raft/index.ts";
 import {
   clusterArguments,
   freePorts,
@@ -81,4 +82,20 @@ test("the command that deletes the keys is printed if the cluster is gone", asyn
   expect((await program.ended).stderr).toContain(
     `npx quorate kv delete --prefix ${prefix} --endpoints`,
   );
+});
+
+test("a cluster of replicate is refused with the option that measures it", async () => {
+  await using member = await replicate({
+    name: "own",
+    initial: {},
+    apply() {},
+    storage: memoryStorage(),
+  });
+
+  const connecting = RunningCluster.connect({
+    endpoints: [member.node.status().address],
+    credentials: {},
+  });
+
+  await expect(connecting).rejects.toThrow(/"own".*--machine/);
 });

@@ -53,10 +53,11 @@ test("the default run prints one table, says how to get etcd and Redis, and writ
     "| p99 latency in ms, 500 writes/s",
     "| failover in ms, killed",
     "| failover in ms, frozen",
+    "| Raft alone: commands/s, 1 caller",
   ]);
   expect(stdout).toMatch(/apt install etcd-server.*\n.*apt install redis-server/);
   expect(stdout).not.toContain("failed");
-  expect(stderr).toContain("failover (4 of 5)");
+  expect(stderr).toContain("failover (4 of 6)");
   expect(await readFile(join(folder, "bench.html"), "utf8")).toContain("<svg ");
 });
 
@@ -187,4 +188,24 @@ test("closing the terminal leaves no temporary folder", async () => {
     if (String(text).includes("warming up")) running.kill("SIGHUP");
   await ended;
   expect(await readdir(folder)).toEqual([]);
+});
+
+test("--machine measures a user's definition with its storage, and names a missing export", async () => {
+  const folder = await newFolder();
+  const machine = `import { memoryStorage } from "${ROOT}dist/bundles/src/raft/index.js";
+    export const storage = () => (console.log({ opened: true }), memoryStorage());
+    export const machine = { name: "list", initial: [], apply: (all, n) => (all[n] = n) };`;
+  await writeFile(join(folder, "half.mjs"), machine);
+  await writeFile(
+    join(folder, "whole.mjs"),
+    `${machine} export const workload = ({ propose, random }) => propose(random.below(3));`,
+  );
+
+  const { stdout } = await bench(folder, "--clients 2 --machine whole.mjs");
+
+  expect(stdout).toMatch(/calls of workload\/s, 2 callers *\| *[1-9]/);
+  expect(stdout).not.toContain("failed");
+  await expect(bench(folder, "--machine half.mjs")).rejects.toMatchObject({
+    stdout: expect.stringContaining("must export"),
+  });
 });
