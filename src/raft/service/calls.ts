@@ -33,6 +33,10 @@ const BATCH_REFUSALS = new Set(["RAFT_INVALID_COMMAND", "RAFT_OTHER_RELEASE", "R
 /** Time in milliseconds for which a large result is kept for its caller. */
 const KEEP_MS = 60_000;
 
+/** The start of a failed command's result, and the maximum time in milliseconds for which it waits for a snapshot. */
+const FAILED = `${MARK.error}["RAFT_APPLY_FAILED"`;
+const SAVE_MS = 1000;
+
 /** A watch looks at most once in `minMs`. All watches together rest `rest` times as long as they work, with `ownMs` besides each `select`. */
 const WATCH = { minMs: 10, rest: 4, ownMs: 0.05, maxRestMs: 5000 };
 
@@ -203,7 +207,9 @@ export class DefinitionCalls {
       (line) =>
         line.startsWith(MARK.kept)
           ? this.#keptResult(Number(line.slice(1)), this.#restOf(options, startedAt))
-          : resultFrom(line),
+          : line.startsWith(FAILED)
+            ? this.#failure(line, this.#restOf(options, startedAt))
+            : resultFrom(line),
       (error: RaftError) => {
         if (!conditions || error.outcome !== "rejected" || !BATCH_REFUSALS.has(error.code))
           throw error;
@@ -216,6 +222,19 @@ export class DefinitionCalls {
     this.#member.acknowledged = Math.max(this.#member.acknowledged, index);
     return Array.isArray(result) ? (result[0] as string) : textOf(result);
   };
+
+  /** Rejects once a snapshot has the failed command. The error often ends the process, and corrected code must not meet that command again. */
+  async #failure(line: string, { signal, timeoutMs = SAVE_MS }: CallOptions): Promise<unknown> {
+    const { node, acknowledged, read } = this.#member;
+    const saved = async (limit: AbortSignal): Promise<void> => {
+      const due = await read(() => this.#machine.snapshotThrough, { signal: limit, ...LOCAL });
+      await node.waitForSnapshot(Math.min(acknowledged, due as LogIndex), limit);
+    };
+    await this.#member
+      .retried({ signal, timeoutMs: Math.min(timeoutMs, SAVE_MS) }, saved)
+      .catch(() => undefined);
+    return resultFrom(line);
+  }
 
   async #keptResult(index: number, { signal, timeoutMs }: CallOptions): Promise<unknown> {
     const line = await this.#member

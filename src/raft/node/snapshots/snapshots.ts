@@ -140,15 +140,17 @@ export class Snapshots {
     this.#taker.isForced = true;
   }
 
+  /** Whether the current snapshot includes `index`, and is on disk. */
+  isSaved(index: LogIndex, { snapshot }: Readonly<RaftState>): boolean {
+    return snapshot.lastIncluded.index >= index && this.#current[0] === snapshot.id;
+  }
+
   /** Saves a snapshot that includes `index` before a stop. Call it after each turn, until it returns `"saved"` or `"refused"`. */
-  saveLast(
-    index: LogIndex,
-    { snapshot }: Readonly<RaftState>,
-  ): "due" | "saving" | "saved" | "refused" {
+  saveLast(index: LogIndex, state: Readonly<RaftState>): "due" | "saving" | "saved" | "refused" {
     const taker = this.#taker;
     taker.isLast = true;
-    if (snapshot.lastIncluded.index >= index)
-      return this.#current[0] === snapshot.id ? "saved" : "saving";
+    if (state.snapshot.lastIncluded.index >= index)
+      return this.isSaved(index, state) ? "saved" : "saving";
     if (taker.activity !== undefined) return taker.activity;
     if (!taker.isForced) this.#context.report({ type: "tick" });
     this.force();
