@@ -127,13 +127,14 @@ export class Coordinator implements Supervised, Announcer {
   }
 
   decide(cluster: LedCluster, members: LedMembers): Uint8Array | undefined {
-    const { header, doubt, definition, newest } = this.#machine;
+    const { header, doubt, versions } = this.#machine;
     const all = members.all.map((each) => ({ ...parsed(each.announcement), ...each }) as Reporter);
     if (cluster.term !== this.#term) this.#owedSince.clear();
     this.#term = cluster.term;
-    const { initial } = definition;
-    if (header.version === 0)
-      return encoded({ type: "begin", version: newest, initial, hasPeers: all.length > 1 });
+    if (header.version === 0) {
+      const { version = 1, initial } = versions.get(this.wanted) ?? this.#machine.definition;
+      return encoded({ type: "begin", version, initial, hasPeers: all.length > 1 });
+    }
     const asksAt = doubt === undefined ? undefined : header.changedAt;
     this.#tell(all, { asksAt, next: nextVersionOf(all, header.version + 1) }, cluster.time);
     if (doubt !== undefined) return this.#confirmExceptions(all, members, cluster.time);

@@ -73,7 +73,7 @@ export interface Definition<State extends object, Command, Result, Previous = ne
     | undefined;
   /**
    * Raise it by one if `apply` gets a new command, or does something else for an old one. One log entry puts it in force, as soon as all
-   * members have it. A new cluster begins with it. Default 1. The model is the machine version of RabbitMQ's ra.
+   * members have it. A new cluster begins with it, or with `maxVersion`. Default 1. The model is the machine version of RabbitMQ's ra.
    */
   readonly version?: number | undefined;
   /**

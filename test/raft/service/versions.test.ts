@@ -156,3 +156,12 @@ test.each([
 ])("a wrong chain of versions is refused, case %#", async (edit, text) => {
   await expect(membersOf({ ...v2, ...edit })).rejects.toThrow(text);
 });
+
+test("maxVersion also keeps the way back open for a new cluster", async () => {
+  const { propose, deploy, read } = await membersOf({ ...v2, maxVersion: 1 });
+  await propose(1, 2);
+
+  await deploy(v1, 1);
+
+  expect(await read(1)).toEqual({ euros: 2 });
+});
