@@ -167,7 +167,7 @@ async function runSeeds(own: CustomOptions, settings: Settings): Promise<Simulat
   if (settings.hasStateText && !hasChanged)
     throw withoutEffect(
       summary,
-      "no command has changed the state. apply must change it in place: what it returns is only the caller's result. For a reducer, write Object.assign(state, reducer(state, command))",
+      "no command has changed the state. apply must change it in place: what it returns is only the caller's result. For a reducer, write Object.assign(state, reducer({ ...state }, command))",
     );
   // The faults of a single run can prevent the switch.
   if (settings.rollsOut && !hasSwitched && settings.runs > 1)

@@ -141,8 +141,11 @@ export class Refusal extends Error {
 
 /** Returns whether `error` is a `Refusal`, optionally with this code. Also recognizes those of another copy of the package. */
 export function isRefusal(error: unknown, code?: string): error is Refusal {
-  if (!isError(error) || error.name !== "Refusal" || !("fields" in error)) return false;
-  return "code" in error && (code === undefined || error.code === code);
+  if (!isError(error) || !("fields" in error && "code" in error)) return false;
+  return (
+    (error.name === "Refusal" || error instanceof Refusal) &&
+    (code === undefined || error.code === code)
+  );
 }
 
 /**

@@ -249,7 +249,10 @@ export class Machine {
     this.#exceptions = [count + 1, first || index, Math.imul(hash ^ index, 0x9e3779b1) >>> 0];
     if (count > 0) return message;
     this.#firstMessage = message;
-    const advice = source === "apply" ? ". To refuse a command, throw a Refusal" : "";
+    const remedy = Object.isExtensible(this.state.value)
+      ? "To refuse a command, throw a Refusal"
+      : "It has frozen the state: give a reducer a copy, as in reducer({ ...state }, command)";
+    const advice = source === "apply" ? `. ${remedy}` : "";
     const trace = describeThrown((isError(error) && error.stack) || error);
     this.state.host?.logger.error(`${source} has a bug${advice}. It has thrown ${trace}`);
     return message;
@@ -383,7 +386,7 @@ function mismatchOf(own: Exceptions, confirmed: Exceptions): string | undefined 
     own[1] === first
       ? `its code throws at other commands than the cluster has confirmed, from command ${first} on`
       : `command ${first} has failed in the cluster, but this code has applied it. Such a fix needs a new version`;
-  return `${problem}. Restart this member with the code that ran then, or run "quorate repair" for it`;
+  return `${problem}. Restart this member with the code that ran then, alone or as previous of a new version. If another member answers clients, "quorate repair" also works`;
 }
 
 /** A state such as an array or a `Map` has no fields. */

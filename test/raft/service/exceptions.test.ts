@@ -1,5 +1,6 @@
 /** Refusals, and exceptions of `apply` on all members or on some. */
 
+import { EventEmitter, once } from "node:events";
 import { expect, test } from "vitest";
 import { isRaftError, isRefusal, Refusal } from "../../../src/raft/index.ts";
 import { membersOf } from "./members.ts";
@@ -141,3 +142,84 @@ test.each(["close", "kill"] as const)(
     expect(await read(1)).toEqual({ done: [] });
   },
 );
+
+test("a subclass of Refusal with a name of its own is a refusal, too", async () => {
+  class Taken extends Refusal {
+    override readonly name = "Taken";
+  }
+  const apply = () => {
+    throw new Taken("TAKEN");
+  };
+  const { propose } = await membersOf({ ...old, apply });
+
+  await expect(propose(1, "pay")).rejects.toMatchObject({ code: "TAKEN" });
+});
+
+test("members agree although their messages and results differ", async () => {
+  const saying = (text: string) => ({
+    ...old,
+    apply: (state: { done: string[] }, command: string) =>
+      `${old.apply(state, command === "pay" ? command : text)} ${text}`,
+  });
+  const { at, settle, propose } = await membersOf(saying("a"), saying("b"));
+
+  await Promise.allSettled([at(1).propose("pay"), propose(1, "odd")]);
+
+  expect((await settle(at(1).node.verify())).outcome).toBe("equal");
+});
+
+test("commands, reads and a restart get through a flood of exceptions @slow", async () => {
+  const { at, clock, read, propose, deploy } = await membersOf(old, old, old);
+  const flood = (): void => {
+    void at(1)
+      .propose("odd")
+      .catch(() => undefined);
+    clock.setTimer(3, flood);
+  };
+  flood();
+  await clock.advance(100);
+  const startedAt = clock.now();
+
+  await propose(2, "pay");
+  await deploy(old, 3);
+
+  expect(await read(3)).toEqual({ done: ["pay"] });
+  expect(clock.now() - startedAt).toBeLessThan(3000);
+});
+
+test("a lone member that is killed before its snapshot refuses a fix, until that has a version @slow", async () => {
+  const { at, read, start, clock, deploy, storageOf } = await membersOf(old);
+  const disk = new EventEmitter();
+  storageOf(1).stageChunk = async () => void (await once(disk, "done"));
+  await expect(clock.settle(at(1).propose("freeze"))).rejects.toMatchObject(FAILED);
+  const killed = at(1).kill();
+  disk.emit("done");
+  await killed;
+
+  await start(1, next);
+
+  await expect(read(1)).rejects.toThrow(/as previous.*If another member answers/);
+  await deploy({ ...next, version: 2, previous: old }, 1);
+  expect(await read(1)).toEqual({ done: [] });
+});
+
+test("the log says how to call a reducer that freezes an unchanged state", async () => {
+  const reducer = (state: { users: number }, add: number) =>
+    Object.freeze(add === 0 ? state : { users: state.users + add });
+  const calling = (apply: typeof reducer) => ({ name: "users", initial: { users: 0 }, apply });
+  const plain = calling((state, add) => Object.assign(state, reducer(state, add)));
+  const { at, propose, deploy } = await membersOf(plain, plain, plain);
+
+  await expect(propose(1, 0)).rejects.toMatchObject(FAILED);
+
+  expect(at(1).logger.text).toContain("reducer({ ...state }, command)");
+  await deploy(plain, 3);
+  expect(await propose(3, 1)).toEqual({ users: 1 });
+  await deploy(
+    calling((state, add) => Object.assign(state, reducer({ ...state }, add))),
+    1,
+    2,
+    3,
+  );
+  expect(await propose(1, 0)).toEqual({ users: 1 });
+});

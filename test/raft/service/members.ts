@@ -3,7 +3,7 @@
 import { Calls } from "../../../src/raft/client/calls.ts";
 import { withClients } from "../../../src/raft/client/index.ts";
 import { MemoryDisk, MemoryNetwork, memoryStorage, RaftNode } from "../../../src/raft/index.ts";
-import type { Replicated } from "../../../src/raft/index.ts";
+import type { Replicated, Storage } from "../../../src/raft/index.ts";
 import type { AnyDefinition } from "../../../src/raft/json/definition.ts";
 import { stateMachineOf } from "../../../src/raft/json/json-state.ts";
 import { DefinitionCalls, MemberCalls } from "../../../src/raft/service/calls.ts";
@@ -21,6 +21,7 @@ export async function membersOf<State = Record<string, unknown>>(...definitions:
   const random = () => rng.below(2 ** 30) / 2 ** 30;
   const members = definitions.map((_, at) => ({ id: `n${at + 1}`, address: `n${at + 1}:1` }));
   const disks: MemoryDisk[] = [];
+  const storages: Storage[] = [];
   const running: Member<State>[] = [];
   const at = (n: number) => running[n] as Member<State>;
   const settle = <Value>(promise: Promise<Value>) => clock.settle(promise);
@@ -31,6 +32,7 @@ export async function membersOf<State = Record<string, unknown>>(...definitions:
     const endpoints = members.map(({ address }) => address);
     const place = n <= members.length ? { members } : { join: endpoints, address: `${id}:1` };
     const parts = { storage: memoryStorage(disk), transport: network.transport(`${id}:1`) };
+    storages[n] = parts.storage;
     const served = withClients(stateMachine, { clock });
     const node = await settle(
       RaftNode.start({ id, clock, random, logger, ...place, ...parts, ...served }),
@@ -74,6 +76,7 @@ export async function membersOf<State = Record<string, unknown>>(...definitions:
     start,
     lead,
     deploy,
+    storageOf: (n: number) => storages[n] as Storage,
     propose: (n: number, ...call: Parameters<Member<State>["propose"]>) =>
       settle(at(n).propose(...call)),
     read: (n: number) => settle(at(n).read()),

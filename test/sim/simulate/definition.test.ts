@@ -120,7 +120,7 @@ test("a reducer as apply fails, and passes with the advice", async () => {
     });
 
   await expect(run(reducer)).rejects.toThrow("no command has changed the state");
-  await run((state, command) => Object.assign(state, reducer(state, command)));
+  await run((state, command) => Object.assign(state, reducer({ ...state }, command)));
 });
 
 test("a read that sorts a large state fails", async () => {
