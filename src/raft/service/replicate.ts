@@ -77,6 +77,14 @@ export interface Replicated<State, Command, Result> extends Replica<Command, Res
   waitForVersion(this: void, version: number, options?: CallOptions): Promise<void>;
 }
 
+/** Starts a member for a full `StateMachine` instead of a definition. Its results must be plain data, as `withClients` describes. */
+export function replicate<Result, Query, Answer, Command extends Uint8Array = Uint8Array>(
+  options: Pick<NodeOptions<Result, Query, Answer, Command>, "stateMachine" | "whileLeading"> &
+    ReplicateOptions,
+): Promise<
+  Replica<Command, Result> & { read(...asked: ReadArguments<Query, ReadOptions>): Promise<Answer> }
+>;
+// The common form comes last, because TypeScript explains only why the last one does not fit.
 /**
  * Starts a member in this process. Without options, it is a durable cluster of one. For more members, it takes the options and the
  * environment variables of `embed`.
@@ -98,13 +106,6 @@ export function replicate<State extends object, Command, Result, Previous = neve
     Command | TypesOf<Previous>["command"],
     Result | TypesOf<Previous>["result"]
   >
->;
-/** Starts a member for a full `StateMachine`. Its results must be plain data, as `withClients` describes. */
-export function replicate<Result, Query, Answer, Command extends Uint8Array = Uint8Array>(
-  options: Pick<NodeOptions<Result, Query, Answer, Command>, "stateMachine" | "whileLeading"> &
-    ReplicateOptions,
-): Promise<
-  Replica<Command, Result> & { read(...asked: ReadArguments<Query, ReadOptions>): Promise<Answer> }
 >;
 export async function replicate(options: ReplicateOptions): Promise<Replica<never, unknown>> {
   // A program with a bare `RaftNode` loads neither the client nor the sessions.
