@@ -26,7 +26,7 @@ export interface Replica<Command, Result> extends AsyncDisposable {
   ready(this: void, options?: CallOptions): Promise<void>;
   /**
    * Rejects unfinished calls with `RAFT_STOPPED`, hands over the leadership, and stops the member. With `discover`, it first hands over the vote
-   * like `RaftNode.leave`, for at most `timeoutMs`. Can be called more than once.
+   * like `RaftNode.leave`. With a definition, it saves a snapshot like `RaftNode.stop`. `timeoutMs` limits these two steps. Can be called more than once.
    */
   close(this: void, options?: Pick<CallOptions, "timeoutMs">): Promise<void>;
 }

@@ -1,12 +1,13 @@
 /** The snapshot that `close` of `replicate` saves, with real folders and sockets. */
 
 import { execFile } from "node:child_process";
+import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { expect, onTestFinished, test } from "vitest";
-import { replicate } from "../../../src/raft/index.ts";
+import { MemoryDisk, memoryStorage, replicate } from "../../../src/raft/index.ts";
 import type { ReplicateOptions } from "../../../src/raft/index.ts";
 import { silentLogger } from "../../../src/raft/util/logging.ts";
-import { threeMembers } from "../../store/embed/members.ts";
+import { Lines, threeMembers } from "../../store/embed/members.ts";
 import { PATIENCE_MS, PROGRAM } from "../../tools/cli/support.ts";
 
 async function start(options: ReplicateOptions, round = Math.floor) {
@@ -76,4 +77,48 @@ test("a member that differs is not ready after a restart, until quorate repair h
 
   await ready;
   expect(await again.read()).toEqual({ total: 1157 });
+});
+
+test("close gives up a slow snapshot after timeoutMs, and loses nothing @slow", async () => {
+  const [disk, logger] = [new MemoryDisk(), new Lines()];
+  const texts = {
+    name: "texts",
+    initial: [] as string[],
+    apply: (all: string[], length: number) => all.push("a".repeat(length)),
+  };
+  const storage = memoryStorage(disk);
+  const member = await replicate({ ...texts, storage, logger });
+  await member.propose(30_000_000);
+  let staged = 0;
+  // This disk needs 100 ms for a chunk.
+  storage.stageChunk = (_, __, { length }) => ((staged += length), sleep(100));
+
+  await member.close({ timeoutMs: 300 });
+
+  expect(staged).toBeLessThan(10_000_000);
+  expect(logger.text).toContain("its time is up");
+  const again = await replicate({ ...texts, storage: memoryStorage(disk), logger });
+  onTestFinished(() => again.close({ timeoutMs: 1 }));
+  expect(await again.read((all) => all.length)).toBe(1);
+});
+
+test("a document with symbols, as in Automerge, is named and survives a clean restart @slow", async () => {
+  const { optionsOf } = await threeMembers();
+  const [meta, logger] = [Symbol("meta"), new Lines()];
+  const initial: { doc?: { [meta]: number } } = {};
+  const apply = (state: typeof initial, add: number) =>
+    (state.doc = { [meta]: (state.doc?.[meta] ?? 0) + add })[meta];
+
+  for (const total of [1, 2]) {
+    const member = await replicate({
+      name: "doc",
+      initial,
+      apply,
+      data: optionsOf(1).data,
+      logger,
+    });
+    expect(await member.propose(1).finally(() => member.close())).toBe(total);
+  }
+
+  expect(logger.text).toContain("state.doc has the key Symbol(meta)");
 });
