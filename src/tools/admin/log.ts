@@ -165,7 +165,7 @@ function describeCommand(
 function plain(value: unknown): unknown {
   if (value instanceof Uint8Array) {
     const bytes = Buffer.from(value);
-    return isUtf8(bytes) && !bytes.some((byte) => byte < 32)
+    return isUtf8(bytes) && !bytes.some((byte) => byte < 32 && byte !== 0x0a)
       ? bytes.toString()
       : { hex: bytes.toString("hex") };
   }

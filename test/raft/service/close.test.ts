@@ -122,3 +122,14 @@ test("a document with symbols, as in Automerge, is named and survives a clean re
 
   expect(logger.text).toContain("state.doc has the key Symbol(meta)");
 });
+
+test("quorate log shows commands that share an entry as text @slow", async () => {
+  const { data = "" } = (await threeMembers()).optionsOf(1);
+  const member = await start({ data });
+  await Promise.all([member.propose(11), member.propose(12)]);
+  await member.close();
+
+  const { stdout } = await promisify(execFile)(process.execPath, [PROGRAM, "log", data]);
+
+  expect(stdout).toContain(String.raw`\n11\n12`);
+});
