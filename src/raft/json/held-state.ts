@@ -224,6 +224,7 @@ export class HeldState {
       walk.isOver = true;
     }
     this.#report(graceOf(walk));
+    if (this.host?.load !== undefined) this.host.load.values = walk.values;
     this.#checkAt.applied = 2 * this.#applied + (walk.values >> 5);
     if (walk.values <= SMALL_VALUES) this.#isSmall = undefined;
     if (walk.unfit !== undefined && walk.unfit !== this.unfit)

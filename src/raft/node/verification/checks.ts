@@ -40,9 +40,10 @@ const SOON_MS = 600_000;
 
 /**
  * The state of a definition is also compared after commands, if that holds them for at most `heldMs`. Until that was measured, the size of the
- * snapshot decides. The pause between two such checks is `rest` times their work, and at least `pauseMs`.
+ * snapshot decides. The pause between two such checks is `rest` times their work, and at least `pauseMs`. A state of at most
+ * `values` is slow only while the machine is busy, so its checks go on.
  */
-const CHEAP = { heldMs: 200, snapshotBytes: 8_000_000, rest: 35, pauseMs: 5000 };
+const CHEAP = { heldMs: 200, values: 200_000, snapshotBytes: 8_000_000, rest: 35, pauseMs: 5000 };
 
 export const ABSENT = "it does not respond";
 
@@ -263,17 +264,31 @@ export class Checks {
     const time = Math.max(0, Math.floor(this.#settings.clock.wallTime()));
     const verdict = verdictOf(configuration, check.findings, this.#host.last());
     const verification = { ...verdict, ...check.request, time };
-    // The median, because a pause of one process must not end the cheap checks for a day.
-    const costs = check.costs.toSorted((left, right) => left.heldMs - right.heldMs);
-    const cost = costs[(costs.length - 1) >> 1] ?? this.cost;
-    // Nor must one pause of all, if the state is small and the check before was quick.
-    const { heldMs } = CHEAP;
-    const wasQuick = this.#settings.load.graceMs === 0 && (this.cost?.heldMs ?? heldMs) < heldMs;
-    this.cost = wasQuick && cost && cost.heldMs > heldMs ? { heldMs, workedMs: heldMs } : cost;
+    this.#noteCosts(check.costs);
     this.#endedAt = now;
     this.#check = undefined;
     for (const caller of this.#callers.splice(0)) caller.resolve(verification);
     this.#announce(withoutKeys(verification), now);
+  }
+
+  #noteCosts(costs: readonly CheckCost[]): void {
+    const { load, logger } = this.#settings;
+    const [{ heldMs }, wasCheap] = [CHEAP, this.isCheap];
+    // The median, because a pause of one process must not end the cheap checks for a day.
+    const cost = costs.toSorted((left, right) => left.heldMs - right.heldMs)[
+      (costs.length - 1) >> 1
+    ];
+    if (cost === undefined) return;
+    // Nor must one pause of all, if the state is small and the check before was quick.
+    const wasQuick = load.graceMs === 0 && (this.cost?.heldMs ?? heldMs) < heldMs;
+    this.cost = cost;
+    if (cost.heldMs <= heldMs) return;
+    if (wasQuick) this.cost = { heldMs, workedMs: heldMs };
+    else if ((load.values ?? Infinity) <= CHEAP.values) this.cost = { ...cost, heldMs };
+    else if (wasCheap)
+      logger.info(
+        `no longer compares the states after commands, because that has held them for ${cost.heldMs} ms`,
+      );
   }
 
   #isDown(id: NodeId): boolean {

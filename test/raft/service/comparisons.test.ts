@@ -1,0 +1,34 @@
+/** The frequent comparisons of real states. */
+
+import { expect, test } from "vitest";
+import { membersOf } from "./members.ts";
+
+test.each([
+  [30_000, "no-majority"],
+  [60_000, "equal"],
+])(
+  "15 s after a slow comparison of %i rows and a misread command, the last result is %s @slow",
+  async (rows, outcome) => {
+    // 30,000 rows have 1 MB as JSON.
+    const reading = (factor: number) => ({
+      name: "bank",
+      initial: {},
+      apply(state: Record<string, object>, [count, n]: [number, number]) {
+        for (let at = 0; at < count; at += 1) state[`a${at}`] = { owner: "annie", n: n * factor };
+      },
+    });
+    const { at, clock, settle, propose } = await membersOf(reading(1), reading(2));
+    await propose(1, [rows, 0]);
+    // The machine is busy: each look at the clock takes time.
+    const now = clock.now.bind(clock);
+    const busyUntil = now() + 300;
+    clock.now = () => (now() < busyUntil && clock.leap(1), now());
+    await settle(at(1).node.verify());
+
+    await propose(1, [1, 1]);
+    await clock.advance(15_000);
+
+    expect(at(1).node.status().verification?.outcome).toBe(outcome);
+    expect(at(1).logger.text.includes("no longer compares")).toBe(outcome === "equal");
+  },
+);
