@@ -117,14 +117,15 @@ test("a document with symbols, as in Automerge, is named and survives a clean re
       data: optionsOf(1).data,
       logger,
     });
-    expect(await member.propose(1).finally(() => member.close())).toBe(total);
+    expect(await member.propose(1)).toBe(total);
+    await member.close();
   }
 
   expect(logger.text).toContain("state.doc has the key Symbol(meta)");
 });
 
 test("quorate log shows commands that share an entry as text @slow", async () => {
-  const { data = "" } = (await threeMembers()).optionsOf(1);
+  const { data } = (await threeMembers()).optionsOf(1);
   const member = await start({ data });
   await Promise.all([member.propose(11), member.propose(12)]);
   await member.close();

@@ -3,20 +3,21 @@
 import { expect, test } from "vitest";
 import { membersOf } from "./members.ts";
 
+// 30,000 rows have 1 MB as JSON.
+const reading = (factor: number) => ({
+  name: "bank",
+  initial: {},
+  apply(state: Record<string, object>, [count, n]: [number, number]) {
+    for (let at = 0; at < count; at += 1) state[`a${at}`] = { owner: "annie", n: n * factor };
+  },
+});
+
 test.each([
   [30_000, "no-majority"],
   [60_000, "equal"],
 ])(
   "15 s after a slow comparison of %i rows and a misread command, the last result is %s @slow",
   async (rows, outcome) => {
-    // 30,000 rows have 1 MB as JSON.
-    const reading = (factor: number) => ({
-      name: "bank",
-      initial: {},
-      apply(state: Record<string, object>, [count, n]: [number, number]) {
-        for (let at = 0; at < count; at += 1) state[`a${at}`] = { owner: "annie", n: n * factor };
-      },
-    });
     const { at, clock, settle, propose } = await membersOf(reading(1), reading(2));
     await propose(1, [rows, 0]);
     // The machine is busy: each look at the clock takes time.

@@ -155,12 +155,13 @@ test("a subclass of Refusal with a name of its own is a refusal, too", async () 
   await expect(propose(1, "pay")).rejects.toMatchObject({ code: "TAKEN" });
 });
 
+const saying = (text: string) => ({
+  ...old,
+  apply: (state: { done: string[] }, command: string) =>
+    `${old.apply(state, command === "pay" ? command : text)} ${text}`,
+});
+
 test("members agree although their messages and results differ", async () => {
-  const saying = (text: string) => ({
-    ...old,
-    apply: (state: { done: string[] }, command: string) =>
-      `${old.apply(state, command === "pay" ? command : text)} ${text}`,
-  });
   const { at, settle, propose } = await membersOf(saying("a"), saying("b"));
 
   await Promise.allSettled([at(1).propose("pay"), propose(1, "odd")]);
@@ -203,10 +204,11 @@ test("a lone member that is killed before its snapshot refuses a fix, until that
   expect(await read(1)).toEqual({ done: [] });
 });
 
+const reducer = (state: { users: number }, add: number) =>
+  Object.freeze(add === 0 ? state : { users: state.users + add });
+const calling = (apply: typeof reducer) => ({ name: "users", initial: { users: 0 }, apply });
+
 test("the log says how to call a reducer that freezes an unchanged state", async () => {
-  const reducer = (state: { users: number }, add: number) =>
-    Object.freeze(add === 0 ? state : { users: state.users + add });
-  const calling = (apply: typeof reducer) => ({ name: "users", initial: { users: 0 }, apply });
   const plain = calling((state, add) => Object.assign(state, reducer(state, add)));
   const { at, propose, deploy } = await membersOf(plain, plain, plain);
 
