@@ -134,6 +134,16 @@ export class Line<Call> {
     return true;
   }
 
+  /** Restores the order of arrival. The senders of the `urgent` calls get the first turns, and the others keep their order. */
+  sort(byArrival: (left: Call, right: Call) => number, urgent: readonly Call[]): void {
+    const turns = [...urgent.map((call) => this.#senders.get(call)), ...this.#calls.keys()];
+    const calls = [...this.#senders].toSorted(([left], [right]) => byArrival(left, right));
+    this.#senders.clear();
+    this.#calls.clear();
+    for (const sender of turns) this.#calls.set(sender, new Set());
+    for (const [call, sender] of calls) this.add(call, sender);
+  }
+
   /** Returns the calls in the order of their turns. The line must not change meanwhile. */
   *[Symbol.iterator](): Generator<Call, void> {
     const turns: Iterator<Call>[] = [];

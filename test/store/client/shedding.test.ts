@@ -24,11 +24,16 @@ afterEach(async () => {
 });
 
 const slow = defineMachine("slow", {
-  tables: { done: table<boolean>() },
+  tables: { done: table<boolean>(), counts: table<number>() },
   commands: {
     mark({ done }, key: string) {
       world.cluster.clock.leap(COST_MS);
       done.set(key, true);
+    },
+    add({ counts }, key: string) {
+      // The member rests after such a slow turn, so it notices each conflict before the next turn.
+      world.cluster.clock.leap(3 * COST_MS);
+      counts.set(key, (counts.get(key) ?? 0) + 1);
     },
   },
   queries: { look: () => world.cluster.clock.leap(COST_MS) },
@@ -88,6 +93,29 @@ test.each(["mark", "look"] as const)(
     });
 
     expect(refused).toBe(0);
+  },
+);
+
+test.each(["hot", "cold"])(
+  "store rule 323: a quiet client's command on a %s key gets its turn while a flood conflicts with plain writes",
+  async (key) => {
+    const { clock, clientOf } = await start(CLIENTS + 1, { timeoutMs: 60_000 });
+    const over = new AbortController();
+    const add = (client: number, name: string) => clientOf(client).use(slow).add(name);
+    const flood = Array.from({ length: 32 }, async (_, at) => {
+      while (!over.signal.aborted) await add(at % (CLIENTS - 1), "hot");
+    });
+    const write = async (): Promise<void> => {
+      while (!over.signal.aborted) await clientOf(CLIENTS).put("slow/counts/hot", clock.now());
+    };
+    diskMs = 2;
+    const load = Promise.allSettled([write(), ...flood]);
+    await clock.advance(500);
+
+    const quiet = clock.settle(add(CLIENTS - 1, key), 5000).finally(() => over.abort());
+
+    await expect(quiet).resolves.toBeUndefined();
+    await clock.settle(load);
   },
 );
 
