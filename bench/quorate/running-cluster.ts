@@ -49,15 +49,13 @@ export class RunningCluster implements System {
     const access = { ...given, folder: THIS_BUILD.folder };
     const client = (await clientsFor(access))({ timeoutMs: TIMEOUT_MS });
     try {
-      const any = RaftClient.connect({
+      await using any = RaftClient.connect({
         endpoints: given.endpoints,
         link: new TcpClientLink(given.credentials),
         timeoutMs: TIMEOUT_MS,
       });
-      const { members, stateMachine } = await any
-        .waitForLeader()
-        .then(() => any.status())
-        .finally(() => any.close());
+      await any.waitForLeader();
+      const { members, stateMachine } = await any.status();
       if (stateMachine !== STORE_NAME)
         throw rejection(
           "RAFT_INVALID_OPTION",

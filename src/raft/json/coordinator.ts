@@ -128,7 +128,7 @@ export class Coordinator implements Supervised, Announcer {
 
   decide(cluster: LedCluster, members: LedMembers): Uint8Array | undefined {
     const { header, doubt, versions } = this.#machine;
-    const all = members.all.map((each) => ({ ...parsed(each.announcement), ...each }) as Reporter);
+    const all = members.all.map((each): Reporter => ({ ...parsed(each.announcement), ...each }));
     if (cluster.term !== this.#term) this.#owedSince.clear();
     this.#term = cluster.term;
     if (header.version === 0) {

@@ -199,16 +199,25 @@ export const definitionRules: Rules<keyof AnyDefinition> = {
 export function versionsOf(definition: AnyDefinition): Map<number, AnyDefinition> {
   const { name, version = 1, previous, upgrade } = definition;
   if (previous === undefined && upgrade === undefined) return new Map([[version, definition]]);
-  const refuse = (text: string) => rejection("RAFT_INVALID_OPTION", text);
   if (previous === undefined)
-    throw refuse("upgrade needs previous: the old definition, which runs until the switch");
+    throw rejection(
+      "RAFT_INVALID_OPTION",
+      "upgrade needs previous: the old definition, which runs until the switch",
+    );
   const expected = (previous.version ?? 1) + 1;
   if (version !== expected)
-    throw refuse(`version must be ${expected}, one more than that of previous, not ${version}`);
-  if (name !== previous.name) throw refuse(`name must stay ${format(previous.name)}`);
+    throw rejection(
+      "RAFT_INVALID_OPTION",
+      `version must be ${expected}, one more than that of previous, not ${version}`,
+    );
+  if (name !== previous.name)
+    throw rejection("RAFT_INVALID_OPTION", `name must stay ${format(previous.name)}`);
   // That happens with `{ ...v2, version: 3, previous: v2 }`.
   if (upgrade !== undefined && upgrade === previous.upgrade)
-    throw refuse("the upgrade of previous would run a second time: pass another one, or undefined");
+    throw rejection(
+      "RAFT_INVALID_OPTION",
+      "the upgrade of previous would run a second time: pass another one, or undefined",
+    );
   return versionsOf(previous).set(version, definition);
 }
 

@@ -261,14 +261,6 @@ test("rule 107: a follower that acknowledges an entry long after its commit lear
 });
 
 describe("members allow for the pauses of a large state", () => {
-  function silenced(): Network {
-    const network = new Network().elect("a");
-    for (const each of network.all())
-      each.step({ type: "load", graceMs: 10 * ELECTION_MS, isHolding: false });
-    network.isolate("a");
-    return network;
-  }
-
   test("a silent leader is replaced only after the grace", () => {
     const network = silenced();
 
@@ -298,3 +290,11 @@ describe("members allow for the pauses of a large state", () => {
     expect(leaders(network)).toEqual(["a"]);
   });
 });
+
+function silenced(): Network {
+  const network = new Network().elect("a");
+  for (const each of network.all())
+    each.step({ type: "load", graceMs: 10 * ELECTION_MS, isHolding: false });
+  network.isolate("a");
+  return network;
+}

@@ -43,7 +43,7 @@ test("a million rows go through a release, a kill and a wiped member without a l
   await killed.kill();
   const wiped = await restart(killed.n);
   await wiped.ask("ready").then(wiped.kill);
-  await rm(optionsOf(wiped.n).data as string, { recursive: true });
+  await rm(optionsOf(wiped.n).data, { recursive: true });
   await restart(wiped.n);
   await (await leader()).ask("replace", { id: `n${wiped.n}`, address: addressOf(wiped.n) });
 

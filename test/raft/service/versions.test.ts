@@ -84,8 +84,13 @@ test("code without the version in force stops with advice, which works", async (
 });
 
 test("a jump runs all upgrades in order, and a new cluster runs none", async () => {
-  const upgrade = (state: { cents: number }) => void (state.cents += 1);
-  const v3 = { ...v2, version: 3, previous: v2, upgrade, initial: { cents: 0, tips: [] } };
+  const v3 = {
+    ...v2,
+    version: 3,
+    previous: v2,
+    upgrade: (state: { cents: number }) => void (state.cents += 1),
+    initial: { cents: 0, tips: [] },
+  };
   const [used, fresh] = [await membersOf(v1), await membersOf(v3)];
   await used.propose(1, 2);
 

@@ -3,9 +3,10 @@
 import { Level } from "level";
 import { fileStorage, keyValueStorage, levelStorage } from "quorate/raft";
 
+const operationOf = ([key, value]) => ({ type: value ? "put" : "del", key, value });
+
 function carelessStorage(folder, write) {
   const db = new Level(folder, { valueEncoding: "view" });
-  const operationOf = ([key, value]) => ({ type: value ? "put" : "del", key, value });
   return keyValueStorage({
     open: () => db.open(),
     get: (keys) => db.getMany(keys),
@@ -16,6 +17,7 @@ function carelessStorage(folder, write) {
 
 let held = [];
 
+// oxlint-disable-next-line import/no-default-export
 export default {
   file: (folder) => fileStorage(folder, { segmentBytes: 65_536 }),
   level: (folder) => levelStorage(new Level(folder)),
