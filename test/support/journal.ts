@@ -9,8 +9,6 @@ export interface JournalOptions {
   readonly applyMs?: number;
   /** Number of additional bytes in each snapshot, so that it has several chunks. */
   readonly ballastBytes?: number;
-  /** Called for each command when it is applied. */
-  readonly onApplied?: (index: number, command: string) => void;
 }
 
 export class Journal implements StateMachine<number, undefined, readonly string[]> {
@@ -66,7 +64,6 @@ export class Journal implements StateMachine<number, undefined, readonly string[
   #take(commands: readonly AppliedCommand[]): readonly number[] {
     return commands.map(({ payload, index }) => {
       const command = Buffer.from(payload).toString();
-      this.#options.onApplied?.(index, command);
       return this.commands.push(`${index}:${command}`);
     });
   }

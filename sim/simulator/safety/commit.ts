@@ -19,7 +19,7 @@ export function checkCommit(
   ghost: Ghost,
   view: NodeView,
   state: Readonly<RaftState>,
-  mirror: LogMirror,
+  mirror: Pick<LogMirror, "termAt">,
   before: LogIndex,
   former: Configuration,
 ): void {
@@ -76,6 +76,11 @@ function commitFirst(
       view.slot,
     );
     return false;
+  }
+  const before = ghost.golden.at(index - 1)?.entry.time ?? 0;
+  if (entry.time < before) {
+    const text = `${view.id} committed entry ${idText(entry)} with the time ${entry.time}, after one with ${before}`;
+    ghost.report("time-never-decreases", text, view.slot);
   }
   if (entry.kind === "command") ghost.onChecked("durable");
   if (entry.kind === "command") checkEnoughVoters(ghost, view);

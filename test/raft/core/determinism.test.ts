@@ -3,7 +3,6 @@
 import { expect, test } from "vitest";
 import type { Input } from "../../../src/raft/core/ready.ts";
 import { Raft } from "../../../src/raft/core/raft.ts";
-import { Chaos } from "./support/chaos.ts";
 import { Network } from "./support/network.ts";
 import { from } from "./support/say.ts";
 import { Server } from "./support/server.ts";
@@ -46,11 +45,6 @@ test("two cores with the same inputs have identical outputs", () => {
   const recorded = record();
   expect(recorded.inputs.length).toBeGreaterThan(50);
   expect(replay(recorded)).toBe(replay(recorded));
-});
-
-test("two random runs with the same seed are identical", () => {
-  const [once, twice] = [7, 7].map((seed) => new Chaos(seed, true).run(1000).story);
-  expect(JSON.stringify(once)).toBe(JSON.stringify(twice));
 });
 
 test("a copy of a core reacts to an input like the original", () => {

@@ -281,7 +281,7 @@ export class Server {
   }
 }
 
-export function textOf(entry: Entry): string {
+function textOf(entry: Entry): string {
   if (entry.kind === "command") return new TextDecoder().decode(entry.payload);
   return entry.kind === "no-op" ? "" : JSON.stringify(entry.configuration);
 }

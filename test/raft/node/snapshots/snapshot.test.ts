@@ -7,7 +7,8 @@ import type { PeerMessage, SnapshotChunk } from "../../../../src/raft/interfaces
 import { Cluster } from "../../../support/cluster.ts";
 import type { ClusterOptions, JournalNode, JournalOptions } from "../../../support/cluster.ts";
 import { Journal } from "../../../support/journal.ts";
-import { runChaos } from "../support/chaos.ts";
+import { runProfile } from "../../../../sim/simulator/profiles/run.ts";
+import { generateForRaft } from "../../../../sim/simulator/schedule/generate.ts";
 import { snapshotsOn } from "../support/disk.ts";
 import { bytes, Wire } from "../support/outcome.ts";
 import { withMethods } from "../support/storage.ts";
@@ -608,29 +609,21 @@ describe("a snapshot after a crash", () => {
 });
 
 test("frequent snapshots on slow disks with several writes in flight are kept as long as they are needed @slow", async () => {
-  // With some other seeds, members crash while the cluster is founded, and hardly a command is applied.
-  const { applied } = await runChaos(5, {
-    size: 5,
-    node: {
-      electionTimeoutMs: 150,
-      heartbeatIntervalMs: 30,
-      tuning: {
-        preVote: false,
-        checkQuorum: false,
-        maxAppendBytes: 150,
-        maxInflightAppends: 2,
-        maxApplyBytes: 200,
-        maxWritesInFlight: 3,
-      },
+  let installed = 0;
+  for (const seed of [1, 2, 3, 4, 5, 6]) {
+    const drawn = generateForRaft(seed, { nodes: 5, durationMs: 3000 });
+    const small = { maxAppendBytes: 150, maxInflightAppends: 2, maxApplyBytes: 200 };
+    const { violation, counts } = await runProfile({
+      ...drawn,
+      raft: { ...drawn.raft, ...small, preVote: false, checkQuorum: false, maxWritesInFlight: 3 },
+      otherOptions: undefined,
       snapshot: { everyEntries: 3, keepEntries: 1 },
-    },
-    applyMs: 0,
-    ballastBytes: 0,
-    diskMs: 40,
-    steps: 160,
-    blackouts: false,
-  });
-  expect(applied).toBeGreaterThan(20);
+      disk: { ...drawn.disk, syncMinUs: 100, syncMaxUs: 20_000 },
+    });
+    expect(violation).toBeUndefined();
+    installed += counts.states.snapshotsInstalled;
+  }
+  expect(installed).toBeGreaterThan(3);
 });
 
 /** Returns a cluster whose first leader has handed over, because n3 has found damage in its files. n3 still needs a state. */

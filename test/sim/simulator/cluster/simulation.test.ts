@@ -25,6 +25,16 @@ describe("runs without violations", () => {
     });
   });
 
+  test("Raft alone has no violation in 20 seeds", async () => {
+    let committed = 0;
+    for (let seed = 1; seed <= 20; seed += 1) {
+      const { violation, counts } = await runProfile(generate(seed, { ...SHORT, profile: "raft" }));
+      expect(violation, `seed ${seed}`).toBeUndefined();
+      committed += counts.committed;
+    }
+    expect(committed).toBeGreaterThan(20 * 15);
+  });
+
   for (let nodes = 1; nodes <= 7; nodes += 1)
     test(`a run of the default profile with ${nodes} nodes has no violation ${nodes > 3 ? "@nightly" : "@slow"}`, async () => {
       const { violation, counts } = await runProfile(generate(100 + nodes, { ...SHORT, nodes }));

@@ -25,7 +25,7 @@ import { StoreChecks } from "../../../../sim/simulator/store/checks/checks.ts";
 import { ClientChecks } from "../../../../sim/simulator/store/checks/client-checks.ts";
 import { LeaseChecks } from "../../../../sim/simulator/store/checks/lease-checks.ts";
 import { StoreModel } from "../../../../sim/simulator/store/model/store-model.ts";
-import { checkStillDurable } from "../../../../sim/simulator/safety/commit.ts";
+import { checkCommit, checkStillDurable } from "../../../../sim/simulator/safety/commit.ts";
 import {
   canDisagree,
   checkConfigurationChange,
@@ -562,6 +562,14 @@ describe("checks of disks", () => {
     write(0, 3, [put(1, 1, "a"), put(2, 3, "b")], 2);
     write(1, 3, [put(1, 2, "x"), put(2, 3, "b")], 2);
     expect(properties()).toEqual(["S4"]);
+  });
+
+  test("committing an entry with an earlier time violates time-never-decreases", () => {
+    const entries = [5, 5, 4].map((time, at) => ({ ...put(at + 1, 1, "a"), time }));
+    for (const slot of [0, 1]) write(slot, 1, entries, 3);
+    const state = { ...openState(), commitIndex: 3 };
+    checkCommit(ghost, viewOf(0), state, { termAt: () => 1 }, 0, configuration([1, 2, 3]));
+    expect(properties()).toEqual(["time-never-decreases"]);
   });
 
   test("removing a committed entry from a majority of the disks violates S12", () => {
