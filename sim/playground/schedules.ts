@@ -5,7 +5,7 @@ import type { Action } from "../simulator/schedule/action.ts";
 import { generateForRaft } from "../simulator/schedule/generate.ts";
 import { allowsLeases } from "../simulator/schedule/leases.ts";
 import { problemIn } from "../simulator/schedule/schedule-file.ts";
-import { idOf } from "../simulator/schedule/schedule.ts";
+import { emptySchedule, idOf } from "../simulator/schedule/schedule.ts";
 import type { CallType, Fault, Schedule } from "../simulator/schedule/schedule.ts";
 import type { PlayEvent } from "./recording.ts";
 
@@ -32,38 +32,17 @@ export type Click =
 
 /** Returns a cluster without faults. Its links and disks are slow, so that messages and writes are visible. */
 export function calmSchedule(nodes: number): Schedule {
+  const empty = emptySchedule(nodes);
   return {
+    ...empty,
     // With this seed, the first election succeeds.
     seed: 2,
     profile: "raft",
-    nodes,
     durationMs: AHEAD_MS,
-    liveness: false,
     // With this grace, followers wait for their election timers, as in the paper.
     raft: { electionTimeoutMs: 400, heartbeatIntervalMs: 100, leaderGraceMs: 400 },
-    snapshot: {},
-    network: {
-      mode: "datagram",
-      minDelayUs: 30_000,
-      maxDelayUs: 38_000,
-      tailPpm: 0,
-      tailDelayUs: 0,
-      lossPpm: 0,
-      duplicatePpm: 0,
-      capacity: 1000,
-      bytesPerMs: 0,
-    },
-    disk: {
-      readMinUs: 10,
-      readMaxUs: 50,
-      syncMinUs: 8000,
-      syncMaxUs: 10_000,
-      segmentBytes: 65_536,
-    },
-    clocks: [],
-    clients: [],
-    operations: [],
-    faults: [],
+    network: { ...empty.network, mode: "datagram", minDelayUs: 30_000, maxDelayUs: 38_000 },
+    disk: { ...empty.disk, syncMinUs: 8000, syncMaxUs: 10_000 },
   };
 }
 

@@ -83,12 +83,11 @@ export function withMachine(options: unknown): [CustomOptions, AnyDefinition?] {
 
 /** Returns the client for one call of the workload. @internal */
 export function definitionClient(
-  { propose, read, ...client }: SimulatedClient<StateMachine, unknown>,
+  { propose, read }: Pick<SimulatedClient<StateMachine>, "propose" | "read">,
   checks: DefinitionChecks,
-): DefinitionClient {
+): Pick<DefinitionClient, "propose" | "read" | "version"> {
   let hasAsked = false;
   return {
-    ...client,
     async propose(command, { version } = {}) {
       const bytes = jsonCommand(command, version ?? checks.version);
       if (version === undefined && !hasAsked) checks.onAnyVersion(command);

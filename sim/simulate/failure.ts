@@ -3,6 +3,7 @@
 import type { Violation } from "../simulator/engine/trace.ts";
 import { NEVER } from "./settles.ts";
 
+/** @internal */
 export interface FoundViolation {
   readonly seed: number;
   readonly violation: Violation;
@@ -11,10 +12,13 @@ export interface FoundViolation {
   readonly cause: unknown;
   /** The file with the page of this run, the reason why it was not written, or how to get it. */
   readonly report?: string | undefined;
+  /** Whether the machine is a definition, whose author writes no `snapshot` and no `restore`. */
+  readonly isDefinition?: boolean;
+  readonly finder?: "simulate" | "scenario";
 }
 
 /**
- * A violation that `simulate` has found. To recognise it, compare `code`, not the class. The message names the
+ * A violation that `simulate` or `scenario` has found. To recognise it, compare `code`, not the class. The message names the
  * property, what to look for, the event and the seed, and how to replay the run. It ends with the events of a shorter
  * run with the same violation.
  */
@@ -25,6 +29,7 @@ export class SimulationError extends Error {
    * The violated property:
    *
    * - `"workload"`, `"invariant"`, `"digest"` or `"atEnd"`: this function threw an error, which is the `cause`.
+   * - `"scenario"`: the script of a scenario threw the `cause`. `"stuck"`: the script does not end.
    * - `"state"`: the state has a value that a snapshot would change, or `apply` has refused a command after a change.
    * - `"exception"`: `apply`, `upgrade` or `whileLeading` of a definition has thrown the `cause`.
    * - `"version"`: a command that needs the next version of a definition is sent before the switch.
@@ -34,8 +39,8 @@ export class SimulationError extends Error {
    * - `"effect"`: no call of `db`, `propose` or `read` was answered in any run, and no handler has returned. Or no command has changed
    *   the state of a definition, or its new version never came into force.
    * - `"S0"`, `"S27"`: a member stopped, or an error was not caught.
-   * - `"S13"`, `"S14"`, `"S17"` to `"S19"`: a state machine, a snapshot or the result of a client is wrong.
-   * - `"L1"` to `"L4"`: the cluster makes no progress although all faults have ended.
+   * - `"S13"`, `"S14"`, `"S17"`, `"S18"`, `"S19"`: a state machine, a snapshot or the result of a client is wrong.
+   * - `"L1"`, `"L2"`, `"L3"`, `"L4"`: the cluster makes no progress although all faults have ended.
    * - `"L13"`: after the faults, a job does not end.
    *
    * All other properties concern the library itself: please report them.
@@ -49,7 +54,7 @@ export class SimulationError extends Error {
   readonly timeMs: number;
   readonly #story: string;
 
-  /** @hidden */
+  /** @internal */
   constructor(found: FoundViolation) {
     const { cause, seed, story, violation } = found;
     super(textOf(found), cause === undefined ? undefined : { cause });
@@ -70,6 +75,9 @@ export class SimulationError extends Error {
 const HINTS: Readonly<Partial<Record<string, string>>> = {
   workload:
     "`cause` is the error that was thrown; a workload has to catch all errors except those that faults cause in `db`, `propose` and `read`",
+  scenario: "`cause` is the error that was thrown, and its stack has the line of the script",
+  stuck:
+    "most calls need a majority of members that run and reach each other. If the script only needs more time, raise `durationMs`",
   invariant:
     "`cause` is the error that was thrown; the events below show the commands that led to this state",
   digest:
@@ -100,20 +108,39 @@ const HINTS: Readonly<Partial<Record<string, string>>> = {
   L3: "look for a timer or I/O in the machine: simulated time has neither",
 };
 
+const IMPURE =
+  "`apply` must depend only on its arguments; look for `Date.now()` (put the date into the command), randomness, variables outside of the state, or changed code without a new `version`";
+
+const HINTS_FOR_DEFINITIONS: typeof HINTS = {
+  ...HINTS,
+  S0: "a member stops if its code lacks the version that is in force, or if its state cannot be stored",
+  S13: IMPURE,
+  S14: IMPURE,
+  S17: IMPURE,
+  S19: "the function of a read must depend only on the state; look for clocks, randomness, or variables that change",
+};
+
 const HINT_OF_LIBRARY = "this is probably a bug in quorate: please report it with this message";
 
-function hintOf({ property, text }: Violation): string {
+function hintOf({ property, text }: Violation, hints: typeof HINTS): string {
   if (text.includes("the command is for version")) return HINTS["version"] as string;
-  return HINTS[text.includes(NEVER) ? "L2" : property] ?? HINT_OF_LIBRARY;
+  return hints[text.includes(NEVER) ? "L2" : property] ?? HINT_OF_LIBRARY;
 }
 
-function textOf({ seed, violation, story, report }: FoundViolation): string {
+function textOf({
+  seed,
+  violation,
+  story,
+  report,
+  isDefinition,
+  finder = "simulate",
+}: FoundViolation): string {
   const { property, text, step, timeUs } = violation;
   return [
     `${property}: ${text}`,
-    `  hint:   ${hintOf(violation)}`,
+    `  hint:   ${hintOf(violation, isDefinition === true ? HINTS_FOR_DEFINITIONS : HINTS)}`,
     `  found:  seed ${seed}, event ${step}, ${(timeUs / 1000).toFixed(1)} ms`,
-    `  replay: simulate({ ..., seed: ${seed} }), or QUORATE_SEED=${seed} in the environment`,
+    `  replay: ${finder}({ ..., seed: ${seed} }), or QUORATE_SEED=${seed} in the environment`,
     ...(report === undefined ? [] : [`  report: ${report}`]),
     ...(story === "" ? [] : ["", story]),
   ].join("\n");

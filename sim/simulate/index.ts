@@ -1,6 +1,5 @@
 /** `quorate/sim`: tests your service, or your own state machine, in a simulated cluster with faults, and checks every step. */
 
-export type { Digest } from "./state-machine/digest.ts";
 export type {
   StoreEnd,
   SimulatedHandler,
@@ -12,12 +11,17 @@ export type {
 export type { SimulateDefinitionOptions } from "./definition.ts";
 export { SimulationError } from "./failure.ts";
 export type {
+  Digest,
   MachineSeen,
   RunEnd,
+  ScenarioCluster,
+  ScenarioMember,
   SeededRandom,
   SimulatedClient,
   SimulateOptions,
   SimulationSummary,
 } from "./options.ts";
+export { scenario } from "./scenario/scenario.ts";
+export type { ScenarioOptions } from "./scenario/scenario.ts";
 export { simulate } from "./simulate.ts";
 export type { FaultProfile } from "../simulator/schedule/schedule.ts";

@@ -1,5 +1,7 @@
-/** The options and results of `simulate`, and the validation of options. */
+/** The options and results of `simulate`, the arguments of the user's functions, and the validation of options. */
 
+import { RaftError } from "../../src/raft/errors.ts";
+import type { RaftNode } from "../../src/raft/node/node.ts";
 import type { NodeReadOptions } from "../../src/raft/node/call.ts";
 import type {
   AnswerOf,
@@ -32,7 +34,6 @@ import { PROFILES } from "../simulator/schedule/schedule.ts";
 import type { FaultProfile } from "../simulator/schedule/schedule.ts";
 import type { ActionType } from "../simulator/schedule/action.ts";
 import { innerOf } from "./state-machine/definition-checks.ts";
-import type { Digest } from "./state-machine/digest.ts";
 
 /** Options of `simulate`. Only `machine` and `workload` are required. */
 export interface SimulateOptions<Machine extends StateMachine, Model = undefined> {
@@ -126,6 +127,46 @@ export interface SimulatedClient<Machine extends StateMachine, Model = undefined
   ) => Promise<Answered<AnswerOf<Machine>>>;
   /** Resolves after this number of simulated milliseconds, at least 0. */
   readonly sleep: (ms: number) => Promise<void>;
+}
+
+/** A summary of a state machine's state that `simulate` can compare directly: a string, a number or bytes. */
+export type Digest = string | number | bigint | Uint8Array;
+
+/** A member of a scenario. The object stays the same across restarts. */
+export interface ScenarioMember {
+  /** Such as `"n1"`. */
+  readonly id: string;
+  /** Like `RaftNode.status`. Throws `RAFT_STOPPED` if the member is down. */
+  readonly status: RaftNode["status"];
+}
+
+/** The argument of a script. Time moves only while the script awaits something. Invalid arguments cause `RAFT_INVALID_OPTION`. */
+export interface ScenarioCluster<Member = ScenarioMember, Code = never> {
+  readonly members: readonly Member[];
+  /** Waits for a leader that has committed an entry. A leader that was cut off still counts for a while, so pass it as `except`. */
+  leader(options?: { readonly except?: Member }): Promise<Member>;
+  /** Lets this whole number of simulated milliseconds pass. */
+  advance(ms: number): Promise<void>;
+  /** Waits for a synchronous condition, which is tested after each event. */
+  until(condition: () => boolean): Promise<void>;
+  /** Cuts these members off from all others until `heal`. They still reach each other, and the script can still call them. */
+  isolate(...members: readonly Member[]): void;
+  /** Loses the messages in one direction until `heal`. */
+  cut(from: Member, to: Member): void;
+  /** Ends all cuts. */
+  heal(): void;
+  /** Freezes the process for this whole number of milliseconds, like a long garbage collection. */
+  pause(member: Member, ms: number): void;
+  /** Makes the member's wall clock wrong by `offsetMs` (default 0), and lets its timers run at `speed` (0.1 to 10, default 1). */
+  setClock(member: Member, clock: { readonly offsetMs?: number; readonly speed?: number }): void;
+  /** Cuts the power. Writes that were not synced may be lost, and open calls of `propose` reject with the outcome `"unknown"`. */
+  crash(member: Member): Promise<void>;
+  /** Starts a member, after a crash if it runs. It keeps `code` for later restarts. It may not have caught up when this resolves. */
+  restart(member: Member, code?: Code): Promise<void>;
+  /** Restarts a member with an empty disk. It stays outside of the cluster until `readmit`. A majority must keep its disks. */
+  loseDisk(member: Member): Promise<void>;
+  /** Replaces a member by its new disk, as an operator would, and waits until it votes again. */
+  readmit(member: Member): Promise<void>;
 }
 
 /** Random numbers that depend only on the seed. */
@@ -289,6 +330,16 @@ export function settingsOf(
 /** Returns whether these are the options for a service, and not for a state machine. */
 export function usesStore(options: object): boolean {
   return "jobs" in options || "machines" in options || !("machine" in options);
+}
+
+/** Throws `RAFT_UNSUPPORTED` in Bun and Deno. @internal */
+export function assertNode(name: string): void {
+  // They run promises at other moments, so the checks would report violations that do not exist.
+  if ("bun" in process.versions || "deno" in process.versions)
+    throw new RaftError(
+      "RAFT_UNSUPPORTED",
+      `${name} does not work in Bun or Deno: run this test with Node`,
+    );
 }
 
 function checked(machine: StateMachine): StateMachine {

@@ -2,7 +2,6 @@
 
 import { runApplication } from "../simulator/cluster/run.ts";
 import { createHash } from "node:crypto";
-import { RaftError } from "../../src/raft/errors.ts";
 import type { StateMachine } from "../../src/raft/interfaces/state-machine.ts";
 import { throwIfInvalid } from "../../src/raft/util/check-options.ts";
 import {
@@ -30,7 +29,7 @@ import { SimulationError } from "./failure.ts";
 import { JobsApplication, withReplacedGlobals } from "./service/application.ts";
 import type { JobsOptions, SimulateStoreOptions } from "./service/options.ts";
 import type { Journal } from "./service/journal.ts";
-import { settingsOf, usesStore } from "./options.ts";
+import { assertNode, settingsOf, usesStore } from "./options.ts";
 import type { CustomOptions, Settings, SimulateOptions, SimulationSummary } from "./options.ts";
 import { seededMeanwhile } from "./service/seeded-globals.ts";
 import { serviceStory } from "./service/story.ts";
@@ -126,12 +125,7 @@ export async function simulate<Model = undefined>(
   options: SimulateStoreOptions<Model> & { readonly machine?: undefined },
 ): Promise<SimulationSummary>;
 export async function simulate(options: object): Promise<SimulationSummary> {
-  // They run promises at other moments, so the checks would report violations that do not exist.
-  if ("bun" in process.versions || "deno" in process.versions)
-    throw new RaftError(
-      "RAFT_UNSUPPORTED",
-      "simulate does not work in Bun or Deno: run this test with Node",
-    );
+  assertNode("simulate");
   // The types of the machine and the model are irrelevant from here on.
   const [given, definition] = withMachine(options);
   const settings = settingsOf(given, process.env["QUORATE_SEED"], definition);
@@ -272,7 +266,7 @@ async function explained(
   options: CustomOptions,
   first: Run,
   found: Found,
-  { shrinkRuns }: Settings,
+  { shrinkRuns, hasStateText: isDefinition }: Settings,
 ): Promise<SimulationError> {
   const { violation } = found;
   const { seed } = found.schedule;
@@ -306,7 +300,7 @@ async function explained(
     writeReport(options, shown, seed, story) ??
     options.report ??
     'add report: "run.html" to see the run in a browser';
-  return new SimulationError({ seed, violation, story, cause: first.cause, report });
+  return new SimulationError({ seed, violation, story, cause: first.cause, report, isDefinition });
 }
 
 /** Writes the page of a run that was found with `seed`, if the option `report` is set. Returns the reason if that fails. */

@@ -162,6 +162,10 @@ test("the example of a service's tests passes with node:test, and its process en
   expect(await outputOfFile("examples/test-service.mjs")).toMatch(/pass 2\n. fail 0\n/);
 });
 
+test("the example of scenarios loses a write, reads a stale value, and plays Figure 8 @slow", async () => {
+  expect(await outputOfFile("examples/scenarios.mjs")).toContain("not safe on a majority");
+});
+
 test("the example of a waiting query receives its letter @slow", async () => {
   expect(await outputOfFile("examples/mailboxes.mjs")).toBe("ann has received: hello\n");
 });

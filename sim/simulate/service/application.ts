@@ -101,13 +101,11 @@ export class JobsApplication implements Application {
     return remarks.toSorted((a, b) => a.step - b.step);
   }
 
-  member({
-    clock,
-    store,
-    schedule,
-    scheduler,
-  }: Parameters<Application["member"]>[0]): ApplicationMember {
-    const { machines, deploy } = this.#options;
+  member(
+    { clock, store, schedule, scheduler }: Parameters<Application["member"]>[0],
+    machines: JobsOptions["machines"] = this.#options.machines,
+  ): ApplicationMember {
+    const { deploy } = this.#options;
     const isNew = isDeployed(schedule, scheduler.nowUs);
     const member = kvStore({
       clock,
@@ -122,7 +120,8 @@ export class JobsApplication implements Application {
     });
     // The wall clock jumps by hours, so that schedules occur. Keys must not end because of that.
     const stamper = member.stateMachine.stamper?.bind(member.stateMachine);
-    member.stateMachine.stamper = (term) => stamper?.(term, undefined);
+    if (scheduler.steadyClocks === undefined)
+      member.stateMachine.stamper = (term) => stamper?.(term, undefined);
     return { ...member, release: isNew ? "new" : "old" };
   }
 

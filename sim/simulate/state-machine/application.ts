@@ -11,7 +11,6 @@ import type {
   Application,
   ApplicationMember,
   MemberPlace,
-  Workload,
   WorkloadWorld,
 } from "../../simulator/cluster/application.ts";
 import type { Ghost } from "../../simulator/safety/ghost.ts";
@@ -37,6 +36,7 @@ export class CustomApplication implements Application<CustomOperation> {
   /** The error thrown by the user's function that found the violation. */
   cause: unknown;
   readonly definitionChecks: DefinitionChecks;
+  machineChecks: MachineChecks | undefined;
   readonly #options: CustomOptions;
   readonly #model: unknown;
   readonly #exchange = new Exchange();
@@ -54,12 +54,15 @@ export class CustomApplication implements Application<CustomOperation> {
     });
   }
 
-  member(place: MemberPlace): ApplicationMember {
+  member(
+    place: MemberPlace,
+    create: () => StateMachine = this.#options.machine,
+  ): ApplicationMember {
     const { slot } = place;
     const { definition, whileLeading } = this.#options;
     const machine = definition?.previous
       ? stateMachineOf(codeFor(definition, place, this.#ghost))
-      : this.#options.machine();
+      : create();
     const [inner, { supervised }] = [innerOf(machine), machine];
     if (inner !== undefined) this.definitionChecks.watch(inner);
     if (supervised !== undefined) {
@@ -75,13 +78,13 @@ export class CustomApplication implements Application<CustomOperation> {
     };
   }
 
-  workload(world: WorkloadWorld<CustomOperation>): Workload<CustomOperation> {
+  workload(world: WorkloadWorld<CustomOperation>): CustomWorkload {
     const { definition, workload, whileLeading, machine } = this.#options;
     const checks = this.definitionChecks;
     return new CustomWorkload({
       world,
       workload: definition
-        ? (client) => workload(definitionClient(client, checks) as never)
+        ? (client) => workload({ ...client, ...definitionClient(client, checks) } as never)
         : workload,
       leaderWrites: (whileLeading ?? machine().supervised) !== undefined,
       version: () => checks.version,
@@ -95,7 +98,7 @@ export class CustomApplication implements Application<CustomOperation> {
 
   checks(ghost: Ghost): ApplicationChecks<CustomOperation> {
     this.#ghost = ghost;
-    const machines = new MachineChecks(ghost, this.#options);
+    const machines = (this.machineChecks = new MachineChecks(ghost, this.#options));
     const clients = (this.#clients = new ClientChecks(ghost, machines));
     return {
       duplicates: 0,

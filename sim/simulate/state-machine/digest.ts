@@ -5,9 +5,7 @@
 
 import type { StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
 import { valueText } from "../operation.ts";
-
-/** A summary of a state machine's state that `simulate` can compare directly: a string, a number or bytes. */
-export type Digest = string | number | bigint | Uint8Array;
+import type { Digest } from "../options.ts";
 
 /** Computes the digest of the current state. Throws a `TypeError` if `digest` returns a value of another type. */
 export function digestOf(digest: (machine: StateMachine) => Digest, machine: StateMachine): Digest {

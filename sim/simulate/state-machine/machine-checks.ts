@@ -15,7 +15,9 @@ import type { StateMachine } from "../../../src/raft/interfaces/state-machine.ts
 import type { Ghost, NodeView } from "../../simulator/safety/ghost.ts";
 import { checkCommitted } from "../../simulator/safety/applied.ts";
 import { innerOf, stateText } from "./definition-checks.ts";
-import { differenceText } from "../difference.ts";
+import { fromText } from "../../../src/raft/json/values.ts";
+import { isObject } from "../../../src/raft/util/check-options.ts";
+import { differenceText, pathDifference } from "../difference.ts";
 import { digestOf } from "./digest.ts";
 import { kept, valueText } from "../operation.ts";
 import type { CustomOperation } from "../operation.ts";
@@ -28,8 +30,8 @@ const BYTES_HINT = "if equal states can have different snapshots, pass a `digest
 
 export class MachineChecks {
   readonly #ghost: Ghost;
-  readonly #options: CustomOptions;
-  readonly #replays: Replays;
+  #options: CustomOptions;
+  #replays: Replays;
   /** Snapshots that were found correct, by index. */
   readonly #verified = new Map<LogIndex, Buffer>();
   #queue: Promise<void> = Promise.resolve();
@@ -42,6 +44,12 @@ export class MachineChecks {
     this.#replays = new Replays(ghost.golden, options.machine);
   }
 
+  /** From now on, the members are compared with this code. It must be able to apply the whole log. */
+  compareWith(machine: () => StateMachine): void {
+    this.#options = { ...this.#options, machine };
+    this.#replays = new Replays(this.#ghost.golden, machine);
+  }
+
   onApplied(view: NodeView, { commands, results, observed }: AppliedBatch): void {
     if (!checkCommitted(this.#ghost, view, commands)) return;
     const copies = results.map(kept);
@@ -49,18 +57,15 @@ export class MachineChecks {
       for (const [at, { index }] of commands.entries()) {
         const expected = await this.#replays.resultAt(index);
         if (isDeepStrictEqual(copies[at], expected)) continue;
-        return `returned ${valueText(copies[at])} for command ${index}, but a new machine that applied the same commands returned ${valueText(expected)}${await this.#causeAt(index)}`;
+        return `returned ${valueText(copies[at])} for command ${index}, but a new machine that applied the same commands returned ${valueText(expected)}${isObject(expected) ? `: ${pathDifference("result", copies[at], expected)}` : ""}${await this.#causeAt(index)}`;
       }
       const { index } = commands.at(-1) ?? { index: 0 };
       const { digest } = this.#options;
       if (digest === undefined) return undefined;
       const expected = digestOf(digest, await this.#replays.at(index));
-      // `valueText` would cut long texts before their difference.
-      if (digest === stateText && typeof observed === "string" && observed !== expected)
-        return `has another state after command ${index} than a new machine that applied the same commands: ${differenceText(Buffer.from(observed), Buffer.from(expected as string))}`;
       return isDeepStrictEqual(observed, expected)
         ? undefined
-        : `has the state ${valueText(observed)} after command ${index}, but a new machine that applied the same commands has ${valueText(expected)}`;
+        : `has another state after command ${index} than a new machine that applied the same commands: ${this.#contrast(observed, expected)}`;
     });
   }
 
@@ -114,7 +119,7 @@ export class MachineChecks {
       const [found, expected] = [digestOf(digest, machine), digestOf(digest, fresh)];
       return isDeepStrictEqual(found, expected)
         ? undefined
-        : `has the state ${valueText(found)} at the end, but a new machine that applied the same commands has ${contrast(found, expected)}`;
+        : `has another state at the end than a new machine that applied the same commands: ${this.#contrast(found, expected)}`;
     });
   }
 
@@ -147,7 +152,7 @@ export class MachineChecks {
       const [found, wanted] = [digestOf(digest, restored), digestOf(digest, expected)];
       return isDeepStrictEqual(found, wanted)
         ? undefined
-        : ` that restores the state ${valueText(found)}, but a new machine that applied the same commands has ${contrast(found, wanted)}`;
+        : ` that restores another state than that of a new machine that applied the same commands: ${this.#contrast(found, wanted)}`;
     }
     const ofFresh = await bytesOf(expected);
     if (!ofFresh.equals(bytes)) {
@@ -196,7 +201,19 @@ export class MachineChecks {
     const wanted = digestOf(digest, await this.#restored(expected));
     return isDeepStrictEqual(state, wanted)
       ? undefined
-      : `${text}: it restores the state ${valueText(state)} instead of ${contrast(state, wanted)}`;
+      : `${text}: after a restore, ${this.#contrast(state, wanted)}`;
+  }
+
+  /** Names the first difference between two digests. */
+  #contrast(found: unknown, expected: unknown): string {
+    if (this.#options.digest !== stateText) return pathDifference("the digest", found, expected);
+    try {
+      const [one, other] = [found, expected].map((text) => fromText(text as string, true));
+      return pathDifference("state", one, other);
+    } catch {
+      // The text of a state with cycles is not JSON.
+      return pathDifference("the state", found, expected);
+    }
   }
 
   async #restored(bytes: Buffer): Promise<StateMachine> {
@@ -241,12 +258,4 @@ async function* streamOf(bytes: Buffer): AsyncGenerator<Uint8Array> {
   const half = bytes.length >>> 1;
   if (half > 0) yield bytes.subarray(0, half);
   yield bytes.subarray(half);
-}
-
-/** Shows `expected`. Long texts are cut, so it adds their difference if that would not be visible. */
-function contrast(found: unknown, expected: unknown): string {
-  const text = valueText(expected);
-  if (text !== valueText(found) || typeof found !== "string" || typeof expected !== "string")
-    return text;
-  return `${text} (${differenceText(Buffer.from(found), Buffer.from(expected))})`;
 }

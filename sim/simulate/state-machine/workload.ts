@@ -41,13 +41,13 @@ export interface CustomWorkloadParts {
 
 interface Client {
   readonly number: number;
-  readonly calls: CustomClient;
+  readonly calls: Pick<CustomClient, "call">;
   readonly clock: SimClock;
 }
 
 /** One call of the workload. */
 interface WorkloadCall {
-  readonly client: Client;
+  readonly client: Omit<Client, "clock">;
   readonly deadlineMs: number;
   /** The version in force when the call began. */
   readonly version: number;
@@ -97,6 +97,18 @@ export class CustomWorkload implements Workload<CustomOperation> {
 
   callByAll(deadlineMs: number): readonly FinalCall[] {
     return this.#calls.callByAll(deadlineMs);
+  }
+
+  /** Returns the calls of a script. They are recorded and checked like those of the workload. */
+  callsOf(
+    number: number,
+    calls: Client["calls"],
+  ): Pick<SimulatedClient<StateMachine>, "propose" | "read"> {
+    const call = { client: { number, calls }, deadlineMs: Infinity, version: 0, actions: 0 };
+    return {
+      propose: (command) => this.#propose(call, command),
+      read: (query, options) => this.#read(call, query, options),
+    };
   }
 
   #connect(plan: ClientPlan): Client {

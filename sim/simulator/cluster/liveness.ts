@@ -202,7 +202,8 @@ async function checkTransfer(
   safety.report("L6", text, heir);
 }
 
-async function checkAgreement(
+/** L3: these nodes apply all committed entries in time. */
+export async function checkAgreement(
   simulation: Simulation,
   core: readonly number[],
   withinUs: number,

@@ -32,7 +32,7 @@ export class Nemesis {
     this.#hooks = hooks;
     for (const fault of schedule.faults) {
       const { when } = fault;
-      if (when.type === "at") this.#after(when.atMs * 1000, () => this.#apply(fault, undefined));
+      if (when.type === "at") this.#after(when.atMs * 1000, () => this.begin(fault));
       else this.#arm({ fault, when, left: when.times });
     }
   }
@@ -54,8 +54,8 @@ export class Nemesis {
       const { fromMs, untilMs, delayMs } = each.when;
       if (each.left === 0 || nowUs < fromMs * 1000 || nowUs >= untilMs * 1000) continue;
       each.left -= 1;
-      if (delayMs === 0) this.#apply(each.fault, slot);
-      else this.#after(delayMs * 1000, () => this.#apply(each.fault, slot));
+      if (delayMs === 0) this.begin(each.fault, slot);
+      else this.#after(delayMs * 1000, () => this.begin(each.fault, slot));
     }
   }
 
@@ -72,9 +72,10 @@ export class Nemesis {
     else others.push(armed);
   }
 
-  #apply(fault: Fault, subject: number | undefined): void {
+  /** Starts a fault now, or returns `undefined` if it does not apply. The returned function ends a fault with an infinite duration. */
+  begin(fault: Fault, subject?: number): (() => void) | undefined {
     const effect = applyAction(this.#world, fault, subject);
-    if (effect === undefined) return;
+    if (effect === undefined) return undefined;
     const { end } = effect;
     // A fault like "crash-on-write" happens later, so its end is not known yet.
     const isArmed = end === undefined && "downMs" in fault.action;
@@ -82,11 +83,12 @@ export class Nemesis {
     const { nowUs } = this.#world.scheduler;
     const untilUs = forMs === undefined ? undefined : nowUs + forMs * 1000;
     this.#hooks.onFault(fault, effect.nodes, untilUs);
-    if (end === undefined || forMs === undefined) return;
-    this.#after(forMs * 1000, () => {
-      end();
+    const finish = (): void => {
+      end?.();
       this.#hooks.onFaultEnd(fault);
-    });
+    };
+    if (end !== undefined && forMs !== undefined) this.#after(forMs * 1000, finish);
+    return finish;
   }
 
   #after(delayUs: number, run: () => void): void {

@@ -129,7 +129,7 @@ export class Operator {
     const removed = present.map(({ id }) => id).filter((id) => !kept.includes(id));
     const change = { add, remove: [...new Set(removed.map(nameOf))] };
     if (add.length + removed.length === 0) return false;
-    for (let n = 0; n < times; n += 1) this.#request(change, removed, ATTEMPTS);
+    for (let n = 0; n < times; n += 1) this.request(change, removed);
     return true;
   }
 
@@ -158,9 +158,7 @@ export class Operator {
     this.renew(by, nameOf(id));
     const add = [{ ...this.#placeOf(by), learner: has(before.learners, id) }];
     // Nothing is destroyed: the old process must notice by itself that it was replaced.
-    this.#world.later(2 * RENEWAL_US, () =>
-      this.#request({ add, remove: [nameOf(id)] }, [], ATTEMPTS),
-    );
+    this.#world.later(2 * RENEWAL_US, () => this.request({ add, remove: [nameOf(id)] }));
     return true;
   }
 
@@ -205,12 +203,17 @@ export class Operator {
     return { id, address };
   }
 
-  #request(change: MemberChange, removed: readonly NodeId[], attempts: number): void {
+  /** Asks the leader for a change. Afterwards, most of `removed` lose their disks. */
+  request(
+    change: MemberChange,
+    removed: readonly NodeId[] = [],
+    attempts: number = ATTEMPTS,
+  ): void {
     const slot = this.#world.leader();
     const node = this.#nodeAt(slot);
     const again = (): void => {
       if (attempts > 1)
-        this.#world.later(RETRY_US, () => this.#request(change, removed, attempts - 1));
+        this.#world.later(RETRY_US, () => this.request(change, removed, attempts - 1));
     };
     if (slot === undefined || node === undefined) return again();
     const { requests } = this.#world.ghost();

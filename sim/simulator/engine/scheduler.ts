@@ -88,6 +88,7 @@ export class Scheduler {
 
   /** The time that the wall clock shows, in milliseconds since 1970. */
   get wallMs(): number {
+    if (this.steadyClocks?.offsetsMs !== undefined) return this.wallMsOf(undefined);
     return wallClockMs(this.#nowUs) + this.wallLeadMs;
   }
 

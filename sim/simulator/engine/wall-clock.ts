@@ -19,6 +19,8 @@ export const EARLIEST_MS: number = BEGIN_MS - MAX_JUMP_MS;
 export interface SteadyClocks {
   /** The clock of this node is wrong by hours from time to time, until `untilUs`. */
   readonly wrong?: { readonly slot: number; readonly untilUs: number };
+  /** The error of each node's clock in milliseconds, which a script sets. With it, `Date.now` does not jump either. */
+  readonly offsetsMs?: readonly number[];
 }
 
 /** Returns the time of a correct wall clock. A minute begins after ten seconds. */
@@ -27,7 +29,12 @@ export function correctMs(nowUs: number): number {
 }
 
 /** Returns the time of the wall clock of a node, or of a client if there is no `slot`. */
-export function steadyMs({ wrong }: SteadyClocks, nowUs: number, slot: number | undefined): number {
+export function steadyMs(
+  { wrong, offsetsMs }: SteadyClocks,
+  nowUs: number,
+  slot: number | undefined,
+): number {
+  if (offsetsMs !== undefined) return correctMs(nowUs) + (offsetsMs[slot ?? -1] ?? 0);
   if (wrong === undefined || slot !== wrong.slot || nowUs >= wrong.untilUs) return correctMs(nowUs);
   const hours = new Rng(Math.floor(nowUs / 3_000_000), `wrong clock ${slot}`).pick([0, 8, 8, -8]);
   return correctMs(nowUs) + hours * 3_600_000;

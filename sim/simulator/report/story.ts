@@ -14,7 +14,10 @@ import type { ClientOperation, TraceEvent, Violation } from "../engine/trace.ts"
 const MAX_LINES = 24;
 
 /** Importance of events. If there are too many, the least important ones are omitted. */
-const RANK = { minor: 0, client: 1, log: 2, candidacy: 3, role: 4, fault: 5 } as const;
+const RANK = { minor: 0, client: 1, log: 2, candidacy: 3, role: 4, call: 5, fault: 6 } as const;
+
+/** The user's own checks. The calls explain their failures better than the events of Raft do. */
+const ABOUT_CALLS = new Set(["invariant", "atEnd", "scenario", "stuck"]);
 
 interface Line {
   readonly timeUs: number;
@@ -28,8 +31,10 @@ export function storyOf(
   events: readonly TraceEvent[],
 ): string {
   const builder = new StoryBuilder();
-  for (const event of causalPast(events, nodesOf(schedule, violation))) builder.handle(event);
-  const lines = fitted(builder.lines);
+  const isAboutCalls = ABOUT_CALLS.has(violation.property);
+  for (const event of isAboutCalls ? events : causalPast(events, nodesOf(schedule, violation)))
+    builder.handle(event);
+  const lines = fitted(isAboutCalls ? builder.lines.flatMap(withCallsFirst) : builder.lines);
   const leftOut = builder.lines.length - lines.length;
   return [
     titleOf(schedule, events),
@@ -59,7 +64,9 @@ function titleOf(schedule: Schedule, events: readonly TraceEvent[]): string {
   ];
   const parts = [plural(nodes, "node"), plural(faults.length, "fault")];
   const without = off.length > 0 ? `, without ${listText(off)}` : "";
-  return `${[...parts, plural(operations.length, "operation")].join(", ")} (${plural(decisionsOf(schedule), "decision")})${without}:`;
+  // A script has no planned phase.
+  const size = schedule.durationMs === 0 ? "" : ` (${plural(decisionsOf(schedule), "decision")})`;
+  return `${[...parts, plural(operations.length, "operation")].join(", ")}${size}${without}:`;
 }
 
 /** The nodes that the violation mentions, or all nodes if it mentions no particular one. */
@@ -249,6 +256,11 @@ class StoryBuilder {
     this.#candidate = undefined;
     this.lines.push({ timeUs, rank: RANK[rank], text });
   }
+}
+
+function withCallsFirst(line: Line): readonly Line[] {
+  if (line.rank === RANK.client) return [{ ...line, rank: RANK.call }];
+  return line.rank < RANK.role ? [] : [line];
 }
 
 function fitted(lines: readonly Line[]): readonly Line[] {

@@ -333,6 +333,35 @@ export const MEMBER_EVENTS = [
 ] as const;
 export type TriggerEvent = (typeof TRIGGER_EVENTS | typeof MEMBER_EVENTS)[number];
 
+/** Returns a schedule without faults, calls and time. A message and a sync each take 1 to 2 ms. */
+export function emptySchedule(nodes: number): Schedule {
+  return {
+    seed: 1,
+    profile: "calm",
+    nodes,
+    durationMs: 0,
+    liveness: false,
+    raft: {},
+    snapshot: {},
+    network: {
+      mode: "stream",
+      minDelayUs: 1000,
+      maxDelayUs: 2000,
+      tailPpm: 0,
+      tailDelayUs: 0,
+      lossPpm: 0,
+      duplicatePpm: 0,
+      capacity: 1000,
+      bytesPerMs: 0,
+    },
+    disk: { readMinUs: 10, readMaxUs: 50, syncMinUs: 1000, syncMaxUs: 2000, segmentBytes: 65_536 },
+    clocks: [],
+    clients: [],
+    operations: [],
+    faults: [],
+  };
+}
+
 /** Returns the id of a node. */
 export function idOf(slot: number): string {
   return `n${slot + 1}`;

@@ -62,7 +62,7 @@ test("the report shows a difference at the end of a long state, also without fau
     workload: ({ propose }) => propose(jsonCommand(1)),
   });
 
-  await expect(running).rejects.toThrow(/restarts from the snapshot.*from byte 3\d\d on/);
+  await expect(running).rejects.toThrow(/restarts from the snapshot.*state.id is \d+ instead of/);
 });
 
 test.each<[string, (list: unknown[]) => unknown]>([

@@ -211,7 +211,7 @@ describe("simulate finds bugs of a machine", () => {
       const inTotal = { ...options, digest: (machine: Tally) => machine.total };
       const found = await violationOf(inTotal);
       expect(found.property).toBe("S14");
-      expect(found.message).toMatch(/restores the state \d+/);
+      expect(found.message).toMatch(/restore.* the digest is \d+ instead of \d+/);
     },
   );
 

@@ -1,0 +1,243 @@
+/** The cluster that the script of a scenario controls. Each fault is one of the simulator's own. */
+
+import { isRaftError, RaftError, rejection } from "../../../src/raft/errors.ts";
+import type { RaftNode } from "../../../src/raft/node/node.ts";
+import {
+  checkOptions,
+  integer,
+  must,
+  throwIfInvalid,
+} from "../../../src/raft/util/check-options.ts";
+import type { SimProcess } from "../../simulator/cluster/process.ts";
+import type { Simulation } from "../../simulator/cluster/simulation.ts";
+import { KIND } from "../../simulator/engine/scheduler.ts";
+import type { Action } from "../../simulator/schedule/action.ts";
+import type { Done } from "../client.ts";
+import { requestText } from "../operation.ts";
+import type { Request } from "../operation.ts";
+import type { ScenarioCluster, ScenarioMember } from "../options.ts";
+
+interface Wait {
+  readonly what: string;
+  readonly isOver: () => boolean;
+  readonly resolve: () => void;
+  readonly reject: (error: unknown) => void;
+}
+
+/** A read is repeated this often while its member knows no leader. */
+const READ = { attempts: 250, everyMs: 20 };
+
+/** A script with more waits is considered an endless loop, which need not move the time. */
+const MAX_WAITS = 200_000;
+
+const clockRules = {
+  offsetMs: integer(-1e12, 1e12),
+  speed: must(
+    "a number from 0.1 to 10",
+    (value) => typeof value === "number" && value >= 0.1 && value <= 10,
+  ),
+};
+
+export class ScriptedCluster implements ScenarioCluster<ScenarioMember, object> {
+  readonly members: readonly ScenarioMember[];
+  readonly #simulation: Simulation;
+  readonly #install: (slot: number, code: object) => void;
+  readonly #waits = new Set<Wait>();
+  readonly #cuts: (() => void)[] = [];
+  readonly #offsetsMs: number[] = [];
+  #faults = 0;
+  #waitsSoFar = 0;
+
+  constructor(simulation: Simulation, install: (slot: number, code: object) => void) {
+    this.#simulation = simulation;
+    this.#install = install;
+    simulation.scheduler.steadyClocks = { offsetsMs: this.#offsetsMs };
+    this.members = simulation.processes.map((process) => ({
+      id: process.name,
+      status: () => nodeOf(process).status(),
+    }));
+  }
+
+  /** Describes what the script waits for. */
+  get awaited(): readonly string[] {
+    return [...this.#waits].map(({ what }) => what);
+  }
+
+  /** Ends the waits that are over. The script continues in an event of its own, so the checks have seen all that it sees. */
+  poll(): void {
+    for (const wait of this.#waits) {
+      let end = wait.resolve;
+      try {
+        if (!wait.isOver()) continue;
+      } catch (error) {
+        end = () => wait.reject(error);
+      }
+      this.#waits.delete(wait);
+      this.#simulation.scheduler.after(0, KIND.operation, undefined, end);
+    }
+  }
+
+  async leader({ except }: { readonly except?: ScenarioMember } = {}): Promise<ScenarioMember> {
+    const excluded = except && this.#processOf(except).slot;
+    let slot = -1;
+    await this.#wait(except ? `a leader other than ${except.id}` : "a leader", () => {
+      slot = this.#simulation.leader() ?? -1;
+      const { leadership, lastApplied = 0 } = this.#simulation.processes[slot]?.node?.state ?? {};
+      return slot !== excluded && lastApplied >= (leadership?.firstIndex ?? Infinity);
+    });
+    return this.members[slot] as ScenarioMember;
+  }
+
+  async advance(ms: number): Promise<void> {
+    throwIfInvalid(integer(0)("ms", ms));
+    let isOver = false;
+    this.#simulation.scheduler.after(1000 * ms, KIND.timer, undefined, () => (isOver = true));
+    await this.#wait(`advance(${ms})`, () => isOver);
+  }
+
+  until(condition: () => unknown): Promise<void> {
+    return this.#wait(`until(${String(condition)})`, () => {
+      const result = condition();
+      if (result instanceof Promise) throwIfInvalid(["the condition of until must be synchronous"]);
+      return Boolean(result);
+    });
+  }
+
+  isolate(...members: readonly ScenarioMember[]): void {
+    const side = members.reduce((bits, member) => bits | (1 << this.#processOf(member).slot), 0);
+    const action = { type: "partition", side, clients: false, forMs: Infinity } as const;
+    this.#cuts.push(this.#begin(action, "isolate needs some members, but not all"));
+  }
+
+  cut(sender: ScenarioMember, receiver: ScenarioMember): void {
+    const [from, to] = [this.#processOf(sender).slot, this.#processOf(receiver).slot];
+    const action = { type: "cut", from, to, forMs: Infinity } as const;
+    this.#cuts.push(this.#begin(action, "cut needs two different members"));
+  }
+
+  heal(): void {
+    for (const end of this.#cuts.splice(0)) end();
+  }
+
+  pause(member: ScenarioMember, forMs: number): void {
+    throwIfInvalid(integer(0)("ms", forMs));
+    const target = this.#processOf(member).slot;
+    this.#begin({ type: "pause", target, forMs }, `${member.id} is down, so it cannot pause`);
+  }
+
+  setClock(member: ScenarioMember, clock: { offsetMs?: number; speed?: number }): void {
+    checkOptions(clock, clockRules);
+    const { offsetMs = 0, speed = 1 } = clock;
+    const { slot, oscillator } = this.#processOf(member);
+    const { excuses, recorder, scheduler } = this.#simulation;
+    const ppm = Math.round((speed - 1) * 1e6);
+    this.#offsetsMs[slot] = offsetMs;
+    oscillator.drift(ppm);
+    excuses.onClock(scheduler.nowUs, { ppm });
+    const text = `the clock is wrong by ${offsetMs} ms, and has the speed ${speed}`;
+    recorder.emit({ type: "operator", node: slot, text });
+  }
+
+  async crash(member: ScenarioMember): Promise<void> {
+    this.#simulation.crash(this.#processOf(member).slot);
+    await this.advance(0);
+  }
+
+  async restart(member: ScenarioMember, code?: object): Promise<void> {
+    const process = this.#processOf(member);
+    if (code !== undefined) this.#install(process.slot, code);
+    this.#simulation.crash(process.slot);
+    this.#simulation.start(process.slot);
+    await this.#wait(`the start of ${member.id}`, () => process.node !== undefined);
+  }
+
+  async loseDisk(member: ScenarioMember): Promise<void> {
+    const target = this.#processOf(member).slot;
+    const problem = `without the disk of ${member.id}, no majority would be left`;
+    this.#begin({ type: "replace-disk", target, downMs: Infinity }, problem);
+    await this.restart(member);
+  }
+
+  async readmit(member: ScenarioMember): Promise<void> {
+    const { disk, name: id, address } = this.#processOf(member);
+    const {
+      operator,
+      safety: { ghost },
+    } = this.#simulation;
+    const votes = (): boolean =>
+      ghost.configuration?.votersOutgoing.length === 0 &&
+      ghost.configuration.voters.some((voter) => voter.id === ghost.viewOn(disk.durable)?.id);
+    if (votes()) throwIfInvalid([`${id} has not lost its disk`]);
+    await this.leader();
+    operator.request({ add: [{ id, address }], remove: [id] });
+    await this.#wait(`the readmission of ${member.id}`, votes);
+  }
+
+  /** Makes a call in the process of a member. */
+  async call(member: ScenarioMember, request: Request): Promise<Done> {
+    // Even a loop of calls to a member that is down must let other events run.
+    if (this.#processOf(member).node === undefined) await this.advance(1);
+    for (let attempt = 1; ; attempt += 1) {
+      try {
+        return await this.#attempt(this.#processOf(member), request);
+      } catch (error) {
+        const mayRepeat = request.type === "read" && isRaftError(error, "RAFT_NOT_LEADER");
+        if (!mayRepeat || attempt === READ.attempts) throw error;
+        await this.advance(READ.everyMs);
+      }
+    }
+  }
+
+  async #attempt(process: SimProcess, request: Request): Promise<Done> {
+    const [node, actor] = [nodeOf(process), process.incarnation?.actor];
+    let reply: Done | RaftError | undefined;
+    const handler = {
+      completed: (_: number, index: number, value: unknown) =>
+        void (reply = { type: "done", index, value }),
+      failed: (_: number, error: RaftError) => void (reply = error),
+    };
+    // This event waits for the end of a pause.
+    this.#simulation.scheduler.after(0, KIND.operation, actor, () => {
+      if (request.type === "propose") node.submit(request.command.slice(), handler, 0);
+      else node.submitRead(request.query, handler, 0, request.consistency);
+    });
+    const what = `${requestText(request)} on ${process.name}`;
+    await this.#wait(what, () => reply !== undefined || process.node !== node);
+    const outcome = request.type === "propose" ? "unknown" : "rejected";
+    reply ??= new RaftError("RAFT_STOPPED", `${process.name} has crashed`, { outcome });
+    if (isRaftError(reply)) throw reply;
+    return reply;
+  }
+
+  #wait(what: string, isOver: () => boolean): Promise<void> {
+    if (++this.#waitsSoFar > MAX_WAITS)
+      this.#simulation.safety.report(
+        "stuck",
+        `the script has waited ${MAX_WAITS} times, last for ${what}`,
+        undefined,
+      );
+    return new Promise(
+      (resolve, reject) => void this.#waits.add({ what, isOver, resolve, reject }),
+    );
+  }
+
+  /** Returns the function that ends the fault. */
+  #begin(action: Action, problem: string): () => void {
+    const { nemesis, scheduler } = this.#simulation;
+    const when = { type: "at", atMs: scheduler.nowUs / 1000 } as const;
+    const end = nemesis.begin({ id: ++this.#faults, when, action });
+    if (end === undefined) throw rejection("RAFT_INVALID_OPTION", problem);
+    return end;
+  }
+
+  #processOf(member: ScenarioMember): SimProcess {
+    const process = this.#simulation.processes[this.members.indexOf(member)];
+    if (process !== undefined) return process;
+    throw rejection("RAFT_INVALID_OPTION", "expected one of cluster.members: is an await missing?");
+  }
+}
+
+function nodeOf({ node, name }: SimProcess): RaftNode {
+  if (node === undefined) throw rejection("RAFT_STOPPED", `${name} is down`);
+  return node;
+}

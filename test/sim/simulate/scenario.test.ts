@@ -1,0 +1,153 @@
+import { expect, test } from "vitest";
+import { scenario, simulate } from "../../../sim/simulate/index.ts";
+import type { ScenarioCluster, SimulationError } from "../../../sim/simulate/index.ts";
+import { defineMachine } from "../../../src/store/protocol/define-machine.ts";
+import { Journal } from "../../support/journal.ts";
+
+const sum = {
+  name: "sum",
+  initial: { total: 0 },
+  apply: (state: { total: number }, add: number) => (state.total += add),
+};
+
+const sumOf = (version: number) => ({
+  ...sum,
+  version,
+  apply: (state: { total: number }, add: number) => (state.total += add * version),
+});
+
+const codeOf = (version: number) =>
+  defineMachine("code", { version, tables: {}, commands: { ask: () => version } });
+
+const failureOf = (run: Promise<unknown>): Promise<SimulationError> =>
+  run.then(
+    () => expect.unreachable(),
+    (error: SimulationError) => error,
+  );
+
+test("a state machine survives a pause, a lost disk and a restart with other code @slow", () =>
+  scenario({ machine: () => new Journal() }, async (cluster) => {
+    const old = await cluster.leader();
+    for (let n = 0; n < 25; n += 1) await old.propose(Buffer.from("x"));
+    cluster.pause(old, 5000);
+    const late = old.read(undefined);
+    const next = await cluster.leader({ except: old });
+    await next.propose(Buffer.from("y"));
+    expect((await late).answer).toHaveLength(26);
+
+    await cluster.loseDisk(old);
+    await expect(cluster.loseDisk(next)).rejects.toThrow("no majority");
+    await cluster.readmit(old);
+    await cluster.crash(next);
+    await cluster.restart(old, { machine: () => new Journal() });
+    expect((await old.read(undefined)).answer).toHaveLength(26);
+  }));
+
+test("each version comes into force when the last member has restarted with it @slow", () =>
+  scenario({ machine: sum }, async (cluster) => {
+    for (const version of [2, 3]) {
+      for (const member of cluster.members) {
+        expect(await member.version()).toBe(version - 1);
+        await cluster.restart(member, {
+          machine: { ...sumOf(version), previous: sumOf(version - 1) },
+        });
+        await cluster.advance(5000);
+      }
+      expect(await (await cluster.leader()).propose(1)).toBe(version === 2 ? 2 : 5);
+    }
+  }));
+
+test("the store runs new machines after restarts, and a failure lists the calls of db @slow", async () => {
+  const { story, cause } = await failureOf(
+    scenario({ machines: [codeOf(1)] }, async (cluster) => {
+      await cluster.db.put("key", "value");
+      expect(await (await cluster.leader()).db.use(codeOf(1)).ask()).toBe(1);
+      for (const member of cluster.members)
+        await cluster.restart(member, { machines: [codeOf(2)] });
+      await cluster.advance(15_000);
+      throw new Error(`version ${await cluster.db.use(codeOf(2)).ask()}`);
+    }),
+  );
+  expect(cause).toEqual(new Error("version 2"));
+  expect(story).toMatch(/calls db.put\(.key/);
+});
+
+test("commands get the time of the leader's clock, and the script gets the right time @slow", () =>
+  scenario(
+    { machine: { name: "time", initial: {}, apply: (_, __: number, { time }) => time } },
+    async (cluster) => {
+      const [leader, start] = [await cluster.leader(), Date.now()];
+      const before = await leader.propose(0);
+      cluster.setClock(leader, { speed: 2 });
+      await cluster.advance(10_000);
+      expect((await leader.propose(0)) - before).toBeCloseTo(20_000, -3);
+      expect(Date.now() - start).toBeCloseTo(10_000, -3);
+    },
+  ));
+
+test("a schedule of the store follows the wall clocks of the members @slow", () =>
+  scenario({}, async (cluster) => {
+    const queue = cluster.db.queue("reports");
+    await cluster.db.schedule("hourly", { queue: "reports", cron: "0 * * * *", data: 1 });
+    await cluster.advance(20_000);
+    expect(await queue.status()).toMatchObject({ waiting: 0 });
+
+    for (const member of cluster.members) cluster.setClock(member, { offsetMs: 3_600_000 });
+    await cluster.advance(20_000);
+    expect(await queue.status()).toMatchObject({ waiting: 1 });
+  }));
+
+test.each<[string, (cluster: ScenarioCluster) => unknown]>([
+  ["a leader other than n", async (cluster) => cluster.leader({ except: await cluster.leader() })],
+  ["until(", (cluster) => cluster.until(() => false)],
+  ["a promise of its own", () => new Promise((resolve) => void setTimeout(resolve, 1))],
+])("a script that waits forever for %s fails @slow", async (what, script) => {
+  const { message } = await failureOf(scenario({ machine: sum, durationMs: 2000 }, script));
+  expect(message).toContain(`stuck: after 2000 ms, the script still waits for ${what}`);
+});
+
+test("a clock in apply is reported with its path, and in the same way for the same seed @slow", async () => {
+  const initial = { users: new Map<string, { at: number }[]>() };
+  const apply = (state: typeof initial, user: string) =>
+    void state.users.set(user, [{ at: Date.now() }]);
+  const run = async (seed: number) =>
+    (
+      await failureOf(
+        scenario({ machine: { name: "visits", initial, apply }, seed }, async (cluster) =>
+          (await cluster.leader()).propose("ann"),
+        ),
+      )
+    ).message;
+
+  const message = await run(1);
+
+  expect(message).toMatch(
+    /^S13: .*: state.users.get\('ann'\)\[0\].at is \d+ instead of \d+\n.*Date.now/,
+  );
+  expect(message).not.toContain("snapshot");
+  expect(await run(1)).toBe(message);
+});
+
+test("the story of a failed invariant lists all calls that led to it @slow", async () => {
+  const { story } = await failureOf(
+    simulate({
+      machine: sum,
+      members: 5,
+      profile: "calm",
+      callsPerSecond: 5,
+      shrinkRuns: 0,
+      workload: ({ propose }) => propose(1),
+      invariant: ({ machine }) => expect(machine.query().total).toBeLessThan(8),
+    }),
+  );
+  expect(story.match(/calls propose/g)?.length).toBeGreaterThanOrEqual(8);
+});
+
+test.each([{ runs: 2 }, { members: 8 }, { tuning: { maxAppendBytes: -1 } }])(
+  "the options %j are refused",
+  async (wrong) => {
+    await expect(scenario({ machine: sum, ...wrong }, () => undefined)).rejects.toMatchObject({
+      code: "RAFT_INVALID_OPTION",
+    });
+  },
+);
