@@ -55,17 +55,10 @@ export function resultTexts({ call, outcome, index, error = "" }: ClientOperatio
   return ["gets no answer", isWrite ? "it may still take effect" : error];
 }
 
-/** Names of the properties that a student meets. Those with capitals are in figure 3 of the paper. */
+/** The properties that have another name in figure 3 of the paper. */
 const PROPERTIES: Readonly<Record<string, string>> = {
-  S1: "Election Safety",
-  S2: "one vote per term",
-  S4: "Log Matching",
-  S7: "Leader Completeness",
-  S8: "State Machine Safety",
-  S9: "the commit rule",
-  S10: "store first, then answer",
-  S19: "linearizable reads",
-  S26: "recovery from the disk",
+  "one-leader-per-term": "Election Safety",
+  "same-committed-entries": "State Machine Safety",
 };
 
 export function caughtText(property: string): string {

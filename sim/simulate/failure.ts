@@ -38,10 +38,10 @@ export class SimulationError extends Error {
    * - `"determinism"`: two runs with the same seed differed. The message shows the first difference.
    * - `"effect"`: no call of `db`, `propose` or `read` was answered in any run, and no handler has returned. Or no command has changed
    *   the state of a definition, or its new version never came into force.
-   * - `"S0"`, `"S27"`: a member stopped, or an error was not caught.
-   * - `"S13"`, `"S14"`, `"S17"`, `"S18"`, `"S19"`: a state machine, a snapshot or the result of a client is wrong.
-   * - `"L1"`, `"L2"`, `"L3"`, `"L4"`: the cluster makes no progress although all faults have ended.
-   * - `"L13"`: after the faults, a job does not end.
+   * - `"no-unexpected-stop"`, `"no-uncaught-error"`: a member stopped, or an error was not caught.
+   * - `"same-state"`, `"faithful-snapshots"`, `"correct-results"`, `"applied-once"`, `"fresh-reads"`: a state machine, a snapshot or the result of a client is wrong.
+   * - `"leader-elected"`, `"calls-answered"`, `"members-converge"`, `"stable-leader"`: the cluster makes no progress although all faults have ended.
+   * - `"work-finishes"`: after the faults, a job does not end.
    *
    * All other properties concern the library itself: please report them.
    */
@@ -96,16 +96,24 @@ const HINTS: Readonly<Partial<Record<string, string>>> = {
     "a run must depend only on its seed; look for variables that outlive a run, such as a counter in a module (keep them in `model`), and for clocks, randomness or I/O. " +
     "Packages for ids have such variables, too: in this test, use `crypto.randomUUID()` instead, `v7({})` for `v7()` of uuid, or `customRandom(urlAlphabet, 21, (size) => randomBytes(size))` for `nanoid`",
   effect: "the workload must call `db`, or `propose` or `read` if there is a `machine`",
-  L13: "look for a timer or I/O in the handler: simulated time has neither. A fake can also wait forever for a promise of a process that has died",
-  S0: "a member stops if `apply`, `snapshot` or `restore` throws, or if `apply` does not return one result per command",
-  S13: "`apply` must return the same result on every member; look for clocks, randomness, variables outside of the state, or fields that `snapshot` leaves out",
-  S14: "`snapshot` must contain the state at the moment of the call; look for variables outside of the state, and for fields that it or `restore` leaves out, or that later commands change",
-  S17: "`apply` must return the same result on every member; look for clocks, randomness, or results that change after `apply` has returned them",
-  S18: "look for code in `apply` that changes the bytes of a command; `apply` must copy them first, because the log still uses them",
-  S19: "the result of `query` must depend only on the applied commands; look for clocks, randomness, or fields that `snapshot` leaves out",
-  S27: "look for a promise that is not awaited, in the workload or in the machine",
-  L2: "look for a timer or I/O in the machine or in the workload: simulated time has neither. A fake can also wait forever for a promise of a process that has died",
-  L3: "look for a timer or I/O in the machine: simulated time has neither",
+  "work-finishes":
+    "look for a timer or I/O in the handler: simulated time has neither. A fake can also wait forever for a promise of a process that has died",
+  "no-unexpected-stop":
+    "a member stops if `apply`, `snapshot` or `restore` throws, or if `apply` does not return one result per command",
+  "same-state":
+    "`apply` must return the same result on every member; look for clocks, randomness, variables outside of the state, or fields that `snapshot` leaves out",
+  "faithful-snapshots":
+    "`snapshot` must contain the state at the moment of the call; look for variables outside of the state, and for fields that it or `restore` leaves out, or that later commands change",
+  "correct-results":
+    "`apply` must return the same result on every member; look for clocks, randomness, or results that change after `apply` has returned them",
+  "applied-once":
+    "look for code in `apply` that changes the bytes of a command; `apply` must copy them first, because the log still uses them",
+  "fresh-reads":
+    "the result of `query` must depend only on the applied commands; look for clocks, randomness, or fields that `snapshot` leaves out",
+  "no-uncaught-error": "look for a promise that is not awaited, in the workload or in the machine",
+  "calls-answered":
+    "look for a timer or I/O in the machine or in the workload: simulated time has neither. A fake can also wait forever for a promise of a process that has died",
+  "members-converge": "look for a timer or I/O in the machine: simulated time has neither",
 };
 
 const IMPURE =
@@ -113,18 +121,20 @@ const IMPURE =
 
 const HINTS_FOR_DEFINITIONS: typeof HINTS = {
   ...HINTS,
-  S0: "a member stops if its code lacks the version that is in force, or if its state cannot be stored",
-  S13: IMPURE,
-  S14: IMPURE,
-  S17: IMPURE,
-  S19: "the function of a read must depend only on the state; look for clocks, randomness, or variables that change",
+  "no-unexpected-stop":
+    "a member stops if its code lacks the version that is in force, or if its state cannot be stored",
+  "same-state": IMPURE,
+  "faithful-snapshots": IMPURE,
+  "correct-results": IMPURE,
+  "fresh-reads":
+    "the function of a read must depend only on the state; look for clocks, randomness, or variables that change",
 };
 
 const HINT_OF_LIBRARY = "this is probably a bug in quorate: please report it with this message";
 
 function hintOf({ property, text }: Violation, hints: typeof HINTS): string {
   if (text.includes("the command is for version")) return HINTS["version"] as string;
-  return hints[text.includes(NEVER) ? "L2" : property] ?? HINT_OF_LIBRARY;
+  return hints[text.includes(NEVER) ? "calls-answered" : property] ?? HINT_OF_LIBRARY;
 }
 
 function textOf({

@@ -37,7 +37,15 @@ import { shortest } from "./shorten.ts";
 import type { Found, Plan } from "./shorten.ts";
 
 /** Violations that the code of a service can cause. The others need the story of the members. */
-const OF_SERVICES = new Set(["workload", "workflow", "invariant", "atEnd", "L2", "L13", "S27"]);
+const OF_SERVICES = new Set([
+  "workload",
+  "workflow",
+  "invariant",
+  "atEnd",
+  "calls-answered",
+  "work-finishes",
+  "no-uncaught-error",
+]);
 
 /** The seeds up to this one restart members, whichever other faults they choose. */
 const RESTARTING_SEEDS = 3;

@@ -23,7 +23,7 @@ test("the table of promises names all guides and pages of the reference, and no 
 });
 
 test("each promise has a reason, or properties that the reference lists and the simulator reports", () => {
-  const listed = new Set(read("docs/reference/simulator.md").match(/\b([SL]\d+|LIN)\b/g));
+  const listed = new Set(read("docs/reference/simulator.md").match(/(?<=^\| `)[a-z-]+(?=`)/gm));
   const code = readdirSync(urlOf("sim/simulator"), { recursive: true, encoding: "utf8" })
     .filter((name) => name.endsWith(".ts"))
     .map((name) => read(`sim/simulator/${name}`))
@@ -34,4 +34,5 @@ test("each promise has a reason, or properties that the reference lists and the 
   );
 
   expect(named.filter((name) => !listed.has(name) || !code.includes(`"${name}"`))).toEqual([]);
+  expect(code.match(/"[SL]\d+"/g), "a property needs a name, not a number").toBeNull();
 });

@@ -115,7 +115,9 @@ test("--time ends a run that is not finished, and a batch without a finished run
 test("quorate sim --bug shows the change, the story of its violation, and that the bug is the cause", async () => {
   const { stdout } = await run(process.execPath, [PROGRAM, "sim", "--bug", "R08"]);
 
-  expect(stdout).toMatch(/\+ send\(state, message\);.*S10 is violated:.*the same run passes/s);
+  expect(stdout).toMatch(
+    /\+ send\(state, message\);.*store-before-send is violated:.*the same run passes/s,
+  );
 });
 
 test("a run uses no real timers, immediates, files or random bytes, and the leak guard reports a real timer", async () => {

@@ -9,7 +9,7 @@ import { REGRESSIONS_FOLDER } from "../../sim/simulator/report/explain.ts";
 import { scheduleIn } from "../../sim/simulator/schedule/schedule-file.ts";
 import { PROGRAM_TYPES } from "../../sim/simulator/store/features/features.ts";
 
-const LONG = ["l12-seed-210.json"];
+const LONG = ["nothing-left-over-seed-210.json"];
 
 for (const name of readdirSync(REGRESSIONS_FOLDER))
   test(`the schedule ${name} violates no property${LONG.includes(name) ? " @nightly" : ""}`, async () => {

@@ -233,7 +233,7 @@ export class JobsApplication implements Application {
       const reason =
         queue in (this.#options.jobs ?? {}) ? `it is ${state}${why}` : "the queue has no handler";
       const text = `after the faults, a job of the queue ${queue} with the data ${data} has not ended: ${reason}`;
-      return ghost.report("L13", text, undefined);
+      return ghost.report("work-finishes", text, undefined);
     }
     const { store, lastIndex } = model;
     const end: StoreEnd<unknown> = {

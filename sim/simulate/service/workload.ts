@@ -158,7 +158,7 @@ export class JobsWorkload implements Workload<ClientOperation> {
     return this.#calls.callByAll(Math.max(deadlineMs, FINISH_MS / 2));
   }
 
-  /** Jobs that are left at the deadline violate L13. */
+  /** Jobs that are left at the deadline violate `work-finishes`. */
   finish(deadlineMs: number): readonly FinalCall[] {
     const { world, hasJobs } = this.#parts;
     const { scheduler } = world;

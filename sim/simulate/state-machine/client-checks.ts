@@ -1,6 +1,6 @@
 /**
- * Checks of client results for any state machine. S17: a result is correct. S18: a command is not committed more often
- * than it was proposed. S19: a linearizable read reflects everything that was acknowledged before it began.
+ * Checks of client results for any state machine. `correct-results`: a result is correct. `applied-once`: a command is not committed more often
+ * than it was proposed. `fresh-reads`: a linearizable read reflects everything that was acknowledged before it began.
  *
  * `MachineChecks` compares each result with the state at its index. Together this proves linearizability, with the log
  * as the order of operations.
@@ -51,13 +51,13 @@ export class ClientChecks {
       const copies = this.#copiesOf(request.command);
       copies.proposed -= 1;
       if (copies.committed > copies.proposed) {
-        this.#report("S17", operation, "was rejected, but is committed");
+        this.#report("correct-results", operation, "was rejected, but is committed");
       }
     }
     if (outcome !== "ok" || index === undefined) return;
     if (index > this.#ghost.golden.lastIndex) {
       return this.#report(
-        "S17",
+        "correct-results",
         operation,
         `returned a result of index ${index}, which is not committed`,
       );
@@ -65,7 +65,7 @@ export class ClientChecks {
     if (request.type === "propose") this.#checkPlace(operation, request.command, index, floor);
     else if (request.consistency === "linearizable" && index < floor) {
       const text = `reflects index ${index}, although index ${floor} was acknowledged before it began`;
-      this.#report("S19", operation, text);
+      this.#report("fresh-reads", operation, text);
     }
     this.#machines.onAnswer(operation);
     this.#acknowledged = Math.max(this.#acknowledged, index);
@@ -82,7 +82,7 @@ export class ClientChecks {
       copies.committed += 1;
       if (copies.committed <= copies.proposed) continue;
       const text = `the command at index ${this.#scanned} was committed ${copies.committed} times, but proposed only ${copies.proposed} times (without rejected proposals)`;
-      this.#ghost.report("S18", text, undefined);
+      this.#ghost.report("applied-once", text, undefined);
     }
   }
 
@@ -95,13 +95,13 @@ export class ClientChecks {
     const entry = this.#ghost.golden.at(index)?.entry;
     if (entry?.kind !== "command" || Buffer.compare(entry.payload, command) !== 0) {
       this.#report(
-        "S17",
+        "correct-results",
         operation,
         `succeeded at index ${index}, but another entry is committed there`,
       );
     } else if (index <= floor) {
       const text = `was applied at index ${index}, although index ${floor} was acknowledged before it began`;
-      this.#report("S17", operation, text);
+      this.#report("correct-results", operation, text);
     }
   }
 

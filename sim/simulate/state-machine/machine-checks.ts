@@ -1,7 +1,7 @@
 /**
- * Checks of any state machine, by comparison with a new machine that applies the golden log. S13: each member returns
- * the same results and has the same state. S14: a machine that is restored from a snapshot has the same state. S17 and
- * S19: each client gets the result that belongs to its index.
+ * Checks of any state machine, by comparison with a new machine that applies the golden log. `same-state`: each member returns
+ * the same results and has the same state. `faithful-snapshots`: a machine that is restored from a snapshot has the same state. `correct-results` and
+ * `fresh-reads`: each client gets the result that belongs to its index.
  *
  * The machines may be asynchronous, so the checks are queued and run in order.
  */
@@ -53,7 +53,7 @@ export class MachineChecks {
   onApplied(view: NodeView, { commands, results, observed }: AppliedBatch): void {
     if (!checkCommitted(this.#ghost, view, commands)) return;
     const copies = results.map(kept);
-    this.#later("S13", { id: idOf(view.slot), slot: view.slot }, async () => {
+    this.#later("same-state", { id: idOf(view.slot), slot: view.slot }, async () => {
       for (const [at, { index }] of commands.entries()) {
         const expected = await this.#replays.resultAt(index);
         if (isDeepStrictEqual(copies[at], expected)) continue;
@@ -72,10 +72,10 @@ export class MachineChecks {
   onSnapshot(view: NodeView, index: LogIndex, chunks: readonly Uint8Array[]): void {
     if (index > this.#ghost.golden.lastIndex) {
       const text = `${idOf(view.slot)} has a snapshot at ${index}, which is not committed`;
-      return this.#ghost.report("S14", text, view.slot);
+      return this.#ghost.report("faithful-snapshots", text, view.slot);
     }
     const bytes = Buffer.concat(chunks);
-    this.#later("S14", { id: idOf(view.slot), slot: view.slot }, async () => {
+    this.#later("faithful-snapshots", { id: idOf(view.slot), slot: view.slot }, async () => {
       if (this.#verified.get(index)?.equals(bytes) === true) return undefined;
       const restored = await this.#restored(bytes);
       const problem =
@@ -87,29 +87,33 @@ export class MachineChecks {
     });
   }
 
-  /** S17 and S19: compares the result of a client with the one at its index. */
+  /** `correct-results` and `fresh-reads`: compares the result of a client with the one at its index. */
   onAnswer({ request, index = 0, value, call, client }: CustomOperation): void {
     const isRead = request.type === "read";
-    this.#later(isRead ? "S19" : "S17", { id: `c${client + 1}`, slot: undefined }, async () => {
-      // Until the log has `initial`, a member answers from that of its own release.
-      const isReleasing = isRead && this.#options.definition?.previous !== undefined;
-      if (isReleasing && innerOf(await this.#replays.at(index))?.header.version === 0)
-        return undefined;
-      const expected = isRead
-        ? (await this.#replays.at(index)).query(request.query)
-        : await this.#replays.resultAt(index);
-      // An asynchronous query may read a newer state, so its answer cannot be compared.
-      if (isRead && expected instanceof Promise) return void (await expected);
-      if (isDeepStrictEqual(value, kept(expected))) return undefined;
-      return `received ${valueText(value)} at index ${index} for its ${call}, but a new machine that applied the same commands returned ${valueText(expected)}${isRead ? "" : await this.#causeAt(index)}`;
-    });
+    this.#later(
+      isRead ? "fresh-reads" : "correct-results",
+      { id: `c${client + 1}`, slot: undefined },
+      async () => {
+        // Until the log has `initial`, a member answers from that of its own release.
+        const isReleasing = isRead && this.#options.definition?.previous !== undefined;
+        if (isReleasing && innerOf(await this.#replays.at(index))?.header.version === 0)
+          return undefined;
+        const expected = isRead
+          ? (await this.#replays.at(index)).query(request.query)
+          : await this.#replays.resultAt(index);
+        // An asynchronous query may read a newer state, so its answer cannot be compared.
+        if (isRead && expected instanceof Promise) return void (await expected);
+        if (isDeepStrictEqual(value, kept(expected))) return undefined;
+        return `received ${valueText(value)} at index ${index} for its ${call}, but a new machine that applied the same commands returned ${valueText(expected)}${isRead ? "" : await this.#causeAt(index)}`;
+      },
+    );
   }
 
   /** Compares the final state of a member at rest with that of a new machine. */
   onEnd(slot: number, machine: StateMachine): void {
     const { digest } = this.#options;
     const index = this.#ghost.golden.lastIndex;
-    this.#later("S13", { id: idOf(slot), slot }, async () => {
+    this.#later("same-state", { id: idOf(slot), slot }, async () => {
       const fresh = await this.#replays.at(index);
       if (digest === undefined) {
         const [found, expected] = [await bytesOf(machine), await bytesOf(fresh)];

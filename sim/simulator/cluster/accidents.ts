@@ -1,5 +1,5 @@
 /**
- * The accidents of a platform, which hit a healed cluster. L24: the platform has kept the rules of the guide, so the cluster works again.
+ * The accidents of a platform, which hit a healed cluster. `accidents-heal`: the platform has kept the rules of the guide, so the cluster works again.
  *
  * The faults of `platform.ts` ask the checks which disks the cluster can spare, so they cannot show that the votes were in the wrong place.
  * This file knows only what an operator sees: instances, their readiness, the list of members, and whether calls succeed.
@@ -241,6 +241,6 @@ export class Accidents {
   }
 
   #fail(text: string): void {
-    this.#simulation.safety.report("L24", text, undefined);
+    this.#simulation.safety.report("accidents-heal", text, undefined);
   }
 }

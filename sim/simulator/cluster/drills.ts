@@ -2,8 +2,8 @@
  * Drills at the end of the liveness phase. Each one gives a single node of a healthy cluster a fault that the others must not
  * notice for long. Among random faults, such a mistake stays hidden: the next fault or the next write repairs it.
  *
- * - A follower fails for a while, and may be told that its leader is gone. The leader stays (L4), and the follower catches up although no client writes (L3).
- * - The links of the leader lose large messages, or one kind of message, for good. The others go on without it (L2).
+ * - A follower fails for a while, and may be told that its leader is gone. The leader stays (`stable-leader`), and the follower catches up although no client writes (`members-converge`).
+ * - The links of the leader lose large messages, or one kind of message, for good. The others go on without it (`calls-answered`).
  */
 
 import type { RaftState } from "../../../src/raft/core/state.ts";
@@ -43,7 +43,7 @@ const OF_FOLLOWERS: readonly LinkFault[] = [
   { text: "could not acknowledge", out: (link) => link.filter(["AppendEntriesResponse"]) },
 ];
 
-/** Waits until all nodes have the same state, or reports L3 with these words before the states. */
+/** Waits until all nodes have the same state, or reports `members-converge` with these words before the states. */
 type Agree = (situation: string) => Promise<void>;
 
 /** Runs the drills for which the nodes of `core`, which are at rest, have a voter to spare. */
@@ -100,7 +100,11 @@ async function failFollower(drill: Drill): Promise<void> {
   if (!isProtected || (state.role === "leader" && state.currentTerm === term)) return;
   if (fault === undefined && releaseAt(successor) !== releaseAt(leader))
     return void safety.excuses.allow("otherRelease");
-  safety.report("L4", `n${leader + 1} has lost its leadership only because ${situation}`, leader);
+  safety.report(
+    "stable-leader",
+    `n${leader + 1} has lost its leadership only because ${situation}`,
+    leader,
+  );
 }
 
 async function breakLeader(drill: Drill): Promise<void> {
@@ -118,7 +122,7 @@ async function breakLeader(drill: Drill): Promise<void> {
   const untilUs = scheduler.nowUs + 1000 * COMMIT_WITHIN * electionTimeoutMs;
   if (state.log.lastIndex > commitIndex && !(await scheduler.run(untilUs, goesOn))) {
     const text = `n${leader + 1} ${fault.text}, and the others commit nothing for ${COMMIT_WITHIN} election timeouts`;
-    return safety.report("L2", text, leader);
+    return safety.report("calls-answered", text, leader);
   }
   network.heal();
   await drill.agree(`n${leader + 1} could not lead for a while: `);

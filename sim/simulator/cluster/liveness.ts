@@ -2,9 +2,9 @@
  * The liveness phase, which follows the faults. It chooses a random majority of the nodes, called the core. The core is
  * healed and restarted, all other nodes stay down, there are no more faults, and the usual limits return.
  *
- * Then the core must, each within a time limit, elect a leader (L1), reach the same state (L3), answer a write and a
- * read of every client (L2), reach the same state again, send nothing but heartbeats (L5), keep its leader (L4), and
- * change it on request (L6). Nodes at rest must have no unfinished work (S24). Drills with single faults follow.
+ * Then the core must, each within a time limit, elect a leader (`leader-elected`), reach the same state (`members-converge`), answer a write and a
+ * read of every client (`calls-answered`), reach the same state again, send nothing but heartbeats (`quiet-at-rest`), keep its leader (`stable-leader`), and
+ * change it on request (`transfer-succeeds`). Nodes at rest must have no unfinished work (`no-forgotten-work`). Drills with single faults follow.
  */
 
 import { membersOf } from "../../../src/raft/core/membership.ts";
@@ -95,7 +95,7 @@ async function checkLiveness(simulation: Simulation, core: readonly number[]): P
   if (safety.violation !== undefined) return;
   if (!led)
     return safety.report(
-      "L1",
+      "leader-elected",
       `no leader was elected within ${LEADER_WITHIN} election timeouts after healing ${names(core)}`,
       undefined,
     );
@@ -129,14 +129,14 @@ async function checkLiveness(simulation: Simulation, core: readonly number[]): P
   if (safety.violation !== undefined) return;
   if (leaderOf(simulation) !== leaderBefore)
     return safety.report(
-      "L4",
+      "stable-leader",
       `the leader changed from ${leaderBefore} to ${leaderOf(simulation)} although there was no fault`,
       undefined,
     );
   // Renewals of leases and comparisons of the states can have a write in flight at any one moment.
   await scheduler.run(scheduler.nowUs + timeoutUs, () => unrest(simulation, core) === undefined);
   const busy = unrest(simulation, core);
-  if (busy !== undefined) safety.report("S24", busy.text, busy.slot);
+  if (busy !== undefined) safety.report("no-forgotten-work", busy.text, busy.slot);
   // A leader with a plan would change the members during a drill.
   if (simulation.platform === undefined)
     await runDrills(simulation, core, async (situation) => {
@@ -149,7 +149,7 @@ async function checkLiveness(simulation: Simulation, core: readonly number[]): P
     await checkAgreement(simulation, core, LEADER_WITHIN * timeoutUs);
 }
 
-/** L2: these calls succeed in time. */
+/** `calls-answered`: these calls succeed in time. */
 async function checkCalls(
   { scheduler, safety }: Simulation,
   calls: readonly FinalCall[],
@@ -164,7 +164,7 @@ async function checkCalls(
   );
   if (failed === undefined) return;
   const text = `a call of client ${failed.client + 1} was not answered within ${CALLS_WITHIN} election timeouts: ${failed.error ?? failed.doubt ?? "no answer"}`;
-  safety.report("L2", text, undefined);
+  safety.report("calls-answered", text, undefined);
 }
 
 async function awaitLastCalls(simulation: Simulation): Promise<void> {
@@ -176,7 +176,7 @@ async function awaitLastCalls(simulation: Simulation): Promise<void> {
 }
 
 /**
- * L6: a transfer of the leadership succeeds. It is tried several times, because a half-open connection can lose a
+ * `transfer-succeeds`: a transfer of the leadership succeeds. It is tried several times, because a half-open connection can lose a
  * vote.
  */
 async function checkTransfer(
@@ -199,10 +199,10 @@ async function checkTransfer(
     if (done || safety.violation !== undefined) return;
   }
   const text = `the leadership was transferred to n${heir + 1} ${TRANSFER_ATTEMPTS} times, but the leader is ${leaderOf(simulation)}`;
-  safety.report("L6", text, heir);
+  safety.report("transfer-succeeds", text, heir);
 }
 
-/** L3: these nodes apply all committed entries in time. */
+/** `members-converge`: these nodes apply all committed entries in time. */
 export async function checkAgreement(
   simulation: Simulation,
   core: readonly number[],
@@ -214,7 +214,7 @@ export async function checkAgreement(
   const agreed = await scheduler.run(untilUs, () => areEqual(simulation, core));
   if (agreed || safety.violation !== undefined) return;
   const text = `${situation}${names(core)} did not reach the same state: ${stateText(simulation, core)}`;
-  safety.report("L3", text, undefined);
+  safety.report("members-converge", text, undefined);
 }
 
 /**
@@ -271,12 +271,12 @@ function waitingMembers({ processes, safety }: Simulation): readonly number[] {
     .map(({ slot }) => slot);
 }
 
-/** L1: a member that waits until the cluster admits it says so. */
+/** `leader-elected`: a member that waits until the cluster admits it says so. */
 function checkWaiting({ processes, safety }: Simulation, waiting: readonly number[]): void {
   for (const slot of waiting) {
     if (processes[slot]?.node?.status().waitingFor !== undefined) continue;
     safety.report(
-      "L1",
+      "leader-elected",
       `n${slot + 1} is not in the cluster, but does not say what it waits for`,
       slot,
     );
@@ -349,7 +349,7 @@ function leaderOf(simulation: Simulation): string {
   return state === undefined ? "none" : `${state.options.id} in term ${state.currentTerm}`;
 }
 
-/** S24: nodes at rest hold no unfinished work. Returns the first node that does. */
+/** `no-forgotten-work`: nodes at rest hold no unfinished work. Returns the first node that does. */
 function unrest(
   simulation: Simulation,
   core: readonly number[],

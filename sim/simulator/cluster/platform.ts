@@ -2,9 +2,9 @@
  * The platform of the profile `platform`, which takes the place of the operator. It starts, closes and kills instances that have the option
  * `discover`, runs their name server, and asks them to found the cluster. Each node is a place for one instance at a time.
  *
- * S28: if two lists of founders overlap, only one cluster gets a majority. A third list can undo this (`core/founding.ts`).
+ * `one-cluster`: if two lists of founders overlap, only one cluster gets a majority. A third list can undo this (`core/founding.ts`).
  * An empty instance that finds two clusters joins neither.
- * S81: `leave` hands over the vote.
+ * `handover-before-leave`: `leave` hands over the vote.
  */
 
 import { messageOf } from "../../../src/raft/errors.ts";
@@ -218,7 +218,11 @@ export class Platform {
     const old = this.#cluster;
     const isUndecided = !this.isHealed && this.#undecided?.has(process.disk) === true;
     if (isUndecided && first?.clusterUid === old?.clusterUid)
-      this.#ghost.report("S28", `${process.name} has joined one of two clusters`, process.slot);
+      this.#ghost.report(
+        "one-cluster",
+        `${process.name} has joined one of two clusters`,
+        process.slot,
+      );
     if (first === undefined || first.clusterUid === "" || first.clusterUid === old?.clusterUid)
       return;
     const next = { clusterUid: first.clusterUid, members: first.voters };
@@ -226,7 +230,7 @@ export class Platform {
       const common = next.members.find(({ id }) => old.members.some((each) => each.id === id));
       if (common !== undefined && this.canWork(next) && this.#lists.size <= 2) {
         const text = `${common.id} has founded two clusters that both have a majority`;
-        this.#ghost.report("S28", text, process.slot);
+        this.#ghost.report("one-cluster", text, process.slot);
       }
       return this.#disown(process);
     }
@@ -329,7 +333,7 @@ export class Platform {
     return true;
   }
 
-  /** S81, for a run without faults. */
+  /** `handover-before-leave`, for a run without faults. */
   #checkLeft(process: SimProcess, hasSuccessor: boolean): void {
     this.#world.look(process);
     const { voters = [], votersOutgoing = [] } = this.#ghost.configuration ?? {};
@@ -337,9 +341,17 @@ export class Platform {
     const hasLog = process.disk.durable.clusters.size > 0;
     const isVoter = hasLog && this.#among([...voters, ...votersOutgoing]).includes(process);
     if (isVoter && hasSuccessor)
-      this.#ghost.report("S81", `${process.name} has left, but is still a voter`, process.slot);
+      this.#ghost.report(
+        "handover-before-leave",
+        `${process.name} has left, but is still a voter`,
+        process.slot,
+      );
     else if (!this.hasQuorum(process))
-      this.#ghost.report("S81", `${process.name} has left, but no majority stays`, process.slot);
+      this.#ghost.report(
+        "handover-before-leave",
+        `${process.name} has left, but no majority stays`,
+        process.slot,
+      );
   }
 
   /** Replaces the instances with these disks, and has at most `surge` more instances meanwhile. */

@@ -392,12 +392,13 @@ export class SimProcess {
     return { members: [...members].map(([id, at]) => ({ id, address: at })) };
   }
 
-  /** S14, if the state needs a flush before each capture: no command is applied between the two. */
+  /** `faithful-snapshots`, if the state needs a flush before each capture: no command is applied between the two. */
   #withFlushes(machine: StateMachine, incarnation: Incarnation): StateMachine {
     const { schedule, hooks } = this.#parts;
     if (schedule.stateOnDisk?.readsFlushed !== true) return machine;
     const fail = (text: string): void => {
-      if (incarnation.actor.isAlive) hooks.onViolation("S14", `breaks a promise: ${text}`);
+      if (incarnation.actor.isAlive)
+        hooks.onViolation("faithful-snapshots", `breaks a promise: ${text}`);
     };
     return readingFlushedState(machine, fail, (flushedIndex) => {
       const { commitIndex = 0, log } = incarnation.node?.state ?? {};

@@ -147,7 +147,7 @@ function offline(world: FaultWorld, downMs: number, run: (actor: Actor) => Promi
   const actor: Actor = { slot: 0, isAlive: true, gateUs: 0, isInstant: true };
   for (const slot of all(world)) world.crash(slot);
   run(actor).catch((error: unknown) =>
-    world.ghost().report("S39", `a recovery has failed: ${causesOf(error)}`, undefined),
+    world.ghost().report("safe-recovery", `a recovery has failed: ${causesOf(error)}`, undefined),
   );
   world.later(downMs * 1000, () => all(world).forEach((slot) => world.start(slot)));
 }

@@ -1,7 +1,7 @@
 /**
  * The part of the liveness phase that concerns the members. After the faults, as many members stay down as the cluster must
- * survive, and the others must answer clients (S30). Then all nodes run. The change in progress must end (L10), and so must all
- * calls of the operator (L11). Then another change must succeed. At last the members move to new addresses one by one, and the
+ * survive, and the others must answer clients (`available-during-change`). Then all nodes run. The change in progress must end (`member-changes-end`), and so must all
+ * calls of the operator (`operator-calls-end`). Then another change must succeed. At last the members move to new addresses one by one, and the
  * clients must find them.
  *
  * If a change adds a disk that is lost since, the operator cancels it.
@@ -34,7 +34,7 @@ export async function settleMembers(
   const { schedule, processes, safety, operator } = simulation;
   const open = safety.ghost.openConfigurations
     .flatMap((each) => [each, lastConfiguration(each)])
-    // A change to no voters at all never ends, which violates L10.
+    // A change to no voters at all never ends, which violates `member-changes-end`.
     .filter(({ voters }) => voters.length > 0);
   if (!open.every((each) => isQuorum(each, (id) => simulation.isSound(id)))) return [];
   // The only disk that knew of the founding may be lost.
@@ -87,7 +87,7 @@ function hasData(simulation: Simulation, id: string): boolean {
 }
 
 /**
- * L2: all members move to new addresses, one after the other, and every client still gets answers. A client learns the addresses
+ * `calls-answered`: all members move to new addresses, one after the other, and every client still gets answers. A client learns the addresses
  * from the members. So the next member moves when the leader knows the last one's address and has answered all clients. The leader
  * moves last, because the clients that are connected to it do not have to look for the others until then.
  */
@@ -123,7 +123,7 @@ async function checkMoves(simulation: Simulation, core: readonly number[]): Prom
     if (isFound && failed === undefined) continue;
     const who = failed === undefined ? "the leader" : `client ${failed.client + 1}`;
     return safety.report(
-      "L2",
+      "calls-answered",
       `${who} did not find all members after n${slot + 1} had moved`,
       slot,
     );
@@ -137,7 +137,7 @@ function isLocated(simulation: Simulation, slots: readonly number[]): boolean {
   return slots.every((slot) => addresses?.includes(simulation.network.addresses.of(slot)));
 }
 
-/** S30: the other nodes answer a client. */
+/** `available-during-change`: the other nodes answer a client. */
 async function checkAnswers(simulation: Simulation, down: readonly number[]): Promise<void> {
   const { scheduler, safety, workload } = simulation;
   const withinUs = ANSWER_WITHIN * timeoutUs(simulation);
@@ -147,10 +147,10 @@ async function checkAnswers(simulation: Simulation, down: readonly number[]): Pr
   const without =
     down.length === 0 ? "" : ` while ${down.map((slot) => `n${slot + 1}`).join(", ")} did not run`;
   const text = `no client got an answer within ${ANSWER_WITHIN} election timeouts${without}`;
-  safety.report("S30", text, undefined);
+  safety.report("available-during-change", text, undefined);
 }
 
-/** L10 and L11. `wanted`: the nodes that must be the voters and the learners then. */
+/** `member-changes-end` and `operator-calls-end`. `wanted`: the nodes that must be the voters and the learners then. */
 async function checkChangeEnds(
   simulation: Simulation,
   wanted?: Readonly<Record<"voters" | "learners", readonly number[]>>,
@@ -175,13 +175,13 @@ async function checkChangeEnds(
   if (isAtRest(simulation) && isWanted) {
     if (operator.openCalls.length === 0) return;
     const text = `these calls have not ended: ${operator.openCalls.join(", ")}`;
-    return safety.report("L11", text, simulation.leader());
+    return safety.report("operator-calls-end", text, simulation.leader());
   }
   const text = `a change of the members did not end within ${CHANGE_WITHIN} election timeouts: ${JSON.stringify(configuration)}`;
-  safety.report("L10", text, simulation.leader());
+  safety.report("member-changes-end", text, simulation.leader());
 }
 
-/** L10: all removed members have noticed it and stopped. */
+/** `member-changes-end`: all removed members have noticed it and stopped. */
 async function checkRemovedStop(simulation: Simulation): Promise<void> {
   const { scheduler, safety, operator } = simulation;
   const withinUs = STOP_WITHIN * timeoutUs(simulation);
@@ -189,7 +189,7 @@ async function checkRemovedStop(simulation: Simulation): Promise<void> {
   const [slot] = operator.removed;
   if (slot === undefined || safety.violation !== undefined) return;
   const text = `n${slot + 1} was removed, but has not stopped within ${STOP_WITHIN} election timeouts`;
-  safety.report("L10", text, slot);
+  safety.report("member-changes-end", text, slot);
 }
 
 /** Whether the last configuration is committed, ends its change, and has the leader as a voter. */

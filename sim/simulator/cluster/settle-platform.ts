@@ -1,5 +1,5 @@
 /**
- * The start of the liveness phase in the profile `platform`. L21: after the faults, a founding succeeds and each `leave` ends. Then the
+ * The start of the liveness phase in the profile `platform`. `discovery-settles`: after the faults, a founding succeeds and each `leave` ends. Then the
  * cluster heals itself: all instances are members at their current addresses, the voters are alive and spread over the zones, and
  * the changes stop.
  */
@@ -35,7 +35,7 @@ export async function settlePlatform(
   };
   const fail = (text: string): readonly number[] => {
     const isLost = ghost.leaders.size > 0 && !platform.hasQuorum() && !platform.isGentle;
-    if (!isLost) safety.report("L21", text, undefined);
+    if (!isLost) safety.report("discovery-settles", text, undefined);
     return [];
   };
 

@@ -115,7 +115,7 @@ export type LossReason =
   "loss" | "cut" | "filter" | "size" | "capacity" | "reset" | "gone" | "refused";
 
 export interface Violation {
-  /** Name of the violated property in the list of `docs/reference/simulator.md`, such as `S1`. */
+  /** Name of the violated property in the list of `docs/reference/simulator.md`, such as `one-leader-per-term`. */
   readonly property: string;
   /** A sentence that says what is wrong, with the values. */
   readonly text: string;

@@ -45,7 +45,7 @@ function withRelease(
       const newest = Math.max(
         ...(members?.all ?? []).map((each) => Number(each.announcement ?? 0)),
       );
-      // Later, only the zones decide, so that L21 holds.
+      // Later, only the zones decide, so that `discovery-settles` holds.
       const isWanted = scheduler.nowUs < newest + CANARY_US;
       members?.advise({
         needed: members.all.filter((each) => isWanted && each.announcement === `${newest}`),

@@ -1,6 +1,6 @@
 /**
- * Checks of the trivial state machine and its calls. S13, S14: results and snapshots are those of the golden log. S17: a write returns
- * the result of its own entry, and a rejected one is never committed. S18: no command is committed twice. S19: a read returns the state
+ * Checks of the trivial state machine and its calls. `same-state`, `faithful-snapshots`: results and snapshots are those of the golden log. `correct-results`: a write returns
+ * the result of its own entry, and a rejected one is never committed. `applied-once`: no command is committed twice. `fresh-reads`: a read returns the state
  * at its index, which contains everything that was acknowledged or read before. Together, these make the history linearizable.
  */
 
@@ -58,7 +58,7 @@ export class ChecksumChecks implements ApplicationChecks<DirectCall> {
       this.#states.push({ records, index });
       const id = numberIn(entry.payload);
       if (this.#committed.has(id))
-        report("S18", `command ${id} was committed again at ${index}`, undefined);
+        report("applied-once", `command ${id} was committed again at ${index}`, undefined);
       this.#committed.set(id, index);
       this.#checkRejected(id);
     }
@@ -70,7 +70,7 @@ export class ChecksumChecks implements ApplicationChecks<DirectCall> {
       const expected = this.#checksumAt(index);
       if (results[at] === expected) continue;
       const text = `${view.id} returned ${String(results[at])} for command ${index}, expected ${expected}`;
-      return this.#ghost.report("S13", text, view.slot);
+      return this.#ghost.report("same-state", text, view.slot);
     }
   }
 
@@ -84,7 +84,7 @@ export class ChecksumChecks implements ApplicationChecks<DirectCall> {
     await machine.restore(inTurn(this.#usesNotes ? await withoutSessions(inTurn(chunks)) : chunks));
     if (expected !== undefined && areSame(expected, await machine.contents())) return;
     const text = `${view.id} has a snapshot at ${index} that differs from the committed state`;
-    this.#ghost.report("S14", text, view.slot);
+    this.#ghost.report("faithful-snapshots", text, view.slot);
   }
 
   onInvoke(call: DirectCall): void {
@@ -106,7 +106,11 @@ export class ChecksumChecks implements ApplicationChecks<DirectCall> {
 
     const state = this.#stateAt(index) ?? EMPTY;
     const report = (problem: string): void =>
-      this.#ghost.report(kind === "write" ? "S17" : "S19", `${call.call} ${problem}`, undefined);
+      this.#ghost.report(
+        kind === "write" ? "correct-results" : "fresh-reads",
+        `${call.call} ${problem}`,
+        undefined,
+      );
     if (kind === "write" && this.#committed.get(id) !== index)
       report(`returned index ${index}, but the command is not committed there`);
     if (answer !== `returns ${this.#checksumAt(index)}`)
@@ -126,7 +130,7 @@ export class ChecksumChecks implements ApplicationChecks<DirectCall> {
     const index = this.#committed.get(id);
     if (index === undefined || !this.#rejected.has(id)) return;
     this.#ghost.report(
-      "S17",
+      "correct-results",
       `command ${id} was rejected, but is committed at ${index}`,
       undefined,
     );

@@ -115,7 +115,7 @@ export class DefinitionsApplication implements Application<DirectCall> {
       async checkSnapshot({ id }, index, chunks) {
         if (Buffer.concat(chunks).includes(`["Array"],${BROKEN},`))
           ghost.report(
-            "S14",
+            "faithful-snapshots",
             `${id} has a snapshot at ${index} with a change of broken code`,
             undefined,
           );
@@ -127,9 +127,10 @@ export class DefinitionsApplication implements Application<DirectCall> {
         const isReleased = machines.filter(({ newest }) => newest === 2).length === nodes;
         for (const { state, doubt, version } of machines) {
           this.#check("a member at the end", state.value as Row[], this.#rows.length);
-          if (doubt !== undefined) this.#report("L3", `a member is still in doubt: ${doubt}`);
+          if (doubt !== undefined)
+            this.#report("members-converge", `a member is still in doubt: ${doubt}`);
           if (isReleased && version !== 2)
-            this.#report("L3", "all members have version 2, but it is not in force");
+            this.#report("members-converge", "all members have version 2, but it is not in force");
         }
       },
     };
@@ -182,13 +183,14 @@ export class DefinitionsApplication implements Application<DirectCall> {
     this.#proposed.set(id, version);
     try {
       const rows = (await calls.propose(id, { signal, timeoutMs, version })) as Row[];
-      if (rows.at(-1)?.[0] !== id) this.#report("S17", `${who} got the result of another command`);
+      if (rows.at(-1)?.[0] !== id)
+        this.#report("correct-results", `${who} got the result of another command`);
       this.#check(who, rows, minRows + 1);
       member.ownRows = Math.max(member.ownRows, rows.length);
       return { outcome: "ok", answer: `returns ${rows.length} rows` };
     } catch (error) {
       if (!isRaftError(error) || error.message === "broken")
-        this.#report("S17", `${who} failed with ${String(error)}`);
+        this.#report("correct-results", `${who} failed with ${String(error)}`);
       else if (error.outcome === "rejected") this.#proposed.delete(id);
       throw error;
     }
@@ -200,18 +202,19 @@ export class DefinitionsApplication implements Application<DirectCall> {
       const [id, index, version] = row;
       const report = (property: string, text: string): void =>
         this.#report(property, `${who} has the row [${row.join()}], ${text}`);
-      if (id === BROKEN) report("S13", "which only broken code has added");
+      if (id === BROKEN) report("same-state", "which only broken code has added");
       if (this.#rows[at]?.some((part, n) => part !== row[n]))
-        report("S13", `but an earlier answer had [${this.#rows[at].join()}]`);
-      if (ids.has(id)) report("S18", "whose command was applied before");
+        report("same-state", `but an earlier answer had [${this.#rows[at].join()}]`);
+      if (ids.has(id)) report("applied-once", "whose command was applied before");
       ids.add(id);
-      if (index <= (rows[at - 1]?.[1] ?? 0)) report("S13", "whose index does not ascend");
-      if (version !== (ids.has(UPGRADED) ? 2 : 1)) report("S13", "whose version was not in force");
+      if (index <= (rows[at - 1]?.[1] ?? 0)) report("same-state", "whose index does not ascend");
+      if (version !== (ids.has(UPGRADED) ? 2 : 1))
+        report("same-state", "whose version was not in force");
       if (version !== this.#proposed.get(id))
-        report("S17", "whose command was rejected, or is for another version");
+        report("correct-results", "whose command was rejected, or is for another version");
     }
     if (rows.length < minRows)
-      this.#report("S19", `${who} has ${rows.length} rows, expected at least ${minRows}`);
+      this.#report("fresh-reads", `${who} has ${rows.length} rows, expected at least ${minRows}`);
     if (rows.length > this.#rows.length) this.#rows = rows;
   }
 

@@ -24,7 +24,7 @@ export function usesNotes({ seed, stateOnDisk }: Schedule): boolean {
 /**
  * Adds sessions to a durable `checksumMachine`. The calls of this simulation have no clients, so each command runs in a session that the
  * command before it has opened, and whose id is the checksum. If the sessions and the state are from different moments, the command is
- * refused and has a wrong result (S13). Other broken promises of the node become uncaught exceptions (S27).
+ * refused and has a wrong result (`same-state`). Other broken promises of the node become uncaught exceptions (`no-uncaught-error`).
  */
 export function notedMachine(checksums: Machine, clock: Clock, limits: Limits): Machine {
   const fail = (text: string): void =>

@@ -82,11 +82,11 @@ export function sizeOf(schedule: Schedule): string {
 
 /** Properties that cover different kinds of errors. */
 const GENERIC_PROPERTIES = new Set([
-  "S0",
-  "S27",
-  "S63",
-  "S64",
-  "L17",
+  "no-unexpected-stop",
+  "no-uncaught-error",
+  "explained-errors",
+  "documented-results",
+  "promised-times",
   "workload",
   "invariant",
   "digest",

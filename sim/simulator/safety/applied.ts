@@ -1,5 +1,5 @@
 /**
- * S13, the part that does not depend on the state machine: each applied command is the one that was committed at its
+ * `same-state`, the part that does not depend on the state machine: each applied command is the one that was committed at its
  * index.
  */
 
@@ -16,7 +16,7 @@ export function checkCommitted(
     const golden = ghost.golden.at(index)?.entry;
     if (golden === undefined) {
       const text = `${view.id} applied entry ${index}, which is not committed`;
-      ghost.report("S13", text, view.slot);
+      ghost.report("same-state", text, view.slot);
       return false;
     }
     const isSame =
@@ -25,7 +25,7 @@ export function checkCommitted(
       Buffer.compare(golden.payload, payload) === 0;
     if (isSame) continue;
     const text = `${view.id} applied a command at ${index} that differs from the committed one`;
-    ghost.report("S13", text, view.slot);
+    ghost.report("same-state", text, view.slot);
     return false;
   }
   return true;

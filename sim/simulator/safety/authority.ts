@@ -1,5 +1,5 @@
 /**
- * L8: nodes give up a role in time. A candidate that hears from the leader of its term becomes a follower (section
+ * `timely-step-down`: nodes give up a role in time. A candidate that hears from the leader of its term becomes a follower (section
  * 5.2). With CheckQuorum (thesis 6.2), a leader that receives no responses from a quorum steps down. Time is measured
  * on the node's own clock. A long pause between two turns proves nothing, so the measurement starts again after it.
  */
@@ -98,6 +98,6 @@ export class AuthorityChecks {
   }
 
   #report(text: string): void {
-    this.#ghost.report("L8", `${this.#view.id} ${text}`, this.#view.slot);
+    this.#ghost.report("timely-step-down", `${this.#view.id} ${text}`, this.#view.slot);
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Checks of the commit index. S8: all nodes commit the same entry at each index. The first commit adds the entry to the
- * golden log, and all others are compared with it. S9: an entry is on the disks of a quorum when it is committed. S12:
+ * Checks of the commit index. `same-committed-entries`: all nodes commit the same entry at each index. The first commit adds the entry to the
+ * golden log, and all others are compared with it. `commit-rule`: an entry is on the disks of a quorum when it is committed. `commits-stay-durable`:
  * it stays there.
  */
 
@@ -34,7 +34,7 @@ export function checkCommit(
     if (known !== undefined) {
       if (known.entry.term === term) continue;
       return ghost.report(
-        "S8",
+        "same-committed-entries",
         `${view.id} committed entry ${index}.${term}, but another node committed ${idText(known.entry)}`,
         view.slot,
       );
@@ -44,7 +44,7 @@ export function checkCommit(
   const { lastIncluded } = state.snapshot;
   if (lastIncluded.index > 0 && golden.termAt(lastIncluded.index) !== lastIncluded.term) {
     ghost.report(
-      "S14",
+      "faithful-snapshots",
       `${view.id} has a snapshot that ends with entry ${idText(lastIncluded)}, which was never committed`,
       view.slot,
     );
@@ -62,7 +62,7 @@ function commitFirst(
   const entry = ghost.entry({ term, index });
   if (entry === undefined) {
     ghost.report(
-      "S8",
+      "same-committed-entries",
       `${view.id} committed entry ${index}.${term}, which was never in any log`,
       view.slot,
     );
@@ -71,7 +71,7 @@ function commitFirst(
   const inForce = [configurationIn(state), former];
   if (!inForce.some((each) => isOnQuorum(ghost, each, index, term))) {
     ghost.report(
-      "S9",
+      "commit-rule",
       `${view.id} committed entry ${idText(entry)}, which is not on the disks of a majority`,
       view.slot,
     );
@@ -89,7 +89,7 @@ function commitFirst(
   return true;
 }
 
-/** Checks S12 after a disk has lost or replaced entries, beginning with `from`. */
+/** Checks `commits-stay-durable` after a disk has lost or replaced entries, beginning with `from`. */
 export function checkStillDurable(ghost: Ghost, view: NodeView, from: LogIndex): void {
   const { lastIndex, configuration } = ghost.golden;
   if (configuration === undefined) return;
@@ -97,7 +97,7 @@ export function checkStillDurable(ghost: Ghost, view: NodeView, from: LogIndex):
     const term = ghost.golden.termAt(index) ?? 0;
     if (isSafe(ghost, configuration, index, term)) continue;
     ghost.report(
-      "S12",
+      "commits-stay-durable",
       `committed entry ${index}.${term} is no longer on the disks of a majority after ${view.id} removed it`,
       view.slot,
     );

@@ -1,10 +1,10 @@
 /**
- * S15: membership changes are safe. Each node uses the latest configuration in its log, also after a truncation, a
+ * `valid-configuration`: membership changes are safe. Each node uses the latest configuration in its log, also after a truncation, a
  * restart or a snapshot. A change begins only after the previous one is committed. The request for the first change and a
  * cancellation need not wait, because they keep the voters. Every quorum of a configuration shares a server with every quorum
  * of the next one.
  *
- * S30: new voters have the log, so that the cluster survives as many failures as before.
+ * `available-during-change`: new voters have the log, so that the cluster survives as many failures as before.
  *
  * The checks compute all of this from the entries that they have seen, without the code under test.
  */
@@ -36,7 +36,7 @@ export function checkConfigurationInForce(
   const found = state.configurations.at(-1);
   if (found === undefined || !isSame(found, expected)) {
     const text = `${view.id} uses the configuration of entry ${found?.index ?? "none"}, but the latest in its log is at ${expected.index}`;
-    return ghost.report("S15", text, view.slot);
+    return ghost.report("valid-configuration", text, view.slot);
   }
   const { lastIncluded, configuration } = state.snapshot;
   // An earlier configuration is in force again after a truncation, and decides who may be elected.
@@ -50,7 +50,7 @@ export function checkConfigurationInForce(
   ) {
     const [is, should] = [known, logged].map((list) => list.map(({ index }) => index).join(", "));
     const text = `${view.id} knows configurations at [${is}] after its snapshot, but its log has them at [${should}]`;
-    return ghost.report("S15", text, view.slot);
+    return ghost.report("valid-configuration", text, view.slot);
   }
   const missing = ghost.configurations.find(
     ({ index, term }) =>
@@ -60,7 +60,7 @@ export function checkConfigurationInForce(
   );
   if (missing !== undefined) {
     const text = `the snapshot of ${view.id} at ${lastIncluded.index} lacks the configuration of entry ${missing.index}`;
-    ghost.report("S15", text, view.slot);
+    ghost.report("valid-configuration", text, view.slot);
   }
 }
 
@@ -74,7 +74,7 @@ export function checkSnapshotConfiguration(
   const isCommitted = entry?.kind === "configuration" && isSame(entry, logged);
   if (isCommitted && logged.index <= lastIncluded.index) return;
   const text = `the snapshot of ${view.id} at ${lastIncluded.index} has a configuration that was not committed at ${logged.index}: ${JSON.stringify(logged.configuration)}`;
-  ghost.report("S15", text, view.slot);
+  ghost.report("valid-configuration", text, view.slot);
 }
 
 /** Checks a new configuration entry when it is first appended to a log. */
@@ -93,11 +93,11 @@ export function checkConfigurationChange(
       entry.configuration.change?.state === "cancelled");
   if (before.index > committed && !isHarmless) {
     const text = `${view.id} appended configuration ${idText(entry)} before the one at ${before.index} was committed`;
-    ghost.report("S15", text, view.slot);
+    ghost.report("valid-configuration", text, view.slot);
   }
   if (canDisagree(before.configuration, entry.configuration)) {
     const text = `${view.id} appended configuration ${idText(entry)}, which has a quorum without a common server with a quorum of the previous configuration`;
-    ghost.report("S15", text, view.slot);
+    ghost.report("valid-configuration", text, view.slot);
   }
   const { votersOutgoing } = before.configuration;
   if (votersOutgoing.length === 0 && before.index > 0)
@@ -113,7 +113,7 @@ export function checkConfigurationChange(
     );
 }
 
-/** S30: new voters must have the entry that added them, or each of them would count as one more failure. */
+/** `available-during-change`: new voters must have the entry that added them, or each of them would count as one more failure. */
 function checkNewVoters(
   ghost: Ghost,
   view: NodeView,
@@ -125,7 +125,7 @@ function checkNewVoters(
     const isNew = votersOutgoing.length > 0 && !votersOutgoing.some((other) => other.id === id);
     if (!isNew || countsFor(ghost.view(id)?.durable, before)) continue;
     const text = `${view.id} appended configuration ${idText(entry)}, in which ${id} gets a vote without entry ${idText(before)}`;
-    ghost.report("S30", text, view.slot);
+    ghost.report("available-during-change", text, view.slot);
   }
 }
 

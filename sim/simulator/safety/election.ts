@@ -1,6 +1,6 @@
 /**
- * Checks of elections. S1: a term has at most one leader. S7: a new leader has all committed entries (leader
- * completeness). S16: a leader has the votes of a quorum, and each vote that it counts was granted. S29: by a voter. Only voters
+ * Checks of elections. `one-leader-per-term`: a term has at most one leader. `leader-completeness`: a new leader has all committed entries (leader
+ * completeness). `elected-by-quorum`: a leader has the votes of a quorum, and each vote that it counts was granted. `only-voters-vote`: by a voter. Only voters
  * become candidates.
  */
 
@@ -24,7 +24,11 @@ export function checkElection(
   const term = state.currentTerm;
   const rival = ghost.leaders.get(term);
   if (rival !== undefined) {
-    ghost.report("S1", `${rival} and ${view.id} are both leader of term ${term}`, view.slot);
+    ghost.report(
+      "one-leader-per-term",
+      `${rival} and ${view.id} are both leader of term ${term}`,
+      view.slot,
+    );
   }
   ghost.leaders.set(term, view.id);
   checkVotes(ghost, view, state, former);
@@ -32,7 +36,7 @@ export function checkElection(
 }
 
 /**
- * S29: a candidate is a voter of its last committed configuration, or of a later one in its log. It may have to become leader in
+ * `only-voters-vote`: a candidate is a voter of its last committed configuration, or of a later one in its log. It may have to become leader in
  * order to commit a configuration that lacks it (thesis 4.2.2).
  */
 export function checkCandidate(ghost: Ghost, view: NodeView, state: Readonly<RaftState>): void {
@@ -45,11 +49,11 @@ export function checkCandidate(ghost: Ghost, view: NodeView, state: Readonly<Raf
   ]);
   if (voters.some(({ id }) => id === view.id)) return;
   const text = `${view.id} is a candidate in term ${currentTerm}, but not a voter`;
-  ghost.report("S29", text, view.slot);
+  ghost.report("only-voters-vote", text, view.slot);
 }
 
 /**
- * Checks that each vote that a candidate has was granted (S16), by a voter of its configuration (S29). A candidate that is being
+ * Checks that each vote that a candidate has was granted (`elected-by-quorum`), by a voter of its configuration (`only-voters-vote`). A candidate that is being
  * removed has its own vote too, although it does not count (thesis 4.2.2).
  */
 export function checkVotesSoFar(
@@ -60,10 +64,14 @@ export function checkVotesSoFar(
 ): void {
   for (const id of state.votes) {
     if (id !== view.id && ![...voters, ...votersOutgoing].some((voter) => voter.id === id))
-      ghost.report("S29", `${view.id} counts a vote of ${id}, which is not a voter`, view.slot);
+      ghost.report(
+        "only-voters-vote",
+        `${view.id} counts a vote of ${id}, which is not a voter`,
+        view.slot,
+      );
     if (hasVote(ghost, view, state, id)) continue;
     ghost.report(
-      "S16",
+      "elected-by-quorum",
       `${view.id} counts a vote of ${id} for term ${state.currentTerm} that was not granted`,
       view.slot,
     );
@@ -94,7 +102,7 @@ function checkVotes(
   checkVotesSoFar(ghost, view, state, configuration);
   if (!isQuorum(configuration, (id) => hasVote(ghost, view, state, id))) {
     ghost.report(
-      "S16",
+      "elected-by-quorum",
       `${view.id} leads term ${state.currentTerm} without the votes of a majority`,
       view.slot,
     );
@@ -113,7 +121,7 @@ function checkCompleteness(
     if (golden === undefined || golden.commitTerm >= state.currentTerm) continue;
     if (mirror.termAt(index) === golden.entry.term) continue;
     ghost.report(
-      "S7",
+      "leader-completeness",
       `${view.id} leads term ${state.currentTerm} without entry ${idText(golden.entry)}, which was committed in term ${golden.commitTerm}`,
       view.slot,
     );

@@ -139,12 +139,12 @@ export class Ghost {
     this.add(founder);
   }
 
-  /** Adds a member whose process has opened its disk. Does nothing if it is known. S29: an id belongs to a single disk. */
+  /** Adds a member whose process has opened its disk. Does nothing if it is known. `only-voters-vote`: an id belongs to a single disk. */
   add(view: NodeView): void {
     const known = this.#views.get(view.id);
     if (known === undefined) this.#views.set(view.id, view);
     else if (known.durable !== view.durable)
-      this.report("S29", `${view.id} uses the id of another disk`, view.slot);
+      this.report("only-voters-vote", `${view.id} uses the id of another disk`, view.slot);
   }
 
   /** Ignores the member with this disk from now on, because it belongs to another cluster. */

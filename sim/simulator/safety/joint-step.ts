@@ -1,5 +1,5 @@
 /**
- * S30: a leader appends a joint configuration only if a majority of the new voters has recently responded. Otherwise the change
+ * `available-during-change`: a leader appends a joint configuration only if a majority of the new voters has recently responded. Otherwise the change
  * could stop a cluster whose old voters can go on. Time is measured on the leader's own clock.
  */
 
@@ -63,6 +63,6 @@ export class JointStepChecks {
     if (isQuorum(next, responds)) return;
     const silent = next.voters.map(({ id }) => id).filter((id) => !responds(id));
     const text = `${this.#view.id} appended a joint configuration, but most of its new voters do not respond: ${silent.join(", ")}`;
-    this.#ghost.report("S30", text, this.#view.slot);
+    this.#ghost.report("available-during-change", text, this.#view.slot);
   }
 }

@@ -1,5 +1,5 @@
 /**
- * Checks of appended entries. S4: logs match. S5: a leader only appends to its log. S6: a log has no gaps. Each entry
+ * Checks of appended entries. `log-matching`: logs match. `leader-append-only`: a leader only appends to its log. `log-without-gaps`: a log has no gaps. Each entry
  * is compared with all that were ever appended on any node, so that two logs that diverge are found long before they
  * commit.
  */
@@ -25,7 +25,7 @@ export function checkLogChange(
 ): void {
   if (wasLeader && change.truncatedFrom !== undefined) {
     ghost.report(
-      "S5",
+      "leader-append-only",
       `${view.id} leads term ${state.currentTerm} and truncated its own log from ${change.truncatedFrom} on`,
       view.slot,
     );
@@ -34,7 +34,7 @@ export function checkLogChange(
     const previousTerm = mirror.termAt(entry.index - 1);
     if (previousTerm === undefined) {
       ghost.report(
-        "S6",
+        "log-without-gaps",
         `${view.id} has entry ${idText(entry)} but not the one before it`,
         view.slot,
       );
@@ -46,19 +46,19 @@ export function checkLogChange(
   }
 }
 
-/** Checks entries that were written to a disk. S28: a disk has entries of a single cluster. */
+/** Checks entries that were written to a disk. `one-cluster`: a disk has entries of a single cluster. */
 export function checkWritten(ghost: Ghost, view: NodeView, written: readonly Entry[]): void {
   const { clusters } = view.durable;
   if (clusters.size > 1) {
     const text = `the disk of ${view.id} has entries of the clusters ${[...clusters].join(" and ")}`;
-    ghost.report("S28", text, view.slot);
+    ghost.report("one-cluster", text, view.slot);
   }
   for (const entry of written) {
     const previousTerm = view.durable.termAt(entry.index - 1);
     if (previousTerm === undefined) {
       if (entry.index <= view.durable.snapshotIndex + 1) continue;
       ghost.report(
-        "S6",
+        "log-without-gaps",
         `the disk of ${view.id} has entry ${idText(entry)} but not the one before it`,
         view.slot,
       );
@@ -73,13 +73,13 @@ function checkEntry(ghost: Ghost, view: NodeView, entry: Entry, previousTerm: nu
   const known = ghost.seen(entry, previousTerm);
   if (!sameEntry(known.entry, entry)) {
     ghost.report(
-      "S4",
+      "log-matching",
       `${view.id} has an entry ${idText(entry)} that differs from the one seen before`,
       view.slot,
     );
   } else if (known.previousTerm !== previousTerm) {
     ghost.report(
-      "S4",
+      "log-matching",
       `on ${view.id} entry ${idText(entry)} follows an entry of term ${previousTerm}, on another node one of term ${known.previousTerm}`,
       view.slot,
     );

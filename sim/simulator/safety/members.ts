@@ -1,8 +1,8 @@
 /**
- * S38: the voters and learners are those that an operator has asked for. Each committed configuration follows from the previous one
+ * `only-requested-changes`: the voters and learners are those that an operator has asked for. Each committed configuration follows from the previous one
  * and from a request that was not rejected. The answer to a request names the members of a committed configuration that fulfils it.
  *
- * S80: a change that a leader makes by itself never lowers the number of voters below the option `voters`, except with `ephemeralDisk`.
+ * `enough-voters`: a change that a leader makes by itself never lowers the number of voters below the option `voters`, except with `ephemeralDisk`.
  * No command is committed with fewer voters than a majority of that option.
  *
  * The checks compute the expected members without the code under test.
@@ -41,7 +41,7 @@ export function checkMembersCommitted(
     length < Math.min(old.length, ghost.voters ?? 0)
   )
     ghost.report(
-      "S80",
+      "enough-voters",
       `${view.id} committed configuration ${idText(entry)} with ${length} voters`,
       view.slot,
     );
@@ -50,7 +50,11 @@ export function checkMembersCommitted(
     rolesProblem(before, after, after.change) ??
     removalProblem(before, after, after.change);
   if (problem === undefined) return;
-  ghost.report("S38", `${view.id} committed configuration ${idText(entry)}, ${problem}`, view.slot);
+  ghost.report(
+    "only-requested-changes",
+    `${view.id} committed configuration ${idText(entry)}, ${problem}`,
+    view.slot,
+  );
 }
 
 /** Checks a command that is committed for the first time. */
@@ -58,7 +62,11 @@ export function checkEnoughVoters(ghost: Ghost, view: NodeView): void {
   const { voters = [], votersOutgoing = [] } = ghost.golden.configuration ?? {};
   const count = Math.max(voters.length, votersOutgoing.length);
   if (2 * count < (ghost.voters ?? 0))
-    ghost.report("S80", `${view.id} committed a command with only ${count} voters`, view.slot);
+    ghost.report(
+      "enough-voters",
+      `${view.id} committed a command with only ${count} voters`,
+      view.slot,
+    );
 }
 
 /** Checks the answer to a request for a change, or to a cancellation if `request` is `undefined`. */
@@ -69,7 +77,11 @@ export function checkMembersAnswered(
   { index, members }: MembersChanged,
 ): void {
   const report = (problem: string): void =>
-    ghost.report("S38", `n${slot + 1} answered an operator with entry ${index}, ${problem}`, slot);
+    ghost.report(
+      "only-requested-changes",
+      `n${slot + 1} answered an operator with entry ${index}, ${problem}`,
+      slot,
+    );
   const entry = ghost.golden.at(index)?.entry;
   if (entry?.kind !== "configuration") return report("which is not a committed configuration");
   const { voters, votersOutgoing, learners, change } = entry.configuration;

@@ -1,10 +1,10 @@
 /**
  * Checks of messages. When a node sends a message, the state that the message reveals must be valid and on its disk.
- * S2: one vote per term. S3: terms never decrease. S10: acknowledged entries are durable. S22: messages are
- * well-formed. S25: no message reveals a write that has failed, and once the process knows of the failure, it sends
- * nothing more. S29: a member without a log neither votes nor asks for votes. S54: no comparison of the states finds a difference.
+ * `one-vote-per-term`: one vote per term. `terms-never-decrease`: terms never decrease. `store-before-send`: acknowledged entries are durable. `well-formed-messages`: messages are
+ * well-formed. `silent-after-failed-write`: no message reveals a write that has failed, and once the process knows of the failure, it sends
+ * nothing more. `only-voters-vote`: a member without a log neither votes nor asks for votes. `no-false-divergence`: no comparison of the states finds a difference.
  *
- * When a message is delivered, it must equal the one that was sent (S23).
+ * When a message is delivered, it must equal the one that was sent (`unchanged-messages`).
  */
 
 import type { AppendEntries } from "../../../src/raft/core/message.ts";
@@ -62,7 +62,7 @@ export class MessageChecks {
     if (this.silent.includes(slot)) this.#checkRest(view, message);
     if (isForElection(message) && view.durable.clusters.size === 0) {
       const text = `${view.id} sends a ${message.type}, but does not belong to a cluster`;
-      this.#ghost.report("S29", text, slot);
+      this.#ghost.report("only-voters-vote", text, slot);
     }
     switch (message.type) {
       case "RequestVote":
@@ -111,17 +111,17 @@ export class MessageChecks {
       const isThere = prevLog.index === 0 ? prevLog.term === 0 : this.#ghost.entry(prevLog);
       if (isThere !== undefined && isThere !== false) continue;
       const text = `${view.id} sends entries that follow ${idText(prevLog)}, which was never in any log`;
-      this.#ghost.report("S22", text, view.slot);
+      this.#ghost.report("well-formed-messages", text, view.slot);
     }
   }
 
   /** The property that is violated if a message reveals state that is not on the disk. */
-  #durability({ slot }: NodeView): "S10" | "S25" {
-    return this.#failed.has(slot) ? "S25" : "S10";
+  #durability({ slot }: NodeView): "store-before-send" | "silent-after-failed-write" {
+    return this.#failed.has(slot) ? "silent-after-failed-write" : "store-before-send";
   }
 
   /**
-   * L5: nodes at rest send each other only heartbeats. Other nodes may still be sent a snapshot. If entries are sent, a
+   * `quiet-at-rest`: nodes at rest send each other only heartbeats. Other nodes may still be sent a snapshot. If entries are sent, a
    * delayed call of a client has arrived: the nodes are no longer at rest, and the check ends.
    */
   #checkRest(view: NodeView, message: PeerMessage): void {
@@ -138,10 +138,10 @@ export class MessageChecks {
       return;
     }
     const text = `${view.id} sends a ${type} to ${to} although both are at rest`;
-    this.#ghost.report("L5", text, view.slot);
+    this.#ghost.report("quiet-at-rest", text, view.slot);
   }
 
-  /** S54. */
+  /** `no-false-divergence`. */
   #checkVerdict(view: NodeView, verification: Verification): void {
     const tables = verification.members.flatMap(({ differences }) => differences);
     if (tables.length > 0 && tables.every(({ table }) => table === MISREAD_TABLE)) return;
@@ -152,15 +152,15 @@ export class MessageChecks {
     if (isRot && verification.outcome !== "equal") return;
     if (verification.outcome === "equal") this.#ghost.onChecked("compared");
     if (verification.outcome === "different" || verification.outcome === "no-majority")
-      this.#ghost.report("S54", describeVerification(verification), view.slot);
+      this.#ghost.report("no-false-divergence", describeVerification(verification), view.slot);
   }
 
-  /** S25. Snapshot chunks are allowed, because they do not depend on the failed write. */
+  /** `silent-after-failed-write`. Snapshot chunks are allowed, because they do not depend on the failed write. */
   #checkSilence(view: NodeView, { type }: PeerMessage): void {
     if (["SnapshotChunk", "SnapshotChunkResponse", "StateRequest", "RepairRequest"].includes(type))
       return;
     const text = `${view.id} sends a ${type} after one of its disk writes has failed`;
-    this.#ghost.report("S25", text, view.slot);
+    this.#ghost.report("silent-after-failed-write", text, view.slot);
   }
 
   /** Checks that the founding record and the cluster in a message are on the sender's disk. */
@@ -180,15 +180,15 @@ export class MessageChecks {
     if (sent.type === "AppendEntriesResponse") this.#refusals.onAnswer(sent);
   }
 
-  /** S23. */
+  /** `unchanged-messages`. */
   #checkSame(sent: PeerMessage, decoded: PeerMessage): void {
     if (sameMessage(sent, decoded)) return;
     const text = `a ${sent.type} differs from the message that was sent`;
-    this.#ghost.report("S23", text, this.#ghost.view(sent.from)?.slot);
+    this.#ghost.report("unchanged-messages", text, this.#ghost.view(sent.from)?.slot);
   }
 
   /**
-   * S3. Pre-votes and granted pre-votes are exempt, because their term is only proposed. So are responses to snapshot
+   * `terms-never-decrease`. Pre-votes and granted pre-votes are exempt, because their term is only proposed. So are responses to snapshot
    * chunks, which repeat the leader's term.
    */
   #checkTerm(view: NodeView, message: Extract<PeerMessage, { term: Term }>): void {
@@ -198,7 +198,7 @@ export class MessageChecks {
     const shown = this.#shownTerms.get(view.id) ?? 0;
     if (term < shown) {
       this.#ghost.report(
-        "S3",
+        "terms-never-decrease",
         `${view.id} sends a ${type} of term ${term} after a message of term ${shown}`,
         view.slot,
       );
@@ -214,12 +214,12 @@ export class MessageChecks {
     }
   }
 
-  /** S2, and that the vote is on the disk. */
+  /** `one-vote-per-term`, and that the vote is on the disk. */
   #checkVote(view: NodeView, term: number, candidate: string): void {
     const given = this.#ghost.voteOf(view.id, term);
     if (given !== undefined && given !== candidate) {
       this.#ghost.report(
-        "S2",
+        "one-vote-per-term",
         `${view.id} voted for both ${given} and ${candidate} in term ${term}`,
         view.slot,
       );
@@ -251,7 +251,7 @@ export class MessageChecks {
     for (const entry of entries) {
       if (entry.index !== previous.index + 1 || entry.term < previous.term || entry.term > term) {
         const text = `${view.id} sends entry ${idText(entry)} directly after ${idText(previous)} in term ${term}`;
-        return this.#ghost.report("S22", text, view.slot);
+        return this.#ghost.report("well-formed-messages", text, view.slot);
       }
       previous = entry;
     }
@@ -262,7 +262,7 @@ export class MessageChecks {
     if (leaderCommit <= this.#ghost.golden.lastIndex || this.hasCommitted(view, leaderCommit))
       return;
     this.#ghost.report(
-      "S22",
+      "well-formed-messages",
       `${view.id} sends commit index ${leaderCommit}, but no node has committed that entry`,
       view.slot,
     );

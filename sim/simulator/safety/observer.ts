@@ -1,7 +1,7 @@
 /**
  * Observes a node after each step that involved it, and passes the changes of its state to the checks. It also checks
- * S11 (commit index, applied index, match index and snapshot index never decrease, and a peer's disk has all entries up
- * to its match index) and S26 (a restarted node recovers what is on its disk).
+ * `sound-indexes` (commit index, applied index, match index and snapshot index never decrease, and a peer's disk has all entries up
+ * to its match index) and `exact-restart` (a restarted node recovers what is on its disk).
  */
 
 import type { ApplicationChecks, AppliedBatch } from "./application-checks.ts";
@@ -95,7 +95,7 @@ export class NodeObserver {
     this.#jointStep.onDelivered(message);
   }
 
-  /** L7: a node does not repeatedly read entries that its storage does not have. */
+  /** `bounded-retries`: a node does not repeatedly read entries that its storage does not have. */
   onRead(from: LogIndex, isThere: boolean): void {
     const isAgain = !isThere && from === this.#failedReads.from;
     this.#failedReads = {
@@ -105,7 +105,7 @@ export class NodeObserver {
     const { times } = this.#failedReads;
     if (!isThere && times > MAX_FAILED_READS)
       this.#report(
-        "L7",
+        "bounded-retries",
         `read entry ${from} from its storage ${times} times, although it is missing`,
       );
   }
@@ -148,7 +148,7 @@ export class NodeObserver {
   #onRole(state: Readonly<RaftState>, wasLeader: boolean): void {
     const before = this.#role;
     if (state.currentTerm < this.#term) {
-      this.#report("S11", `went back from term ${this.#term} to ${state.currentTerm}`);
+      this.#report("sound-indexes", `went back from term ${this.#term} to ${state.currentTerm}`);
     }
     this.#role = state.role;
     this.#term = state.currentTerm;
@@ -170,21 +170,21 @@ export class NodeObserver {
     const term = this.#mirror.termAt(commitIndex);
     if (isLeading && commitIndex > before && term !== currentTerm) {
       this.#report(
-        "S9",
+        "commit-rule",
         `leads term ${currentTerm} and committed entry ${commitIndex}.${String(term)} of another term by counting replicas`,
       );
     }
     const snapshot = state.snapshot.lastIncluded.index;
     if (commitIndex < before)
-      this.#report("S11", `decreased its commit index from ${before} to ${commitIndex}`);
+      this.#report("sound-indexes", `decreased its commit index from ${before} to ${commitIndex}`);
     if (snapshot < this.#snapshot)
       this.#report(
-        "S11",
+        "sound-indexes",
         `replaced its snapshot at ${this.#snapshot} by an older one at ${snapshot}`,
       );
     if (commitIndex > state.log.lastIndex)
       this.#report(
-        "S11",
+        "sound-indexes",
         `has committed ${commitIndex}, but its log ends at ${state.log.lastIndex}`,
       );
     const isNewSnapshot = snapshot !== this.#snapshot;
@@ -195,7 +195,7 @@ export class NodeObserver {
       const { compacted } = state.log;
       if (compacted.index > snapshot)
         this.#report(
-          "S6",
+          "log-without-gaps",
           `compacted its log up to ${compacted.index}, but its snapshot ends at ${snapshot}`,
         );
       checkConfigurationInForce(this.#ghost, this.#view, state, this.#mirror);
@@ -212,7 +212,7 @@ export class NodeObserver {
     for (const batch of batches) {
       const { commands } = batch;
       const first = commands[0]?.index ?? Infinity;
-      if (first <= this.#appliedUpTo) this.#report("S13", `applied command ${first} twice`);
+      if (first <= this.#appliedUpTo) this.#report("same-state", `applied command ${first} twice`);
       this.#appliedUpTo = Math.max(this.#appliedUpTo, commands.at(-1)?.index ?? 0);
       this.#application.onApplied(this.#view, batch);
     }
@@ -221,12 +221,15 @@ export class NodeObserver {
   #onLastApplied({ lastApplied, commitIndex }: Readonly<RaftState>): void {
     if (lastApplied < this.#lastApplied) {
       this.#report(
-        "S11",
+        "sound-indexes",
         `decreased its applied index from ${this.#lastApplied} to ${lastApplied}`,
       );
     }
     if (lastApplied > commitIndex)
-      this.#report("S11", `has applied ${lastApplied}, but committed only ${commitIndex}`);
+      this.#report(
+        "sound-indexes",
+        `has applied ${lastApplied}, but committed only ${commitIndex}`,
+      );
     this.#lastApplied = lastApplied;
     this.#events.onApply(this.#view.slot, lastApplied);
   }
@@ -239,17 +242,23 @@ export class NodeObserver {
       const before = this.#match.get(progress.id) ?? 0;
       const { matchIndex, nextIndex, id, inflight } = progress;
       if (nextIndex <= matchIndex)
-        this.#report("S11", `would next send entry ${nextIndex} to ${id}, which already has it`);
+        this.#report(
+          "sound-indexes",
+          `would next send entry ${nextIndex} to ${id}, which already has it`,
+        );
       const lastInflight = inflight.at(-1)?.lastIndex ?? 0;
       if (lastInflight >= nextIndex)
         this.#report(
-          "S24",
+          "no-forgotten-work",
           `counts entry ${lastInflight} as on its way to ${id}, which is yet to get ${nextIndex}`,
         );
       if (matchIndex === before) continue;
       this.#match.set(id, matchIndex);
       if (matchIndex < before)
-        this.#report("S11", `decreased the match index of ${id} from ${before} to ${matchIndex}`);
+        this.#report(
+          "sound-indexes",
+          `decreased the match index of ${id} from ${before} to ${matchIndex}`,
+        );
       const term = this.#mirror.termAt(matchIndex);
       const durable = this.#ghost.view(id)?.durable;
       if (term === undefined || countsFor(durable, { term, index: matchIndex })) continue;
@@ -257,26 +266,26 @@ export class NodeObserver {
       // commit it.
       if ((durable?.hardState.currentTerm ?? 0) > state.currentTerm) continue;
       this.#report(
-        "S11",
+        "sound-indexes",
         `assumes that ${id} has entry ${matchIndex}.${term}, which is not on the disk of ${id}`,
       );
     }
   }
 
-  /** S26. */
+  /** `exact-restart`. */
   #checkRecovery(state: Readonly<RaftState>): void {
     const { durable } = this.#view;
     const { currentTerm, votedFor } = durable.hardState;
     if (state.currentTerm !== currentTerm || state.votedFor !== votedFor) {
       this.#report(
-        "S26",
+        "exact-restart",
         `recovered term ${state.currentTerm} and a vote for ${state.votedFor ?? "none"}, but its disk has term ${currentTerm} and a vote for ${votedFor ?? "none"}`,
       );
     }
     const { lastIndex, compacted } = state.log;
     if (lastIndex !== durable.lastIndex || compacted.index !== durable.compacted.index) {
       this.#report(
-        "S26",
+        "exact-restart",
         `recovered entries ${compacted.index + 1} to ${lastIndex}, but its disk has ${durable.compacted.index + 1} to ${durable.lastIndex}`,
       );
     }
@@ -284,7 +293,7 @@ export class NodeObserver {
       const term = this.#mirror.termAt(index);
       if (term === durable.termAt(index)) continue;
       return this.#report(
-        "S26",
+        "exact-restart",
         `recovered entry ${index}.${String(term)}, but its disk has another entry there`,
       );
     }

@@ -1,5 +1,5 @@
 /**
- * S39: a new cluster from a backup, also from one of stopped members, is safe and possible.
+ * `safe-recovery`: a new cluster from a backup, also from one of stopped members, is safe and possible.
  *
  * - A recovery is refused if the survivors can elect a leader, or if a member is neither given nor declared lost. Otherwise it is accepted.
  * - It keeps the most recent log, with all committed entries that the survivors can know to be committed.
@@ -62,7 +62,11 @@ export function checkBackup(
   if (entry !== undefined && index >= committed && term >= entry.term && time >= entry.time) return;
   const found = `index ${index}, term ${term} and time ${time}`;
   const expected = `at least index ${committed}, term ${entry?.term} and time ${entry?.time}`;
-  ghost.report("S39", `a backup of ${view.id} has ${found}, expected ${expected}`, view.slot);
+  ghost.report(
+    "safe-recovery",
+    `a backup of ${view.id} has ${found}, expected ${expected}`,
+    view.slot,
+  );
 }
 
 /** Returns all entries of a member from the first one on, including those in its snapshot. */
@@ -98,7 +102,7 @@ export function checkFounder(
     return time < (last?.time ?? 0) ? `begins at time ${time}, before ${last?.time}` : undefined;
   };
   const text = problem();
-  if (text !== undefined) ghost.report("S39", `the new cluster of ${id} ${text}`, slot);
+  if (text !== undefined) ghost.report("safe-recovery", `the new cluster of ${id} ${text}`, slot);
   return text === undefined;
 }
 
@@ -107,7 +111,7 @@ function checkChoice(ghost: Ghost, left: readonly Remains[], choose: Choose): No
   const given = survivors.map(({ id }) => nameOf(id));
   const report = (problem: string): undefined => {
     const ids = survivors.map(({ id }) => id).join(", ");
-    ghost.report("S39", `a recovery from ${ids} ${problem}`, survivors[0]?.slot);
+    ghost.report("safe-recovery", `a recovery from ${ids} ${problem}`, survivors[0]?.slot);
     return undefined;
   };
   const best = bestOf(ghost, left);

@@ -1,5 +1,5 @@
 /**
- * L7: a leader does not keep sending an append that the follower has refused. After a refusal it sends a different one.
+ * `bounded-retries`: a leader does not keep sending an append that the follower has refused. After a refusal it sends a different one.
  */
 
 import type { AppendEntries, AppendEntriesResponse } from "../../../src/raft/core/message.ts";
@@ -47,7 +47,7 @@ export class Refusals {
     refused.times += 1;
     if (refused.times <= MAX_TIMES) return;
     const text = `${id} has sent ${refused.times} more appends after entry ${prevLog.index} to ${to}, although ${to} refused each of them`;
-    this.#ghost.report("L7", text, slot);
+    this.#ghost.report("bounded-retries", text, slot);
   }
 }
 

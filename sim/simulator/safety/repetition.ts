@@ -1,4 +1,4 @@
-/** L9: a leader does not flood a follower. It may send lost or refused entries again, but not without limit. */
+/** `no-flooding`: a leader does not flood a follower. It may send lost or refused entries again, but not without limit. */
 
 import type { AppendEntries, Heartbeat } from "../../../src/raft/core/message.ts";
 import type { Ghost, NodeView } from "./ghost.ts";
@@ -52,7 +52,7 @@ export class Repetition {
     sent.since.set(first, times);
     if (times > MAX_BETWEEN_HEARTBEATS) {
       const text = `${view.id} has sent entry ${first} to ${to} ${times} times since the last heartbeat`;
-      this.#ghost.report("L9", text, view.slot);
+      this.#ghost.report("no-flooding", text, view.slot);
     }
     sent.entries += entries.length;
     sent.longest = Math.max(sent.longest, entries.length);
@@ -62,7 +62,7 @@ export class Repetition {
     const probes = sent.heartbeats * sent.longest;
     if (sent.entries <= FREE + MAX_TIMES * different + probes) return;
     const text = `${view.id} has sent ${sent.entries} entries to ${to} in term ${term}, of which only ${different} are different`;
-    this.#ghost.report("L9", text, view.slot);
+    this.#ghost.report("no-flooding", text, view.slot);
   }
 
   #sentOf(from: string, to: string, term: number): Sent {

@@ -156,11 +156,15 @@ export class Safety {
         const holder = role === "leader" ? this.#hooks.leaderLeaseBefore(term) : undefined;
         if (holder !== undefined && !this.excuses.allow("wrongClock")) {
           const text = `${view.id} has committed entry ${index} in term ${term}, but ${holder} still holds a leader lease of an earlier term`;
-          this.report("S20", text, node);
+          this.report("exclusive-leader-lease", text, node);
         }
         const reader = role === "leader" ? this.#hooks.holderWithout?.(index, term) : undefined;
         if (reader !== undefined && !this.excuses.allow("wrongClock"))
-          this.report("S59", `${reader} holds a read lease, but lacks entry ${index}`, node);
+          this.report(
+            "lease-holder-has-commits",
+            `${reader} holds a read lease, but lacks entry ${index}`,
+            node,
+          );
         recorder.emit({ type: "commit", node, index, term });
         this.#hooks.onTrigger("commits", node);
         for (const event of eventsOfCommit(configurations, before, index))
@@ -186,7 +190,7 @@ export class Safety {
     });
   }
 
-  /** S12: after a removal is confirmed, the disk of the removed member is not needed. */
+  /** `commits-stay-durable`: after a removal is confirmed, the disk of the removed member is not needed. */
   onDestroyed(id: NodeId): void {
     const view = this.ghost.view(id);
     if (view !== undefined) checkStillDurable(this.ghost, view, 1);
@@ -211,7 +215,7 @@ export class Safety {
     for (const { view, index, chunks } of this.#snapshots.splice(0)) {
       this.application
         .checkSnapshot(view, index, chunks)
-        .catch((error: unknown) => this.report("S14", String(error), view.slot));
+        .catch((error: unknown) => this.report("faithful-snapshots", String(error), view.slot));
     }
   }
 

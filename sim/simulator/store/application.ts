@@ -59,7 +59,7 @@ export const kvApplication: Application<KeyOperation> = {
     new StoreChecks(ghost, steadyClocksOf(schedule)?.wrong?.untilUs, limitsOf(schedule)),
 };
 
-/** No client sends an invalid frame. So an exception must not just close its connection, but becomes an uncaught one (S27). */
+/** No client sends an invalid frame. So an exception must not just close its connection, but becomes an uncaught one (`no-uncaught-error`). */
 function reportingErrors(handler: ConnectionHandler, clock: Clock): ConnectionHandler {
   const onFrame = handler.onFrame.bind(handler);
   handler.onFrame = (frame) => {

@@ -217,7 +217,10 @@ class FoundingWorlds {
       for (const { id } of record.members) {
         const other = owners.get(id) ?? clusterUid;
         if (other !== clusterUid)
-          return new Violation("S28", `${id} is in two clusters: ${other} and ${clusterUid}`);
+          return new Violation(
+            "one-cluster",
+            `${id} is in two clusters: ${other} and ${clusterUid}`,
+          );
         owners.set(id, clusterUid);
       }
     }
@@ -253,7 +256,7 @@ class FoundingWorlds {
       if (stores.some((store, slot) => store !== before[slot])) continue;
       return this.#setup.discover === true ? findUnfounded(stores) : this.#findWaiting(stores);
     }
-    return new Violation("L1", "the members exchange records endlessly");
+    return new Violation("leader-elected", "the members exchange records endlessly");
   }
 
   #findWaiting(stores: readonly Store[]): Violation | undefined {
@@ -263,7 +266,7 @@ class FoundingWorlds {
       const { own } = founding;
       const step = nextStep(founding, () => "");
       if (own.clusterUid !== "") continue;
-      if (step.type !== "wait") return new Violation("L1", `${own.id} does not go on`);
+      if (step.type !== "wait") return new Violation("leader-elected", `${own.id} does not go on`);
 
       const clusters = stores.filter(isFounded).map((store) => store.founding.own.record);
       const isMember = clusters.some((record) => record?.members.some(({ id }) => id === own.id));
@@ -274,7 +277,8 @@ class FoundingWorlds {
         admission: clusters.length > 0 && !isMember,
         coordinator: !isSameList || coordinator?.founding.own.id.endsWith("/1") === false,
       };
-      if (!isGood[step.reason]) return new Violation("L1", `${own.id} waits forever: ${step.text}`);
+      if (!isGood[step.reason])
+        return new Violation("leader-elected", `${own.id} waits forever: ${step.text}`);
     }
     return undefined;
   }
@@ -376,7 +380,10 @@ function findUnfounded(stores: readonly Store[]): Violation | undefined {
     return areThere?.[0] === false && 2 * areThere.filter(Boolean).length <= areThere.length;
   };
   if (stores.some(isFounded) || states.some(isStranded)) return undefined;
-  return new Violation("L21", `no cluster is founded by ${states.map(textOf).join(", ")}`);
+  return new Violation(
+    "discovery-settles",
+    `no cluster is founded by ${states.map(textOf).join(", ")}`,
+  );
 }
 
 function isFounded({ founding }: Store): boolean {

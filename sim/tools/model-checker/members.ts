@@ -130,7 +130,7 @@ export class Members {
       const violation =
         error instanceof Violation
           ? error
-          : new Violation("S0", `${before.value.id} stops: ${String(error)}`);
+          : new Violation("no-unexpected-stop", `${before.value.id} stops: ${String(error)}`);
       return { ...same, violation };
     }
   }

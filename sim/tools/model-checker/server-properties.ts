@@ -10,36 +10,40 @@ export function checkStep(before: Server, after: Server, move: Move): void {
   checkFollows(after, move);
 }
 
-/** L8: a server that receives a message from the leader of its term follows that leader (section 5.2). */
+/** `timely-step-down`: a server that receives a message from the leader of its term follows that leader (section 5.2). */
 function checkFollows({ id, state }: Server, move: Move): void {
   if (move.type !== "message") return;
   const { from, type, term } = move.message;
   const isLeaders = type === "AppendEntries" || type === "Heartbeat" || type === "InstallSnapshot";
   must(
     !isLeaders || term < state.currentTerm || state.role === "follower",
-    "L8",
+    "timely-step-down",
     () => `${id} is still a ${state.role} after a message from ${from}, the leader of term ${term}`,
   );
 }
 
-/** S5, S6 and S11, for all moves except crashes and lost disks. */
+/** `leader-append-only`, `log-without-gaps` and `sound-indexes`, for all moves except crashes and lost disks. */
 function checkKept(before: Server, after: Server): void {
   const [old, now] = [before.state, after.state];
   must(
     now.commitIndex >= old.commitIndex,
-    "S11",
+    "sound-indexes",
     () => `${after.id} decreases its commit index from ${old.commitIndex} to ${now.commitIndex}`,
   );
   must(
     now.currentTerm >= old.currentTerm,
-    "S11",
+    "sound-indexes",
     () => `${after.id} goes back from term ${old.currentTerm} to ${now.currentTerm}`,
   );
   const [was, is] = [old.snapshot.lastIncluded.index, now.snapshot.lastIncluded.index];
-  must(is >= was, "S11", () => `${after.id} goes back from a snapshot at ${was} to one at ${is}`);
+  must(
+    is >= was,
+    "sound-indexes",
+    () => `${after.id} goes back from a snapshot at ${was} to one at ${is}`,
+  );
   must(
     now.log.compacted.index <= is,
-    "S6",
+    "log-without-gaps",
     () =>
       `${after.id} has compacted its log up to ${now.log.compacted.index}, but its snapshot ends at ${is}`,
   );
@@ -50,7 +54,7 @@ function checkKept(before: Server, after: Server): void {
     const isKept = entry !== undefined && kept !== undefined && sameEntry(entry, kept);
     must(
       isKept,
-      "S5",
+      "leader-append-only",
       () => `${after.id} leads term ${now.currentTerm} and has changed its entry ${index}`,
     );
   }
@@ -58,7 +62,7 @@ function checkKept(before: Server, after: Server): void {
     const next = now.leadership?.progress.get(id)?.matchIndex ?? 0;
     must(
       next >= matchIndex,
-      "S11",
+      "sound-indexes",
       () => `${after.id} decreases the matchIndex of ${id} from ${matchIndex} to ${next}`,
     );
   }

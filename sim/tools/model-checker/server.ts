@@ -137,7 +137,7 @@ export function afterMove(
 
 /**
  * Removes what makes no difference to a server that does not lead, so that fewer states differ. It needs to know its leader
- * only for reads, to hurry, and to check that a term has one leader, which is S1 here. It finds its entries on the disk, as after a
+ * only for reads, to hurry, and to check that a term has one leader, which is `one-leader-per-term` here. It finds its entries on the disk, as after a
  * restart.
  */
 function simplify(state: RaftState): void {

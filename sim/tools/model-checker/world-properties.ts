@@ -92,7 +92,7 @@ export function checkMove(
     : { leaders, golden, configuration };
 }
 
-/** S15: a leader changes the voters only after the last such change is committed, and the quorums overlap. */
+/** `valid-configuration`: a leader changes the voters only after the last such change is committed, and the quorums overlap. */
 function checkConfigurations(before: Server, after: Server): void {
   if (!after.isLeader) return;
   const all = configurationsDuring(before, after);
@@ -101,12 +101,12 @@ function checkConfigurations(before: Server, after: Server): void {
     const isSame = votersText(last.configuration) === votersText(next.configuration);
     must(
       isSame || last.index <= after.state.commitIndex,
-      "S15",
+      "valid-configuration",
       () => `${after.id} changes the voters before entry ${last.index} is committed`,
     );
     must(
       !canDisagree(last.configuration, next.configuration),
-      "S15",
+      "valid-configuration",
       () => `${after.id} appends entry ${next.index}, whose quorums do not overlap with the last`,
     );
   }
@@ -122,7 +122,7 @@ function configurationsDuring(before: Server, after: Server): readonly LoggedCon
   return after.state.configurations.filter(({ index }) => index >= first);
 }
 
-/** S4: if two logs have an entry with the same index and term, they are equal up to that entry. */
+/** `log-matching`: if two logs have an entry with the same index and term, they are equal up to that entry. */
 function checkSameLog(one: Server, other: Server): void {
   const first = Math.max(one.state.log.compacted.index, other.state.log.compacted.index) + 1;
   let isSame = false;
@@ -132,18 +132,23 @@ function checkSameLog(one: Server, other: Server): void {
     index -= 1
   ) {
     const [a, b] = [one.entryAt(index), other.entryAt(index)];
-    if (a === undefined || b === undefined) throw new Violation("S6", `entry ${index} is missing`);
+    if (a === undefined || b === undefined)
+      throw new Violation("log-without-gaps", `entry ${index} is missing`);
     isSame ||= a.term === b.term;
     const text = `${one.id} has entry ${idText(a)} where ${other.id} has ${idText(b)}, but they have a later entry in common`;
-    must(!isSame || sameEntry(a, b), "S4", () => text);
+    must(!isSame || sameEntry(a, b), "log-matching", () => text);
   }
 }
 
-/** S1, S7 and S16, for a new leader. */
+/** `one-leader-per-term`, `leader-completeness` and `elected-by-quorum`, for a new leader. */
 function checkElected(servers: readonly Server[], { leaders, golden }: Past, leader: Server): void {
   const { currentTerm: term, log, leadership, configurations } = leader.state;
   const former = leaders.get(term);
-  must(former === undefined, "S1", () => `${former} and ${leader.id} both lead term ${term}`);
+  must(
+    former === undefined,
+    "one-leader-per-term",
+    () => `${former} and ${leader.id} both lead term ${term}`,
+  );
   // A server that is in a later term by now may have voted in this one.
   const voted = (id: NodeId): boolean =>
     disksOf(find(servers, id)).some(
@@ -154,21 +159,21 @@ function checkElected(servers: readonly Server[], { leaders, golden }: Past, lea
   const inForce = configurations.findLast(({ index }) => index < first)?.configuration;
   must(
     inForce !== undefined && isQuorum(inForce, voted),
-    "S16",
+    "elected-by-quorum",
     () => `${leader.id} leads term ${term} without the votes of a majority`,
   );
   for (const { entry, commitTerm } of golden) {
     if (commitTerm >= term || entry.index <= log.compacted.index) continue;
     must(
       leader.entryAt(entry.index)?.term === entry.term,
-      "S7",
+      "leader-completeness",
       () =>
         `${leader.id} leads term ${term} without entry ${idText(entry)}, which was committed in term ${commitTerm}`,
     );
   }
 }
 
-/** S8 and S9, for newly committed entries. Returns all committed entries. */
+/** `same-committed-entries` and `commit-rule`, for newly committed entries. Returns all committed entries. */
 function checkCommit(
   servers: readonly Server[],
   golden: Past["golden"],
@@ -182,7 +187,10 @@ function checkCommit(
   for (let index = Math.max(from, log.compacted.index) + 1; index <= commitIndex; index += 1) {
     const entry = after.entryAt(index);
     if (entry === undefined)
-      throw new Violation("S11", `${after.id} has committed entry ${index}, but does not have it`);
+      throw new Violation(
+        "sound-indexes",
+        `${after.id} has committed entry ${index}, but does not have it`,
+      );
     const known = found[index - 1]?.entry;
     if (known === undefined) {
       checkOnQuorum(servers, configurationsDuring(before, after), after, entry);
@@ -190,7 +198,7 @@ function checkCommit(
     } else {
       must(
         sameEntry(known, entry),
-        "S8",
+        "same-committed-entries",
         () =>
           `${after.id} has committed entry ${idText(entry)}, but another server has committed ${idText(known)}`,
       );
@@ -200,20 +208,20 @@ function checkCommit(
   const term = after.entryAt(commitIndex)?.term ?? currentTerm;
   must(
     !isCounted || term === currentTerm,
-    "S9",
+    "commit-rule",
     () =>
       `${after.id} leads term ${currentTerm} and commits entry ${commitIndex}.${term} of an earlier term by counting replicas`,
   );
   const { lastIncluded } = snapshot;
   must(
     lastIncluded.index === 0 || found[lastIncluded.index - 1]?.entry.term === lastIncluded.term,
-    "S14",
+    "faithful-snapshots",
     () => `${after.id} has a snapshot up to ${idText(lastIncluded)}, which was never committed`,
   );
   return found.length === golden.length ? golden : found;
 }
 
-/** S9: a committed entry is on the disks of a majority. */
+/** `commit-rule`: a committed entry is on the disks of a majority. */
 function checkOnQuorum(
   servers: readonly Server[],
   configurations: readonly LoggedConfiguration[],
@@ -224,13 +232,13 @@ function checkOnQuorum(
     configurations.some(({ configuration }) =>
       isQuorum(configuration, (each) => holds(find(servers, each), entry)),
     ),
-    "S9",
+    "commit-rule",
     () => `${id} has committed entry ${idText(entry)}, which is not on the disks of a majority`,
   );
 }
 
 /**
- * S12: committed entries stay on the disks of a majority. If the last committed configuration is joint, a majority of one
+ * `commits-stay-durable`: committed entries stay on the disks of a majority. If the last committed configuration is joint, a majority of one
  * side is enough: every leader needs votes from both sides, or the next configuration has only this side.
  */
 export function checkStillDurable(
@@ -244,14 +252,14 @@ export function checkStillDurable(
       2 * side.filter(({ id }) => holds(find(servers, id), entry)).length > side.length;
     must(
       isOnMajorityOf(voters) || isOnMajorityOf(votersOutgoing),
-      "S12",
+      "commits-stay-durable",
       () => `entry ${idText(entry)} is committed, but no longer on the disks of a majority`,
     );
   }
 }
 
 /**
- * S11: a peer has all entries up to its matchIndex on its disk, unless it follows a later leader by now. S24: the
+ * `sound-indexes`: a peer has all entries up to its matchIndex on its disk, unless it follows a later leader by now. `no-forgotten-work`: the
  * entries in flight to a peer come before its nextIndex.
  */
 function checkMatch(leader: Server, peer: Server): void {
@@ -263,7 +271,7 @@ function checkMatch(leader: Server, peer: Server): void {
   const lastInflight = inflight.at(-1)?.lastIndex ?? 0;
   must(
     lastInflight < nextIndex,
-    "S24",
+    "no-forgotten-work",
     () =>
       `${leader.id} has entry ${lastInflight} in flight to ${id}, but its nextIndex is ${nextIndex}`,
   );
@@ -272,12 +280,12 @@ function checkMatch(leader: Server, peer: Server): void {
   const entry = leader.entryAt(matchIndex);
   if (entry === undefined)
     throw new Violation(
-      "S11",
+      "sound-indexes",
       `the matchIndex of ${id} is ${matchIndex}, but the leader ${leader.id} does not have that entry`,
     );
   must(
     holds(peer, entry),
-    "S11",
+    "sound-indexes",
     () =>
       `the matchIndex of ${id} on the leader ${leader.id} is at entry ${idText(entry)}, which is not on the disk of ${id}`,
   );

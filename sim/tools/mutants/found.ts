@@ -26,7 +26,7 @@ export function record(verdict: Verdict, profile: string): void {
   const { id, what, seeds } = verdict;
   const { property, seed } =
     verdict.type === "killed" ? verdict.found : { property: "-", seed: `>${seeds}` };
-  const row = `${id.padEnd(4)} ${property.padEnd(4)} ${profile.padEnd(9)} ${String(seed).padStart(4)}  ${what}`;
+  const row = `${id.padEnd(4)} ${property.padEnd(26)} ${profile.padEnd(9)} ${String(seed).padStart(4)}  ${what}`;
   const withRow = (rows: string): string =>
     [...rows.split("\n").filter((each) => !each.startsWith(`${id} `)), row].toSorted().join("\n");
   writeFileSync(FILE, readFileSync(FILE, "utf8").replace(ROWS, withRow));

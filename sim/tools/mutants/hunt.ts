@@ -159,7 +159,7 @@ export function witnessOf({
 }): Witness | undefined {
   // The types of a mutant are not checked, so it can use a name that no longer exists.
   if (/ is not (?:defined|a function)/.test(text)) return undefined;
-  if (property !== "S0" && property !== "S27") return "outside";
+  if (property !== "no-unexpected-stop" && property !== "no-uncaught-error") return "outside";
   if (/\b(TypeError|RangeError|ReferenceError|SyntaxError)\b/.test(text)) return undefined;
   return "assertion";
 }

@@ -85,5 +85,5 @@ export function scoreOf(verdicts: readonly Verdict[]): Score {
 }
 
 function columns(id: string, found: string, seen: string, seeds: string, seconds: string): string {
-  return `${id.padEnd(4)} ${found.padEnd(10)} ${seen.padEnd(9)} ${seeds.padStart(7)} ${seconds.padStart(7)}`;
+  return `${id.padEnd(4)} ${found.padEnd(26)} ${seen.padEnd(9)} ${seeds.padStart(7)} ${seconds.padStart(7)}`;
 }

@@ -269,12 +269,14 @@ describe("the built page", () => {
     expect((await runInPage(schedule)).hash).toBe((await runProfile(schedule)).hash);
   });
 
-  test("an unhandled rejection in the worker violates S27 @slow", async () => {
+  test("an unhandled rejection in the worker violates no-uncaught-error @slow", async () => {
     const { events } = await runInPage(calmSchedule(5), undefined, () =>
       listeners.get("unhandledrejection")?.({ reason: "lost" }),
     );
 
-    expect(events.find((event) => event.type === "violation")?.violation.property).toBe("S27");
+    expect(events.find((event) => event.type === "violation")?.violation.property).toBe(
+      "no-uncaught-error",
+    );
   });
 
   test.each(BUGS)(

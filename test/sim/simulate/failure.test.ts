@@ -9,7 +9,7 @@ function hintOf(property: string, text: string = "something is wrong"): string |
 }
 
 const OF_USERS =
-  "workload invariant digest atEnd endless determinism effect S0 S13 S14 S17 S18 S19 S27 L2 L3";
+  "workload invariant digest atEnd endless determinism effect no-unexpected-stop same-state faithful-snapshots correct-results applied-once fresh-reads no-uncaught-error calls-answered members-converge";
 
 test.each(OF_USERS.split(" "))(
   "the error for %s says what to look for in the user's code",
@@ -19,9 +19,9 @@ test.each(OF_USERS.split(" "))(
 );
 
 test("the error for a property of the library asks the user to report it", () => {
-  expect(hintOf("S4")).toContain("please report it");
+  expect(hintOf("log-matching")).toContain("please report it");
 });
 
 test("the error for a machine that waits forever mentions timers and I/O for any property", () => {
-  expect(hintOf("S13", `its machine waits for ${NEVER}`)).toContain("a timer or I/O");
+  expect(hintOf("same-state", `its machine waits for ${NEVER}`)).toContain("a timer or I/O");
 });

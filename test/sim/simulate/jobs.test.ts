@@ -160,7 +160,7 @@ test("a job that never ends is found, also if no handler belongs to its queue", 
     ...options,
     jobs: { invoice: () => new Promise(() => undefined) },
   });
-  expect(never.property).toBe("L13");
+  expect(never.property).toBe("work-finishes");
   expect(never.message).toContain("hint:   look for a timer or I/O in the handler");
   const other = await violationOf({ ...options, jobs: { invoices: handler } });
   expect(other.message).toContain("has not ended: the queue has no handler");

@@ -61,7 +61,7 @@ test("the picture shows a member that returns a wrong result after a restart fro
   const options = { members: 3, profile: "snapshots", durationMs: 1500, shrinkRuns: 60 } as const;
   await expect(
     simulate({ ...options, machine: () => new Tickets(), workload, report, seed: 4, runs: 20 }),
-  ).rejects.toThrow("S13");
+  ).rejects.toThrow("same-state");
   const browser = await chromium.launch(CHROMIUM_OPTIONS);
   onTestFinished(() => browser.close());
   const page = await browser.newPage({ viewport: { width: 1120, height: 664 } });

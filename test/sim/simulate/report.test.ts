@@ -22,15 +22,17 @@ test("the page of simulate shows the run with the violation, or the first run if
 
   const found = await simulate({ ...wrong, report }).catch((error: SimulationError) => error);
   expect(found).toMatchObject({
-    property: expect.stringMatching(/^S1[34]$/),
+    property: expect.stringMatching(/^(?:same-state|faithful-snapshots)$/),
     message: expect.stringContaining(report),
   });
-  expect(await readFile(report, "utf8")).toMatch(/<b>S1[34]<.b> is violated/);
+  expect(await readFile(report, "utf8")).toMatch(
+    /<b>(?:same-state|faithful-snapshots)<.b> is violated/,
+  );
 
   // A page that cannot be written must not hide the violation.
   const nowhere = { report: join(report, "run.html"), runs: 1 };
   await expect(simulate({ ...wrong, ...nowhere, seed: found.seed })).rejects.toThrow(
-    /^S1[34]: [^]*\n {2}report: \S+ cannot be written: /,
+    /^(?:same-state|faithful-snapshots): [^]*\n {2}report: \S+ cannot be written: /,
   );
   await expect(simulate({ ...right, ...nowhere })).rejects.toThrow(/^\S+ cannot be written: /);
 });

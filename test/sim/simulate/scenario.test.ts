@@ -122,7 +122,7 @@ test("a clock in apply is reported with its path, and in the same way for the sa
   const message = await run(1);
 
   expect(message).toMatch(
-    /^S13: .*: state.users.get\('ann'\)\[0\].at is \d+ instead of \d+\n.*Date.now/,
+    /^same-state: .*: state.users.get\('ann'\)\[0\].at is \d+ instead of \d+\n.*Date.now/,
   );
   expect(message).not.toContain("snapshot");
   expect(await run(1)).toBe(message);

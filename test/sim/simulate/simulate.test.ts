@@ -103,7 +103,7 @@ describe("simulate with a correct machine", () => {
       runs: 8,
     };
     const { property, message, seed } = await violationOf(options);
-    expect(property).toBe("S14");
+    expect(property).toBe("faithful-snapshots");
     expect(message).toMatch(/from byte \d+ on \S+ instead of \S+ \(if .* pass a `digest`\)/);
     await simulate({ ...options, seed, runs: 1, digest });
   });
@@ -126,7 +126,7 @@ describe("option digest", () => {
       await simulate({ ...options, digest: right });
     }
     const wrong = { ...options, machine: () => new Hoarder(), digest: inBytes, runs: 10 };
-    expect((await violationOf(wrong)).property).toMatch(/^S1[34]$/);
+    expect((await violationOf(wrong)).property).toMatch(/^(?:same-state|faithful-snapshots)$/);
   });
 
   test.each([
@@ -159,12 +159,12 @@ describe("simulate finds bugs of a machine", () => {
       workload,
       runs: 10,
     });
-    expect(property).toBe("S13");
+    expect(property).toBe("same-state");
     expect(message).toContain(
       "\n  hint:   `apply` must return the same result on every member; look for clocks, randomness, variables outside of the state, or fields that `snapshot` leaves out\n",
     );
     expect(message).toMatch(
-      /^S13: n\d returned [\d.]+ for command \d+, but a new machine that applied/,
+      /^same-state: n\d returned [\d.]+ for command \d+, but a new machine that applied/,
     );
     expect(message).toContain(`event ${event}`);
     expect(message).toContain(`simulate({ ..., seed: ${seed} }), or QUORATE_SEED=${seed}`);
@@ -175,7 +175,7 @@ describe("simulate finds bugs of a machine", () => {
     // The first seed that finds it.
     const options = { ...SHORT, machine: () => new Forgetful(), workload, seed: 8, shrinkRuns: 10 };
     const found = await violationOf(options);
-    expect(["S13", "S14", "S19"]).toContain(found.property);
+    expect(["same-state", "faithful-snapshots", "fresh-reads"]).toContain(found.property);
     const again = await violationOf({ ...options, runs: 1, seed: found.seed });
     expect(again.message).toBe(found.message);
     expect(again.story.split("\n").length).toBeLessThan(40);
@@ -185,7 +185,7 @@ describe("simulate finds bugs of a machine", () => {
     "a snapshot that later commands change is found with seed %i",
     async (seed) => {
       const options = { ...SHORT, machine: () => new Live(), workload, seed };
-      expect((await violationOf(options)).property).toBe("S14");
+      expect((await violationOf(options)).property).toBe("faithful-snapshots");
     },
   );
 
@@ -206,11 +206,11 @@ describe("simulate finds bugs of a machine", () => {
         },
       };
       const { property, message } = await violationOf(options);
-      expect(property).toBe("S14");
+      expect(property).toBe("faithful-snapshots");
       expect(message).toMatch(/has a snapshot at \d+.* from byte \d+ on /);
       const inTotal = { ...options, digest: (machine: Tally) => machine.total };
       const found = await violationOf(inTotal);
-      expect(found.property).toBe("S14");
+      expect(found.property).toBe("faithful-snapshots");
       expect(found.message).toMatch(/restore.* the digest is \d+ instead of \d+/);
     },
   );
@@ -223,15 +223,17 @@ describe("simulate finds bugs of a machine", () => {
       profile: "snapshots" as const,
       runs: 10,
     };
-    expect((await violationOf(options)).property).toMatch(/^S1[34]$/);
-    expect((await violationOf({ ...options, digest })).property).toMatch(/^S1[34]$/);
+    expect((await violationOf(options)).property).toMatch(/^(?:same-state|faithful-snapshots)$/);
+    expect((await violationOf({ ...options, digest })).property).toMatch(
+      /^(?:same-state|faithful-snapshots)$/,
+    );
   });
 
   test("a wrong restore is shown with few calls even if the original run takes snapshots rarely", async () => {
     // With this seed, a member takes a snapshot after about thirty entries.
     const options = { machine: () => new Capped(), workload, seed: 10, shrinkRuns: 20 };
     const { message, story } = await violationOf(options);
-    expect(message).toMatch(/^S14: n\d has a snapshot at 3\d, but /);
+    expect(message).toMatch(/^faithful-snapshots: n\d has a snapshot at 3\d, but /);
     // Where the two snapshots differ.
     expect(message).toMatch(/from byte \d+ on \S+3\S+ instead of \S+[4-9]\S+ \(/);
     expect(Number(/(\d+) operations? \(/.exec(story)?.[1])).toBeLessThan(15);
@@ -240,7 +242,7 @@ describe("simulate finds bugs of a machine", () => {
   test("results that depend on the batches are found", async () => {
     const call = { ...SHORT, machine: () => new Batcher(), workload, callsPerSecond: 500 };
     const { property } = await violationOf({ ...call, profile: "tiny", runs: 10 });
-    expect(property).toBe("S13");
+    expect(property).toBe("same-state");
   });
 
   test("the report names the cause if a result is a part of the state", async () => {
@@ -270,17 +272,17 @@ describe("simulate finds bugs of a machine", () => {
       profile: "calm",
     };
     const { property, message } = await violationOf(options as SimulateOptions<Tally>);
-    expect(property).toBe("S0");
+    expect(property).toBe("no-unexpected-stop");
     expect(message).toContain("five is enough");
   });
 
-  test("a machine that changes the bytes of a command is found as S18", async () => {
+  test("a machine that changes the bytes of a command is found as applied-once", async () => {
     const { property, message } = await violationOf({
       ...SHORT,
       machine: () => new Wiping(),
       workload,
     });
-    expect(property).toBe("S18");
+    expect(property).toBe("applied-once");
     expect(message).toContain(
       "hint:   look for code in `apply` that changes the bytes of a command",
     );
@@ -293,7 +295,7 @@ describe("simulate finds bugs of a machine", () => {
       }
     }
     const { property } = await violationOf({ ...SHORT, machine: () => new Mute(), workload });
-    expect(property).toBe("S0");
+    expect(property).toBe("no-unexpected-stop");
   });
 
   test.each(["snapshot", "restore"] as const)("a %s that never ends is found", async (name) => {
@@ -461,7 +463,7 @@ describe("simulate with checks of the user", () => {
         await new Promise(() => undefined);
       },
     });
-    expect(property).toBe("L2");
+    expect(property).toBe("calls-answered");
     expect(message).toContain(
       "the workload did not end: it or the machine waits for a promise that never settles",
     );
@@ -473,7 +475,7 @@ describe("simulate with checks of the user", () => {
       machine: () => new Tally(),
       workload: ({ propose }) => void propose(Buffer.from("a")),
     });
-    expect(property).toBe("S27");
+    expect(property).toBe("no-uncaught-error");
     expect(message).toContain(
       "\n  hint:   look for a promise that is not awaited, in the workload",
     );

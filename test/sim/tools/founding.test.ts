@@ -73,8 +73,8 @@ async function exploreMutated(find: string, replace: string, setup: FoundingSetu
 }
 
 test.each([
-  ["any later record", "true", ["abc", "cde"], "S28"],
-  ["no record of another coordinator", "false", ["abc", "bcd"], "L21"],
+  ["any later record", "true", ["abc", "cde"], "one-cluster"],
+  ["no record of another coordinator", "false", ["abc", "bcd"], "discovery-settles"],
 ])("explore finds a violation if an instance takes %s", async (_, replace, lists, name) => {
   const find = "(common[0] === old.members[0] || 2 * common.length > old.members.length)";
   expect((await exploreMutated(find, replace, requests(lists, 2)))?.property).toBe(name);
@@ -89,6 +89,6 @@ test.each([
   const setup = { lists: [["ab"], ["ab"]], crashes: 0, wipes, attempts: 2 };
   expect(exploreFounding(setup).found).toBeUndefined();
   const violation = await exploreMutated(find, replace, setup);
-  expect(violation?.property).toBe("S28");
+  expect(violation?.property).toBe("one-cluster");
   expect(violation?.message).toMatch(/^b.* is in two clusters: a.1#. and a.2#.$/);
 });

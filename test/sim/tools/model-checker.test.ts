@@ -110,7 +110,9 @@ test("rule 109: the news that a leader is gone violates no property, unless a fo
     { file: "src/raft/core/election.ts", find, replace: `${find} state.votedFor = undefined;` },
   ]);
   const { found } = changed.explore(setup);
-  expect(found && changed.storyOf(setup, found)).toMatch(/n\d is told that n\d is gone\n +Then S0/);
+  expect(found && changed.storyOf(setup, found)).toMatch(
+    /n\d is told that n\d is gone\n +Then no-unexpected-stop/,
+  );
   expect(explore(setup)).toMatchObject({ isWhole: true, found: undefined });
 });
 
@@ -216,11 +218,11 @@ describe("known bugs of the core", () => {
   const slowDisks = setupOf(3, { timeouts: 1, slowWrites: 1 });
 
   test.each([
-    ["E05", elections, "S0", 3],
-    ["E06", crashes, "S2", 4],
-    ["E21", elections, "L8", 5],
-    ["R08", slowDisks, "S10", 4],
-    ["R10", crashes, "S9", 10],
+    ["E05", elections, "no-unexpected-stop", 3],
+    ["E06", crashes, "one-vote-per-term", 4],
+    ["E21", elections, "timely-step-down", 5],
+    ["R08", slowDisks, "store-before-send", 4],
+    ["R10", crashes, "commit-rule", 10],
   ])("explore finds the known bug %s", async (id, setup, property, moves) => {
     const core = await copyWith(id, mutants.find((mutant) => mutant.id === id)?.changes ?? []);
     const { found } = core.explore(setup);
@@ -243,7 +245,7 @@ describe("known bugs of the core", () => {
       /receives n\d's RequestVoteResponse of term 2 \(granted\): wins term 2/,
     );
     expect(lines.slice(9)).toEqual([
-      "      Then S7 is violated:",
+      "      Then leader-completeness is violated:",
       expect.stringMatching(/n\d leads term 2 without entry 1\.1, which was committed in term 1/),
     ]);
   });

@@ -83,7 +83,10 @@ test("--check fails for a row of the table that is wrong, and --record corrects 
   ])
     cpSync(join(root, name), join(folder, name), { recursive: true });
   symlinkSync(join(root, "node_modules"), join(folder, "node_modules"), "junction");
-  writeFileSync(join(folder, "test/mutants/FOUND.md"), "```text\nR08  S1   raft  1  wrong\n```\n");
+  writeFileSync(
+    join(folder, "test/mutants/FOUND.md"),
+    "```text\nR08  one-leader-per-term   raft  1  wrong\n```\n",
+  );
   const run = (option: string) =>
     promisify(execFile)(process.execPath, ["dist/sim/tools/mutants/main.js", option], {
       cwd: folder,
@@ -116,7 +119,7 @@ test.each([
 test("the score counts mutants that can be found, and waiting ones separately", () => {
   const named = { what: "", breaks: [] };
   const spent = { seeds: 1, seconds: 1, spoilt: 0 };
-  const found = { property: "S1", text: "", seed: 1, witness: "outside" } as const;
+  const found = { property: "one-leader-per-term", text: "", seed: 1, witness: "outside" } as const;
   const score = scoreOf([
     { ...named, ...spent, id: "A", type: "killed", found },
     { ...named, ...spent, id: "B", type: "survived" },

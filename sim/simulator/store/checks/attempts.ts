@@ -1,5 +1,5 @@
 /**
- * Follows each attempt of a write on the wire. S62: the outcome `"rejected"` is certain. A command that a member rejects does not enter the
+ * Follows each attempt of a write on the wire. `rejected-has-no-effect`: the outcome `"rejected"` is certain. A command that a member rejects does not enter the
  * log, and a client rejects a call only if each of its attempts was answered. Otherwise a wrong outcome would only be found by the luck that
  * the command is executed later.
  */
@@ -54,7 +54,7 @@ export class Attempts {
   }
 
   report(text: string): void {
-    this.#ghost().report("S62", text, undefined);
+    this.#ghost().report("rejected-has-no-effect", text, undefined);
   }
 }
 

@@ -1,5 +1,5 @@
 /**
- * S56: the loss of a process that runs several jobs makes none of them a dead letter, and undoes no workflow. A job that was lost with others twice
+ * `no-shared-blame`: the loss of a process that runs several jobs makes none of them a dead letter, and undoes no workflow. A job that was lost with others twice
  * has its process to itself for a minute, unless it postpones itself. The checks look at the claims after each entry, and count the losses themselves.
  */
 

@@ -60,7 +60,7 @@ export class StoreChecks implements ApplicationChecks<KeyOperation> {
     const last = golden.at(golden.lastIndex);
     if (last === undefined || last.timeUs >= this.#wrongUntilUs) return;
     const problem = problemOfWrongClock(this.#machines.model.store, last.entry.time, last.timeUs);
-    if (problem !== undefined) this.#ghost.report("S48", problem, undefined);
+    if (problem !== undefined) this.#ghost.report("wrong-clock-tolerated", problem, undefined);
   }
 
   onApplied(view: NodeView, { commands, results, observed }: AppliedBatch): void {
@@ -83,8 +83,9 @@ export class StoreChecks implements ApplicationChecks<KeyOperation> {
     this.#leases.onReturn(operation);
     const { step, error } = operation;
     if (error === "RAFT_ROLLED_BACK")
-      this.#report(operation, "S17", "is told that the cluster was rolled back");
-    if (error?.startsWith("RAFT_") === false) this.#report(operation, "S27", `fails with ${error}`);
+      this.#report(operation, "correct-results", "is told that the cluster was rolled back");
+    if (error?.startsWith("RAFT_") === false)
+      this.#report(operation, "no-uncaught-error", `fails with ${error}`);
     if (step === undefined) return;
     const scene = this.#sceneOf(operation);
     for (const check of step.checks) check(scene);
@@ -103,7 +104,11 @@ export class StoreChecks implements ApplicationChecks<KeyOperation> {
       verdict.type === "undecided"
         ? `keys ${verdict.keys.join(", ")} are undecided`
         : JSON.stringify(verdict.violation);
-    this.#ghost.report("LIN", `the history is not linearizable: ${text}`, undefined);
+    this.#ghost.report(
+      "linearizable-history",
+      `the history is not linearizable: ${text}`,
+      undefined,
+    );
   }
 
   #sceneOf(operation: KeyOperation): Scene {

@@ -1,6 +1,6 @@
 /**
- * Checks of client results. S17: a result is correct. S19: a read reflects everything that was acknowledged before it began, and equals
- * the model's state at its index. S58: a read through the own member equals the model at one index,
+ * Checks of client results. `correct-results`: a result is correct. `fresh-reads`: a read reflects everything that was acknowledged before it began, and equals
+ * the model's state at its index. `fresh-embedded-reads`: a read through the own member equals the model at one index,
  * which is at least the last one that was committed when the read began.
  */
 
@@ -51,7 +51,7 @@ export class ClientChecks {
     this.#machines.follow();
     if (index > this.#ghost.golden.lastIndex) {
       return this.#report(
-        "S17",
+        "correct-results",
         operation,
         `returned a result of index ${index}, which is not committed`,
       );
@@ -60,7 +60,7 @@ export class ClientChecks {
     if (isRead) this.#ghost.onChecked("linearizable");
     if (isRead && index < floor) {
       const text = `reflects index ${index}, although index ${floor} was acknowledged before it began`;
-      return this.#report("S19", operation, text);
+      return this.#report("fresh-reads", operation, text);
     }
     if (type === "get" || type === "local-get") {
       this.#checkRead(operation, index);
@@ -86,7 +86,7 @@ export class ClientChecks {
         this.#executed.add(value);
         if (!this.#rejected.has(value)) continue;
         const text = `${value} was rejected, but executed at index ${this.#scanned}`;
-        this.#ghost.report("S17", text, undefined);
+        this.#ghost.report("correct-results", text, undefined);
       }
     }
   }
@@ -95,7 +95,8 @@ export class ClientChecks {
     const { value, type } = operation;
     if (typeof value !== "string" || type === "get" || type === "local-get") return;
     this.onCommit();
-    if (this.#executed.has(value)) this.#report("S17", operation, "was rejected, but executed");
+    if (this.#executed.has(value))
+      this.#report("correct-results", operation, "was rejected, but executed");
     this.#rejected.add(value);
     this.#ghost.onChecked("honest");
   }
@@ -105,7 +106,7 @@ export class ClientChecks {
     const expected = this.#machines.model.store.at(key, index);
     if (expected?.value === found && expected?.modifiedIndex === foundIndex) return;
     this.#report(
-      "S19",
+      "fresh-reads",
       operation,
       `read ${String(found)} (written at ${String(foundIndex)}) at index ${index}, expected ${JSON.stringify(expected?.value)} (written at ${String(expected?.modifiedIndex)})`,
     );
@@ -131,7 +132,11 @@ export class ClientChecks {
     while (first <= lastIndex && !(holdsAt(first) && isInForceAt(first))) first += 1;
     if (hasValues && first <= lastIndex) return;
     const text = `${operation.call} ${operation.answer}, although index ${committed} was committed before it began`;
-    this.#ghost.report(hasValues ? "S61" : "S58", text, undefined);
+    this.#ghost.report(
+      hasValues ? "answers-by-current-release" : "fresh-embedded-reads",
+      text,
+      undefined,
+    );
   }
 
   #checkWrite(operation: KeyOperation, index: LogIndex): void {
@@ -139,7 +144,7 @@ export class ClientChecks {
     const texts = textsWrittenBy(this.#machines.readings.at(index)?.command);
     if (typeof operation.value === "string" && !texts.includes(operation.value)) {
       return this.#report(
-        "S17",
+        "correct-results",
         operation,
         `succeeded at index ${index}, but the command there writes ${texts.join(" and ") || "no text"}`,
       );
@@ -156,7 +161,7 @@ export class ClientChecks {
     const expected = this.#machines.resultAt(index);
     if (!deepEqual(told, expected)) {
       this.#report(
-        "S17",
+        "correct-results",
         operation,
         `returned ${JSON.stringify(told)}, expected ${JSON.stringify(expected)}`,
       );

@@ -1,4 +1,4 @@
-/** S63: a valid call fails only with a code that `ALLOWED` has for its method and its situation, and a read is never `"unknown"`. */
+/** `explained-errors`: a valid call fails only with a code that `ALLOWED` has for its method and its situation, and a read is never `"unknown"`. */
 
 import type { CallOptions } from "../../../../src/raft/client/options.ts";
 import { isRaftError } from "../../../../src/raft/errors.ts";
@@ -128,7 +128,7 @@ export function checkErrors(
       const isAllowed = ALLOWED[error.code]?.({ method, options, error, ...situation }) === true;
       if (isAllowed && (error.outcome !== "unknown" || !READS.test(method))) throw error;
       const text = `${method} fails after ${Math.round(tookMs)} ms with ${error.code} (${error.outcome}), which nothing explains: ${error.message}`;
-      world.ghost().report("S63", text, undefined);
+      world.ghost().report("explained-errors", text, undefined);
       throw error;
     };
   });

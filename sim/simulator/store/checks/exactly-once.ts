@@ -1,5 +1,5 @@
 /**
- * S18: a command takes effect once, even if the log contains several copies of it, and all copies have the same result.
+ * `applied-once`: a command takes effect once, even if the log contains several copies of it, and all copies have the same result.
  * The check uses only the results of the nodes, not the model: a copy was executed if its result contains its own
  * index.
  */
@@ -74,7 +74,7 @@ export class OnceChecks {
     const first = name === undefined ? undefined : this.#executed.get(name);
     if (first === undefined || first.index === index) return;
     this.#ghost.report(
-      "S18",
+      "applied-once",
       `operation ${id} of client ${client + 1} returned index ${index} of a copy, but was executed at ${first.index}`,
       undefined,
     );
@@ -94,7 +94,7 @@ export class OnceChecks {
   }
 
   #report(view: NodeView, text: string): void {
-    this.#ghost.report("S18", `${view.id} ${text}`, view.slot);
+    this.#ghost.report("applied-once", `${view.id} ${text}`, view.slot);
   }
 }
 

@@ -1,7 +1,7 @@
 /**
- * S31: a lease with any TTL would last at least that long after its client has sent the last renewal that was applied. The checks take
+ * `leases-last`: a lease with any TTL would last at least that long after its client has sent the last renewal that was applied. The checks take
  * every write as such a renewal, and measure the time with the fastest clock.
- * L12: at rest, nothing is left that has expired, such as the lock of a dead client.
+ * `nothing-left-over`: at rest, nothing is left that has expired, such as the lock of a dead client.
  */
 
 import type { LogIndex } from "../../../../src/raft/core/types.ts";
@@ -37,7 +37,7 @@ export class LeaseChecks {
       const excessMs = found.entry.time - this.#fastestMs(found.timeUs) - this.#maxLeadMs;
       if (excessMs <= 1) continue;
       const text = `by entry ${this.#checked}, leases end ${Math.ceil(excessMs)} ms earlier after their last renewal than any clock allows`;
-      this.#ghost.report("S31", text, undefined);
+      this.#ghost.report("leases-last", text, undefined);
     }
   }
 
@@ -60,7 +60,7 @@ export class LeaseChecks {
     const [left] = [...leases, ...keys];
     if (left !== undefined)
       this.#ghost.report(
-        "L12",
+        "nothing-left-over",
         `at rest, ${left} still exists, although it has expired`,
         undefined,
       );

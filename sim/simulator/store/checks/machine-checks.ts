@@ -1,5 +1,5 @@
 /**
- * S13: each node returns the same results as a model that applies the golden log. S14: a snapshot contains the model's
+ * `same-state`: each node returns the same results as a model that applies the golden log. `faithful-snapshots`: a snapshot contains the model's
  * state at its index, including the client sessions.
  */
 
@@ -64,12 +64,12 @@ export class MachineChecks {
       const harm = guardLeases(model.store, next.entry, (at) => this.readings.at(at)?.hostile);
       this.#results[next.entry.index] = model.apply(next.entry, this.readings.at(next.entry.index));
       const harmed = harm();
-      if (harmed !== undefined) this.#ghost.report("S53", harmed, undefined);
+      if (harmed !== undefined) this.#ghost.report("access-control", harmed, undefined);
       const problem = this.#limits.problemIn(model.store.jobs);
-      if (problem !== undefined) this.#ghost.report("S35", problem, undefined);
+      if (problem !== undefined) this.#ghost.report("exclusive-claims", problem, undefined);
       const blame =
         next.entry.kind === "command" && this.#blame.problemIn(model.store, next.entry.time);
-      if (typeof blame === "string") this.#ghost.report("S56", blame, undefined);
+      if (typeof blame === "string") this.#ghost.report("no-shared-blame", blame, undefined);
       if (this.readings.at(next.entry.index)?.command?.type === "clock") this.#checkSchedules();
       for (const listener of this.listeners) listener(next.entry);
       if (next.entry.index % CHECKPOINT_EVERY === 0) this.#checkpoints.push(model.clone());
@@ -108,7 +108,7 @@ export class MachineChecks {
       const expected = this.#results[command.index];
       if (!deepEqual(expected, results[at])) {
         const text = `returned ${JSON.stringify(results[at])} for command ${command.index}, expected ${JSON.stringify(expected)}`;
-        return this.#report("S13", view, text);
+        return this.#report("same-state", view, text);
       }
     }
   }
@@ -121,7 +121,11 @@ export class MachineChecks {
   ): Promise<void> {
     this.follow();
     if (index > this.#ghost.golden.lastIndex) {
-      return this.#report("S14", view, `has a snapshot at ${index}, which is not committed`);
+      return this.#report(
+        "faithful-snapshots",
+        view,
+        `has a snapshot at ${index}, which is not committed`,
+      );
     }
     if (sameBytes(this.#right.get(index), chunks)) return;
     const model = this.#modelAt(index);
@@ -132,13 +136,13 @@ export class MachineChecks {
       problem = `cannot be read: ${String(error)}`;
     }
     if (problem === undefined) this.#right.set(index, chunks);
-    else this.#report("S14", view, `has a snapshot at ${index} that ${problem}`);
+    else this.#report("faithful-snapshots", view, `has a snapshot at ${index} that ${problem}`);
   }
 
   #checkSchedules(): void {
     for (const schedule of this.model.store.schedules.all.values()) {
       const problem = problemOf(schedule);
-      if (problem !== undefined) this.#ghost.report("S37", problem, undefined);
+      if (problem !== undefined) this.#ghost.report("one-job-per-occurrence", problem, undefined);
     }
   }
 

@@ -1,6 +1,6 @@
 /**
- * S35: jobs with the same key run one at a time, and no queue runs or starts more jobs than it may. These checks look at the model after each
- * entry. All members must agree with the model (S13, S14).
+ * `exclusive-claims`: jobs with the same key run one at a time, and no queue runs or starts more jobs than it may. These checks look at the model after each
+ * entry. All members must agree with the model (`same-state`, `faithful-snapshots`).
  */
 
 import { isDeepStrictEqual } from "node:util";

@@ -1,5 +1,5 @@
 /**
- * S53: a command of an application never affects the lease of another client. The check knows the true sender by the key of the session, so it
+ * `access-control`: a command of an application never affects the lease of another client. The check knows the true sender by the key of the session, so it
  * relies neither on the name that the leader has put into the log nor on the fields of commands.
  */
 

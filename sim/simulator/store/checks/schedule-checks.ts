@@ -1,5 +1,5 @@
 /**
- * S37: an occurrence of a schedule adds one job, or none if a later one has passed or it is later than `catchUpMs` allows. The time is that of
+ * `one-job-per-occurrence`: an occurrence of a schedule adds one job, or none if a later one has passed or it is later than `catchUpMs` allows. The time is that of
  * the leader's wall clock, which jumps.
  */
 

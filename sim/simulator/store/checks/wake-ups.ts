@@ -1,4 +1,4 @@
-/** L20: no query sleeps although it has an answer. Its caller would hide that, because it gives up or asks another member after a while. */
+/** `queries-wake`: no query sleeps although it has an answer. Its caller would hide that, because it gives up or asks another member after a while. */
 
 import type { Clock } from "../../../../src/raft/interfaces/clock.ts";
 import type { StateMachine } from "../../../../src/raft/interfaces/state-machine.ts";
@@ -58,7 +58,7 @@ export function checkWakeUps(
           sleepers.has(wait) &&
           !(asked.type === "aside" && excuses.allow("forgottenBroadcast")))
       )
-        report("L20", `has not woken the query ${JSON.stringify(asked)}`);
+        report("queries-wake", `has not woken the query ${JSON.stringify(asked)}`);
     return apply(...batch);
   };
 }

@@ -1,6 +1,6 @@
 /**
  * The wall clocks of a run, and what users observe of them. They all jump together, or all are correct, or one is wrong from time to time.
- * S47: with correct clocks, no linearizable read returns a key after its lifetime. S48: one wrong clock changes no schedule and ends no key.
+ * `no-expired-reads`: with correct clocks, no linearizable read returns a key after its lifetime. `wrong-clock-tolerated`: one wrong clock changes no schedule and ends no key.
  */
 
 import type { LogIndex } from "../../../../src/raft/core/types.ts";
@@ -47,7 +47,8 @@ export async function readEnded(kv: Client, key: string, index: LogIndex): Promi
     index % 2 === 0
       ? (await kv.get(key, options)).modifiedIndex
       : (await kv.range({ start: key, end: `${key}\0` }, options)).entries[0]?.modifiedIndex;
-  if (found === index) return broken("S47", `reads ${key} of entry ${index} after its lifetime`);
+  if (found === index)
+    return broken("no-expired-reads", `reads ${key} of entry ${index} after its lifetime`);
   return says(`does not find ${key} of entry ${index}`);
 }
 

@@ -1,6 +1,6 @@
 /**
- * An operator who asks single members for backups, above all those that are behind. S39: a backup has all entries that were committed
- * before the request. S14: it equals the model at its index.
+ * An operator who asks single members for backups, above all those that are behind. `safe-recovery`: a backup has all entries that were committed
+ * before the request. `faithful-snapshots`: it equals the model at its index.
  */
 
 import { backupOn } from "../../../../src/raft/client/member-client.ts";

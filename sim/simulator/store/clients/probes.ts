@@ -1,6 +1,6 @@
 /**
  * Calls that go straight to a member, at moments that real clients rarely hit.
- * S72: a read with a true confirmation misses no earlier commit.
+ * `fresh-confirmed-reads`: a read with a true confirmation misses no earlier commit.
  */
 
 import type { StartedMember, WorkloadWorld } from "../../cluster/application.ts";
@@ -24,7 +24,7 @@ export class Probes {
     );
   }
 
-  /** Gives each member a query that sleeps when a snapshot arrives (L20). */
+  /** Gives each member a query that sleeps when a snapshot arrives (`queries-wake`). */
   #sleep({ node }: StartedMember): void {
     const query = { type: "dead-letters", queue: "unused", after: 0, wait: true };
     node.submitRead(query, { completed: () => undefined, failed: () => undefined }, 0, "local");
@@ -44,7 +44,7 @@ export class Probes {
       const completed = (_: number, index: number): void => {
         const text = `a read with the confirmation ${confirmation.id} of term ${confirmation.term} shows index ${index}`;
         if (index < committed)
-          ghost().report("S72", `${text}, but ${committed} was committed`, slot);
+          ghost().report("fresh-confirmed-reads", `${text}, but ${committed} was committed`, slot);
       };
       const handler = { completed, failed: () => undefined };
       if ((at + committed) % 2 === 0) node.submitBarrier(handler, 0, confirmation);

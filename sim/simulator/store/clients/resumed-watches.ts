@@ -1,5 +1,5 @@
 /**
- * Resumes watches on each member that has restarted, as its former clients would. S33: the member says that it has lost the changes, or
+ * Resumes watches on each member that has restarted, as its former clients would. `consistent-watches`: the member says that it has lost the changes, or
  * has exactly those of the model.
  */
 
@@ -77,7 +77,11 @@ export class ResumedWatches {
         if (problem !== undefined)
           this.#world
             .ghost()
-            .report("S33", `a watch on ${node.id} after index ${after} ${problem}`, slot);
+            .report(
+              "consistent-watches",
+              `a watch on ${node.id} after index ${after} ${problem}`,
+              slot,
+            );
         if (found.index < index && answers > 1) this.#resume(member, found.index, answers - 1);
       });
     };

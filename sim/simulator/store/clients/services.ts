@@ -133,12 +133,16 @@ export class Services {
     else if (this.#keys.length > 0) this.#get(service, rng.pick(this.#keys));
   }
 
-  /** S72: a service names no term that its member has left. */
+  /** `fresh-confirmed-reads`: a service names no term that its member has left. */
   #checkConfirmation(confirmation: Confirmation | undefined): void {
     const ghost = this.#world.ghost();
     const view = confirmation && ghost.view(confirmation.id);
     if (view !== undefined && view.durable.hardState.currentTerm > (confirmation?.term ?? 0))
-      ghost.report("S72", `${view.id} confirms its former term ${confirmation?.term}`, view.slot);
+      ghost.report(
+        "fresh-confirmed-reads",
+        `${view.id} confirms its former term ${confirmation?.term}`,
+        view.slot,
+      );
   }
 
   /** Reads what jobs, steps, commands and expiries have changed. A key always has the same reader, which so has its former value. */
@@ -195,7 +199,7 @@ export class Services {
     }));
   }
 
-  /** These reads are no part of the history, because there are too many. S58 checks each of them. */
+  /** These reads are no part of the history, because there are too many. `fresh-embedded-reads` checks each of them. */
   #track(service: Service, call: string, read: () => Promise<OwnRead>): void {
     const { scheduler, schedule, onInvoke, onReturn } = this.#world;
     const { nowUs } = scheduler;

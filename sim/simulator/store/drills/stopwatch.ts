@@ -1,5 +1,5 @@
 /**
- * Drills with a stopwatch. L17: in a calm cluster with the default options, everything takes the time that the documents promise. Each drill
+ * Drills with a stopwatch. `promised-times`: in a calm cluster with the default options, everything takes the time that the documents promise. Each drill
  * runs three times and the median counts, because a vote can be split by chance.
  */
 
@@ -110,7 +110,11 @@ const DRILLS: Readonly<Record<DrillName, Drill>> = {
       });
       const read = db.get(key).then(({ value }) => {
         if (value !== "new")
-          lab.simulation.safety.report("S58", "a deposed leader has answered a read", undefined);
+          lab.simulation.safety.report(
+            "fresh-embedded-reads",
+            "a deposed leader has answered a read",
+            undefined,
+          );
       });
       // The round does not end if the deposed leader acknowledges this message.
       const message = channel.publish("new").then(
@@ -383,7 +387,7 @@ export async function runStopwatch(simulation: Simulation): Promise<readonly num
     const medianMs = times.toSorted((a, b) => a - b)[times.length >> 1] ?? minMs;
     if (medianMs >= minMs && medianMs <= maxMs) continue;
     const text = `${drill.subject} is ${medianMs} ms, expected ${Math.round(minMs)} to ${maxMs}`;
-    safety.report("L17", text, undefined);
+    safety.report("promised-times", text, undefined);
   }
   return [];
 }
@@ -398,7 +402,11 @@ async function runRound(lab: Lab, { subject, measure }: Drill): Promise<number> 
     .then(
       (measured) => (timeMs = measured),
       (error: unknown) =>
-        safety.report("L17", `${subject} cannot be measured: ${messageOf(error)}`, undefined),
+        safety.report(
+          "promised-times",
+          `${subject} cannot be measured: ${messageOf(error)}`,
+          undefined,
+        ),
     );
   await scheduler.run(scheduler.nowUs + 1000 * MAX_ROUND_MS, () => timeMs !== undefined);
   return timeMs ?? Infinity;

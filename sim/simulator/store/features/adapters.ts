@@ -1,5 +1,5 @@
 /**
- * Instances of a web service that share sessions and a rate limit. S73: a session lasts until it is destroyed, and never returns. S74: no
+ * Instances of a web service that share sessions and a rate limit. `web-sessions-last`: a session lasts until it is destroyed, and never returns. `rate-limits-hold`: no
  * more requests pass than the limit allows, and the cluster counts none twice.
  */
 
@@ -87,7 +87,7 @@ async function count(
   const text = `counts ${totalHits} of ${user.requests} requests, and ${user.passed} have passed`;
   // A store that remembers a blocked key counts a failed call itself, although the cluster may have counted it, too.
   const maxHits = remembers && totalHits > LIMIT + 1 ? 2 * user.requests : user.requests;
-  claim(process, user, "S74", text, user.passed <= LIMIT && totalHits <= maxHits);
+  claim(process, user, "rate-limits-hold", text, user.passed <= LIMIT && totalHits <= maxHits);
   if (!process.rng.chance(200_000)) return;
   if (totalHits <= LIMIT) user.passed -= 1;
   await limiter.decrement(user.id);
@@ -108,7 +108,7 @@ async function visit(process: Process, sessions: SessionStore, user: User): Prom
   const [hasLeft, session, again] = await Promise.all([leaving, get(id), get(id)]);
   for (const found of [session, again]) {
     const isRight = found ? state !== "gone" && !hasLeft : user.state !== "present";
-    claim(process, user, "S73", `finds ${found ? "a" : "no"} session`, isRight);
+    claim(process, user, "web-sessions-last", `finds ${found ? "a" : "no"} session`, isRight);
   }
   if (!session) return;
   await pause(clock, rng.below(200));

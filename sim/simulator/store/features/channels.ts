@@ -1,6 +1,6 @@
 /**
- * Processes that talk on a channel of either kind. S65: subscribers get the messages once and in one order. S66: they get a gap where a
- * message is missing. L18: after the faults, each acknowledged message arrives, or a gap follows its call.
+ * Processes that talk on a channel of either kind. `channel-order`: subscribers get the messages once and in one order. `channel-gaps-reported`: they get a gap where a
+ * message is missing. `channels-deliver`: after the faults, each acknowledged message arrives, or a gap follows its call.
  */
 
 import { isRaftError } from "../../../../src/raft/errors.ts";
@@ -101,11 +101,12 @@ async function* talk(process: Process): AsyncGenerator<Step, Step> {
     const missing = () =>
       missingIn(all, variant, subscription.run(), (each) => each.acknowledgedAt < now);
     while (missing() !== -1 && clock.now() < deadline) await pause(clock, 50);
-    if (missing() !== -1) yield broken("L18", `gets neither message ${missing()} nor a gap`);
+    if (missing() !== -1)
+      yield broken("channels-deliver", `gets neither message ${missing()} nor a gap`);
     hasHeard = subscription.run().ids.includes(id);
   }
   for (const { end } of subscriptions) end();
-  if (!hasHeard) return broken("L18", "gets none of its last messages");
+  if (!hasHeard) return broken("channels-deliver", "gets none of its last messages");
   return says("gets its last message", ...subscriptions.map(({ check }) => check));
 }
 
@@ -126,10 +127,12 @@ async function subscribe({ kv, clock, rng, ending, variant, shared, note }: Proc
         await pause(clock, rng.below(1000));
     }
   };
-  listen().catch((error) => note(broken("L18", `loses its channel: ${String(error)}`)));
+  listen().catch((error) =>
+    note(broken("channels-deliver", `loses its channel: ${String(error)}`)),
+  );
   const check: StepCheck = ({ report }) => {
-    report("S65", disorderIn(all, variant, idsIn(runs), askedAt));
-    for (const each of runs) report("S66", holeIn(all, variant, each));
+    report("channel-order", disorderIn(all, variant, idsIn(runs), askedAt));
+    for (const each of runs) report("channel-gaps-reported", holeIn(all, variant, each));
   };
   return { run: () => run, end: () => scope.end(), check };
 }

@@ -1,4 +1,4 @@
-/** Calls that exceed a small limit on purpose, because the other programs rarely do. The model and S63 check their outcomes. */
+/** Calls that exceed a small limit on purpose, because the other programs rarely do. The model and `explained-errors` check their outcomes. */
 
 import { pause, Scope } from "../../../../src/raft/util/scope.ts";
 import { workflow } from "../../../../src/store/client/jobs/workflow.ts";

@@ -1,6 +1,6 @@
 /**
- * Compares what the owners of locks and leases believe with the model. S32: a holder has its lock, not too many others have it, and a resource
- * that checks tokens accepts no write of an earlier holder. S33: a key belongs to the lease of its owner. L12: a program that has released
+ * Compares what the owners of locks and leases believe with the model. `exclusive-locks`: a holder has its lock, not too many others have it, and a resource
+ * that checks tokens accepts no write of an earlier holder. `consistent-watches`: a key belongs to the lease of its owner. `nothing-left-over`: a program that has released
  * everything owns nothing.
  */
 
@@ -20,7 +20,7 @@ export interface Holding {
 
 /** The client believes to hold a lock at this moment. */
 export function holds({ name, token, leases, maxHolders, announces }: Holding): StepCheck {
-  return inModel("S32", (scene) => {
+  return inModel("exclusive-locks", (scene) => {
     if (leases.length === 0) return `relies on ${name} for too long after the last renewal`;
     if (mayHaveEnded(scene, leases)) return undefined;
     const { store } = scene.model;
@@ -39,13 +39,14 @@ export function holds({ name, token, leases, maxHolders, announces }: Holding): 
 /** `isOverwriting`: whether the resource has accepted a write, although another holder has written since the read before it. */
 export function hasWritten(isOverwriting: boolean): StepCheck {
   return ({ report }) => {
-    if (isOverwriting) report("S32", "has overwritten the value of a later holder of the lock");
+    if (isOverwriting)
+      report("exclusive-locks", "has overwritten the value of a later holder of the lock");
   };
 }
 
 /** The release of an exclusive lock was confirmed. `token` is `undefined` if the lock was lost before. */
 export function hasReleased(name: string, token: LogIndex | undefined): StepCheck {
-  return inModel("S32", ({ model }) => {
+  return inModel("exclusive-locks", ({ model }) => {
     if (token === undefined) return undefined;
     const isHeld = model.store.locks.requests.some(
       (each) => each.name === name && each.token === token,
@@ -56,7 +57,7 @@ export function hasReleased(name: string, token: LogIndex | undefined): StepChec
 
 /** The client believes that a key belongs to one of these leases at this moment. */
 export function owns(key: string, leases: readonly LogIndex[]): StepCheck {
-  return inModel("S33", (scene) => {
+  return inModel("consistent-watches", (scene) => {
     if (mayHaveEnded(scene, leases)) return undefined;
     const end = scene.model.store.ends.get(key);
     const isOwned = end !== undefined && "lease" in end && leases.includes(end.lease);
@@ -66,7 +67,7 @@ export function owns(key: string, leases: readonly LogIndex[]): StepCheck {
 
 /** The client has released all locks, and the keys of `lease`. Those of a lease that it has given up can remain until it expires. */
 export function ownsNothing(lease: LogIndex | undefined, live: readonly LogIndex[]): StepCheck {
-  return inModel("L12", ({ model }) => {
+  return inModel("nothing-left-over", ({ model }) => {
     const { locks, ends } = model.store;
     const request = locks.requests.find((each) => live.includes(each.lease));
     const key = [...ends].find(([, end]) => "lease" in end && end.lease === lease)?.[0];

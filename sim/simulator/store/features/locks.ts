@@ -82,7 +82,7 @@ async function* elect(process: Process): AsyncGenerator<Step, Step> {
   let state = "waiting" as "waiting" | "leading" | "deposed" | "done";
   const lead = async (leader: Holder): Promise<void> => {
     if (state === "leading" || state === "done")
-      note(broken("S32", `is elected although its last call is ${state}`));
+      note(broken("exclusive-locks", `is elected although its last call is ${state}`));
     state = "leading";
     const hasKept = await hold(process, leader, claim);
     // A function can be slow to notice its signal.
@@ -94,7 +94,7 @@ async function* elect(process: Process): AsyncGenerator<Step, Step> {
     await election.run(lead, { signal: time.signal });
     kept = isKept();
     const isOver = time.signal.aborted ? state !== "leading" : state === "done";
-    if (!isOver) note(broken("S32", `leaves the election although it is ${state}`));
+    if (!isOver) note(broken("exclusive-locks", `leaves the election although it is ${state}`));
   } finally {
     leaving.abort();
     await watching;
@@ -112,7 +112,9 @@ async function lastTurns({ store, clock }: Process): Promise<Step> {
   const isStuck = turns.some(
     (each) => each.status === "rejected" && isRaftError(each.reason, "RAFT_TIMEOUT"),
   );
-  return isStuck ? broken("L13", "does not get a free lock") : says("has had the lock twice");
+  return isStuck
+    ? broken("work-finishes", "does not get a free lock")
+    : says("has had the lock twice");
 }
 
 async function takeTurn(process: Process, claim: Claim): Promise<"killed" | undefined> {
@@ -126,7 +128,12 @@ async function takeTurn(process: Process, claim: Claim): Promise<"killed" | unde
     if (rng.chance(400_000)) {
       const run = async (held: HeldLock) => (await hold(process, held, claim)) && hasToken(held);
       if (!(await shared.run(run, options)))
-        note(broken("S32", "is not told that it has lost the lock before its function ended"));
+        note(
+          broken(
+            "exclusive-locks",
+            "is not told that it has lost the lock before its function ended",
+          ),
+        );
       return undefined;
     }
     const held = await (rng.chance(250_000) ? shared.tryAcquire(options) : shared.acquire(options));
@@ -156,7 +163,7 @@ async function hold(process: Process, holder: Holder, claim: Claim): Promise<boo
   const { clock, rng, note, freeze } = process;
   const resource = process.shared(Resource);
   if (!hasToken(holder)) {
-    note(broken("S32", `gets the lock ${claim.name} although it is lost`));
+    note(broken("exclusive-locks", `gets the lock ${claim.name} although it is lost`));
     return false;
   }
   const { token } = holder;
@@ -183,7 +190,8 @@ async function hold(process: Process, holder: Holder, claim: Claim): Promise<boo
 async function release({ note }: Process, held: HeldLock, claim: Claim): Promise<void> {
   const token = hasToken(held) ? held.token : undefined;
   await held.release();
-  if (hasToken(held)) note(broken("S32", "still has a token after it has released the lock"));
+  if (hasToken(held))
+    note(broken("exclusive-locks", "still has a token after it has released the lock"));
   const isConfirmed = held instanceof LockHandle && !held.lease.isLost();
   if (claim === WRITER && isConfirmed)
     note(says("has released the lock", hasReleased(LOCK, token)));

@@ -2,9 +2,9 @@
  * A deployment adds migrations that multiply, so a repeated or skipped one shows. Clients with each number of migrations write the same worth
  * in their own unit.
  *
- * S100: each stored row has this worth in the unit of the migrations that it has passed. S101: each typed read gives it in the unit of its
- * code. S102: when a pass is done, exactly the rows that it lists as failed are old. S103: a migrated row keeps its lifetime.
- * S109: a canary begins no migration.
+ * `rows-migrated-once`: each stored row has this worth in the unit of the migrations that it has passed. `reads-migrated-once`: each typed read gives it in the unit of its
+ * code. `complete-migration`: when a pass is done, exactly the rows that it lists as failed are old. `migration-keeps-lifetime`: a migrated row keeps its lifetime.
+ * `canary-never-migrates`: a canary begins no migration.
  */
 
 import type { RaftError } from "../../../../src/raft/errors.ts";
@@ -49,13 +49,17 @@ class MigrationChecks {
     machines.listeners.push(({ index }) => {
       const { store } = machines.model;
       if (store.releases.length > 1 && store.versionAt("mint", index) === CANARY)
-        ghost.report("S109", `a canary begins its migration at index ${index}`, undefined);
+        ghost.report(
+          "canary-never-migrates",
+          `a canary begins its migration at index ${index}`,
+          undefined,
+        );
       for (const key of KEYS) {
         const found = store.at(COIN_PREFIX + key, index);
         if (found?.modifiedIndex !== index) continue;
         const worth = worthAt(store.migrationsAt(COIN_PREFIX, index).length);
         const text = `${key} gets ${JSON.stringify(found.value)} at index ${index}, expected ${worth}`;
-        if (found.value !== worth) ghost.report("S100", text, undefined);
+        if (found.value !== worth) ghost.report("rows-migrated-once", text, undefined);
       }
     });
   }
@@ -194,7 +198,7 @@ function callsOf(process: Process): Record<string, () => Promise<Step>> {
     async range() {
       const { value: amount, expiresInMs } = await coins.get(BRIEF, options);
       if (amount !== undefined && expiresInMs === undefined)
-        return broken("S103", `finds ${BRIEF} without a lifetime`);
+        return broken("migration-keeps-lifetime", `finds ${BRIEF} without a lifetime`);
       const { entries } = await coins.range({ start: key }, options);
       return got(...entries.map(({ value }) => value));
     },
@@ -228,7 +232,7 @@ async function list({ store }: Process): Promise<Step> {
     `lists ${JSON.stringify(answer.migrations)}`,
   ];
   if (last?.state !== "done") return says(text);
-  const check = inModel("S102", ({ model }) => {
+  const check = inModel("complete-migration", ({ model }) => {
     const old = [...TWINS, ...KEYS].filter((key) => {
       const found = model.store.at(COIN_PREFIX + key, index);
       return (
@@ -244,12 +248,12 @@ async function list({ store }: Process): Promise<Step> {
 function seen({ level, amounts }: { level: number; amounts: readonly unknown[] }): Step {
   const text = `finds ${JSON.stringify(amounts)} with ${level} migrations`;
   const isRight = amounts.every((amount) => (amount ?? worthAt(level)) === worthAt(level));
-  return isRight ? says(text) : broken("S101", text);
+  return isRight ? says(text) : broken("reads-migrated-once", text);
 }
 
 function failed(error: unknown): Step {
   const { code } = error as Partial<RaftError>;
   return UNEXPECTED.includes(code)
-    ? broken("S27", `fails with ${String(error)}`)
+    ? broken("no-uncaught-error", `fails with ${String(error)}`)
     : says(`fails with ${code}`);
 }

@@ -1,7 +1,7 @@
 /**
  * A table whose schema differs between builds, and whose migration changes a unique field in some rows. `migrations.ts` deploys and calls it.
  *
- * S107: code keeps the fields that its schema lacks, also in arrays, and stores none from a request. S108: after a migration has begun, an
+ * `unknown-fields-kept`: code keeps the fields that its schema lacks, also in arrays, and stores none from a request. `indexes-migrated`: after a migration has begun, an
  * index is only complete if it has the migrated values of all rows.
  */
 
@@ -39,9 +39,9 @@ export class PurseChecks {
         const purse = fromStored(found.value) as Purse;
         const text = () => `${key} is ${JSON.stringify(purse)} at index ${index}`;
         if ("isForged" in purse || purse.notes.some(({ worth, serial }) => serial !== worth))
-          ghost.report("S107", text(), undefined);
+          ghost.report("unknown-fields-kept", text(), undefined);
         if (isFinal && purse.owner !== key)
-          ghost.report("S108", `byOwner is complete, but ${text()}`, undefined);
+          ghost.report("indexes-migrated", `byOwner is complete, but ${text()}`, undefined);
       }
     });
   }

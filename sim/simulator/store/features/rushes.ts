@@ -1,6 +1,6 @@
 /**
  * Many things that become due together, in runs with a small budget for that. The checks know only what a client sees.
- * S97: no call finds a key after the end of its lease. S98: jobs with one key start in the order in which they became due.
+ * `keys-end-with-lease`: no call finds a key after the end of its lease. `due-jobs-in-order`: jobs with one key start in the order in which they became due.
  */
 
 import { pause, Scope } from "../../../../src/raft/util/scope.ts";
@@ -44,7 +44,7 @@ async function endLease({ store, calls, rng }: Process, name: string): Promise<S
     async () => (await store.increment(key, 1, { ttlMs: 1000 })).value !== 1,
   ]);
   return (await finds())
-    ? broken("S97", `finds ${key} after the end of its lease`)
+    ? broken("keys-end-with-lease", `finds ${key} after the end of its lease`)
     : says(`does not find ${key}`);
 }
 
@@ -64,7 +64,9 @@ async function wakeJobs({ store, clock }: Process, name: string): Promise<Step> 
     .finally(() => scope.end());
   await queue.empty();
   const text = `runs the jobs of one key in the order ${started.join()}`;
-  return started.join() === started.toSorted().join() ? says(text) : broken("S98", text);
+  return started.join() === started.toSorted().join()
+    ? says(text)
+    : broken("due-jobs-in-order", text);
 }
 
 function withRushes(schedule: Schedule): Schedule {

@@ -1,4 +1,4 @@
-/** Transactions that move money between accounts. S34: they keep the total, and each takes effect as often as its caller is told. */
+/** Transactions that move money between accounts. `atomic-transactions`: they keep the total, and each takes effect as often as its caller is told. */
 
 import { isRaftError } from "../../../../src/raft/errors.ts";
 import type { Expectation } from "../../../../src/store/protocol/keys.ts";
@@ -98,7 +98,8 @@ async function move({ rng, note }: Process, tx: TransactionClient): Promise<void
     if (balance === 0) tx.delete(key);
     else if (rng.chance(300_000)) tx.increment(key, by);
     else tx.put(key, balance);
-    if (((await tx.get(key)) ?? 0) !== balance) note(broken("S34", "does not read its own write"));
+    if (((await tx.get(key)) ?? 0) !== balance)
+      note(broken("atomic-transactions", "does not read its own write"));
   }
 }
 
@@ -124,13 +125,13 @@ async function moveIfUnchanged({ store, rng, timeoutMs }: Process): Promise<Step
 
 export function findsTotal(total: number): StepCheck {
   return ({ report }) => {
-    if (total !== 0) report("S34", `found accounts with a total of ${total}`);
+    if (total !== 0) report("atomic-transactions", `found accounts with a total of ${total}`);
   };
 }
 
 /** Checks that a counter is in the range that follows from the results of the transactions that increment it. */
 export function counts({ key, min, max }: { key: string; min: number; max: number }): StepCheck {
-  return inModel("S34", ({ model }) => {
+  return inModel("atomic-transactions", ({ model }) => {
     const count = Number(model.store.at(key, Infinity)?.value ?? 0);
     if (count >= min && count <= max) return undefined;
     return `expects ${min} to ${max} transactions on ${key}, but ${count} have taken effect`;

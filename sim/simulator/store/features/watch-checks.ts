@@ -1,5 +1,5 @@
 /**
- * Compares copies of keys with the model. S33: a copy equals the store at one log index, which never decreases. S57: an instance stays in the
+ * Compares copies of keys with the model. `consistent-watches`: a copy equals the store at one log index, which never decreases. `instances-stay-registered`: an instance stays in the
  * registry unless its lease expires.
  */
 
@@ -21,7 +21,7 @@ export type View = (keys: Keys, from?: LogIndex, until?: LogIndex) => StepCheck;
 export function viewOf(prefix: string): View {
   let reached: LogIndex = 0;
   return (keys, from = 0, until) =>
-    inModel("S33", ({ model: { store, lastIndex } }) => {
+    inModel("consistent-watches", ({ model: { store, lastIndex } }) => {
       const first = until === undefined ? Math.max(from, reached) : from;
       const last = until ?? lastIndex;
       const all = [...store.keys.filter((key) => key.startsWith(prefix)), ...keys.keys()];
@@ -47,7 +47,7 @@ export function hasCopy(copy: Keys, index: LogIndex): StepCheck {
     if (key === undefined) return;
     const [found, expected] = [copy.get(key), store.at(key, index)?.value];
     report(
-      "S33",
+      "consistent-watches",
       `has the value ${JSON.stringify(found)} for ${key} at index ${index}, expected ${JSON.stringify(expected)}`,
     );
   };
@@ -76,7 +76,7 @@ export function problemOfChanges(
 
 /** The instance with this key is registered, and has not been released. */
 export function isListed(key: string): StepCheck {
-  return inModel("S57", ({ model }) =>
+  return inModel("instances-stay-registered", ({ model }) =>
     model.store.givenUp.has(key)
       ? "was missing in the registry, although its lease had not expired"
       : undefined,

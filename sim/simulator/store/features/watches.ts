@@ -53,7 +53,7 @@ async function* watch(process: Process): AsyncGenerator<Step, Step> {
   const apply = ({ type, index, changes }: WatchEvent): void => {
     if (type === "state") copy.clear();
     else if (changes.some((change) => change.index <= (after ?? 0)))
-      note(broken("S33", `receives a change up to index ${after} again`));
+      note(broken("consistent-watches", `receives a change up to index ${after} again`));
     for (const change of changes) {
       if (change.type === "put") copy.set(change.key, change.value);
       else copy.delete(change.key);
@@ -118,7 +118,7 @@ async function* cache(process: Process): AsyncGenerator<Step, Step> {
     const key = `${CACHED}last-${process.number}`;
     await store.transaction({ then: [{ type: "put", key, value: 1 }] });
     if (await comesTrue(process, () => keys.has(key))) return look();
-    return broken("L13", "has a cache that no longer follows the store");
+    return broken("work-finishes", "has a cache that no longer follows the store");
   } finally {
     keys.close();
   }
@@ -149,7 +149,7 @@ async function* register(process: Process): AsyncGenerator<Step, Step> {
     } while (clock.now() < endAt && !ending.aborted);
     const isKnown = (): boolean => service?.instances.get(address)?.load === 2;
     if (isStaying && !(await comesTrue(process, isKnown)))
-      note(broken("L13", "is not registered with its current load"));
+      note(broken("work-finishes", "is not registered with its current load"));
     note(says("is still registered", isListed(key)));
     if (rng.chance(200_000)) {
       process.kill();
@@ -172,7 +172,11 @@ function lookAt(service: Service, sees: View, ownKey: string): Step {
     picked === undefined
       ? instances.size <= 1
       : instances.has(picked.address) && picked.address !== except?.address;
-  if (!isRight) return broken("S33", `picks ${picked?.address} among ${instances.size} instances`);
+  if (!isRight)
+    return broken(
+      "consistent-watches",
+      `picks ${picked?.address} among ${instances.size} instances`,
+    );
   const keys = new Map([...instances].map(([at, { load }]) => [`${SERVICE_KEYS}${at}`, load]));
   return says(`knows ${keys.size} instances`, sees(keys), isListed(ownKey));
 }

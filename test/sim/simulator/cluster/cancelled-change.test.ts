@@ -1,5 +1,5 @@
 /**
- * Once violated L10: a newcomer had a joint configuration that the next leader overwrote. That leader cancelled the change, and the
+ * Once violated `member-changes-end`: a newcomer had a joint configuration that the next leader overwrote. That leader cancelled the change, and the
  * newcomer asked for votes forever. These faults are the essence of seed 100 of the profile `members`.
  */
 // @module-tag slow

@@ -53,13 +53,13 @@ test("the liveness phase reports no violation for a correct cluster", async () =
 test.each([
   ["reads are never answered", { query: never }],
   ["writes are never applied", { apply: never }],
-])("the liveness phase reports L2 if %s", async (_, broken) => {
+])("the liveness phase reports calls-answered if %s", async (_, broken) => {
   const { violation } = await runApplication(
     withMachine(() => broken),
     SCHEDULE,
   );
   expect(violation).toMatchObject({
-    property: "L2",
+    property: "calls-answered",
     text: expect.stringContaining("RAFT_TIMEOUT"),
   });
 });
@@ -73,7 +73,7 @@ test("the last jobs have a minute to end, even if the election timeout is short 
   expect(violation).toBeUndefined();
 });
 
-test("a leader that ignores schedules after a restart violates L13", async () => {
+test("a leader that ignores schedules after a restart violates work-finishes", async () => {
   const started = new Set<number>();
   const forgetful: Application<KeyOperation> = {
     ...kvApplication,
@@ -103,5 +103,5 @@ test("a leader that ignores schedules after a restart violates L13", async () =>
   };
   expect((await runSchedule(schedule)).violation).toBeUndefined();
   const { violation } = await runApplication(forgetful, schedule);
-  expect(violation?.property).toBe("L13");
+  expect(violation?.property).toBe("work-finishes");
 });

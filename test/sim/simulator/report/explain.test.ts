@@ -14,7 +14,13 @@ test("explain writes a report and a schedule with the violation, named after the
   const folder = await mkdtemp(join(tmpdir(), "quorate explain-"));
   onTestFinished(() => rm(folder, { recursive: true }));
   const schedule = generate(6, { profile: "calm", nodes: 3, durationMs: 300 });
-  const violation = { property: "S7", text: "a lie", node: 1, step: 10, timeUs: 290_000 };
+  const violation = {
+    property: "leader-completeness",
+    text: "a lie",
+    node: 1,
+    step: 10,
+    timeUs: 290_000,
+  };
   const story = await explain(schedule, violation, {
     seconds: 0,
     folder,
@@ -23,20 +29,24 @@ test("explain writes a report and a schedule with the violation, named after the
 
   const files = (await readdir(folder)).toSorted();
   expect(files.map((file) => file.slice(file.indexOf(".")))).toEqual([".html", ".json"]);
-  expect(scheduleIn(join(folder, "s7-seed-6.json"), PROGRAM_TYPES)).toMatchObject({
+  expect(scheduleIn(join(folder, "leader-completeness-seed-6.json"), PROGRAM_TYPES)).toMatchObject({
     nodes: 3,
-    violated: "S7: a lie",
+    violated: "leader-completeness: a lie",
   });
   const page = await readFile(join(folder, files[0] ?? ""), "utf8");
   expect(page).toContain("<h1>quorate simulation: seed 6, shrunk, profile calm, 3 nodes</h1>");
   expect(story).toContain("seed 6, shrunk in");
   // The printed commands must also work if the name of the folder contains spaces.
-  expect(story).toContain(`--schedule '${join(folder, "s7-seed-6.json")}'   (hash`);
-  expect(story).toContain(`mv '${join(folder, "s7-seed-6.json")}' test/sim/regressions/`);
+  expect(story).toContain(
+    `--schedule '${join(folder, "leader-completeness-seed-6.json")}'   (hash`,
+  );
+  expect(story).toContain(
+    `mv '${join(folder, "leader-completeness-seed-6.json")}' test/sim/regressions/`,
+  );
 });
 
 test.each([
-  ["runs/s7-seed-6.json", "runs/s7-seed-6.json"],
+  ["runs/leader-completeness-seed-6.json", "runs/leader-completeness-seed-6.json"],
   ["it's mine.json", String.raw`'it'\''s mine.json'`],
   ["$HOME.json", "'$HOME.json'"],
 ])("the replay command for %s quotes the file name", (file, word) => {

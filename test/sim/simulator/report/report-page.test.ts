@@ -54,7 +54,7 @@ describe("the report page @slow", () => {
     expect(await page.locator(".verdict").textContent()).toContain("n2 <b>leads</b> without entry");
     expect(await page.locator("#picture text.name").allTextContents()).toEqual(["n1", "n2", "n3"]);
     expect(await page.locator("#picture .violation").count()).toBe(2);
-    expect(await page.locator("pre").textContent()).toContain("S7 is violated");
+    expect(await page.locator("pre").textContent()).toContain("leader-completeness is violated");
     expect(requests).toHaveLength(1);
     expect(errors).toEqual([]);
   });
@@ -201,7 +201,7 @@ async function violatedRun(): Promise<string> {
   };
   const outcome = await runSchedule(schedule, { onEvent: (event) => events.push(event) });
   const violation = {
-    property: "S7",
+    property: "leader-completeness",
     text: "n2 <b>leads</b> without entry 1.1 </script>",
     node: 1,
     step: outcome.events,

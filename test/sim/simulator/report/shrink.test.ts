@@ -31,7 +31,7 @@ async function shrinkTo(
 }
 
 /** A violation at `timeMs`. */
-function breaksAt(timeMs: number, property: string = "S1"): Violation {
+function breaksAt(timeMs: number, property: string = "one-leader-per-term"): Violation {
   return { property, text: "broken", node: 0, step: 1, timeUs: timeMs * 1000 };
 }
 
@@ -80,22 +80,24 @@ describe("shrink", () => {
     const anyway = await shrinkTo(short, () => breaksAt(40));
     expect(anyway.schedule.disk.segmentBytes).toBeGreaterThan(8192);
     const onlyThere = await shrinkTo(short, ({ disk }) =>
-      breaksAt(40, disk.segmentBytes === 8192 ? "S2" : "S1"),
+      breaksAt(40, disk.segmentBytes === 8192 ? "one-vote-per-term" : "one-leader-per-term"),
     );
     expect(onlyThere.schedule.disk.segmentBytes).toBe(8192);
   });
 
   test("shrink ignores schedules that violate another property @slow", async () => {
     const { schedule, violation } = await shrinkTo(generate(4), ({ operations }) =>
-      operations.length >= 6 ? breaksAt(20_000, "S7") : breaksAt(5, "S1"),
+      operations.length >= 6
+        ? breaksAt(20_000, "leader-completeness")
+        : breaksAt(5, "one-leader-per-term"),
     );
-    expect(violation.property).toBe("S7");
+    expect(violation.property).toBe("leader-completeness");
     expect(schedule.operations).toHaveLength(6);
   });
 
   test("shrink keeps the liveness phase if the violation needs it", async () => {
     const { schedule } = await shrinkTo(generate(5), ({ liveness, faults, durationMs }) =>
-      liveness && faults.length > 0 ? breaksAt(durationMs + 5000, "L1") : undefined,
+      liveness && faults.length > 0 ? breaksAt(durationMs + 5000, "leader-elected") : undefined,
     );
     expect(schedule.liveness).toBe(true);
     expect(schedule.faults).toHaveLength(1);

@@ -18,7 +18,7 @@ function told(...bodies: readonly Body<TraceEvent>[]): readonly TraceEvent[] {
 }
 
 function brokenAt(step: number, text: string, node?: number): Violation {
-  return { property: "S7", text, node, step, timeUs: step * 1000 };
+  return { property: "leader-completeness", text, node, step, timeUs: step * 1000 };
 }
 
 const ISOLATED = {
@@ -91,7 +91,7 @@ describe("storyOf", () => {
       "    8.0 ms  n2 crashes and loses 2 unsynced writes",
       "    9.0 ms  n2 restarts",
       "   10.0 ms  no longer: n1 is cut off",
-      "   11.0 ms  Then, at event 11, S7 is violated:",
+      "   11.0 ms  Then, at event 11, leader-completeness is violated:",
       "            n2 has lost what was committed",
     ]);
   });

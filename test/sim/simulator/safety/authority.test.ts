@@ -1,4 +1,4 @@
-/** Tests of property L8 for leaders. */
+/** Tests of property `timely-step-down` for leaders. */
 
 import { beforeEach, expect, test } from "vitest";
 import type { RaftState } from "../../../../src/raft/core/state.ts";
@@ -35,14 +35,14 @@ function lead(fromMs: number, toMs: number, term: Term): void {
   for (let now = fromMs; now <= toMs; now += 50) look(now, "leader", term);
 }
 
-test("a leader without responses for more than three election timeouts violates L8", () => {
+test("a leader without responses for more than three election timeouts violates timely-step-down", () => {
   lead(50, 650, 1);
   expect(told).toEqual([]);
   lead(700, 700, 1);
-  expect(told).toEqual(["L8"]);
+  expect(told).toEqual(["timely-step-down"]);
 });
 
-test("time without responses in an earlier leadership does not count for L8", () => {
+test("time without responses in an earlier leadership does not count for timely-step-down", () => {
   lead(50, 600, 1);
   look(650, "candidate", 2);
   lead(700, 1200, 2);

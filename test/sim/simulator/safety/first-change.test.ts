@@ -1,4 +1,4 @@
-/** Tests of the checks of configurations (S15) at the start of a cluster. */
+/** Tests of the checks of configurations (`valid-configuration`) at the start of a cluster. */
 
 import { expect, test } from "vitest";
 import { runSchedule } from "../../../../sim/simulator/store/run.ts";

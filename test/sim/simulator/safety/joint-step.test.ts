@@ -1,4 +1,4 @@
-/** Tests of property S30 for leaders that append a joint configuration. */
+/** Tests of property `available-during-change` for leaders that append a joint configuration. */
 
 import { beforeEach, expect, test } from "vitest";
 import type { HeartbeatResponse } from "../../../../src/raft/core/message.ts";
@@ -55,19 +55,19 @@ function hear(from: string, term = TERM): void {
   checks.onDelivered(message);
 }
 
-test("a joint configuration without recent responses of most new voters violates S30", () => {
+test("a joint configuration without recent responses of most new voters violates available-during-change", () => {
   look(100, ["n1", "n2", "n3"], []);
   hear("n2");
   look(200, ["n1", "n2", "n3"], []);
   look(601, ["n1", "n2"], ["n1", "n2", "n3"]);
-  expect(told).toEqual(["S30"]);
+  expect(told).toEqual(["available-during-change"]);
 });
 
 test("a response in an earlier term does not count for the joint step", () => {
   look(100, ["n1", "n2", "n3"], []);
   hear("n2", TERM - 1);
   look(200, ["n1", "n2"], ["n1", "n2", "n3"]);
-  expect(told).toEqual(["S30"]);
+  expect(told).toEqual(["available-during-change"]);
 });
 
 test("a joint configuration is allowed if most new voters have responded recently", () => {

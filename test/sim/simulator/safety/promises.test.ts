@@ -33,27 +33,30 @@ test("all tours reach their end in a calm cluster with small parts and caches @s
   expect(history.filter(({ answer }) => answer?.startsWith("has made the tour"))).toHaveLength(11);
 });
 
-test("a tour notices a wrong result (S64)", async () => {
+test("a tour notices a wrong result (documented-results)", async () => {
   vi.spyOn(Table.prototype, "deletePrefix").mockResolvedValue(3);
 
   const { violation } = await runSchedule(calm({ type: "tour", key: 1 }));
 
-  expect(violation).toMatchObject({ property: "S64", text: expect.stringContaining("expected 4") });
+  expect(violation).toMatchObject({
+    property: "documented-results",
+    text: expect.stringContaining("expected 4"),
+  });
 });
 
 test.each([
   ["a code that no client gets", new RaftError("RAFT_NOT_LEADER", "", { outcome: "rejected" })],
   ["a timeout before the time limit", new RaftError("RAFT_TIMEOUT", "", { outcome: "rejected" })],
   ["a full disk without a quota", new RaftError("RAFT_NO_SPACE", "", { outcome: "rejected" })],
-])("%s violates S63", async (_, error) => {
+])("%s violates explained-errors", async (_, error) => {
   vi.spyOn(Client.prototype, "put").mockRejectedValue(error);
 
   const { violation } = await runSchedule(calm({}));
 
-  expect(violation?.property).toBe("S63");
+  expect(violation?.property).toBe("explained-errors");
 });
 
-test('"rejected" for a write without an answer violates S62, even if the write is lost @slow', async () => {
+test('"rejected" for a write without an answer violates rejected-has-no-effect, even if the write is lost @slow', async () => {
   const action = { type: "crash-many", target: 0, count: 3, downMs: 10_000 } as const;
   const schedule: Schedule = {
     ...calm({}, { atMs: 3000, deadlineMs: 100 }),
@@ -64,7 +67,7 @@ test('"rejected" for a write without an answer violates S62, even if the write i
 
   const { violation } = await runSchedule(schedule);
 
-  expect(violation?.property).toBe("S62");
+  expect(violation?.property).toBe("rejected-has-no-effect");
 });
 
 test("a member that may keep only one session drops the others, as the model does @slow", async () => {
@@ -79,13 +82,13 @@ test("a member that may keep only one session drops the others, as the model doe
   expect(await indexesWith({ maxSessions: 1 })).toBe((await indexesWith({})) + 4);
 });
 
-test("a failover that takes longer than promised violates L17 @slow", async () => {
+test("a failover that takes longer than promised violates promised-times @slow", async () => {
   const drill: Schedule = { ...generate(1, { profile: "stopwatch" }), drills: ["frozen-leader"] };
 
   const usual = await runSchedule({ ...drill, raft: {} });
   const slow = await runSchedule({ ...drill, raft: { electionTimeoutMs: 800 } });
 
-  expect([usual.violation, slow.violation?.property]).toEqual([undefined, "L17"]);
+  expect([usual.violation, slow.violation?.property]).toEqual([undefined, "promised-times"]);
 });
 
 test.each([

@@ -248,31 +248,31 @@ const allOfTerm = (term: number, lastIndex: number) => ({
 });
 
 describe("checks of messages", () => {
-  test("a vote that is not on the disk violates S10", () => {
+  test("a vote that is not on the disk violates store-before-send", () => {
     new MessageChecks(ghost).onSend(vote("n2", 1));
-    expect(properties()).toContain("S10");
+    expect(properties()).toContain("store-before-send");
   });
 
-  test("a second vote in a term violates S2, even if the disk has lost the first", () => {
+  test("a second vote in a term violates one-vote-per-term, even if the disk has lost the first", () => {
     const checks = new MessageChecks(ghost);
     durableStates[0]?.apply(batch(1, "n2", [], 0));
     checks.onSend(vote("n2", 1));
     expect(properties()).toEqual([]);
     durableStates[0]?.apply(batch(1, "n3", [], 0));
     checks.onSend(vote("n3", 1));
-    expect(properties()).toEqual(["S2"]);
+    expect(properties()).toEqual(["one-vote-per-term"]);
   });
 
-  test("a vote of a member without a cluster violates S29", () => {
+  test("a vote of a member without a cluster violates only-voters-vote", () => {
     durableStates[0]?.apply(batch(1, "n2", [], 0));
     new MessageChecks(ghost).onSend(vote("n2", 1));
     expect(properties()).toEqual([]);
     durableStates[0]?.clusters.clear();
     new MessageChecks(ghost).onSend(vote("n2", 1));
-    expect(properties()).toEqual(["S29"]);
+    expect(properties()).toEqual(["only-voters-vote"]);
   });
 
-  test("sending a founding record or a cluster that is not on the disk violates S10", () => {
+  test("sending a founding record or a cluster that is not on the disk violates store-before-send", () => {
     const checks = new MessageChecks(ghost);
     const record = { clusterUid: "y", attempt: 1, members: [member(1)] };
     const send = (state: Partial<FoundingState>): void =>
@@ -287,13 +287,13 @@ describe("checks of messages", () => {
     expect(properties()).toEqual([]);
     send({ clusterUid: "y" });
     send({ record });
-    expect(properties()).toEqual(["S10", "S10"]);
+    expect(properties()).toEqual(["store-before-send", "store-before-send"]);
     durableStates[0]?.apply([{ founding: record }]);
     send({ record });
     expect(properties()).toHaveLength(2);
   });
 
-  test("a term below an earlier one violates S3", () => {
+  test("a term below an earlier one violates terms-never-decrease", () => {
     const checks = new MessageChecks(ghost);
     durableStates[0]?.apply(batch(5, undefined, [], 0));
     const heartbeat = {
@@ -308,10 +308,10 @@ describe("checks of messages", () => {
     } as const;
     checks.onSend({ ...heartbeat, term: 5 });
     checks.onSend({ ...heartbeat, term: 4 });
-    expect(properties()).toEqual(["S3"]);
+    expect(properties()).toEqual(["terms-never-decrease"]);
   });
 
-  test("acknowledging an entry that is not on the disk violates S10", () => {
+  test("acknowledging an entry that is not on the disk violates store-before-send", () => {
     const checks = new MessageChecks(ghost);
     durableStates[0]?.apply(batch(1, undefined, [put(1, 1, "a")], 1));
     const ack = {
@@ -324,19 +324,19 @@ describe("checks of messages", () => {
     checks.onSend({ ...ack, matchIndex: 1 });
     expect(properties()).toEqual([]);
     checks.onSend({ ...ack, matchIndex: 2 });
-    expect(properties()).toEqual(["S10"]);
+    expect(properties()).toEqual(["store-before-send"]);
   });
 
-  test("an append with a gap and an invented commit index violate S22", () => {
+  test("an append with a gap and an invented commit index violate well-formed-messages", () => {
     const checks = new MessageChecks(ghost);
     durableStates[0]?.apply(batch(1, undefined, [], 0));
     const append = { ...emptyAppend, entries: [put(2, 1, "b")] };
     checks.onSend(append);
     checks.onSend({ ...append, entries: [], leaderCommit: 1 });
-    expect(properties()).toEqual(["S22", "S22"]);
+    expect(properties()).toEqual(["well-formed-messages", "well-formed-messages"]);
   });
 
-  test("an append that follows an unknown entry violates S22 at the end of the step", () => {
+  test("an append that follows an unknown entry violates well-formed-messages at the end of the step", () => {
     const checks = new MessageChecks(ghost);
     durableStates[0]?.apply(batch(2, undefined, [], 0));
     const append = { ...emptyAppend, term: 2, prevLog: { term: 2, index: 1 } };
@@ -346,10 +346,10 @@ describe("checks of messages", () => {
     expect(properties()).toEqual([]);
     checks.onSend({ ...append, prevLog: { term: 0, index: 1 } });
     checks.afterStep();
-    expect(properties()).toEqual(["S22"]);
+    expect(properties()).toEqual(["well-formed-messages"]);
   });
 
-  test("acknowledging a failed write violates S25, as does any message after the failure is known", () => {
+  test("acknowledging a failed write violates silent-after-failed-write, as does any message after the failure is known", () => {
     const checks = new MessageChecks(ghost);
     durableStates[0]?.apply(batch(1, undefined, [put(1, 1, "a")], 1));
     const ack = {
@@ -364,17 +364,17 @@ describe("checks of messages", () => {
     checks.onSend(ack);
     expect(properties()).toEqual([]);
     checks.onSend({ ...ack, matchIndex: 2 });
-    expect(properties()).toEqual(["S25"]);
+    expect(properties()).toEqual(["silent-after-failed-write"]);
     checks.onWriteRejected(0);
     checks.onSend({ ...ack, from: "n2", to: "n1", term: 0, matchIndex: 0 });
     checks.onSend(ack);
-    expect(properties()).toEqual(["S25", "S25"]);
+    expect(properties()).toEqual(["silent-after-failed-write", "silent-after-failed-write"]);
     checks.onStart(0);
     checks.onSend(ack);
-    expect(properties()).toEqual(["S25", "S25"]);
+    expect(properties()).toEqual(["silent-after-failed-write", "silent-after-failed-write"]);
   });
 
-  test("messages other than heartbeats between nodes at rest violate L5", () => {
+  test("messages other than heartbeats between nodes at rest violate quiet-at-rest", () => {
     const checks = new MessageChecks(ghost);
     for (const durable of durableStates) durable.apply(batch(1, undefined, [], 0));
     const beat = {
@@ -402,7 +402,7 @@ describe("checks of messages", () => {
     checks.onSend({ ...ask, from: "n3" });
     expect(properties()).toEqual([]);
     checks.onSend(ask);
-    expect(properties()).toEqual(["L5"]);
+    expect(properties()).toEqual(["quiet-at-rest"]);
     // A delayed call arrives. Some of the appends overtake others and are refused.
     checks.onSend({ ...emptyAppend, entries: [put(1, 1, "a")] });
     checks.onSend({
@@ -414,10 +414,10 @@ describe("checks of messages", () => {
       prevLogIndex: 1,
       hint: { term: 0, index: 0 },
     });
-    expect(properties()).toEqual(["L5"]);
+    expect(properties()).toEqual(["quiet-at-rest"]);
   });
 
-  test("repeating a refused append more than 20 times violates L7", () => {
+  test("repeating a refused append more than 20 times violates bounded-retries", () => {
     const checks = new MessageChecks(ghost);
     durableStates[0]?.apply(batch(1, undefined, [], 0));
     const append = { ...emptyAppend, prevLog: { term: 1, index: 5 } };
@@ -464,10 +464,10 @@ describe("checks of messages", () => {
     refuse(20);
     expect(properties()).toEqual([]);
     refuse(1);
-    expect(properties()).toEqual(["L7"]);
+    expect(properties()).toEqual(["bounded-retries"]);
   });
 
-  describe("checks of L9", () => {
+  describe("checks of no-flooding", () => {
     const append = { ...emptyAppend, entries: [put(1, 1, "a"), put(2, 1, "b")] };
     let checks: MessageChecks;
     beforeEach(() => {
@@ -491,17 +491,17 @@ describe("checks of messages", () => {
       });
     };
 
-    test("sending an entry more than 20 times between two heartbeats violates L9", () => {
+    test("sending an entry more than 20 times between two heartbeats violates no-flooding", () => {
       send(20, append);
       send(20, { ...append, to: "n3" });
       heartbeat("n2");
       send(20, append);
       expect(properties()).toEqual([]);
       send(1, { ...append, to: "n3" });
-      expect(properties()).toEqual(["L9"]);
+      expect(properties()).toEqual(["no-flooding"]);
     });
 
-    test("sending the same entries too often in a term violates L9", () => {
+    test("sending the same entries too often in a term violates no-flooding", () => {
       // Allowed are 20 times each entry, 1000 entries more, and one append per heartbeat.
       for (let n = 0; n < 27; n += 1) {
         heartbeat("n2");
@@ -511,11 +511,11 @@ describe("checks of messages", () => {
       send(8, append);
       expect(properties()).toEqual([]);
       send(1, append);
-      expect(properties()).toEqual(["L9"]);
+      expect(properties()).toEqual(["no-flooding"]);
     });
   });
 
-  test("a message that changes on its way violates S23", () => {
+  test("a message that changes on its way violates unchanged-messages", () => {
     const sent = {
       type: "Heartbeat",
       from: "n1",
@@ -529,25 +529,25 @@ describe("checks of messages", () => {
     new MessageChecks(ghost).onDeliver(sent, { ...sent });
     expect(properties()).toEqual([]);
     new MessageChecks(ghost).onDeliver(sent, { ...sent, round: 2 });
-    expect(properties()).toEqual(["S23"]);
+    expect(properties()).toEqual(["unchanged-messages"]);
   });
 });
 
 describe("checks of disks", () => {
-  test("two different entries with the same term and index violate S4", () => {
+  test("two different entries with the same term and index violate log-matching", () => {
     write(0, 1, [put(1, 1, "a")], 1);
     write(1, 1, [put(1, 1, "a")], 1);
     expect(properties()).toEqual([]);
     write(2, 1, [put(1, 1, "b")], 1);
-    expect(properties()).toEqual(["S4"]);
+    expect(properties()).toEqual(["log-matching"]);
   });
 
-  test("entries of two clusters on a disk violate S28", () => {
+  test("entries of two clusters on a disk violate one-cluster", () => {
     const own = configuration([1, 2, 3]);
     write(0, 1, [changeTo(1, 1, own)], 1);
     expect(properties()).toEqual([]);
     write(0, 1, [changeTo(2, 1, { ...own, clusterUid: "another" })], 2);
-    expect(properties()).toEqual(["S28"]);
+    expect(properties()).toEqual(["one-cluster"]);
   });
 
   test("the first entry can differ from an earlier one that no disk has", () => {
@@ -555,13 +555,13 @@ describe("checks of disks", () => {
     write(0, 1, [changeTo(1, 1, configuration([1, 2, 3]))], 1);
     expect(properties()).toEqual([]);
     write(1, 1, [changeTo(1, 1, configuration([1, 2]))], 1);
-    expect(properties()).toEqual(["S4"]);
+    expect(properties()).toEqual(["log-matching"]);
   });
 
-  test("equal entries with different predecessors violate S4", () => {
+  test("equal entries with different predecessors violate log-matching", () => {
     write(0, 3, [put(1, 1, "a"), put(2, 3, "b")], 2);
     write(1, 3, [put(1, 2, "x"), put(2, 3, "b")], 2);
-    expect(properties()).toEqual(["S4"]);
+    expect(properties()).toEqual(["log-matching"]);
   });
 
   test("committing an entry with an earlier time violates time-never-decreases", () => {
@@ -572,19 +572,19 @@ describe("checks of disks", () => {
     expect(properties()).toEqual(["time-never-decreases"]);
   });
 
-  test("removing a committed entry from a majority of the disks violates S12", () => {
+  test("removing a committed entry from a majority of the disks violates commits-stay-durable", () => {
     const entries = [changeTo(1, 1, configuration([1, 2, 3])), put(2, 1, "a")];
     for (const slot of [0, 1]) write(slot, 1, entries, 2);
     commit(...entries);
     const lostFrom = write(1, 2, [put(2, 2, "b")], 2);
     expect(lostFrom).toBe(2);
     checkStillDurable(ghost, viewOf(1), lostFrom ?? 0);
-    expect(properties()).toEqual(["S12"]);
+    expect(properties()).toEqual(["commits-stay-durable"]);
   });
 });
 
 describe("checks of the state of a node", () => {
-  test("counting a vote for another candidate or term violates S16", () => {
+  test("counting a vote for another candidate or term violates elected-by-quorum", () => {
     const state = openState();
     state.currentTerm = 2;
     state.votes = new Set(["n2"]);
@@ -594,19 +594,19 @@ describe("checks of the state of a node", () => {
     state.votes = new Set(["n2", "n3"]);
     ghost.recordVote("n3", 1, "n1");
     checkVotesSoFar(ghost, viewOf(0), state);
-    expect(properties()).toEqual(["S16"]);
+    expect(properties()).toEqual(["elected-by-quorum"]);
   });
 
-  test("counting a vote of a member outside of the configuration violates S29", () => {
+  test("counting a vote of a member outside of the configuration violates only-voters-vote", () => {
     const state = openState();
     state.currentTerm = 2;
     state.votes = new Set(["n4"]);
     ghost.recordVote("n4", 2, "n1");
     checkVotesSoFar(ghost, viewOf(0), state);
-    expect(properties()).toEqual(["S29"]);
+    expect(properties()).toEqual(["only-voters-vote"]);
   });
 
-  test("a candidate that no configuration since the last committed one lists as a voter violates S29", () => {
+  test("a candidate that no configuration since the last committed one lists as a voter violates only-voters-vote", () => {
     const state = openState();
     const without = configuration([2, 3]);
     state.configurations = [
@@ -618,17 +618,17 @@ describe("checks of the state of a node", () => {
     expect(properties()).toEqual([]);
     state.commitIndex = 5;
     checkCandidate(ghost, viewOf(0), state);
-    expect(properties()).toEqual(["S29"]);
+    expect(properties()).toEqual(["only-voters-vote"]);
   });
 
-  test("another disk under the same id violates S29", () => {
+  test("another disk under the same id violates only-voters-vote", () => {
     ghost.add(viewOf(0));
     expect(properties()).toEqual([]);
     ghost.add({ ...viewOf(0), durable: new DurableState() });
-    expect(properties()).toEqual(["S29"]);
+    expect(properties()).toEqual(["only-voters-vote"]);
   });
 
-  test("using a configuration that is not the latest in the log violates S15", () => {
+  test("using a configuration that is not the latest in the log violates valid-configuration", () => {
     const state = openState();
     const next = changeTo(2, 1, configuration([1, 2, 3, 4]));
     checkConfigurationInForce(ghost, viewOf(0), state, allOfTerm(1, 1));
@@ -638,14 +638,14 @@ describe("checks of the state of a node", () => {
     checkConfigurationInForce(ghost, viewOf(0), state, allOfTerm(3, 2));
     expect(properties()).toEqual([]);
     checkConfigurationInForce(ghost, viewOf(0), state, allOfTerm(1, 2));
-    expect(properties()).toEqual(["S15"]);
+    expect(properties()).toEqual(["valid-configuration"]);
     state.configurations = [...state.configurations, next];
     checkConfigurationInForce(ghost, viewOf(0), state, allOfTerm(1, 2));
     checkConfigurationInForce(ghost, viewOf(0), state, allOfTerm(1, 1));
-    expect(properties()).toEqual(["S15", "S15"]);
+    expect(properties()).toEqual(["valid-configuration", "valid-configuration"]);
   });
 
-  test("a snapshot without the latest committed configuration violates S15", () => {
+  test("a snapshot without the latest committed configuration violates valid-configuration", () => {
     const state = openState();
     const next = changeTo(1, 1, configuration([1, 2, 3, 4]));
     commit(next, put(2, 1, "a"));
@@ -659,10 +659,10 @@ describe("checks of the state of a node", () => {
     state.snapshot = { ...state.snapshot, configuration: start };
     state.configurations = [start];
     checkConfigurationInForce(ghost, viewOf(0), state, allOfTerm(1, 2));
-    expect(properties()).toEqual(["S15"]);
+    expect(properties()).toEqual(["valid-configuration"]);
   });
 
-  test("a change before the previous one is committed violates S15, as does a change to disjoint quorums", () => {
+  test("a change before the previous one is committed violates valid-configuration, as does a change to disjoint quorums", () => {
     const state = openState();
     const first = changeTo(1, 1, configuration([1, 2, 3, 4]));
     const second = changeTo(2, 1, configuration([1, 2, 4]));
@@ -672,15 +672,15 @@ describe("checks of the state of a node", () => {
     ghost.seen(first, 0);
     expect(properties()).toEqual([]);
     begin(second);
-    expect(properties()).toEqual(["S15"]);
+    expect(properties()).toEqual(["valid-configuration"]);
     ghost.golden.push({ entry: first, commitTerm: 1, timeUs: 0 });
     begin(second);
-    expect(properties()).toEqual(["S15"]);
+    expect(properties()).toEqual(["valid-configuration"]);
     begin(changeTo(2, 1, configuration([1, 5])));
-    expect(properties()).toEqual(["S15", "S15"]);
+    expect(properties()).toEqual(["valid-configuration", "valid-configuration"]);
   });
 
-  test("the request for the first change can follow an uncommitted configuration, but a second request violates S15", () => {
+  test("the request for the first change can follow an uncommitted configuration, but a second request violates valid-configuration", () => {
     const state = openState();
     const founded = configuration([1, 2, 3]);
     const change = { add: [], remove: ["n3"], state: "pending" } as const;
@@ -693,7 +693,7 @@ describe("checks of the state of a node", () => {
     request(2);
     expect(properties()).toEqual([]);
     request(3);
-    expect(properties()).toEqual(["S15"]);
+    expect(properties()).toEqual(["valid-configuration"]);
   });
 
   test("canDisagree finds quorums without a common server", () => {
@@ -705,7 +705,7 @@ describe("checks of the state of a node", () => {
     expect(canDisagree(configuration([1, 2, 3]), configuration([1, 2, 3, 4, 5]))).toBe(true);
   });
 
-  test("a match index beyond the peer's disk violates S11, unless the peer is in a newer term", () => {
+  test("a match index beyond the peer's disk violates sound-indexes, unless the peer is in a newer term", () => {
     const state = openState();
     const observer = new NodeObserver(ghost, new StoreChecks(ghost), viewOf(0), state, silent);
     state.currentTerm = 2;
@@ -721,10 +721,10 @@ describe("checks of the state of a node", () => {
     durableStates[1]?.apply(batch(2, undefined, [], 0));
     progress.matchIndex = 2;
     observer.look(state);
-    expect(properties()).toEqual(["S11"]);
+    expect(properties()).toEqual(["sound-indexes"]);
   });
 
-  test("an append in flight beyond nextIndex violates S24, and compaction beyond the snapshot S6", () => {
+  test("an append in flight beyond nextIndex violates no-forgotten-work, and compaction beyond the snapshot log-without-gaps", () => {
     const state = openState();
     const observer = new NodeObserver(ghost, new StoreChecks(ghost), viewOf(0), state, silent);
     state.leadership = leadershipOver("n2");
@@ -736,7 +736,7 @@ describe("checks of the state of a node", () => {
     expect(properties()).toEqual([]);
     progress.nextIndex = 2;
     observer.look(state);
-    expect(properties()).toEqual(["S24"]);
+    expect(properties()).toEqual(["no-forgotten-work"]);
 
     state.leadership = undefined;
     commit(put(1, 1, "a"));
@@ -744,27 +744,27 @@ describe("checks of the state of a node", () => {
     state.commitIndex = 1;
     state.log = { ...state.log, compacted: { term: 1, index: 2 }, lastIndex: 2, tailFirst: 3 };
     observer.look(state);
-    // S15, because the snapshot has no configuration.
-    expect(properties()).toEqual(["S24", "S6", "S15"]);
+    // `valid-configuration`, because the snapshot has no configuration.
+    expect(properties()).toEqual(["no-forgotten-work", "log-without-gaps", "valid-configuration"]);
   });
 });
 
 describe("checks of results", () => {
-  test("applying an uncommitted command, a different command or a wrong result violates S13", () => {
+  test("applying an uncommitted command, a different command or a wrong result violates same-state", () => {
     const view = viewOf(0);
     machines.onApplied(view, applied(copy(2, "a")), [result(2, undefined)]);
-    expect(properties()).toEqual(["S13"]);
+    expect(properties()).toEqual(["same-state"]);
     commit(opening, copy(2, "a"), copy(3, "b", 2));
     machines.onApplied(view, applied(copy(2, "a")), [result(2, undefined)]);
-    expect(properties()).toEqual(["S13"]);
+    expect(properties()).toEqual(["same-state"]);
     machines.onApplied(view, applied(copy(3, "x", 2)), [
       result(3, { value: "a", modifiedIndex: 2 }),
     ]);
     machines.onApplied(view, applied(copy(3, "b", 2)), [result(3, undefined)]);
-    expect(properties()).toEqual(["S13", "S13", "S13"]);
+    expect(properties()).toEqual(["same-state", "same-state", "same-state"]);
   });
 
-  test("executing a copy again, or returning another result or index for it, violates S18", () => {
+  test("executing a copy again, or returning another result or index for it, violates applied-once", () => {
     const { once } = machines;
     const apply = (slot: number, entry: Entry, answer: unknown): void => {
       for (const command of applied(entry)) once.onApplied(viewOf(slot), command, answer);
@@ -775,19 +775,19 @@ describe("checks of results", () => {
     apply(1, copy(3, "a"), { type: "refused", reason: "sequence-forgotten" });
     expect(properties()).toEqual([]);
     apply(2, copy(3, "a"), result(2, { value: "a", modifiedIndex: 2 }));
-    expect(properties()).toEqual(["S18"]);
+    expect(properties()).toEqual(["applied-once"]);
     apply(2, copy(3, "a"), result(3, undefined));
-    expect(properties()).toEqual(["S18", "S18"]);
+    expect(properties()).toEqual(["applied-once", "applied-once"]);
     // A new sequence number, as if the client had repeated the command without knowing its outcome.
     apply(0, copy(4, "a", 2), result(4, undefined));
-    expect(properties()).toEqual(["S18", "S18", "S18"]);
+    expect(properties()).toEqual(["applied-once", "applied-once", "applied-once"]);
     once.onReply(operation(1, "put", { value: "a", index: 2 }), 2);
     expect(properties()).toHaveLength(3);
     once.onReply(operation(1, "put", { value: "a", index: 3 }), 3);
-    expect(properties()).toEqual(["S18", "S18", "S18", "S18"]);
+    expect(properties()).toEqual(["applied-once", "applied-once", "applied-once", "applied-once"]);
   });
 
-  test("a snapshot with the state of another index violates S14", async () => {
+  test("a snapshot with the state of another index violates faithful-snapshots", async () => {
     commit(put(1, 1, "a"), put(2, 1, "b"));
     const { stateMachine: machine } = kvStore();
     await machine.apply(applied(put(1, 1, "a")));
@@ -797,10 +797,10 @@ describe("checks of results", () => {
     expect(properties()).toEqual([]);
     await machines.checkSnapshot(viewOf(0), 2, chunks);
     await machines.checkSnapshot(viewOf(0), 1, chunks.slice(1));
-    expect(properties()).toEqual(["S14", "S14"]);
+    expect(properties()).toEqual(["faithful-snapshots", "faithful-snapshots"]);
   });
 
-  test("a stale read and a read of an invented value violate S19", () => {
+  test("a stale read and a read of an invented value violate fresh-reads", () => {
     commit(opening, copy(2, "a"), copy(3, "b", 2));
     const checks = new ClientChecks(ghost, machines);
     const written = operation(1, "put", {
@@ -818,10 +818,10 @@ describe("checks of results", () => {
     const invented = operation(3, "get", { index: 3, found: "c", foundIndex: 3 });
     checks.onInvoke(invented);
     checks.onReturn(invented);
-    expect(properties()).toEqual(["S19", "S19"]);
+    expect(properties()).toEqual(["fresh-reads", "fresh-reads"]);
   });
 
-  test("a result without its committed command, and a visible rejected write, violate S17", () => {
+  test("a result without its committed command, and a visible rejected write, violate correct-results", () => {
     const checks = new ClientChecks(ghost, machines);
     const rejected = { ...operation(1, "put", { value: "a" }), outcome: "rejected" as const };
     checks.onReturn(rejected);
@@ -830,10 +830,10 @@ describe("checks of results", () => {
     checks.onCommit();
     checks.onReturn(operation(2, "put", { value: "z", index: 2, status: "ok" }));
     checks.onReturn(operation(3, "put", { value: "z", index: 9, status: "ok" }));
-    expect(properties()).toEqual(["S17", "S17", "S17"]);
+    expect(properties()).toEqual(["correct-results", "correct-results", "correct-results"]);
   });
 
-  test("a copy of the store that lacks a change violates S33, and a copy older than an acknowledged write S19", () => {
+  test("a copy of the store that lacks a change violates consistent-watches, and a copy older than an acknowledged write fresh-reads", () => {
     commit(opening, copy(2, "a"), copy(3, "b", 2));
     const checks = new StoreChecks(ghost);
     const watch = (id: number, index: number, value: string, isRead: boolean): void => {
@@ -848,26 +848,26 @@ describe("checks of results", () => {
     expect(properties()).toEqual([]);
     watch(4, 3, "a", false);
     watch(5, 2, "a", true);
-    expect(properties()).toEqual(["S33", "S19"]);
+    expect(properties()).toEqual(["consistent-watches", "fresh-reads"]);
   });
 
-  test("accounts with another total than 0 violate S34", () => {
+  test("accounts with another total than 0 violate atomic-transactions", () => {
     const checks = new StoreChecks(ghost);
     checks.onReturn(operation(1, "transfer", { step: says("", findsTotal(0)) }));
     expect(properties()).toEqual([]);
     checks.onReturn(operation(2, "transfer", { step: says("", findsTotal(1)) }));
-    expect(properties()).toEqual(["S34"]);
+    expect(properties()).toEqual(["atomic-transactions"]);
   });
 
-  test("a write that the resource accepts from an earlier holder of its lock violates S32", () => {
+  test("a write that the resource accepts from an earlier holder of its lock violates exclusive-locks", () => {
     const checks = new StoreChecks(ghost);
     checks.onReturn(operation(1, "lock", { step: says("", hasWritten(false)) }));
     expect(properties()).toEqual([]);
     checks.onReturn(operation(2, "lock", { step: says("", hasWritten(true)) }));
-    expect(properties()).toEqual(["S32"]);
+    expect(properties()).toEqual(["exclusive-locks"]);
   });
 
-  test("cluster time that advances faster than any clock after a write was sent violates S31", () => {
+  test("cluster time that advances faster than any clock after a write was sent violates leases-last", () => {
     const checks = new LeaseChecks(ghost);
     const commitAt = (index: number, time: number, timeUs: number): void => {
       ghost.golden.push({ entry: { ...put(index, 1, "a"), time }, commitTerm: 1, timeUs });
@@ -882,18 +882,18 @@ describe("checks of results", () => {
     commitAt(3, 7200, 2_010_500);
     expect(properties()).toEqual([]);
     commitAt(4, 7205, 2_011_000);
-    expect(properties()).toEqual(["S31"]);
+    expect(properties()).toEqual(["leases-last"]);
   });
 
-  test("a key that still exists at rest after its time violates L12", () => {
+  test("a key that still exists at rest after its time violates nothing-left-over", () => {
     const checks = new LeaseChecks(ghost);
     const store = new StoreModel();
     store.apply({ type: "put", key: "k", value: 1, ttlMs: 5 }, { index: 1, time: 0 });
     checks.checkRest(store);
-    expect(properties()).toEqual(["L12"]);
+    expect(properties()).toEqual(["nothing-left-over"]);
     store.apply({ type: "tick" }, { index: 2, time: 6 });
     checks.checkRest(store);
-    expect(properties()).toEqual(["L12"]);
+    expect(properties()).toEqual(["nothing-left-over"]);
   });
 });
 

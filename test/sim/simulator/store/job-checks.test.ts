@@ -81,7 +81,7 @@ function rest(): void {
   checks.checkRest();
 }
 
-test("a handler that begins without a valid claim on its job violates S35", () => {
+test("a handler that begins without a valid claim on its job violates exclusive-claims", () => {
   enqueue("a");
   const finish = startWorker();
   begin("a", 1);
@@ -90,26 +90,26 @@ test("a handler that begins without a valid claim on its job violates S35", () =
   begin("b", 1);
   expect(properties).toEqual([]);
   begin("a", 2);
-  expect(properties).toEqual(["S35"]);
+  expect(properties).toEqual(["exclusive-claims"]);
   finish(1, ...effectsOf("a"));
   begin("a", 1);
-  expect(properties).toEqual(["S35", "S35"]);
+  expect(properties).toEqual(["exclusive-claims", "exclusive-claims"]);
 });
 
-test("a job that has not ended at rest violates L13", () => {
+test("a job that has not ended at rest violates work-finishes", () => {
   enqueue("a");
   rest();
-  expect(properties).toEqual(["L13"]);
+  expect(properties).toEqual(["work-finishes"]);
 });
 
-test("a job that was done without its command violates S36", () => {
+test("a job that was done without its command violates job-done-once", () => {
   enqueue("b");
   startWorker()(1, ...effectsOf("b").slice(0, -1));
   rest();
-  expect(properties).toEqual(["S36"]);
+  expect(properties).toEqual(["job-done-once"]);
 });
 
-test("a job that was done twice or has disappeared violates S36", () => {
+test("a job that was done twice or has disappeared violates job-done-once", () => {
   enqueue("a");
   enqueue("b");
   const finish = startWorker();
@@ -119,20 +119,20 @@ test("a job that was done twice or has disappeared violates S36", () => {
   expect(properties).toEqual([]);
   commit({ type: "increment", key: counterOf("a"), by: 1 });
   rest();
-  expect(properties).toEqual(["S36"]);
+  expect(properties).toEqual(["job-done-once"]);
   commit({ type: "delete", key: counterOf("a") });
   commit({ type: "put", key: orderOf("x"), value: "b;" });
   rest();
-  expect(properties).toEqual(["S36", "S36"]);
+  expect(properties).toEqual(["job-done-once", "job-done-once"]);
 });
 
-test("a schedule whose next occurrence has passed at rest violates L13", () => {
+test("a schedule whose next occurrence has passed at rest violates work-finishes", () => {
   checks.onSchedulesEnded("s");
   checks.checkRest();
-  expect(properties).toEqual(["L13"]);
+  expect(properties).toEqual(["work-finishes"]);
 });
 
-test("an occurrence that adds a job twice violates S37", () => {
+test("an occurrence that adds a job twice violates one-job-per-occurrence", () => {
   const MINUTE = 60_000;
   const job = { queue: "q", data: "1", overlap: "allow", catchUpMs: 0 } as const;
   let revision = commit({
@@ -150,10 +150,10 @@ test("an occurrence that adds a job twice violates S37", () => {
   occur(2);
   expect(properties).toEqual([]);
   occur(2);
-  expect(properties).toEqual(["S37"]);
+  expect(properties).toEqual(["one-job-per-occurrence"]);
 });
 
-test("a job for an occurrence that is wrong, not the latest or too late violates S37", () => {
+test("a job for an occurrence that is wrong, not the latest or too late violates one-job-per-occurrence", () => {
   const MINUTE = 60_000;
   const problemAt = (occurrence: number, time: number, catchUpMs: number = 0) => {
     const job = { queue: "q", data: "1", overlap: "allow", catchUpMs } as const;
@@ -176,7 +176,7 @@ test("a job for an occurrence that is wrong, not the latest or too late violates
   expect(problemAt(20, 22)).toContain("120000 ms late");
 });
 
-test("an occurrence that is due and adds no job violates S37", () => {
+test("an occurrence that is due and adds no job violates one-job-per-occurrence", () => {
   const MINUTE = 60_000;
   const job = { queue: "q", data: "1", overlap: "allow", catchUpMs: 10 * MINUTE } as const;
   const settings = { cron: "*/20 * * * *", timeZone: "UTC", ...job };
@@ -201,7 +201,7 @@ test("an occurrence that is due and adds no job violates S37", () => {
   expect(problemAt(45, 40, 40)).toBeUndefined();
 });
 
-test("jobs with the same key that were done in another order violate S35", () => {
+test("jobs with the same key that were done in another order violate exclusive-claims", () => {
   enqueue("a");
   enqueue("b");
   const finish = startWorker();
@@ -209,10 +209,10 @@ test("jobs with the same key that were done in another order violate S35", () =>
   finish(2, ...effectsOf("b"));
   commit({ type: "put", key: orderOf("x"), value: "b;a;" });
   rest();
-  expect(properties).toEqual(["S35"]);
+  expect(properties).toEqual(["exclusive-claims"]);
 });
 
-test("a queue that exceeds its limits, or runs two jobs with the same key, violates S35", () => {
+test("a queue that exceeds its limits, or runs two jobs with the same key, violates exclusive-claims", () => {
   const moment = { index: 1, time: 0 };
   const problemWith = (settings: Partial<QueueSettings>, key?: string) => {
     const model = new NaiveJobs();

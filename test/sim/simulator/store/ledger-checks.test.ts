@@ -80,58 +80,61 @@ test("a command that returns the run that has taken effect is correct", () => {
   expect(properties).toEqual([]);
 });
 
-test("a run that takes effect after another write of a key that it has read violates S40", () => {
+test("a run that takes effect after another write of a key that it has read violates serializable-commands", () => {
   commit(put("a", "plain"));
   commitRun(RUN);
-  expect(properties).toEqual(["S40"]);
+  expect(properties).toEqual(["serializable-commands"]);
 });
 
 test.each([
   ["were overwritten before the call", { a: "old" }],
   ["are not committed", { a: "in flight" }],
   ["were never current together", { a: "current", b: "new" }],
-])("an answer with values that %s violates S40", (_, seen) => {
+])("an answer with values that %s violates serializable-commands", (_, seen) => {
   commit(put("a", "old"));
   commit(put("a", "current"));
   const end = begin();
   commit(put("a", "next"));
   commit(put("b", "new"));
   end({ seen });
-  expect(properties).toEqual(["S40"]);
+  expect(properties).toEqual(["serializable-commands"]);
 });
 
-test("a call that takes effect twice violates S41", () => {
+test("a call that takes effect twice violates atomic-commands", () => {
   commitRun(RUN);
   commitRun(SECOND_RUN);
-  expect(properties).toEqual(["S41"]);
+  expect(properties).toEqual(["atomic-commands"]);
 });
 
-test.each(["write", "job", "receipt"] as const)("a run without its %s violates S41", (effect) => {
-  commitRun(RUN, effect);
-  expect(new Set(properties)).toEqual(new Set(["S41"]));
-});
+test.each(["write", "job", "receipt"] as const)(
+  "a run without its %s violates atomic-commands",
+  (effect) => {
+    commitRun(RUN, effect);
+    expect(new Set(properties)).toEqual(new Set(["atomic-commands"]));
+  },
+);
 
-test("the result of another run than the one that has taken effect violates S41", () => {
+test("the result of another run than the one that has taken effect violates atomic-commands", () => {
   const end = begin();
   commitRun(RUN);
   end({ returned: SECOND_RUN });
-  expect(properties).toEqual(["S41"]);
+  expect(properties).toEqual(["atomic-commands"]);
 });
 
-test("the result of a run whose writes have not taken effect violates S41", () => {
+test("the result of a run whose writes have not taken effect violates atomic-commands", () => {
   begin()({ returned: RUN });
-  expect(properties).toEqual(["S41"]);
+  expect(properties).toEqual(["atomic-commands"]);
 });
 
-test("a call that is rejected after it has taken effect violates S41", () => {
+test("a call that is rejected after it has taken effect violates atomic-commands", () => {
   const end = begin();
   commitRun(RUN);
   end({ rejected: RUN.id });
-  expect(properties).toEqual(["S41"]);
+  expect(properties).toEqual(["atomic-commands"]);
 });
 
-test("a plain write that takes effect after it was rejected violates S41", () => {
+test("a plain write that takes effect after it was rejected violates atomic-commands", () => {
   begin()({ rejected: "1.2" });
   commit(put("a", "1.2"));
-  expect(properties).toEqual(["S41"]);
+  expect(properties).toEqual(["atomic-commands"]);
 });

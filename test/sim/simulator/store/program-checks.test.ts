@@ -72,63 +72,63 @@ function violatedBy(check: StepCheck, cluster: string = "uid"): readonly string[
   return properties;
 }
 
-test("a client that still believes to hold a lock that it has lost violates S32, unless a clock was wrong or it uses another cluster", () => {
+test("a client that still believes to hold a lock that it has lost violates exclusive-locks, unless a clock was wrong or it uses another cluster", () => {
   const held = acquire(0, "write");
   expect(violatedBy(holds(held))).toEqual([]);
-  expect(violatedBy(hasReleased(LOCK, held.token))).toEqual(["S32"]);
+  expect(violatedBy(hasReleased(LOCK, held.token))).toEqual(["exclusive-locks"]);
 
   commit({ type: "end-lease", lease: held.lease });
 
-  expect(violatedBy(holds(held))).toEqual(["S32"]);
-  expect(violatedBy(holds(held), "former")).toEqual(["S32"]);
+  expect(violatedBy(holds(held))).toEqual(["exclusive-locks"]);
+  expect(violatedBy(holds(held), "former")).toEqual(["exclusive-locks"]);
   ghost.excuses.note("new cluster");
   expect(violatedBy(holds(held), "former")).toEqual([]);
   ghost.excuses.onClock(0, { byMs: 1000 });
   expect(violatedBy(holds(held))).toEqual([]);
-  expect(violatedBy(holds({ ...held, leases: [] }))).toEqual(["S32"]);
+  expect(violatedBy(holds({ ...held, leases: [] }))).toEqual(["exclusive-locks"]);
 });
 
-test("a lock with too many holders, or a leader whose key has another value, violates S32", () => {
+test("a lock with too many holders, or a leader whose key has another value, violates exclusive-locks", () => {
   const held = acquire(0, "read");
-  expect(violatedBy(holds({ ...held, announces: 1 }))).toEqual(["S32"]);
+  expect(violatedBy(holds({ ...held, announces: 1 }))).toEqual(["exclusive-locks"]);
 
   acquire(1, "read");
 
   expect(violatedBy(holds({ ...held, maxHolders: 2 }))).toEqual([]);
-  expect(violatedBy(holds(held))).toEqual(["S32"]);
+  expect(violatedBy(holds(held))).toEqual(["exclusive-locks"]);
 });
 
-test("a cache that mixes two moments, or goes back to an earlier one, violates S33", () => {
+test("a cache that mixes two moments, or goes back to an earlier one, violates consistent-watches", () => {
   commit({ type: "put", key: "c/a", value: 1 });
   commit({ type: "put", key: "c/a", value: 2 });
   commit({ type: "put", key: "c/b", value: 3 });
   const view = viewOf("c/");
   const sees = (values: Record<string, number>) => view(new Map(Object.entries(values)));
 
-  expect(violatedBy(sees({ "c/a": 1, "c/b": 3 }))).toEqual(["S33"]);
+  expect(violatedBy(sees({ "c/a": 1, "c/b": 3 }))).toEqual(["consistent-watches"]);
   expect(violatedBy(sees({ "c/a": 2 }))).toEqual([]);
-  expect(violatedBy(sees({ "c/a": 1 }))).toEqual(["S33"]);
+  expect(violatedBy(sees({ "c/a": 1 }))).toEqual(["consistent-watches"]);
 });
 
-test("a transaction that takes effect more or less often than its caller is told violates S34", () => {
+test("a transaction that takes effect more or less often than its caller is told violates atomic-transactions", () => {
   commit({ type: "put", key: "n", value: 2 });
 
   expect(violatedBy(counts({ key: "n", min: 1, max: 2 }))).toEqual([]);
-  expect(violatedBy(counts({ key: "n", min: 1, max: 1 }))).toEqual(["S34"]);
-  expect(violatedBy(counts({ key: "n", min: 3, max: 3 }))).toEqual(["S34"]);
+  expect(violatedBy(counts({ key: "n", min: 1, max: 1 }))).toEqual(["atomic-transactions"]);
+  expect(violatedBy(counts({ key: "n", min: 3, max: 3 }))).toEqual(["atomic-transactions"]);
 });
 
-test("a client that has released everything, but still has a place at a lock or a key, violates L12", () => {
+test("a client that has released everything, but still has a place at a lock or a key, violates nothing-left-over", () => {
   const { lease } = acquire(0, "write");
-  expect(violatedBy(ownsNothing(lease, [lease]))).toEqual(["L12"]);
+  expect(violatedBy(ownsNothing(lease, [lease]))).toEqual(["nothing-left-over"]);
   // A lease that the client has given up keeps its places until it expires.
   expect(violatedBy(ownsNothing(undefined, []))).toEqual([]);
   commit({ type: "release", name: LOCK, lease, request: 1 });
   expect(violatedBy(ownsNothing(lease, [lease]))).toEqual([]);
-  expect(violatedBy(owns("k", [lease]))).toEqual(["S33"]);
+  expect(violatedBy(owns("k", [lease]))).toEqual(["consistent-watches"]);
 
   commit({ type: "put", key: "k", value: 1, lease: { id: lease } });
 
   expect(violatedBy(owns("k", [lease]))).toEqual([]);
-  expect(violatedBy(ownsNothing(lease, [lease]))).toEqual(["L12"]);
+  expect(violatedBy(ownsNothing(lease, [lease]))).toEqual(["nothing-left-over"]);
 });

@@ -90,21 +90,37 @@ const commitB = (): void => set("b", "committed");
 const recovered = (): void => note("recovered");
 
 test.each<[string, string, (() => unknown)[]]>([
-  ["a commit without a decision", "S51", [commitA]],
-  ["an abort after the decision", "S51", [decide, abortA]],
-  ["a decision after an abort", "S51", [abortA, decide]],
-  ["a decision before a prepare", "S51", [() => order.states.delete("a"), decide]],
-  ["an abort of what a former cluster has decided", "S51", [decide, startCluster, abortA]],
-  ["a commit next to an abort in a new cluster", "S51", [startCluster, abortA, commitB]],
-  ["a decision without its writes", "S51", [() => commit(DECIDE)]],
-  ["a write without a decision", "S51", [() => commit(WRITE)]],
-  ["a repeated write", "S51", [decide, decide]],
-  ["a decision after a rejection", "S52", [() => tell("rejected"), decide]],
-  ["a result without a decision", "S52", [() => tell({ pending: ["a", "b"] })]],
-  ["a result that hides a pending source", "S52", [decide, commitA, () => tell({ pending: [] })]],
-  ["a change that stays prepared", "L15", [() => commit(FORGET), abortA, recovered]],
-  ["a record that is left", "L15", [decide, commitA, commitB, recovered]],
-  ["a change of this cluster that recovery gives up", "L15", [() => note("given-up")]],
+  ["a commit without a decision", "atomic-two-phase", [commitA]],
+  ["an abort after the decision", "atomic-two-phase", [decide, abortA]],
+  ["a decision after an abort", "atomic-two-phase", [abortA, decide]],
+  ["a decision before a prepare", "atomic-two-phase", [() => order.states.delete("a"), decide]],
+  [
+    "an abort of what a former cluster has decided",
+    "atomic-two-phase",
+    [decide, startCluster, abortA],
+  ],
+  [
+    "a commit next to an abort in a new cluster",
+    "atomic-two-phase",
+    [startCluster, abortA, commitB],
+  ],
+  ["a decision without its writes", "atomic-two-phase", [() => commit(DECIDE)]],
+  ["a write without a decision", "atomic-two-phase", [() => commit(WRITE)]],
+  ["a repeated write", "atomic-two-phase", [decide, decide]],
+  ["a decision after a rejection", "true-two-phase-outcome", [() => tell("rejected"), decide]],
+  ["a result without a decision", "true-two-phase-outcome", [() => tell({ pending: ["a", "b"] })]],
+  [
+    "a result that hides a pending source",
+    "true-two-phase-outcome",
+    [decide, commitA, () => tell({ pending: [] })],
+  ],
+  ["a change that stays prepared", "two-phase-resolves", [() => commit(FORGET), abortA, recovered]],
+  ["a record that is left", "two-phase-resolves", [decide, commitA, commitB, recovered]],
+  [
+    "a change of this cluster that recovery gives up",
+    "two-phase-resolves",
+    [() => note("given-up")],
+  ],
 ])("%s violates %s", (_, property, steps) => {
   for (const step of steps) step();
   expect([...properties]).toEqual([property]);

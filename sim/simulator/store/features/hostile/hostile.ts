@@ -1,6 +1,6 @@
 /**
  * A client that sends odd requests to a member, as an application or an operator. It speaks the protocol itself, because a real client would
- * refuse most of them. S53: a request that its role may not send fails. L16: each request gets an answer or a clear error.
+ * refuse most of them. `access-control`: a request that its role may not send fails. `odd-requests-answered`: each request gets an answer or a clear error.
  */
 
 import { encode } from "../../../../../src/raft/codec/msgpack.ts";
@@ -230,12 +230,14 @@ function isValidFrame(body: RequestBody): boolean {
 
 function judged(caller: Caller, body: RequestBody, reply: Reply, isExcused: () => boolean): Step {
   const what = `sends ${textOf(body)} as the ${caller.role} ${caller.name}`;
-  if (reply.type === "lost") return broken("L16", `${what}, and gets no answer`);
+  if (reply.type === "lost") return broken("odd-requests-answered", `${what}, and gets no answer`);
   if (reply.type !== "failed")
-    return isForbidden(caller, body) ? broken("S53", `${what}, and is not refused`) : says(what);
+    return isForbidden(caller, body)
+      ? broken("access-control", `${what}, and is not refused`)
+      : says(what);
   const { code, message } = reply.error;
   if (UNCLEAR.includes(code) && !isExcused())
-    return broken("L16", `${what}, and gets ${code}: ${message}`);
+    return broken("odd-requests-answered", `${what}, and gets ${code}: ${message}`);
   return says(`${what}, and gets ${code}`);
 }
 

@@ -1,7 +1,7 @@
 /**
- * S82: the entries of each member equal a scan of the rows. S83: each read through an index equals filtering and sorting the rows, at one
- * moment of its call, or inside its command. S84: commands that obey a count never exceed it, and no unique index of the release in force gets a duplicate.
- * S85: no index of that release is dropped. S17: a write has taken effect if its caller is told so.
+ * `indexes-match-rows`: the entries of each member equal a scan of the rows. `correct-index-reads`: each read through an index equals filtering and sorting the rows, at one
+ * moment of its call, or inside its command. `index-constraints-hold`: commands that obey a count never exceed it, and no unique index of the release in force gets a duplicate.
+ * `used-indexes-stay`: no index of that release is dropped. `correct-results`: a write has taken effect if its caller is told so.
  */
 
 import type { LogIndex } from "../../../../../src/raft/core/types.ts";
@@ -94,7 +94,7 @@ export class IndexChecks {
     if (type === "index") this.#atStart.set(id, this.#ghost.golden.lastIndex);
   }
 
-  /** S14 compares the entries with which a member starts. So it is enough to check the changes of each batch, after which reads can see them. */
+  /** `faithful-snapshots` compares the entries with which a member starts. So it is enough to check the changes of each batch, after which reads can see them. */
   onObserved(written: unknown, commands: AppliedBatch["commands"]): void {
     if (!(written instanceof Written)) return;
     this.#machines.follow();
@@ -112,7 +112,7 @@ export class IndexChecks {
         continue;
       const text = `the entry ${JSON.stringify(key)} of ${index.name} is ${JSON.stringify(found)} at index ${last}`;
       return this.#report(
-        "S82",
+        "indexes-match-rows",
         `${text}, but a scan finds ${JSON.stringify(after.entries.get(key))}`,
       );
     }
@@ -124,16 +124,17 @@ export class IndexChecks {
     // Until a new cluster has committed an entry, a service can still read from the one that it replaces.
     if (!isPresent || first === 0 || this.#states.slice(first).some(isTrue)) return;
     report(
-      "S83",
+      "correct-index-reads",
       `${operation.call} ${operation.answer}, which is true at no index from ${first} on`,
     );
   }
 
   onWritten({ isPresent, report }: Scene, id: string, isRejected: boolean): void {
     if (isRejected) this.#rejected.add(id);
-    if (isRejected && this.#taken.has(id)) report("S17", `is rejected, but ${id} has taken effect`);
+    if (isRejected && this.#taken.has(id))
+      report("correct-results", `is rejected, but ${id} has taken effect`);
     if (!isRejected && isPresent && !this.#taken.has(id))
-      report("S17", `is acknowledged, but ${id} has not taken effect`);
+      report("correct-results", `is acknowledged, but ${id} has not taken effect`);
   }
 
   #follow(at: LogIndex): void {
@@ -155,17 +156,26 @@ export class IndexChecks {
     };
     for (const { id } of rows.values()) this.#onEffect(id);
     if (select(rows, { name: "perRoom", equal: [SUITE] }).length > SUITE_BEDS)
-      this.#report("S84", `the suite has more than ${SUITE_BEDS} guests at index ${at}`);
+      this.#report(
+        "index-constraints-hold",
+        `the suite has more than ${SUITE_BEDS} guests at index ${at}`,
+      );
     for (const { name, kind, machine } of this.inForce) {
       if (machine !== "hotel") continue;
       if (!indexes.some((each) => each.name === name && each.state !== "dropping"))
-        this.#report("S85", `${name} is dropped at index ${at}, but its release is in force`);
+        this.#report(
+          "used-indexes-stay",
+          `${name} is dropped at index ${at}, but its release is in force`,
+        );
       if (kind !== "unique") continue;
       for (const { equal } of select(rows, { name, equal: [] })) {
         const countIn = (all: Rows): number =>
           isComplete(equal) ? select(all, { name, equal }).length : 0;
         if (countIn(rows) > Math.max(1, countIn(before.rows)))
-          this.#report("S84", `${name} gets ${JSON.stringify(equal)} again at index ${at}`);
+          this.#report(
+            "index-constraints-hold",
+            `${name} gets ${JSON.stringify(equal)} again at index ${at}`,
+          );
       }
     }
   }
@@ -200,13 +210,14 @@ export class IndexChecks {
     for (const act of acts) expected.push(carryOut(guests, id, act) ?? null);
     const text = `the command ${JSON.stringify(acts)} at index ${at} has read ${JSON.stringify(found)}`;
     if (!deepEqual(found, expected))
-      this.#report("S83", `${text}, but the rows say ${JSON.stringify(expected)}`);
+      this.#report("correct-index-reads", `${text}, but the rows say ${JSON.stringify(expected)}`);
     this.#onEffect(id);
   }
 
   #onEffect(id: string): void {
     this.#taken.add(id);
-    if (this.#rejected.has(id)) this.#report("S17", `${id} was rejected, but has taken effect`);
+    if (this.#rejected.has(id))
+      this.#report("correct-results", `${id} was rejected, but has taken effect`);
   }
 
   #report(property: string, text: string): void {

@@ -235,7 +235,7 @@ async function read(each: Visit, expired?: string): Promise<void> {
         next = { ...question, range: { ...question.range, after }, last: entries?.at(-1) };
       const text = JSON.stringify(answers);
       if (text.includes(`"${expired}"`))
-        return broken("S47", `finds ${expired} after its lifetime`);
+        return broken("no-expired-reads", `finds ${expired} after its lifetime`);
       return claims(`finds ${text}`, ({ rows }) =>
         answers.every(
           (answer, at) =>
@@ -255,7 +255,7 @@ async function look({ store, options }: Visit): Promise<Step> {
   );
 }
 
-/** L22: each index gets ready or is dropped, and refuses writes only while the release in force or a ready instance has it. */
+/** `indexes-get-ready`: each index gets ready or is dropped, and refuses writes only while the release in force or a ready instance has it. */
 async function complete(process: Process): Promise<Step> {
   const { store, clock, timeoutMs } = process;
   const deadline = clock.now() + (2 * timeoutMs) / 3;
@@ -278,7 +278,8 @@ async function complete(process: Process): Promise<Step> {
   for (; ; await pause(clock, 250)) {
     const left = await advance().catch(ignoreFault);
     if (left?.length === 0) return says("has completed all indexes");
-    if (clock.now() > deadline) return broken("L22", `still finds ${JSON.stringify(left)}`);
+    if (clock.now() > deadline)
+      return broken("indexes-get-ready", `still finds ${JSON.stringify(left)}`);
   }
 }
 
@@ -287,7 +288,8 @@ function attempt({ track, id }: Visit, text: string, call: () => Promise<Step>):
   return track(text, () =>
     call().catch((error: unknown) => {
       const { code, outcome } = error as Partial<RaftError>;
-      if (UNEXPECTED.includes(code)) return broken("S27", `fails with ${String(error)}`);
+      if (UNEXPECTED.includes(code))
+        return broken("no-uncaught-error", `fails with ${String(error)}`);
       const answer = `fails with ${code} (${outcome})`;
       if (outcome !== "rejected") return says(answer);
       return says(answer, (scene) => scene.checksOf(IndexChecks).onWritten(scene, id, true));

@@ -1,5 +1,5 @@
 /**
- * Charges are jobs whose `enqueue` is repeated like an HTTP request: while the job waits, runs, is a dead letter, or has finished. S79: one id,
+ * Charges are jobs whose `enqueue` is repeated like an HTTP request: while the job waits, runs, is a dead letter, or has finished. `one-idempotency-key`: one id,
  * one charge. The check only knows what a provider of payments would see, which charges once for each idempotency key.
  */
 
@@ -55,7 +55,9 @@ export async function order(process: Process, signal: AbortSignal): Promise<void
 export function chargeHandler({ clock, rng, note }: Process): JobHandler<JobData> {
   return async ({ id, idempotencyKey, signal }) => {
     // A cluster that replaces this one can have lost the job, so each cluster has its own provider.
-    const check = inModel("S79", ({ checksOf }) => checksOf(Provider).charge(id, idempotencyKey));
+    const check = inModel("one-idempotency-key", ({ checksOf }) =>
+      checksOf(Provider).charge(id, idempotencyKey),
+    );
     note(says(`charges ${id}`, check));
     await pause(clock, rng.below(200), signal);
     if (rng.chance(400_000)) throw new Error("the answer of the provider is lost");

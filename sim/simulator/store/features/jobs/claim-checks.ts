@@ -1,6 +1,6 @@
 /**
- * S49: a job that was never sent to a worker loses no attempt, if its leader had a second to notice that, and no job is taken back that was
- * sent. S35: two handlers of one key never overlap while both workers have their leases.
+ * `unsent-job-keeps-attempts`: a job that was never sent to a worker loses no attempt, if its leader had a second to notice that, and no job is taken back that was
+ * sent. `exclusive-claims`: two handlers of one key never overlap while both workers have their leases.
  */
 
 import { unpackNews } from "../../../../../src/store/protocol/packed-claims.ts";
@@ -99,7 +99,7 @@ export class ClaimChecks {
     this.#handlers.add(handler);
     if (!overlaps || !isLeased(handler)) return;
     const text = `client ${client + 1} begins a handler for the key ${handler.key} while another one runs, and both have their leases`;
-    this.#ghost.report("S35", text, undefined);
+    this.#ghost.report("exclusive-claims", text, undefined);
   }
 
   #onEntry({ index, term }: Entry): void {
@@ -113,7 +113,11 @@ export class ClaimChecks {
     for (const [name, claim] of before) {
       const problem = this.#claims.has(name) ? undefined : this.#problemOfEnd(name, claim, index);
       if (problem !== undefined)
-        this.#ghost.report("S49", `the job ${claim.id} ${problem}`, undefined);
+        this.#ghost.report(
+          "unsent-job-keeps-attempts",
+          `the job ${claim.id} ${problem}`,
+          undefined,
+        );
     }
   }
 

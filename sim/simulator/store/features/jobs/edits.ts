@@ -1,5 +1,5 @@
 /**
- * Edits are jobs with one key: each "save" has the option `replace`, and a "delete" does not. S55: no edit is done before an edit that
+ * Edits are jobs with one key: each "save" has the option `replace`, and a "delete" does not. `jobs-in-key-order`: no edit is done before an edit that
  * was added earlier. The check compares the commands in the log with the writes of the handlers, and does not know the rules of queues.
  */
 
@@ -57,7 +57,7 @@ export function checkEdits(ghost: Ghost, machines: MachineChecks): void {
       if (position > last.position) last = { index, position };
       else if (position !== -1) {
         const problem = `the job of index ${index} is done before that of index ${last.index}, which has the same key`;
-        return ghost.report("S55", problem, undefined);
+        return ghost.report("jobs-in-key-order", problem, undefined);
       }
     }
   }

@@ -1,6 +1,6 @@
 /**
- * Checks of what the workers of the program in `jobs.ts` do. S35: a handler begins, and runs without an aborted signal, only with the valid claim on its job, and jobs
- * with the same key are done in order. S36: each job is done once. L13: after the faults
+ * Checks of what the workers of the program in `jobs.ts` do. `exclusive-claims`: a handler begins, and runs without an aborted signal, only with the valid claim on its job, and jobs
+ * with the same key are done in order. `job-done-once`: each job is done once. `work-finishes`: after the faults
  * have ended, every job is done or a dead letter, and no schedule is late.
  */
 
@@ -47,7 +47,7 @@ export class JobChecks {
     if (isClaimed || (!isKnown && excuses.allow("newCluster")) || excuses.allow("wrongClock"))
       return;
     const text = `client ${client + 1} runs attempt ${attempt} of the job ${id}, but has no valid claim on it`;
-    this.#report("S35", text);
+    this.#report("exclusive-claims", text);
   }
 
   onJobsEnded(): void {
@@ -61,7 +61,7 @@ export class JobChecks {
 
   checkRest(): void {
     if (this.#late !== undefined)
-      this.#report("L13", `at rest, the next occurrence of ${this.#late} has passed`);
+      this.#report("work-finishes", `at rest, the next occurrence of ${this.#late} has passed`);
     if (!this.#haveJobsEnded) return;
     checkReminders(this.#ghost, this.#machines);
     checkEdits(this.#ghost, this.#machines);
@@ -73,7 +73,7 @@ export class JobChecks {
       const expected = added.map(({ id }) => `${id};`).join("");
       if (done === expected) continue;
       this.#report(
-        "S35",
+        "exclusive-claims",
         `jobs with the key ${key} were done as ${JSON.stringify(done)}, but added as ${expected}`,
       );
     }
@@ -82,14 +82,23 @@ export class JobChecks {
   #checkEnd({ id }: AddedJob): void {
     const found = this.#find(id);
     if (found !== undefined && found.state !== "dead")
-      return this.#report("L13", `at rest, the job ${id} has not ended: it is ${found.state}`);
+      return this.#report(
+        "work-finishes",
+        `at rest, the job ${id} has not ended: it is ${found.state}`,
+      );
     const count = Number(this.#valueOf(counterOf(id)) ?? 0);
     const ends = count + (found === undefined ? 0 : 1);
     if (ends !== 1)
-      return this.#report("S36", `the job ${id} was done ${count} times, but has ${ends} ends`);
+      return this.#report(
+        "job-done-once",
+        `the job ${id} was done ${count} times, but has ${ends} ends`,
+      );
     const marks = Number(this.#valueOf(markOf(id)) ?? 0);
     if (endsWithCommand(id) && marks !== count)
-      this.#report("S36", `the job ${id} was done ${count} times, but its command ${marks}`);
+      this.#report(
+        "job-done-once",
+        `the job ${id} was done ${count} times, but its command ${marks}`,
+      );
   }
 
   /** Returns all jobs that the program has added to the present cluster. */

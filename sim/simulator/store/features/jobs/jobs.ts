@@ -116,7 +116,8 @@ function counting({ note }: Process, handler: JobHandler<JobData>): JobHandler<J
   let running = 0;
   return async (job, tx) => {
     running += 1;
-    if (running > CONCURRENCY) note(broken("S35", `runs ${running} handlers at a time`));
+    if (running > CONCURRENCY)
+      note(broken("exclusive-claims", `runs ${running} handlers at a time`));
     try {
       await handler(job, tx);
     } finally {
@@ -153,7 +154,7 @@ function handlerOf(process: Process): JobHandler<JobData> {
     const noteClaim = (verb: string): void => {
       note(says(`${verb} ${id} (attempt ${attempt})`, hasClaim(id, attempt)));
       if (liveLeases().length === 0)
-        note(broken("S35", `${verb} ${id} too long after the last renewal`));
+        note(broken("exclusive-claims", `${verb} ${id} too long after the last renewal`));
     };
     noteClaim("runs");
     tx.increment(counterOf(id));

@@ -1,6 +1,6 @@
 /**
  * Reminders are jobs with `replace`, whose keys all programs use again and again, each time with other data and another time. Some become dead
- * letters. S46: the data of the last `enqueue` of a key runs last or is a dead letter, and no job runs before its time. The check
+ * letters. `last-replace-wins`: the data of the last `enqueue` of a key runs last or is a dead letter, and no job runs before its time. The check
  * compares the commands in the log with the writes of the handlers, and does not know the rules of queues.
  */
 
@@ -69,7 +69,7 @@ export function checkReminders(ghost: Ghost, machines: MachineChecks): void {
   for (const key of KEYS) {
     const problem = problemOf(key, ghost, machines);
     if (problem !== undefined)
-      ghost.report("S46", `the job with the key ${key} ${problem}`, undefined);
+      ghost.report("last-replace-wins", `the job with the key ${key} ${problem}`, undefined);
   }
 }
 

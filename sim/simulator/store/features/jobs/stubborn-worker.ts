@@ -79,7 +79,7 @@ function handlerOf(process: Process, queue: Queue<Data>): JobHandler<Data> {
   };
 }
 
-/** Returns a function that blocks the process for a short time. It reports if several such pieces in a row cost the lease (S50). */
+/** Returns a function that blocks the process for a short time. It reports if several such pieces in a row cost the lease (`busy-client-keeps-lease`). */
 function blockerOf({ clock, block, note, liveLeases }: Process): () => void {
   let pieces = 0;
   return () => {
@@ -88,6 +88,11 @@ function blockerOf({ clock, block, note, liveLeases }: Process): () => void {
     pieces += 1;
     clock.setTimer(0, () => (pieces = 0));
     if (pieces > 1 && hadLease && liveLeases().length === 0)
-      note(broken("S50", `loses its lease: ${pieces} pieces of ${BLOCK_MS} ms ran as one block`));
+      note(
+        broken(
+          "busy-client-keeps-lease",
+          `loses its lease: ${pieces} pieces of ${BLOCK_MS} ms ran as one block`,
+        ),
+      );
   };
 }

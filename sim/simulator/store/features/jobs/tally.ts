@@ -1,4 +1,4 @@
-/** The machine whose command ends some jobs of `jobs.ts`. S36: this command takes effect once if its job is done, and otherwise never. */
+/** The machine whose command ends some jobs of `jobs.ts`. `job-done-once`: this command takes effect once if its job is done, and otherwise never. */
 
 import { defineMachine, table } from "../../../../../src/store/protocol/define-machine.ts";
 

@@ -2,9 +2,9 @@
  * Compares what the callers of the machine in `machine.ts` are told with the history of its keys, as a watch would show it. The checks know
  * nothing about conditions, sessions or further runs.
  *
- * S40: every answer is true at some moment of its call, and a command reads the values that the keys have just before its writes. So all
- * calls are linearizable, in the order of the log. S41: a call takes effect at most once, with all writes and jobs of one run. Its result is
- * that of this run, and a rejected call has no effect. S60: only a run of the version in force takes effect. S61: each answer comes from the
+ * `serializable-commands`: every answer is true at some moment of its call, and a command reads the values that the keys have just before its writes. So all
+ * calls are linearizable, in the order of the log. `atomic-commands`: a call takes effect at most once, with all writes and jobs of one run. Its result is
+ * that of this run, and a rejected call has no effect. `writes-by-current-release`: only a run of the version in force takes effect. `answers-by-current-release`: each answer comes from the
  * version that is in force at its moment.
  */
 
@@ -78,21 +78,30 @@ export class LedgerChecks {
     this.onCommit();
     if (rejected !== undefined) {
       this.#rejected.add(rejected);
-      if (this.#effects.has(rejected)) report("S41", "it has taken effect");
+      if (this.#effects.has(rejected)) report("atomic-commands", "it has taken effect");
     }
     // The history only describes the present cluster.
     if (!isPresent) return;
     if (returned !== undefined) {
       const effect = this.#effects.get(returned.id)?.run;
       if (!deepEqual(effect, hasEffect(returned) ? returned : undefined))
-        report("S41", `the run that has taken effect is ${JSON.stringify(effect) ?? "missing"}`);
+        report(
+          "atomic-commands",
+          `the run that has taken effect is ${JSON.stringify(effect) ?? "missing"}`,
+        );
     }
     if (seen === undefined) return;
     const { [VERSION_CELL]: version, ...cells } = seen;
     if (!this.#wasTrueSince(first, cells))
-      report("S40", `the store had these values at no index from ${first} to ${this.#scanned}`);
+      report(
+        "serializable-commands",
+        `the store had these values at no index from ${first} to ${this.#scanned}`,
+      );
     else if (!this.#wasTrueSince(first, seen))
-      report("S61", `version ${version} was not in force while the store had these values`);
+      report(
+        "answers-by-current-release",
+        `version ${version} was not in force while the store had these values`,
+      );
   }
 
   #checkEntry(index: LogIndex): void {
@@ -109,7 +118,7 @@ export class LedgerChecks {
       const label = this.#labelAt(cell, index);
       const type = this.#machines.readings.at(index)?.command?.type;
       if (type !== "put" && type !== "batch" && type !== "delete")
-        this.#report("S41", `${key} has changed at index ${index} without a receipt`);
+        this.#report("atomic-commands", `${key} has changed at index ${index} without a receipt`);
       else if (label !== null) this.#onEffect(label, { index, run: undefined });
     }
   }
@@ -120,17 +129,23 @@ export class LedgerChecks {
     const after = this.#labelsAt(index);
     const inForce = this.#labelAt(VERSION_CELL, index);
     if ((run.read[VERSION_CELL] ?? inForce) !== inForce)
-      this.#report("S60", `${text}, but version ${inForce} is in force`);
+      this.#report("writes-by-current-release", `${text}, but version ${inForce} is in force`);
     else if (!this.#isTrueAt(index - 1, run.read))
-      this.#report("S40", `${text}, but the cells were ${JSON.stringify(before)} before it`);
+      this.#report(
+        "serializable-commands",
+        `${text}, but the cells were ${JSON.stringify(before)} before it`,
+      );
     const written = ofEntry.flatMap((each) => Object.entries(each.written));
     if (new Map(written).size < written.length)
       this.#report(
-        "S41",
+        "atomic-commands",
         `${text}, but another run has written one of its cells at the same index`,
       );
     if (!deepEqual(after, { ...before, ...Object.fromEntries(written) }))
-      this.#report("S41", `${text}, but the cells are ${JSON.stringify(after)} after it`);
+      this.#report(
+        "atomic-commands",
+        `${text}, but the cells are ${JSON.stringify(after)} after it`,
+      );
     if (run.addsJob) this.#withJobs.push(run);
     this.#onEffect(run.id, { index, run });
   }
@@ -138,8 +153,10 @@ export class LedgerChecks {
   #onEffect(id: string, effect: Effect): void {
     const text = `the call ${id} has taken effect at index ${effect.index}`;
     const earlier = this.#effects.get(id);
-    if (earlier !== undefined) this.#report("S41", `${text}, and before at ${earlier.index}`);
-    if (this.#rejected.has(id)) this.#report("S41", `${text}, although it was rejected`);
+    if (earlier !== undefined)
+      this.#report("atomic-commands", `${text}, and before at ${earlier.index}`);
+    if (this.#rejected.has(id))
+      this.#report("atomic-commands", `${text}, although it was rejected`);
     this.#effects.set(id, effect);
   }
 
@@ -150,7 +167,7 @@ export class LedgerChecks {
     // The receipts do not show the order within an entry.
     if (deepEqual(found.toSorted(), expected.toSorted())) return;
     const text = `there are jobs of the runs [${found.join()}], but [${expected.join()}] have taken effect`;
-    this.#report("S41", text);
+    this.#report("atomic-commands", text);
   }
 
   #wasTrueSince(first: LogIndex, labels: Labels): boolean {

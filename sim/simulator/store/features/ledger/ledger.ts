@@ -101,7 +101,7 @@ async function loseAnswers(process: Process, nextId: () => string): Promise<void
   await Promise.all([write, ...commands]);
 }
 
-/** L14: after the faults, commands and queries end, although another client writes their key all the time. */
+/** `machine-calls-end`: after the faults, commands and queries end, although another client writes their key all the time. */
 async function contend(process: Process): Promise<Step> {
   const { kv, clock, number } = process;
   const [cell = ""] = CELLS;
@@ -121,7 +121,10 @@ async function contend(process: Process): Promise<Step> {
   const [steps] = await Promise.all([calls().finally(() => over.abort()), ...writers]);
   const failed = steps.find(({ isAnswered }) => isAnswered !== true);
   if (failed === undefined) return says("has competed");
-  return broken("L14", `${failed.answer} next to a steady writer, after the faults have ended`);
+  return broken(
+    "machine-calls-end",
+    `${failed.answer} next to a steady writer, after the faults have ended`,
+  );
 }
 
 /** Makes commands in three loops until the deadline, so that some are in flight when a version comes into force. */
@@ -165,13 +168,19 @@ function change(
     try {
       const run = await store.use(ledgerOf(clock), { timeoutMs })[name](plan);
       if (run.id !== id)
-        return broken("S41", `gets the result of another call for ${id}: ${JSON.stringify(run)}`);
+        return broken(
+          "atomic-commands",
+          `gets the result of another call for ${id}: ${JSON.stringify(run)}`,
+        );
       return told(`returns ${JSON.stringify(run)}`, { seen: run.read, returned: run });
     } catch (error) {
       if (!(error instanceof Error) || error.name !== "Declined") throw error;
       const { run, outcome } = error as Error & { readonly run?: Run; readonly outcome?: string };
       if (run?.id !== id || outcome !== "rejected" || error.message !== `${id} is declined`)
-        return broken("S40", `gets a changed error for ${id}: ${JSON.stringify(error)}`);
+        return broken(
+          "serializable-commands",
+          `gets a changed error for ${id}: ${JSON.stringify(error)}`,
+        );
       return told(`throws ${JSON.stringify(run)}`, { seen: run.read, rejected: id });
     }
   });
@@ -219,7 +228,7 @@ function attempt(
       // The leader's refusal of a command that it does not know is a copy of its error, and no `RaftError`.
       const { code, outcome } = error as Partial<RaftError>;
       if (code === undefined || UNEXPECTED.has(code))
-        return broken("S27", `fails with ${String(error)}`);
+        return broken("no-uncaught-error", `fails with ${String(error)}`);
       const rejected = outcome === "rejected" ? id : undefined;
       return told(`fails with ${code} (${outcome})`, { rejected });
     }),

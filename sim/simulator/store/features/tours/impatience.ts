@@ -1,4 +1,4 @@
-/** The tour of calls that end early. S63 checks their codes, and this tour their outcomes. */
+/** The tour of calls that end early. `explained-errors` checks their codes, and this tour their outcomes. */
 
 import type { CallOptions } from "../../../../../src/raft/client/options.ts";
 import { isRaftError } from "../../../../../src/raft/errors.ts";

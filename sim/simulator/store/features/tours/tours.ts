@@ -1,6 +1,6 @@
 /**
  * Tours use every method and option of the client while faults happen. A tour has keys and queues of its own, and ends at its first failed
- * call. So it knows each result. S64: these results are those that the documents promise.
+ * call. So it knows each result. `documented-results`: these results are those that the documents promise.
  */
 
 import { isRaftError, messageOf } from "../../../../../src/raft/errors.ts";
@@ -131,7 +131,10 @@ async function* tour(process: Process): AsyncGenerator<Step, Step> {
       (process.onlyCluster() === undefined && excuses.allow("newCluster")) ||
       ([leases, elections].includes(run) && excuses.allow("wrongClock"));
     if (isExcused) return says(`gives up the tour of ${subject}`);
-    return broken("S64", isRefusal ? `gets ${error.code}: ${error.message}` : error.message);
+    return broken(
+      "documented-results",
+      isRefusal ? `gets ${error.code}: ${error.message}` : error.message,
+    );
   } finally {
     scope.end();
   }

@@ -1,7 +1,7 @@
 /**
  * Compares the databases of two-phase commit with the decisions in the log, whenever one of them changes.
  *
- * S51: a transaction takes effect in all of its databases and in the store, or nowhere. S52: its caller is told the truth. L15: after the
+ * `atomic-two-phase`: a transaction takes effect in all of its databases and in the store, or nowhere. `true-two-phase-outcome`: its caller is told the truth. `two-phase-resolves`: after the
  * faults, nothing stays prepared and no decision is left, and recovery never needs an operator for a change of its own cluster.
  */
 
@@ -45,11 +45,11 @@ export class TwoPhaseChecks {
       this.#orders.add(order);
       this.#check(order);
       if (type === "changed" || !isPresent || !this.#hasBegunHere(order)) continue;
-      if (type === "given-up") this.#report("L15", order, "is left to an operator");
+      if (type === "given-up") this.#report("two-phase-resolves", order, "is left to an operator");
       else if ([...order.states.values()].includes("prepared"))
-        this.#report("L15", order, "stays prepared after the faults");
+        this.#report("two-phase-resolves", order, "stays prepared after the faults");
       else if (this.#hasDecisionAt(order, this.#scanned))
-        this.#report("L15", order, "keeps its record after the faults");
+        this.#report("two-phase-resolves", order, "keeps its record after the faults");
     }
   }
 
@@ -61,7 +61,11 @@ export class TwoPhaseChecks {
     }
     const count = this.#machines.model.store.dataAt(counterOfOrder(order.id), index) ?? 0;
     if (count === (this.#decided.has(order) ? 1 : 0)) return;
-    this.#report("S51", order, `has written ${Number(count)} times to the store at index ${index}`);
+    this.#report(
+      "atomic-two-phase",
+      order,
+      `has written ${Number(count)} times to the store at index ${index}`,
+    );
   }
 
   #check(order: Order): void {
@@ -69,17 +73,21 @@ export class TwoPhaseChecks {
     const all = sources.map((name) => states.get(name));
     const lacksDecision = !isDecided && this.#hasBegunHere(order);
     if (all.includes("committed") && (all.includes("aborted") || lacksDecision))
-      this.#report("S51", order, "is committed in a database, but not everywhere");
+      this.#report("atomic-two-phase", order, "is committed in a database, but not everywhere");
     else if (isDecided && (all.includes("aborted") || all.includes(undefined)))
-      this.#report("S51", order, "cannot be committed in all databases");
+      this.#report("atomic-two-phase", order, "cannot be committed in all databases");
     if (told === undefined) return;
     if (told === "rejected") {
-      if (isDecided) this.#report("S52", order, "was rejected");
+      if (isDecided) this.#report("true-two-phase-outcome", order, "was rejected");
     } else if (
       lacksDecision ||
       sources.some((name) => !told.pending.includes(name) && states.get(name) !== "committed")
     )
-      this.#report("S52", order, `has resolved with [${told.pending.join()}] pending`);
+      this.#report(
+        "true-two-phase-outcome",
+        order,
+        `has resolved with [${told.pending.join()}] pending`,
+      );
   }
 
   /** Whether this cluster has or had the record. Otherwise it knows nothing about the decision. */

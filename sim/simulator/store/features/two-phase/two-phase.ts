@@ -68,7 +68,7 @@ async function* coordinate(process: Process): AsyncGenerator<Step, Step> {
   return says("ends");
 }
 
-/** L15: after the faults, one process finishes all transactions. The checks know which changes belong to a former cluster. */
+/** `two-phase-resolves`: after the faults, one process finishes all transactions. The checks know which changes belong to a former cluster. */
 async function recoverAll(process: Process): Promise<Step> {
   const { store, clock } = process;
   const databases = process.shared(Databases);
@@ -101,7 +101,8 @@ async function order(process: Process, orders: TwoPhase): Promise<Step> {
   let own: Order | undefined;
   const run = async (tx: TwoPhaseTransaction): Promise<void> => {
     const { id } = tx;
-    if (own !== undefined || databases.orders.has(id)) note(broken("S52", `repeats ${id}`));
+    if (own !== undefined || databases.orders.has(id))
+      note(broken("true-two-phase-outcome", `repeats ${id}`));
     own = { id, sources, states: new Map(), isDecided: false };
     databases.orders.set(id, own);
     note(about([own], `begins ${id}`));

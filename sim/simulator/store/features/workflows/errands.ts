@@ -1,5 +1,5 @@
 /**
- * Workflows whose steps follow each other and have no writes, so that their functions run ahead of their records. S68: a step, an error and
+ * Workflows whose steps follow each other and have no writes, so that their functions run ahead of their records. `same-workflow-replay`: a step, an error and
  * the end of a job depend only on recorded results.
  */
 
@@ -28,7 +28,7 @@ export async function runErrands(process: Process): Promise<void> {
 async function errand({ clock, rng, note }: Process, end: string, flow: Flow): Promise<number> {
   const check = (text: string, input: number): void => {
     const problemIn = (scene: Scene) => problemOf(scene, flow.id, input);
-    note(says(`${text} of ${flow.id}`, inModel("S68", problemIn)));
+    note(says(`${text} of ${flow.id}`, inModel("same-workflow-replay", problemIn)));
   };
   let result = 0;
   for (const name of ["ask", "fetch", "bring"]) {

@@ -1,7 +1,7 @@
 /**
- * Workflows that have children and restart, in processes that die or are paused. S91: a child is added once, its parent gets its result, and
- * it ends before the parent is undone. S92: each round has its own idempotency keys, and the signals arrive once and in order across
- * restarts. L19: after the faults, each of these workflows ends.
+ * Workflows that have children and restart, in processes that die or are paused. `child-added-once`: a child is added once, its parent gets its result, and
+ * it ends before the parent is undone. `separate-workflow-rounds`: each round has its own idempotency keys, and the signals arrive once and in order across
+ * restarts. `workflows-end`: after the faults, each of these workflows ends.
  */
 
 import { codeOf } from "../../../../../src/raft/errors.ts";
@@ -103,19 +103,20 @@ async function parent(process: Process, round: number, flow: Flow): Promise<unkn
   const { id, plot, isHasty } = family;
   const label = `${id}/${round}`;
   const charge = (step: StepContext): void => {
-    see(process, "S92", `the user of ${step.idempotencyKey}`, label);
+    see(process, "separate-workflow-rounds", `the user of ${step.idempotencyKey}`, label);
     step.tx.append(id, `${label};`);
   };
-  const isAlone = inModel("S91", ({ model }) => {
+  const isAlone = inModel("child-added-once", ({ model }) => {
     const left = model.store.jobs.jobs.find(({ data }) => data === `"${label}/slow"`);
     return left && `undoes ${label} while its child is ${left.state}`;
   });
   await flow.step("charge", charge, { undo: () => note(says(`undoes ${label}`, isAlone)) });
   const add = async (name: string): Promise<void> => {
-    // S56 would blame a lost process for a cancellation at the same moment.
+    // `no-shared-blame` would blame a lost process for a cancellation at the same moment.
     const options = { ...RETRIES, priority: "high", group: name } as const;
     const result = await flow.child(name, CHILDREN, `${label}/${name}`, options);
-    if (result !== `${label}/${name}`) note(broken("S91", `gets ${String(result)} in ${label}`));
+    if (result !== `${label}/${name}`)
+      note(broken("child-added-once", `gets ${String(result)} in ${label}`));
   };
   const fails = plot === "fail" && round === 2;
   const failing = fails ? flow.sleep("patience", 300).then(() => flow.fail("enough")) : undefined;
@@ -130,7 +131,10 @@ async function parent(process: Process, round: number, flow: Flow): Promise<unkn
     if (signal === 0) continue;
     const isRepeat = signal < round;
     const check = ({ model, report }: Scene): void =>
-      report("S92", isRepeat && model.store.bounds.keptSignalIds < ROUNDS ? undefined : text);
+      report(
+        "separate-workflow-rounds",
+        isRepeat && model.store.bounds.keptSignalIds < ROUNDS ? undefined : text,
+      );
     const text = `gets the signal ${signal} in ${label}`;
     note(says(text, check));
   }
@@ -144,7 +148,7 @@ async function parent(process: Process, round: number, flow: Flow): Promise<unkn
 async function child(process: Process, label: string, flow: Flow): Promise<string> {
   const { all, isRepaired } = process.shared(Families);
   const { id, plot } = all.get(label.replace(/\/.*/, "")) as Family;
-  see(process, "S91", `the job of ${label}`, flow.id);
+  see(process, "child-added-once", `the job of ${label}`, flow.id);
   await flow.step("work", (step) => step.tx.append(id, `${label};`));
   if (plot === "dead child" && label.endsWith("1/quick") && !isRepaired)
     throw new TypeError("the child has a bug");
@@ -225,7 +229,10 @@ async function finishFamilies(process: Process): Promise<Step> {
     const left = scene.model.store.jobs.jobs.find(
       ({ queue }) => queue === PARENTS || queue === CHILDREN,
     );
-    scene.report("L19", left && `finds that ${left.id} has not ended: it is ${left.state}`);
+    scene.report(
+      "workflows-end",
+      left && `finds that ${left.id} has not ended: it is ${left.state}`,
+    );
     for (const family of all) checkWrites(scene, family);
   });
 }
@@ -240,5 +247,8 @@ function checkWrites(
   const end = store.jobs.finished.jobs.find((job) => job.queue === PARENTS && job.id === id);
   const count = end?.state === "done" && !isHasty ? 3 * ROUNDS : labels.length;
   const holds = labels.length === count && new Set(labels).size === count;
-  report("S91", holds ? undefined : `finds ${id} ${end?.state} with the writes "${text}"`);
+  report(
+    "child-added-once",
+    holds ? undefined : `finds ${id} ${end?.state} with the writes "${text}"`,
+  );
 }

@@ -1,10 +1,10 @@
 /**
  * Workers with three revisions of a workflow, and jobs that need another release.
  *
- * - S104: code that fits its journal is never parked, in any queue.
- * - S105: code that does not fit starts no step.
- * - S106: a parked job loses no attempt, and runs only when the model wakes it.
- * - L19: each job ends without `redrive` as soon as fitting code runs.
+ * - `fitting-code-runs`: code that fits its journal is never parked, in any queue.
+ * - `unfit-code-parks`: code that does not fit starts no step.
+ * - `parked-job-keeps-attempts`: a parked job loses no attempt, and runs only when the model wakes it.
+ * - `workflows-end`: each job ends without `redrive` as soon as fitting code runs.
  */
 
 import { rejection } from "../../../../../src/raft/errors.ts";
@@ -49,9 +49,17 @@ class ParkingChecks {
       // The tour `undoing` drops its step "a".
       const isEdited = queue === PARCELS || error?.includes('flow.ran("a"');
       if (state === "parked" && error?.includes("flow.ran") && !isEdited)
-        this.#ghost.report("S104", `unchanged code has parked ${id}: ${error}`, undefined);
+        this.#ghost.report(
+          "fitting-code-runs",
+          `unchanged code has parked ${id}: ${error}`,
+          undefined,
+        );
       if (failed?.reasons.includes(EARLY))
-        this.#ghost.report("S106", `${id} has lost an attempt, because ${EARLY}`, undefined);
+        this.#ghost.report(
+          "parked-job-keeps-attempts",
+          `${id} has lost an attempt, because ${EARLY}`,
+          undefined,
+        );
     }
   }
 }
@@ -97,7 +105,7 @@ function work(process: Process, revision: Revision, signal: AbortSignal): Promis
       await workflow((_, flow) => deliver(process, revision, attempt, flow))(job, tx);
       const end = attempt.endAfter({ value: undefined }, []);
       if (end.type === "parked")
-        process.note(says(`parks ${job.id}`, checkFit("S104", revision, attempt)));
+        process.note(says(`parks ${job.id}`, checkFit("fitting-code-runs", revision, attempt)));
     },
     { concurrency: 2, graceMs: 0, signal },
   );
@@ -111,7 +119,7 @@ function runPlain({ note, ending }: Process, { id, attempt }: Job): void {
       return;
     return `runs attempt ${attempt} of ${id}, which is ${job?.state} with ${job?.attempt} attempts`;
   };
-  note(says(`runs ${id}`, inModel("S106", problemIn)));
+  note(says(`runs ${id}`, inModel("parked-job-keeps-attempts", problemIn)));
   // A job keeps the frames of its error, which differ between machines.
   if (!ending.aborted)
     throw Object.assign(rejection("RAFT_OTHER_RELEASE", EARLY), { stack: EARLY });
@@ -125,7 +133,7 @@ async function deliver(
 ): Promise<void> {
   const step = (name: string) =>
     flow.step(name, () =>
-      note(says(`starts ${name} of ${job.id}`, checkFit("S105", revision, job))),
+      note(says(`starts ${name} of ${job.id}`, checkFit("unfit-code-parks", revision, job))),
     );
   const branch = revision === "careless" ? step("audit") : undefined;
   for (let round = 0; round < 3; round += 1) {
@@ -137,12 +145,17 @@ async function deliver(
 }
 
 /** Compares a revision with the journal with which its attempt has begun. */
-function checkFit(property: "S104" | "S105", revision: Revision, { id, job }: JobAttempt) {
+function checkFit(
+  property: "fitting-code-runs" | "unfit-code-parks",
+  revision: Revision,
+  { id, job }: JobAttempt,
+) {
   return inModel(property, (scene) => {
     const entries = parcelIn(scene, id)?.journal?.entries.slice(0, job.journal?.[1] ?? 0);
     if (entries === undefined) return undefined;
     const foreign = entries.find((entry) => !CALLS[revision].includes(givenNameOf(entry)));
-    if (property === "S104") return foreign ? undefined : `parks ${id}, although its code fits`;
+    if (property === "fitting-code-runs")
+      return foreign ? undefined : `parks ${id}, although its code fits`;
     return foreign && `starts a step of ${id}, although its code lacks ${foreign.name}`;
   });
 }
@@ -171,6 +184,9 @@ async function finishParcels(process: Process): Promise<Step> {
         job.queue === PARCELS &&
         !(job.reason === JOURNAL_IS_FULL && scene.excuses.allow("fullJournal")),
     );
-    scene.report("L19", left && `finds that ${left.id} has not ended: it is ${left.state}`);
+    scene.report(
+      "workflows-end",
+      left && `finds that ${left.id} has not ended: it is ${left.state}`,
+    );
   });
 }

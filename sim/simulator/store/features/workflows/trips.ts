@@ -1,7 +1,7 @@
 /**
- * The workflows of `workflows.ts`, and their checks. S67: a step runs to its end, and its writes take effect once, with its result. S68: all
- * attempts see the same. S69: signals arrive once and in order. S70: steps are undone as promised. S75: waits and retries keep their times.
- * All but S75 know only what the workflow has done and seen.
+ * The workflows of `workflows.ts`, and their checks. `step-effects-once`: a step runs to its end, and its writes take effect once, with its result. `same-workflow-replay`: all
+ * attempts see the same. `signals-once-in-order`: signals arrive once and in order. `complete-undo`: steps are undone as promised. `workflow-timers`: waits and retries keep their times.
+ * All but `workflow-timers` know only what the workflow has done and seen.
  */
 
 import { messageOf } from "../../../../../src/raft/errors.ts";
@@ -72,7 +72,7 @@ export async function shop({ clock, rng, note }: Process, trip: Trip, flow: Flow
   for (let item; (item = await Promise.race([flow.receive("go"), checkout])) !== undefined;)
     items.push(item);
   if (items.length !== SIGNALS - 1)
-    note(broken("S69", `finds ${items.join()} in the cart ${trip.id}`));
+    note(broken("signals-once-in-order", `finds ${items.join()} in the cart ${trip.id}`));
 }
 
 /** The function of the other workflows. Each step returns a new random number, and appends it to the key with the id of the job. */
@@ -92,7 +92,7 @@ export async function travel(process: Process, trip: Trip, flow: Flow): Promise<
     const undo = async (step: StepContext): Promise<void> => {
       const last = BOOKINGS.findLast((each) => started.has(each) && !undone.has(each)) ?? name;
       if (BOOKINGS.indexOf(last) > BOOKINGS.indexOf(name))
-        note(broken("S70", `undoes ${name} of ${id} before ${last}`));
+        note(broken("complete-undo", `undoes ${name} of ${id} before ${last}`));
       await act(name, step, `undo ${name}`);
       if (name === "hotel" && plot === "bad undo" && !trip.isRepaired) step.fail("the undo fails");
       else undone.add(name);
@@ -114,7 +114,9 @@ export async function travel(process: Process, trip: Trip, flow: Flow): Promise<
     const signal = await flow.receive("go", { timeoutMs });
     see(subject, signal);
     if (signal === undefined ? sentBefore > received : signal !== (received += 1))
-      note(broken("S69", `gets ${JSON.stringify(signal)} as ${subject} of ${id}`));
+      note(
+        broken("signals-once-in-order", `gets ${JSON.stringify(signal)} as ${subject} of ${id}`),
+      );
   };
 
   const both = [book("flight"), book("hotel")];
@@ -149,7 +151,8 @@ function toolsFor({ clock, rng, note }: Process, trip: Trip) {
     (seen.has(subject) ? seen : seen.set(subject, value)).get(subject) as Value;
   const see = (subject: string, value: unknown): void => {
     const [now, first] = [String(value), String(firstOf(subject, value))];
-    if (now !== first) note(broken("S68", `sees ${now} as ${subject} of ${id}, after ${first}`));
+    if (now !== first)
+      note(broken("same-workflow-replay", `sees ${now} as ${subject} of ${id}, after ${first}`));
   };
   /** Like a step that copies rows, it returns early if its signal aborts. */
   const act = async (name: string, step: StepContext, text: string): Promise<void> => {
@@ -168,7 +171,7 @@ function toolsFor({ clock, rng, note }: Process, trip: Trip) {
 }
 
 function keepsTimes(id: string): StepCheck {
-  return inModel("S75", (scene) => problemOfTimes(scene, id));
+  return inModel("workflow-timers", (scene) => problemOfTimes(scene, id));
 }
 
 /** Checks the cluster times in the journal of a trip. */
@@ -205,26 +208,30 @@ export function checkTrip({ model: { store, lastIndex }, report }: Scene, trip: 
   const expect = (property: string, holds: boolean, problem: string): void =>
     report(property, holds ? undefined : `finds ${id} ${end.state} with "${text}", but ${problem}`);
 
-  expect("S67", writesOf("half").length === 0, "a step that was cut off has counted");
+  expect("step-effects-once", writesOf("half").length === 0, "a step that was cut off has counted");
   for (const name of BOOKINGS) {
     const [writes, result] = [writesOf(name), seen.get(name)];
     const expected = typeof result === "number" ? `${name}=${result}` : "";
     const holds = result === undefined ? writes.length <= 1 : writes.join() === expected;
-    expect("S67", holds, `the result of ${name} is ${String(result)}`);
+    expect("step-effects-once", holds, `the result of ${name} is ${String(result)}`);
   }
   const marks = Number(store.at(markOf(id), lastIndex)?.value ?? 0);
-  expect("S67", marks === writesOf("hotel").length, `its command has run ${marks} times`);
+  expect(
+    "step-effects-once",
+    marks === writesOf("hotel").length,
+    `its command has run ${marks} times`,
+  );
 
   if (end.state === "done") {
     const mayBeDone = ["done", "cancel", "bug", "cart"].includes(plot);
-    return expect("S70", mayBeDone && undone.size === 0, "it has failed");
+    return expect("complete-undo", mayBeDone && undone.size === 0, "it has failed");
   }
   const reverts = BOOKINGS.flatMap(writesOf).map((write) => `revert ${write}`);
   const left = [...started].filter((name) => writesOf(`undo ${name}`).length !== 1);
   const matches = writesOf("revert").join() === reverts.toReversed().join();
-  expect("S70", matches, "the reverted writes do not match");
-  expect("S70", left.length === 0, `the undo of ${left.join()} has not written once`);
+  expect("complete-undo", matches, "the reverted writes do not match");
+  expect("complete-undo", left.length === 0, `the undo of ${left.join()} has not written once`);
   const isTidy = end.error !== "the trip is off" || writesOf("tidy").length === 1;
-  expect("S70", isTidy, "its step in finally has not run once");
-  expect("S70", end.error?.includes(BUG) !== true, "a bug must undo nothing");
+  expect("complete-undo", isTidy, "its step in finally has not run once");
+  expect("complete-undo", end.error?.includes(BUG) !== true, "a bug must undo nothing");
 }

@@ -1,4 +1,4 @@
-/** Processes that start, signal, cancel and run workflows, and that die or are paused. L19: after the faults, each workflow ends. */
+/** Processes that start, signal, cancel and run workflows, and that die or are paused. `workflows-end`: after the faults, each workflow ends. */
 
 import { pause, Scope } from "../../../../../src/raft/util/scope.ts";
 import { workflow } from "../../../../../src/store/client/jobs/workflow.ts";
@@ -74,7 +74,7 @@ async function guide(process: Process, trip: Trip): Promise<void> {
   const { id, plot } = trip;
   shared(Trips).all.set(id, trip);
   if (plot === "fail") await store.queue(TRIPS).configure({ keep: { bytes: 2 * KEPT_BYTES } });
-  // S56 would blame a lost process for a `cancel` at the same moment.
+  // `no-shared-blame` would blame a lost process for a `cancel` at the same moment.
   const priority = plot === "cancel" ? "high" : "normal";
   await store.queue(TRIPS).enqueue(plot, { id, priority, ...RETRIES, timeoutMs: 10_000 });
   const gapMs = rng.pick([50, 1000, 1000]);
@@ -129,10 +129,13 @@ async function finishTrips(process: Process): Promise<Step> {
     .catch(ignoreFault);
   return says("has finished all workflows", (scene) => {
     const left = scene.model.store.jobs.jobs.find((job) => job.queue === TRIPS);
-    scene.report("L19", left && `finds that ${left.id} has not ended: it is ${left.state}`);
+    scene.report(
+      "workflows-end",
+      left && `finds that ${left.id} has not ended: it is ${left.state}`,
+    );
     for (const trip of trips) checkTrip(scene, trip);
     if (jobs === undefined || !hasEnded) return;
     for (const [at, trip] of trips.entries())
-      scene.report("S88", problemOfHistory(scene, trip, jobs[at]));
+      scene.report("workflow-history-kept", problemOfHistory(scene, trip, jobs[at]));
   });
 }
