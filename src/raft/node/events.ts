@@ -46,6 +46,7 @@ type EventDriver = Pick<
   "raft" | "members" | "leaderHint" | "turns" | "proposals"
 >;
 
+/** @internal */
 export class Events {
   readonly #emitter: EventEmitter<RaftNodeEvents>;
   readonly #clock: Clock;

@@ -74,6 +74,7 @@ export interface Diagnostics {
 
 const CAUSES = "Check whether the network loses large packets (MTU), and whether a disk hangs";
 
+/** @internal */
 export function statusOf(
   driver: Pick<
     Driver<never, never, never>,

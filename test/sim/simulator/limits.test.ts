@@ -32,7 +32,7 @@ const NOT_SHRUNK = {
   "changes results in a way that the model of the store does not describe": `
     changes:INDEX_BYTES,ANSWER_BYTES jobs:KEPT_JOBS,KEPT_BYTES views:LENGTH`,
   "only cuts a list into pieces, in the same way whatever the faults are": `
-    event-loop:DEFERRED load-shedding:REFUSALS log-state:SHARED_BYTES records:BLOCK_BYTES responses:TARGET_FRAME_BYTES,ITEMS_PER_FRAME`,
+    event-loop:DEFERRED held-state:SORTED key-value:READ_KEYS load-shedding:REFUSALS log-state:SHARED_BYTES records:BLOCK_BYTES responses:TARGET_FRAME_BYTES,ITEMS_PER_FRAME`,
   "only forgets what can be learned or computed again": `
     cron:OFFSETS endpoints:HINT_FAILURES look-up:NAMES peer-addresses:ANNOUNCED plain-data:KEPT_LABELS rate-limit:REMEMBERED`,
   "needs far more writes, workers, queues, failures, members or elections than a run has": `
@@ -48,10 +48,10 @@ const OTHERS = {
     indexes:INDEXES,FIELDS,FIELD_LENGTH journals:SIGNAL_NAMES unhandled-rejections:SEARCHED
     log-entries:ID_LENGTH,ADDRESS_LENGTH machine-calls:ARGUMENTS messages:TEXT_LENGTH,LISTED_MEMBERS
     msgpack-reader:DEPTH,VALUES plain-data:DEPTH recorded-effects:BYTES requests:QUERY_BYTES schedules:TIME
-    responses:CLIENT_FRAME_BYTES,COMMAND_BYTES transactions:TRANSACTION_ITEMS,TOUCHED_LENGTH,ANSWER_BYTES definition:INITIAL_BYTES values:DEPTH,KEY_LENGTH,VALUE_LENGTH`,
+    responses:CLIENT_FRAME_BYTES,COMMAND_BYTES transactions:TRANSACTION_ITEMS,TOUCHED_LENGTH,ANSWER_BYTES machine:VALUE_BYTES values:DEPTH,KEY_LENGTH,VALUE_LENGTH`,
   "only shortens a report or a log": `
     attempt:CAUSES authorization:DETAILS check:FINDINGS checksum:TABLES,LABEL_LENGTH,DIFFERENCES error-fields:ERROR_LENGTH events:PAST
-    jobs:REASON_LENGTH,STACK_LENGTH,FAILURES journals:ERROR_TEXT json-state:QUOTED logging:REPETITIONS,LINES,SUBJECTS
+    jobs:REASON_LENGTH,STACK_LENGTH,FAILURES journals:ERROR_TEXT definition:QUOTED coordinator:REPORTED_FIELDS logging:REPETITIONS,LINES,SUBJECTS
     rules:PROBLEM_LENGTH schemas:ISSUES,NAMED_ISSUES,TEXT_LENGTH verification:PARTS warnings:QUEUES,CONCERNS,LOSSES`,
   "is small already": `
     blocks:BLOCK_HEADER_BYTES bytes:COPIED_CHARACTERS checks:RESTARTS connection:PATIENCE damage:PAUSE endpoints:BRIEF_MOVES,SLOWNESS
@@ -61,7 +61,7 @@ const OTHERS = {
     ticks:GROWTH transfer:ATTEMPTS,PATIENCE views:KEPT_KEY_LENGTH write-and-sync:LAG`,
   "only chooses the path of a single large value": `
     shared-memory:OWN_LENGTH connection:LARGE_BYTES durable-table:LARGE_BYTES keys:LEASED_LENGTH,PLAIN_LENGTH msgpack:SHARED_BYTES
-    own-reads:ARGUMENTS_LENGTH recorded-effects:LARGE_LENGTH,GUESSED_LENGTH`,
+    machine:BATCH_RESULTS values:SMALL_ROWS,SMALL_VALUES own-reads:ARGUMENTS_LENGTH recorded-effects:LARGE_LENGTH,GUESSED_LENGTH`,
   "is the default or the highest value of a bound or an option": `
     changes:TARGET_ANSWER_BYTES job-operations:WAITING jobs:ATTENDANCE,DEAD_LETTERS
     journals:RESULT_BYTES,ENTRIES keys:RANGE_LIMIT session-storage:WINDOW sessions:BATCHED_CALLS storage:CHUNK_BYTES`,
