@@ -154,6 +154,7 @@ export const DEFAULT: Plan = {
   entries: [10_000, 100_000],
   watchers: 1000,
   data: "retail",
+  isBrief: true,
 };
 
 const ALL: Plan = {

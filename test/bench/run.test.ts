@@ -74,6 +74,8 @@ test("the measurements of the default run with etcd and Redis take less than 90 
     etcd: async () => [etcd],
     redis: async () => [redis],
     bareLine: async () => [],
+    ofEachBuild: async () => [quorate],
+    stop: async () => undefined,
   } as unknown as Clusters;
 
   for (const section of DEFAULT.sections)

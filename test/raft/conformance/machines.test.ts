@@ -82,7 +82,7 @@ test("the state machine suite accepts a query that throws @slow", async () => {
   expect(await failuresOf(Strict)).toEqual([]);
 });
 
-test("the state machine suite detects a machine that stores the time in whole seconds", async () => {
+test("the state machine suite detects a machine that stores the time in whole seconds @slow", async () => {
   let start: number | undefined;
   class Stamping extends Tally {
     protected override add(name: string, command: AppliedCommand): Result {

@@ -674,7 +674,7 @@ describe("large commands", () => {
     expect(idsIn(world)).toEqual([1, 21, 2, 3, 11]);
   });
 
-  test("store rule 118: a connection runs many commands in one turn if they are much smaller than those of the others", async () => {
+  test("store rule 118: a connection runs many commands in one turn if they are much smaller than those of the others @slow", async () => {
     const world = new World();
     world.receive(large(1), large(2), large(3));
     const medium = [11, 12, 13].map((id) => ({ ...large(id), command: new Uint8Array(2048) }));
@@ -685,7 +685,7 @@ describe("large commands", () => {
     expect(idsIn(world)).toEqual([1, 2, 11, 12, 13, 3]);
   });
 
-  test("store rule 118: a waiting command is dropped if it is cancelled or its connection closes", async () => {
+  test("store rule 118: a waiting command is dropped if it is cancelled or its connection closes @slow", async () => {
     const world = new World();
     const other = world.connect();
     world.receive(large(1), large(2), { type: "cancel", id: 3, query: [1, 2] });

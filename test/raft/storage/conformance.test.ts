@@ -27,9 +27,9 @@ describe.each<[string, (folder: string) => Omit<StorageFixture, "dispose">]>([
       crash: async () => disk.crash(),
     }),
   ],
-  ["a file storage with inline writes", inFiles(true)],
-  ["a file storage without inline writes", inFiles(false)],
-  ["a storage on level", (folder) => ({ create: () => levelStorage(new Level(folder)) })],
+  ["a file storage with inline writes @slow", inFiles(true)],
+  ["a file storage without inline writes @slow", inFiles(false)],
+  ["a storage on level @slow", (folder) => ({ create: () => levelStorage(new Level(folder)) })],
 ])("%s", (_, fixtureIn) => {
   const cases = storageConformance(async () => ({
     ...fixtureIn(await temporaryFolder()),

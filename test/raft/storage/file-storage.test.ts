@@ -125,7 +125,7 @@ test("a long read returns the bytes of the file, wherever its zeros begin @slow"
   }
 });
 
-test("a last record that ends in many zeros is read, and proves that the record before it is damaged", async () => {
+test("a last record that ends in many zeros is read, and proves that the record before it is damaged @slow", async () => {
   const storage = create(folder, 4 * MIB);
   await storage.open(identity);
   await storage.write(write(1, { hardState: hard(1), entries: commands(1, 1, 1, "first") }));

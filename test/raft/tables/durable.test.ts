@@ -338,7 +338,7 @@ test("records reports a record as damaged if changed bits in a filter of LevelDB
   await tables.durable?.close();
 });
 
-test("a damaged LevelDB database is kept until another state is written", async () => {
+test("a damaged LevelDB database is kept until another state is written @slow", async () => {
   const folder = mkdtempSync(join(tmpdir(), "quorate-"));
   folders.push(folder);
   const first = await open(levelTables(folder));

@@ -172,7 +172,7 @@ async function flipBit(path: string, bit: number): Promise<void> {
 }
 
 describe("a flipped bit in the journal of level", () => {
-  test("level opens without an error although batches are missing in the middle", async () => {
+  test("level opens without an error although batches are missing in the middle @slow", async () => {
     const path = join(folder, "level");
     const store = new LevelTableStore(path);
     await store.open({ isNew: false });

@@ -189,7 +189,7 @@ test("a sender believes a report of damage if it has compacted that file since, 
   expect(await from.files.checkOwn(name)).toBe(true);
 });
 
-test("writes during a copy go to a write buffer that the copy does not hold", async () => {
+test("writes during a copy go to a write buffer that the copy does not hold @slow", async () => {
   const from = await sender();
   const [pin, emptyBuffer] = [vi.spyOn(from.store, "pin"), vi.spyOn(from.store, "emptyBuffer")];
 

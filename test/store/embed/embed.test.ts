@@ -91,7 +91,7 @@ describe("one member per folder (embedding rule 14)", () => {
     expect(await all[0]?.get("count")).toMatchObject({ value: 4 });
   });
 
-  test("a process with another id is refused", async () => {
+  test("a process with another id is refused @slow", async () => {
     const { optionsOf } = await threeMembers();
     await start(optionsOf(1));
 

@@ -131,7 +131,7 @@ async function documentedProgram(text: string): Promise<Record<string, () => Pro
   }
 }
 
-test("the documented programs for prom-client and OpenTelemetry get the metrics of members and clients", async () => {
+test("the documented programs for prom-client and OpenTelemetry get the metrics of members and clients @slow", async () => {
   const exporter = new InMemoryMetricExporter(AggregationTemporality.CUMULATIVE);
   const reader = new PeriodicExportingMetricReader({ exporter });
   telemetry.setGlobalMeterProvider(new MeterProvider({ readers: [reader] }));

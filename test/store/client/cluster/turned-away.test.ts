@@ -88,7 +88,7 @@ describe("reasons for which a write rejects at once", () => {
 });
 
 describe("reasons that a timeout error names", () => {
-  test("the timeout error says that the node has no room for another client", async () => {
+  test("the timeout error says that the node has no room for another client @slow", async () => {
     const node = await TestNode.start("n1", { maxClients: 1 });
     const first = new TcpClientLink();
     onTestFinished(() => first.close());
@@ -98,7 +98,7 @@ describe("reasons that a timeout error names", () => {
     expect(error.message).toContain(`${node.address}: no room for more clients`);
   });
 
-  test("the timeout error says that the node may require TLS", async () => {
+  test("the timeout error says that the node may require TLS @slow", async () => {
     const node = await TestNode.start("n1", { tls: certificate("n1") });
     const error = await failedWrite(node.address, { timeoutMs: 300 });
     expect(error).toMatchObject({ code: "RAFT_TIMEOUT", outcome: "rejected" });
@@ -122,7 +122,7 @@ describe("reasons that a timeout error names", () => {
     },
   );
 
-  test("the timeout error says that the node may not support TLS", async () => {
+  test("the timeout error says that the node may not support TLS @slow", async () => {
     const node = await TestNode.start("n1");
     const error = await failedWrite(node.address, { tls: certificate("client"), timeoutMs: 300 });
     expect(error).toMatchObject({ code: "RAFT_TIMEOUT", outcome: "rejected" });

@@ -66,7 +66,7 @@ const STATES: Readonly<Record<string, () => unknown>> = {
   undone: () => void queue.work(failing),
 };
 
-describe.each(Object.keys(STATES))("an id whose job is %s", (state) => {
+describe.each(Object.keys(STATES))("an id whose job is %s @slow", (state) => {
   beforeEach(async () => {
     await queue.enqueue(ORDER, ID);
     await STATES[state]?.();
@@ -205,7 +205,7 @@ test.each(["cancel", "delete"] as const)(
   },
 );
 
-test("store rule 53: a cancelled workflow frees its id when its steps are undone", async () => {
+test("store rule 53: a cancelled workflow frees its id when its steps are undone @slow", async () => {
   const waiting = workflow(async (_, flow) => {
     await flow.step("charge", () => 1, { undo: () => released });
     await flow.sleep("wait", HOUR);

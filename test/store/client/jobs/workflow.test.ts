@@ -627,7 +627,7 @@ describe("bugs that users of other systems have reported", () => {
     expect(await queue.get("a")).toMatchObject({ result: [null, 0, ""] });
   });
 
-  test("Azure/azure-functions-durable-extension#3255: waits that have timed out take no later signal", async () => {
+  test("Azure/azure-functions-durable-extension#3255: waits that have timed out take no later signal @slow", async () => {
     await deploy(async (flow) => {
       for (let misses = 0; ; misses += 1)
         if (await flow.receive("go", { timeoutMs: 1_000 })) return misses;

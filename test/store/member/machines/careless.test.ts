@@ -192,7 +192,7 @@ test("a query that blocks the member is not starved by other async queries (embe
   expect(await timeOf(5, () => slowAfterTimer())).toBeLessThan(2000);
 });
 
-test("calls that wait for seconds run together again after a stall of another cause (embedding rule 19)", async () => {
+test("calls that wait for seconds run together again after a stall of another cause (embedding rule 19) @slow", async () => {
   const { waiting } = await start();
   await done(Promise.all([waiting(4000), wait(1000).then(block)]));
 

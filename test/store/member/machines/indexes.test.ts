@@ -328,7 +328,7 @@ describe("store rule 234: pages of an index", () => {
     expect([keysIn(first), keysIn(second)]).toEqual([[""], ["a"]]);
   });
 
-  test("a page of a client ends at about 256 KiB, and the longest fields and keys fit into a cursor", async () => {
+  test("a page of a client ends at about 256 KiB, and the longest fields and keys fit into a cursor @slow", async () => {
     const wide = defineMachine("wide", {
       tables: {
         rows: table<Record<"a" | "b" | "c" | "d" | "rest", string>>().index(

@@ -224,7 +224,7 @@ The leader waits: n3 is silent: start another instance
 `);
   });
 
-  test("quorate status shows a full disk of a leader that waits for a new instance", async () => {
+  test("quorate status shows a full disk of a leader that waits for a new instance @slow", async () => {
     const place = await answering({ members: [member("n1")], space: "full", waitingFor: "n3" });
     expect((await quorate("status", ...place)).stdout).toContain(
       "(waits: n3) (no room for new data)",
