@@ -30,12 +30,16 @@ declare const INPUT: unique symbol;
 
 declare const INDEXES: unique symbol;
 
+declare const FITS: unique symbol;
+
 /** The type of the values in a table of a machine. `Input` is the type that its schema accepts, and `Indexes` has its indexes by name. */
-export interface TableDefinition<Value = unknown, Input = Value, Indexes = unknown> {
+export interface TableDefinition<Value = unknown, Input = Value, Indexes = unknown, Fits = true> {
   /** Carries the value type. Like `[INPUT]` and `[INDEXES]`, this property exists only for type checking. */
   readonly [VALUE]: Value;
   readonly [INPUT]: Input;
   readonly [INDEXES]: Indexes;
+  /** `true`, or the message with which the compiler refuses this table in a machine. */
+  readonly [FITS]: Fits;
   /** @internal */
   readonly parse?: Parse | undefined;
   /** @internal */
@@ -64,16 +68,17 @@ export interface MachineTable extends RowType {
  * number, a boolean or a date. A write with a string of more than 256 characters in such a field rejects with `RAFT_INVALID_COMMAND`.
  * The methods throw `RAFT_INVALID_OPTION`. See docs/guides/indexes.md.
  */
-export interface TableBuilder<Value, Input = Value, Indexes = unknown> extends TableDefinition<
+export interface TableBuilder<
   Value,
-  Input,
-  Indexes
-> {
+  Input = Value,
+  Indexes = unknown,
+  Fits = true,
+> extends TableDefinition<Value, Input, Indexes, Fits> {
   /** Adds an index that lists the rows in the order of these fields. */
   index<Name extends string, Fields extends [FieldOf<Value>, ...FieldOf<Value>[]]>(
     name: Name,
     ...fields: Fields
-  ): TableBuilder<Value, Input, Indexes & NamedIndex<Name, "index", Value, Fields>>;
+  ): TableBuilder<Value, Input, Indexes & NamedIndex<Name, "index", Value, Fields>, Fits>;
   /**
    * Like `index`, but no two rows may agree in all of these fields at the end of a command or a transaction. Such a write rejects with
    * `RAFT_INVALID_COMMAND`, the `statusCode` 409 and `issues`.
@@ -81,12 +86,12 @@ export interface TableBuilder<Value, Input = Value, Indexes = unknown> extends T
   unique<Name extends string, Fields extends [FieldOf<Value>, ...FieldOf<Value>[]]>(
     name: Name,
     ...fields: Fields
-  ): TableBuilder<Value, Input, Indexes & NamedIndex<Name, "unique", Value, Fields>>;
+  ): TableBuilder<Value, Input, Indexes & NamedIndex<Name, "unique", Value, Fields>, Fits>;
   /** Adds the number of rows for each combination of these fields. Without fields, it counts all rows, whatever their values are. */
   count<Name extends string, Fields extends FieldOf<Value>[]>(
     name: Name,
     ...fields: Fields
-  ): TableBuilder<Value, Input, Indexes & NamedIndex<Name, "count", Value, Fields>>;
+  ): TableBuilder<Value, Input, Indexes & NamedIndex<Name, "count", Value, Fields>, Fits>;
   /**
    * Appends a migration, which each existing row passes exactly once. `run` gets the row as it is stored, with all fields and without
    * defaults, and returns the new row. It must be pure and synchronous. Once it is deployed, it must stay in the code, with its `name` of up to
@@ -94,10 +99,15 @@ export interface TableBuilder<Value, Input = Value, Indexes = unknown> extends T
    */
   migrate(
     name: string,
-    run: (row: never, key: string) => object | string | number | boolean | null,
+    run: (row: never, key: string) => Input & (object | string | number | boolean | null),
   ): TableBuilder<Value, Input, Indexes>;
+  /** Appends a migration to an intermediate type. Another one must follow, because the last one must return the type of the table. */
+  migrate(
+    name: string,
+    run: (row: never, key: string) => object | string | number | boolean | null,
+  ): TableBuilder<Value, Input, Indexes, "the last migration must return the type of the table">;
   /** Keeps the rows under this name in the store, so that you can rename the table in your code. */
-  storedAs(name: string): TableBuilder<Value, Input, Indexes>;
+  storedAs(name: string): TableBuilder<Value, Input, Indexes, Fits>;
 }
 
 /** The indexes of a table, by name. */

@@ -134,7 +134,7 @@ export function snapshotOf(data: unknown): unknown {
   if (typeof data !== "object") return data;
   if (Array.isArray(data)) return data.map(snapshotOf);
   // oxlint-disable-next-line no-restricted-globals -- A copy reads no clock.
-  if (data instanceof Date) return new Date(data);
+  if (data instanceof Date) return data.constructor.name === "Date" ? new Date(data) : data;
   if (data instanceof Uint8Array) return Buffer.isBuffer(data) ? Buffer.from(data) : data.slice();
   if (!isContainer(data)) return data;
   const copy: Record<string, unknown> = { ...data };

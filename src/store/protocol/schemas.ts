@@ -4,6 +4,8 @@ import { rejection } from "../../raft/errors.ts";
 import type { DataIssue } from "../../raft/errors.ts";
 import { isObject, must, throwIfInvalid } from "../../raft/util/check-options.ts";
 import { isPromise } from "../../raft/util/promises.ts";
+import { attempt } from "./error-fields.ts";
+import { snapshotOf } from "./hidden-fields.ts";
 
 /** A schema of zod, valibot, ArkType or any other library that follows https://standardschema.dev, version 1. It must be synchronous. */
 export interface StandardSchema<Input = unknown, Output = Input> {
@@ -62,7 +64,9 @@ export function parserOf(schema: unknown): Parse | undefined {
       const text = `${name} cannot be checked, because its schema is asynchronous or has thrown an error`;
       throw rejection("RAFT_INVALID_COMMAND", `${text}: a schema must return its issues at once`);
     }
-    if (verdict.issues === undefined) return verdict.value;
+    // Libraries put the same objects of a default into each output. Data with a cycle has no copy.
+    if (verdict.issues === undefined)
+      return attempt(() => snapshotOf(verdict.value)) ?? verdict.value;
     const issues = Array.from(verdict.issues.slice(0, MAX_ISSUES), issueFrom);
     const texts = issues
       .slice(0, MAX_NAMED_ISSUES)

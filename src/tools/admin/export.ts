@@ -23,7 +23,7 @@ import type { Overview, Snapshot } from "../../store/state/snapshot-records.ts";
 import { EXPORT_FORMAT, OWN_KEYS } from "./lines.ts";
 import type { ExportCounts } from "./lines.ts";
 import { lastPassed } from "../../store/protocol/rows.ts";
-import type { BegunMigration } from "../../store/protocol/rows.ts";
+import type { ReleaseRecord } from "../../store/protocol/releases.ts";
 
 /** Options for `exportBackup`. */
 export interface ExportOptions {
@@ -96,7 +96,7 @@ export async function* exportBackup(
   const header = { format: EXPORT_FORMAT, index, createdAt: dateOf(createdAt), prefix };
   const lastToken = Math.max(index, tokenFloor);
   yield JSON.stringify({ type: "header", ...header, clusterUid, lastToken });
-  yield* keysIn(source, prefix, releases.begun);
+  yield* keysIn(source, prefix, releases);
   if (jobs) {
     yield* inOrder(jobsIn(source));
     yield* deadLettersIn(source);
@@ -184,7 +184,7 @@ function nameOf(queue: string, id: string): string {
 async function* keysIn(
   { snapshot, origin, counts }: Source,
   prefix: string,
-  begun: readonly BegunMigration[],
+  { begun, inForce }: ReleaseRecord,
 ): AsyncGenerator<string> {
   const expiries = recordsOf(snapshot, "key-expiries");
   try {
@@ -200,7 +200,9 @@ async function* keysIn(
       const expiresAt = deadline === undefined ? undefined : dateOf(end ?? origin + deadline);
       const { value, modifiedIndex } = versionedValueCodec.decode(bytes);
       const ofTable = begun.filter((each) => key.startsWith(each.prefix));
-      const migration = lastPassed(ofTable, modifiedIndex);
+      const isRow =
+        ofTable.length > 0 || inForce?.tables.some((each) => key.startsWith(each.prefix));
+      const migration = isRow ? (lastPassed(ofTable, modifiedIndex) ?? "") : undefined;
       yield lineOf(
         { type: "key", key, expiresAt, migration },
         "value",

@@ -71,8 +71,8 @@ type Sample = readonly [line: number, shape: Item["shape"]];
 
 /** A line that is valid. */
 interface Item {
-  /** The prefix of the table of a key, and the last migration that its value has passed. */
-  readonly shape?: readonly [prefix: string, migration: string];
+  /** The prefix of the table of a key, and the last migration that its value has passed, if the line says so. */
+  readonly shape?: readonly [prefix: string, migration: string | undefined];
   readonly number: number;
   readonly kind: "keys" | "jobs" | "deadLetters";
   /** `ids` collects the queues and ids of the jobs in the batch, because a file can have an id twice. */
@@ -162,7 +162,8 @@ async function checkFile(path: string, machines: readonly Machine[]) {
           throw new TypeError(
             `type must be key, job, dead-letter or schedule, not ${format(line.type)}`,
           );
-        if (samples.size < SAMPLES) samples.set(String(item.shape), [line.number, item.shape]);
+        if (samples.size < SAMPLES)
+          samples.set(JSON.stringify(item.shape ?? []), [line.number, item.shape]);
       }
     } catch (error) {
       if (!(error instanceof FailedRow)) throw badLine(line.number, messageOf(error));
@@ -189,8 +190,9 @@ async function checkFile(path: string, machines: readonly Machine[]) {
 async function checkMigrations(db: Client, samples: Iterable<Sample>): Promise<void> {
   const begun = await db.listMigrations();
   const last = new Map(begun.map(({ machine, table, name }) => [`${machine}/${table}/`, name]));
-  for (const [line, [prefix = "", migration = ""] = []] of samples) {
-    if (migration === (last.get(prefix) ?? "")) continue;
+  for (const [line, [prefix = "", migration] = []] of samples) {
+    if ((migration ?? "") === (last.get(prefix) ?? "")) continue;
+    if (migration === undefined) throw badLine(line, unlabelled(prefix, last.get(prefix) ?? ""));
     const text = `line ${line}: the last migration of the row is ${migration || "none"}, but that of ${prefix} is ${last.get(prefix) ?? "none"}`;
     throw rejection(
       "RAFT_OTHER_RELEASE",
@@ -224,14 +226,14 @@ function itemOf({ number, type, fields }: Line, machines: readonly Machine[]): I
       key: anything,
       value: anything,
       expiresAt: anything,
-      migration: migrationRule,
+      migration: (name, given) => (given === "" ? [] : migrationRule(name, given)),
     });
     const { key, value, migration } = rowIn(fields, machines);
     const end = dateOfField("expiresAt", fields["expiresAt"])?.getTime();
     const add = (tx: TransactionClient): boolean => {
       const ttlMs = end === undefined ? undefined : Math.min(end - Date.now(), MAX_KEY_TTL_MS);
       if ((ttlMs !== undefined && ttlMs <= 0) || OWN_KEYS.test(key)) return false;
-      (tx as Pick<CollectedWrites, "put">).put(key, value, { ttlMs }, migration);
+      (tx as Pick<CollectedWrites, "put">).put(key, value, { ttlMs }, migration ?? "");
       return true;
     };
     return {
@@ -262,10 +264,12 @@ function itemOf({ number, type, fields }: Line, machines: readonly Machine[]): I
 /** Returns the row in a line, after the migrations that the `machines` have for it. Throws if it is invalid. */
 function rowIn(fields: Line["fields"], machines: readonly Machine[]) {
   const key = keyFrom(fields["key"]);
-  const [prefix, last] = [prefixIn(key), (fields["migration"] ?? "") as string];
+  const [prefix, last] = [prefixIn(key), fields["migration"] as string | undefined];
   const table: RowType = machines.flatMap(tablesIn).find((each) => each.prefix === prefix) ?? {
     prefix,
   };
+  const newest = lastMigrationOf(table);
+  if (newest && last === undefined) throw new TypeError(unlabelled(prefix, newest));
   const [name, stored] = [key.slice(prefix.length), toStored(fields["value"])];
   const passed = passedIfOld(table, name, last);
   const found = passed === undefined ? undefined : inspectRow(table, name, stored, passed);
@@ -273,8 +277,13 @@ function rowIn(fields: Line["fields"], machines: readonly Machine[]) {
   return {
     key,
     value: fromStored(found?.migrated ?? stored),
-    migration: lastMigrationOf(table) ?? last,
+    migration: newest || last,
   };
+}
+
+function unlabelled(prefix: string, last: string): string {
+  const advice = `add "migration":"${last}" to rows of the present shape, or "migration":"" to rows from before the first migration`;
+  return `${prefix} has migrations, so each row must name the last one that it has passed: ${advice}`;
 }
 
 function scheduleIn({ fields: { name, ...options } }: Line): [string, ScheduleOptions] {

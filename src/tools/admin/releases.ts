@@ -12,7 +12,7 @@ import { versionedValueCodec } from "../../store/state/record-codecs.ts";
 import { overviewOf, recordsOf } from "../../store/state/snapshot-records.ts";
 
 /**
- * Checks machines against all rows in the backup of a store, as a starting instance does. Resolves with up to 20 sentences for each kind of
+ * Checks machines against all rows in the backup of a store, as a starting instance does. Resolves with up to 20 sentences for each table and kind of
  * problem, also about old ones, and with hints. It does not read the log in the backup of survivors. Rejects like `readBackup`, and with `RAFT_WRONG_CLUSTER`.
  */
 export async function checkRelease(
@@ -40,7 +40,7 @@ export async function checkRelease(
 }
 
 /**
- * Tells the present leader to let the held instances of a release pass, or to bring it into force if half of the instances have it within
+ * Tells the present leader to accept the findings that now hold the instances of a release, or to bring it into force if half of the instances have it within
  * ten seconds. `Client.listReleases` has the ids, and shows the effect. Needs the role "operator", and rejects like a write.
  */
 export async function steerRelease(

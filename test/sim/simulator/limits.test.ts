@@ -33,6 +33,8 @@ const NOT_SHRUNK = {
     changes:INDEX_BYTES,ANSWER_BYTES jobs:KEPT_JOBS,KEPT_BYTES views:LENGTH`,
   "only cuts a list into pieces, in the same way whatever the faults are": `
     event-loop:DEFERRED held-state:SORTED key-value:READ_KEYS load-shedding:REFUSALS log-state:SHARED_BYTES records:BLOCK_BYTES responses:TARGET_FRAME_BYTES,ITEMS_PER_FRAME`,
+  "needs rows of many shapes, which the simulated tables do not have": `
+    samples:SAMPLES,FIELDS`,
   "only forgets what can be learned or computed again": `
     cron:OFFSETS endpoints:HINT_FAILURES look-up:NAMES peer-addresses:ANNOUNCED plain-data:KEPT_LABELS rate-limit:REMEMBERED`,
   "needs far more writes, workers, queues, failures, members or elections than a run has": `

@@ -7,7 +7,12 @@ import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { z } from "zod";
 import { defineMachine, table } from "../../../src/index.ts";
 import type { StandardSchema } from "../../../src/index.ts";
-import { inspectRow, readRow, rowToStore } from "../../../src/store/protocol/rows.ts";
+import {
+  inspectRow,
+  MISFIT_ADVICE,
+  readRow,
+  rowToStore,
+} from "../../../src/store/protocol/rows.ts";
 import { parserOf } from "../../../src/store/protocol/schemas.ts";
 import { fromStored, toStored } from "../../../src/store/protocol/values.ts";
 import { testCluster } from "../../../src/store/testing/index.ts";
@@ -159,8 +164,7 @@ describe.each(Object.entries(SCHEMAS))("with %s", (_, schema) => {
     onTestFinished(() => warn.mockRestore());
     const misfit = { ...STORED, cents: "secret" };
     await db.put("shop/carts/1", misfit);
-    const message =
-      'the row "shop/carts/1" does not fit its schema at cents: correct the row or the schema, or add a migration';
+    const message = `the row "shop/carts/1" does not fit its schema at cents: ${MISFIT_ADVICE}`;
 
     for (const call of [
       calls.change,
@@ -243,7 +247,8 @@ test("store rule 353: inspectRow names defaults, changed values, and defaults of
 
   expect(inspectRow(users, "1", ann, 0)).toEqual({
     hidden: [expect.any(String)],
-    defaults: '{"city":"Oslo"}',
+    defaults: [[["city"], "Oslo"]],
+    output: expect.objectContaining({ city: "Oslo" }),
   });
   expect(inspectRow(users.index("byCity", "city"), "1", ann, 0).problem).toBe(
     "needs a default for the indexed field city",
@@ -293,4 +298,20 @@ test("store rule 351: a request erases no unknown field of a misfit, but code ca
 
   expect(write(schema, { ...row, a: 1, frozen: false })).toEqual({ a: 1, frozen: true });
   expect(write(schema, { ...row, a: undefined })).toEqual({ frozen: true });
+});
+
+const [zodRights, valibotRights] = [
+  z.object({ roles: z.array(z.string()) }),
+  v.object({ roles: v.array(v.string()) }),
+];
+
+test.each([
+  ["a default of zod", z.object({ rights: zodRights.default({ roles: [] }) })],
+  ["catch", z.object({ rights: zodRights.catch({ roles: [] }) })],
+  ["fallback", v.object({ rights: v.fallback(valibotRights, { roles: [] }) })],
+])("store rule 350: two rows or jobs share no object of %s", (_, schema) => {
+  for (const output of [read(schema, {}), parserOf(schema)?.("the job", {})])
+    (output as { rights: { roles: string[] } }).rights.roles.push("admin");
+
+  expect(read(schema, {})).toEqual({ rights: { roles: [] } });
 });

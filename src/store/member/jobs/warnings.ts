@@ -31,7 +31,7 @@ const MAX_LOSSES = 100;
  * A restored or recovered cluster begins its terms far above the old log indexes (`firstIndexAfter`). So a lease whose index is this far below
  * the term comes from the old cluster.
  */
-const RESTORE_GAP = 1_000_000;
+export const RESTORE_GAP = 1_000_000;
 
 const RESTORED = "it was running before the cluster was restored or recovered";
 

@@ -16,37 +16,46 @@ import type { Machine, MachineTable } from "../../protocol/define-machine.ts";
 import { missingIn, newMigrationsIn, releaseOf, tableName } from "../../protocol/releases.ts";
 import type { Release, ReleaseRecord } from "../../protocol/releases.ts";
 import type { VersionedValue } from "../../protocol/results.ts";
-import { inspectRow, passedBy } from "../../protocol/rows.ts";
-import { prefixIn } from "../../protocol/values.ts";
+import { inspectRow, MISFIT_ADVICE, passedBy } from "../../protocol/rows.ts";
+import { isStoredText, lengthOf, prefixIn, sameValue } from "../../protocol/values.ts";
 import type { StoredValue } from "../../protocol/values.ts";
 import { entriesOf, TOO_LONG } from "../../state/indexes.ts";
+import { compare, differences, missedIn, nameOf, questionOn, Shapes } from "./samples.ts";
+import type { Question, Reading, Sample } from "./samples.ts";
 
-/** Maximum number of findings of each kind, and of defaults, in a report. */
+/** Maximum number of findings of each kind about the rows of a table. One more says that there are others. */
 const MAX_FINDINGS = 20;
 
-/** Two immediate runs of a default such as `new Date()` almost always agree. */
+/** Length of the rows after which a message to the leader takes no further one. */
+const BATCH_LENGTH = 64 * 1024;
+
+const OR_ACCEPT = 'Otherwise, as in a rollback, run "quorate release accept"';
+const WAY_BACK = "give the old code that migration, followed by one that reverses it";
+
+/** Two immediate runs of a default or a migration with `new Date()` almost always agree. */
 export const SECOND_RUN_AFTER_MS = 1000;
 
 const findingRule = fields({
-  /** A `"change"` would harm the data. A `"row"` cannot be read, which may be an old problem. A `"hint"` holds no instance. */
-  kind: oneOf("change", "row", "hint"),
+  /**
+   * A `"change"` would harm the data, and a `"rename"` may do so. A `"row"` cannot be read, and a `"default"` changes what is read; both may
+   * be old problems. A `"hint"` holds no instance.
+   */
+  kind: oneOf("change", "rename", "row", "default", "hint"),
   text: anyText,
   /** The first and the last affected row, with the prefix of their table, and the number of such rows. */
   key: optional(anyText),
   lastKey: optional(anyText),
   rows: natural,
+  /** A hash of the old and the new default, so that an accepted change does not excuse the next one. */
+  values: optional(natural),
 });
 
 export type Finding = Accepted<typeof findingRule>;
 
 export const reportRule = fields({
-  /** Whether the rows were validated. All findings of the kind `"change"` are known before that. */
+  /** Whether the rows were validated. All findings of the kinds `"change"` and `"rename"` are known before that. */
   isDone: trueOrFalse,
   findings: arrayOf(findingRule),
-  /** For each field that a schema fills in: a row that needs it, a hash of the value, and the fields that the schema strips there. */
-  defaults: arrayOf(
-    fields({ key: anyText, path: anyText, hash: natural, hidden: arrayOf(anyText) }),
-  ),
 });
 
 export type Report = Accepted<typeof reportRule>;
@@ -57,6 +66,11 @@ type Row = VersionedValue & { readonly key: string };
 export interface Source {
   readonly record: ReleaseRecord;
   readonly rowsOf: (prefix: string) => AsyncIterable<Row>;
+  /** The code that serves, with the prefixes of its tables that have schemas. A backup has none. */
+  readonly leader?: {
+    readonly schemas: readonly string[];
+    readonly ask: (questions: readonly Question[]) => Promise<readonly Reading[]>;
+  };
 }
 
 export class Check {
@@ -67,10 +81,11 @@ export class Check {
   readonly #migrating: ReadonlySet<string>;
   readonly #findings = new Map<string, Finding>();
   readonly #moved = new Set<string>();
-  readonly #defaults = new Map<
-    string,
-    { row: Row; path: string; hash: number; hidden: readonly string[] }
-  >();
+  readonly #samples: Sample[] = [];
+  /** The prefixes of the tables with an impure migration. */
+  readonly #impure = new Set<string>();
+  /** Number of findings of each kind in each table. */
+  readonly #counts = new Map<string, number>();
   #scanned: { readonly table: string; readonly kind: Finding["kind"]; rows: number } | undefined;
 
   constructor(machines: readonly Machine[], source: Source, clock: Clock) {
@@ -96,8 +111,14 @@ export class Check {
     const missing = missingMigration(this.#release, this.#source.record);
     if (missing !== undefined) this.#add("change", missing);
     await this.#findRenames(this.#source.record.inForce ?? this.#release);
-    for (const prefix of this.#migrating) {
-      await this.#scan(prefix, "change", Infinity);
+    for (const [prefix, table] of this.#tables) {
+      if (!this.#migrating.has(prefix)) continue;
+      await this.#scan(table, "change", Infinity);
+      if (this.#source.record.inForce?.tables.some((each) => each.prefix === prefix))
+        this.#add(
+          "hint",
+          `a new migration of ${tableName(prefix)} ends the plain rollback when it begins: to go back after that, ${WAY_BACK}`,
+        );
       const text =
         "calls of db.table() and transactions on it can fail during the rollout, but commands and queries keep working";
       this.#add("hint", `the table ${tableName(prefix)} has a new migration: ${text}`);
@@ -108,6 +129,15 @@ export class Check {
         "hint",
         `a migration changes the index ${index.name} of ${tableName(prefixOf(index))}, so ${calls} wait until all rows are migrated`,
       );
+    }
+    if (this.#samples.length > 0) await pause(this.#clock, SECOND_RUN_AFTER_MS);
+    for (const sample of this.#samples) {
+      this.#repeatMigrations(sample);
+      // Only the old schema knows whether such a field is optional or has a default.
+      for (const name of this.#source.leader ? [] : missedIn(sample)) {
+        const text = `a migration reads ${tableName(sample.table.prefix)}.${name}, which rows lack`;
+        this.#add("hint", `${text}: if the old schema has a default, fill it in first`, sample.key);
+      }
     }
     return this.#report(false);
   }
@@ -121,86 +151,156 @@ export class Check {
   /** Validates the rows of the other tables for `limitMs` in total. Without a limit, it also checks their indexes, which a cluster does in their builds. */
   async rows(limitMs: number): Promise<Report> {
     const end = this.#clock.now() + limitMs;
-    const tables = [...this.#tables].filter(
-      ([prefix, { parse, indexes }]) =>
-        !this.#migrating.has(prefix) && (parse || (end === Infinity && indexes.length > 0)),
+    const tables = [...this.#tables.values()].filter(
+      (table) =>
+        !this.#migrating.has(table.prefix) &&
+        (this.#hasSchema(table) || (end === Infinity && table.indexes.length > 0)),
     );
-    for (const [at, [prefix]] of tables.entries())
-      await this.#scan(prefix, "row", (end - this.#clock.now()) / (tables.length - at));
-    if (this.#defaults.size > 0) await pause(this.#clock, SECOND_RUN_AFTER_MS);
-    for (const { row, path, hash } of this.#defaults.values())
-      if (this.#inspect(row).defaults.get(path) !== hash)
-        this.#add(
-          "row",
-          `the default of ${tableName(prefixIn(row.key))}.${path} differs at each read: store it with a migration`,
-          row.key,
-        );
+    for (const [at, table] of tables.entries())
+      await this.#scan(table, "row", (end - this.#clock.now()) / (tables.length - at));
+    const samples = this.#samples
+      .splice(0)
+      .filter(({ table }) => this.#hasSchema(table) && !this.#impure.has(table.prefix));
+    if (samples.some(({ found }) => found.defaults?.length))
+      await pause(this.#clock, SECOND_RUN_AFTER_MS);
+    while (samples.length > 0) {
+      let length = 0;
+      const last = samples.findIndex(
+        ({ key, value }) => (length += key.length + lengthOf(value)) > BATCH_LENGTH,
+      );
+      await this.#compare(samples.splice(0, last + 1 || Infinity));
+    }
     return this.#report(true);
   }
 
-  async #findRenames(former: Release): Promise<void> {
-    const [lost, added] = differences(former.machines, this.#release.machines, ({ name }) => name);
-    if (lost.length > 0 && added.length > 0)
-      return this.#add(
-        "change",
-        `the machine ${lost[0]} is gone and ${added[0]} is new, which looks like a rename: keep the name, because it is a part of the keys`,
-      );
-    const [gone, fresh] = differences(former.tables, this.#release.tables, ({ prefix }) => prefix);
-    const abandoned = await this.#firstOf(fresh.length > 0 ? gone : [], true);
-    const empty = abandoned && (await this.#firstOf(fresh, false));
-    if (abandoned === undefined || empty === undefined) return;
-    const text = `the table ${tableName(abandoned)} is gone although it has rows, and ${tableName(empty)} is new and empty`;
-    this.#add(
-      "change",
-      `${text}: if that is a rename, add .storedAs("${abandoned.split("/")[1]}")`,
+  #hasSchema({ prefix, parse }: MachineTable): boolean {
+    return parse !== undefined || this.#source.leader?.schemas.includes(prefix) === true;
+  }
+
+  /** Compares the defaults of some rows with those of a second read, and with those of the leader. */
+  async #compare(samples: readonly Sample[]): Promise<void> {
+    const readings = await this.#source.leader?.ask(
+      samples.map((sample) => {
+        const [question, isCut] = questionOn(sample);
+        if (isCut) this.#addLimit(sample.table, "has looked for renames in only some fields");
+        return question;
+      }),
     );
-  }
-
-  async #firstOf(prefixes: readonly string[], hasRows: boolean): Promise<string | undefined> {
-    for (const prefix of prefixes) {
-      const rows = this.#source.rowsOf(prefix)[Symbol.asyncIterator]();
-      const { done = false } = await rows.next();
-      await rows.return?.();
-      if (done !== hasRows) return prefix;
+    for (const sample of samples) {
+      const { table, key, value, found } = sample;
+      const label = tableName(table.prefix);
+      const { output = found.output } = inspectRow(table, "", found.migrated ?? value, Infinity);
+      const unstable = new Set(differences(found.output, output).map(nameOf));
+      for (const name of unstable) {
+        const advice = "make the field optional, and let a command store its value";
+        this.#add(
+          "default",
+          `the default of ${label}.${name} differs at each read: ${advice}`,
+          key,
+        );
+      }
+      const reading = readings?.find((each) => each.key === key);
+      if (reading === undefined) continue;
+      const { lost, added } = compare(sample, reading, unstable);
+      const migration = table.migrations[reading.passed]?.name;
+      const problem = migration
+        ? `is lost, because the migration "${migration}" gets rows without defaults: let it fill in the old value first`
+        : "has changed or is gone, which would change stored rows: keep it, or store the old value with a migration";
+      for (const { name, values } of lost)
+        this.#add("default", `the default of ${label}.${name} ${problem}`, key, values);
+      if (added.length === 0 || reading.known.length === 0) continue;
+      const text = `rows of ${label} would lose ${reading.known.join(", ")} and get a default for ${added.join(", ")}`;
+      this.#add("default", `${text}: if you rename a field, migrate it. ${OR_ACCEPT}`, key);
     }
-    return undefined;
   }
 
-  async #scan(prefix: string, kind: Finding["kind"], limitMs: number): Promise<void> {
-    const [table, end] = [tableName(prefix), this.#clock.now() + limitMs];
-    const indexes =
-      limitMs === Infinity ? this.#release.indexes.filter((each) => prefixOf(each) === prefix) : [];
+  async #findRenames({ tables }: Release): Promise<void> {
+    const former = tables.map(({ prefix }) => prefix);
+    const empty: string[] = [];
+    const gone = former.filter((prefix) => !this.#tables.has(prefix));
+    for (const prefix of gone.length > 0 ? this.#tables.keys() : [])
+      if (!former.includes(prefix) && !(await this.#hasRows(prefix))) empty.push(prefix);
+    for (const prefix of empty.length > 0 ? gone : []) {
+      if (!(await this.#hasRows(prefix))) continue;
+      const [machine, name] = prefix.split("/");
+      const remedies = empty.map((each) =>
+        each.startsWith(`${machine}/`)
+          ? `to rename it within ${machine}, add .storedAs("${name}")`
+          : `to keep its rows, leave it in a machine with the name ${machine}, which is a part of their keys`,
+      );
+      const text = `the table ${tableName(prefix)} is gone although it has rows, and ${empty.map(tableName).join(" or ")} is new and empty`;
+      this.#add("rename", `${text}: ${[...new Set(remedies)].join("; ")}. ${OR_ACCEPT}`);
+    }
+  }
+
+  async #hasRows(prefix: string): Promise<boolean> {
+    for await (const _ of this.#source.rowsOf(prefix)) return true;
+    return false;
+  }
+
+  async #scan(table: MachineTable, kind: Finding["kind"], limitMs: number): Promise<void> {
+    const [{ prefix }, label] = [table, tableName(table.prefix)];
+    const end = this.#clock.now() + limitMs;
+    const indexes = limitMs === Infinity ? table.indexes : [];
     /** Hashes of the unique entries, which need about 40 bytes per row. */
     const taken = new Set<number>();
-    const scanned = (this.#scanned = { table, kind, rows: 0 });
+    const shapes = new Shapes();
+    const scanned = (this.#scanned = { table: label, kind, rows: 0 });
     for await (const row of this.#source.rowsOf(prefix)) {
+      if (scanned.rows > 0 && this.#clock.now() > end) {
+        this.#addLimit(table, `has had time for only ${scanned.rows} rows`);
+        break;
+      }
       scanned.rows += 1;
-      const { problem, migrated, defaults, hidden = [] } = this.#inspect(row);
-      if (problem !== undefined)
-        this.#add(
-          kind,
-          `a row of ${table} ${problem}: correct the rows or the code, or add a migration`,
-          row.key,
-        );
-      if (hidden.length > 0)
+      const { key, value } = row;
+      const passed = passedBy(this.#source.record.begun, prefix, row.modifiedIndex);
+      const found = inspectRow(table, key.slice(prefix.length), value, passed);
+      const sample = { table, key, value, passed, found };
+      const advice =
+        passed < table.migrations.length ? "correct the migration or the row" : MISFIT_ADVICE;
+      if (found.problem !== undefined)
+        this.#add(kind, `a row of ${label} ${found.problem}: ${advice}`, key);
+      else if (shapes.takes(sample)) this.#samples.push(sample);
+      if (kind === "change") this.#repeatMigrations(sample);
+      if (found.hidden.length > 0)
         this.#add(
           "hint",
-          `rows of ${table} have fields that the schema lacks, and keep them: only a migration erases a field`,
-          row.key,
+          `rows of ${label} have fields that the schema lacks, and keep them: only a migration erases a field`,
+          key,
         );
-      for (const [path, hash] of defaults) this.#noteDefault(row, path, hash, hidden);
-      for (const text of this.#conflictsOf(indexes, row, migrated, taken))
-        this.#add(kind, `a row of ${table} ${text}: change or delete it`, row.key);
-      if (this.#clock.now() > end) return;
+      for (const text of this.#conflictsOf(indexes, row, found.migrated, taken))
+        this.#add(kind, `a row of ${label} ${text}: change or delete it`, key);
     }
+    if (shapes.isFull && this.#hasSchema(table))
+      this.#addLimit(table, "has compared the defaults in only some of the many shapes");
   }
 
-  /** Prefers a row with many stripped fields, because one of them may be the former name of this field. */
-  #noteDefault(row: Row, path: string, hash: number, all: readonly string[]): void {
-    const [id, hidden] = [prefixIn(row.key) + path, all.slice(0, MAX_FINDINGS)];
-    const known = this.#defaults.get(id);
-    if (known ? hidden.length >= known.hidden.length : this.#defaults.size < MAX_FINDINGS)
-      this.#defaults.set(id, { row, path, hash, hidden });
+  /** Runs each new migration of a row again. Reads run it until the row is rewritten, so all runs must agree. */
+  #repeatMigrations({ table, key, value, passed, found: { steps = [] } }: Sample): void {
+    const begun = passedBy(this.#source.record.begun, table.prefix, Infinity);
+    for (const [at, result] of steps.entries()) {
+      const [migration, input] = [table.migrations[passed + at], steps[at - 1] ?? value];
+      if (migration === undefined || passed + at < begun) continue;
+      const subject = `the migration "${migration.name}" of ${tableName(table.prefix)}`;
+      const again = inspectRow(
+        { migrations: [migration] },
+        key.slice(table.prefix.length),
+        input,
+        0,
+      );
+      if (!sameValue(result, again.migrated ?? result)) {
+        this.#impure.add(table.prefix);
+        const advice =
+          "use only the row and its key, and let a command store random values and times";
+        this.#add("change", `${subject} returns something else at each run: ${advice}`);
+      }
+      const [before, after] = [kindOf(input), kindOf(result)];
+      const isValidated = table.parse !== undefined && at === steps.length - 1;
+      if (before !== undefined && before !== after && !isValidated) {
+        const advice = 'return the whole row, or run "quorate release accept" if that is intended';
+        this.#add("change", `${subject} turns ${before} into something else: ${advice}`);
+      }
+    }
   }
 
   *#conflictsOf(
@@ -226,33 +326,32 @@ export class Check {
     }
   }
 
-  #inspect(row: Row) {
-    return inspect(this.#tables, this.#source.record, row);
+  #addLimit({ prefix }: MachineTable, text: string): void {
+    this.#add("hint", `the check ${text} of ${tableName(prefix)}`);
   }
 
-  #add(kind: Finding["kind"], whole: string, key?: string): void {
-    const text = whole.slice(0, 500);
+  #add(kind: Finding["kind"], whole: string, key?: string, values?: readonly unknown[]): void {
+    let text = whole.length > 1000 ? `${whole.slice(0, 700)}...${whole.slice(-300)}` : whole;
+    if (key !== undefined && !this.#findings.has(text)) {
+      const prefix = prefixIn(key);
+      const count = (this.#counts.get(kind + prefix) ?? 0) + 1;
+      this.#counts.set(kind + prefix, count);
+      if (count > MAX_FINDINGS)
+        text = `the table ${tableName(prefix)} has more ${kind === "default" ? "defaults" : "rows"} with problems than are listed: correct the others first`;
+    }
     const known = this.#findings.get(text);
-    if (
-      known === undefined &&
-      [...this.#findings.values()].filter((each) => each.kind === kind).length === MAX_FINDINGS
-    )
-      return;
     this.#findings.set(text, {
       kind,
       text,
       key: known?.key ?? key,
       lastKey: key,
       rows: (known?.rows ?? 0) + 1,
+      values: known?.values ?? (values && hashOf(JSON.stringify(values))),
     });
   }
 
   #report(isDone: boolean): Report {
-    const defaults = [...this.#defaults.values()].map(({ row, ...rest }) => ({
-      key: row.key,
-      ...rest,
-    }));
-    return { isDone, findings: [...this.#findings.values()], defaults };
+    return { isDone, findings: [...this.#findings.values()] };
   }
 }
 
@@ -261,35 +360,20 @@ export function tablesOf(machines: readonly Machine[]): ReadonlyMap<string, Mach
   return new Map(machines.flatMap(tablesIn).map((table) => [table.prefix, table]));
 }
 
-/** Describes how code with these tables reads a row. `defaults` has the hashes of the filled fields by their paths. */
-export function inspect(
-  tables: ReadonlyMap<string, MachineTable>,
-  { begun }: ReleaseRecord,
-  { key, value, modifiedIndex }: Row,
-) {
-  const prefix = prefixIn(key);
-  const table = tables.get(prefix);
-  const found =
-    table &&
-    inspectRow(table, key.slice(prefix.length), value, passedBy(begun, prefix, modifiedIndex));
-  const filled = Object.entries(JSON.parse(found?.defaults ?? "{}") as object);
-  return {
-    ...found,
-    defaults: new Map(filled.map(([path, each]) => [path, hashOf(JSON.stringify(each))])),
-  };
-}
-
 /** Returns the problem if a release lacks a migration that has begun. */
 export function missingMigration(
   { tables }: Release,
   { begun }: ReleaseRecord,
 ): string | undefined {
   const missing = missingIn(tables, begun);
-  const advice = "keep that migration, and append one that reverses it";
-  return (
-    missing &&
-    `the table ${tableName(missing.prefix)} lacks the migration "${missing.name}", which has changed its rows: ${advice}`
-  );
+  if (missing === undefined) return undefined;
+  const subject = `the table ${tableName(missing.prefix)}`;
+  const own = tables.find(({ prefix }) => prefix === missing.prefix)?.migrations;
+  const names = begun.flatMap(({ prefix, name }) => (prefix === missing.prefix ? name : []));
+  const lacking = names.filter((name) => !own?.includes(name));
+  return lacking.length === 0
+    ? `${subject} has its migrations in another order than they have run: begin with "${names.join('", "')}", and append the others`
+    : `${subject} lacks the migration "${lacking.join('" and "')}", which has changed its rows, so a plain rollback is no longer possible: deploy the newer code again, or ${WAY_BACK}`;
 }
 
 export function describeFinding({ kind, text, key, rows }: Finding): string {
@@ -298,17 +382,9 @@ export function describeFinding({ kind, text, key, rows }: Finding): string {
   return key === undefined ? text : `${text} (${format(key)}${rows > 1 ? more : ""})`;
 }
 
-/** Returns the names that only the first list has, and those that only the second one has. */
-function differences<Item>(
-  first: readonly Item[],
-  second: readonly Item[],
-  nameOf: (item: Item) => string,
-) {
-  const [left, right] = [first.map(nameOf), second.map(nameOf)];
-  return [
-    left.filter((name) => !right.includes(name)),
-    right.filter((name) => !left.includes(name)),
-  ] as const;
+function kindOf(value: StoredValue): string | undefined {
+  if (!isStoredText(value) || /^{"\$(bytes|date)"/.test(value.json)) return undefined;
+  return { "{": "an object", "[": "an array" }[value.json.charAt(0)];
 }
 
 /** Two of a million texts get the same 53 bits once in 20,000 checks. */

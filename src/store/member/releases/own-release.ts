@@ -18,6 +18,8 @@ import type { Releases } from "../../state/releases.ts";
 import { Check, describeFinding, reportRule } from "./check.ts";
 import type { Report } from "./check.ts";
 import { KeptIndexes } from "./kept-indexes.ts";
+import { questionRule, readingRule } from "./samples.ts";
+import type { Question, Reading } from "./samples.ts";
 
 /** Time in milliseconds for which a member validates rows, and the minimum pause before a held one checks again. */
 const VALIDATING_MS = 5000;
@@ -38,12 +40,20 @@ const announcementRule = fields({
   run: natural,
   isReady: trueOrFalse,
   report: optional(reportRule),
+  /** Rows that the leader should read with its code. */
+  questions: optional(fields({ round: natural, rows: arrayOf(questionRule) })),
 });
 
 export type Announcement = Accepted<typeof announcementRule>;
 
 /** The leader's answer to a member that is not ready. The member passes if `findings` is empty, and waits if it is missing. */
-const verdictRule = fields({ run: natural, findings: optional(arrayOf(anyText)) });
+const verdictRule = fields({
+  run: natural,
+  findings: optional(arrayOf(anyText)),
+  /** The prefixes of the leader's tables that have schemas. */
+  schemas: arrayOf(anyText),
+  readings: optional(fields({ round: natural, rows: arrayOf(readingRule) })),
+});
 
 export type Verdict = Accepted<typeof verdictRule>;
 
@@ -63,6 +73,9 @@ export class OwnRelease implements Announcer {
   #checkAt = -Infinity;
   #lastCheck: Check | undefined;
   #loggedAt: number | undefined;
+  readonly #warnings = new Set<string>();
+  #round = 0;
+  #asked: { rows: readonly Question[]; resolve: (rows: readonly Reading[]) => void } | undefined;
 
   /** Throws `RAFT_INVALID_OPTION`. */
   constructor(machines: readonly Machine[], releases: Releases, clock: Clock) {
@@ -97,14 +110,27 @@ export class OwnRelease implements Announcer {
     const former = this.waitingFor;
     this.findings = verdict.findings ?? this.findings;
     this.isReady = verdict.findings?.length === 0;
+    if (this.isReady || verdict.readings?.round === this.#round) {
+      this.#asked?.resolve(verdict.readings?.rows ?? []);
+      this.#asked = undefined;
+    }
     if (this.isReady) this.#announce(member.logger);
     else if (this.waitingFor !== former)
       member.logger.error(`is not ready, because ${this.waitingFor}`);
     else if (former === undefined) this.#logProgress(member.logger);
     // The answers of the leader take the place of a timer.
     if (this.#clock.now() >= this.#checkAt && (this.#report?.isDone !== true || !this.isReady))
-      void this.#check(member);
+      void this.#check(member, verdict.schemas);
   }
+
+  /** Resolves when a leader answers, or lets this member pass. The member is not ready until then. */
+  readonly #ask = (rows: readonly Question[]): Promise<readonly Reading[]> =>
+    new Promise((resolve) => {
+      if (this.isReady) return this.#clock.defer(() => resolve([]));
+      this.#round += 1;
+      this.#asked = { rows, resolve };
+      this.#announce();
+    });
 
   #logProgress(logger: Logger): void {
     const [{ progress }, now] = [this, this.#clock.now()];
@@ -113,7 +139,7 @@ export class OwnRelease implements Announcer {
     logger.info(`is not ready yet: it ${progress}`);
   }
 
-  async #check({ read, logger }: AnnouncingMember): Promise<void> {
+  async #check({ read, logger }: AnnouncingMember, schemas: readonly string[]): Promise<void> {
     const [clock, startedAt] = [this.#clock, this.#clock.now()];
     this.#checkAt = Infinity;
     async function* rowsOf(prefix: string) {
@@ -138,7 +164,11 @@ export class OwnRelease implements Announcer {
       )) as GetAnswer;
       const check = new Check(
         this.machines,
-        { record: JSON.parse(found?.value as string) as ReleaseRecord, rowsOf },
+        {
+          record: JSON.parse(found?.value as string) as ReleaseRecord,
+          rowsOf,
+          leader: { schemas, ask: this.#ask },
+        },
         clock,
       );
       this.#lastCheck = check;
@@ -165,9 +195,11 @@ export class OwnRelease implements Announcer {
       run: this.#run,
       isReady,
       report,
+      questions: this.#asked && { round: this.#round, rows: this.#asked.rows },
     } satisfies Announcement);
-    if (isReady && report?.isDone)
-      for (const each of report.findings) logger?.warn(describeFinding(each));
+    for (const each of (isReady && logger && report?.findings) || [])
+      if (this.#warnings.size < this.#warnings.add(each.text).size)
+        logger?.warn(describeFinding(each));
   }
 }
 

@@ -16,16 +16,21 @@ import type { NotYet } from "../../protocol/machine-calls.ts";
 import { callName, hasRowsOf, tableName } from "../../protocol/releases.ts";
 import type { AnswerOfReleases, Release, ReleaseInfo } from "../../protocol/releases.ts";
 import type { GetAnswer } from "../../protocol/results.ts";
+import { inspectRow, passedBy } from "../../protocol/rows.ts";
+import { prefixIn } from "../../protocol/values.ts";
 import { indexIn } from "../../state/indexes.ts";
 import type { Index } from "../../state/indexes.ts";
+import { gistOf } from "../../util/findings.ts";
+import { RESTORE_GAP } from "../jobs/warnings.ts";
 import type { StoreMachine } from "../state-machine.ts";
 import { findingsFor } from "./admission.ts";
-import { inspect, tablesOf } from "./check.ts";
+import { tablesOf } from "./check.ts";
 import type { Report } from "./check.ts";
 import { announcementIn } from "./own-release.ts";
 import type { Announcement, OwnRelease, Verdict } from "./own-release.ts";
 import { isExtension, successorsIn } from "./plan.ts";
 import type { Instance } from "./plan.ts";
+import { readingOf } from "./samples.ts";
 import type { Pass } from "../../state/releases.ts";
 
 /** Time in milliseconds for which the call of a new command, or the decision of an operator, counts. */
@@ -52,6 +57,7 @@ export class Rollout {
   /** The instances at the last call of `commandDue`. `undefined` before the first call of a leadership. */
   instances: readonly KnownInstance[] | undefined;
   readonly #state: Pick<StoreMachine, "releases" | "indexes" | "query">;
+  readonly #tables: ReturnType<typeof tablesOf>;
   readonly #notifier = new Notifier();
   /** The state at the time of `instances`. Waiting queries only look at this, so that they need no other wake-up. */
   #seen: {
@@ -70,12 +76,14 @@ export class Rollout {
   /** When each command was last called that only other releases have. */
   readonly #calledAt = new Map<string, number>();
   #promoted: { readonly id: string; readonly time: number } | undefined;
-  /** The starts of members that an operator has last accepted. */
-  #accepted: ReadonlySet<string> = new Set();
-  #inspected = { until: 0, rows: new Map<string, ReturnType<typeof inspect> | undefined>() };
+  /** The gists of the findings that an operator has accepted, for each start of a member. */
+  #accepted: ReadonlyMap<string, readonly string[]> = new Map();
+  #inspected = { until: 0, rows: new Map<string, boolean>() };
+  readonly #readings = new WeakMap<Announcement, Verdict["readings"]>();
 
   constructor(own: OwnRelease, state: Pick<StoreMachine, "releases" | "indexes" | "query">) {
     this.own = own;
+    this.#tables = tablesOf(own.machines);
     this.#state = state;
   }
 
@@ -116,8 +124,11 @@ export class Rollout {
     if (action === "promote") this.#promoted = { id, time: this.#time };
     else {
       const held = this.instances?.filter((each) => each.release?.id === id && !each.isReady) ?? [];
-      this.#accepted = new Set(
-        held.map(({ member, announced }) => `${member.id} ${announced?.run}`),
+      this.#accepted = new Map(
+        held.map(({ member, announced, findings }) => {
+          const start = `${member.id} ${announced?.run}`;
+          return [start, [...(this.#accepted.get(start) ?? []), ...findings.map(gistOf)]];
+        }),
       );
     }
   }
@@ -274,9 +285,14 @@ export class Rollout {
     if (announced === undefined || release === undefined || isReady || isSilent) return instance;
     const { record } = this;
     const indexes = this.#state.indexes.all;
-    const isAccepted = this.#accepted.has(`${member.id} ${announced.run}`);
-    const situation = { ...record, instances: all, indexes, isAccepted, inspect: this.#inspect };
-    const findings = findingsFor(release, announced.report, situation);
+    const findings = findingsFor(release, announced.report, {
+      ...record,
+      instances: all,
+      indexes,
+      accepted: this.#accepted.get(`${member.id} ${announced.run}`) ?? [],
+      isRestored: (record.term ?? 0) + RESTORE_GAP < this.#term,
+      isMisfit: this.#isMisfit,
+    });
     const mayPass = findings?.length === 0;
     // Its first write must already meet its constraints.
     const isGuarded = release.indexes.every(
@@ -285,21 +301,40 @@ export class Rollout {
     const verdict: Verdict = {
       run: announced.run,
       findings: mayPass && !isGuarded ? undefined : findings,
+      schemas: [...this.#tables.values()].flatMap(({ prefix, parse }) => (parse ? prefix : [])),
+      readings: this.#readingsFor(announced, all),
     };
     member.answer(JSON.stringify(verdict));
     return { ...instance, findings: findings ?? [], mayPass };
   }
 
+  /** Answers the questions of a starting instance, unless this leader is about to hand over to the code that serves. */
+  #readingsFor(announced: Announcement, all: readonly KnownInstance[]): Verdict["readings"] {
+    const [{ questions }, known] = [announced, this.#readings.get(announced)];
+    if (questions === undefined || known !== undefined) return known;
+    const canServe = ({ isReady, release, member }: KnownInstance): boolean =>
+      isReady && member.canLead && release?.id === this.record.inForce?.id;
+    if (!this.isInForce && all.some(canServe)) return undefined;
+    const rows = questions.rows.flatMap((each) => {
+      const table = this.own.isReady && this.#tables.get(prefixIn(each.key));
+      return (table && attempt(() => readingOf(table, each))) || [];
+    });
+    return this.#readings.set(announced, { round: questions.round, rows }).get(announced);
+  }
+
   /** Reads a row with the own code. The results stay for a second, because a held instance is judged at each heartbeat. */
-  readonly #inspect = (key: string): ReturnType<typeof inspect> | undefined => {
+  readonly #isMisfit = (key: string): boolean => {
     if (this.#time > this.#inspected.until)
       this.#inspected = { until: this.#time + 1000, rows: new Map() };
     const { rows } = this.#inspected;
-    if (!this.own.isReady || rows.has(key)) return rows.get(key);
+    if (!this.own.isReady || rows.has(key)) return rows.get(key) === true;
     const found = attempt(() => (this.#state.query({ type: "get", key }) as GetAnswer).found);
-    return rows
-      .set(key, found && inspect(tablesOf(this.own.machines), this.record, { key, ...found }))
-      .get(key);
+    const table = this.#tables.get(prefixIn(key));
+    if (found === undefined || table === undefined) return false;
+    const passed = passedBy(this.record.begun, table.prefix, found.modifiedIndex);
+    const { problem } = inspectRow(table, key.slice(table.prefix.length), found.value, passed);
+    rows.set(key, problem !== undefined);
+    return problem !== undefined;
   };
 }
 

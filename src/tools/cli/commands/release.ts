@@ -8,6 +8,7 @@ import { connect } from "../../../index.ts";
 import type { Client, ReleaseInfo } from "../../../index.ts";
 import { visible } from "../../../raft/util/logging.ts";
 import { loadMachines } from "../../../store/embed/member.ts";
+import { gistOf } from "../../../store/util/findings.ts";
 import { checkRelease, describeRollout, steerRelease } from "../../admin/index.ts";
 import { asClient } from "../arguments.ts";
 import { withBackup } from "../backups.ts";
@@ -53,7 +54,7 @@ problem, also an old one.`,
       if (found.problems.length > 0) throw new Exit(1);
     });
   for (const [action, summary] of [
-    ["accept", "let the held instances say ready, unless they lack a migration"],
+    ["accept", "accept the findings that hold instances now, except a missing migration"],
     ["promote", "bring a release into force that half of the instances have, as in blue-green"],
   ] as const)
     parent
@@ -99,11 +100,7 @@ async function steer(
   given: string | undefined,
 ): Promise<Answer> {
   const isOpen = ({ isInForce, instances }: ReleaseInfo): boolean =>
-    action === "promote"
-      ? !isInForce
-      : instances.some(
-          ({ state }) => state === "held" || (given !== undefined && state === "starting"),
-        );
+    action === "promote" ? !isInForce : instances.some(({ state }) => state === "held");
   const all = await client.listReleases();
   const [id, ...others] = all
     .filter((each) => (given === undefined ? isOpen(each) : each.id === given))
@@ -111,13 +108,29 @@ async function steer(
   if (id === undefined)
     return { json: { id: null }, problem: `there is no such release to ${action}` };
   if (others.length > 0) throw new UsageError(`name the release: ${[id, ...others].join(" or ")}`);
+  const findingsIn = (releases: readonly ReleaseInfo[]): readonly string[] => {
+    const own = releases.find((each) => action === "accept" && each.id === id);
+    return [
+      ...new Set(own?.instances.flatMap(({ findings }) => findings.map((text) => gistOf(text)))),
+    ];
+  };
+  const findings = findingsIn(all);
+  if (action === "accept" && findings.length === 0)
+    return { json: { id }, problem: `no instance of the release ${id} is held` };
   for (let attempt = 0; attempt < ATTEMPTS; attempt += 1) {
     await steerRelease(client, action, id);
     await delay(PAUSE_MS);
-    if ((await client.listReleases()).some((each) => each.id === id && !isOpen(each)))
+    const releases = await client.listReleases();
+    const unseen = findingsIn(releases).filter((each) => !findings.includes(each));
+    if (unseen.length > 0)
+      return { json: { id }, problem: `the release ${id} has new findings: see "quorate release"` };
+    if (releases.some((each) => each.id === id && !isOpen(each)))
       return {
         json: { id },
-        text: `The release ${id} is ${action === "promote" ? "in force" : "accepted"}.`,
+        text: [
+          ...findings.map((each) => `Accepted: ${visible(each)}`),
+          `The release ${id} is ${action === "promote" ? "in force" : "accepted"}.`,
+        ].join("\n"),
       };
   }
   const need =

@@ -32,11 +32,7 @@ async function open(machine: Machine = shop) {
 }
 
 const BAD: readonly (readonly [string, Machine, string])[] = [
-  [
-    "a required field",
-    aged,
-    'at age: correct the rows or the code, or add a migration ("shop/users/ann" and at least 1 more)',
-  ],
+  ["a required field", aged, 'into a command ("shop/users/ann" and at least 1 more)'],
   [
     "a random default",
     shopOf(table(User.extend({ id: z.number().default(() => Math.random()) }))),
@@ -53,7 +49,11 @@ const BAD: readonly (readonly [string, Machine, string])[] = [
     defineMachine("shop", { tables: { members: table(User) } }),
     '.storedAs("users")',
   ],
-  ["a renamed machine", defineMachine("store", { tables: shop.tables }), "looks like a rename"],
+  [
+    "a renamed machine",
+    defineMachine("store", { tables: shop.tables }),
+    "a machine with the name shop",
+  ],
   [
     "a migration that throws",
     shopOf(table(User).migrate("parse", (row: Old) => JSON.parse(row.city) as Old)),
@@ -143,7 +143,7 @@ describe("store rules 381 and 382: a bad edit halts its rollout", () => {
     const db = await open(inCurrency("EUR"));
 
     await expect(db.deploy([inCurrency("USD")])).rejects.toThrow(
-      "the default of currency has changed",
+      "the default of shop.users.currency has changed",
     );
   });
 

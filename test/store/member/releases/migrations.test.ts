@@ -229,6 +229,7 @@ test("store rule 361: an import names the lines whose migration throws or return
     const rows = all.map((amount, at) => ({
       type: "key",
       key: `bank/accounts/${at}`,
+      migration: "",
       value: { user: `u${at}`, amount },
     }));
     const lines = [{ type: "header", format: EXPORT_FORMAT }, ...rows, { type: "end" }];

@@ -12,7 +12,7 @@ import { testCluster } from "../../../../src/store/testing/index.ts";
 import { steerRelease } from "../../../../src/tools/admin/index.ts";
 
 const User = z.object({ mail: z.string(), plan: z.enum(["free"]) });
-const ANN = { mail: "a", plan: "free" };
+const ANN = { mail: "a", plan: "free" as const };
 const [OTHER_RELEASE, DUPLICATE] = [{ code: "RAFT_OTHER_RELEASE" }, { statusCode: 409 }];
 
 function shopOf(declared: TableDefinition) {

@@ -32,7 +32,9 @@ test("an operator sees why an instance is held, accepts it, and promotes its rel
   expect((await describeRollout(db)).remarks.join()).toContain(ADVICE);
   // Workers name their release with this id.
   const id = partsOf(next).leases.calls.release?.();
-  expect((await release("accept")).stdout).toBe(`The release ${id} is accepted.\n`);
+  expect((await release("accept")).stdout).toMatch(
+    new RegExp(`^Accepted: the table shop.users is gone .*\nThe release ${id} is accepted.\n$`),
+  );
   expect((await release("promote")).stdout).toBe(`The release ${id} is in force.\n`);
 });
 

@@ -1,0 +1,241 @@
+/**
+ * Finds out whether new code reads a row differently than the code that serves. Schemas cannot be compared, so a starting member sends a row
+ * of each shape to the leader, which returns it with its own defaults. If the new code reads both forms alike, no default is lost.
+ *
+ * Comparing the defaults themselves would fail: a migration can store the old value, move it, or overlook it.
+ */
+
+import { anyText, arrayOf, fields, natural } from "../../../raft/codec/rules.ts";
+import type { Accepted } from "../../../raft/codec/rules.ts";
+import type { MachineTable } from "../../protocol/define-machine.ts";
+import { attempt } from "../../protocol/error-fields.ts";
+import { isSame } from "../../protocol/hidden-fields.ts";
+import { dataIn, isPlainObject } from "../../protocol/plain-data.ts";
+import { fitOf, inspectRow } from "../../protocol/rows.ts";
+import type { Inspection } from "../../protocol/rows.ts";
+import { fromStored, toStored, valueToJson } from "../../protocol/values.ts";
+import type { PlainValue, StoredValue } from "../../protocol/values.ts";
+
+/** Maximum number of rows of a table that are kept for one reason, and of fields of a row that are tried one by one. */
+const MAX_SAMPLES = 50;
+const MAX_FIELDS = 200;
+
+type Path = readonly string[];
+type Field = readonly [path: Path, value: unknown];
+
+/** A row with the number of migrations that it has passed, and what the own code makes of it. */
+export interface Sample {
+  readonly table: MachineTable;
+  readonly key: string;
+  readonly value: StoredValue;
+  readonly passed: number;
+  readonly found: Inspection;
+}
+
+/** A row for the leader, with the fields that the new schema strips, and those that it passes on unchecked. */
+export const questionRule = fields({
+  key: anyText,
+  json: anyText,
+  passed: natural,
+  stripped: arrayOf(arrayOf(anyText)),
+  unchecked: arrayOf(arrayOf(anyText)),
+});
+
+export type Question = Accepted<typeof questionRule>;
+
+/** The row after the leader's migrations, its `defaults` as JSON, and the fields of the question that the leader's schema knows. */
+export const readingRule = fields({
+  key: anyText,
+  json: anyText,
+  passed: natural,
+  defaults: anyText,
+  known: arrayOf(anyText),
+});
+
+export type Reading = Accepted<typeof readingRule>;
+
+/** Chooses the samples of one table. */
+export class Shapes {
+  /** Whether a row with a new shape was left out. */
+  isFull = false;
+  readonly #seen = new Set<string>();
+  readonly #counts = new Map<string, number>();
+  /** For each path, the fields that all objects there have had so far. */
+  readonly #common = new Map<string, readonly string[]>();
+
+  /** Each reason has its own limit, so that many shapes do not crowd out the only row that lacks a field. */
+  takes({ key, value, found: { defaults = [], steps } }: Sample): boolean {
+    const objects = objectsIn(fromStored(value), "", 0);
+    const traits: (readonly [reason: string, trait: string])[] = [
+      ...defaults.map(([path]) => ["default", nameOf(path)] as const),
+      ...objects.map(([path, names, depth]) => [`${depth}`, `${path} ${names.join()}`] as const),
+      // Values matter, too: they choose the branch of a union or of a migration.
+      ["value", steps ? key : (attempt(() => JSON.stringify(defaults)) ?? "")],
+    ];
+    const fresh = traits.filter(([, trait]) => !this.#seen.has(trait));
+    if (fresh.length === 0) return false;
+    const [reason] = fresh.find(([each]) => (this.#counts.get(each) ?? 0) < MAX_SAMPLES) ?? [];
+    const lacksField = objects.some(
+      ([path, names]) =>
+        this.#commonWith(path, names).length < (this.#common.get(path)?.length ?? 0),
+    );
+    const kept = reason ?? (lacksField ? "gap" : undefined);
+    if (kept === undefined || this.#counts.get(kept) === MAX_SAMPLES) {
+      this.isFull ||= fresh.some(([each]) => each !== "value");
+      return false;
+    }
+    this.#counts.set(kept, (this.#counts.get(kept) ?? 0) + 1);
+    for (const [, trait] of fresh) this.#seen.add(trait);
+    for (const [path, names] of objects) this.#common.set(path, this.#commonWith(path, names));
+    return true;
+  }
+
+  #commonWith(path: string, names: readonly string[]): readonly string[] {
+    const own = new Set(names);
+    return this.#common.get(path)?.filter((name) => own.has(name)) ?? names;
+  }
+}
+
+/** Returns the question about a sample, and whether it leaves out fields. Only a row that gets a default can hide a rename. */
+export function questionOn({ table, key, value, passed, found }: Sample): [Question, boolean] {
+  const data = fromStored(found.migrated ?? value);
+  const all = found.defaults?.length ? [...byName(fieldsIn(data)).values()] : [];
+  const paths = all.slice(0, MAX_FIELDS).flatMap(([first]) => (first ? [first[0]] : []));
+  const stripped = paths.filter((path) => found.hidden.includes(path.join(".")));
+  const unchecked = paths.filter(
+    (path) => valueAt(found.output, path) !== undefined && !checksAny(table, data, [path]),
+  );
+  const json = valueToJson(fromStored(value));
+  return [{ key, json, passed, stripped, unchecked }, all.length > MAX_FIELDS];
+}
+
+/** Answers a question with the code of the leader. Can throw if the question is invalid. */
+export function readingOf(table: MachineTable, question: Question): Reading | undefined {
+  const { key, stripped, unchecked, passed } = question;
+  const value = toStored(dataIn(question.json));
+  const found = inspectRow(table, key.slice(table.prefix.length), value, passed);
+  if (found.problem !== undefined) return undefined;
+  const data = fromStored(found.migrated ?? value);
+  const isShown = (path: Path): boolean => valueAt(found.output ?? data, path) !== undefined;
+  const known = [
+    ...stripped.filter(isShown),
+    ...unchecked.filter((path) => isShown(path) && checksAny(table, data, [path])),
+  ];
+  // A random default has no value to lose.
+  const again = fitOf(table, "", data).marked;
+  const defaults = found.defaults?.filter(([path, each]) => isSame(each, valueAt(again, path)));
+  return {
+    key,
+    json: valueToJson(data),
+    passed: Math.max(passed, table.migrations.length),
+    defaults: valueToJson((defaults ?? []) as PlainValue),
+    known: known.map(nameOf),
+  };
+}
+
+/**
+ * Returns the defaults of the leader that the own code has `lost`, each with its old and new value, and the names of those that it has
+ * `added`. Ignores the fields that are `unstable` in the own code.
+ */
+export function compare({ table, key, found }: Sample, reading: Reading, unstable: Set<string>) {
+  const defaults = dataIn(reading.defaults) as unknown as readonly Field[];
+  const groups = byName(defaults);
+  const read = (filled: readonly Field[]): unknown => {
+    const stored = toStored(withFields(dataIn(reading.json), filled));
+    const row = inspectRow(table, key.slice(table.prefix.length), stored, reading.passed);
+    return row.problem ?? row.output ?? fromStored(row.migrated ?? stored);
+  };
+  const matters = (filled: readonly Field[]): boolean => {
+    const [own, other] = [read([]), attempt(() => read(filled))];
+    const paths = differences(own, other).filter((path) => !unstable.has(nameOf(path)));
+    if (paths.length === 0) return false;
+    // A strict schema refuses a field that it does not know, as after a rollback. A loose one passes it on.
+    if (typeof other === "string" && found.steps === undefined)
+      return filled.some(([path]) => valueAt(own, path) !== undefined);
+    if (!table.parse || paths.some((path) => valueAt(own, path) !== undefined)) return true;
+    return checksAny(table, other, paths);
+  };
+  const all = groups.size > 0 && matters(defaults) ? [...groups] : [];
+  const some = all.filter(([, filled], at) => at >= MAX_FIELDS || matters(filled));
+  return {
+    lost: (some.length > 0 ? some : all).map(([name, [first]]) => ({
+      name,
+      values: [first?.[1], first && !found.steps && valueAt(found.output, first[0])],
+    })),
+    added: [...byName(found.defaults ?? []).keys()].filter((name) => !groups.has(name)),
+  };
+}
+
+/** Returns the top-level fields that a row lacks, although its next migration reads them. */
+export function missedIn({ table, key, value, passed }: Sample): readonly string[] {
+  const [row, names] = [fromStored(value), new Set<string>()];
+  if (!isPlainObject(row)) return [];
+  const get = (target: object, name: string | symbol): unknown => {
+    if (typeof name === "string" && !(name in target) && name !== "toJSON") names.add(name);
+    return Reflect.get(target, name);
+  };
+  const spy = new Proxy(row, { get }) as never;
+  attempt(() => table.migrations[passed]?.run(spy, key.slice(table.prefix.length)));
+  return [...names];
+}
+
+/** Returns the paths at which two values differ. */
+export function differences(left: unknown, right: unknown, path: Path = []): readonly Path[] {
+  if (!isPlainObject(left) || !isPlainObject(right))
+    return left === right || isSame(left, right) ? [] : [path];
+  return Object.keys({ ...left, ...right }).flatMap((name) =>
+    differences(left[name], right[name], [...path, name]),
+  );
+}
+
+/** Gives all items of an array the same name. */
+export function nameOf(path: Path): string {
+  return path.map((name) => (/^\d+$/.test(name) ? "*" : name)).join(".");
+}
+
+/** Returns whether a schema declares one of these fields. It then refuses a symbol there. */
+function checksAny(table: MachineTable, data: unknown, paths: readonly Path[]): boolean {
+  const symbols = paths.map((path): Field => [path, Symbol("probe")]);
+  return fitOf(table, "", withFields(structuredClone(data), symbols)).problem !== undefined;
+}
+
+/** Changes `data`, and returns it. */
+function withFields(data: unknown, all: readonly Field[]): unknown {
+  for (const [path, value] of all) {
+    const parent = valueAt(data, path.slice(0, -1));
+    if (isPlainObject(parent)) Reflect.set(parent, path.at(-1) ?? "", value);
+  }
+  return data;
+}
+
+function valueAt(data: unknown, path: Path): unknown {
+  return path.reduce(
+    (part, name) => (isPlainObject(part) && Object.hasOwn(part, name) ? part[name] : undefined),
+    data,
+  );
+}
+
+function byName(all: readonly Field[]): ReadonlyMap<string, readonly Field[]> {
+  const groups = new Map<string, Field[]>(all.map(([path]) => [nameOf(path), []]));
+  for (const field of all) groups.get(nameOf(field[0]))?.push(field);
+  return groups;
+}
+
+/** Lists the outer fields first. */
+function fieldsIn(data: unknown): readonly Field[] {
+  const all: Field[] = [[[], data]];
+  for (const [path, part] of all)
+    if (isPlainObject(part)) for (const name in part) all.push([[...path, name], part[name]]);
+  return all.slice(1);
+}
+
+/** Lists the path, the fields and the depth (up to 2) of each object. A field that is `null` has another name. */
+function objectsIn(data: unknown, path: string, depth: number): [string, string[], number][] {
+  if (Array.isArray(data)) return data.flatMap((item) => objectsIn(item, path, depth));
+  if (!isPlainObject(data)) return [];
+  const names = Object.keys(data);
+  return [
+    [path, names.map((name) => (data[name] === null ? `${name}?` : name)), depth],
+    ...names.flatMap((name) => objectsIn(data[name], `${path}.${name}`, Math.min(depth + 1, 2))),
+  ];
+}
