@@ -1,11 +1,17 @@
 /** A storage on an abstract-level database. It uses only names that `quorate/raft` exports, so it is also an example. */
 
+import { constants, existsSync, writeSync } from "node:fs";
+import { open, type FileHandle } from "node:fs/promises";
+import { join } from "node:path";
 import { RaftError } from "../errors.ts";
 import type { Storage } from "../interfaces/storage.ts";
 import { keyValueStorage } from "./key-value.ts";
 
 /** The part of an abstract-level database or sublevel that `levelStorage` uses. */
 interface LevelDatabase {
+  /** The root database of a sublevel, and the prefix of its keys there. */
+  readonly db?: object;
+  readonly prefix?: string;
   open(): Promise<void>;
   close(): Promise<void>;
   getMany(keys: string[], options: object): Promise<unknown[]>;
@@ -18,34 +24,88 @@ interface LevelDatabase {
 
 const ENCODINGS = { keyEncoding: "utf8", valueEncoding: "view" };
 
-/** The lock of LevelDB does not notice two members that share one object. */
-const inUse = new WeakSet<LevelDatabase>();
+/** The key of the number of writes so far. */
+const WRITES = "writes";
+
+/** The prefixes in use in each root database. The lock of LevelDB does not notice two members that share one. */
+const inUse = new WeakMap<object, Set<string>>();
 
 /**
- * Returns a storage in an abstract-level database or sublevel, which it opens and closes. Nothing else may write there.
+ * Returns a storage in an abstract-level database or sublevel, which it opens and closes. Nothing else may write there. Throws `RAFT_INVALID_OPTION`.
  *
  * A write survives a loss of power only if the database obeys the option `sync`. `classic-level` does, and so does `level` in Node.
  * `memory-level` ignores it. See `keyValueStorage` for the differences from `fileStorage`.
+ *
+ * LevelDB silently drops a damaged part of its log, so a member could forget its vote. A file `guard` in its folder therefore counts the
+ * writes, and the start fails with `RAFT_CORRUPT` if the database has fewer.
  */
 export function levelStorage(db: LevelDatabase): Storage {
+  if (typeof db?.getMany !== "function")
+    throw new RaftError(
+      "RAFT_INVALID_OPTION",
+      "levelStorage takes an abstract-level database, such as new Level(folder)",
+    );
+  const { db: root = db, prefix = "" } = db;
+  const prefixes = inUse.get(root) ?? new Set();
+  inUse.set(root, prefixes);
+  let guard: FileHandle | undefined;
+  let writes = 0;
+
+  const get = (keys: string[]) =>
+    db.getMany(keys, ENCODINGS) as Promise<(Uint8Array | undefined)[]>;
+
+  async function checkGuard(): Promise<void> {
+    writes = countIn((await get([WRITES]))[0]);
+    const { location } = root as { location?: unknown };
+    if (typeof location !== "string" || !existsSync(join(location, "CURRENT"))) return;
+    const path = join(location, `guard${Buffer.from(prefix).toString("hex")}`);
+    guard = await open(path, constants.O_RDWR | constants.O_CREAT);
+    const acknowledged = countIn(await guard.readFile());
+    if (writes < acknowledged)
+      throw new RaftError(
+        "RAFT_CORRUPT",
+        `the database has only ${writes} of ${acknowledged} acknowledged writes. To replace this member's disk, clear its data, and then delete ${path}`,
+      );
+  }
+
+  async function close(): Promise<void> {
+    await Promise.all([guard?.close(), db.close()]).finally(() => prefixes.delete(prefix));
+  }
+
   return keyValueStorage({
     async open() {
       const taken = new RaftError("RAFT_DATA_IN_USE", "another member uses this database");
-      await db.open().catch((error: Error & { cause?: Error & { code?: string } }) => {
-        throw error.cause?.code === "LEVEL_LOCKED" ? taken : (error.cause ?? error);
+      await db.open().catch((error: Error & { code?: string }) => {
+        // Each sublevel wraps the error again.
+        let first = error;
+        while (first.cause) first = first.cause as Error;
+        throw first.code === "LEVEL_LOCKED" ? taken : first;
       });
-      if (inUse.has(db)) throw taken;
-      inUse.add(db);
+      if (prefixes.has(prefix)) throw taken;
+      prefixes.add(prefix);
+      await checkGuard().catch(async (error: unknown) => {
+        await close();
+        throw error;
+      });
     },
-    get: (keys) => db.getMany(keys, ENCODINGS) as Promise<(Uint8Array | undefined)[]>,
-    write(changes) {
+    get,
+    async write(changes) {
+      const count = Buffer.from(String((writes += 1)));
       const batch = db.batch();
+      batch.put(WRITES, count, ENCODINGS);
       for (const [key, value] of changes) {
         if (value === undefined) batch.del(key, ENCODINGS);
         else batch.put(key, value, ENCODINGS);
       }
-      return batch.write({ sync: true });
+      await batch.write({ sync: true });
+      // The guard needs no sync: it can fall behind the database, but is never ahead.
+      if (guard) writeSync(guard.fd, count, 0, count.length, 0);
     },
-    close: () => db.close().finally(() => inUse.delete(db)),
+    close,
   });
+}
+
+/** A loss of power can leave the guard empty, or filled with zeros. */
+function countIn(bytes: Uint8Array | undefined): number {
+  return Number(Buffer.from(bytes ?? []).toString()) || 0;
 }

@@ -1,6 +1,7 @@
+import { readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { Level } from "level";
-import { describe, expect, test } from "vitest";
+import { describe, expect, onTestFinished, test } from "vitest";
 import { commandsFrom, snapshotAt } from "../../../src/raft/conformance/cases.ts";
 import { storageConformance } from "../../../src/raft/conformance/storage.ts";
 import type { StorageFixture } from "../../../src/raft/conformance/storage.ts";
@@ -66,9 +67,68 @@ test.each(["piecemeal", "late"])("the kills find a storage that writes %s @slow"
   await expect(kill(kind)).rejects.toThrow(/after [1-9]\d* kills.*(?:missing|lost)/);
 });
 
-describe("a storage on keys and values", () => {
-  const IDENTITY = { clusterId: "c", name: "a", stateMachine: "s", newStoreId: "1" };
+const IDENTITY = { clusterId: "c", name: "a", stateMachine: "s", newStoreId: "1" };
 
+describe("levelStorage", () => {
+  function levelIn(folder: string) {
+    const db = new Level(folder);
+    onTestFinished(() => db.close());
+    return db;
+  }
+
+  function open(db: Parameters<typeof levelStorage>[0]) {
+    const storage = levelStorage(db);
+    onTestFinished(() => storage.close());
+    return storage.open(IDENTITY).then(() => storage);
+  }
+
+  test("refuses a sublevel that is in use through another object", async () => {
+    const db = levelIn(await temporaryFolder());
+    const first = await open(db.sublevel("a"));
+    await open(db.sublevel("b"));
+
+    for (const root of [() => db, () => levelIn(db.location)])
+      await expect(open(root().sublevel("a"))).rejects.toMatchObject({ code: "RAFT_DATA_IN_USE" });
+
+    await first.close();
+    await open(db.sublevel("a"));
+  });
+
+  test.each([0, 0.5, 0.99])("notices that LevelDB has dropped its log from %d on", async (part) => {
+    const db = levelIn(await temporaryFolder());
+    const storage = await open(db);
+    for (const n of [1, 2, 3]) await storage.write({ entries: commandsFrom(n, n, 1) } as Write);
+    await storage.close();
+    const log = join(
+      db.location,
+      (await readdir(db.location)).find((name) => name.endsWith(".log")) ?? "",
+    );
+    const bytes = await readFile(log);
+    const at = Math.floor(part * bytes.length);
+
+    await writeFile(log, bytes.fill(~bytes.readUInt8(at), at, at + 1));
+
+    for (const _ of ["start", "restart"])
+      await expect(open(db)).rejects.toMatchObject({ code: "RAFT_CORRUPT" });
+  });
+
+  test("starts empty after a sublevel was cleared and its guard was deleted", async () => {
+    const db = levelIn(await temporaryFolder());
+    await (await open(db.sublevel("a/b"))).close();
+    await db.sublevel("a/b").clear();
+
+    const advice = await open(db.sublevel("a/b")).then(() => "", String);
+    await rm(/delete (.*)$/.exec(advice)?.[1] ?? "");
+
+    await expect(open(db.sublevel("a/b"))).resolves.toBeDefined();
+  });
+
+  test("refuses a path instead of a database", () => {
+    expect(() => levelStorage("data" as never)).toThrow("abstract-level database");
+  });
+});
+
+describe("a storage on keys and values", () => {
   async function opened(values: Map<string, Uint8Array>) {
     const storage = keyValueStorage({
       open() {},
