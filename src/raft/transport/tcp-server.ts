@@ -10,7 +10,7 @@ import { BACKLOG, cannotListen, WaitingRoom } from "../util/ports.ts";
 import { formatAddress, type Address } from "../util/address.ts";
 import { codeOf, isRaftError, messageOf } from "../errors.ts";
 import type { Clock } from "../interfaces/clock.ts";
-import { tie, withRemote } from "./dial.ts";
+import { adopt, tie, withRemote } from "./dial.ts";
 import { HANDSHAKE_TIMEOUT_MS } from "./frame-socket.ts";
 import type { Security } from "./authentication.ts";
 
@@ -19,7 +19,7 @@ const MAX_WARNINGS_PER_MINUTE = 20;
 
 /**
  * Passes each incoming stream of bytes to `accept`, which authenticates it. `host` names its sender in the log, and lets the limits on connections
- * tell senders apart. Returns the function that stops listening.
+ * tell senders apart. Its default is the address of a socket. Returns the function that stops listening.
  */
 export type Listen = (
   accept: (stream: Duplex, host?: string) => void,
@@ -98,14 +98,11 @@ export class TcpServer {
   }
 
   /** Each stream gets a TLS server of its own, because a TLS socket does not say to which stream it belongs. */
-  #onStream(stream: Duplex, host = "unknown"): void {
+  #onStream(stream: Duplex, sender: string | undefined): void {
+    if (adopt(stream).destroyed) return;
+    const host = sender ?? (stream as Socket).remoteAddress ?? "unknown";
     const remote = { host, port: (this.#streams += 1) };
-    this.#admit(
-      withRemote(
-        stream.on("error", () => undefined),
-        remote,
-      ),
-    );
+    this.#admit(withRemote(stream, remote));
     if (stream.destroyed) return;
     const server = createTlsServer({ ...this.#options.security.serverOptions() });
     server.on("secureConnection", (socket) => tie(socket, stream, remote));

@@ -99,6 +99,56 @@ test("a stream that comes after its caller has given up is destroyed", async () 
   await once(stream, "close");
 });
 
+test.each([
+  ["a MessagePort", () => new MessageChannel().port1, "expected a Duplex"],
+  ["nothing", () => undefined, "expected a Duplex"],
+  ["a closed stream", closedStream, "already closed"],
+])("a dial that returns %s fails with the reason", async (_, open, reason) => {
+  const link = new TcpClientLink({ secret, dial: open as Dial });
+
+  await expect(link.connect("a:1", IGNORE)).rejects.toThrow(reason);
+});
+
+test("accept refuses a MessagePort, forgets a closed stream, and keeps the host of a socket", async () => {
+  let accept: Parameters<Listen>[0] | undefined;
+  const listen: Listen = (given) => ((accept = given), () => undefined);
+  const transport = streamTransport({ secret, dial, listen });
+  await new Node({ ...webSockets(() => ({ secret })), transport: () => transport }, "n1/a").start();
+  onTestFinished(() => transport.close());
+  const closed = await closedStream();
+  const socket = Object.assign(new PassThrough(), { remoteAddress: "192.0.2.1" });
+
+  for (const stream of [closed, socket]) accept?.(stream);
+
+  expect.soft(closed.listenerCount("close")).toBe(0);
+  expect.soft(socket.remoteAddress).toBe("192.0.2.1");
+  expect(() => accept?.(new MessageChannel().port1 as never)).toThrow("expected a Duplex");
+});
+
+test("the signal of a dial aborts when its connection is closed", async () => {
+  const node = new Node(
+    webSockets(() => ({ secret })),
+    "n1/a",
+  );
+  await node.start();
+  onTestFinished(() => node.transport.close());
+  let aborted: Promise<unknown> | undefined;
+  const watched: Dial = (address, signal) => (
+    (aborted = once(signal, "abort")),
+    dial(address, signal)
+  );
+
+  (await new TcpClientLink({ secret, dial: watched }).connect(node.address, IGNORE)).close();
+
+  await expect(aborted).resolves.toBeDefined();
+});
+
+async function closedStream(): Promise<PassThrough> {
+  const stream = new PassThrough().destroy();
+  await once(stream, "close");
+  return stream;
+}
+
 describe.each([
   ["memory", memory],
   ["tcp", () => tcp(() => ({}))],
