@@ -185,6 +185,29 @@ test.each([
   expect(await outputInFolder(transformSync(code, { loader: "ts" }).code)).toBe(output);
 });
 
+test.each([
+  ["own-storage", "export default myStorage;"],
+  ["own-transport", ""],
+])(
+  "the code of the guide %s passes the suite as the guide says @nightly",
+  async (name, exported) => {
+    const guide = readFileSync(join(root, `docs/guides/${name}.md`), "utf8");
+    const [program = "", suite = ""] = Array.from(
+      guide.matchAll(/```ts\n([^]*?)```/g),
+      ([, code]) => code,
+    );
+    const [own = ""] = program.split(/^const \w+ = await /m);
+    const module = join(root, "dist/my-storage.js");
+    writeFileSync(module, transformSync(own + exported, { loader: "ts" }).code);
+    onTestFinished(() => rmSync(module));
+
+    const output = await outputInFolder(transformSync(own + suite, { loader: "ts" }).code);
+
+    expect(output).toMatch(/pass \d\d\n. fail 0/);
+  },
+  120_000,
+);
+
 /** Runs a program that writes data. Returns its output. */
 async function outputInFolder(program: string): Promise<string> {
   // The script is inside of the package, so that it can import the package by name.
