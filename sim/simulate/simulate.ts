@@ -132,8 +132,27 @@ export async function simulate<
 export async function simulate<Model = undefined>(
   options: SimulateStoreOptions<Model> & { readonly machine?: undefined },
 ): Promise<SimulationSummary>;
+/** Takes any of the three. TypeScript reports only the errors of the last overload, and this one names the wrong option for each. */
+export async function simulate<
+  Machine extends StateMachine,
+  State extends object,
+  Command,
+  Result,
+  Model = undefined,
+  Previous = never,
+>(
+  // oxlint-disable-next-line typescript/unified-signatures -- The union alone cannot type the workload of an inline definition.
+  options:
+    | SimulateOptions<Machine, Model>
+    | SimulateDefinitionOptions<State, Command, Result, Model, Previous>
+    | (SimulateStoreOptions<Model> & { readonly machine?: undefined }),
+): Promise<SimulationSummary>;
 export async function simulate(options: object): Promise<SimulationSummary> {
   assertNode("simulate");
+  return runSeeds(...checked(options));
+}
+
+function checked(options: object): [CustomOptions, Settings] {
   // The types of the machine and the model are irrelevant from here on.
   const [given, definition] = withMachine(options);
   const settings = settingsOf(given, process.env["QUORATE_SEED"], definition);
@@ -144,7 +163,7 @@ export async function simulate(options: object): Promise<SimulationSummary> {
   const own = settings.hasStateText
     ? { ...given, definition: released, digest: given.digest ?? stateText }
     : given;
-  return runSeeds(own, settings);
+  return [own, settings];
 }
 
 async function runSeeds(own: CustomOptions, settings: Settings): Promise<SimulationSummary> {
