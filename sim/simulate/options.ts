@@ -60,12 +60,12 @@ export interface SimulateOptions<Machine extends StateMachine, Model = undefined
    */
   readonly model?: (() => Model) | undefined;
   /**
-   * Throws an error if the state of a machine is invalid. Called after each batch of commands on each member. Must be
+   * Throws or returns `false` if the state of a machine is invalid. Called after each batch of commands on each member. Must be
    * synchronous.
    */
-  readonly invariant?: ((seen: MachineSeen<Machine, Model>) => void) | undefined;
+  readonly invariant?: ((seen: MachineSeen<Machine, Model>) => unknown) | undefined;
   /**
-   * Throws an error if the result of a run is wrong. Called at the end, when all faults have ended and the members are
+   * Throws or returns `false` if the result of a run is wrong. Called at the end, when all faults have ended and the members are
    * at rest. It may return a promise, which must settle without timers and I/O.
    */
   readonly atEnd?: ((end: RunEnd<Machine, Model>) => unknown) | undefined;

@@ -1,4 +1,4 @@
-/** Detects promises that can never settle in simulated time, because they wait for a timer or I/O. */
+/** Judges the results of the user's checks, and detects promises that wait for a timer or I/O, and so never settle in simulated time. */
 
 import { messageOf } from "../../src/raft/errors.ts";
 import { nextImmediate } from "../simulator/engine/scheduler.ts";
@@ -14,14 +14,25 @@ export function settles(promise: Promise<unknown>): Promise<boolean> {
   return Promise.race([promise.then(() => true), nextImmediate().then(() => false)]);
 }
 
+/** Throws if the result of `invariant` shows that its failures would go unnoticed. */
+export function checkInvariantResult(result: unknown): void {
+  if (!(result instanceof Promise)) return refuseFalse(result);
+  result.catch(() => undefined);
+  throw new TypeError("it must be synchronous, but has returned a promise");
+}
+
 /** Calls the option `atEnd`. Resolves with a description of the problem if it throws or waits forever. */
 export async function problemAtEnd(
   atEnd: () => unknown,
 ): Promise<{ readonly text: string; readonly cause: unknown } | undefined> {
   try {
-    const hasSettled = await settles(Promise.resolve(atEnd()));
+    const hasSettled = await settles(Promise.resolve(atEnd()).then(refuseFalse));
     return hasSettled ? undefined : { text: `atEnd waits for ${NEVER}`, cause: undefined };
   } catch (cause) {
     return { text: `atEnd threw an error: ${messageOf(cause)}`, cause };
   }
+}
+
+function refuseFalse(result: unknown): void {
+  if (result === false) throw new Error("it has returned false");
 }

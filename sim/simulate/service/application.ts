@@ -35,7 +35,7 @@ import { watchWorkflows } from "./workflows.ts";
 import { Journal } from "./journal.ts";
 import { valueText } from "../operation.ts";
 import { seeded, seedGlobals } from "./seeded-globals.ts";
-import { problemAtEnd } from "../settles.ts";
+import { checkInvariantResult, problemAtEnd } from "../settles.ts";
 import type { Plan } from "../shorten.ts";
 
 /** Jobs that the workload has delayed by more than this number of milliseconds do not have to run. */
@@ -190,10 +190,7 @@ export class JobsApplication implements Application {
     while (this.#checked < model.lastIndex) {
       this.#checked += 1;
       try {
-        const result: unknown = invariant(this.#seen(model.store, this.#checked));
-        if (!(result instanceof Promise)) continue;
-        result.catch(() => undefined);
-        throw new TypeError("it must be synchronous, but has returned a promise");
+        checkInvariantResult(invariant(this.#seen(model.store, this.#checked)));
       } catch (error) {
         this.cause ??= error;
         const text = `invariant threw an error after log entry ${this.#checked}: ${messageOf(error)}`;

@@ -47,10 +47,10 @@ export interface SimulateStoreOptions<Model = undefined> extends Omit<
    * fault. So catch the errors that your commands throw on purpose.
    */
   readonly workload: (process: SimulatedProcess<Model>) => unknown;
-  /** Throws an error if the data of the store is invalid. Called after each committed log entry. Must be synchronous. */
-  readonly invariant?: ((seen: StoreSeen<Model>) => void) | undefined;
+  /** Throws or returns `false` if the data of the store is invalid. Called after each committed log entry. Must be synchronous. */
+  readonly invariant?: ((seen: StoreSeen<Model>) => unknown) | undefined;
   /**
-   * Throws an error if the result of a run is wrong. Called at the end, when all faults and all jobs have ended. It may return a promise,
+   * Throws or returns `false` if the result of a run is wrong. Called at the end, when all faults and all jobs have ended. It may return a promise,
    * which must settle without timers and I/O.
    */
   readonly atEnd?: ((end: StoreEnd<Model>) => unknown) | undefined;

@@ -25,7 +25,7 @@ import { MachineChecks } from "./machine-checks.ts";
 import type { CustomOperation } from "../operation.ts";
 import type { CustomOptions } from "../options.ts";
 import { Exchange, Service } from "./connection.ts";
-import { problemAtEnd } from "../settles.ts";
+import { checkInvariantResult, problemAtEnd } from "../settles.ts";
 import { CustomWorkload } from "./workload.ts";
 
 /** Names of the options whose functions can find a violation. The violation has the same name. */
@@ -138,7 +138,7 @@ export class CustomApplication implements Application<CustomOperation> {
     try {
       // The entry that logs `initial` is no command.
       if (inner?.header.changedAt !== 0)
-        invariant?.({ machine, member, index, model: this.#model });
+        checkInvariantResult(invariant?.({ machine, member, index, model: this.#model }));
       finder = "digest";
       return digest && digestOf(digest, machine);
     } catch (error) {
