@@ -13,7 +13,7 @@ import type { Simulation } from "../../simulator/cluster/simulation.ts";
 import { KIND } from "../../simulator/engine/scheduler.ts";
 import type { Action } from "../../simulator/schedule/action.ts";
 import type { Done } from "../client.ts";
-import { requestText } from "../operation.ts";
+import { requestText, valueText } from "../operation.ts";
 import type { Request } from "../operation.ts";
 import type { ScenarioCluster, ScenarioMember } from "../options.ts";
 
@@ -233,7 +233,11 @@ export class ScriptedCluster implements ScenarioCluster<ScenarioMember, object> 
   #processOf(member: ScenarioMember): SimProcess {
     const process = this.#simulation.processes[this.members.indexOf(member)];
     if (process !== undefined) return process;
-    throw rejection("RAFT_INVALID_OPTION", "expected one of cluster.members: is an await missing?");
+    const found = member instanceof Promise ? "a promise: is an await missing?" : valueText(member);
+    throw rejection(
+      "RAFT_INVALID_OPTION",
+      `expected a member, such as cluster.members[0], not ${found}`,
+    );
   }
 }
 

@@ -105,6 +105,18 @@ export async function scenario<Machine extends StateMachine>(
     >,
   ) => unknown,
 ): Promise<void>;
+/** Runs a script with the store and your machines. `cluster.db` finds the leader, and the `db` of a member reaches only that member. */
+export async function scenario(
+  options: ScenarioOptions &
+    Pick<SimulateStoreOptions, "machines" | "invariant"> & { readonly machine?: undefined },
+  script: (
+    cluster: ScenarioCluster<
+      ScenarioMember & { readonly db: Client },
+      Pick<SimulateStoreOptions, "machines">
+    > & { readonly db: Client },
+  ) => unknown,
+): Promise<void>;
+// TypeScript reports the errors of the last overload, so the most common one comes last.
 /** Runs a script with the definition of `replicate`. All members begin with this code, and `restart` can give them another version. */
 export async function scenario<State extends object, Command, Result, Previous = never>(
   options: ScenarioOptions &
@@ -123,17 +135,6 @@ export async function scenario<State extends object, Command, Result, Previous =
         >,
       { readonly machine: object }
     >,
-  ) => unknown,
-): Promise<void>;
-/** Runs a script with the store and your machines. `cluster.db` finds the leader, and the `db` of a member reaches only that member. */
-export async function scenario(
-  options: ScenarioOptions &
-    Pick<SimulateStoreOptions, "machines" | "invariant"> & { readonly machine?: undefined },
-  script: (
-    cluster: ScenarioCluster<
-      ScenarioMember & { readonly db: Client },
-      Pick<SimulateStoreOptions, "machines">
-    > & { readonly db: Client },
   ) => unknown,
 ): Promise<void>;
 export async function scenario(options: ScenarioOptions, script: Script): Promise<void> {
@@ -228,7 +229,7 @@ async function run(
   const problem = file && writeOutput(file, reportHtml(outcome, events, name));
   if (violation === undefined) return throwIfInvalid(problem === undefined ? [] : [problem]);
   const report = problem ?? file ?? 'add report: "run.html" to see the run in a browser';
-  const [story, cause] = [storyOf(schedule, violation, events), subject.cause() ?? thrown];
+  const [story, cause] = [storyOf(schedule, violation, events, true), subject.cause() ?? thrown];
   throw new SimulationError({
     seed,
     violation,

@@ -29,15 +29,17 @@ export function storyOf(
   schedule: Schedule,
   violation: Violation,
   events: readonly TraceEvent[],
+  isScripted = false,
 ): string {
   const builder = new StoryBuilder();
-  const isAboutCalls = ABOUT_CALLS.has(violation.property);
+  const isAboutCalls = isScripted || ABOUT_CALLS.has(violation.property);
   for (const event of isAboutCalls ? events : causalPast(events, nodesOf(schedule, violation)))
     builder.handle(event);
-  const lines = fitted(isAboutCalls ? builder.lines.flatMap(withCallsFirst) : builder.lines);
+  const relevant = isAboutCalls ? builder.lines.flatMap(withCallsFirst) : builder.lines;
+  const lines = isScripted ? relevant.slice(-MAX_LINES) : fitted(relevant);
   const leftOut = builder.lines.length - lines.length;
   return [
-    titleOf(schedule, events),
+    isScripted ? "The last calls and faults:" : titleOf(schedule, events),
     ...lines.map(({ timeUs, text }) => `${stamp(timeUs)}  ${text}`),
     ...(leftOut > 0 ? [`            (${leftOut} less important events are omitted)`] : []),
     `${stamp(violation.timeUs)}  Then, at event ${violation.step}, ${violation.property} is violated:`,
@@ -64,8 +66,7 @@ function titleOf(schedule: Schedule, events: readonly TraceEvent[]): string {
   ];
   const parts = [plural(nodes, "node"), plural(faults.length, "fault")];
   const without = off.length > 0 ? `, without ${listText(off)}` : "";
-  // A script has no planned phase.
-  const size = schedule.durationMs === 0 ? "" : ` (${plural(decisionsOf(schedule), "decision")})`;
+  const size = ` (${plural(decisionsOf(schedule), "decision")})`;
   return `${[...parts, plural(operations.length, "operation")].join(", ")}${size}${without}:`;
 }
 

@@ -143,6 +143,53 @@ test("the story of a failed invariant lists all calls that led to it @slow", asy
   expect(story.match(/calls propose/g)?.length).toBeGreaterThanOrEqual(8);
 });
 
+test("the story of a long script ends with its last calls and faults @slow", async () => {
+  const machine = {
+    ...sum,
+    apply: (state: { total: number }, _: number) => void (state.total = Date.now()),
+  };
+  const { story } = await failureOf(
+    scenario({ machine }, async (cluster) => {
+      for (let n = 0; n < 13; n += 1) await cluster.restart(await cluster.leader());
+      const leader = await cluster.leader();
+      await leader.propose(1);
+      await cluster.crash(leader);
+    }),
+  );
+  expect(story).toMatch(/calls propose 1\n[^]*n\d crashes/);
+  expect(story).not.toContain("0 faults");
+});
+
+test.each([
+  ["false", () => false],
+  ["a promise", async () => undefined],
+])("an invariant that returns %s fails @slow", async (what, invariant: () => unknown) => {
+  await expect(
+    scenario({ machine: sum, invariant }, async (cluster) => (await cluster.leader()).propose(1)),
+  ).rejects.toThrow(`has returned ${what}`);
+  await expect(scenario({ invariant }, ({ db }) => db.put("a", "b"))).rejects.toThrow(
+    `has returned ${what}`,
+  );
+});
+
+test("an atEnd that returns false fails @slow", async () => {
+  await expect(
+    simulate({
+      machine: sum,
+      profile: "calm",
+      runs: 1,
+      shrinkRuns: 0,
+      workload: ({ propose }) => propose(1),
+      atEnd: async () => false,
+    }),
+  ).rejects.toThrow("has returned false");
+});
+
+test("an id instead of a member is refused with the way to find the member @slow", () =>
+  scenario({ machine: sum }, (cluster) => {
+    expect(() => cluster.isolate("n1" as never)).toThrow("such as cluster.members[0], not 'n1'");
+  }));
+
 test.each([{ runs: 2 }, { members: 8 }, { tuning: { maxAppendBytes: -1 } }])(
   "the options %j are refused",
   async (wrong) => {
@@ -151,3 +198,14 @@ test.each([{ runs: 2 }, { members: 8 }, { tuning: { maxAppendBytes: -1 } }])(
     });
   },
 );
+
+test("a type error is reported at the wrong option, and not at the definition", async () => {
+  await expect(
+    simulate({
+      machine: sum,
+      workload: ({ propose }) => propose(1),
+      // @ts-expect-error -- It must be a number.
+      runs: "3",
+    }),
+  ).rejects.toThrow("runs");
+});
