@@ -9,8 +9,8 @@ import { keyValueStorage } from "./key-value.ts";
 
 /** The part of an abstract-level database or sublevel that `levelStorage` uses. */
 interface LevelDatabase {
-  /** The root database of a sublevel, and the prefix of its keys there. */
-  readonly db?: object;
+  /** The parent of a sublevel, and the prefix of its keys in the root database. */
+  readonly parent?: LevelDatabase | null;
   readonly prefix?: string;
   open(): Promise<void>;
   close(): Promise<void>;
@@ -45,7 +45,9 @@ export function levelStorage(db: LevelDatabase): Storage {
       "RAFT_INVALID_OPTION",
       "levelStorage takes an abstract-level database, such as new Level(folder)",
     );
-  const { db: root = db, prefix = "" } = db;
+  const { prefix = "" } = db;
+  let root = db;
+  while (root.parent) root = root.parent;
   const prefixes = inUse.get(root) ?? new Set();
   inUse.set(root, prefixes);
   let guard: FileHandle | undefined;
@@ -75,12 +77,11 @@ export function levelStorage(db: LevelDatabase): Storage {
   return keyValueStorage({
     async open() {
       const taken = new RaftError("RAFT_DATA_IN_USE", "another member uses this database");
-      await db.open().catch((error: Error & { code?: string }) => {
-        // Each sublevel wraps the error again.
-        let first = error;
-        while (first.cause) first = first.cause as Error;
-        throw first.code === "LEVEL_LOCKED" ? taken : first;
+      // A sublevel does not say why its root has failed to open.
+      await root.open().catch((error: Error & { cause?: Error & { code?: string } }) => {
+        throw error.cause?.code === "LEVEL_LOCKED" ? taken : (error.cause ?? error);
       });
+      await db.open();
       if (prefixes.has(prefix)) throw taken;
       prefixes.add(prefix);
       await checkGuard().catch(async (error: unknown) => {
