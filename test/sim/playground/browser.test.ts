@@ -110,7 +110,7 @@ test.each(BUGS)(
 
     await press(page, "Run with the bug");
     const [, property] =
-      /property (\w+) \(.+\) is violated/.exec(await page.innerText("#verdict")) ?? [];
+      /property ([\w-]+) (?:\(.+\) )?is violated/.exec(await page.innerText("#verdict")) ?? [];
     expect(brokenBy(id)).toContain(property);
     expect(await (await visit(browser, await share(page))).innerText("#verdict")).toContain(
       property,

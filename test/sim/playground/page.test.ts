@@ -14,7 +14,7 @@ test("the page stops at a bug, passes without it, and follows a click", async ({
 
   await press(page, "Run with the bug");
   expect(await page.innerText("#verdict")).toMatch(
-    /Leader Completeness[^]*n3 leads term 3 without entry 3\.2/,
+    /leader-completeness[^]*n3 leads term 3 without entry 3\.2/,
   );
 
   await page.getByLabel("The bug is on").uncheck();
