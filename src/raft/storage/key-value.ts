@@ -216,7 +216,7 @@ class KeyValueStorage implements Storage {
         this.#changes = new Map();
         await this.#database.write(changes);
       } catch (cause) {
-        throw (this.#failure = storageFailure(cause, "the database has failed"));
+        throw (this.#failure = failureOf(cause));
       }
     });
   }
@@ -232,10 +232,16 @@ class KeyValueStorage implements Storage {
   #run<Value>(task: () => Promise<Value>): Promise<Value> {
     if (this.#closing)
       return Promise.reject(new RaftError("RAFT_STOPPED", "the storage is closed"));
-    const result = this.#queue.then(() => (this.#failure ? Promise.reject(this.#failure) : task()));
+    const result = this.#queue
+      .then(() => (this.#failure ? Promise.reject(this.#failure) : task()))
+      .catch((cause: unknown) => Promise.reject(failureOf(cause)));
     this.#queue = result.catch(() => undefined);
     return result;
   }
+}
+
+function failureOf(cause: unknown): RaftError {
+  return storageFailure(cause, "the database has failed");
 }
 
 /** Ordered databases write ascending keys fastest. */

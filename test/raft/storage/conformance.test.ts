@@ -171,6 +171,17 @@ describe("a storage on keys and values", () => {
     ).rejects.toMatchObject({ code: "RAFT_CORRUPT" });
   });
 
+  test("gives a failed read a code", async () => {
+    const values = new Map<string, Uint8Array>();
+    const { storage, write } = await opened(values);
+    await write({ entries: commandsFrom(1, 1, 1) });
+    values.get = () => JSON.parse("{") as never;
+
+    await expect(storage.readEntries({ from: 1, to: 1, maxBytes: 1 })).rejects.toMatchObject({
+      code: "RAFT_STORAGE_FAILED",
+    });
+  });
+
   test("writes nothing after a failed write", async () => {
     const values = new Map<string, Uint8Array>();
     const { write } = await opened(values);
