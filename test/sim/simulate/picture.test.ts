@@ -1,5 +1,5 @@
 /**
- * Makes the picture in `docs/guides/test-state-machine.md`, which shows how `simulate` finds a bug in a state machine:
+ * Makes the picture in `docs/guides/test-state-machine.md`, which shows how the simulator finds a bug in a state machine:
  *
  *     PICTURE=docs/images/simulation-report.png npx vitest run test/sim/simulate/picture.test.ts
  */
@@ -10,8 +10,7 @@ import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { chromium } from "playwright-core";
 import { expect, onTestFinished, test } from "vitest";
-import { simulate } from "../../../sim/simulate/index.ts";
-import type { SimulatedClient } from "../../../sim/simulate/index.ts";
+import { scenario } from "../../../sim/simulate/index.ts";
 import type { AppliedCommand, StateMachine } from "../../../src/raft/index.ts";
 import { CHROMIUM, CHROMIUM_OPTIONS, WHY_NOT } from "../../support/chromium.ts";
 
@@ -46,10 +45,6 @@ class Tickets implements StateMachine<number, undefined, number> {
   }
 }
 
-async function workload({ random, propose }: SimulatedClient<Tickets>): Promise<void> {
-  await propose(Buffer.from(random.pick(["Ann", "Bob"])));
-}
-
 test("the picture shows a member that returns a wrong result after a restart from its snapshot", async ({
   skip,
 }) => {
@@ -58,13 +53,23 @@ test("the picture shows a member that returns a wrong result after a restart fro
   const folder = await mkdtemp(join(tmpdir(), "quorate-picture-"));
   onTestFinished(() => rm(folder, { recursive: true }));
   const report = join(folder, "run.html");
-  const options = { members: 3, profile: "snapshots", durationMs: 1500, shrinkRuns: 60 } as const;
-  await expect(
-    simulate({ ...options, machine: () => new Tickets(), workload, report, seed: 4, runs: 20 }),
-  ).rejects.toThrow("same-state");
+  const options = { machine: () => new Tickets(), snapshot: { everyEntries: 5 }, report };
+  const run = scenario(options, async (cluster) => {
+    const old = await cluster.leader();
+    cluster.isolate(old);
+    const leader = await cluster.leader({ except: old });
+    cluster.heal();
+    await cluster.advance(100);
+    while (old.status().snapshotIndex === 0) await leader.propose(Buffer.from("Ann"));
+    await cluster.crash(old);
+    await cluster.advance(100);
+    await cluster.restart(old);
+    await leader.propose(Buffer.from("Ann"));
+  });
+  await expect(run).rejects.toThrow("same-state");
   const browser = await chromium.launch(CHROMIUM_OPTIONS);
   onTestFinished(() => browser.close());
-  const page = await browser.newPage({ viewport: { width: 1120, height: 664 } });
+  const page = await browser.newPage({ viewport: { width: 1120, height: 646 } });
   await page.goto(pathToFileURL(report).href);
   await page.screenshot({ path: path ?? "" });
 });
