@@ -69,19 +69,19 @@ test.each(["piecemeal", "late"])("the kills find a storage that writes %s @slow"
 
 const IDENTITY = { clusterId: "c", name: "a", stateMachine: "s", newStoreId: "1" };
 
+function levelIn(folder: string) {
+  const db = new Level(folder);
+  onTestFinished(() => db.close());
+  return db;
+}
+
+function open(db: Parameters<typeof levelStorage>[0]) {
+  const storage = levelStorage(db);
+  onTestFinished(() => storage.close());
+  return storage.open(IDENTITY).then(() => storage);
+}
+
 describe("levelStorage", () => {
-  function levelIn(folder: string) {
-    const db = new Level(folder);
-    onTestFinished(() => db.close());
-    return db;
-  }
-
-  function open(db: Parameters<typeof levelStorage>[0]) {
-    const storage = levelStorage(db);
-    onTestFinished(() => storage.close());
-    return storage.open(IDENTITY).then(() => storage);
-  }
-
   test("refuses a sublevel that is in use through another object", async () => {
     const db = levelIn(await temporaryFolder());
     const first = await open(db.sublevel("a"));
@@ -128,24 +128,24 @@ describe("levelStorage", () => {
   });
 });
 
-describe("a storage on keys and values", () => {
-  async function opened(values: Map<string, Uint8Array>) {
-    const storage = keyValueStorage({
-      open() {},
-      close() {},
-      get: (keys) => keys.map((key) => values.get(key)),
-      write: (changes) =>
-        changes.forEach((value, key) =>
-          value ? values.set(key, Buffer.from(value)) : values.delete(key),
-        ),
-    });
-    await storage.open(IDENTITY);
-    return {
-      storage,
-      write: (parts: Partial<Write>) => storage.write({ entries: [], ...parts } as Write),
-    };
-  }
+async function opened(values: Map<string, Uint8Array>) {
+  const storage = keyValueStorage({
+    open() {},
+    close() {},
+    get: (keys) => keys.map((key) => values.get(key)),
+    write: (changes) =>
+      changes.forEach((value, key) =>
+        value ? values.set(key, Buffer.from(value)) : values.delete(key),
+      ),
+  });
+  await storage.open(IDENTITY);
+  return {
+    storage,
+    write: (parts: Partial<Write>) => storage.write({ entries: [], ...parts } as Write),
+  };
+}
 
+describe("a storage on keys and values", () => {
   test("deletes compacted entries in steps, also after a restart", async () => {
     const values = new Map<string, Uint8Array>();
     const { write } = await opened(values);

@@ -146,7 +146,7 @@ test("the story of a failed invariant lists all calls that led to it @slow", asy
 test("the story of a long script ends with its last calls and faults @slow", async () => {
   const machine = {
     ...sum,
-    apply: (state: { total: number }, _: number) => void (state.total = Date.now()),
+    apply: (state: { total: number }, add: number) => void (state.total = Date.now() + add),
   };
   const { story } = await failureOf(
     scenario({ machine }, async (cluster) => {
