@@ -222,7 +222,7 @@ export class JobsWorkload implements Workload<ClientOperation> {
         // `work` rejects until all members support queues.
         await process.store
           .queue(queue)
-          .work(withoutFrames(run), options)
+          .work(withoutFrames(run), { ...options, wrapsWorkflow: true })
           .catch(() => undefined);
         if (!signal.aborted) await sleep(process.clock, 100);
       }

@@ -7,18 +7,21 @@ import type { Schedule } from "../schedule/schedule.ts";
 import { indexes } from "../store/features/indexes/indexes.ts";
 import { migrations } from "../store/features/migrations.ts";
 import { withFeatures } from "../store/features/plans.ts";
+import { FORGER } from "../store/features/seals.ts";
 import { Rng } from "../util/random.ts";
 
 /** Odd seeds edit schemas and migrations. The even ones edit indexes, commands or workflows. */
 export function generateForReleases(seed: number, options: GenerateOptions): Schedule {
   const rng = new Rng(seed, "generate releases");
   const {
-    nodes = rng.pick([3, 3, 3, 3, 3, 4, 5]),
+    nodes = seed % 32 === 13 ? 3 : rng.pick([3, 3, 3, 3, 3, 4, 5]),
     durationMs = 5000,
     operationsPerSecond = 2,
   } = options;
   const isCanary = seed % 16 === 5 && nodes >= 3;
-  const faults = isCanary ? "calm" : rng.pick(["calm", "crash", "network", "default"] as const);
+  const isForged = seed % 32 === 13 && nodes === 3;
+  const faults =
+    isCanary || isForged ? "calm" : rng.pick(["calm", "crash", "network", "default"] as const);
   const drawn = generateWith(seed, faults, { nodes, durationMs, operationsPerSecond });
   const base: Schedule = {
     ...drawn,
@@ -31,6 +34,15 @@ export function generateForReleases(seed: number, options: GenerateOptions): Sch
       each.type === "command" ? [] : { ...each, client: 0, bytes: 40 },
     ),
   };
+  const forger = {
+    type: "migration",
+    id: 1,
+    key: FORGER,
+    client: 0,
+    atMs: 0,
+    deadlineMs: durationMs,
+  };
+  if (isForged) return withDeployment({ ...base, faults: [], operations: [forger] });
   const rollsBack = isCanary || rng.chance(400_000);
   if (isCanary)
     return withFeatures(withDeployment({ ...base, faults: [], isCanary }, true), [migrations]);

@@ -78,7 +78,7 @@ export function defineQueue<
 /**
  * Defines a queue whose data is checked by a schema. A job with invalid data is rejected with `RAFT_INVALID_COMMAND` and `issues`. The
  * queue stores the input of the schema. The worker checks the data again and passes the schema's output to the handler. If this second
- * check fails, the attempt fails.
+ * check fails, the job is parked until a worker accepts its data.
  */
 export function defineQueue<
   Schema extends StandardSchema,

@@ -149,10 +149,10 @@ export interface IndexInfo {
 export interface Violation extends Pick<IndexInfo, "name" | "fields"> {
   readonly status: "violation";
   /**
-   * With `"incomplete"`, a unique index cannot decide yet. With `"migration"`, the write comes from code whose last migration is not `name`. In
-   * both cases, the client repeats the write.
+   * With `"incomplete"`, a unique index cannot decide yet. With `"migration"`, the write comes from code whose last migration is not `name`. With
+   * `"old-row"`, it builds on a row that has not passed the migration `name`. In these cases, the client repeats the write.
    */
-  readonly problem: "duplicate" | "too-long" | "incomplete" | "migration";
+  readonly problem: "duplicate" | "too-long" | "incomplete" | "migration" | "old-row";
   /** The key of the store that was written. */
   readonly key: string;
 }
@@ -294,6 +294,8 @@ export function labelOf({ machine, table, name }: IndexTarget): string {
 function problemIn({ problem, name, fields: names }: Violation): string {
   if (problem === "migration")
     return `this code has other migrations than the table, which ${name ? `is at "${name}"` : "has begun none"}: go on with the rollout, or see "quorate release"`;
+  if (problem === "old-row")
+    return `its value has not passed the migration "${name}": if listMigrations names it as failed, overwrite or delete it`;
   if (problem === "incomplete") return `the unique index ${name} is not complete yet`;
   return problem === "duplicate"
     ? `another row has the same ${names.join(" and ")} in the unique index ${name}`

@@ -8,6 +8,7 @@
 
 import { createHash } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
+import { crc32 } from "node:zlib";
 import { anyText, arrayOf, fields, natural, ruleOf } from "../../raft/codec/rules.ts";
 import type { Accepted } from "../../raft/codec/rules.ts";
 import { oneOf, optional, trueOrFalse } from "../../raft/util/check-options.ts";
@@ -225,6 +226,16 @@ export function hasRowsOf(
     tables.find(({ prefix }) => prefix === prefixOf(index))?.migrations,
     names,
   );
+}
+
+/** The release of a worker: its id, and its `migrationMarkOf`. */
+export type WorkerRelease = Readonly<Record<"id" | "migrations", string>>;
+
+/** Returns a short text with a checksum of the migrations of each machine, such as "billing/0 shop/81726354". */
+export function migrationMarkOf({ machines, tables }: Release): string {
+  const migrationsOf = (name: string) =>
+    tables.flatMap(({ prefix, migrations }) => (prefix.startsWith(`${name}/`) ? migrations : []));
+  return machines.map(({ name }) => `${name}/${crc32(migrationsOf(name).join())}`).join(" ");
 }
 
 /** Returns whether this code may answer a query: it can read all rows, and the release in force has no other version of the query. */

@@ -2,7 +2,7 @@
 
 import type { StateTable, Tables } from "../../raft/interfaces/tables.ts";
 import type { StoreCommand } from "../protocol/commands.ts";
-import { missingIn, newMigrationsIn } from "../protocol/releases.ts";
+import { migrationMarkOf, missingIn, newMigrationsIn } from "../protocol/releases.ts";
 import type { BegunMigration, MigrationInfo, ReleaseRecord } from "../protocol/releases.ts";
 import type { Moment } from "./moment.ts";
 import { plainCodec } from "./record-codecs.ts";
@@ -22,6 +22,9 @@ export interface Pass extends Omit<MigrationInfo, "machine" | "table"> {
 /** Number of failed rows whose keys a pass keeps. */
 const LISTED_FAILURES = 20;
 
+/** Maximum number of `wanted` rows. */
+const MAX_WANTED = 500;
+
 const NO_FAILURES = { failedRows: 0, failures: [] };
 
 /** Key of the only record. */
@@ -32,9 +35,12 @@ export class Releases {
   record: ReleaseRecord = { begun: [] };
   /** One for each migration that has begun. Each change replaces the list. */
   passes: readonly Pass[] = [];
+  /** The old rows for which writes have waited, the latest last. The leader migrates them out of turn. No result depends on them. */
+  readonly wanted: Set<string> = new Set();
   readonly #table: StateTable<ReleaseRecord>;
   readonly #passes: StateTable<readonly Pass[]>;
   readonly #byTable = new Map<string, readonly BegunMigration[]>();
+  #marks: readonly string[] = [];
 
   constructor(tables: Tables) {
     this.#table = tables.table("releases", plainCodec());
@@ -45,6 +51,7 @@ export class Releases {
   load(): void {
     this.record = this.#table.get(KEY) ?? { begun: [] };
     this.passes = this.#passes.get(KEY) ?? [];
+    this.#marks = this.record.inForce ? migrationMarkOf(this.record.inForce).split(" ") : [];
     this.#byTable.clear();
     for (const each of this.record.begun)
       this.#byTable.set(each.prefix, [...(this.begunFor(each.prefix) ?? []), each]);
@@ -107,10 +114,32 @@ export class Releases {
     return row !== undefined && row.modifiedIndex <= (this.begunFor(key)?.at(-1)?.index ?? -1);
   }
 
+  /** Returns whether a row is old, and a pass has yet to reach it. */
+  awaitsPass(key: string, row: VersionedValue | undefined): boolean {
+    const next = this.isOld(key, row) ? this.passOf(prefixIn(key))?.next : undefined;
+    return next !== undefined && key >= next;
+  }
+
+  want(key: string): void {
+    if (this.wanted.add(key).size > MAX_WANTED)
+      this.wanted.delete(this.wanted.values().next().value ?? key);
+  }
+
+  /** Returns whether code with this `migrationMarkOf` has the migrations of the release in force, in the machines that both have. */
+  fits(mark: string): boolean {
+    return mark.split(" ").every((own) => {
+      const machine = own.slice(0, own.indexOf("/") + 1);
+      return (this.#marks.find((each) => each.startsWith(machine)) ?? own) === own;
+    });
+  }
+
   /** Records the next step of a pass, whose rows the caller has written. */
   advance(pass: Pass, { prefix, term, rows, next }: StoreCommand<"migrate-rows">): void {
+    // A row that fails out of turn is counted when the pass reaches it.
     const failed = rows.flatMap(({ key, problem: message }) =>
-      message === undefined ? [] : { key: key.slice(prefix.length), message },
+      message === undefined || (next !== undefined && key >= next)
+        ? []
+        : { key: key.slice(prefix.length), message },
     );
     const former = pass.next === undefined ? { ...NO_FAILURES, term } : { term, ...pass };
     const progress = {
@@ -123,7 +152,7 @@ export class Releases {
       ...each,
       ...(each === pass && progress),
       state: next === undefined ? "done" : each.state,
-      rows: each.rows + rows.length - failed.length,
+      rows: each.rows + rows.filter(({ problem }) => problem === undefined).length,
     });
     const takesPart = (each: Pass) =>
       each === pass || (each.prefix === prefix && each.state === "running");

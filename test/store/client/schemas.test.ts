@@ -118,7 +118,7 @@ describe.each<[string, StandardSchema<Input, Output>]>([
   });
 });
 
-test("store rule 176: a job that does not fit the schema of an old worker fails its attempt, and a new worker runs it", async () => {
+test("store rule 176: a job that does not fit the schema of an old worker is parked, and a new worker runs it", async () => {
   await using db = await testCluster();
   const [before, after] = [defineQueue("q", z.number()), defineQueue("q", z.coerce.string())];
   const stop = new AbortController();
@@ -131,7 +131,7 @@ test("store rule 176: a job that does not fit the schema of an old worker fails 
   const error: unknown = expect.stringMatching(
     /^the data of the job does not fit its schema: .*expected number/,
   );
-  expect(await db.queue(after).get(id)).toMatchObject({ state: "delayed", attempts: 1, error });
+  expect(await db.queue(after).get(id)).toMatchObject({ state: "parked", attempts: 0, error });
   stop.abort();
   await db.advance(100);
   void db.queue(after).work(({ data }) => data);

@@ -13,6 +13,7 @@ import { isCall } from "../../schedule/schedule.ts";
 
 /** The rows of `features/migrations.ts`, which has its own checks. */
 export const COIN_PREFIX = "mint/coins/";
+export const SEAL_PREFIX = "notary/seals/";
 export const PURSE_PREFIX = "wallet/purses/";
 
 /**
@@ -57,7 +58,7 @@ export function goldenCommand(
   const isOther =
     key !== undefined &&
     (isForRandomCommands(key) ||
-      ["_", LEDGER_PREFIX, GUEST_PREFIX, COIN_PREFIX, PURSE_PREFIX].some((prefix) =>
+      ["_", LEDGER_PREFIX, GUEST_PREFIX, COIN_PREFIX, PURSE_PREFIX, SEAL_PREFIX].some((prefix) =>
         key.startsWith(prefix),
       ));
   const call = command === undefined || isOther ? undefined : callIn(command);

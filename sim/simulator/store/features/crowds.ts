@@ -47,7 +47,9 @@ const CROWDS: readonly (readonly [readonly (keyof Limits)[], Crowd])[] = [
         await Promise.all([...IDS, ...IDS].map((id) => flow.step(id, () => id.repeat(100))));
       });
       await store.queue(name).enqueue(0, { maxAttempts: 1 });
-      await store.queue(name).work(withoutFrames(handler), { graceMs: 0, signal });
+      await store
+        .queue(name)
+        .work(withoutFrames(handler), { graceMs: 0, signal, wrapsWorkflow: true });
     },
   ],
   [

@@ -13,6 +13,7 @@ import { pause } from "../../../../src/raft/util/scope.ts";
 import { partsOf } from "../../../../src/store/client/client.ts";
 import { defineMachine, table } from "../../../../src/store/protocol/define-machine.ts";
 import type { Machine } from "../../../../src/store/protocol/define-machine.ts";
+import { migrationMarkOf, releaseOf } from "../../../../src/store/protocol/releases.ts";
 import type { Ghost } from "../../safety/ghost.ts";
 import { isDeployed, withDeployment } from "../../schedule/deployment.ts";
 import type { Schedule } from "../../schedule/schedule.ts";
@@ -23,6 +24,7 @@ import type { Process, Step } from "../clients/process.ts";
 import type { Feature } from "./feature.ts";
 import { COIN_PREFIX } from "../checks/to-history.ts";
 import { PurseChecks, usePurses, walletOf } from "./purses.ts";
+import { forge, FORGER, notaryOf } from "./seals.ts";
 
 /** Calls keep writing the first rows. The others are rarely written after the start, and members often fail to migrate the last one. */
 const BUSY = ["m", "n", "o"];
@@ -30,6 +32,9 @@ const KEYS = [...BUSY, "p", "q", "r", "s"];
 
 /** These rows get the same value before and after a migration, so only their log index tells a pass that they have changed. */
 const TWINS = Array.from({ length: 12 }, (_, at) => `a${at}`);
+
+/** Workers with each number of migrations serve this queue. */
+const MINT = "_mint";
 
 /** The only row with a lifetime. */
 const BRIEF = "p";
@@ -72,13 +77,15 @@ class MigrationChecks {
 export const migrations: Feature = {
   type: "migration",
   plan: withMigrations,
-  program: trade,
+  program: (process) => (process.variant === FORGER ? forge(process) : trade(process)),
   checks: [MigrationChecks, PurseChecks],
 };
 
 /** Returns the machines of a member that starts now, if the schedule uses them. */
 export function mintFor(schedule: Schedule, clock: Clock, nowUs: number): readonly Machine[] {
-  if (!schedule.operations.some(({ type }) => type === "migration")) return [];
+  const program = schedule.operations.find(({ type }) => type === "migration");
+  if (program === undefined) return [];
+  if ("key" in program && program.key === FORGER) return [notaryOf(isDeployed(schedule, nowUs))];
   const rng = new Rng(schedule.seed, "migrations of the builds");
   const [first, deployed] = rng.pick([
     [0, 1],
@@ -152,13 +159,18 @@ function withMigrations(given: Schedule): Schedule {
 }
 
 async function* trade(process: Process): AsyncGenerator<Step, Step> {
-  const { store, clock, rng, number, ending, timeoutMs, variant: level } = process;
+  const { store, clock, rng, ending, timeoutMs, variant: level } = process;
   const coins = store.table(mintOf(clock, level), "coins");
+  const release = releaseOf([mintOf(clock, level)]);
+  partsOf(store).leases.calls.release = () => ({
+    id: release.id,
+    migrations: migrationMarkOf(release),
+  });
   const handler = withoutFrames((_job, tx) => tx.table(coins).put(rng.pick(BUSY), worthAt(level)));
   // The row must live until its migration, also in a long run.
   const ttlMs = Math.max(TTL_MS, Math.floor(0.8 * timeoutMs));
   const calls: Promise<unknown>[] = [
-    store.queue(`_mint${number}`).work(handler, { signal: ending, graceMs: 0 }).catch(ignoreFault),
+    store.queue(MINT).work(handler, { signal: ending, graceMs: 0 }).catch(ignoreFault),
     ...KEYS.map((key) =>
       coins
         .put(key, worthAt(level), { timeoutMs: 1500, ttlMs: key === BRIEF ? ttlMs : undefined })
@@ -185,14 +197,15 @@ async function* trade(process: Process): AsyncGenerator<Step, Step> {
 }
 
 function callsOf(process: Process): Record<string, () => Promise<Step>> {
-  const { store, clock, rng, number, variant: level } = process;
+  const { store, clock, rng, variant: level } = process;
   const [mint, reader] = [mintOf(clock, level), process.embedded() ?? store];
   const [key, busy, options] = [rng.pick(KEYS), rng.pick(BUSY), { timeoutMs: 600 }];
-  const [coins, queue] = [store.table(mint, "coins"), store.queue(`_mint${number}`)];
+  const [coins, queue] = [store.table(mint, "coins"), store.queue(MINT)];
   const got = (...amounts: readonly unknown[]) => seen({ level, amounts });
   const put = (each: string) => coins.put(each, worthAt(level), options).catch(ignoreFault);
   return {
     put: () => Promise.all(BUSY.map(put)).then(() => got()),
+    increment: () => store.increment(COIN_PREFIX + rng.pick(TWINS), 1, options).then(() => got()),
     enqueue: () => queue.enqueue(0, { ...options, maxAttempts: 1 }).then(() => got()),
     get: async () => got((await reader.table(mint, "coins").get(key, options)).value),
     async range() {

@@ -28,6 +28,7 @@ import type { OperationResult } from "../../../../src/store/protocol/results.ts"
 import type { TransactionOperation } from "../../../../src/store/protocol/transactions.ts";
 import { reasonOfSharedLoss } from "../../../../src/store/state/jobs/poison-jobs.ts";
 import { digestOf } from "../../../../src/store/state/jobs/journals.ts";
+import type { Release } from "../../../../src/store/protocol/releases.ts";
 import type { Moment } from "../../../../src/store/state/moment.ts";
 import { byTime, NaiveBudget } from "./naive-budget.ts";
 import { refusalBy, stopGroups } from "./naive-capacity.ts";
@@ -92,6 +93,7 @@ export interface NaiveJob {
     | {
         readonly isMismatch: boolean;
         readonly isMisfit: boolean;
+        readonly isSpent: boolean;
         readonly by: readonly WorkerId[];
         readonly startedAt: number;
       }
@@ -139,6 +141,7 @@ export interface NaiveJob {
 export interface NaiveWorker extends WorkerId {
   readonly queue: string;
   readonly release: string | undefined;
+  readonly migrations: string | undefined;
   /** The process to which it belongs. */
   readonly process: string;
   concurrency: number;
@@ -167,7 +170,7 @@ export class NaiveJobs {
   wokenAt = 0;
   /** Like `wokenAt`, but a new leader counts, too. */
   misfitsWokenAt = 0;
-  inForce: string | undefined;
+  inForce: Release | undefined;
   #order = 0;
   #journals = 0;
   /** The highest number of a dead letter in a queue that was removed. */
@@ -393,12 +396,22 @@ export class NaiveJobs {
 
   /** Adds a worker, or changes its concurrency. */
   register(
-    { lease, request, queue, concurrency, release }: StoreCommand<"work">,
+    { lease, request, queue, concurrency, release, migrations }: StoreCommand<"work">,
     process: string,
   ): void {
     let worker = this.worker({ lease, request });
     if (worker === undefined) {
-      worker = { lease, request, queue, release, process, concurrency: 0, claims: 0, turn: 0 };
+      worker = {
+        lease,
+        request,
+        queue,
+        release,
+        migrations,
+        process,
+        concurrency: 0,
+        claims: 0,
+        turn: 0,
+      };
       this.workers.push(worker);
     }
     this.#changePlaces(worker, () => Object.assign(worker, { concurrency }));
@@ -459,10 +472,11 @@ export class NaiveJobs {
   #park(job: NaiveJob, { lease, request }: WorkerId, end: JobEnd<"parked">, moment: Moment): void {
     if (this.parked(job.queue).length === 0)
       this.queue(job.queue, moment).sweep = { seen: 0, redriven: 0, moves: 0, restsUntil: 0 };
-    const { isMismatch, isMisfit = false } = end;
+    const { isMismatch, isMisfit = false, isSpent = false } = end;
     const first = (isMismatch && job.parking) || {
       isMismatch,
       isMisfit,
+      isSpent,
       by: [],
       startedAt: job.since,
     };

@@ -1,5 +1,6 @@
 /** The part of the model of queues that gives jobs to workers, and lets suspects run alone. */
 
+import { migrationMarkOf } from "../../../../src/store/protocol/releases.ts";
 import type { Moment } from "../../../../src/store/state/moment.ts";
 import type { NaiveJob, NaiveJobs, NaiveQueue, NaiveWorker } from "./naive-jobs.ts";
 import { isAtLimit, isSuspect, laneOf, nextJob, withStart } from "./naive-pace.ts";
@@ -45,16 +46,16 @@ function checkParked(model: NaiveJobs, queue: NaiveQueue, time: number): boolean
   const swept = after(sweep.seen);
   if (swept?.parking) {
     queue.sweep = { ...moved, seen: swept.order };
-    const { isMismatch, isMisfit, by, startedAt } = swept.parking;
+    const { isMismatch, isMisfit, isSpent, by, startedAt } = swept.parking;
     const isOver =
       startedAt < (isMisfit ? model.misfitsWokenAt : model.wokenAt) ||
       !(by[0] && model.worker(by[0]));
-    if (swept.order <= sweep.redriven || (isOver && !isMismatch)) model.resume(swept, time);
+    if (swept.order <= sweep.redriven || (isOver && !isMismatch && !isSpent))
+      model.resume(swept, time);
     return true;
   }
   if (queue.hold) return false;
-  const worker = model
-    .freeWorkers(name)
+  const worker = takers(model, name)
     .filter(({ claims }) => claims % 2 === 0 || !nextJob(model.jobs, queue))
     .find(({ lease, seen }) => after(seen) && !model.budget.overdueLeases.includes(lease));
   const job = after(worker?.seen);
@@ -70,12 +71,12 @@ function checkParked(model: NaiveJobs, queue: NaiveQueue, time: number): boolean
 function mayTry(
   model: NaiveJobs,
   worker: NaiveWorker,
-  { by, isMismatch }: NonNullable<NaiveJob["parking"]>,
+  { by, isMismatch, isSpent }: NonNullable<NaiveJob["parking"]>,
 ): boolean {
   const tried = by.map((id) => model.worker(id));
   const fits = (each?: NaiveWorker) =>
-    model.inForce !== undefined && each?.release === model.inForce;
-  return !tried.includes(worker) && (isMismatch || (fits(worker) && !fits(tried[0])));
+    model.inForce !== undefined && each?.release === model.inForce.id;
+  return !isSpent && !tried.includes(worker) && (isMismatch || (fits(worker) && !fits(tried[0])));
 }
 
 function start(
@@ -101,8 +102,22 @@ function start(
   job.parking = undefined;
 }
 
+/** Returns the free workers. If a worker with the migrations in force serves the queue, leaves out those with other ones. */
+function takers(model: NaiveJobs, name: string): readonly NaiveWorker[] {
+  const { inForce, workers } = model;
+  const isOther = (part: string) =>
+    inForce?.machines.some((each) => each.name === part.split("/")[0]) &&
+    !migrationMarkOf(inForce).split(" ").includes(part);
+  const differs = ({ migrations }: NaiveWorker) => migrations?.split(" ").some(isOther);
+  const isServed = workers.some(
+    (each) =>
+      each.queue === name && each.concurrency > 0 && !each.isAway && differs(each) === false,
+  );
+  return model.freeWorkers(name).filter((each) => !isServed || !differs(each));
+}
+
 function nextWorker(model: NaiveJobs, { name }: NaiveQueue): NaiveWorker | undefined {
-  return model.freeWorkers(name).find(({ lease }) => !model.budget.overdueLeases.includes(lease));
+  return takers(model, name).find(({ lease }) => !model.budget.overdueLeases.includes(lease));
 }
 
 function suspectOf(model: NaiveJobs, { name }: NaiveQueue): NaiveJob | undefined {

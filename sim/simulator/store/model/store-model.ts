@@ -246,7 +246,7 @@ export class StoreModel {
     );
     if (lacksMigration || after !== this.releases.at(-1)?.release.id) return OK;
     this.releases = [...this.releases, { release, index: moment.index }];
-    this.jobs.inForce = release.id;
+    this.jobs.inForce = release;
     this.jobs.wakeParked(moment);
     this.indexes.declare(indexes);
     return OK;
@@ -267,8 +267,8 @@ export class StoreModel {
         this.indexes
           .rivalsOf(key, value)
           .some((rival) => this.#rowAt(rival, index)?.migration === name);
-      if (value === undefined || isTaken) failed ??= key;
-      else this.#write(key, { index, value });
+      if (value !== undefined && !isTaken) this.#write(key, { index, value });
+      else if (next === undefined || key < next) failed ??= key;
     }
     this.passes = { ...this.passes, [prefix + name]: { next, failed } };
     return OK;
@@ -562,8 +562,13 @@ export class StoreModel {
     if (operations.some((each) => this.jobs.addsId(each, job))) return OWN_ID;
     if (this.#givesForeignLease(operations)) return FOREIGN_LEASE;
     const { failedAt, cause } = this.#operateAll(operations, moment);
-    if (isViolation(cause) && (cause.problem === "incomplete" || cause.problem === "migration"))
-      return { status: "refused", reason: violationText(cause), mustPark: true };
+    if (isViolation(cause) && ["incomplete", "migration", "old-row"].includes(cause.problem))
+      return {
+        status: "refused",
+        reason: violationText(cause),
+        mustPark: true,
+        isBrief: cause.problem !== "migration",
+      };
     if (isViolation(cause)) return violationText(cause);
     const refused = operations[failedAt];
     return refused && cause && refusalOf(refused, cause);
@@ -605,7 +610,7 @@ export class StoreModel {
       if (!isCurrent) return { status: "again" };
     }
     if (job?.end.type === "must-park")
-      return { status: "refused", reason: job.end.reason, mustPark: true };
+      return { status: "refused", reason: job.end.reason, mustPark: true, isBrief: false };
     if (job?.end.type === "refused") return { status: "refused", reason: job.end.reason };
     if (job?.end.type === "done" || job?.end.type === "record")
       return this.#end(job, { ...job.end, operations }, moment);
@@ -673,9 +678,9 @@ export class StoreModel {
   #operateOnKey(operation: KeyOperation, { index, time }: Moment): KeyOperationResult | Violation {
     const { key } = operation;
     const name = this.migrationsAt(key, index).at(-1) ?? "";
-    if (!isWrittenFor(name, operation))
-      return { status: "violation", problem: "migration", key, name, fields: [] };
     const before = this.#rowAt(key, index);
+    const problem = problemWith(name, operation, before);
+    if (problem) return { status: "violation", problem, key, name, fields: [] };
     const former = this.ends.get(key);
     const { status, value } = outcomeOf(operation, before);
     if (status !== "ok") return { status, previous: before };
@@ -790,10 +795,14 @@ export function isDataOf(stored: StoredValue | undefined, data: unknown): boolea
   return typeof stored === "object" ? deepEqual(fromStored(stored), data) : stored === data;
 }
 
-/** Returns whether an operation may run in a table with this last migration. */
-function isWrittenFor(name: string, operation: KeyOperation): boolean {
-  if (operation.type !== "put" && operation.type !== "compare-and-set") return true;
-  return operation.value === undefined || (operation.migration ?? name) === name;
+/** Returns why an operation may not run in a table with this last migration. */
+function problemWith(name: string, operation: KeyOperation, row: VersionedValue | undefined) {
+  if (operation.type === "increment" || operation.type === "append")
+    return row && (row.migration ?? "") !== name ? "old-row" : undefined;
+  if (operation.type !== "put" && operation.type !== "compare-and-set") return undefined;
+  return operation.value === undefined || (operation.migration ?? name) === name
+    ? undefined
+    : "migration";
 }
 
 function leaseIn(end: End | undefined): LogIndex | undefined {

@@ -25,6 +25,8 @@ export interface History {
   /** The position of that entry. */
   readonly firstPosition: number;
   readonly failures: number;
+  /** Number of its runs that have parked the job. */
+  readonly parkings: number;
   readonly error: NewEntry["error"];
   /** For a `receive` that has taken a signal: how many milliseconds that signal was unread. */
   readonly lagMs?: number | undefined;
@@ -93,6 +95,7 @@ export class Journal {
       firstAt: before?.firstAt ?? entry.time,
       firstPosition: before?.firstPosition ?? position,
       failures,
+      parkings: (before?.parkings ?? 0) + (entry.type === "postponed" && entry.error ? 1 : 0),
       error,
       lagMs,
       taken: taken?.position,

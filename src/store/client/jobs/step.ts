@@ -124,6 +124,10 @@ export class StepAttempt implements StepContext {
     return this.#ending.signal;
   }
 
+  get maxAttempts(): number {
+    return this.#task.options.maxAttempts ?? this.#job.job.retries[0];
+  }
+
   get hasTimedOut(): boolean {
     return this.#abortedBy?.code === "RAFT_TIMEOUT";
   }
@@ -182,12 +186,12 @@ export class StepAttempt implements StepContext {
   /** Returns the entry of a failed attempt. `isChosen` says that the function has called `fail`. An error that parks the job uses no attempt. */
   failWith(thrown: unknown, isChosen: boolean = false): NewEntry {
     const { kind, name, options } = this.#task;
-    const [attemptsOfJob, baseOfJob, maxOfJob] = this.#job.job.retries;
+    const [, baseOfJob, maxOfJob] = this.#job.job.retries;
     const tookMs = this.#tookMs;
     this.error = thrown;
-    if (mustPark(thrown, options.maxAttempts ?? attemptsOfJob))
+    if (mustPark(thrown, this.maxAttempts))
       return { kind, name, type: "postponed", error: textsOf(thrown), tookMs };
-    if (isChosen || this.attempt >= (options.maxAttempts ?? attemptsOfJob))
+    if (isChosen || this.attempt >= this.maxAttempts)
       return { kind, name, type: "failed", error: { ...recordOf(thrown), isChosen }, tookMs };
     const { baseMs, maxMs = Math.max(maxOfJob, baseMs ?? 0) } = options.backoff ?? {};
     const backoff = { baseMs: baseMs ?? baseOfJob, maxMs };

@@ -1,17 +1,25 @@
 /** Chooses what undoes the steps of a workflow, the last step first, and checks that the code of the workflow can do so safely. */
 
+import { isRaftError } from "../../../raft/errors.ts";
 import { format } from "../../../raft/util/check-options.ts";
 import { isJobOperation } from "../../protocol/job-operations.ts";
+import { recordedError } from "../../protocol/journals.ts";
 import type { NewEntry } from "../../protocol/journals.ts";
+import { prefixIn } from "../../protocol/values.ts";
+import { reasonFrom } from "./attempt.ts";
 import type { JobAttempt } from "./attempt.ts";
-import { valueOf } from "./journal.ts";
-import type { Journal } from "./journal.ts";
+import { isReversal, keyOf, valueOf } from "./journal.ts";
+import type { Journal, Label } from "./journal.ts";
 import type { StepAttempt, Task } from "./step.ts";
 
 /** All steps and children that the function has asked for, by name. */
 type Asked = ReadonlyMap<string, Pick<Task, "kind" | "options">>;
 
 export class Undos {
+  /** Says why this attempt has skipped writes. The job becomes a dead letter after all other undos, and `redrive` tries these writes again. */
+  problem: string | undefined;
+  /** The prefixes of the migrated tables of each skipped reversal, by its key. */
+  readonly #skipped = new Map<string, readonly string[]>();
   readonly #job: JobAttempt;
   readonly #journal: Journal;
   readonly #steps: Asked;
@@ -37,10 +45,12 @@ export class Undos {
   reversalOf(name: string): Task | undefined {
     const { options = {} } = this.#steps.get(name) ?? {};
     const end = this.#journal.endOf(name);
-    const mustRevert = options.revertWrites && end?.type === "done";
+    // Unless it was skipped, a `revertWrites` is newer than an `undo` that is done, and may repeat its writes.
+    const isOpen = !this.#isUndone(name) || this.#journal.of({ kind: "revert", name });
+    const mustRevert = options.revertWrites && end?.type === "done" && isOpen;
     const kind = mustRevert && !this.#isUndone(name, "revert") ? "revert" : "undo";
     const reverse = kind === "revert" ? options.revertWrites : options.undo;
-    if (!reverse || this.#isUndone(name)) return undefined;
+    if (!reverse || this.#isUndone(name, kind)) return undefined;
     return { kind, name, options, run: (context) => reverse(context, end && valueOf(end)) };
   }
 
@@ -56,36 +66,56 @@ export class Undos {
   }
 
   #isUndone(name: string, kind: "undo" | "revert" = "undo"): boolean {
+    if (this.#skipped.has(keyOf({ kind, name }))) return true;
     return this.#journal.of({ kind, name })?.last.type === "done";
   }
 
-  /** Returns the entry to record for an attempt that is done. Makes the job a dead letter instead if its writes could do harm. */
+  /** Returns the entry to record for an attempt that is done. If its writes could do harm, skips them or makes the job a dead letter. */
   checked(task: Task, step: StepAttempt, entry: NewEntry): NewEntry | undefined {
-    if (task.kind !== "step")
-      return this.#acceptsRows(task, step) && this.#acceptsWrites(task, step) ? entry : undefined;
+    if (task.kind !== "step") {
+      const harm = this.#harmOf(task, step);
+      if (harm !== undefined) return this.#skip(task, step, harm);
+      return this.#acceptsWrites(task, step) ? entry : undefined;
+    }
     if (!task.options.undo && !task.options.revertWrites) return entry;
     const tables = [...step.tx.migrations].map(([prefix, migrations]) => ({ prefix, migrations }));
     return tables.length === 0 ? entry : { ...entry, tables };
   }
 
+  /** Skips a reversal that has failed for good on a migrated table, for example because the schema refuses an old row. Returns its entry then. */
+  skippedAfter(step: StepAttempt, entry: NewEntry): NewEntry | undefined {
+    const isFinal = entry.type === "failed" || isRaftError(step.error, "RAFT_INVALID_COMMAND");
+    if (!isReversal(entry) || !isFinal || this.#migratedFor(entry, step).length === 0)
+      return undefined;
+    return this.#skip(entry, step, `fails after a migration (${reasonFrom(step.error)})`);
+  }
+
   /** Each written row counts as migrated. But a row that is put back comes from a recorded result, which passes no migration. */
-  #acceptsRows({ name }: Task, { tx }: StepAttempt): boolean {
-    const { tables = [] } = this.#journal.of({ kind: "step", name })?.last ?? {};
-    const migrated = tables.filter(
-      (each) => each.migrations < (tx.migrations.get(each.prefix) ?? 0),
-    );
-    for (const write of tx.operations) {
-      if (write.type !== "put" || !migrated.some(({ prefix }) => write.key.startsWith(prefix)))
-        continue;
-      if (![...this.#steps.keys()].some((each) => this.#journal.endOf(each)?.value)) break;
-      const problem = `the undo of the step ${format(name)} may put an old row back as ${format(write.key)}, because that step has run before the migration ${format(write.migration)}`;
-      this.#job.deadLetter(
-        `${problem}: write the row in a command that converts it, then redrive the job`,
-        true,
-      );
-      return false;
+  #harmOf(task: Task, step: StepAttempt): string | undefined {
+    const [migrated, skipped] = [this.#migratedFor(task, step), [...this.#skipped.values()].flat()];
+    for (const write of step.tx.operations) {
+      if (write.type !== "put" && write.type !== "delete") continue;
+      if (skipped.includes(prefixIn(write.key))) return "must wait for the writes of a later step";
+      if (write.type !== "put" || !migrated.includes(prefixIn(write.key))) continue;
+      if ([...this.#steps.keys()].some((each) => this.#journal.endOf(each)?.value))
+        return `may put an old row back as ${format(write.key)}, because that step has run before the migration ${format(write.migration)}`;
     }
-    return true;
+    return undefined;
+  }
+
+  /** Returns the prefixes of the tables that a reversal uses with more migrations than its step. */
+  #migratedFor({ name }: Label, { tx }: StepAttempt): readonly string[] {
+    const { tables = [] } = this.#journal.of({ kind: "step", name })?.last ?? {};
+    return tables
+      .filter((each) => each.migrations < (tx.migrations.get(each.prefix) ?? 0))
+      .map(({ prefix }) => prefix);
+  }
+
+  #skip({ kind, name }: Label, step: StepAttempt, why: string): NewEntry {
+    const text = reasonFrom(`the undo of the step ${format(name)} ${why}`);
+    this.#skipped.set(keyOf({ kind, name }), this.#migratedFor({ kind, name }, step));
+    this.problem ??= `${text}: write the row in a command that converts it, then redrive the job`;
+    return { kind, name, type: "failed", error: recordedError("RAFT_OTHER_RELEASE", text) };
   }
 
   /**

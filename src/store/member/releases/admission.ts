@@ -6,7 +6,7 @@
  */
 
 import { describeIndex, isSameIndex } from "../../protocol/indexes.ts";
-import { hasRowsOf } from "../../protocol/releases.ts";
+import { hasRowsOf, newMigrationsIn } from "../../protocol/releases.ts";
 import type { Release, ReleaseRecord } from "../../protocol/releases.ts";
 import { indexIn } from "../../state/indexes.ts";
 import type { Index } from "../../state/indexes.ts";
@@ -48,8 +48,16 @@ export function findingsFor(
   const isServed = served.some(({ id }) => id === release.id);
   if (report === undefined) return isServed && others.length === 0 ? [] : undefined;
   const isOpen = (text: string): boolean => !accepted.includes(gistOf(text));
+  // Old code has gone on writing since the dry runs of the instances that serve this release.
+  const known = others.flatMap(
+    (each) => (each.release?.id === release.id && each.report?.findings) || [],
+  );
+  const isLate = ({ text, rows }: Finding): boolean =>
+    newMigrationsIn(release, situation.begun).length > 0 &&
+    !known.some((each) => each.text === text && each.rows >= rows);
   const changes = report.findings
-    .filter(({ kind }) => !isServed && (kind === "change" || (kind === "rename" && !isRestored)))
+    .filter(({ kind }) => kind === "change" || (kind === "rename" && !isRestored))
+    .filter((each) => !isServed || isLate(each))
     .map(describeFinding)
     .filter(isOpen);
   if (others.length === 0) return changes;

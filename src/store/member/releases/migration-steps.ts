@@ -1,5 +1,6 @@
 /**
- * Rewrites the old rows of a table on the leader, one page per heartbeat. Typed reads migrate such rows themselves, so no call waits for this.
+ * Rewrites the old rows of a table on the leader, one page per heartbeat. Typed reads migrate such rows themselves, so they do not wait for this.
+ * A step also takes the rows for which writes are waiting.
  *
  * A step replaces a row only if its log index is unchanged. Comparing values would not do: new code can write the value that an old row had.
  * The position of the pass is replicated, so any leader can continue it.
@@ -13,7 +14,7 @@ import type { StoreCommand } from "../../protocol/commands.ts";
 import { tablesIn } from "../../protocol/define-machine.ts";
 import type { MachineTable } from "../../protocol/define-machine.ts";
 import type { AnswerOfMigrations } from "../../protocol/releases.ts";
-import type { RangeAnswer } from "../../protocol/results.ts";
+import type { GetAnswer, KeyEntry, RangeAnswer } from "../../protocol/results.ts";
 import { inspectRow, passedBy } from "../../protocol/rows.ts";
 import { endOfPrefix, lengthOf } from "../../protocol/values.ts";
 import { startOf } from "../../state/releases.ts";
@@ -88,15 +89,37 @@ export class MigrationSteps {
       limit,
       reverse: false,
     } as const;
-    const step = await this.#migrate(table, await read(cluster, range), labelOf(pass), cluster);
+    const page = await this.#migrate(table, await read(cluster, range), labelOf(pass), cluster);
+    const entries = await this.#takeWanted(prefix, page.next, cluster);
+    const wanted = await this.#migrate(table, { entries, more: false }, labelOf(pass), cluster);
+    const step = { ...page, rows: [...page.rows, ...wanted.rows] };
     this.#prepared.push({ type: "migrate-rows", prefix, name, term: cluster.term, start, ...step });
     this.#unlogged.add(prefix);
+  }
+
+  /** Reads the rows from `next` on for which writes are waiting. */
+  async #takeWanted(
+    prefix: string,
+    next: string | undefined,
+    cluster: LedCluster,
+  ): Promise<KeyEntry[]> {
+    const [{ wanted }, entries] = [this.#releases, [] as KeyEntry[]];
+    let bytes = 0;
+    for (const key of [...wanted].filter((each) => each.startsWith(prefix))) {
+      if (bytes >= this.#runner.bounds.indexBytes) break;
+      wanted.delete(key);
+      if (next === undefined || key < next) continue;
+      const { found } = await read<GetAnswer>(cluster, { type: "get", key });
+      if (found !== undefined) entries.push({ key, ...found });
+      bytes += lengthOf(found?.value ?? "");
+    }
+    return entries;
   }
 
   /** Migrates the old rows of a page, in turns with commands and queries. Stops early if the rows grow, or one takes too long. */
   async #migrate(
     table: MachineTable,
-    { entries, more }: RangeAnswer,
+    { entries, more }: Omit<RangeAnswer, "type">,
     label: string,
     { logger }: LedCluster,
   ): Promise<Pick<Step, "rows" | "next">> {

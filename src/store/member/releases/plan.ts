@@ -22,6 +22,8 @@ export interface Instance {
   readonly release: Release | undefined;
   readonly isReady: boolean;
   readonly isSilent: boolean;
+  /** The reasons why it is held. */
+  readonly findings: readonly string[];
 }
 
 export interface View extends ReleaseRecord {
@@ -49,24 +51,39 @@ export function successorsIn(view: View): readonly Successor[] {
   const ready = instances.flatMap((each) => (each.isReady && !each.isSilent && each.release) || []);
   const countOf = ({ id }: Release): number => ready.filter((each) => each.id === id).length;
   const migrates = (release: Release): boolean => newMigrationsIn(release, begun).length > 0;
+  const isHeld = ({ id }: Release): boolean =>
+    instances.some(({ release, findings }) => release?.id === id && findings.length > 0);
   const others = [...new Map(ready.map((each) => [each.id, each])).values()]
     .filter(({ id, tables }) => id !== inForce?.id && missingIn(tables, begun) === undefined)
+    .filter((each) => !migrates(each) || !isHeld(each))
     .toSorted((a, b) => countOf(b) - countOf(a) || Number(migrates(a)) - Number(migrates(b)));
+  // One leader runs all commands, so a subset of the machines would stop those of the others.
+  const yields = (release: Release, rivals: readonly Release[]): boolean =>
+    !view.isStuck && release.id !== view.promoted && rivals.some((each) => isSubset(release, each));
   const holders = instances.filter(({ release }) => !release || release.id === inForce?.id);
   if (inForce === undefined || holders.every(({ isSilent }) => isSilent)) {
     const why = inForce ? `no instance of ${inForce.id} responds` : "it is the first one";
     // A migration cannot be taken back, so a canary must not begin it while the others restart.
+    const hasSay = ({ release }: Instance): boolean =>
+      !(release && inForce && isSubset(release, inForce));
     const fit = others.filter(
-      (each) => each.id === view.promoted || countOf(each) > brokenBy(each, view).length,
+      (each) =>
+        each.id === view.promoted || countOf(each) > brokenBy(each, view).filter(hasSay).length,
     );
-    return fit.map((release) => ({ release, why, isLost: holders.length > 0 }));
+    return fit
+      .filter((each) => inForce === undefined || !yields(each, fit))
+      .map((release) => ({ release, why, isLost: holders.length > 0 }));
   }
   // Starting instances have no say yet, unless they have something to lose: a restart must not tip the balance.
   const counted = instances.filter(
     (each) => each.isReady || each.isSilent || holders.includes(each),
   );
   return others.flatMap((release): Successor | [] => {
-    const total = new Set([...counted, ...brokenBy(release, view)]).size;
+    if (yields(release, [inForce, ...others])) return [];
+    const checking = instances.filter(
+      (each) => each.release?.id === release.id && migrates(release),
+    );
+    const total = new Set([...counted, ...checking, ...brokenBy(release, view)]).size;
     const why = reasonFor(release, inForce, countOf(release) / total, view);
     if (why !== undefined) return { release, why };
     if (!view.isStuck || migrates(release)) return [];
@@ -85,6 +102,12 @@ export function isExtension(release: Release, base: Release): boolean {
       isDeepStrictEqual(migrations.get(each.prefix) ?? each.migrations, each.migrations),
     )
   );
+}
+
+/** Returns whether `other` has all machines of a release, and at least one more. */
+function isSubset({ machines }: Release, other: Release): boolean {
+  const names = new Set(other.machines.map(({ name }) => name));
+  return names.size > machines.length && machines.every(({ name }) => names.has(name));
 }
 
 function reasonFor(

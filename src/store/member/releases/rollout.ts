@@ -44,8 +44,6 @@ export interface KnownInstance extends Instance {
   readonly member: LedMember;
   readonly announced: Announcement | undefined;
   readonly report: Report | undefined;
-  /** The reasons why it is held. */
-  readonly findings: readonly string[];
   /** Whether it has passed its check, but has not said ready yet. */
   readonly mayPass: boolean;
   /** The last cluster time at which it was not silent. */

@@ -1,9 +1,9 @@
 /**
  * Decides when parked jobs run again. A parked job needs other code, so it keeps its attempts and its key, and no timer repeats it.
  *
- * - A workflow that does not match its journal has done nothing. So each other worker tries it once, also one that registers later.
+ * - A job whose code does not match its journal or its data has done nothing. So each other worker tries it once, also one that registers later.
  * - Any other job may have had a side effect. It waits until its worker is gone, or until `wake` reports a change of the cluster. If its worker
- *   lacks the release in force, a worker with that release takes it at once.
+ *   lacks the release in force, a worker with that release takes it at once. After as many runs as it has attempts, it waits for `redrive`.
  *
  * Waking all jobs in one command would block the members, and the turns of the workers could miss the only fitting one forever. So the parked
  * jobs of a queue are a list with cursors. The cursor of a worker finds the workflows that it has not tried, and the sweep finds the jobs
@@ -55,12 +55,13 @@ export class ParkedJobs {
   /** Parks a job. Its attempt does not count. */
   add({ queue, jobKey }: ReleasedJob, worker: string, end: JobEnd<"parked">, time: number): void {
     const job = this.#records.jobs.linked(jobKey);
-    const { isMismatch, isMisfit = false } = end;
+    const { isMismatch, isMisfit = false, isSpent = false } = end;
+    if (!isMismatch) job.parkings = (job.parkings ?? 0) + 1;
     // A mismatch has done nothing, so the job goes on waiting for the same thing.
     job.parking =
       isMismatch && job.parking
         ? { ...job.parking, tried: [...job.parking.tried.filter(this.#exists), worker] }
-        : { isMismatch, isMisfit, worker, tried: [worker], startedAt: job.time };
+        : { isMismatch, isMisfit, isSpent, worker, tried: [worker], startedAt: job.time };
     job.error = end.reason;
     job.attempt -= 1;
     if (job.sharedLosses !== undefined) job.isCleared = true;
@@ -111,12 +112,16 @@ export class ParkedJobs {
     if (atLimit("jobsPerCommand", list.moves % bounds.jobsPerCommand === 0))
       list.restsUntil = time + REST_MS;
     const { parking, order } = jobs.read(jobKey);
-    const { isMismatch, isMisfit, worker, tried, startedAt } = parking as Parking;
+    const { isMismatch, isMisfit, isSpent, worker, tried, startedAt } = parking as Parking;
     if (cursor === SWEEP) {
       const hasChanged =
         !isMismatch && (startedAt < this.#wokenAt(isMisfit) || !this.#exists(worker));
-      if (hasChanged || order <= list.redriven) this.#resume(queue, jobKey, time);
-    } else if (!tried.includes(cursor) && (isMismatch || this.#isFitter(cursor, worker))) {
+      if ((hasChanged && !isSpent) || order <= list.redriven) this.#resume(queue, jobKey, time);
+    } else if (
+      !isSpent &&
+      !tried.includes(cursor) &&
+      (isMismatch || this.#isFitter(cursor, worker))
+    ) {
       this.#context.backlog.remove(queue, jobKey, jobs.linked(jobKey));
       queue.free.splice(queue.free.indexOf(cursor), 1);
       this.#workers.start(queue, jobKey, cursor, time);
@@ -132,7 +137,9 @@ export class ParkedJobs {
     if (queue.hold !== undefined) return undefined;
     const hasTurn = (key: string): boolean =>
       this.#records.workers.read(key).claims % 2 === 0 || !queue.ready.some(hasJobs);
-    const worker = queue.free.find((key) => cursors[key] !== last && hasTurn(key));
+    const worker = queue.free.find(
+      (key) => cursors[key] !== last && hasTurn(key) && this.#workers.mayServe(queue, key),
+    );
     return worker !== undefined && this.#workers.startTime(queue, time) <= time
       ? worker
       : undefined;

@@ -94,7 +94,9 @@ export class Suspects {
     const { hold } = queue;
     const jobKey = queue.suspects?.first;
     if (hold === undefined) {
-      const worker = queue.free.find((key) => !this.#workers.isOverdue(key, time));
+      const worker = queue.free.find(
+        (key) => !this.#workers.isOverdue(key, time) && this.#workers.mayServe(queue, key),
+      );
       if (jobKey === undefined || worker === undefined) return false;
       if (this.#workers.startTime(queue, time) > time) return false;
       yield this.#begin(name, worker, this.#endOfWait(name, jobKey, time));

@@ -40,6 +40,8 @@ export interface Queue extends Mutable<Omit<QueueReport, Derived>>, Pace {
   readonly ready: readonly Level[];
   /** Keys of the workers that can run further jobs. They take turns, beginning with the first one. */
   free: string[];
+  /** The number of workers with each `migrations`, without those that are away or stopping. */
+  crews?: readonly (readonly [migrations: string, workers: number])[];
   /** Number of jobs that were added or became ready since the queue exists. */
   order: number;
   /** The highest id that a job of this queue had. */
@@ -92,6 +94,7 @@ interface ParkedList extends LinkedList {
 export interface Parking {
   readonly isMismatch: boolean;
   readonly isMisfit: boolean;
+  readonly isSpent: boolean;
   /** The key of its worker. `tried` also has those of the workers that have found a mismatch since. */
   readonly worker: string;
   readonly tried: readonly string[];
@@ -159,6 +162,8 @@ export interface Job extends JobContent, Links {
   state: "delayed" | "blocked" | "ready" | "running" | "parked";
   /** Set when the job is parked. It stays while another worker tries the job. */
   parking?: Parking | undefined;
+  /** Number of times that the job has run and was parked. */
+  parkings?: number;
   /** Cluster time in milliseconds since which the job has this state, or at which it becomes due if it is delayed. */
   time: number;
   /** The moment in milliseconds since 1970 at which an appointment becomes due. `undefined` as soon as it is due. */
@@ -201,8 +206,9 @@ export interface Job extends JobContent, Links {
 
 export interface Worker {
   readonly queue: string;
-  /** The id of the release of its instance, if it has one. */
+  /** The id of the release of its instance, if it has one, and its `migrationMarkOf`. */
   readonly release?: string | undefined;
+  readonly migrations?: string | undefined;
   concurrency: number;
   /** Number of claims so far. It is also the number of the last one. */
   claims: number;

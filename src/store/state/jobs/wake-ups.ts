@@ -49,7 +49,12 @@ export class WakeUps {
   onIdle(id: string, queue: Readonly<Queue> | undefined): void {
     const time = this.#eventCount + 1;
     if (queue === undefined) this.#listeners.delete({ time, id });
-    else if (this.#records.areAllPaused || queue.parked > 0 || queue.hold !== undefined)
+    else if (
+      this.#records.areAllPaused ||
+      queue.parked > 0 ||
+      queue.hold !== undefined ||
+      queue.crews?.[1]
+    )
       this.#listeners.set({ time, id });
   }
 

@@ -7,6 +7,7 @@ import { LOST, OK, OVERLOADED, REFUSED } from "../../protocol/results.ts";
 import type { Agenda } from "../agenda.ts";
 import type { Deadlines } from "../deadlines.ts";
 import type { Leases } from "../leases.ts";
+import type { Releases } from "../releases.ts";
 import type { UndoableTables } from "../undoable-tables.ts";
 import type { Backlog } from "./backlog.ts";
 import { endOfRest, nextStart, onStart } from "./retries-and-rates.ts";
@@ -27,6 +28,7 @@ interface Context {
   readonly backlog: Backlog;
   readonly deadlines: Deadlines;
   readonly leases: Leases;
+  readonly releases: Pick<Releases, "fits">;
   readonly tables: UndoableTables;
   /** Names of the queues in which a job may be able to start. */
   readonly touched: Pick<Agenda, "add">;
@@ -52,7 +54,7 @@ export class Workers {
 
   /** Registers a worker, or changes its concurrency. Its queue must exist. */
   register(command: StoreCommand<"work">): ResultOf<"work"> {
-    const { lease, request, queue, concurrency, release } = command;
+    const { lease, request, queue, concurrency, release, migrations } = command;
     const { leases } = this.#context;
     const workerKey = keyOfWorker(command);
     const known = this.#records.workers.get(workerKey);
@@ -60,7 +62,15 @@ export class Workers {
       const reference = { kind: "worker", reference: String(request) } as const;
       const attached = leases.attachNew(lease, request, reference);
       if (attached !== "ok") return REFUSALS[attached];
-      const worker = { queue, release, concurrency: 0, claims: 0, running: [], jobs: [] };
+      const worker = {
+        queue,
+        release,
+        migrations,
+        concurrency: 0,
+        claims: 0,
+        running: [],
+        jobs: [],
+      };
       this.#records.workers.add(workerKey, { ...worker, aborted: [], aborts: 0, isAway: false });
       this.#records.queues.linked(queue).workers += 1;
       const heldBy = leases.heldBy(lease);
@@ -167,13 +177,24 @@ export class Workers {
     return !isAlive && this.#records.workers.get(workerKey) !== undefined;
   }
 
+  /** Returns false if a worker has unfitting migrations, while one with fitting ones serves its queue. It would run handlers, and fail to write. */
+  mayServe({ crews }: Readonly<Queue>, workerKey: string): boolean {
+    if (crews === undefined || crews.length < 2) return true;
+    const [{ releases }, { migrations }] = [this.#context, this.#records.workers.read(workerKey)];
+    if (migrations === undefined || releases.fits(migrations)) return true;
+    return !crews.some(([other]) => releases.fits(other));
+  }
+
   /** Starts the next ready job if a worker is free and the limits of the queue allow it. Returns whether a job was started. */
   startNext(queue: Queue, time: number): boolean {
-    if (queue.free.length === 0 || !queue.ready.some(hasJobs)) return false;
+    const at = queue.ready.some(hasJobs)
+      ? queue.free.findIndex((key) => this.mayServe(queue, key))
+      : -1;
+    if (at < 0) return false;
     const saved = queue.hold?.claim === undefined ? queue.hold?.until : undefined;
     if (this.startTime(queue, time, saved) > time) return false;
     const jobKey = this.#context.backlog.take(queue);
-    const workerKey = queue.free.shift();
+    const [workerKey] = queue.free.splice(at, 1);
     if (jobKey !== undefined && workerKey !== undefined) this.start(queue, jobKey, workerKey, time);
     return true;
   }
@@ -222,6 +243,14 @@ export class Workers {
     this.#context.deadlines.set({ time, id: queue.name });
   }
 
+  #count(queue: Queue, { migrations, concurrency, isAway }: Worker, by: 1 | -1): void {
+    if (migrations === undefined || concurrency === 0 || isAway) return;
+    const crews = new Map(queue.crews);
+    crews.set(migrations, (crews.get(migrations) ?? 0) + by);
+    queue.crews = [...crews].filter(([, workers]) => workers > 0);
+    if (crews.size > 1) this.#context.touched.add(queue.name);
+  }
+
   #change(
     workerKey: string,
     change: Partial<Pick<Worker, "concurrency" | "isAway" | "heldBy">>,
@@ -229,7 +258,9 @@ export class Workers {
     const worker = this.#records.workers.linked(workerKey);
     const queue = this.#records.queues.linked(worker.queue);
     const hadPlace = hasPlace(worker);
+    this.#count(queue, worker, -1);
     Object.assign(worker, change);
+    this.#count(queue, worker, 1);
     if (hasPlace(worker) === hadPlace) return worker;
     if (!hadPlace) queue.free.push(workerKey);
     // An overdue worker can be missing.

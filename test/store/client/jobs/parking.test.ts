@@ -3,10 +3,10 @@
 import { readFileSync } from "node:fs";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { z } from "zod";
-import { defineMachine, RaftError, table, workflow } from "../../../../src/index.ts";
+import { defineMachine, defineQueue, RaftError, table, workflow } from "../../../../src/index.ts";
 import type { Flow, JobHandler, Machine, Queue } from "../../../../src/index.ts";
 import { partsOf } from "../../../../src/store/client/client.ts";
-import { releaseOf } from "../../../../src/store/protocol/releases.ts";
+import { migrationMarkOf, releaseOf } from "../../../../src/store/protocol/releases.ts";
 import { notYet, notYetError } from "../../../../src/store/protocol/machine-calls.ts";
 import { testCluster } from "../../../../src/store/testing/index.ts";
 import type { TestCluster } from "../../../../src/store/testing/index.ts";
@@ -45,10 +45,16 @@ afterEach(async () => {
   vi.restoreAllMocks();
 });
 
-async function addWorker(handler: JobHandler, machine?: Machine): Promise<void> {
-  partsOf(db).leases.calls.release = () => machine && releaseOf([machine]).id;
+async function addWorker(
+  handler: JobHandler,
+  machine?: Machine,
+  wrapsWorkflow = false,
+): Promise<void> {
+  const release = machine && releaseOf([machine]);
+  partsOf(db).leases.calls.release = () =>
+    release && { id: release.id, migrations: migrationMarkOf(release) };
   const stopping = new AbortController();
-  const working = queue.work(handler, { signal: stopping.signal });
+  const working = queue.work(handler, { signal: stopping.signal, wrapsWorkflow });
   stop = () => (stopping.abort(), working);
   await db.advance(10);
 }
@@ -295,7 +301,7 @@ describe("store rule 373: a job or a step that needs another release is parked",
   ])("the error of %s parks the job with its key, and redrive runs it once", async (_, handler) => {
     await queue.enqueue(null, { id: "b", key: "k" });
     await db.advance(10);
-    await addWorker((job, tx) => (log.push(job.id), handler(job, tx)));
+    await addWorker((job, tx) => (log.push(job.id), handler(job, tx)), undefined, true);
 
     await queue.redrive();
     await db.advance(HOUR_MS);
@@ -546,3 +552,152 @@ describe("store rule 372: a step that runs before a wait on the old path, and ag
     expect(log).toEqual(["charge", "pack", ...rest]);
   });
 });
+
+describe("store rule 370: a journal protects its job from a plain handler", () => {
+  const order: JobHandler = workflow((_, flow) => thenWait(pay)(flow as Flow));
+  const wrapped: JobHandler = (job, tx) => order(job, tx);
+
+  test.each([
+    ["wakes", go, ["pay"]],
+    ["is cancelled", () => queue.cancel("a"), ["pay", "refund"]],
+  ])("a workflow that %s after a rollback waits for its code", async (_, wake, expected) => {
+    await addWorker(wrapped, undefined, true);
+    await stop();
+    await addWorker(note("pay again"));
+
+    await wake();
+    await db.advance(10);
+
+    await expectParked("deploy the workflow");
+    await addWorker(order);
+    expect(await queue.status()).toMatchObject({ parked: 0, dead: 0 });
+    expect(log).toEqual(expected);
+  });
+
+  test("a signal alone does not park a plain job", async () => {
+    await go();
+
+    await addWorker(() => 1);
+
+    expect(await queue.result("a")).toBe(1);
+  });
+
+  test("a wrapper needs its option, before any step runs", async () => {
+    await addWorker(wrapped);
+
+    expect((await queue.get("a"))?.error).toContain("wrapsWorkflow: true");
+    expect(log).toEqual([]);
+  });
+
+  test("a wrapper that skips its workflow does not end the job", async () => {
+    await addWorker(order);
+    await stop();
+    await addWorker(() => 1, undefined, true);
+
+    await go();
+
+    await expectParked("only after redrive");
+    await stop();
+    await addWorker(order);
+    await queue.redrive();
+    expect(await queue.result("a")).toBe(1);
+  });
+});
+
+test("store rule 176: jobs with one attempt wait for a schema that accepts them, and the queue goes on", async () => {
+  await queue.configure({ maxAttempts: 1, maxDeadLetters: 1 });
+  const strict = db.queue(defineQueue("q", z.string()));
+  void strict.work(({ data }) => data);
+
+  expect(await strict.result((await strict.enqueue("new")).id)).toBe("new");
+
+  await expectParked("deploy a schema that accepts it");
+  void db.queue(defineQueue("q", z.string().nullable())).work(() => 1);
+  expect(await queue.result("a")).toBe(1);
+});
+
+const mail = () => (log.push("mail"), misfit());
+
+test.each<[string, JobHandler, number]>([
+  ["job", mail, 2],
+  ["step", workflow((_, flow) => flow.step("s", mail, { maxAttempts: 3 })), 3],
+])(
+  "store rule 373: a parked %s that has run as often as it has attempts waits for redrive",
+  async (_, handler, runs) => {
+    await queue.configure({ maxAttempts: 2 });
+
+    for (let round = 0; round < 5; round += 1) await addWorker(handler).then(() => stop());
+    await addWorker(handler, shop);
+
+    await expectParked("only after redrive");
+    expect(log).toHaveLength(runs);
+    await queue.redrive();
+    await db.advance(10);
+    expect(log).toHaveLength(runs + 1);
+  },
+);
+
+test("store rule 379: a worker with other migrations gets no job while a fitting one is busy, but after the switch @slow", async () => {
+  await addWorker(() => new Promise(() => undefined), shop);
+  await addWorker(note("new"), migrated);
+  for (let count = 0; count < 10; count += 1) await queue.enqueue(null);
+  await db.advance(5000);
+  expect(log).toEqual([]);
+
+  await db.deploy([migrated]);
+  await db.advance(10);
+
+  expect(log).toEqual(["new"]);
+});
+
+test.each([
+  ["accepts", z.object({ mail: z.string() })],
+  ["refuses", z.object({ mail: z.string().min(2) })],
+])(
+  "store rule 378: refunds run if a migrated table %s an old row, and redrive reverts the rest in order @slow",
+  async (_, schema) => {
+    const next = defineMachine("shop", {
+      tables: {
+        users: table(schema).migrate("twice", (row: { mail: string }) => ({
+          mail: row.mail.repeat(2),
+        })),
+      },
+      commands: {
+        restore: ({ users }, text: string) => users.set("ann", { mail: text.repeat(2) }),
+      },
+    });
+    const orderWith = (machine: Machine, isRepaired = false) =>
+      thenWait(async (flow) => {
+        const users = db.table(machine as typeof shop, "users");
+        await pay(flow);
+        await flow.step("add", ({ tx }) => tx.table(users).put("ann", { mail: "a" }), {
+          revertWrites: ({ tx }) => tx.table(users).delete("ann"),
+        });
+        await flow.step(
+          "edit",
+          ({ tx }) => (tx.table(users).put("ann", { mail: "b" }), { mail: "a" }),
+          {
+            revertWrites: ({ tx }, row) =>
+              isRepaired
+                ? (log.push("restore"), tx.use(next).restore(row.mail))
+                : tx.table(users).put("ann", row),
+            undo: note("tell"),
+          },
+        );
+      });
+    await deploy(orderWith(shop));
+    await db.deploy([next]);
+    await deploy(orderWith(next));
+
+    await queue.cancel("a");
+
+    await expect(queue.result("a")).rejects.toThrow(/dead letter.*"edit".*command.*redrive/);
+    expect(log).toEqual(["pay", "tell", "refund"]);
+    expect((await db.get("shop/users/ann")).value).toEqual({ mail: "bb" });
+    await deploy(orderWith(next, true));
+    await queue.redrive();
+    await expect(queue.result("a")).rejects.toThrow("was undone");
+    expect(log).toEqual(["pay", "tell", "refund", "restore"]);
+    expect((await db.get("shop/users/ann")).value).toBeUndefined();
+  },
+);

@@ -120,7 +120,10 @@ test("store rule 74: result says why a job has none", async () => {
 
   await queue.delete("deleted");
   const trip = workflow((_, flow) => flow.step("hotel", fail, { undo: String }));
-  void queue.work((job, tx) => (job.id === "undone" ? trip(job, tx) : job.id === "dead" && fail()));
+  void queue.work(
+    (job, tx) => (job.id === "undone" ? trip(job, tx) : job.id === "dead" && fail()),
+    { wrapsWorkflow: true },
+  );
   await db.advance(2_000);
   expect(await queue.result("forgotten")).toBe(false);
   await db.advance(70_000);

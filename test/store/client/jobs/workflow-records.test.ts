@@ -22,7 +22,7 @@ function textOf(end: JobEnd): string {
 /** Runs one job, and returns a text for each command of its worker. */
 async function commandsOf(handler: JobHandler): Promise<readonly string[]> {
   await world.configure({ maxAttempts: 1 });
-  const finishes = finishesOf(world.work(handler).client);
+  const finishes = finishesOf(world.work(handler, { wrapsWorkflow: true }).client);
   await world.enqueue("job");
   await world.clock.advance(100);
   return finishes.map((ends) => ends.map(textOf).join(" | "));

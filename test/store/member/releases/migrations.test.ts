@@ -5,6 +5,8 @@ import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { z } from "zod";
 import { defineMachine, table } from "../../../../src/index.ts";
+import { partsOf } from "../../../../src/store/client/client.ts";
+import { releaseOf } from "../../../../src/store/protocol/releases.ts";
 import { inspectRow } from "../../../../src/store/protocol/rows.ts";
 import { EXPORT_FORMAT } from "../../../../src/tools/admin/lines.ts";
 import { toStored } from "../../../../src/store/protocol/values.ts";
@@ -42,7 +44,18 @@ async function start(bank = old) {
   const amounts = async () =>
     (await db.range({ prefix: "bank/" })).entries.map(({ value }) => (value as Account).amount);
   await db.table(bank, "accounts").put("ann", { user: "ann", amount: 1 });
-  return { db, before, after, amounts };
+  /** Goes on with a rollout although rows fail that were written next to its canary. */
+  const force = async (code: typeof old): Promise<void> => {
+    await expect(db.deploy([code])).rejects.toThrow("fails the migration");
+    await partsOf(db).leases.calls.call({
+      type: "steer-release",
+      action: "accept",
+      id: releaseOf([code]).id,
+    });
+    for (let step = 0; step < 10; step += 1) await db.advance(1);
+    await db.deploy([code]);
+  };
+  return { db, before, after, amounts, force };
 }
 
 test("store rule 356: each row passes each migration once, and keeps its lifetime, its lease and its indexes", async () => {
@@ -136,13 +149,14 @@ test("store rule 357: transactions that take turns do not migrate each other's w
 });
 
 test("store rule 359: failed rows stay and are listed, until they are deleted or a leader has a corrected function @slow", async () => {
-  const { db, before, after, amounts } = await start();
+  const { db, before, after, amounts, force } = await start();
   const debtors = Array.from({ length: 22 }, (_, at) => `a${10 + at}`);
   await db.deploy([next], { members: 1 });
   await Promise.all(debtors.map((user) => before.put(user, { user, amount: -1 })));
 
-  await db.deploy([next]);
+  await force(next);
   expect(await db.listMigrations()).toMatchObject([{ state: "done", rows: 1, failedRows: 22 }]);
+  await expect(db.increment("bank/accounts/a10", 1, BRIEF)).rejects.toThrow("overwrite or delete");
   await expect(after.get("a10")).rejects.toMatchObject(OTHER_RELEASE);
   await expect(db.use(next).read("a10")).rejects.toMatchObject(OTHER_RELEASE);
 
@@ -246,11 +260,11 @@ test("store rule 361: an import names the lines whose migration throws or return
 });
 
 test("store rule 360: a corrected function writes no duplicate of a value that was taken meanwhile", async () => {
-  const { db, before, after } = await start();
+  const { db, before, after, force } = await start();
   const faulty = bankWith((row) => upper(toCents(row)));
   await db.deploy([faulty], { members: 1 });
   await before.put("bob", { user: "bob", amount: -1 });
-  await db.deploy([faulty]);
+  await force(faulty);
   await after.put("twin", { user: "BOB", amount: 1 });
 
   await db.deploy([bankWith(upper)]);
@@ -261,10 +275,10 @@ test("store rule 360: a corrected function writes no duplicate of a value that w
 });
 
 test("store rule 360: failed rows can swap their unique values under a corrected function @slow", async () => {
-  const { db, before, after } = await start();
+  const { db, before, after, force } = await start();
   await db.deploy([next], { members: 1 });
   for (const user of ["ab", "ba"]) await before.put(user, { user, amount: -1 });
-  await db.deploy([next]);
+  await force(next);
 
   await db.deploy([bankWith((row) => ({ ...row, user: row.user === "ab" ? "ba" : "ab" }))]);
 

@@ -14,11 +14,17 @@ const canary = webOf(
   table<number>().migrate("cents", (row: number) => 100 * row),
 );
 
-function successorsOf(inForce: Release, ready: readonly Release[], starting: readonly Release[]) {
+function successorsOf(
+  inForce: Release,
+  ready: readonly Release[],
+  starting: readonly Release[],
+  findings: readonly string[] = [],
+) {
   const instances = [...ready, ...starting].map((release, at) => ({
     release,
     isReady: at < ready.length,
     isSilent: false,
+    findings: at < ready.length ? [] : findings,
   }));
   const view = {
     inForce,
@@ -40,4 +46,24 @@ test("instances that restart with a fix count against a migration", () => {
 
 test("a call does not choose a release whose migration would break another instance", () => {
   expect(successorsOf(workers, [workers, workers, canary, old], [])).toEqual([old]);
+});
+
+test("store rule 381: a migration does not begin behind the back of an instance that checks it or is held", () => {
+  expect(successorsOf(old, [old, canary, canary], [canary])).toEqual([]);
+  expect(successorsOf(old, [canary, canary], [canary], ["a duplicate"])).toEqual([]);
+});
+
+const withBilling = (release: Release): Release => ({
+  ...release,
+  id: `${release.id}+`,
+  machines: [...release.machines, { name: "billing", version: "" }],
+});
+
+test("store rule 385: a subset of the machines yields to the whole, in each order of deployments", () => {
+  const [before, after] = [withBilling(old), withBilling(canary)];
+
+  expect(successorsOf(before, [before, canary, canary], [])).toEqual([]);
+  expect(successorsOf(old, [before, canary, canary], [])).toEqual([before]);
+  expect(successorsOf(before, [after, old, old], [])).toEqual([after]);
+  expect(successorsOf(before, [old, old], [])).toEqual([old]);
 });

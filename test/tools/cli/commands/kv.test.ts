@@ -458,7 +458,7 @@ Steps:    DATE step "reserve": done after TIME {"$bytes":"AQ=="}
     const run = workflow((_, flow) => flow.step("hotel", fail, { undo: fail }));
     const worked = queue.work(
       (job, tx) => (job.id === "c" ? run(job, tx) : job.deadLetter("no address")),
-      { signal: stopping.signal },
+      { signal: stopping.signal, wrapsWorkflow: true },
     );
     for (const id of ["a", "b", "c"]) await queue.enqueue({}, { id });
     let count = 0;

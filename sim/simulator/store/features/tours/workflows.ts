@@ -185,7 +185,7 @@ async function start(
   run: JobHandler<unknown, unknown, AnySignals>,
 ) {
   const queue = store.queue(name);
-  queue.work(withoutFrames(run), { signal }).catch(() => undefined);
+  queue.work(withoutFrames(run), { signal, wrapsWorkflow: true }).catch(() => undefined);
   await queue.enqueue(null, JOB);
   return queue;
 }

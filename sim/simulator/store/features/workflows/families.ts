@@ -77,7 +77,7 @@ async function* raise(process: Process): AsyncGenerator<Step, Step> {
 }
 
 async function work(process: Process, signal: AbortSignal): Promise<void> {
-  const options = { concurrency: 2 * PROCESSES, graceMs: 0, signal };
+  const options = { concurrency: 2 * PROCESSES, graceMs: 0, signal, wrapsWorkflow: true };
   const handlers = {
     [PARENTS]: workflow((round, flow) => parent(process, round as number, flow)),
     [CHILDREN]: workflow((label, flow) => child(process, label as string, flow)),

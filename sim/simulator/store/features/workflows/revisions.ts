@@ -1,5 +1,5 @@
 /**
- * Workers with three revisions of a workflow, and jobs that need another release.
+ * Workers with four revisions of a workflow, and jobs that need another release.
  *
  * - `fitting-code-runs`: code that fits its journal is never parked, in any queue.
  * - `unfit-code-parks`: code that does not fit starts no step.
@@ -26,8 +26,9 @@ const PARCELS = "parcels";
 const EARLY = "the release is not in force";
 const RETRIES = { maxAttempts: 100, backoff: { baseMs: 50, maxMs: 200 } };
 
-/** The calls of each revision. The careful one inserts a step with `flow.ran`. The careless one renames a step, and adds a branch. */
+/** The calls of each revision. The careful one inserts a step with `flow.ran`. The careless one renames a step, and adds a branch. The plain one is no workflow. */
 const CALLS = {
+  plain: [] as string[],
   old: ["ship", "rest"],
   careful: ["fraud", "ship", "rest"],
   careless: ["audit", "send", "rest"],
@@ -74,12 +75,12 @@ export const revisions: Feature = {
 
 async function* dispatch(process: Process): AsyncGenerator<Step, Step> {
   const { store, clock, rng, number, ending, kill } = process;
-  const revision = rng.pick(["old", "careful", "careless"] as const);
+  const revision = rng.pick(["plain", "old", "careful", "careless"] as const);
   // Some workers have the release that is in force now.
   const [release] =
     (rng.chance(500_000) && (await store.listReleases({ timeoutMs: 500 }).catch(ignoreFault))) ||
     [];
-  partsOf(store).leases.calls.release = () => release?.id;
+  partsOf(store).leases.calls.release = () => release && { id: release.id, migrations: "" };
   const working = work(process, revision, ending);
   yield says(`runs the ${revision} revision`);
   for (const kind of ["workflow", "plain"])
@@ -102,12 +103,16 @@ function work(process: Process, revision: Revision, signal: AbortSignal): Promis
     async (job, tx) => {
       if (job.data === "plain") return runPlain(process, job);
       const attempt = job as JobAttempt;
+      if (revision === "plain")
+        return process.note(
+          says(`handles ${job.id}`, checkFit("unfit-code-parks", revision, attempt)),
+        );
       await workflow((_, flow) => deliver(process, revision, attempt, flow))(job, tx);
       const end = attempt.endAfter({ value: undefined }, []);
       if (end.type === "parked")
         process.note(says(`parks ${job.id}`, checkFit("fitting-code-runs", revision, attempt)));
     },
-    { concurrency: 2, graceMs: 0, signal },
+    { concurrency: 2, graceMs: 0, signal, wrapsWorkflow: revision !== "plain" },
   );
   return working.catch(ignoreFault);
 }

@@ -64,7 +64,7 @@ function work(process: Process, signal: AbortSignal, graceMs = 0): Promise<void>
     const trip = all.get(flow.id) as Trip;
     return (trip.plot === "cart" ? shop : travel)(process, trip, flow);
   });
-  const options = { concurrency: 2 * PROCESSES, graceMs, signal };
+  const options = { concurrency: 2 * PROCESSES, graceMs, signal, wrapsWorkflow: true };
   return process.store.queue(TRIPS).work(withoutFrames(handler), options).catch(ignoreFault);
 }
 

@@ -1,0 +1,133 @@
+/** Tests rollouts with migrations, subsets of machines and held instances, on real sockets and disks. */
+// @module-tag slow
+
+import { expect, test } from "vitest";
+import { defineMachine, table } from "../../../src/index.ts";
+import type { Embedded, Machine } from "../../../src/index.ts";
+import { Lines, start, threeMembers } from "./members.ts";
+
+type User = { email: string };
+
+const plain = table<User>();
+const old = defineMachine("shop", { tables: { users: plain } });
+const guarded = defineMachine("shop", {
+  tables: { users: plain.migrate("same", (row: User) => row).unique("byEmail", "email") },
+});
+
+/** Starts three instances with `old`. The first one also has the machines `more`. */
+async function service(...more: Machine[]) {
+  const { optionsOf } = await threeMembers();
+  const all: Embedded[] = [];
+  const logger = new Lines();
+  const launch = async (n: number, ...machines: Machine[]) => {
+    await all[n]?.close();
+    return (all[n] = await start({ ...optionsOf(n), machines, logger }));
+  };
+  const deploy = async (n: number, ...machines: Machine[]) => {
+    const db = await launch(n, ...machines);
+    await db.ready();
+    return db;
+  };
+  const [first] = await Promise.all([deploy(1, old, ...more), deploy(2, old), deploy(3, old)]);
+  return { first, launch, deploy, logger };
+}
+
+test("store rules 380, 381: a duplicate next to the canary holds the next instance, which takes no part in the service", async () => {
+  const { first, launch, deploy, logger } = await service();
+  const users = first.table(old, "users");
+  await users.put("ann", { email: "a" });
+  await deploy(3, guarded);
+  await users.put("twin", { email: "a" });
+
+  const held = await launch(2, guarded);
+
+  await logger.shows(/is held: .*same email/);
+  const leaders: string[] = [];
+  const running = held.election("task").run(() => leaders.push("held"));
+  const lease = await held.grantLease();
+  const brief = { timeoutMs: 500 };
+  const calls = [
+    held.lock("l").acquire(brief),
+    held.queue("q").configure({ maxAttempts: 1 }, brief),
+    held.schedule("s", { everyMs: 60_000, queue: "q", ...brief }),
+    held.topic("t").subscribe("q", brief),
+    held.put("here", 1, { lease, ...brief }),
+  ];
+  await Promise.all(
+    calls.map((call) => expect(call).rejects.toMatchObject({ code: "RAFT_TIMEOUT" })),
+  );
+  await first.election("task").run(() => leaders.push("serving"));
+  expect([leaders, await first.listMigrations()]).toEqual([["serving"], []]);
+
+  await users.delete("twin");
+
+  await running;
+  await held.waitForRelease();
+  await expect(held.table(guarded, "users").put("twin", { email: "a" })).rejects.toMatchObject({
+    statusCode: 409,
+  });
+});
+
+test("store rule 379: each job sends one mail, before and after the migration of a canary begins", async () => {
+  const { first, deploy } = await service();
+  const canary = await deploy(3, guarded);
+  const mails: string[] = [];
+  for (const [db, shop] of [
+    [first, old],
+    [canary, guarded],
+  ] as const)
+    void db.queue("mail").work(({ id }, tx) => {
+      mails.push(shop === old ? "old" : "new");
+      tx.table(db.table(shop as typeof old, "users")).put(id, { email: id });
+    });
+  await expect.poll(() => first.listQueues(), { timeout: 10_000 }).toMatchObject([{ workers: 2 }]);
+  const queue = first.queue("mail");
+  const run = () =>
+    Promise.all([1, 2, 3].map(async () => queue.result((await queue.enqueue(0)).id)));
+
+  await run();
+  await (await deploy(2, guarded)).waitForRelease();
+  await run();
+
+  expect(mails).toEqual(["old", "old", "old", "new", "new", "new"]);
+});
+
+test("store rule 360: while a unique field is renamed, a command that keeps it does not wait for the pass", async () => {
+  const { first, deploy } = await service();
+  const keys = Array.from({ length: 15_000 }, (_, at) => `u${at}`);
+  while (keys.length > 0)
+    await Promise.all(
+      keys.splice(0, 1000).map((key) => first.put(`shop/users/${key}`, { email: key })),
+    );
+  const renamed = table<{ mail: string; visits: number }>()
+    .migrate("rename", ({ email }: User) => ({ mail: email, visits: 0 }))
+    .unique("byMail", "mail");
+  const shop = defineMachine("shop", {
+    tables: { users: renamed },
+    commands: {
+      visit: ({ users }, key: string) => users.set(key, { mail: "", ...users.get(key), visits: 1 }),
+    },
+  });
+  const db = await deploy(3, shop);
+  await deploy(2, shop);
+
+  await db.use(shop).visit("u9999");
+
+  expect(await db.listMigrations()).toMatchObject([{ state: "running" }]);
+  expect((await db.get("shop/users/u9999")).value).toEqual({ mail: "u9999", visits: 1 });
+});
+
+test("store rule 385: all machines work if the instances with a subset of them are deployed first", async () => {
+  const billing = defineMachine("billing", { commands: { pay: () => "paid" } });
+  const { first, deploy } = await service(billing);
+  await first.use(billing).pay();
+
+  for (const n of [2, 3]) await deploy(n, guarded);
+  const states = async () =>
+    (await first.listReleases()).flatMap(({ instances }) => instances.map(({ state }) => state));
+  await expect.poll(states, { timeout: 10_000 }).toEqual(["ready", "ready", "ready"]);
+
+  expect(await first.use(billing).pay()).toBe("paid");
+  const web = await deploy(1, guarded, billing);
+  expect(await web.use(billing).pay()).toBe("paid");
+});

@@ -1,0 +1,90 @@
+/** Tests writes of the rows that a running migration has not reached. */
+// @module-tag slow
+
+import { expect, test } from "vitest";
+import { defineMachine, table } from "../../../../src/index.ts";
+import type { Client, JobHandler, Machine, PlainValue } from "../../../../src/index.ts";
+import { start } from "../../support/rollouts.ts";
+
+const KEY = "shop/rows/z";
+
+/** Returns a cluster whose pass is far from `KEY`. */
+async function migrating(next: Machine, valueOf: (key: string) => PlainValue) {
+  const world = await start([defineMachine("shop", { tables: { rows: table() } })], {
+    indexRows: 2,
+  });
+  const { db, done, deploy, clock } = world;
+  const keys = [...Array.from({ length: 200 }, (_, at) => `${at}`), "y", "z"];
+  await done(Promise.all(keys.map((key) => db.put(`shop/rows/${key}`, valueOf(key)))));
+  for (const id of ["n2", "n3"]) await deploy(id, [next]);
+  while ((await done(db.listMigrations())).length === 0) await clock.advance(200);
+  const outcome = async () => [
+    (await done(db.get(KEY))).value,
+    (await done(db.listMigrations()))[0]?.state,
+  ];
+  return { ...world, outcome };
+}
+
+async function runOnce(db: Client, handler: JobHandler): Promise<unknown> {
+  const queue = db.queue("q");
+  void queue.work(handler);
+  return queue.result((await queue.enqueue(0, { maxAttempts: 1 })).id);
+}
+
+const scaled = defineMachine("shop", {
+  tables: {
+    rows: table<number | string>().migrate("m", (row: number | string) =>
+      row === "a" ? "A" : 60 * Number(row),
+    ),
+  },
+});
+
+test.each<[string, PlainValue, (db: Client) => Promise<unknown>, PlainValue]>([
+  ["increment", 10, (db) => db.increment(KEY, 30), 630],
+  ["append", "a", (db) => db.append(KEY, "b"), "Ab"],
+  ["compareAndSet", 10, (db) => db.compareAndSet(KEY, { type: "value", value: 10 }, 40), 600],
+  [
+    "a transaction",
+    10,
+    (db) => db.transaction(async (tx) => tx.put(KEY, Number(await tx.get(KEY)) + 30)),
+    630,
+  ],
+  ["a job", 10, (db) => runOnce(db, (_, tx) => tx.increment(KEY, 30)), 630],
+])("store rule 363: %s builds on the migrated value", async (_, before, write, after) => {
+  const { db, done, outcome } = await migrating(scaled, () => before);
+
+  await done(write(db));
+
+  expect(await outcome()).toEqual([after, "running"]);
+});
+
+const renamed = defineMachine("shop", {
+  tables: {
+    rows: table<{ mail: string; visits: number }>()
+      .migrate("m", ({ email }: { email: string }) => ({ mail: email, visits: 0 }))
+      .unique("byMail", "mail"),
+  },
+  commands: {
+    visit({ rows }) {
+      for (const key of ["y", "z"]) rows.set(key, { mail: key, visits: 1 });
+    },
+  },
+});
+
+test.each<[string, (db: Client) => Promise<unknown>]>([
+  ["put", (db) => db.table(renamed, "rows").put("z", { mail: "z", visits: 1 })],
+  ["the command of a job", (db) => runOnce(db, (_, tx) => tx.use(renamed).visit())],
+])(
+  "store rule 360: %s can keep a renamed unique value, while new values wait",
+  async (_, write) => {
+    const { db, done, failure, outcome } = await migrating(renamed, (email) => ({ email }));
+
+    await done(write(db));
+
+    const stealing = db
+      .table(renamed, "rows")
+      .put("z", { mail: "99", visits: 0 }, { timeoutMs: 500 });
+    expect(await failure(stealing)).toMatchObject({ code: "RAFT_NOT_READY" });
+    expect(await outcome()).toEqual([{ mail: "z", visits: 1 }, "running"]);
+  },
+);
