@@ -35,6 +35,7 @@ export type SystemName =
   | "ioredis"
   | "BullMQ"
   | "PostgreSQL"
+  | "with standbys"
   | "DBOS";
 
 export interface System {

@@ -1,6 +1,7 @@
-/** Finds the programs of PostgreSQL, and starts a server with default settings and without replicas. */
+/** Finds the programs of PostgreSQL, and starts a server with default settings, alone or with standbys. */
 
 import { execFile, spawnSync } from "node:child_process";
+import type { ChildProcess } from "node:child_process";
 import { chownSync, existsSync, readdirSync, realpathSync } from "node:fs";
 import { delimiter, dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -32,10 +33,16 @@ export function unprivilegedUser(): { readonly uid?: number; readonly gid?: numb
   return process.getuid?.() === 0 ? { uid: UNPRIVILEGED, gid: UNPRIVILEGED } : {};
 }
 
-/** `programs` is the folder of PostgreSQL's programs. The server has no password, so it listens only on a socket in a private folder. */
+/** `programs` is the folder of PostgreSQL's programs. The server has no password, so it listens only on a socket in a private folder. With `standbys`, each commit waits until one of them has synced it. */
 export async function startPostgres(
   programs: string,
-): Promise<{ readonly url: string; readonly pid: number; stop(): Promise<void> }> {
+  standbys = 0,
+): Promise<{
+  readonly url: string;
+  readonly pid: number;
+  readonly pids: number[];
+  stop(): Promise<void>;
+}> {
   const folder = scratchFolder("bench-postgres");
   const options = { ...unprivilegedUser(), cwd: folder };
   const run = (name: string, ...args: string[]) =>
@@ -54,21 +61,33 @@ export async function startPostgres(
     "-N",
     "--no-locale",
   );
-  const args = ["-D", "data", "-k", folder, "-p", "5432", "--listen_addresses="];
-  const server = spawnServer(join(programs, "postgres"), args, options);
-  const stop = async (): Promise<void> => {
-    // Unlike SIGKILL, this signal lets the server free its shared memory.
-    await killServer(server, "SIGQUIT");
-    removeScratch(folder);
-  };
-  try {
+  const servers: ChildProcess[] = [];
+  const start = async (data: string, ...more: string[]): Promise<void> => {
+    const port = `${5432 + servers.length}`;
+    const args = ["-D", data, "-k", folder, "-p", port, "--listen_addresses=", ...more];
+    servers.push(spawnServer(join(programs, "postgres"), args, options));
     const deadline = performance.now() + PATIENCE_MS;
-    while (!(await run("pg_isready", "-h", folder, "-p", "5432").catch(() => false))) {
+    while (!(await run("pg_isready", "-h", folder, "-p", port).catch(() => false))) {
       if (performance.now() > deadline) throw new Error(`PostgreSQL does not start in ${folder}`);
       await sleep(50);
     }
+  };
+  const stop = async (): Promise<void> => {
+    // Unlike SIGKILL, this signal lets a server free its shared memory.
+    await Promise.all(servers.map((server) => killServer(server, "SIGQUIT")));
+    removeScratch(folder);
+  };
+  try {
+    await start("data", `--synchronous_standby_names=${standbys > 0 ? "ANY 1 (*)" : ""}`);
+    for (let n = 1; n <= standbys; n += 1) {
+      // The slot keeps the log for a standby that falls behind.
+      const copy = `-p 5432 -U postgres -c fast -N -R -C -S standby${n} -D standby${n}`;
+      await run("pg_basebackup", "-h", folder, ...copy.split(" "));
+      await start(`standby${n}`);
+    }
     const url = `postgresql://postgres@localhost:5432/postgres?host=${encodeURIComponent(folder)}`;
-    return { url, pid: server.pid ?? 0, stop };
+    const pids = servers.map(({ pid = 0 }) => pid);
+    return { url, pid: pids[0] ?? 0, pids, stop };
   } catch (error) {
     await stop();
     throw error;

@@ -29,6 +29,7 @@ const COLOURS: Readonly<Record<SystemName, string>> = {
   "no leases": "#0f8a7e",
   BullMQ: "#d1365e",
   DBOS: "#d1365e",
+  "with standbys": "#7b2238",
   PostgreSQL: "#d1365e",
   "no index": "#7a8494",
   "delayed jobs": "#7a8494",

@@ -18,6 +18,8 @@ const SYSTEMS: Readonly<Record<string, string>> = {
   "hashicorp/raft":
     "hashicorp/raft has its largest batches (1,024 entries), a log cache, and BoltDB, which syncs each batch twice. It has no sessions.",
   DBOS: "DBOS has one PostgreSQL that syncs every commit. It has no replica.",
+  "with standbys":
+    "With standbys, PostgreSQL has two replicas, and each commit waits until one has synced it (ANY 1), as in quorate.",
   PostgreSQL:
     "PostgreSQL is one server with default settings, which answers a prepared statement over a Unix socket.",
   "no index":

@@ -8,7 +8,6 @@ import { diskBytesWritten } from "../disk-probe.ts";
 import { Histogram } from "../load/histogram.ts";
 import { UNLIMITED_MS } from "../load/job.ts";
 import { mebibytes, usageOf } from "../process-usage.ts";
-import { THIS_BUILD } from "../quorate/build.ts";
 import type { Build } from "../quorate/build.ts";
 import type { Run } from "../run.ts";
 import { JOINED, LISTED } from "../shop/data.ts";
@@ -136,7 +135,7 @@ export async function measureShopMigration(run: Run, clusters: Clusters): Promis
     );
   };
   const systems: ShopSystem[] = [];
-  if (buildsOf(clusters).size > 0) systems.push(await startShop(clusters, THIS_BUILD, shop));
+  for (const build of buildsOf(clusters)) systems.push(await startShop(clusters, build, shop));
   const programs = clusters.findPostgres();
   if (programs !== undefined)
     systems.push(...(await clusters.add(startPostgresShop(programs, shop))));
@@ -162,7 +161,8 @@ async function sharedShops(run: Run, clusters: Clusters) {
     for (const build of buildsOf(clusters)) all.push(await startShop(clusters, build, shop));
     const programs = clusters.findPostgres();
     if (programs !== undefined)
-      all.push(...(await clusters.add(startPostgresShop(programs, shop))));
+      for (const standbys of [0, 2])
+        all.push(...(await clusters.add(startPostgresShop(programs, shop, standbys))));
     await fill(run, all);
     return all;
   });

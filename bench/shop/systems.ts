@@ -116,13 +116,17 @@ export class EmbeddedShop implements ShopSystem {
 }
 
 /** `programs` is the folder of PostgreSQL's programs. */
-export async function startPostgresShop(programs: string, shop: Shop): Promise<ShopSystem> {
-  const server = await startPostgres(programs);
+export async function startPostgresShop(
+  programs: string,
+  shop: Shop,
+  standbys = 0,
+): Promise<ShopSystem> {
+  const server = await startPostgres(programs, standbys);
   try {
     const service = await startService({ build: "", shop, place: server.url });
-    const pids = [server.pid, service.pid];
+    const pids = [...server.pids, service.pid];
     return {
-      name: "PostgreSQL",
+      name: standbys === 0 ? "PostgreSQL" : "with standbys",
       pids,
       measure: (job) => measureWith(service, pids, job),
       stop: () => service.kill().then(() => server.stop()),
