@@ -10,7 +10,14 @@ import { clusterTimeNow } from "../core/cluster-time.ts";
 
 type TaskDriver = Pick<
   Driver<unknown, never, unknown>,
-  "raft" | "members" | "clocks" | "submit" | "submitRead" | "availability" | "announcements"
+  | "raft"
+  | "members"
+  | "clocks"
+  | "submit"
+  | "submitRead"
+  | "report"
+  | "availability"
+  | "announcements"
 >;
 
 export class LeaderTaskCaller {
@@ -57,6 +64,10 @@ export class LeaderTaskCaller {
       logger: this.#settings.logger,
       members: this.#driver.announcements.membersOf(leadership),
       hurry: () => void (this.#isHurried = true),
+      wake: () => {
+        this.#calledAt = -Infinity;
+        this.#driver.report({ type: "tick" });
+      },
       read: (query) => this.#read(query),
     });
     if (command === undefined) return;

@@ -1,5 +1,5 @@
 /**
- * Rewrites the old rows of a table on the leader, one page per heartbeat. Typed reads migrate such rows themselves, so they do not wait for this.
+ * Rewrites the old rows of a table on the leader, one page after the other. Typed reads migrate such rows themselves, so they do not wait for this.
  * A step also takes the rows for which writes are waiting.
  *
  * A step replaces a row only if its log index is unchanged. Comparing values would not do: new code can write the value that an old row had.
@@ -35,6 +35,7 @@ export class MigrationSteps {
   /** The prefixes of the passes whose end this member has yet to log. */
   readonly #unlogged = new Set<string>();
   #isBusy = false;
+  #lastStart: string | undefined;
 
   constructor(runner: Omit<Runner, "host">, releases: Releases) {
     this.#runner = runner;
@@ -68,6 +69,10 @@ export class MigrationSteps {
     } finally {
       this.#isBusy = false;
     }
+    // Only a pass that advances skips the wait for a heartbeat, so that a repeated step cannot spin.
+    const start = this.#prepared[0]?.start;
+    if (start !== undefined && start > (this.#lastStart ?? start)) cluster.wake?.();
+    this.#lastStart = start;
   }
 
   /** A new leader repeats a pass with failed rows, because its code may be corrected. A repeat also finds the next rows to list. */

@@ -14,7 +14,7 @@ async function migrating(next: Machine, valueOf: (key: string) => PlainValue) {
     indexRows: 2,
   });
   const { db, done, deploy, clock } = world;
-  const keys = [...Array.from({ length: 200 }, (_, at) => `${at}`), "y", "z"];
+  const keys = [...Array.from({ length: 600 }, (_, at) => `${at}`), "y", "z"];
   await done(Promise.all(keys.map((key) => db.put(`shop/rows/${key}`, valueOf(key)))));
   for (const id of ["n2", "n3"]) await deploy(id, [next]);
   while ((await done(db.listMigrations())).length === 0) await clock.advance(200);
@@ -88,3 +88,12 @@ test.each<[string, (db: Client) => Promise<unknown>]>([
     expect(await outcome()).toEqual([{ mail: "z", visits: 1 }, "running"]);
   },
 );
+
+test("the steps of a migration do not wait for heartbeats", async () => {
+  const { clock, outcome } = await migrating(scaled, () => 1);
+
+  // The 300 steps would need 15 seconds of heartbeats.
+  await clock.advance(5000);
+
+  expect(await outcome()).toEqual([60, "done"]);
+});
