@@ -37,6 +37,22 @@ export const releaseRule = fields({
 
 export type Release = Accepted<typeof releaseRule>;
 
+/** Describes the schema of a table for the code that follows. It has no values of rows. */
+export const schemaNoteRule = fields({
+  prefix: anyText,
+  /** Number of migrations that come before the schema. */
+  passed: natural,
+  /** The fields that the schema declares, and those of them that were optional before they got a default. */
+  declared: arrayOf(anyText),
+  wereOptional: arrayOf(anyText),
+  /** A `"*"` in a path stands for each item. A default `isSure` if rows have needed it, and all of them got this value. */
+  defaults: arrayOf(fields({ path: arrayOf(anyText), json: anyText, isSure: trueOrFalse })),
+  /** The last write of the rows that the check has seen. Missing if they are yet to be migrated. */
+  index: optional(natural),
+});
+
+export type SchemaNote = Accepted<typeof schemaNoteRule>;
+
 export type { BegunMigration };
 
 /** The part of the replicated state that describes releases. */
@@ -44,6 +60,8 @@ export interface ReleaseRecord {
   readonly inForce?: Release | undefined;
   /** The term of the last leader that has run this release. */
   readonly term?: number | undefined;
+  /** From the check of the instance that has started last. */
+  readonly schemas?: readonly SchemaNote[] | undefined;
   /** Oldest first. */
   readonly begun: readonly BegunMigration[];
   /** The last release whose instances fell silent while it was in force, and the cluster time of that end and of the one before. */
@@ -102,16 +120,23 @@ export const releaseCommands = {
     result: resultOf<Bare<"ok">>(),
     whenDiskIsFull: "refuse",
   }),
-  /** Says that a new leader runs the release in force. Its schemas and functions can differ, so the jobs run again that a row has parked. */
+  /**
+   * Says that a leader runs the release in force, and replaces the notes on the `schemas`. The code of a new leader can differ, so the jobs
+   * run again that a row has parked.
+   */
   "take-over": command({
-    fields: { term: natural },
+    fields: { term: natural, schemas: optional(arrayOf(schemaNoteRule)) },
     ...OF_LEADER,
     result: resultOf<Bare<"ok">>(),
     whenDiskIsFull: "accept",
   }),
-  /** Passes the decision of an operator to the present leader. It does not change the state. */
+  /** Passes the decision of an operator to the present leader, with the `findings` that the operator has seen. It does not change the state. */
   "steer-release": command({
-    fields: { action: oneOf("promote", "accept"), id: releaseIdRule },
+    fields: {
+      action: oneOf("promote", "accept"),
+      id: releaseIdRule,
+      findings: optional(arrayOf(anyText)),
+    },
     ...OF_LEADER,
     role: { operatorTo: "promote or accept a release" },
     result: resultOf<Bare<"ok">>(),

@@ -62,11 +62,12 @@ export class Releases {
     { release, after, isLost }: StoreCommand<"begin-release">,
     { index, time }: Moment,
   ): boolean {
-    const { inForce, begun, lost } = this.record;
+    const { inForce, begun, lost, schemas } = this.record;
     if (after !== inForce?.id || missingIn(release.tables, begun) !== undefined) return false;
     const added = newMigrationsIn(release, begun);
     this.record = {
       inForce: release,
+      ...(schemas && { schemas }),
       begun: [...begun, ...added.map((each) => ({ ...each, index }))],
       lost:
         isLost === true && after !== undefined
@@ -85,8 +86,8 @@ export class Releases {
     return true;
   }
 
-  takeOver(term: number): void {
-    this.#table.set(KEY, (this.record = { ...this.record, term }));
+  takeOver({ term, schemas }: StoreCommand<"take-over">): void {
+    this.#table.set(KEY, (this.record = { ...this.record, term, ...(schemas && { schemas }) }));
   }
 
   /** Returns whether a migration of a table has begun, and its pass has not gone through the table yet. */

@@ -42,11 +42,18 @@ export async function checkRelease(
 /**
  * Tells the present leader to accept the findings that now hold the instances of a release, or to bring it into force if half of the instances have it within
  * ten seconds. `Client.listReleases` has the ids, and shows the effect. Needs the role "operator", and rejects like a write.
+ * With `findings` from that list, it accepts no others.
  */
 export async function steerRelease(
   client: Client,
   action: "accept" | "promote",
   id: string,
+  findings?: readonly string[],
 ): Promise<void> {
-  await partsOf(client).leases.calls.call({ type: "steer-release", action, id });
+  await partsOf(client).leases.calls.call({
+    type: "steer-release",
+    action,
+    id,
+    findings,
+  });
 }

@@ -38,16 +38,20 @@ export function findingsFor(
   if (inForce === undefined) return [];
   // An instance that has not told this leader may be ready.
   const others = instances.filter((each) => !each.isSilent && (each.isReady || !each.release));
+  const isOpen = (text: string): boolean => !accepted.includes(gistOf(text));
+  const losses = others.some((each) => each.isReady)
+    ? []
+    : lossesIn(release, report, situation)?.filter(isOpen);
+  if (losses === undefined) return undefined;
   // No command can run until an instance of the release in force is ready.
   if (
     release.id === inForce.id &&
     others.every((each) => each.release && each.release.id !== inForce.id)
   )
-    return [];
+    return losses;
   const served = [inForce, ...others.flatMap((each) => each.release ?? [])];
   const isServed = served.some(({ id }) => id === release.id);
   if (report === undefined) return isServed && others.length === 0 ? [] : undefined;
-  const isOpen = (text: string): boolean => !accepted.includes(gistOf(text));
   // Old code has gone on writing since the dry runs of the instances that serve this release.
   const known = others.flatMap(
     (each) => (each.release?.id === release.id && each.report?.findings) || [],
@@ -60,7 +64,7 @@ export function findingsFor(
     .filter((each) => !isServed || isLate(each))
     .map(describeFinding)
     .filter(isOpen);
-  if (others.length === 0) return changes;
+  if (others.length === 0) return [...changes, ...losses];
   const added = release.indexes
     .filter((index) => !served.some((each) => each.indexes.some((one) => isSameIndex(one, index))))
     .map((index) => indexIn(indexes, index));
@@ -88,4 +92,21 @@ export function findingsFor(
       .filter((each) => (each.kind === "row" || each.kind === "default") && !isOld(each))
       .map(describeFinding),
   ].filter(isOpen);
+}
+
+/** Returns the lost defaults and fields, or `undefined` before the check. They hold even the only instance, because no read would fail. */
+function lossesIn(
+  release: Release,
+  report: Report | undefined,
+  { schemas = [], begun, isRestored }: Situation,
+): readonly string[] | undefined {
+  if (schemas.length === 0) return [];
+  // The edits since a backup have passed this check before, but a migration cannot be taken back.
+  const tables = isRestored ? newMigrationsIn(release, begun) : release.tables;
+  return report?.findings
+    .filter(
+      ({ key, values }) =>
+        values !== undefined && tables.some(({ prefix }) => key?.startsWith(prefix)),
+    )
+    .map(describeFinding);
 }

@@ -13,21 +13,43 @@ import { identityOf, MAX_FIELD_LENGTH, prefixOf } from "../../protocol/indexes.t
 import type { IndexTarget } from "../../protocol/indexes.ts";
 import { tablesIn } from "../../protocol/define-machine.ts";
 import type { Machine, MachineTable } from "../../protocol/define-machine.ts";
-import { missingIn, newMigrationsIn, releaseOf, tableName } from "../../protocol/releases.ts";
-import type { Release, ReleaseRecord } from "../../protocol/releases.ts";
+import {
+  missingIn,
+  newMigrationsIn,
+  releaseOf,
+  schemaNoteRule,
+  tableName,
+} from "../../protocol/releases.ts";
+import type { Release, ReleaseRecord, SchemaNote } from "../../protocol/releases.ts";
 import type { VersionedValue } from "../../protocol/results.ts";
 import { inspectRow, MISFIT_ADVICE, passedBy } from "../../protocol/rows.ts";
 import { isStoredText, lengthOf, prefixIn, sameValue } from "../../protocol/values.ts";
 import type { StoredValue } from "../../protocol/values.ts";
 import { entriesOf, TOO_LONG } from "../../state/indexes.ts";
-import { compare, differences, missedIn, nameOf, questionOn, Shapes } from "./samples.ts";
-import type { Question, Reading, Sample } from "./samples.ts";
+import {
+  compare,
+  differences,
+  missedIn,
+  nameOf,
+  noteOn,
+  questionOn,
+  readingFrom,
+  Shapes,
+} from "./samples.ts";
+import type { Coverage, Question, Reading, Sample } from "./samples.ts";
 
 /** Maximum number of findings of each kind about the rows of a table. One more says that there are others. */
 const MAX_FINDINGS = 20;
 
 /** Length of the rows after which a message to the leader takes no further one. */
 const BATCH_LENGTH = 64 * 1024;
+
+/** Number of rows of each table whose defaults are compared before an instance can say ready, even if no other one serves. */
+const FIRST_ROWS = 1000;
+
+/** A new migration runs twice on this many rows. After them, it does so on each new shape and on one row in `REPEAT_EVERY`. */
+const REPEATED_ROWS = 10_000;
+const REPEAT_EVERY = 17;
 
 const OR_ACCEPT = 'Otherwise, as in a rollback, run "quorate release accept"';
 const WAY_BACK = "give the old code that migration, followed by one that reverses it";
@@ -46,7 +68,7 @@ const findingRule = fields({
   key: optional(anyText),
   lastKey: optional(anyText),
   rows: natural,
-  /** A hash of the old and the new default, so that an accepted change does not excuse the next one. */
+  /** A hash of the old and the new default, so that an accepted change excuses its reversal, but not the next one. Missing for a random default. */
   values: optional(natural),
 });
 
@@ -56,6 +78,7 @@ export const reportRule = fields({
   /** Whether the rows were validated. All findings of the kinds `"change"` and `"rename"` are known before that. */
   isDone: trueOrFalse,
   findings: arrayOf(findingRule),
+  schemas: arrayOf(schemaNoteRule),
 });
 
 export type Report = Accepted<typeof reportRule>;
@@ -79,13 +102,15 @@ export class Check {
   readonly #source: Source;
   readonly #clock: Clock;
   readonly #migrating: ReadonlySet<string>;
-  readonly #findings = new Map<string, Finding>();
+  #findings = new Map<string, Finding>();
   readonly #moved = new Set<string>();
-  readonly #samples: Sample[] = [];
+  #samples: Sample[] = [];
+  #sampledAt = -Infinity;
+  readonly #coverage = new Map<MachineTable, Coverage>();
   /** The prefixes of the tables with an impure migration. */
   readonly #impure = new Set<string>();
   /** Number of findings of each kind in each table. */
-  readonly #counts = new Map<string, number>();
+  #counts = new Map<string, number>();
   #scanned: { readonly table: string; readonly kind: Finding["kind"]; rows: number } | undefined;
 
   constructor(machines: readonly Machine[], source: Source, clock: Clock) {
@@ -130,16 +155,44 @@ export class Check {
         `a migration changes the index ${index.name} of ${tableName(prefixOf(index))}, so ${calls} wait until all rows are migrated`,
       );
     }
-    if (this.#samples.length > 0) await pause(this.#clock, SECOND_RUN_AFTER_MS);
+    await this.#awaitSecondRun();
     for (const sample of this.#samples) {
-      this.#repeatMigrations(sample);
-      // Only the old schema knows whether such a field is optional or has a default.
+      this.#checkMigrations(sample, true);
+      // The note on the old schema can lack a default.
       for (const name of this.#source.leader ? [] : missedIn(sample)) {
         const text = `a migration reads ${tableName(sample.table.prefix)}.${name}, which rows lack`;
         this.#add("hint", `${text}: if the old schema has a default, fill it in first`, sample.key);
       }
     }
-    return this.#report(false);
+    return this.#preview();
+  }
+
+  /** Reports what is known without a leader and without a long scan. It keeps none of its findings, because `rows` looks more closely. */
+  async #preview(): Promise<Report> {
+    const [findings, counts, samples] = [
+      new Map(this.#findings),
+      new Map(this.#counts),
+      [...this.#samples],
+    ];
+    for (const table of this.#tables.values())
+      if (!this.#migrating.has(table.prefix) && this.#hasSchema(table))
+        await this.#scan(table, "row", Infinity, FIRST_ROWS);
+    this.#findings = new Map(findings);
+    this.#compare(this.#comparable, []);
+    const report = this.#report(false);
+    [this.#findings, this.#counts, this.#samples] = [findings, counts, samples];
+    return report;
+  }
+
+  get #comparable(): Sample[] {
+    return this.#samples.filter(
+      ({ table }) => this.#hasSchema(table) && !this.#impure.has(table.prefix),
+    );
+  }
+
+  async #awaitSecondRun(): Promise<void> {
+    const leftMs = this.#sampledAt + SECOND_RUN_AFTER_MS - this.#clock.now();
+    if (leftMs > 0) await pause(this.#clock, Math.ceil(leftMs));
   }
 
   /** The identities of the indexes whose tables have new migrations, which have changed no entry in `changes`. */
@@ -158,34 +211,44 @@ export class Check {
     );
     for (const [at, table] of tables.entries())
       await this.#scan(table, "row", (end - this.#clock.now()) / (tables.length - at));
-    const samples = this.#samples
-      .splice(0)
-      .filter(({ table }) => this.#hasSchema(table) && !this.#impure.has(table.prefix));
-    if (samples.some(({ found }) => found.defaults?.length))
-      await pause(this.#clock, SECOND_RUN_AFTER_MS);
+    const samples = this.#comparable;
+    await this.#awaitSecondRun();
     while (samples.length > 0) {
       let length = 0;
       const last = samples.findIndex(
         ({ key, value }) => (length += key.length + lengthOf(value)) > BATCH_LENGTH,
       );
-      await this.#compare(samples.splice(0, last + 1 || Infinity));
+      const batch = samples.splice(0, last + 1 || Infinity);
+      this.#compare(batch, (await this.#ask(batch)) ?? []);
     }
-    return this.#report(true);
+    const report = this.#report(true);
+    this.#samples = [];
+    return report;
   }
 
   #hasSchema({ prefix, parse }: MachineTable): boolean {
-    return parse !== undefined || this.#source.leader?.schemas.includes(prefix) === true;
+    return (
+      (parse ?? this.#noteOf(prefix)) !== undefined ||
+      this.#source.leader?.schemas.includes(prefix) === true
+    );
   }
 
-  /** Compares the defaults of some rows with those of a second read, and with those of the leader. */
-  async #compare(samples: readonly Sample[]): Promise<void> {
-    const readings = await this.#source.leader?.ask(
+  #noteOf(prefix: string): SchemaNote | undefined {
+    return this.#source.record.schemas?.find((each) => each.prefix === prefix);
+  }
+
+  #ask(samples: readonly Sample[]): Promise<readonly Reading[]> | undefined {
+    return this.#source.leader?.ask(
       samples.map((sample) => {
         const [question, isCut] = questionOn(sample);
         if (isCut) this.#addLimit(sample.table, "has looked for renames in only some fields");
         return question;
       }),
     );
+  }
+
+  /** Compares the defaults of some rows with those of a second read, and with those of the leader or else of the note. */
+  #compare(samples: readonly Sample[], readings: readonly Reading[]): void {
     for (const sample of samples) {
       const { table, key, value, found } = sample;
       const label = tableName(table.prefix);
@@ -199,18 +262,24 @@ export class Check {
           key,
         );
       }
-      const reading = readings?.find((each) => each.key === key);
+      const note = this.#noteOf(table.prefix);
+      const reading =
+        readings.find((each) => each.key === key) ?? (note && readingFrom(note, sample));
       if (reading === undefined) continue;
       const { lost, added } = compare(sample, reading, unstable);
       const migration = table.migrations[reading.passed]?.name;
       const problem = migration
         ? `is lost, because the migration "${migration}" gets rows without defaults: let it fill in the old value first`
-        : "has changed or is gone, which would change stored rows: keep it, or store the old value with a migration";
-      for (const { name, values } of lost)
-        this.#add("default", `the default of ${label}.${name} ${problem}`, key, values);
+        : `has changed or is gone, which would change stored rows: keep it, or store the old value with a migration. ${OR_ACCEPT}`;
+      for (const { name, values } of lost) {
+        const subject = `the default of ${label}.${name}`;
+        if (!migration && values[1] === undefined && note?.wereOptional.includes(name))
+          this.#add("hint", `${subject} is gone, so the field is optional again`, key);
+        else this.#add("default", `${subject} ${problem}`, key, values);
+      }
       if (added.length === 0 || reading.known.length === 0) continue;
       const text = `rows of ${label} would lose ${reading.known.join(", ")} and get a default for ${added.join(", ")}`;
-      this.#add("default", `${text}: if you rename a field, migrate it. ${OR_ACCEPT}`, key);
+      this.#add("default", `${text}: if you rename a field, migrate it. ${OR_ACCEPT}`, key, []);
     }
   }
 
@@ -238,7 +307,12 @@ export class Check {
     return false;
   }
 
-  async #scan(table: MachineTable, kind: Finding["kind"], limitMs: number): Promise<void> {
+  async #scan(
+    table: MachineTable,
+    kind: Finding["kind"],
+    limitMs: number,
+    maxRows = Infinity,
+  ): Promise<void> {
     const [{ prefix }, label] = [table, tableName(table.prefix)];
     const end = this.#clock.now() + limitMs;
     const indexes = limitMs === Infinity ? table.indexes : [];
@@ -246,22 +320,34 @@ export class Check {
     const taken = new Set<number>();
     const shapes = new Shapes();
     const scanned = (this.#scanned = { table: label, kind, rows: 0 });
+    const coverage: Coverage = { isWhole: true, index: 0 };
+    this.#coverage.set(table, coverage);
     for await (const row of this.#source.rowsOf(prefix)) {
-      if (scanned.rows > 0 && this.#clock.now() > end) {
+      if (scanned.rows === maxRows || (scanned.rows > 0 && this.#clock.now() > end)) {
+        coverage.isWhole = false;
         this.#addLimit(table, `has had time for only ${scanned.rows} rows`);
         break;
       }
       scanned.rows += 1;
-      const { key, value } = row;
-      const passed = passedBy(this.#source.record.begun, prefix, row.modifiedIndex);
+      const { key, value, modifiedIndex } = row;
+      const passed = passedBy(this.#source.record.begun, prefix, modifiedIndex);
       const found = inspectRow(table, key.slice(prefix.length), value, passed);
-      const sample = { table, key, value, passed, found };
+      const sample = { table, key, value, modifiedIndex, passed, found };
+      if (coverage.index !== undefined)
+        coverage.index = found.steps ? undefined : Math.max(coverage.index, modifiedIndex);
       const advice =
         passed < table.migrations.length ? "correct the migration or the row" : MISFIT_ADVICE;
       if (found.problem !== undefined)
         this.#add(kind, `a row of ${label} ${found.problem}: ${advice}`, key);
-      else if (shapes.takes(sample)) this.#samples.push(sample);
-      if (kind === "change") this.#repeatMigrations(sample);
+      else if (shapes.takes(sample)) {
+        this.#samples.push(sample);
+        if (kind === "change" || found.defaults?.length) this.#sampledAt = this.#clock.now();
+      }
+      if (kind === "change")
+        this.#checkMigrations(
+          sample,
+          scanned.rows <= REPEATED_ROWS || scanned.rows % REPEAT_EVERY === 0,
+        );
       if (found.hidden.length > 0)
         this.#add(
           "hint",
@@ -271,24 +357,26 @@ export class Check {
       for (const text of this.#conflictsOf(indexes, row, found.migrated, taken))
         this.#add(kind, `a row of ${label} ${text}: change or delete it`, key);
     }
+    if (kind === "change" && scanned.rows > REPEATED_ROWS)
+      this.#addLimit(table, "has looked for random results of a migration in only some rows");
     if (shapes.isFull && this.#hasSchema(table))
       this.#addLimit(table, "has compared the defaults in only some of the many shapes");
   }
 
-  /** Runs each new migration of a row again. Reads run it until the row is rewritten, so all runs must agree. */
-  #repeatMigrations({ table, key, value, passed, found: { steps = [] } }: Sample): void {
+  /** Checks the results of the new migrations of a row. Reads run them until the row is rewritten, so all runs must agree. */
+  #checkMigrations(
+    { table, key, value, passed, found: { steps = [] } }: Sample,
+    repeats: boolean,
+  ): void {
     const begun = passedBy(this.#source.record.begun, table.prefix, Infinity);
     for (const [at, result] of steps.entries()) {
       const [migration, input] = [table.migrations[passed + at], steps[at - 1] ?? value];
       if (migration === undefined || passed + at < begun) continue;
       const subject = `the migration "${migration.name}" of ${tableName(table.prefix)}`;
-      const again = inspectRow(
-        { migrations: [migration] },
-        key.slice(table.prefix.length),
-        input,
-        0,
-      );
-      if (!sameValue(result, again.migrated ?? result)) {
+      const again =
+        repeats &&
+        inspectRow({ migrations: [migration] }, key.slice(table.prefix.length), input, 0);
+      if (again && !sameValue(result, again.migrated ?? result)) {
         this.#impure.add(table.prefix);
         const advice =
           "use only the row and its key, and let a command store random values and times";
@@ -346,12 +434,27 @@ export class Check {
       key: known?.key ?? key,
       lastKey: key,
       rows: (known?.rows ?? 0) + 1,
-      values: known?.values ?? (values && hashOf(JSON.stringify(values))),
+      values:
+        known?.values ??
+        (values &&
+          hashOf(
+            values
+              .map((each) => JSON.stringify([each]))
+              .toSorted()
+              .join(),
+          )),
     });
   }
 
   #report(isDone: boolean): Report {
-    return { isDone, findings: [...this.#findings.values()] };
+    const schemas = [...this.#coverage].flatMap(([table, coverage]) => {
+      if (table.parse === undefined) return [];
+      const samples = this.#samples.filter((each) => each.table === table);
+      const [note, isCut] = noteOn(table, samples, coverage, this.#noteOf(table.prefix));
+      if (isCut) this.#addLimit(table, "can tell later releases only some of the defaults");
+      return note;
+    });
+    return { isDone, findings: [...this.#findings.values()], schemas };
   }
 }
 

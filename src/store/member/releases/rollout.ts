@@ -118,14 +118,17 @@ export class Rollout {
     return notYet("release", `${text}: go on with the rollout, or see "quorate release"`);
   }
 
-  onDecision({ action, id }: StoreCommand<"steer-release">): void {
+  onDecision({ action, id, findings: seen }: StoreCommand<"steer-release">): void {
     if (action === "promote") this.#promoted = { id, time: this.#time };
     else {
       const held = this.instances?.filter((each) => each.release?.id === id && !each.isReady) ?? [];
       this.#accepted = new Map(
         held.map(({ member, announced, findings }) => {
           const start = `${member.id} ${announced?.run}`;
-          return [start, [...(this.#accepted.get(start) ?? []), ...findings.map(gistOf)]];
+          const gists = findings
+            .map(gistOf)
+            .filter((each) => seen?.map(gistOf).includes(each) ?? true);
+          return [start, [...(this.#accepted.get(start) ?? []), ...gists]];
         }),
       );
     }
@@ -195,11 +198,24 @@ export class Rollout {
       logger?.info(
         `hands over to ${successor}, because this member ${this.describe() ?? "is not ready"}`,
       );
-    if (!this.isInForce || inForce === undefined || this.record.term === term) return undefined;
+    if (!this.isInForce || inForce === undefined) return undefined;
+    const schemas = this.#newNotes(instances);
+    if (this.record.term === term && schemas === undefined) return undefined;
     // Its stamp would otherwise also date the last commands before an outage, which have the same cluster time.
     if (time === this.#ledSince) return undefined;
     hurry?.();
-    return { type: "take-over", term };
+    return { type: "take-over", term, ...(schemas && { schemas }) };
+  }
+
+  /** Returns the notes on the schemas if they have changed. The instance that has started last has seen most of what older code wrote. */
+  #newNotes(instances: readonly KnownInstance[]): Report["schemas"] | undefined {
+    const { inForce, schemas: former = [] } = this.record;
+    const own = instances
+      .filter((each) => each.isReady && !each.isSilent && each.release?.id === inForce?.id)
+      .toSorted((a, b) => (b.announced?.run ?? 0) - (a.announced?.run ?? 0))[0]?.report?.schemas;
+    const others = former.filter(({ prefix }) => !this.#tables.has(prefix));
+    const all = own && [...others, ...own];
+    return JSON.stringify(all) === JSON.stringify(former) ? undefined : all;
   }
 
   /** Returns the command that brings a release into force now. */

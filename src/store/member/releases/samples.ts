@@ -3,6 +3,9 @@
  * of each shape to the leader, which returns it with its own defaults. If the new code reads both forms alike, no default is lost.
  *
  * Comparing the defaults themselves would fail: a migration can store the old value, move it, or overlook it.
+ *
+ * If no old code is left to ask, a `SchemaNote` in the replicated state answers in its place. It cannot replace the leader, because it knows
+ * neither the rows that were imported since its check, nor the branches of a union.
  */
 
 import { anyText, arrayOf, fields, natural } from "../../../raft/codec/rules.ts";
@@ -11,6 +14,7 @@ import type { MachineTable } from "../../protocol/define-machine.ts";
 import { attempt } from "../../protocol/error-fields.ts";
 import { isSame } from "../../protocol/hidden-fields.ts";
 import { dataIn, isPlainObject } from "../../protocol/plain-data.ts";
+import type { SchemaNote } from "../../protocol/releases.ts";
 import { fitOf, inspectRow } from "../../protocol/rows.ts";
 import type { Inspection } from "../../protocol/rows.ts";
 import { fromStored, toStored, valueToJson } from "../../protocol/values.ts";
@@ -20,6 +24,14 @@ import type { PlainValue, StoredValue } from "../../protocol/values.ts";
 const MAX_SAMPLES = 50;
 const MAX_FIELDS = 200;
 
+/** Maximum length of the defaults in a note, as JSON. */
+const NOTE_LENGTH = 8192;
+
+/** Matches a date, a year or a timestamp. Such a default can come from the clock, and must not hold a restart on the next day. */
+const MOMENT = /\$date|\b20[2-9]\d\b|\d{10}/;
+
+const declarations = new WeakMap<object, readonly string[]>();
+
 type Path = readonly string[];
 type Field = readonly [path: Path, value: unknown];
 
@@ -28,8 +40,15 @@ export interface Sample {
   readonly table: MachineTable;
   readonly key: string;
   readonly value: StoredValue;
+  readonly modifiedIndex: number;
   readonly passed: number;
   readonly found: Inspection;
+}
+
+/** Whether a scan has read all rows, and the `index` for its `SchemaNote`. */
+export interface Coverage {
+  isWhole: boolean;
+  index: number | undefined;
 }
 
 /** A row for the leader, with the fields that the new schema strips, and those that it passes on unchecked. */
@@ -72,6 +91,7 @@ export class Shapes {
       // Values matter, too: they choose the branch of a union or of a migration.
       ["value", steps ? key : (attempt(() => JSON.stringify(defaults)) ?? "")],
     ];
+    if (this.#counts.get("value") === MAX_SAMPLES) traits.pop();
     const fresh = traits.filter(([, trait]) => !this.#seen.has(trait));
     if (fresh.length === 0) return false;
     const [reason] = fresh.find(([each]) => (this.#counts.get(each) ?? 0) < MAX_SAMPLES) ?? [];
@@ -81,7 +101,7 @@ export class Shapes {
     );
     const kept = reason ?? (lacksField ? "gap" : undefined);
     if (kept === undefined || this.#counts.get(kept) === MAX_SAMPLES) {
-      this.isFull ||= fresh.some(([each]) => each !== "value");
+      this.isFull = true;
       return false;
     }
     this.#counts.set(kept, (this.#counts.get(kept) ?? 0) + 1);
@@ -133,6 +153,75 @@ export function readingOf(table: MachineTable, question: Question): Reading | un
   };
 }
 
+/** Returns the note on the own schema, and whether it leaves out defaults. Keeps the `former` defaults if rows were not read. */
+export function noteOn(
+  table: MachineTable,
+  samples: readonly Sample[],
+  { index, isWhole }: Coverage,
+  former: SchemaNote | undefined,
+): [SchemaNote, boolean] {
+  const [passed, declared] = [table.migrations.length, declaredIn(table)];
+  const note = { prefix: table.prefix, passed, declared, wereOptional: [], defaults: [] };
+  const found = samples.flatMap((each) => listed(each.found.defaults, true));
+  // A row that is unread, or imported later, can need the other defaults.
+  const row = samples[0]?.found.output;
+  const unused = Object.keys(isPlainObject(row) ? row : {})
+    .slice(0, MAX_FIELDS)
+    .flatMap((name) => {
+      const { [name]: _, ...rest } = row as Record<string, unknown>;
+      return listed(fitOf(table, "", rest).defaults);
+    });
+  const unread = !isWhole && former?.passed === passed ? former.defaults : [];
+  const all = [
+    ...new Map([...unused, ...unread, ...found].map((each) => [nameOf(each.path), each])).values(),
+  ];
+  let length = 0;
+  const fitting = all.filter((each) => (length += JSON.stringify(each).length) <= NOTE_LENGTH);
+  // The note must not hold the code that it describes, whose defaults can be random or depend on other fields.
+  const varying = samples.flatMap((sample) => {
+    const reading = readingFrom({ ...note, defaults: fitting }, sample);
+    return reading ? compare(sample, reading, new Set()).lost.map(({ name }) => name) : [];
+  });
+  const defaults = fitting.map((each) =>
+    varying.includes(nameOf(each.path)) ? { ...each, isSure: false } : each,
+  );
+  const sure = defaults.filter(({ isSure }) => isSure);
+  const wereOptional = declared.filter(
+    (name) =>
+      former?.wereOptional.includes(name) ||
+      (former?.declared.includes(name) && !fills(former.defaults, name) && fills(sure, name)),
+  );
+  const seen = sure.length > 0 && index !== undefined && { index };
+  return [{ ...note, wereOptional, defaults, ...seen }, defaults.length < all.length];
+}
+
+/** Answers the question about a sample with the note on the former schema. */
+export function readingFrom(note: SchemaNote, sample: Sample): Reading | undefined {
+  const { table, key, value, modifiedIndex, passed, found } = sample;
+  const stored = [value, ...(found.steps ?? [])][note.passed - passed];
+  if (stored === undefined) return undefined;
+  const data = fromStored(stored);
+  const missed = missedIn({ ...sample, value: stored, passed: note.passed });
+  // Without a new migration, this may be a restart of the same code.
+  const counts = ({ json }: SchemaNote["defaults"][number]): boolean =>
+    table.migrations.length > note.passed ||
+    (modifiedIndex <= (note.index ?? Infinity) && !MOMENT.test(json));
+  const defaults = note.defaults
+    .filter((each) => (each.isSure ? counts(each) : missed.includes(nameOf(each.path))))
+    .flatMap(({ path, json }) => gapsIn(data, path).map((gap) => [gap, dataIn(json)]));
+  const own = found.defaults?.length ? declaredIn(table) : note.declared;
+  const gone = note.declared.filter((name) => !own.includes(name));
+  const [question] = gone.length > 0 ? questionOn(sample) : [];
+  const ignored = question ? [...question.stripped, ...question.unchecked].map(nameOf) : [];
+  return {
+    key,
+    json: valueToJson(data),
+    passed: note.passed,
+    defaults: valueToJson(defaults),
+    known: ignored.filter((name) => gone.includes(name)),
+  };
+}
+
 /**
  * Returns the defaults of the leader that the own code has `lost`, each with its old and new value, and the names of those that it has
  * `added`. Ignores the fields that are `unstable` in the own code.
@@ -168,15 +257,8 @@ export function compare({ table, key, found }: Sample, reading: Reading, unstabl
 
 /** Returns the top-level fields that a row lacks, although its next migration reads them. */
 export function missedIn({ table, key, value, passed }: Sample): readonly string[] {
-  const [row, names] = [fromStored(value), new Set<string>()];
-  if (!isPlainObject(row)) return [];
-  const get = (target: object, name: string | symbol): unknown => {
-    if (typeof name === "string" && !(name in target) && name !== "toJSON") names.add(name);
-    return Reflect.get(target, name);
-  };
-  const spy = new Proxy(row, { get }) as never;
-  attempt(() => table.migrations[passed]?.run(spy, key.slice(table.prefix.length)));
-  return [...names];
+  const [row, id] = [fromStored(value), key.slice(table.prefix.length)];
+  return isPlainObject(row) ? missedBy((spy) => table.migrations[passed]?.run(spy, id), row) : [];
 }
 
 /** Returns the paths at which two values differ. */
@@ -190,7 +272,67 @@ export function differences(left: unknown, right: unknown, path: Path = []): rea
 
 /** Gives all items of an array the same name. */
 export function nameOf(path: Path): string {
-  return path.map((name) => (/^\d+$/.test(name) ? "*" : name)).join(".");
+  return patternOf(path).join(".");
+}
+
+function patternOf(path: Path): Path {
+  return path.map((name) => (/^\d+$/.test(name) ? "*" : name));
+}
+
+/** Returns the paths that match a pattern, and at which only the last field is missing. */
+function gapsIn(data: unknown, [first, ...rest]: Path, path: Path = []): readonly Path[] {
+  if (first === undefined) return data === undefined ? [path] : [];
+  if (!isPlainObject(data) || (Array.isArray(data) && first !== "*")) return [];
+  return (first === "*" ? Object.keys(data) : [first]).flatMap((name) =>
+    gapsIn(valueAt(data, [name]), rest, [...path, name]),
+  );
+}
+
+function listed(filled: readonly Field[] = [], isSure = false): SchemaNote["defaults"] {
+  return filled.flatMap(
+    ([path, value]) =>
+      attempt(() => ({
+        path: patternOf(path),
+        json: valueToJson(value as PlainValue),
+        isSure,
+      })) ?? [],
+  );
+}
+
+function fills(defaults: SchemaNote["defaults"], name: string): boolean {
+  return defaults.some(({ path }) => nameOf(path) === name);
+}
+
+/** Returns the names of the fields of a schema, down to the third level. A schema looks for each of them, even in an empty object. */
+function declaredIn({ parse }: MachineTable): readonly string[] {
+  if (parse === undefined) return [];
+  const known = declarations.get(parse);
+  if (known !== undefined) return known;
+  const paths: Path[] = [[]];
+  for (const path of paths)
+    for (const place of path.length < 3 && paths.length < MAX_FIELDS
+      ? [path, [...path, "*"]]
+      : []) {
+      const around = (spy: unknown) =>
+        place.reduceRight((part, name) => (name === "*" ? [part] : { [name]: part }), spy);
+      paths.push(...missedBy((spy) => parse("", around(spy)), {}).map((name) => [...place, name]));
+    }
+  const names = paths.slice(1).map(nameOf);
+  declarations.set(parse, names);
+  return names;
+}
+
+/** Returns the fields that a function looks for, and that a row lacks. */
+function missedBy(run: (row: never) => unknown, row: object): readonly string[] {
+  const names = new Set<string>();
+  const has = (_: object, name: string | symbol): boolean => {
+    if (typeof name === "string" && !(name in row) && name !== "toJSON") names.add(name);
+    return name in row;
+  };
+  const get = (_: object, name: string | symbol): unknown =>
+    has(row, name) ? Reflect.get(row, name) : undefined;
+  attempt(() => run(new Proxy(row, { get, has }) as never));
+  return [...names];
 }
 
 /** Returns whether a schema declares one of these fields. It then refuses a symbol there. */

@@ -118,7 +118,7 @@ async function steer(
   if (action === "accept" && findings.length === 0)
     return { json: { id }, problem: `no instance of the release ${id} is held` };
   for (let attempt = 0; attempt < ATTEMPTS; attempt += 1) {
-    await steerRelease(client, action, id);
+    await steerRelease(client, action, id, findings);
     await delay(PAUSE_MS);
     const releases = await client.listReleases();
     const unseen = findingsIn(releases).filter((each) => !findings.includes(each));

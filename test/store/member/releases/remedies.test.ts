@@ -4,6 +4,7 @@
 import { randomUUID } from "node:crypto";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import { Readable } from "node:stream";
 import { type } from "arktype";
 import { expect, onTestFinished, test } from "vitest";
 import { z } from "zod";
@@ -358,4 +359,157 @@ test("an import asks for the shape of a row, with and without machines", async (
   await expect(load("", [])).rejects.toThrow("--machines");
 
   expect([await load("m", [next]), await load("", [next])]).toEqual([{ euros: 2 }, { euros: 200 }]);
+});
+
+/** Starts a cluster with one row. `replace` stops all instances, starts them with a table, and returns why they are held. */
+async function compose(first: TableDefinition, size = 1, row: PlainValue = ANN) {
+  const all = await start([shop(first)], { size });
+  const { cluster, clock, db, done, deploy } = all;
+  await clock.advance(2000);
+  await done(db.put("shop/users/ann", row));
+  const replace = async (users: TableDefinition) => {
+    for (const id of cluster.ids) await cluster.shutDown(id);
+    for (const id of cluster.ids) await deploy(id, [shop(users)]);
+    await clock.advance(4000);
+    return cluster.ids.flatMap((id) => cluster.node(id).status().waitingFor ?? []);
+  };
+  return { ...all, replace };
+}
+
+test.for(
+  EDITS.filter(([name]) => /overlooks|removed|rename/.test(name)).flatMap((edit) =>
+    [1, 3].map((size) => [edit[0], size, edit] as const),
+  ),
+)("%s is held if all %i instances are replaced at once", async ([, size, edit]) => {
+  const [, old, next, text, fixed, row] = edit;
+  const { db, done, replace } = await compose(table(Base), size);
+  expect(await replace(old)).toEqual([]);
+
+  expect(await replace(next)).toEqual(Array(size).fill(expect.stringMatching(text)));
+  expect([await replace(old), await replace(fixed)]).toEqual([[], []]);
+
+  const { value } = await done(db.table(shop(fixed), "users").get("ann"));
+  expect(structuredClone(value)).toEqual(row);
+});
+
+test("a cluster of one finds a lost default in the items of an array, and one accept lasts", async () => {
+  const { db, done, clock, replace } = await compose(table(), 1, [{ ...ANN, news: false }, ANN]);
+  const next = table(z.array(Topics)).migrate("m", (rows: Row[]) => rows.map(toTopics));
+  await replace(table(z.array(News)));
+
+  expect((await replace(next)).join()).toContain("users.*.news is lost");
+  await done(steerRelease(db, "accept", (await done(db.listReleases()))[1]?.id ?? ""));
+  await clock.advance(2000);
+
+  expect(await replace(next)).toEqual([]);
+});
+
+const kinds = z.discriminatedUnion("euros", [
+  News.extend({ euros: z.literal(7) }),
+  Optional.extend({ euros: z.literal(8) }),
+]);
+
+test.for<[string, (day: number) => TableDefinition]>([
+  ["a default in one branch of a union", () => table(kinds)],
+  ["a random default", () => table(Base.extend({ id: z.string().default(randomUUID) }))],
+  ["today as a default", (day) => priced(`2030-01-0${day}`)],
+  ["a default next to a hidden field", () => table(z.object({ cents }))],
+])("a cluster of one restarts with %s", async ([, codeOn]) => {
+  const { db, done, replace } = await compose(table());
+  await replace(codeOn(1));
+  await done(db.put("shop/users/bob", { euros: 8 }));
+
+  expect([await replace(codeOn(2)), await replace(codeOn(3))]).toEqual([[], []]);
+});
+
+test("a cluster of one migrates a field that is only optional", async () => {
+  const { replace } = await compose(table(Base));
+  await replace(table(Optional));
+
+  expect(await replace(table(Topics).migrate("m", toTopics))).toEqual([]);
+});
+
+test("old code restarts and returns after an optional field got a default, which a migration still needs", async () => {
+  const { cluster, done, deploy, lead, replace } = await compose(table(Optional), 3);
+  for (const [id, schema] of [
+    ["n1", News],
+    ["n2", News],
+    ["n3", Optional],
+    ["n3", Optional],
+  ] as const) {
+    await deploy(id, [shop(table(schema))]);
+    await done(cluster.node(id).ready());
+    await lead("n1");
+  }
+
+  await replace(table(News));
+  expect((await replace(table(Topics).migrate("m", toTopics))).join()).toContain("news is lost");
+  expect(await replace(table(Optional))).toEqual([]);
+});
+
+test("the check of a backup finds a changed default", async () => {
+  const [{ db }, path] = [await open(shop(table(Base))), join(await temporaryFolder(), "backup")];
+  await db.deploy([shop(priced("EUR"))]);
+  await db.backup((stream) => writeFile(path, stream));
+
+  expect((await checkRelease(path, [shop(priced("EUR"))])).problems).toEqual([]);
+  expect((await checkRelease(path, [shop(priced("USD"))])).problems).toEqual([
+    expect.stringContaining("currency has changed"),
+  ]);
+});
+
+test.for([
+  ["only one branch of a union has", table(kinds), { euros: 8 }, ANN],
+  ["no row needed at the last start", table(News), filled(ANN), filled(ANN)],
+] as const)(
+  "a cluster of one holds a migration that overlooks a default that %s",
+  async ([, old, ann, bob]) => {
+    const { db, done, replace } = await compose(table(), 1, ann);
+    await done(db.put("shop/users/bob", bob));
+    await replace(old);
+    await done(db.put("shop/users/cy", ANN));
+    const fixed = (row: Row) => toTopics(row.euros === 7 ? filled(row) : { news: false, ...row });
+
+    expect((await replace(table(Topics).migrate("m", toTopics))).join()).toContain("news is lost");
+    expect(await replace(table(Topics).migrate("m", fixed))).toEqual([]);
+  },
+);
+
+const itemsOf = (item: z.ZodType) => table(z.object({ items: z.array(item) }));
+
+test("a cluster of one holds a nested rename, but not the rollback of a nested default", async () => {
+  const { replace } = await compose(itemsOf(Optional), 1, { items: [ANN] });
+
+  expect([await replace(itemsOf(News)), await replace(itemsOf(Optional))]).toEqual([[], []]);
+  expect((await replace(itemsOf(z.object({ cents })))).join()).toContain("lose items.*.euros");
+});
+
+test("old code restarts under a leader whose changed default was accepted", async () => {
+  const { cluster, clock, db, done, deploy, lead } = await compose(priced("EUR"), 3);
+  await deploy("n1", [shop(priced("USD"))]);
+  await clock.advance(3000);
+  await done(steerRelease(db, "accept", (await done(db.listReleases()))[0]?.id ?? ""));
+  await done(cluster.node("n1").ready());
+  await lead("n1");
+
+  await deploy("n3", [shop(priced("EUR"))]);
+  await clock.advance(3000);
+
+  expect(cluster.node("n3").status().waitingFor).toBeUndefined();
+});
+
+test("the dry run of a large table repeats a migration on only some rows, and says so", async () => {
+  let runs = 0;
+  const code = shop(table().migrate("m", (row: Row) => ((runs += 1), row)));
+  const rows = Array.from({ length: 30_000 }, (_, at) => ({
+    key: `shop/users/${at}`,
+    value: toStored(ANN),
+    modifiedIndex: 1,
+  }));
+  const source = { record: { begun: [] }, rowsOf: () => Readable.from(rows) };
+
+  const { findings } = await new Check([code], source, systemClock).changes();
+
+  expect(runs).toBeLessThan(42_000);
+  expect(findings[0]?.text).toContain("in only some rows");
 });

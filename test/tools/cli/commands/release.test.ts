@@ -3,12 +3,12 @@
 
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { expect, test, vi } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { defineMachine, table } from "../../../../src/index.ts";
-import { partsOf } from "../../../../src/store/client/client.ts";
+import { Client, partsOf } from "../../../../src/store/client/client.ts";
 import { describeRollout } from "../../../../src/tools/dashboard/rollout.ts";
 import { start, threeMembers } from "../../../store/embed/members.ts";
-import { PATIENCE_MS, quorate, temporaryFolder } from "../support.ts";
+import { freePorts, PATIENCE_MS, quorate, temporaryFolder } from "../support.ts";
 
 const shop = defineMachine("shop", { tables: { users: table<number>() } });
 const renamed = defineMachine("shop", { tables: { members: table<number>() } });
@@ -31,10 +31,14 @@ test("an operator sees why an instance is held, accepts it, and promotes its rel
   );
   expect((await describeRollout(db)).remarks.join()).toContain(ADVICE);
   // Workers name their release with this id.
-  const id = partsOf(next).leases.calls.release?.();
+  const id = partsOf(next).leases.calls.release?.()?.id;
   expect((await release("accept")).stdout).toMatch(
     new RegExp(`^Accepted: the table shop.users is gone .*\nThe release ${id} is accepted.\n$`),
   );
+  expect(await release("accept", id ?? "")).toMatchObject({
+    code: 1,
+    stderr: expect.stringContaining(`no instance of the release ${id} is held`),
+  });
   expect((await release("promote")).stdout).toBe(`The release ${id} is in force.\n`);
 });
 
@@ -57,4 +61,36 @@ test.for([
   const ended = await quorate("release", "check", "--machines", machines, "--backup", backup);
 
   expect(ended).toMatchObject({ code, stdout: expect.stringContaining(text) });
+});
+
+const heldAs = (db: Client) =>
+  vi.waitUntil(async () => {
+    const all = await db.listReleases();
+    return all.at(-1)?.instances[0]?.state === "held" && all;
+  }, PATIENCE_MS);
+
+test("accept stops if a finding appears that the operator has not seen", async () => {
+  const data = await temporaryFolder();
+  const address = `127.0.0.1:${await freePorts()}`;
+  const options = { id: "n1", peers: `n1=${address}`, data };
+  const old = await start({ ...options, machines: [shop] });
+  await old.table(shop, "users").put("ann", 1);
+  await old.close();
+  const failing = (name: string) => {
+    const users = table<number>().migrate("m", () => JSON.parse(name) as number);
+    return start({ ...options, machines: [defineMachine("shop", { tables: { users } })] });
+  };
+  const first = await failing("x");
+  const seen = await heldAs(first);
+  await first.close();
+  const second = await failing("y");
+  await heldAs(second);
+  // The command reads the findings just before the instance is replaced.
+  const list = vi.spyOn(Client.prototype, "listReleases").mockResolvedValueOnce(seen);
+  onTestFinished(() => list.mockRestore());
+
+  const ended = await quorate("release", "accept", "--endpoints", address);
+
+  expect(ended).toMatchObject({ code: 1, stderr: expect.stringContaining("has new findings") });
+  expect((await second.listReleases()).at(-1)?.instances).toMatchObject([{ state: "held" }]);
 });
