@@ -99,8 +99,13 @@ test("store rule 360: while a unique field is renamed, a command that keeps it d
     await Promise.all(
       keys.splice(0, 1000).map((key) => first.put(`shop/users/${key}`, { email: key })),
     );
+  let msPerRow = 0;
+  const cell = new Int32Array(new SharedArrayBuffer(4));
   const renamed = table<{ mail: string; visits: number }>()
-    .migrate("rename", ({ email }: User) => ({ mail: email, visits: 0 }))
+    .migrate("rename", ({ email }: User) => {
+      if (msPerRow > 0) Atomics.wait(cell, 0, 0, msPerRow);
+      return { mail: email, visits: 0 };
+    })
     .unique("byMail", "mail");
   const shop = defineMachine("shop", {
     tables: { users: renamed },
@@ -110,6 +115,8 @@ test("store rule 360: while a unique field is renamed, a command that keeps it d
   });
   const db = await deploy(3, shop);
   await deploy(2, shop);
+  // The pass must outlast the command on any machine.
+  msPerRow = 1;
 
   await db.use(shop).visit("u9999");
 
