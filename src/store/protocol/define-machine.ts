@@ -95,20 +95,22 @@ export interface TableBuilder<
   /**
    * Appends a migration, which each existing row passes exactly once. `run` gets the row as it is stored, with all fields and without
    * defaults, and returns the new row. It must be pure and synchronous. Once it is deployed, it must stay in the code, with its `name` of up to
-   * 64 letters, digits, "_", "." or "-". See docs/guides/migrations.md.
+   * 64 letters, digits, "_", "." or "-". The last one must return the type of the table. See docs/guides/migrations.md.
    */
-  migrate(
+  migrate<Row extends (Input & AnyRow) | AnyRow>(
     name: string,
-    run: (row: never, key: string) => Input & (object | string | number | boolean | null),
-  ): TableBuilder<Value, Input, Indexes>;
-  /** Appends a migration to an intermediate type. Another one must follow, because the last one must return the type of the table. */
-  migrate(
-    name: string,
-    run: (row: never, key: string) => object | string | number | boolean | null,
-  ): TableBuilder<Value, Input, Indexes, "the last migration must return the type of the table">;
+    run: (row: never, key: string) => Row,
+  ): TableBuilder<
+    Value,
+    Input,
+    Indexes,
+    [Row] extends [Input] ? true : "the last migration must return the type of the table"
+  >;
   /** Keeps the rows under this name in the store, so that you can rename the table in your code. */
   storedAs(name: string): TableBuilder<Value, Input, Indexes, Fits>;
 }
+
+type AnyRow = object | string | number | boolean | null;
 
 /** The indexes of a table, by name. */
 export type IndexesIn<Table extends TableDefinition> = Table[typeof INDEXES];

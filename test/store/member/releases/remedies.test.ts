@@ -233,6 +233,20 @@ test("only the last migration must return the type of the table", () => {
   );
 });
 
+test("the last migration may leave out optional fields, but no required one", () => {
+  type User = { mail: string; plan: "free" | "pro"; pair: [1, string]; visits?: number };
+  const { tables } = defineMachine("shop", {
+    tables: {
+      users: table<User>().migrate("m", (mail: string) => ({ mail, plan: "free", pair: [1, ""] })),
+      guests: table<{ mail: string; visits?: number }>().migrate("m", (mail: string) => ({ mail })),
+    },
+  });
+  const users = tables.users.migrate("n", ({ mail }: User) => ({ mail }));
+
+  // @ts-expect-error -- The row lacks its plan.
+  expect(defineMachine("shop", { tables: { users } }).name).toBe("shop");
+});
+
 test("all findings are shown together", async () => {
   const { db } = await open(shop(table(Base), { a: table(), b: table() }), { "a/1": 1, "b/1": 1 });
 
