@@ -104,6 +104,23 @@ export function isExtension(release: Release, base: Release): boolean {
   );
 }
 
+/** Returns a warning if some commands must fail, whichever release is in force. */
+export function splitIn(instances: readonly Instance[]): string | undefined {
+  // A starting or silent instance may be the one that has all machines.
+  const names = new Set(
+    instances
+      .flatMap(
+        ({ release, isReady, isSilent }) => (isReady && !isSilent && release?.machines) || [],
+      )
+      .map(({ name }) => name),
+  );
+  const lacksOne = ({ release }: Instance): boolean =>
+    release !== undefined &&
+    release.machines.filter(({ name }) => names.has(name)).length < names.size;
+  if (names.size === 0 || !instances.every(lacksOne)) return undefined;
+  return `no instance loads all of the machines ${[...names].toSorted().join(", ")}, so the commands of some will fail: let one deployment load all of them`;
+}
+
 /** Returns whether `other` has all machines of a release, and at least one more. */
 function isSubset({ machines }: Release, other: Release): boolean {
   const names = new Set(other.machines.map(({ name }) => name));

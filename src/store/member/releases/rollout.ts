@@ -28,7 +28,7 @@ import { tablesOf } from "./check.ts";
 import type { Report } from "./check.ts";
 import { announcementIn } from "./own-release.ts";
 import type { Announcement, OwnRelease, Verdict } from "./own-release.ts";
-import { isExtension, successorsIn } from "./plan.ts";
+import { isExtension, splitIn, successorsIn } from "./plan.ts";
 import type { Instance } from "./plan.ts";
 import { readingOf } from "./samples.ts";
 import type { Pass } from "../../state/releases.ts";
@@ -66,6 +66,8 @@ export class Rollout {
     passes: [],
     indexes: [],
   };
+  /** The last result of `splitIn`, so that it is logged once. */
+  #split: string | undefined;
   #ledSince = 0;
   #term = 0;
   #time = 0;
@@ -160,6 +162,9 @@ export class Rollout {
         this.#calledAt.delete(name);
     const known = members.all.flatMap((each) => this.#instanceOf(each));
     const instances = (this.instances = known.map((each) => this.#judge(each, known)));
+    const split = splitIn(instances);
+    if (split !== undefined && split !== this.#split) logger?.warn(split);
+    this.#split = split;
     this.#seen = {
       inForce: this.record.inForce,
       indexes: this.#state.indexes.all,

@@ -5,6 +5,7 @@ import { defineMachine, table } from "../../../../src/index.ts";
 import { successorsIn } from "../../../../src/store/member/releases/plan.ts";
 import { releaseOf } from "../../../../src/store/protocol/releases.ts";
 import type { Release } from "../../../../src/store/protocol/releases.ts";
+import { start } from "../../support/rollouts.ts";
 
 const webOf = (version: number, rows = table<number>()) =>
   releaseOf([defineMachine("web", { version, tables: { rows }, commands: { buy: () => 1 } })]);
@@ -66,4 +67,20 @@ test("store rule 385: a subset of the machines yields to the whole, in each orde
   expect(successorsOf(old, [before, canary, canary], [])).toEqual([before]);
   expect(successorsOf(before, [after, old, old], [])).toEqual([after]);
   expect(successorsOf(before, [old, old], [])).toEqual([old]);
+});
+
+test("store rule 385: the leader warns once if no instance loads all machines @slow", async () => {
+  const shop = defineMachine("shop", { commands: { buy: () => "bought" } });
+  const billing = defineMachine("billing", { commands: { pay: () => "paid" } });
+  const { cluster, db, done, deploy } = await start([shop]);
+  const warnings = () => cluster.log.filter((line) => line.includes("no instance loads all"));
+  await deploy("n3", [shop, billing]);
+  expect(warnings()).toEqual([]);
+
+  await deploy("n3", [billing]);
+
+  expect(warnings()).toEqual([expect.stringContaining("billing, shop")]);
+  await deploy("n3", [shop, billing]);
+  expect(await done(db.use(billing).pay())).toBe("paid");
+  expect(await done(db.use(shop).buy())).toBe("bought");
 });
