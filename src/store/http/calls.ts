@@ -6,7 +6,7 @@ import type { RaftErrorCode } from "../../raft/errors.ts";
 import { refusalError } from "../client/calls.ts";
 import type { StoreCalls } from "../client/calls.ts";
 import type { ClientParts, Client } from "../client/client.ts";
-import { uuidOf } from "../client/jobs/attempt.ts";
+import { NEEDS_WORKFLOW, uuidOf } from "../client/jobs/attempt.ts";
 import { infoOf } from "../client/jobs/lookups.ts";
 import {
   stored,
@@ -20,7 +20,7 @@ import { partsOfTrace } from "../client/traces.ts";
 import { ChangeReader } from "../client/watch.ts";
 import type { Step } from "../client/watch.ts";
 import type { Selection } from "../protocol/changes.ts";
-import type { WorkerId } from "../protocol/jobs.ts";
+import type { JobEnd, WorkerId } from "../protocol/jobs.ts";
 import type { KeyOperation } from "../protocol/keys.ts";
 import type { AcquireCommand } from "../protocol/locks.ts";
 import { notYetError } from "../protocol/machine-calls.ts";
@@ -154,9 +154,11 @@ export async function claimedJobs({ store, startPoll }: Context, worker: WorkerI
       if (jobs === undefined) throw ended(worker.request);
       const last = jobs.at(-1);
       if (last !== undefined) {
-        const ends = jobs.flatMap(({ claim, data }) =>
-          isDataText(data) ? [] : ({ type: "failed", claim, reason: NOT_PLAIN } as const),
-        );
+        const ends = jobs.flatMap(({ claim, data, hasStarted }): JobEnd | [] => {
+          if (hasStarted)
+            return { type: "parked", claim, isMismatch: true, reason: NEEDS_WORKFLOW };
+          return isDataText(data) ? [] : { type: "failed", claim, reason: NOT_PLAIN };
+        });
         if (ends.length > 0) await store.call({ type: "finish", ...worker, ends });
         const valid = jobs.filter((job) => !ends.some(({ claim }) => claim === job.claim));
         const all = valid.map((job) => ({

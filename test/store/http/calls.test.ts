@@ -426,3 +426,23 @@ test("a repeated job exists, other data gets 409, and replace returns the id of 
   expect(other).toMatchObject({ status: 409, body: { code: "RAFT_ID_IN_USE" } });
   expect(await front.call("jobs/enqueue", change)).toMatchObject({ id, status: "replaced" });
 });
+
+test("store rule 370: a worker does not get a job that has started as a workflow @slow", async () => {
+  const { front, client } = await start();
+  const [queue, stopping] = [client.queue("q"), new AbortController()];
+  const order = workflow(async (_, flow) => {
+    await flow.step("charge", () => stopping.abort());
+    return flow.receive("go");
+  });
+  await queue.enqueue(null, { id: "a" });
+  await queue.work(order, { signal: stopping.signal });
+  await queue.send("a", "go", 7);
+  const worker = { lease: await front.grant(), request: 1 };
+
+  await front.call("workers/start", { ...worker, queue: "q" });
+
+  expect(await front.call("workers/jobs", worker)).toEqual({ jobs: [], after: 1 });
+  expect(await queue.get("a")).toMatchObject({ state: "parked" });
+  void queue.work(order);
+  expect(await queue.result("a")).toBe(7);
+});

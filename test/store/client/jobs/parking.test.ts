@@ -582,11 +582,16 @@ describe("store rule 370: a journal protects its job from a plain handler", () =
     expect(await queue.result("a")).toBe(1);
   });
 
-  test("a wrapper needs its option, before any step runs", async () => {
+  test.each(["new", "started"])("a %s job waits until a wrapper has its option", async (kind) => {
+    if (kind === "started") await addWorker(order).then(() => stop());
+    await go();
+
     await addWorker(wrapped);
 
-    expect((await queue.get("a"))?.error).toContain("wrapsWorkflow: true");
-    expect(log).toEqual([]);
+    await expectParked("wrapsWorkflow: true");
+    expect(log).toEqual(kind === "new" ? [] : ["pay"]);
+    await addWorker(wrapped, undefined, true);
+    expect([await queue.result("a"), log]).toEqual([1, ["pay"]]);
   });
 
   test("a wrapper that skips its workflow does not end the job", async () => {
