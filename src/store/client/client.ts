@@ -254,7 +254,10 @@ export class Client implements AsyncDisposable {
     value: Value,
     options?: PutOptions,
   ): Promise<WriteResult> {
-    if (options === undefined && this.#store.tracing.tracer === undefined)
+    if (
+      options === undefined &&
+      (this.#store.tracing.tracer ?? this.#store.admission) === undefined
+    )
       return orReject(() => this.#putPlain(key, stored(value)));
     return this.#write({ type: "put", key, value, ...changeFrom(options) }, options, putRules);
   }
@@ -351,6 +354,7 @@ export class Client implements AsyncDisposable {
   table(owner: string | Machine, second?: string | StandardSchema): Table<unknown> {
     const type =
       typeof second === "string" ? tableIn(owner, second) : tableNamed(owner as string, second);
+    if (typeof owner !== "string") this.#store.opened.set(owner.name, owner);
     const keys: KeyCalls = {
       get: (key, convert, options) => this.#get(key, convert, options),
       putPlain: this.#putPlain,

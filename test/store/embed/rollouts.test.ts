@@ -2,7 +2,8 @@
 // @module-tag slow
 
 import { expect, test } from "vitest";
-import { defineMachine, table } from "../../../src/index.ts";
+import { z } from "zod";
+import { defineMachine, table, workflow } from "../../../src/index.ts";
 import type { Embedded, Machine } from "../../../src/index.ts";
 import { Lines, start, threeMembers } from "./members.ts";
 
@@ -21,7 +22,7 @@ async function service(...more: Machine[]) {
   const logger = new Lines();
   const launch = async (n: number, ...machines: Machine[]) => {
     await all[n]?.close();
-    return (all[n] = await start({ ...optionsOf(n), machines, logger }));
+    return (all[n] = await start({ ...optionsOf(n), machines, logger, timeoutMs: 30_000 }));
   };
   const deploy = async (n: number, ...machines: Machine[]) => {
     const db = await launch(n, ...machines);
@@ -29,7 +30,7 @@ async function service(...more: Machine[]) {
     return db;
   };
   const [first] = await Promise.all([deploy(1, old, ...more), deploy(2, old), deploy(3, old)]);
-  return { first, launch, deploy, logger };
+  return { first, launch, deploy, logger, all, optionsOf };
 }
 
 test("store rules 380, 381: a duplicate next to the canary holds the next instance, which takes no part in the service", async () => {
@@ -45,6 +46,7 @@ test("store rules 380, 381: a duplicate next to the canary holds the next instan
   const leaders: string[] = [];
   const running = held.election("task").run(() => leaders.push("held"));
   const lease = await held.grantLease();
+  const putting = held.put("settings", 2);
   const brief = { timeoutMs: 500 };
   const calls = [
     held.lock("l").acquire(brief),
@@ -52,16 +54,22 @@ test("store rules 380, 381: a duplicate next to the canary holds the next instan
     held.schedule("s", { everyMs: 60_000, queue: "q", ...brief }),
     held.topic("t").subscribe("q", brief),
     held.put("here", 1, { lease, ...brief }),
+    held.table(guarded, "users").delete("ann", brief),
+    held.table(guarded, "users").deletePrefix("", brief),
+    held.increment("count", 1, brief),
+    held.queue("q").enqueue(0, brief),
+    held.queue("q").enqueueMany([{ data: 0 }, { data: 1 }], brief),
   ];
   await Promise.all(
     calls.map((call) => expect(call).rejects.toMatchObject({ code: "RAFT_TIMEOUT" })),
   );
   await first.election("task").run(() => leaders.push("serving"));
   expect([leaders, await first.listMigrations()]).toEqual([["serving"], []]);
+  expect((await first.get("settings")).value).toBeUndefined();
 
   await users.delete("twin");
 
-  await running;
+  await Promise.all([running, putting]);
   await held.waitForRelease();
   await expect(held.table(guarded, "users").put("twin", { email: "a" })).rejects.toMatchObject({
     statusCode: 409,
@@ -137,4 +145,33 @@ test("store rule 385: all machines work if the instances with a subset of them a
   expect(await first.use(billing).pay()).toBe("paid");
   const web = await deploy(1, guarded, billing);
   expect(await web.use(billing).pay()).toBe("paid");
+});
+
+test("store rule 380: start-up code outlasts a check that is longer than the default time limit, and its signals keep their order", async () => {
+  const { first, all, optionsOf } = await service();
+  await first.put("shop/users/ann", { email: "a" });
+  const queue = first.queue("q");
+  await queue.enqueue(0, { id: "a" });
+  await all[3]?.close();
+  await first.get("any");
+
+  // The check pauses for a second for the migration, and for another one for the default.
+  const users = table(z.object({ email: z.string(), visits: z.int().default(0) })).migrate(
+    "same",
+    (row: User) => row,
+  );
+  const machines = [defineMachine("shop", { tables: { users } })];
+  const db = await start({ ...optionsOf(3), machines, timeoutMs: 1900 });
+  await expect
+    .poll(async () => (await db.member.status()).leader, { timeout: 10_000 })
+    .toBeDefined();
+  const early = [
+    db.queue("q").configure({ maxAttempts: 2 }),
+    db.put("settings", 1),
+    db.queue("q").send("a", "n", 1),
+  ];
+  await Promise.all([...early, db.ready().then(() => db.queue("q").send("a", "n", 2))]);
+
+  void queue.work(workflow(async (_, flow) => [await flow.receive("n"), await flow.receive("n")]));
+  expect(await queue.result("a")).toEqual([1, 2]);
 });

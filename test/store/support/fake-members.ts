@@ -148,6 +148,7 @@ export class FakeMembers {
 
 /** A client of the members, in a process of its own. */
 export class TestClient implements StoreCalls {
+  readonly opened: StoreCalls["opened"] = new Map();
   readonly tracing = new Tracing();
   readonly bounds = STORE_BOUNDS;
   readonly timeline = "uid";

@@ -141,7 +141,7 @@ export interface NaiveJob {
 export interface NaiveWorker extends WorkerId {
   readonly queue: string;
   readonly release: string | undefined;
-  readonly migrations: string | undefined;
+  migrations: string | undefined;
   /** The process to which it belongs. */
   readonly process: string;
   concurrency: number;
@@ -414,7 +414,7 @@ export class NaiveJobs {
       };
       this.workers.push(worker);
     }
-    this.#changePlaces(worker, () => Object.assign(worker, { concurrency }));
+    this.#changePlaces(worker, () => Object.assign(worker, { concurrency, migrations }));
   }
 
   worker(id: WorkerId): NaiveWorker | undefined {

@@ -208,7 +208,7 @@ export interface Worker {
   readonly queue: string;
   /** The id of the release of its instance, if it has one, and its `migrationMarkOf`. */
   readonly release?: string | undefined;
-  readonly migrations?: string | undefined;
+  migrations?: string | undefined;
   concurrency: number;
   /** Number of claims so far. It is also the number of the last one. */
   claims: number;

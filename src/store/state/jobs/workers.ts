@@ -52,7 +52,7 @@ export class Workers {
     this.#onChange = onChange;
   }
 
-  /** Registers a worker, or changes its concurrency. Its queue must exist. */
+  /** Registers a worker, or changes its concurrency and its migrations. Its queue must exist. */
   register(command: StoreCommand<"work">): ResultOf<"work"> {
     const { lease, request, queue, concurrency, release, migrations } = command;
     const { leases } = this.#context;
@@ -76,7 +76,7 @@ export class Workers {
       const heldBy = leases.heldBy(lease);
       if (heldBy !== undefined) this.#change(workerKey, { heldBy });
     } else if (known.queue !== queue) return REFUSED;
-    this.#onChange(workerKey, this.#change(workerKey, { concurrency }));
+    this.#onChange(workerKey, this.#change(workerKey, { concurrency, migrations }));
     return OK;
   }
 
@@ -253,7 +253,7 @@ export class Workers {
 
   #change(
     workerKey: string,
-    change: Partial<Pick<Worker, "concurrency" | "isAway" | "heldBy">>,
+    change: Partial<Pick<Worker, "concurrency" | "migrations" | "isAway" | "heldBy">>,
   ): Worker {
     const worker = this.#records.workers.linked(workerKey);
     const queue = this.#records.queues.linked(worker.queue);

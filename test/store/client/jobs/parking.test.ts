@@ -706,3 +706,26 @@ test.each([
     expect((await db.get("shop/users/ann")).value).toBeUndefined();
   },
 );
+
+test.each([
+  ["before work", 0],
+  ["in the handler", 1],
+])(
+  "store rule 379: a worker without a member stands back if it opens a table with other migrations %s",
+  async (_, wasted) => {
+    for (const machine of [shop, migrated] as (typeof shop)[]) {
+      const client = db.connect();
+      if (wasted === 0) client.table(machine, "users");
+      void client.queue("q").work(({ id }, tx) => {
+        log.push(machine === shop ? "old" : "new");
+        tx.table(client.table(machine, "users")).put(id, { mail: id });
+      });
+      await db.advance(10);
+    }
+
+    for (let count = 0; count < 6; count += 1) await queue.enqueue(null).then(() => db.advance(10));
+
+    expect(log.filter((each) => each === "new")).toHaveLength(wasted);
+    expect(log).toHaveLength(7);
+  },
+);
