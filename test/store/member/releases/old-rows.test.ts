@@ -97,3 +97,16 @@ test("the steps of a migration do not wait for heartbeats", async () => {
 
   expect(await outcome()).toEqual([60, "done"]);
 });
+
+test("store rule 360: a canary warns beforehand of an index that its migration will make wait", async () => {
+  const { cluster, db, done, deploy } = await start([
+    defineMachine("shop", { tables: { rows: table() } }),
+  ]);
+  await done(db.put(KEY, { email: "z" }));
+
+  await deploy("n3", [renamed]);
+  await done(cluster.node("n3").ready());
+
+  expect(await done(db.listMigrations())).toEqual([]);
+  expect(cluster.log.join()).toContain("byMail of shop.rows, so its reads and new values wait");
+});
