@@ -4,7 +4,7 @@ import { asText } from "../../bench/report/text.ts";
 import { figure, results } from "./support.ts";
 
 describe("the command line", () => {
-  test("a run without arguments is a summary of five sections, and writes the page", () => {
+  test("a run without arguments is a summary of six sections, and writes the page", () => {
     expect(optionsFrom([])).toMatchObject({
       plan: { sections: ["writes", "reads", "latency", "failover", "failover-frozen", "library"] },
       isSummary: true,
@@ -18,7 +18,13 @@ describe("the command line", () => {
       isSummary: false,
     });
     expect(optionsFrom("--only core,log --seconds 0.2 --entries 9,3,9".split(" "))).toMatchObject({
-      plan: { ...DEFAULT, sections: ["log", "core"], measureMs: 200, entries: [3, 9] },
+      plan: {
+        ...DEFAULT,
+        sections: ["log", "core"],
+        measureMs: 200,
+        entries: [3, 9],
+        isBrief: false,
+      },
       isSummary: false,
     });
   });
