@@ -29,9 +29,8 @@ const requests = {
       wrong: ids.filter((id) => paid.get(id) !== 1),
     })),
 };
-process.on("message", async ([name, value]) =>
-  process.send({ answer: await requests[name](value) }),
-);
+const serve = async ([name, value]) => process.send({ answer: await requests[name](value) });
+process.on("message", (request) => void serve(request));
 process.send({ answer: "started" });
 
 for (let n = 0; ; n += 10) {
