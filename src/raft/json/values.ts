@@ -64,7 +64,9 @@ export function kindOf(value: object): string {
   if (prototype === null) return "bare";
   // After `rows[key] = row` with the key `__proto__`, the prototype is data from a command.
   if (prototype.constructor?.prototype !== prototype)
-    return "a value that was assigned to __proto__";
+    return typeof Reflect.get(prototype, "next") === "function"
+      ? "Iterator"
+      : "a value that was assigned to __proto__";
   const { name } = prototype.constructor;
   const isImitation = isCollection(name) && Reflect.get(prototype, Symbol.toStringTag) !== name;
   return isImitation ? `a library's own ${name}` : name;

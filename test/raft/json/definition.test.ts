@@ -99,6 +99,12 @@ const SHELF = {
   at: new Date(5),
 };
 
+test("a read that returns an iterator is told so", () => {
+  expect(() => member(SHELF).read(({ map }) => ({ ids: map.keys() }))).toThrow(
+    "answer.ids is an instance of Iterator",
+  );
+});
+
 test.each<(state: typeof SHELF) => unknown>([
   ({ list }) => list.pop(),
   ({ list }) => (list[0] = 7),
