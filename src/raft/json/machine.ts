@@ -224,7 +224,8 @@ export class Machine {
     try {
       const result = this.definition.apply(this.state.value, command.value, this.#infoOf(entry));
       return resultLine(observed(result));
-    } catch (error) {
+    } catch (thrown) {
+      const error = readable(thrown);
       if (isRefusal(error)) return resultLine(error);
       return errorLine("RAFT_APPLY_FAILED", "unknown", this.#onException("apply", error, entry));
     } finally {
@@ -307,7 +308,7 @@ export class Machine {
       this.snapshotThrough = entry.index;
       state.host?.logger.info(`version ${version} is in force`);
     } catch (error) {
-      this.failedUpgrade = this.#onException("upgrade", error, entry);
+      this.failedUpgrade = this.#onException("upgrade", readable(error), entry);
       if (upgrade !== undefined) await state.restore(streamOf(before), () => undefined);
     }
     this.#fitFields(this.definition.initial);
@@ -405,6 +406,17 @@ function setField(state: object, name: string, value: unknown): void {
 function observed(value: unknown): unknown {
   if (isObject(value) && isPromise(value)) value.catch(() => undefined);
   return value;
+}
+
+/** Replaces a thrown value that throws when it is read, such as a revoked draft of immer. That second exception would stop every member. */
+function readable(error: unknown): unknown {
+  try {
+    for (const part of [error, isRefusal(error), isError(error) && error.stack])
+      describeThrown(part);
+    return error;
+  } catch {
+    return "a value that cannot be read";
+  }
 }
 
 function textOf({ buffer, byteOffset, length }: Uint8Array): string {

@@ -225,3 +225,59 @@ test("the log says how to call a reducer that freezes an unchanged state", async
   );
   expect(await propose(1, 0)).toEqual({ users: 1 });
 });
+
+const revoked = Proxy.revocable({}, {});
+revoked.revoke();
+const unreadable = (field: string) =>
+  Object.defineProperty(new Error("odd"), field, { get: () => old.apply({ done: [] }, field) });
+
+test.each([
+  ["a revoked draft of immer", () => revoked.proxy],
+  ["an error whose message throws", () => unreadable("message")],
+  ["an error whose stack throws", () => unreadable("stack")],
+])("the cluster goes on after apply or upgrade has thrown %s", async (_, make) => {
+  const fail = () => {
+    throw make();
+  };
+  const v1 = { ...old, apply: (__: object, command: string) => command === "pay" || fail() };
+  const { propose, deploy, waitingFor } = await membersOf(v1);
+
+  await expect(propose(1, "odd")).rejects.toMatchObject(FAILED);
+  await deploy({ ...v1, version: 2, previous: v1, upgrade: fail }, 1);
+
+  expect(await propose(1, "pay")).toBe(true);
+  expect(waitingFor(1)).toContain("upgrade has thrown");
+});
+
+class Tally {
+  #count = 0;
+  add(): number {
+    return (this.#count += 1);
+  }
+}
+const tallying = {
+  name: "tally",
+  initial: {},
+  apply: (state: { tally?: Tally }, command: string) =>
+    old.apply({ done: [] }, command) && (state.tally ??= new Tally()).add(),
+};
+
+test.each(["an exception", "a switch"])(
+  "%s causes no snapshot that would change a value @slow",
+  async (cause) => {
+    const { at, propose, deploy, clock } = await membersOf(tallying);
+    const upgrade = () => ({ tally: new Tally() });
+    const code =
+      cause === "a switch" ? { ...tallying, version: 2, previous: tallying, upgrade } : tallying;
+    await deploy(code, 1);
+    await propose(1, "pay");
+    if (cause === "an exception") await expect(propose(1, "odd")).rejects.toMatchObject(FAILED);
+    await clock.advance(1000);
+    await propose(1, "pay");
+    expect(at(1).logger.text).toContain("state.tally is an instance of Tally");
+
+    await deploy(code, 1);
+
+    expect(await propose(1, "pay")).toBe(3);
+  },
+);

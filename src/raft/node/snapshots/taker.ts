@@ -139,8 +139,9 @@ export class SnapshotTaker {
   ): Promise<SnapshotTaken | undefined> | undefined {
     // A durable state can be ahead of these entries after a restart. A new member has no cluster to name in a snapshot yet.
     if (last.index < Math.max(1, stateIndex)) return undefined;
-    if (this.#taking !== undefined || !this.#isDue()) return undefined;
-    return this.#take(last, compactTo(this.#cut()));
+    if (this.#taking !== undefined || !this.#isPossible()) return undefined;
+    const isDue = this.#isDue();
+    return isDue || this.#isAsked() ? this.#take(last, compactTo(this.#cut()), isDue) : undefined;
   }
 
   /**
@@ -190,15 +191,23 @@ export class SnapshotTaker {
     return MIN_FLUSH_SHARE + (1 - MIN_FLUSH_SHARE) * this.#context.random();
   }
 
+  #isPossible(): boolean {
+    // Each turn asks, also those that only answer reads.
+    if (this.#marks.end.index === this.#taken.index && !this.isForced) return false;
+    if (this.#lackedRoom && this.#ageMs < URGENT_SNAPSHOT_MS) return false;
+    return this.#context.stateMachine.supervised?.doubt === undefined;
+  }
+
+  /** Whether the state machine asks for an early snapshot. It gets none that would change a value, because the log still gives the right one. */
+  #isAsked(): boolean {
+    const { unfit, snapshotThrough = 0 } = this.#context.stateMachine.supervised ?? {};
+    if (snapshotThrough <= this.#taken.index || unfit !== undefined) return false;
+    return this.#ageMs >= REST * this.#tookMs;
+  }
+
   #isDue(): boolean {
     const { snapshot, stateMachine, bounds } = this.#context;
     const entries = this.#marks.end.index - this.#taken.index;
-    // Each turn asks, also those that only answer reads.
-    if (entries === 0 && !this.isForced) return false;
-    if (this.#lackedRoom && this.#ageMs < URGENT_SNAPSHOT_MS) return false;
-    const { doubt, snapshotThrough = 0 } = stateMachine.supervised ?? {};
-    if (doubt !== undefined) return false;
-    if (snapshotThrough > this.#taken.index && this.#ageMs >= REST * this.#tookMs) return true;
     if (this.isForced || this.#savesSpace(entries)) return true;
     const bytes = this.#commandBytes;
     const { durable } = stateMachine;
@@ -222,6 +231,7 @@ export class SnapshotTaker {
   async #take(
     { index, time }: Pick<Entry, "index" | "time">,
     compactTo: LogIndex,
+    isDue: boolean,
   ): Promise<SnapshotTaken | undefined> {
     const [former, wasForced] = [this.#taken, this.isForced];
     this.#taken = this.#marks.end;
@@ -252,8 +262,10 @@ export class SnapshotTaker {
         await storage.stageChunk(id, chunk++, bytes);
         size += bytes.length;
       }
-      this.#wasUnfit = this.isLast && stateMachine.supervised?.unfit !== undefined;
-      if (!taking.isWanted || this.#wasUnfit) {
+      const isUnfit = (this.isLast || !isDue) && stateMachine.supervised?.unfit !== undefined;
+      this.#wasUnfit = isUnfit && this.isLast;
+      if (isUnfit && taking.isWanted) this.#taken = former;
+      if (!taking.isWanted || isUnfit) {
         // If the node is stopping, the storage deletes the staged chunks when it is opened again.
         if (!this.#stopped) await storage.dropSnapshot(id);
         return undefined;
