@@ -13,17 +13,18 @@ const reading = (factor: number) => ({
 });
 
 test.each([
-  [30_000, "no-majority"],
-  [60_000, "equal"],
+  [30_000, 300, "no-majority"],
+  [30_000, 900, "no-majority"],
+  [60_000, 300, "equal"],
 ])(
-  "15 s after a slow comparison of %i rows and a misread command, the last result is %s @slow",
-  async (rows, outcome) => {
+  "15 s after a comparison of %i rows in %i ms and a misread command, the last result is %s @slow",
+  async (rows, ms, outcome) => {
     const { at, clock, settle, propose } = await membersOf(reading(1), reading(2));
     await propose(1, [rows, 0]);
     // The machine is busy: each look at the clock takes time.
     const now = clock.now.bind(clock);
-    const busyUntil = now() + 300;
-    clock.now = () => (now() < busyUntil && clock.leap(1), now());
+    const busyUntil = now() + ms;
+    clock.now = () => (now() < busyUntil && clock.leap(ms / 300), now());
     await settle(at(1).node.verify());
 
     await propose(1, [1, 1]);

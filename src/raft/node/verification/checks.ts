@@ -41,9 +41,10 @@ const SOON_MS = 600_000;
 /**
  * The state of a definition is also compared after commands, if that holds them for at most `heldMs`. Until that was measured, the size of the
  * snapshot decides. The pause between two such checks is `rest` times their work, and at least `pauseMs`. A state of at most
- * `values` is slow only while the machine is busy, so its checks go on.
+ * `values` is slow only while the machine is busy or the process is new, so its checks go on, with pauses of at most `SMALL_PAUSE_MS`.
  */
 const CHEAP = { heldMs: 200, values: 200_000, snapshotBytes: 8_000_000, rest: 35, pauseMs: 5000 };
+const SMALL_PAUSE_MS = 10_000;
 
 export const ABSENT = "it does not respond";
 
@@ -184,7 +185,8 @@ export class Checks {
     if (last !== undefined && this.#hasLostOneSide(last)) return true;
     if (everyMs === 0 || stateMachine.records === undefined) return false;
     const hasChanged = (stateMachine.supervised?.changedAt ?? 0) > (last?.index ?? 0);
-    const pauseMs = Math.max(CHEAP.pauseMs, CHEAP.rest * (this.cost?.workedMs ?? 0));
+    const restMs = Math.max(CHEAP.pauseMs, CHEAP.rest * (this.cost?.workedMs ?? 0));
+    const pauseMs = this.#isSmall ? Math.min(restMs, SMALL_PAUSE_MS) : restMs;
     if (hasChanged && now >= this.#endedAt + pauseMs && this.isCheap) return true;
     const soonMs = Math.min(everyMs, SOON_MS);
     if (last === undefined) return now >= this.#startedAt + soonMs;
@@ -284,11 +286,15 @@ export class Checks {
     this.cost = cost;
     if (cost.heldMs <= heldMs) return;
     if (wasQuick) this.cost = { heldMs, workedMs: heldMs };
-    else if ((load.values ?? Infinity) <= CHEAP.values) this.cost = { ...cost, heldMs };
+    else if (this.#isSmall) this.cost = { ...cost, heldMs };
     else if (wasCheap)
       logger.info(
         `no longer compares the states after commands, because that has held them for ${cost.heldMs} ms`,
       );
+  }
+
+  get #isSmall(): boolean {
+    return (this.#settings.load.values ?? Infinity) <= CHEAP.values;
   }
 
   #isDown(id: NodeId): boolean {
