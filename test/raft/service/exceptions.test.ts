@@ -255,6 +255,7 @@ class Tally {
     return (this.#count += 1);
   }
 }
+const upgrade = () => ({ tally: new Tally() });
 const tallying = {
   name: "tally",
   initial: {},
@@ -266,7 +267,6 @@ test.each(["an exception", "a switch"])(
   "%s causes no snapshot that would change a value @slow",
   async (cause) => {
     const { at, propose, deploy, clock } = await membersOf(tallying);
-    const upgrade = () => ({ tally: new Tally() });
     const code =
       cause === "a switch" ? { ...tallying, version: 2, previous: tallying, upgrade } : tallying;
     await deploy(code, 1);
