@@ -28,7 +28,7 @@ export class SimulationError extends Error {
   /**
    * The violated property:
    *
-   * - `"workload"`, `"invariant"`, `"digest"` or `"atEnd"`: this function threw an error, which is the `cause`.
+   * - `"workload"`, `"invariant"`, `"digest"` or `"atEnd"`: this function threw an error, which is the `cause`, or its check returned `false`.
    * - `"scenario"`: the script of a scenario threw the `cause`. `"stuck"`: the script does not end.
    * - `"state"`: the state has a value that a snapshot would change, or `apply` has refused a command after a change.
    * - `"exception"`: `apply`, `upgrade` or `whileLeading` of a definition has thrown the `cause`.

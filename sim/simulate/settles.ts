@@ -29,7 +29,7 @@ export async function problemAtEnd(
     const hasSettled = await settles(Promise.resolve(atEnd()).then(refuseFalse));
     return hasSettled ? undefined : { text: `atEnd waits for ${NEVER}`, cause: undefined };
   } catch (cause) {
-    return { text: `atEnd threw an error: ${messageOf(cause)}`, cause };
+    return { text: `atEnd failed: ${messageOf(cause)}`, cause };
   }
 }
 

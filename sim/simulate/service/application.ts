@@ -193,7 +193,7 @@ export class JobsApplication implements Application {
         checkInvariantResult(invariant(this.#seen(model.store, this.#checked)));
       } catch (error) {
         this.cause ??= error;
-        const text = `invariant threw an error after log entry ${this.#checked}: ${messageOf(error)}`;
+        const text = `invariant failed after log entry ${this.#checked}: ${messageOf(error)}`;
         return ghost.report("invariant", text, undefined);
       }
     }

@@ -166,7 +166,7 @@ export class CustomApplication implements Application<CustomOperation> {
 
   #found(finder: Finder, error: unknown, where: string, slot: number | undefined): void {
     this.cause ??= error;
-    const what = finder === "digest" ? "failed" : "threw an error";
+    const what = finder === "workload" ? "threw an error" : "failed";
     this.#ghost?.report(finder, `${finder} ${what} ${where}: ${messageOf(error)}`, slot);
   }
 }

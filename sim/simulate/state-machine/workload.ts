@@ -6,7 +6,7 @@ import type { Answered, Applied } from "../../../src/raft/interfaces/results.ts"
 import type { StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
 import { DECODE_RESULT } from "../../../src/raft/interfaces/state-machine.ts";
 import { commandFrom } from "../../../src/raft/json/definition.ts";
-import { isRaftError, RaftError } from "../../../src/raft/errors.ts";
+import { isRaftError, messageOf, RaftError } from "../../../src/raft/errors.ts";
 import type { FinalCall, Workload, WorkloadWorld } from "../../simulator/cluster/application.ts";
 import { SimClientLink } from "../../simulator/network/client-link.ts";
 import { Oscillator, SimClock } from "../../simulator/engine/clock.ts";
@@ -23,6 +23,8 @@ import type { Exchange } from "./connection.ts";
 import { PlannedCalls, sleep } from "../planned-calls.ts";
 import { readRules } from "../../../src/raft/node/call.ts";
 import { throwIfInvalid } from "../../../src/raft/util/check-options.ts";
+
+type Decode = (value: unknown) => unknown;
 
 export interface CustomWorkloadParts {
   readonly world: WorkloadWorld<CustomOperation>;
@@ -169,10 +171,10 @@ export class CustomWorkload implements Workload<CustomOperation> {
       throw new RaftError("RAFT_INVALID_COMMAND", text);
     }
     const request = { type: "propose", command: new Uint8Array(command) } as const;
-    const decode = Reflect.get(command, DECODE_RESULT) as ((value: unknown) => unknown) | undefined;
+    const decode = Reflect.get(command, DECODE_RESULT) as Decode | undefined;
     const inForce = this.#parts.version();
     try {
-      const { index, value } = await this.#request(call, request);
+      const { index, value } = await this.#request(call, request, decode);
       return { index, result: decode === undefined ? value : decode(value) };
     } catch (error) {
       // The switch can overtake any command, but one that is ahead of the switch is a mistake.
@@ -198,7 +200,11 @@ export class CustomWorkload implements Workload<CustomOperation> {
     return { index, answer };
   }
 
-  async #request({ client, deadlineMs }: WorkloadCall, request: Request): Promise<Done> {
+  async #request(
+    { client, deadlineMs }: WorkloadCall,
+    request: Request,
+    decode?: Decode,
+  ): Promise<Done> {
     const { scheduler, onInvoke, onReturn } = this.#parts.world;
     const operation: CustomOperation = {
       ...newOperation(scheduler, this.history.length, client.number, requestText(request)),
@@ -216,7 +222,7 @@ export class CustomWorkload implements Workload<CustomOperation> {
       const done = await client.calls.call(request, deadlineMs);
       operation.index = done.index;
       operation.value = kept(done.value);
-      operation.answer = `${request.type === "read" ? "returns" : "is applied and returns"} ${valueText(done.value)}`;
+      operation.answer = `${request.type === "read" ? "" : "is applied and "}${answerText(done.value, decode)}`;
       end("ok");
       return done;
     } catch (error) {
@@ -226,5 +232,14 @@ export class CustomWorkload implements Workload<CustomOperation> {
       end(error.outcome);
       throw error;
     }
+  }
+}
+
+/** Describes a result as its caller gets it. That of a definition travels as text, which can stand for a refusal. */
+function answerText(value: unknown, decode: Decode | undefined): string {
+  try {
+    return `returns ${valueText(decode === undefined ? value : decode(value))}`;
+  } catch (error) {
+    return `rejects: ${messageOf(error)}`;
   }
 }

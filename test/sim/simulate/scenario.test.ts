@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
 import { scenario, simulate } from "../../../sim/simulate/index.ts";
 import type { ScenarioCluster, SimulationError } from "../../../sim/simulate/index.ts";
+import { Refusal } from "../../../src/raft/json/definition.ts";
 import { defineMachine } from "../../../src/store/protocol/define-machine.ts";
 import { Journal } from "../../support/journal.ts";
 
@@ -15,6 +16,15 @@ const sumOf = (version: number) => ({
   version,
   apply: (state: { total: number }, add: number) => (state.total += add * version),
 });
+
+const seat = {
+  name: "seat",
+  initial: {},
+  apply(_: object, name: string) {
+    if (name === "bob") throw new Refusal("taken");
+    return name === "nobody" ? undefined : name;
+  },
+};
 
 const codeOf = (version: number) =>
   defineMachine("code", { version, tables: {}, commands: { ask: () => version } });
@@ -160,13 +170,24 @@ test("the story of a long script ends with its last calls and faults @slow", asy
   expect(story).not.toContain("0 faults");
 });
 
+test("the story shows results and refusals as the caller gets them @slow", async () => {
+  const { story } = await failureOf(
+    scenario({ machine: seat }, async (cluster) => {
+      for (const name of ["nobody", "ann", "bob"]) await (await cluster.leader()).propose(name);
+    }),
+  );
+  expect(story).toMatch(
+    /returns undefined at[^]*returns 'ann' at[^]*"bob" .*rejects: .*refused: taken/,
+  );
+});
+
 test.each([
   ["false", () => false],
   ["a promise", async () => undefined],
 ])("an invariant that returns %s fails @slow", async (what, invariant: () => unknown) => {
   await expect(
     scenario({ machine: sum, invariant }, async (cluster) => (await cluster.leader()).propose(1)),
-  ).rejects.toThrow(`has returned ${what}`);
+  ).rejects.toThrow(RegExp(`invariant failed on .* has returned ${what}`));
   await expect(scenario({ invariant }, ({ db }) => db.put("a", "b"))).rejects.toThrow(
     `has returned ${what}`,
   );

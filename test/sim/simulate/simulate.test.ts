@@ -341,7 +341,7 @@ describe("simulate with checks of the user", () => {
     expect(property).toBe("invariant");
     expect(cause).toBeInstanceOf(RangeError);
     expect(message).toMatch(
-      /^invariant: invariant threw an error on (n\d) at index (\d+): \1 has too much at \2/,
+      /^invariant: invariant failed on (n\d) at index (\d+): \1 has too much at \2/,
     );
   });
 
