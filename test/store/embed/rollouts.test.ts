@@ -59,6 +59,10 @@ test("store rules 380, 381: a duplicate next to the canary holds the next instan
     held.increment("count", 1, brief),
     held.queue("q").enqueue(0, brief),
     held.queue("q").enqueueMany([{ data: 0 }, { data: 1 }], brief),
+    held.queue("q").cancel("job", brief),
+    held.queue("q").delete("job", brief),
+    held.queue("q").reschedule("job", { delayMs: 0, ...brief }),
+    held.revokeLease(lease.id, brief),
   ];
   await Promise.all(
     calls.map((call) => expect(call).rejects.toMatchObject({ code: "RAFT_TIMEOUT" })),
