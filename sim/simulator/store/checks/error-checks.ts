@@ -66,7 +66,9 @@ const ALLOWED: Readonly<Partial<Record<RaftErrorCode, (failure: Failure) => bool
   RAFT_OTHER_RELEASE: (failure) =>
     isCertain(failure) &&
     (/^the row .* the migration/.test(failure.error.message) ||
-      (failure.isNearlyLate && /^(use\.|table\.put|transaction)/.test(failure.method))),
+      (failure.isNearlyLate && /^(use\.|table\.put|transaction)/.test(failure.method)) ||
+      // An increment waits for the migration of its row, which needs a leader with the release in force.
+      (failure.isNearlyLate && failure.error.message.includes("has not passed the migration"))),
   RAFT_CONFLICT: (failure) =>
     isCertain(failure) &&
     (failure.isNearlyLate || failure.error.message.startsWith("several rows")),
