@@ -28,6 +28,7 @@ import type { StoredValue } from "../../protocol/values.ts";
 import { entriesOf, TOO_LONG } from "../../state/indexes.ts";
 import {
   compare,
+  coversNote,
   differences,
   missedIn,
   nameOf,
@@ -44,7 +45,7 @@ const MAX_FINDINGS = 20;
 /** Length of the rows after which a message to the leader takes no further one. */
 const BATCH_LENGTH = 64 * 1024;
 
-/** Number of rows of each table whose defaults are compared before an instance can say ready, even if no other one serves. */
+/** Number of rows of each table whose defaults are compared before an instance can say ready, if no other one serves. */
 const FIRST_ROWS = 1000;
 
 /** A new migration runs twice on this many rows. After them, it does so on each new shape and on one row in `REPEAT_EVERY`. */
@@ -131,8 +132,8 @@ export class Check {
     return `${activity} rows of ${table}: ${rows} so far`;
   }
 
-  /** Looks for renamed machines and tables, and tries the new migrations on all rows. */
-  async changes(): Promise<Report> {
+  /** Looks for renamed machines and tables, and tries the new migrations on all rows. Returns an early report, if `rows` is not needed for one. */
+  async changes(): Promise<Report | undefined> {
     const missing = missingMigration(this.#release, this.#source.record);
     if (missing !== undefined) this.#add("change", missing);
     await this.#findRenames(this.#source.record.inForce ?? this.#release);
@@ -167,8 +168,11 @@ export class Check {
     return this.#preview();
   }
 
-  /** Reports what is known without a leader and without a long scan. It keeps none of its findings, because `rows` looks more closely. */
-  async #preview(): Promise<Report> {
+  /**
+   * Reports what is known without a leader and without a long scan, unless only later rows need a default of the former schema. It keeps
+   * none of its findings, because `rows` looks more closely.
+   */
+  async #preview(): Promise<Report | undefined> {
     const [findings, counts, samples] = [
       new Map(this.#findings),
       new Map(this.#counts),
@@ -179,7 +183,14 @@ export class Check {
         await this.#scan(table, "row", Infinity, FIRST_ROWS);
     this.#findings = new Map(findings);
     this.#compare(this.#comparable, []);
-    const report = this.#report(false);
+    const isEnough = [...this.#coverage].every(([table, { isWhole }]) => {
+      const [note, own] = [
+        this.#noteOf(table.prefix),
+        this.#samples.filter((each) => each.table === table),
+      ];
+      return isWhole || note === undefined || coversNote(note, own);
+    });
+    const report = isEnough ? this.#report(false) : undefined;
     [this.#findings, this.#counts, this.#samples] = [findings, counts, samples];
     return report;
   }
@@ -318,7 +329,7 @@ export class Check {
     const indexes = limitMs === Infinity ? table.indexes : [];
     /** Hashes of the unique entries, which need about 40 bytes per row. */
     const taken = new Set<number>();
-    const shapes = new Shapes();
+    const [shapes, note] = [new Shapes(), this.#noteOf(prefix)];
     const scanned = (this.#scanned = { table: label, kind, rows: 0 });
     const coverage: Coverage = { isWhole: true, index: 0 };
     this.#coverage.set(table, coverage);
@@ -339,7 +350,7 @@ export class Check {
         passed < table.migrations.length ? "correct the migration or the row" : MISFIT_ADVICE;
       if (found.problem !== undefined)
         this.#add(kind, `a row of ${label} ${found.problem}: ${advice}`, key);
-      else if (shapes.takes(sample)) {
+      else if (shapes.takes(sample, note)) {
         this.#samples.push(sample);
         if (kind === "change" || found.defaults?.length) this.#sampledAt = this.#clock.now();
       }

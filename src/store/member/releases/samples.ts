@@ -83,9 +83,12 @@ export class Shapes {
   readonly #common = new Map<string, readonly string[]>();
 
   /** Each reason has its own limit, so that many shapes do not crowd out the only row that lacks a field. */
-  takes({ key, value, found: { defaults = [], steps } }: Sample): boolean {
+  takes(sample: Sample, note: SchemaNote | undefined): boolean {
+    const { key, value, found } = sample;
+    const { defaults = [], steps } = found;
     const objects = objectsIn(fromStored(value), "", 0);
     const traits: (readonly [reason: string, trait: string])[] = [
+      ...(note ? effectsOf(note, sample) : []).map((name) => ["effect", `${name}!`] as const),
       ...defaults.map(([path]) => ["default", nameOf(path)] as const),
       ...objects.map(([path, names, depth]) => [`${depth}`, `${path} ${names.join()}`] as const),
       // Values matter, too: they choose the branch of a union or of a migration.
@@ -231,8 +234,10 @@ export function compare({ table, key, found }: Sample, reading: Reading, unstabl
   const groups = byName(defaults);
   const read = (filled: readonly Field[]): unknown => {
     const stored = toStored(withFields(dataIn(reading.json), filled));
-    const row = inspectRow(table, key.slice(table.prefix.length), stored, reading.passed);
-    return row.problem ?? row.output ?? fromStored(row.migrated ?? stored);
+    return readIn(
+      inspectRow(table, key.slice(table.prefix.length), stored, reading.passed),
+      stored,
+    );
   };
   const matters = (filled: readonly Field[]): boolean => {
     const [own, other] = [read([]), attempt(() => read(filled))];
@@ -273,6 +278,39 @@ export function differences(left: unknown, right: unknown, path: Path = []): rea
 /** Gives all items of an array the same name. */
 export function nameOf(path: Path): string {
   return patternOf(path).join(".");
+}
+
+/** Returns whether some of these rows need each default that rows needed when the note was written. */
+export function coversNote({ defaults }: SchemaNote, samples: readonly Sample[]): boolean {
+  const rows = samples.map(({ value }) => fromStored(value));
+  return defaults.every(
+    ({ path, isSure }) => !isSure || rows.some((row) => gapsIn(row, path).length > 0),
+  );
+}
+
+/**
+ * Returns the fields that the own code would read differently if a row had the defaults of the note. Only a few rows of a shape may take
+ * the branch of a union or a migration that loses a default. This finds them, and `compare` judges them.
+ */
+function effectsOf(note: SchemaNote, { table, key, value, passed, found }: Sample): string[] {
+  const stored = [value, ...(found.steps ?? [])][note.passed - passed];
+  // A default that the own schema fills in is a trait already.
+  const own = found.steps ? [] : (found.defaults ?? []).map(([path]) => nameOf(path));
+  const open = note.defaults.filter(({ path }) => !own.includes(nameOf(path)));
+  if (stored === undefined || open.length === 0) return [];
+  const data = fromStored(stored);
+  const gaps = open.flatMap(({ path, json }) =>
+    gapsIn(data, path).map((gap): Field => [gap, dataIn(json)]),
+  );
+  const filled = gaps.length === 0 ? undefined : attempt(() => toStored(withFields(data, gaps)));
+  if (filled === undefined) return [];
+  const other = inspectRow(table, key.slice(table.prefix.length), filled, note.passed);
+  return differences(readIn(found, value), readIn(other, filled)).map(nameOf);
+}
+
+/** Returns what a command gets for a row, or the problem. */
+function readIn({ problem, output, migrated }: Inspection, stored: StoredValue): unknown {
+  return problem ?? output ?? fromStored(migrated ?? stored);
 }
 
 function patternOf(path: Path): Path {

@@ -522,8 +522,47 @@ test("the dry run of a large table repeats a migration on only some rows, and sa
   }));
   const source = { record: { begun: [] }, rowsOf: () => Readable.from(rows) };
 
-  const { findings } = await new Check([code], source, systemClock).changes();
+  const report = await new Check([code], source, systemClock).changes();
 
   expect(runs).toBeLessThan(42_000);
-  expect(findings[0]?.text).toContain("in only some rows");
+  expect(report?.findings[0]?.text).toContain("in only some rows");
+});
+
+/** Returns rows that come before Ann's in the table. */
+function crowd(count: number, row: PlainValue): Record<string, PlainValue> {
+  return Object.fromEntries(Array.from({ length: count }, (_, at) => [`users/${at}`, row]));
+}
+
+const rareTopics = ({ euros, news }: Row) => toTopics({ euros, news: euros === 7 && !!news });
+const branchesOf = (rare: typeof News | typeof Optional) =>
+  table(z.union([z.object({ euros: z.literal(8) }), rare]));
+
+test.for<[string, TableDefinition, TableDefinition, TableDefinition]>([
+  [
+    "a migration",
+    table(News),
+    table(Topics).migrate("m", rareTopics),
+    table(Topics).migrate("m", (row: Row) => rareTopics(filled(row))),
+  ],
+  ["a union", branchesOf(News), branchesOf(Optional), branchesOf(Optional).migrate("m", filled)],
+])(
+  "%s is held if it loses a default in only the last of many rows with one shape",
+  async ([, old, edit, fixed]) => {
+    const { db } = await open(shop(table()), crowd(100, { euros: 8 }));
+    await db.deploy([shop(old)]);
+
+    await expect(db.deploy([shop(edit)])).rejects.toThrow(
+      /default of shop.users.news .*users\/ann/,
+    );
+    await db.deploy([shop(fixed)]);
+  },
+);
+
+test("a cluster of one holds a changed default that none of its first 1,000 rows needs", async () => {
+  const { db, done, replace } = await compose(table());
+  const rows = Object.entries(crowd(1000, { ...ANN, currency: "NOK" }));
+  await done(Promise.all(rows.map(([key, row]) => db.put(`shop/${key}`, row))));
+  expect([await replace(priced("EUR")), await replace(priced("EUR"))]).toEqual([[], []]);
+
+  expect((await replace(priced("USD"))).join()).toContain("currency has changed");
 });
