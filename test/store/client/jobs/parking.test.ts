@@ -621,6 +621,19 @@ test("store rule 176: jobs with one attempt wait for a schema that accepts them,
   expect(await queue.result("a")).toBe(1);
 });
 
+test("store rule 176: a job that no schema accepts can be deleted, which frees its key", async () => {
+  const strict = db.queue(defineQueue("q", z.string()));
+  void strict.work(({ data }) => data);
+  const { id } = await strict.enqueue("next", { key: "k" });
+  await db.advance(10);
+  await expectParked("or delete the job");
+  expect(await strict.get(id)).toMatchObject({ attempts: 0 });
+
+  await queue.delete("a");
+
+  expect(await strict.result(id)).toBe("next");
+});
+
 const mail = () => (log.push("mail"), misfit());
 
 test.each<[string, JobHandler, number]>([

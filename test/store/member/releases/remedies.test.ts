@@ -112,6 +112,14 @@ const EDITS: readonly [
     { cents: 700 },
   ],
   [
+    "a migration that throws",
+    table(),
+    table().migrate("m", (row: Row) => BigInt(row.euros / 2).toString()),
+    /fails the migration "m".*correct the migration/,
+    table().migrate("m", toCents),
+    { cents: 700 },
+  ],
+  [
     "a rename in a loose object",
     table(Base.loose()),
     table(z.looseObject({ cents })),
@@ -247,6 +255,17 @@ test("the last migration may leave out optional fields, but no required one", ()
   expect(defineMachine("shop", { tables: { users } }).name).toBe("shop");
 });
 
+test("a migration that is meant to turn objects into numbers passes after one accept", async () => {
+  const { db, accept, ann } = await open(shop(table()));
+  const next = shop(table().migrate("m", (row: Row) => row.euros));
+  await expect(db.deploy([next])).rejects.toThrow("if that is intended");
+
+  await accept();
+  await db.deploy([next]);
+
+  expect(await ann(next)).toBe(7);
+});
+
 test("all findings are shown together", async () => {
   const { db } = await open(shop(table(Base), { a: table(), b: table() }), { "a/1": 1, "b/1": 1 });
 
@@ -311,6 +330,24 @@ test.for([
   );
 
   expect(findings.at(-1)?.text).toContain(text);
+});
+
+test("a check reports the limits of a wide row", async () => {
+  const names = Array.from({ length: 300 }, (_, at) => `field${at}`);
+  const defaults = names.map((name) => [`new${name}`, cents] as const);
+  const value = toStored(Object.fromEntries(names.map((name) => [name, 1])));
+  const source = {
+    record: { begun: [] },
+    rowsOf: (prefix: string) => Readable.from([{ key: `${prefix}a`, value, modifiedIndex: 1 }]),
+    leader: { schemas: [], ask: () => Promise.resolve([]) },
+  };
+  const code = shop(table(z.object(Object.fromEntries(defaults))));
+
+  const { findings } = await new Check([code], source, systemClock).rows(Infinity);
+
+  expect(findings.map(({ text }) => text).join()).toMatch(
+    /renames in only some fields.*only some of the defaults/,
+  );
 });
 
 test("a table that moves to another machine is held without the advice storedAs", async () => {
