@@ -84,7 +84,7 @@ export class Garbage {
 
   /**
    * Compacts the slices in which probes find much garbage. With the effort `"thorough"`, it then compacts all slices, because probes can
-   * miss garbage: it may be scattered, or lie next to records that compress well.
+   * miss garbage that is scattered.
    */
   collect(effort: ReclaimEffort): Promise<void> {
     const collecting = this.#running.then(async () => {

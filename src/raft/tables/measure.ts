@@ -2,7 +2,7 @@
  * Estimates the number and the size of the records in a range of a table.
  *
  * Reading all records takes too long, and counters would make each write read the old value. LevelDB knows the space between two keys, but
- * that space is compressed, includes old versions, and lacks the latest writes. So samples show how many records a byte of it stands for.
+ * that space includes old versions, and lacks the latest writes. So samples show how many records a byte of it stands for.
  * Records that take no space in the files yet are counted one by one, like those of a table in memory.
  */
 

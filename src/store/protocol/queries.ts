@@ -78,7 +78,7 @@ export interface SizeInfo {
   readonly name: string;
   /** Number of rows, entries, keys, or jobs in all states. */
   readonly rows: number;
-  /** Size of the keys and values before compression. A character counts as one byte. */
+  /** Size of the keys and values. A character counts as one byte. */
   readonly bytes: number;
   /** Whether the numbers come from samples. */
   readonly isEstimate: boolean;

@@ -483,7 +483,7 @@ test("the check of the files returns freed memory to the system in a small conta
   expect(before - process.memoryUsage.rss()).toBeGreaterThan(32 * MIB);
 });
 
-test("the estimate of a snapshot's size is within a fifth, although the files are compressed", async () => {
+test("the estimate of a snapshot's size is within a fifth", async () => {
   const { files, tables } = await sender();
   let bytes = 0;
   for await (const chunk of tables.snapshot()) bytes += chunk.length;

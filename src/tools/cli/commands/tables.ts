@@ -13,7 +13,7 @@ import { tableWithHeadings } from "../terminal.ts";
 export function tables(command: Command): void {
   asClient(command)
     .description(
-      `Lists each table, index and queue with its rows and its size before compression, the largest first. "~" marks an
+      `Lists each table, index and queue with its rows and its size, the largest first. "~" marks an
 estimate. An undeclared table has rows, but the release in force lacks it. "*" stands for all other keys.`,
     )
     .action((flags) => call(flags, connect, list));

@@ -28,7 +28,7 @@ export function Usage() {
       />
       <Sortable
         title="Tables, indexes and queues"
-        hint="Before compression. ~ marks an estimate."
+        hint="Keys and values. ~ marks an estimate."
         problem={sizes.problem}
         head={["Name", "Kind", "Rows", "Size"]}
         rows={sizes.answer?.map(({ name, kind, rows, bytes, isEstimate }) => {
