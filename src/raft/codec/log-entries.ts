@@ -56,7 +56,6 @@ export const configurationRule: Rule<Configuration> = sparse(
 
 /** Encodes entries one after the other. Copies nothing if they are already adjacent in memory, like those of a new batch. */
 export function encodeEntries(entries: readonly Entry[]): Uint8Array {
-  encodeFresh(entries);
   const stretches = stretchesOf(entries);
   const [first] = stretches;
   if (first === undefined) return NO_PAYLOAD;
@@ -172,8 +171,9 @@ function writeHeader(block: Uint8Array, at: number, entry: Entry, size: number):
   block[at + 32] = KINDS.indexOf(entry.kind);
 }
 
-/** Returns the bytes of the entries in as few pieces as possible, without copying. */
-function stretchesOf(entries: readonly Entry[]): readonly Uint8Array[] {
+/** Returns the bytes of the entries in as few pieces as possible. Copies only those that are not encoded yet. */
+export function stretchesOf(entries: readonly Entry[]): readonly Uint8Array[] {
+  encodeFresh(entries);
   const stretches: Uint8Array[] = [];
   let at = 0;
   while (at < entries.length) {

@@ -11,7 +11,7 @@
  */
 
 import { bodyIn, encodeBlock } from "../codec/blocks.ts";
-import { encodedSize, encodeEntries } from "../codec/log-entries.ts";
+import { encodedSize, encodeEntries, stretchesOf } from "../codec/log-entries.ts";
 import type { FoundingRecord } from "../core/founding.ts";
 import type { Entry, LogIndex, Write } from "../core/types.ts";
 import { RaftError, storageFailure } from "../errors.ts";
@@ -100,7 +100,7 @@ class KeyValueStorage implements Storage {
       const [from, lastIndex] = [log.compacted.index + 1, log.lastIndex];
       const snapshot = meta && { meta, number: 0, chunks: 0 };
       log.apply(
-        [{ truncateFrom, snapshot, entries: encodeEntries(entries), compactTo, hardState }],
+        [{ truncateFrom, snapshot, entries: stretchesOf(entries), compactTo, hardState }],
         0,
       );
       // Keys find the entries here.

@@ -76,8 +76,8 @@ export interface Change {
   /** Removes the entries at this index and above. */
   readonly truncateFrom?: LogIndex | undefined;
   readonly snapshot?: SnapshotMark | undefined;
-  /** Entries to append, encoded one after the other. */
-  readonly entries?: Uint8Array | undefined;
+  /** Entries to append, encoded one after the other. They can come in several pieces, each with whole entries. */
+  readonly entries?: readonly Uint8Array[] | undefined;
   /** Forgets the entries up to and including this one. */
   readonly compactTo?: EntryId | undefined;
   readonly hardState?: HardState | undefined;
@@ -115,15 +115,16 @@ export function seedOf(header: Uint8Array): number {
 export function encodeRecord(buffer: Buffer, number: number, changes: readonly Change[]): Buffer {
   const fields = encode(changes.map(fieldsOf));
   const entriesAt = RECORD_HEADER_BYTES + fields.length;
-  const end = changes.reduce((sum, { entries }) => sum + (entries?.length ?? 0), entriesAt);
+  const end = changes.reduce((sum, { entries }) => sum + sizeOf(entries), entriesAt);
   const size = aligned(end);
   const bytes = size <= buffer.length ? buffer.subarray(0, size) : Buffer.allocUnsafeSlow(size);
   bytes.set(fields, RECORD_HEADER_BYTES);
   let at = entriesAt;
-  for (const { entries } of changes) {
-    if (entries === undefined) continue;
-    bytes.set(entries, at);
-    at += entries.length;
+  for (const { entries = [] } of changes) {
+    for (const piece of entries) {
+      bytes.set(piece, at);
+      at += piece.length;
+    }
   }
   bytes.fill(0, end);
   writeUint32(bytes, 4, crc32(bytes.subarray(RECORD_HEADER_BYTES, end)));
@@ -131,6 +132,11 @@ export function encodeRecord(buffer: Buffer, number: number, changes: readonly C
   writeInteger(bytes, 12, number);
   writeUint32(bytes, 20, entriesAt);
   return bytes;
+}
+
+/** Returns the size in bytes of the entries of a change. */
+export function sizeOf(entries: Change["entries"] = []): number {
+  return entries.reduce((sum, { length }) => sum + length, 0);
 }
 
 /** Returns the distance from the start of a record to its entries. */
@@ -217,8 +223,7 @@ type Fields = readonly [
 
 function fieldsOf(change: Change): Fields {
   const { entries, hardState, truncateFrom, compactTo, snapshot, founding, checkpoint } = change;
-  const size = entries?.length ?? 0;
-  return [size, hardState, truncateFrom, compactTo, snapshot, founding, checkpoint];
+  return [sizeOf(entries), hardState, truncateFrom, compactTo, snapshot, founding, checkpoint];
 }
 
 /** Decodes the changes of a record. Their types are not checked, because the checksum has shown that `encodeRecord` wrote these bytes. */
@@ -227,7 +232,7 @@ function changesIn(fields: Uint8Array, allEntries: Uint8Array): readonly Change[
   return (decode(fields) as readonly Fields[]).map(
     ([size, hardState, truncateFrom, compactTo, snapshot, founding, checkpoint]) => {
       end += size;
-      const entries = size === 0 ? undefined : allEntries.subarray(end - size, end);
+      const entries = size === 0 ? undefined : [allEntries.subarray(end - size, end)];
       return { checkpoint, founding, truncateFrom, snapshot, entries, compactTo, hardState };
     },
   );

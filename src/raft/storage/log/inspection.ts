@@ -129,5 +129,5 @@ export class LogInspection {
 }
 
 function entriesOf(changes: readonly Change[]): readonly Entry[] {
-  return changes.flatMap(({ entries }) => (entries === undefined ? [] : entriesIn(entries)));
+  return changes.flatMap(({ entries = [] }) => entries.flatMap(entriesIn));
 }

@@ -74,10 +74,12 @@ export class LogState implements Checkpoint {
       if (founding !== undefined) this.founding = founding;
       if (truncateFrom !== undefined) this.#truncate(truncateFrom);
       if (snapshot !== undefined) this.#switchTo(snapshot);
-      if (entries !== undefined) this.#append(entries, at);
+      for (const piece of entries ?? []) {
+        this.#append(piece, at);
+        at += piece.length;
+      }
       if (compactTo !== undefined) this.#compact(compactTo);
       if (change.hardState !== undefined) this.#setHardState(change.hardState);
-      at += entries?.length ?? 0;
     }
   }
 

@@ -11,13 +11,14 @@ import type {
   Storage,
   StorageIdentity,
 } from "../../interfaces/storage.ts";
-import { encodeEntries } from "../../codec/log-entries.ts";
+import { stretchesOf } from "../../codec/log-entries.ts";
 import { alreadyOpened, assertContract } from "../checks.ts";
 import { DiskMeter } from "./disk-meter.ts";
 import type { SpaceSettings } from "./disk-meter.ts";
 import { readEntries, recoverLog } from "./read-segments.ts";
 import { UNFINISHED_NAME } from "./folder.ts";
 import type { LogFolder } from "./folder.ts";
+import { sizeOf } from "./format.ts";
 import { Guard } from "./guard.ts";
 import { Segments, verifyLogVersion } from "./segments.ts";
 import { Snapshots } from "./snapshots.ts";
@@ -76,8 +77,8 @@ export class LogStorage implements Storage {
     assertContract(sequence === expected, `expected write ${expected}, got write ${sequence}`);
     this.#sequence = sequence;
     const snapshot = meta && snapshots.switchTo(meta);
-    const entries = write.entries.length === 0 ? undefined : encodeEntries(write.entries);
-    this.#meter?.onWritten(entries?.length ?? 0);
+    const entries = stretchesOf(write.entries);
+    this.#meter?.onWritten(sizeOf(entries));
     await writer.add({ truncateFrom, snapshot, entries, compactTo, hardState });
     if (meta !== undefined) snapshots.onSwitched(meta);
     // Compacted segments are removed after the next record, which an idle member never writes. A later write reports a failure.

@@ -12,8 +12,8 @@ import { syncChannel } from "../../util/diagnostics-channels.ts";
 import type { Change } from "./format.ts";
 import { encodeRecord, entriesOffset } from "./format.ts";
 
-/** Size in bytes of the buffer for records. Longer records get a buffer of their own. */
-const BUFFER_BYTES = 64 * 1024;
+/** Maximum size in bytes of the buffer that records reuse. It grows to the longest one so far. */
+const MAX_BUFFER_BYTES = 1024 * 1024;
 
 /** Maximum number of records that are written before the guard file is updated. */
 const MAX_LAG = 256;
@@ -29,7 +29,7 @@ export interface WriterContext {
 /** The writer ends with the first failure. Nothing is repeated: after a failed sync it is unknown what is on the disk. */
 export class Writer {
   readonly #context: WriterContext;
-  readonly #buffer = Buffer.allocUnsafeSlow(BUFFER_BYTES);
+  #buffer: Buffer = Buffer.alloc(0);
   /** The changes of the next record. */
   readonly #changes: Change[] = [];
   /** Resolves when the changes in `#changes` are durable. */
@@ -93,6 +93,8 @@ export class Writer {
       record = encodeRecord(this.#buffer, number, [{ checkpoint }, ...changes]);
       segment = await segments.advance(record.length);
     }
+    if (record.length > this.#buffer.length && record.length <= MAX_BUFFER_BYTES)
+      this.#buffer = record;
     state.apply(changes, segment.base + segment.end + entriesOffset(record));
     const startedAt = systemClock.now();
     await segments.append(segment, record);
