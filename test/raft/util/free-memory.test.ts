@@ -2,11 +2,11 @@
 // @module-tag slow
 
 import { execFileSync } from "node:child_process";
-import { expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
 
 const MIB = 2 ** 20;
 
-/** Frees a large buffer, then 100 MiB in small ones, and prints how much memory the process still has of those. */
+/** Frees a large buffer, then 100 MiB in small ones, and prints how much memory the process still has of those: at once, and when idle. */
 const PROGRAM = `
   async function collectGarbage() {
     for (let n = 0; n < 3; n += 1) {
@@ -14,8 +14,15 @@ const PROGRAM = `
       await new Promise(setImmediate);
     }
   }
-  const { returnFreedMemory } = await import(process.argv[1]);
-  if (process.argv[2] === "yes") returnFreedMemory();
+  const { isSaving = true, writtenMiB = 0, limitMiB = 2048 } = JSON.parse(process.argv[2]);
+  let passSecond = () => {};
+  globalThis.setInterval = (callback) => ((passSecond = callback), { unref() {} });
+  process.constrainedMemory = () => limitMiB * ${MIB};
+  const { channel } = await import("node:diagnostics_channel");
+  const { saveMemory } = await import(process.argv[1]);
+  if (isSaving) saveMemory();
+  channel("quorate:sync").publish({ bytes: writtenMiB * ${MIB} });
+  passSecond();
   let buffers = [Buffer.allocUnsafeSlow(${30 * MIB}).fill(1)];
   buffers = undefined;
   await collectGarbage();
@@ -24,22 +31,35 @@ const PROGRAM = `
   const last = Buffer.allocUnsafeSlow(${MIB}).fill(1);
   buffers = undefined;
   await collectGarbage();
-  console.log(process.memoryUsage.rss() - before - last.length);
+  const keptMiB = () => (process.memoryUsage.rss() - before - last.length) / ${MIB};
+  const atOnce = keptMiB();
+  for (let n = 0; n < 4; n += 1) passSecond();
+  console.log(JSON.stringify({ atOnce, whenIdle: keptMiB() }));
 `;
 
-function keptMib(isReturned: boolean): number {
-  const module = new URL("../../../dist/src/raft/util/libc.js", import.meta.url).href;
+function keptMib(setup: { isSaving?: boolean; writtenMiB?: number; limitMiB?: number }) {
+  const module = new URL("../../../dist/src/raft/util/process-memory.js", import.meta.url).href;
   const options = ["--expose-gc", "--input-type=module", "--eval", PROGRAM];
-  const output = execFileSync(process.execPath, [...options, module, isReturned ? "yes" : "no"]);
-  return Number(output) / MIB;
+  const output = execFileSync(process.execPath, [...options, module, JSON.stringify(setup)]);
+  return JSON.parse(String(output)) as { atOnce: number; whenIdle: number };
 }
 
 const { header } = process.report.getReport() as { readonly header: object };
 
-test.skipIf(!("glibcVersionRuntime" in header))(
-  "freed memory is returned to the operating system, unlike by default",
-  () => {
-    expect(keptMib(true)).toBeLessThan(20);
-    expect(keptMib(false)).toBeGreaterThan(80);
-  },
-);
+describe.skipIf(!("glibcVersionRuntime" in header))("freed memory", () => {
+  test("is returned to the operating system under light writes, unlike by default", () => {
+    expect(keptMib({ writtenMiB: 1 }).atOnce).toBeLessThan(20);
+    expect(keptMib({ isSaving: false }).atOnce).toBeGreaterThan(80);
+  });
+
+  test("is kept during heavy writes, and returned four seconds after them", () => {
+    const { atOnce, whenIdle } = keptMib({ writtenMiB: 10 });
+
+    expect(atOnce).toBeGreaterThan(80);
+    expect(whenIdle).toBeLessThan(20);
+  });
+
+  test("is returned during heavy writes in a container of 256 MiB", () => {
+    expect(keptMib({ writtenMiB: 10, limitMiB: 256 }).atOnce).toBeLessThan(20);
+  });
+});

@@ -1,0 +1,71 @@
+/** The memory of the whole process: how much it may use, and how soon V8 and glibc return what is free. */
+
+import { subscribe } from "node:diagnostics_channel";
+import { totalmem } from "node:os";
+import { getHeapStatistics, setFlagsFromString } from "node:v8";
+import type { MonitoringEvents } from "./diagnostics-channels.ts";
+import { callLibc } from "./libc.ts";
+
+const MIB = 2 ** 20;
+
+/** Parameters of mallopt(3), and the value of both when a process starts. */
+const M_TRIM_THRESHOLD = -1;
+const M_MMAP_THRESHOLD = -3;
+const THRESHOLD_BYTES = 128 * 1024;
+
+/** Growth of the heap between two full collections. By default, V8 lets it grow to four times its live size. */
+const GROWTH_PERCENT = 25;
+
+/** Writes are heavy in each period in which the log gets this many bytes. */
+const HEAVY = { bytes: 4 * MIB, periodMs: 1000 };
+
+/** Maximum bytes of garbage and freed memory that heavy writes may add. */
+const MAX_SLACK_BYTES = 256 * MIB;
+
+/** Returns the bytes of memory above the 256 MiB that a member with the smallest caches needs. */
+export function spareMemory(): number {
+  return Math.min(totalmem(), process.constrainedMemory() || Infinity) - 256 * MIB;
+}
+
+/** Makes glibc return all freed memory to the system now. */
+export function returnFreedMemory(): void {
+  callGlibc("int malloc_trim(size_t)", 0);
+}
+
+/**
+ * Keeps the memory of the process small, except during heavy writes. Their buffers count as growth of the heap, so full collections would
+ * take up to half of the processor time. The settings affect the whole process, so a member in a service must not apply them.
+ */
+export function saveMemory(): void {
+  let [bytes, slack] = [0, 0];
+  allowSlack(0);
+  subscribe("quorate:sync", (event) => (bytes += (event as MonitoringEvents["quorate:sync"]).bytes));
+  const adjust = (): void => {
+    const former = slack;
+    const most = Math.max(0, Math.min(MAX_SLACK_BYTES, spareMemory() / 4));
+    // It falls slowly, so that a short pause does not end it.
+    slack = bytes >= HEAVY.bytes ? most : Math.max(0, slack - most / 4);
+    bytes = 0;
+    if (former + slack > 0) allowSlack(slack);
+    if (former > 0 && slack === 0) returnFreedMemory();
+  };
+  // oxlint-disable-next-line no-restricted-globals -- The timer of a `Clock` would keep the process alive.
+  setInterval(adjust, HEAVY.periodMs).unref();
+}
+
+function allowSlack(bytes: number): void {
+  const { used_heap_size: heap, external_memory: buffers } = getHeapStatistics();
+  const percent = GROWTH_PERCENT + Math.round((100 * bytes) / (heap + buffers));
+  setFlagsFromString(`--heap-growing-percent=${percent}`);
+  // Unless a limit is set, glibc raises both whenever a large buffer is freed, such as a batch of LevelDB, and keeps more and more.
+  callGlibc("int mallopt(int, int)", M_TRIM_THRESHOLD, THRESHOLD_BYTES + Math.round(bytes / 8));
+  callGlibc("int mallopt(int, int)", M_MMAP_THRESHOLD, THRESHOLD_BYTES + Math.round(bytes / 64));
+}
+
+function callGlibc(declaration: string, ...values: readonly number[]): void {
+  try {
+    if (process.platform === "linux") callLibc(declaration, ...values);
+  } catch {
+    // Other C libraries lack the function.
+  }
+}
