@@ -125,7 +125,7 @@ export function storeOfBuild(
   const rollout = new Rollout(own, machine);
   const indexes = new IndexSteps(rollout, machine, bounds.unusedIndexMs);
   const code = { machines: byName, clock, timeLimit, rollout, bounds };
-  const migrations = new MigrationSteps(code, machine.releases);
+  const migrations = new MigrationSteps(code, machine.releases, machine.indexes);
   machine.announcer = own;
   machine.keptIndexes = own.keptIndexes;
   machine.rollout = rollout;

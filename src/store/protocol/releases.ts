@@ -90,6 +90,8 @@ const step = {
   start: anyText,
   rows: arrayOf(rowRule, MAX_RANGE_LIMIT),
   next: optional(anyText),
+  /** The ids of indexes in which none of the rows changes its entry. If these are all indexes, members need not parse the rows. */
+  kept: optional(arrayOf(anyText)),
 };
 
 export const releaseCommands = {

@@ -23,8 +23,8 @@ import {
 import type { Release, ReleaseRecord, SchemaNote } from "../../protocol/releases.ts";
 import type { VersionedValue } from "../../protocol/results.ts";
 import { inspectRow, MISFIT_ADVICE, passedBy } from "../../protocol/rows.ts";
-import { isStoredText, lengthOf, prefixIn, sameValue } from "../../protocol/values.ts";
-import type { StoredValue } from "../../protocol/values.ts";
+import { fromStored, isStoredText, lengthOf, prefixIn, sameValue } from "../../protocol/values.ts";
+import type { PlainValue, StoredValue } from "../../protocol/values.ts";
 import { entriesOf, TOO_LONG } from "../../state/indexes.ts";
 import {
   compare,
@@ -344,13 +344,14 @@ export class Check {
       const passed = passedBy(this.#source.record.begun, prefix, modifiedIndex);
       const found = inspectRow(table, key.slice(prefix.length), value, passed);
       const sample = { table, key, value, modifiedIndex, passed, found };
+      const data = (found.steps ? undefined : found.data) ?? fromStored(value);
       if (coverage.index !== undefined)
         coverage.index = found.steps ? undefined : Math.max(coverage.index, modifiedIndex);
       const advice =
         passed < table.migrations.length ? "correct the migration or the row" : MISFIT_ADVICE;
       if (found.problem !== undefined)
         this.#add(kind, `a row of ${label} ${found.problem}: ${advice}`, key);
-      else if (shapes.takes(sample, note)) {
+      else if (shapes.takes(sample, data, note)) {
         this.#samples.push(sample);
         if (kind === "change" || found.defaults?.length) this.#sampledAt = this.#clock.now();
       }
@@ -365,7 +366,7 @@ export class Check {
           `rows of ${label} have fields that the schema lacks, and keep them: only a migration erases a field`,
           key,
         );
-      for (const text of this.#conflictsOf(indexes, row, found.migrated, taken))
+      for (const text of this.#conflictsOf(indexes, sample, data, taken))
         this.#add(kind, `a row of ${label} ${text}: change or delete it`, key);
     }
     if (kind === "change" && scanned.rows > REPEATED_ROWS)
@@ -404,13 +405,14 @@ export class Check {
 
   *#conflictsOf(
     indexes: readonly IndexTarget[],
-    row: Row,
-    migrated: StoredValue | undefined,
+    { key, found: { migrated, data } }: Sample,
+    former: PlainValue,
     taken: Set<number>,
   ) {
     if (indexes.length === 0) return;
-    const before = entriesOf(indexes, row.key, row.value);
-    const after = migrated === undefined ? before : entriesOf(indexes, row.key, migrated);
+    const before = entriesOf(indexes, key, former);
+    const after =
+      migrated === undefined ? before : entriesOf(indexes, key, data ?? fromStored(migrated));
     for (const [at, index] of indexes.entries()) {
       const entry = after[at];
       if (entry !== before[at]) this.#moved.add(identityOf(index));

@@ -12,6 +12,9 @@ import type { Machine, MachineTable } from "../../protocol/define-machine.ts";
 import { identityOf, prefixOf } from "../../protocol/indexes.ts";
 import type { IndexTarget } from "../../protocol/indexes.ts";
 import { inspectRow, passedBy } from "../../protocol/rows.ts";
+import type { Inspection } from "../../protocol/rows.ts";
+import { fromStored } from "../../protocol/values.ts";
+import type { StoredValue } from "../../protocol/values.ts";
 import { entriesOf } from "../../state/indexes.ts";
 import type { Releases } from "../../state/releases.ts";
 
@@ -69,14 +72,26 @@ export class KeptIndexes {
       const table = this.#tables.find(({ prefix }) => key.startsWith(prefix));
       if (table === undefined || value === undefined) continue;
       const passed = passedBy(this.#releases.record.begun, table.prefix, index);
-      const { migrated = value } = inspectRow(table, key.slice(table.prefix.length), value, passed);
+      const found = inspectRow(table, key.slice(table.prefix.length), value, passed);
       const indexes = this.#indexes.filter((each) => prefixOf(each) === table.prefix);
-      const [before, after] = [entriesOf(indexes, key, value), entriesOf(indexes, key, migrated)];
-      for (const [at, each] of indexes.entries())
-        if (before[at] !== after[at]) this.#run?.moved.add(identityOf(each));
+      for (const each of movedBy(found, indexes, key, value))
+        this.#run?.moved.add(identityOf(each));
     }
   }
 
   readonly #isAhead = ({ prefix, migrations }: MachineTable): boolean =>
     migrations.length > (this.#releases.begunFor(prefix)?.length ?? 0);
+}
+
+/** Returns the indexes in which the migration of a row changes its entry. */
+export function movedBy<Index extends IndexTarget>(
+  { migrated, data }: Inspection,
+  indexes: readonly Index[],
+  key: string,
+  value: StoredValue,
+): readonly Index[] {
+  if (migrated === undefined || indexes.length === 0) return [];
+  const before = entriesOf(indexes, key, fromStored(value));
+  const after = entriesOf(indexes, key, data ?? fromStored(migrated));
+  return indexes.filter((_, at) => before[at] !== after[at]);
 }

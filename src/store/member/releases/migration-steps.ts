@@ -17,19 +17,22 @@ import type { AnswerOfMigrations } from "../../protocol/releases.ts";
 import type { GetAnswer, KeyEntry, RangeAnswer } from "../../protocol/results.ts";
 import { inspectRow, passedBy } from "../../protocol/rows.ts";
 import { endOfPrefix, lengthOf } from "../../protocol/values.ts";
+import type { Index, Indexes } from "../../state/indexes.ts";
 import { startOf } from "../../state/releases.ts";
 import type { Pass, Releases } from "../../state/releases.ts";
 import type { Runner } from "../machines/context.ts";
 import type { StoreQuery } from "../state-machine.ts";
+import { movedBy } from "./kept-indexes.ts";
 
 type Step = StoreCommand<"migrate-rows">;
 
-/** Maximum number of rows in a step. Each member parses them twice for their indexes, and all calls wait behind that. */
+/** Maximum number of rows in a step. If an index changes, each member parses them twice, and all calls wait behind that. */
 const MAX_STEP_ROWS = 200;
 
 export class MigrationSteps {
   readonly #runner: Omit<Runner, "host">;
   readonly #releases: Releases;
+  readonly #indexes: Pick<Indexes, "all">;
   /** The steps that are ready for the log, at most one per table. One that is out of date has no effect. */
   readonly #prepared: Step[] = [];
   /** The prefixes of the passes whose end this member has yet to log. */
@@ -37,9 +40,10 @@ export class MigrationSteps {
   #isBusy = false;
   #lastStart: string | undefined;
 
-  constructor(runner: Omit<Runner, "host">, releases: Releases) {
+  constructor(runner: Omit<Runner, "host">, releases: Releases, indexes: Pick<Indexes, "all">) {
     this.#runner = runner;
     this.#releases = releases;
+    this.#indexes = indexes;
   }
 
   /** Returns a prepared step, or begins to prepare the next ones. */
@@ -94,10 +98,16 @@ export class MigrationSteps {
       limit,
       reverse: false,
     } as const;
-    const page = await this.#migrate(table, await read(cluster, range), labelOf(pass), cluster);
+    const kept = new Set(this.#indexes.all.filter((each) => each.prefix === prefix));
+    const label = labelOf(pass);
+    const page = await this.#migrate(table, await read(cluster, range), kept, label, cluster);
     const entries = await this.#takeWanted(prefix, page.next, cluster);
-    const wanted = await this.#migrate(table, { entries, more: false }, labelOf(pass), cluster);
-    const step = { ...page, rows: [...page.rows, ...wanted.rows] };
+    const wanted = await this.#migrate(table, { entries, more: false }, kept, label, cluster);
+    const step = {
+      ...page,
+      rows: [...page.rows, ...wanted.rows],
+      kept: [...kept].map(({ id }) => id),
+    };
     this.#prepared.push({ type: "migrate-rows", prefix, name, term: cluster.term, start, ...step });
     this.#unlogged.add(prefix);
   }
@@ -121,10 +131,14 @@ export class MigrationSteps {
     return entries;
   }
 
-  /** Migrates the old rows of a page, in turns with commands and queries. Stops early if the rows grow, or one takes too long. */
+  /**
+   * Migrates the old rows of a page, in turns with commands and queries. Stops early if the rows grow, or one takes too long. Removes the
+   * indexes from `kept` in which an entry changes.
+   */
   async #migrate(
     table: MachineTable,
     { entries, more }: Omit<RangeAnswer, "type">,
+    kept: Set<Index>,
     label: string,
     { logger }: LedCluster,
   ): Promise<Pick<Step, "rows" | "next">> {
@@ -137,8 +151,9 @@ export class MigrationSteps {
         : [];
     });
     const run = ({ key, value, index, passed }: (typeof tasks)[number]) => {
-      const { migrated, problem } = inspectRow(table, key.slice(prefix.length), value, passed);
-      return { key, index, value: migrated, problem };
+      const found = inspectRow(table, key.slice(prefix.length), value, passed);
+      for (const each of movedBy(found, [...kept], key, value)) kept.delete(each);
+      return { key, index, value: found.migrated, problem: found.problem };
     };
     const rows: Step["rows"][number][] = [];
     for (let bytes = 0; rows.length < tasks.length;) {

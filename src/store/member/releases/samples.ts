@@ -82,11 +82,11 @@ export class Shapes {
   /** For each path, the fields that all objects there have had so far. */
   readonly #common = new Map<string, readonly string[]>();
 
-  /** Each reason has its own limit, so that many shapes do not crowd out the only row that lacks a field. */
-  takes(sample: Sample, note: SchemaNote | undefined): boolean {
-    const { key, value, found } = sample;
+  /** Each reason has its own limit, so that many shapes do not crowd out the only row that lacks a field. `data` is the stored row. */
+  takes(sample: Sample, data: unknown, note: SchemaNote | undefined): boolean {
+    const { key, found } = sample;
     const { defaults = [], steps } = found;
-    const objects = objectsIn(fromStored(value), "", 0);
+    const objects = objectsIn(data, "", 0, []);
     const traits: (readonly [reason: string, trait: string])[] = [
       ...(note ? effectsOf(note, sample) : []).map((name) => ["effect", `${name}!`] as const),
       ...defaults.map(([path]) => ["default", nameOf(path)] as const),
@@ -410,12 +410,12 @@ function fieldsIn(data: unknown): readonly Field[] {
 }
 
 /** Lists the path, the fields and the depth (up to 2) of each object. A field that is `null` has another name. */
-function objectsIn(data: unknown, path: string, depth: number): [string, string[], number][] {
-  if (Array.isArray(data)) return data.flatMap((item) => objectsIn(item, path, depth));
-  if (!isPlainObject(data)) return [];
-  const names = Object.keys(data);
-  return [
-    [path, names.map((name) => (data[name] === null ? `${name}?` : name)), depth],
-    ...names.flatMap((name) => objectsIn(data[name], `${path}.${name}`, Math.min(depth + 1, 2))),
-  ];
+function objectsIn(data: unknown, path: string, depth: number, all: [string, string[], number][]) {
+  if (Array.isArray(data)) for (const item of data) objectsIn(item, path, depth, all);
+  else if (isPlainObject(data)) {
+    const names = Object.keys(data);
+    all.push([path, names.map((name) => (data[name] === null ? `${name}?` : name)), depth]);
+    for (const name of names) objectsIn(data[name], `${path}.${name}`, Math.min(depth + 1, 2), all);
+  }
+  return all;
 }
