@@ -102,11 +102,12 @@ export class DurableState {
         ([name, value]) => name === "hardState" || value === undefined,
       );
       if (!isSimple) return false;
-      if (entries === undefined) return true;
-      const heads = new EntryHeads(entries);
-      if (!heads.next() || heads.index !== next) return false;
-      do next = heads.index + 1;
-      while (heads.next());
+      for (const piece of entries ?? []) {
+        const heads = new EntryHeads(piece);
+        if (!heads.next() || heads.index !== next) return false;
+        do next = heads.index + 1;
+        while (heads.next());
+      }
       return true;
     });
   }
@@ -144,7 +145,7 @@ export class DurableState {
     if (founding !== undefined) this.founding = founding;
     if (truncateFrom !== undefined) this.#truncate(truncateFrom);
     if (snapshot !== undefined) this.#switchTo(snapshot);
-    const written = entries === undefined ? [] : this.#append(entries);
+    const written = entries?.flatMap((piece) => this.#append(piece)) ?? [];
     if (compactTo !== undefined && compactTo.index > this.compacted.index)
       this.compacted = compactTo;
     if (hardState !== undefined) this.hardState = hardState;

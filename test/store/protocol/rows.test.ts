@@ -247,6 +247,7 @@ test("store rule 353: inspectRow names defaults, changed values, and defaults of
 
   expect(inspectRow(users, "1", ann, 0)).toEqual({
     hidden: [expect.any(String)],
+    data: { name: "ann", age: 7 },
     defaults: [[["city"], "Oslo"]],
     output: expect.objectContaining({ city: "Oslo" }),
   });

@@ -119,7 +119,7 @@ function batch(
   lastIndex: number,
 ): readonly Change[] {
   return [
-    { truncateFrom: entries[0]?.index, entries: encodeEntries(entries) },
+    { truncateFrom: entries[0]?.index, entries: [encodeEntries(entries)] },
     {
       truncateFrom: lastIndex + 1,
       hardState: { currentTerm: term, votedFor, commitIndex: 0, promiseMs: 0 },

@@ -85,6 +85,19 @@ test("store rule 356: each row passes each migration once, and keeps its lifetim
   expect(await amounts()).toEqual([101]);
 });
 
+test("store rule 356: an index follows a migration that changes the entry of only one row @slow", async () => {
+  const { db, before } = await start();
+  await before.put("bob", { user: "bob", amount: 2 });
+  await before.put("cy", { user: "cy", amount: 3 });
+  const last = bankWith((row) => ({ ...row, amount: row.user === "bob" ? 9 : row.amount }));
+
+  await db.deploy([last]);
+  await db.waitForRelease();
+
+  const { entries } = await db.table(last, "accounts").byAmount.range();
+  expect(entries.map(({ key }) => key)).toEqual(["ann", "cy", "bob"]);
+});
+
 test("store rules 357, 358: new code reads before and after a migration, and only code with the begun migrations writes @slow", async () => {
   const { db, before, after, amounts } = await start();
   const row = { user: "bob", amount: 5 };
