@@ -39,7 +39,10 @@ export function returnFreedMemory(): void {
 export function saveMemory(): void {
   let [bytes, slack] = [0, 0];
   allowSlack(0);
-  subscribe("quorate:sync", (event) => (bytes += (event as MonitoringEvents["quorate:sync"]).bytes));
+  subscribe(
+    "quorate:sync",
+    (event) => (bytes += (event as MonitoringEvents["quorate:sync"]).bytes),
+  );
   const adjust = (): void => {
     const former = slack;
     const most = Math.max(0, Math.min(MAX_SLACK_BYTES, spareMemory() / 4));

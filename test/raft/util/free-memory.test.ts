@@ -46,20 +46,20 @@ function keptMib(setup: { isSaving?: boolean; writtenMiB?: number; limitMiB?: nu
 
 const { header } = process.report.getReport() as { readonly header: object };
 
-describe.skipIf(!("glibcVersionRuntime" in header))("freed memory", () => {
-  test("is returned to the operating system under light writes, unlike by default", () => {
+describe.skipIf(!("glibcVersionRuntime" in header))("with glibc", () => {
+  test("freed memory is returned to the operating system under light writes, unlike by default", () => {
     expect(keptMib({ writtenMiB: 1 }).atOnce).toBeLessThan(20);
     expect(keptMib({ isSaving: false }).atOnce).toBeGreaterThan(80);
   });
 
-  test("is kept during heavy writes, and returned four seconds after them", () => {
+  test("freed memory is kept during heavy writes, and returned four seconds after them", () => {
     const { atOnce, whenIdle } = keptMib({ writtenMiB: 10 });
 
     expect(atOnce).toBeGreaterThan(80);
     expect(whenIdle).toBeLessThan(20);
   });
 
-  test("is returned during heavy writes in a container of 256 MiB", () => {
+  test("freed memory is returned during heavy writes in a container of 256 MiB", () => {
     expect(keptMib({ writtenMiB: 10, limitMiB: 256 }).atOnce).toBeLessThan(20);
   });
 });
