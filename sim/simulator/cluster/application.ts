@@ -8,7 +8,7 @@ import type { ApplicationChecks } from "../safety/application-checks.ts";
 import type { LogIndex } from "../../../src/raft/core/types.ts";
 import type { Clock } from "../../../src/raft/interfaces/clock.ts";
 import type { NodeOptions, RaftNode } from "../../../src/raft/node/node.ts";
-import type { TableStore } from "../../../src/raft/tables/records.ts";
+import type { StoreReader, TableStore } from "../../../src/raft/tables/records.ts";
 import type { ClientNetwork } from "../network/client-link.ts";
 import type { Excuses } from "../safety/excuses.ts";
 import type { Ghost } from "../safety/ghost.ts";
@@ -76,6 +76,8 @@ export interface StartedMember {
   readonly clock: Clock;
   readonly oscillator: Oscillator;
   readonly isForeign: boolean;
+  /** Lets another thread read the state, if that is on disk. */
+  readonly readerFor?: ((thread: Actor) => StoreReader) | undefined;
 }
 
 export interface Workload<Operation extends ClientOperation> {

@@ -27,6 +27,7 @@ import type { State } from "../engine/recorder.ts";
 import { readingFlushedState } from "./flushed-machine.ts";
 import { observed } from "./observed-machine.ts";
 import { observedStorage } from "./observed-storage.ts";
+import type { StoreReader, TableStore } from "../../../src/raft/tables/records.ts";
 import { Rng } from "../util/random.ts";
 import type { Limits, Schedule } from "../schedule/schedule.ts";
 import type { Excuses } from "../safety/excuses.ts";
@@ -54,6 +55,8 @@ export interface Incarnation {
   hasReadRot: boolean;
   /** Whether an orderly stop has begun. */
   isStopping: boolean;
+  /** Lets another thread read the state, if that is on disk. */
+  readerFor?: ((thread: Actor) => StoreReader) | undefined;
 }
 
 interface ProcessHooks {
@@ -269,6 +272,16 @@ export class SimProcess {
     return state;
   }
 
+  #openState(incarnation: Incarnation): TableStore | undefined {
+    const [state, { actor }] = [this.#state, incarnation];
+    const onRot = (): void => {
+      incarnation.hasReadRot = true;
+      this.#parts.hooks.onRot();
+    };
+    incarnation.readerFor = state && ((thread) => state.readerFor(thread, actor, onRot));
+    return state?.openFor(actor, onRot);
+  }
+
   #crashState(): void {
     const { schedule, hasOneVoter } = this.#parts;
     // No other member has the state of an only voter, whose log may be compacted.
@@ -325,10 +338,7 @@ export class SimProcess {
         scheduler,
         slot: this.slot,
         clock: incarnation.clock,
-        store: this.#state?.openFor(actor, () => {
-          incarnation.hasReadRot = true;
-          hooks.onRot();
-        }),
+        store: this.#openState(incarnation),
         report: hooks.onViolation,
         excuses: this.#parts.excuses,
       });

@@ -6,7 +6,7 @@
 import { storageFailure } from "../../../src/raft/errors.ts";
 import { systemClock } from "../../../src/raft/interfaces/clock.ts";
 import { durableTables } from "../../../src/raft/tables/durable.ts";
-import type { TableChange, TableStore } from "../../../src/raft/tables/records.ts";
+import type { StoreReader, TableChange, TableStore } from "../../../src/raft/tables/records.ts";
 import { arrayFrom, decode } from "../../../src/raft/codec/msgpack.ts";
 import type { Actor } from "../engine/scheduler.ts";
 import type { Device } from "./device.ts";
@@ -90,6 +90,21 @@ export class StateDisk {
         }
       },
       close: async () => undefined,
+    };
+  }
+
+  /** Returns the store for a thread that only reads. It fails when `member` has died, because the database is closed then. */
+  readerFor(thread: Actor, member: Actor, onRot: () => void): StoreReader {
+    const store = this.openFor(thread, onRot);
+    const whileOpen = <Value>(found: Value): Value => {
+      if (member.isAlive) return found;
+      throw storageFailure(new Error("it is not open"), "cannot read the database");
+    };
+    return {
+      get: (key) => whileOpen(store).get(key),
+      async *pages(range) {
+        for await (const page of whileOpen(store).pages(range)) yield whileOpen(page);
+      },
     };
   }
 

@@ -72,6 +72,7 @@ const GENTLE = {
   unsavedNumbers: [1, 40],
   changedBytes: [500, 2000, 10_000],
   cacheBytes: [1, 1500],
+  mirrorBytes: [1, 300],
   missingKeys: [0, 2],
   hashedKeys: [2, 5],
   mergedChanges: [1, 3],

@@ -4,7 +4,15 @@ import type { LogIndex, Confirmation } from "../../raft/core/types.ts";
 import { DeadlineTimer } from "../../raft/interfaces/clock.ts";
 import type { Clock } from "../../raft/interfaces/clock.ts";
 import { onAbort } from "../../raft/util/scope.ts";
-import type { Board, OwnAnswers, OwnRequest, OwnValue, Port } from "../protocol/shared-memory.ts";
+import type {
+  Board,
+  MirrorLink,
+  MirrorMessage,
+  OwnAnswers,
+  OwnRequest,
+  OwnValue,
+  Port,
+} from "../protocol/shared-memory.ts";
 import type { StoreBounds } from "../protocol/bounds.ts";
 import { lengthOf } from "../protocol/values.ts";
 import type { StoredValue } from "../protocol/values.ts";
@@ -35,13 +43,12 @@ export interface Found {
 }
 
 interface Asked {
-  readonly key: string;
   readonly at: number;
-  readonly resolve: (found: Found | undefined) => void;
+  readonly resolve: (answer: unknown) => void;
 }
 
 /** The client's connection to the member in this process. Each restart of the member gets a new instance. */
-export class OwnMember {
+export class OwnMember implements MirrorLink {
   /** The cluster of the member, according to its last message. */
   clusterUid = "";
   readonly board: Board;
@@ -85,6 +92,11 @@ export class OwnMember {
   /** Whether no call waits for the member. */
   get isIdle(): boolean {
     return this.#asked.size === 0;
+  }
+
+  /** Whether the member takes no requests at the moment, because it has not answered in time. */
+  get isLate(): boolean {
+    return this.#isLate;
   }
 
   /** Returns the member's confirmation of its leader, for reads that have begun before this call. */
@@ -144,26 +156,24 @@ export class OwnMember {
     signal: AbortSignal | undefined,
   ): Promise<Found | undefined> | undefined {
     const at = this.#clock.now();
-    const deadline = at + this.#patienceMs;
-    const isAvailable =
-      !this.#isLate &&
-      !this.#isClosed &&
-      !atLimit("ownRequests", this.#unanswered >= this.#bounds.ownRequests);
     // The call must have time left for another way.
-    if (!isAvailable || deadline + this.#patienceMs > callDeadline) return undefined;
-    const id = (this.#lastId += 1);
-    this.#unanswered += 1;
-    this.#timer.setFor(deadline);
-    if (this.#unsent.push([id, key, consistency]) === 1)
-      this.#clock.soon(() => this.#port.postMessage(this.#unsent.splice(0), []));
+    if (at + 2 * this.#patienceMs > callDeadline || !this.#isAvailable) return undefined;
     return new Promise((resolve) => {
       const ignore = signal && onAbort(signal, () => resolve(undefined));
-      const end = (found: Found | undefined): void => {
+      this.#send(key, consistency, at, (value) => {
         ignore?.();
-        resolve(found);
-      };
-      this.#asked.set(id, { key, at, resolve: end });
+        resolve(value === undefined ? value : this.#foundFrom(key, at, value as OwnValue));
+      });
     });
+  }
+
+  request(message: MirrorMessage, consistency: OwnRequest[2]): Promise<unknown> | undefined {
+    if (!this.#isAvailable) return undefined;
+    return new Promise((resolve) => this.#send(message, consistency, this.#clock.now(), resolve));
+  }
+
+  report(message: MirrorMessage): void {
+    if (!this.#isClosed) this.#post([0, message, "local"]);
   }
 
   /**
@@ -176,6 +186,29 @@ export class OwnMember {
     this.#giveUp();
   }
 
+  get #isAvailable(): boolean {
+    if (this.#isLate || this.#isClosed) return false;
+    return !atLimit("ownRequests", this.#unanswered >= this.#bounds.ownRequests);
+  }
+
+  #send(
+    subject: OwnRequest[1],
+    consistency: OwnRequest[2],
+    at: number,
+    resolve: Asked["resolve"],
+  ): void {
+    const id = (this.#lastId += 1);
+    this.#unanswered += 1;
+    this.#timer.setFor(at + this.#patienceMs);
+    this.#asked.set(id, { at, resolve });
+    this.#post([id, subject, consistency]);
+  }
+
+  #post(request: OwnRequest): void {
+    if (this.#unsent.push(request) === 1)
+      this.#clock.soon(() => this.#port.postMessage(this.#unsent.splice(0), []));
+  }
+
   #onAnswers({ id: memberId, clusterUid, answers }: OwnAnswers): void {
     this.#memberId = memberId;
     this.clusterUid = clusterUid;
@@ -184,11 +217,11 @@ export class OwnMember {
     for (const [id, value] of answers) {
       const asked = this.#asked.get(id);
       this.#asked.delete(id);
-      asked?.resolve(value && this.#foundFrom(asked, value));
+      asked?.resolve(value);
     }
   }
 
-  #foundFrom({ key, at }: Asked, own: OwnValue): Found {
+  #foundFrom(key: string, at: number, own: OwnValue): Found {
     const [index, value, modifiedIndex, safeUntil, expiresInMs, migration] = own;
     const slot = this.board.slotOf(key);
     return { index, value, modifiedIndex, safeUntil, migration, expiresInMs, askedAt: at, slot };

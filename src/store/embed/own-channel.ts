@@ -3,6 +3,10 @@
 import { MessageChannel } from "node:worker_threads";
 import type { MessagePort } from "node:worker_threads";
 import { systemClock } from "../../raft/interfaces/clock.ts";
+import type { Logger } from "../../raft/interfaces/logger.ts";
+import type { DatabaseHost } from "../../raft/tables/level-database.ts";
+import { STORE_BOUNDS } from "../protocol/bounds.ts";
+import type { MirrorLink } from "../protocol/shared-memory.ts";
 import type { OwnReads } from "../client/own-reads.ts";
 import { Board, BOARD_BYTES } from "../protocol/shared-memory.ts";
 
@@ -10,26 +14,47 @@ import { Board, BOARD_BYTES } from "../protocol/shared-memory.ts";
 export interface OwnChannel {
   readonly memory: SharedArrayBuffer;
   readonly port: MessagePort;
+  /** The host of the member's database, or the port to it. Only set if the client reads that database. */
+  readonly host: DatabaseHost | MessagePort | undefined;
 }
 
-/** Calls `run` with a new channel for one run of the member. `reads` resolves when the client exists, which is after the first start. */
+/** The client's side. */
+export interface OwnClient {
+  /** Resolves when the client exists, which is after the first start. */
+  readonly reads: Promise<OwnReads>;
+  readonly logger: Logger;
+  /** Whether the member has a thread of its own. */
+  readonly thread: boolean;
+}
+
+/** Calls `run` with a new channel for one run of the member. If the member has a thread, `run` must not settle before its end. */
 export async function withOwnChannel(
-  reads: Promise<OwnReads>,
+  { reads, logger, thread }: OwnClient,
+  hasMachines: boolean,
   run: (channel: OwnChannel) => Promise<void>,
 ): Promise<void> {
   const memory = new SharedArrayBuffer(BOARD_BYTES);
   const { port1, port2 } = new MessageChannel();
+  const code = hasMachines ? await import("./query-host.ts") : undefined;
+  const store = code && new code.LevelHost();
+  const orders = store && thread ? new MessageChannel() : undefined;
+  if (orders !== undefined) store?.listen(orders.port1);
+  const parts = store && { store, logger, clock: systemClock, bounds: STORE_BOUNDS };
+  const queries = code && parts && ((link: MirrorLink) => new code.CallerQueries(link, parts));
   let detach: (() => void) | undefined;
   let hasEnded = false;
   void reads.then((client) => {
-    if (!hasEnded) detach = client.attach(boardOf(memory, "client"), port1);
+    if (!hasEnded) detach = client.attach(boardOf(memory, "client"), port1, queries);
   });
   try {
-    await run({ memory, port: port2 });
+    await run({ memory, port: port2, host: orders?.port2 ?? store });
   } finally {
     hasEnded = true;
     detach?.();
     port1.close();
+    orders?.port1.close();
+    // A thread that has crashed could not ask for this.
+    if (thread) await store?.hold();
   }
 }
 

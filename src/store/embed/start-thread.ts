@@ -3,8 +3,7 @@
 import { existsSync } from "node:fs";
 import { createRequire } from "node:module";
 import { fileURLToPath, pathToFileURL } from "node:url";
-import { MessageChannel, receiveMessageOnPort } from "node:worker_threads";
-import type { MessagePort } from "node:worker_threads";
+import { MessageChannel, MessagePort, receiveMessageOnPort } from "node:worker_threads";
 import { codeOf, isRaftError, messageOf, RaftError } from "../../raft/errors.ts";
 import type { RaftErrorCode } from "../../raft/errors.ts";
 import { systemClock } from "../../raft/interfaces/clock.ts";
@@ -71,7 +70,9 @@ export async function serveInThread(
   const thread = newThread(BOOTSTRAP, {
     eval: true,
     workerData: data,
-    transferList: settings.own === undefined ? [port2] : [port2, settings.own.port],
+    transferList: [port2, settings.own?.port, settings.own?.host].filter(
+      (each) => each instanceof MessagePort,
+    ),
     name: "quorate",
     resourceLimits,
   });

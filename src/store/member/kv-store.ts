@@ -38,9 +38,10 @@ import { CallCounts } from "./machines/call-counts.ts";
 import { CommandRunner } from "./machines/command-runner.ts";
 import { IndexSteps } from "./releases/index-steps.ts";
 import type { Runner } from "./machines/context.ts";
-import { QueryRunner } from "./machines/query-runner.ts";
+import { queryFor, QueryRunner } from "./machines/query-runner.ts";
 import { runWithTimeLimit, TimeLimit } from "./machines/time-limit.ts";
 import type { RunCommands } from "./machines/time-limit.ts";
+import { MirrorSource } from "./mirror-source.ts";
 import { describeFormat } from "./raise-format-version.ts";
 import { OwnRelease } from "./releases/own-release.ts";
 import { Rollout } from "./releases/rollout.ts";
@@ -129,6 +130,10 @@ export function storeOfBuild(
   machine.announcer = own;
   machine.keptIndexes = own.keptIndexes;
   machine.rollout = rollout;
+  let counts: CallCounts | undefined;
+  const countsOf = (id: string): CallCounts => (counts ??= new CallCounts(id, byName.values()));
+  const isHeld = (): boolean => own.waitingFor !== undefined;
+  machine.mirror = new MirrorSource({ ...code, tables, commandTimeoutMs, isHeld, countsOf });
   const { stateMachine, onClient } = withHooks(
     machine,
     { ...server, tables },
@@ -138,7 +143,7 @@ export function storeOfBuild(
       isProvisional: (result) => result === AGAIN,
       resultAt,
       applyEach: (next, maxBytes) => machine.applyEach(next, maxBytes),
-      serverOf: (host) => serverOf({ host, ...code }, machine, indexes),
+      serverOf: (host) => serverOf({ host, ...code }, machine, indexes, countsOf(host.status().id)),
     },
   );
   return spreadGroup<StoreParts>("kvStore", {
@@ -160,12 +165,12 @@ function serverOf(
   runner: Runner,
   machine: StoreMachine,
   indexes: IndexSteps,
+  counts: CallCounts,
 ): OwnServer<StoreQuery> {
   const { host, rollout, clock, bounds } = runner;
   machine.redirect = () => (host.isLeader ? undefined : notLeading(host));
   host.on("role", () => host.isLeader || rollout.onStepDown());
-  const counts = new CallCounts(host.status().id, runner.machines.values());
-  const queries = new QueryRunner(runner, counts);
+  const queries = new QueryRunner({ ...runner, logger: host.logger }, "member");
   const broadcasts = new Broadcasts(host, clock, bounds);
   const rewriters = [broadcasts, new CommandRunner(runner, counts)];
   return {
@@ -185,7 +190,8 @@ function serverOf(
       if (query.type === "broadcasts") return broadcasts.queryFor(query);
       if (query.type === "call-counts")
         return { type: "aside", answer: () => ({ ...query, counts: counts.all }) };
-      return query.type === "call" ? queries.queryFor(query, reader, patience) : query;
+      if (query.type !== "call") return query;
+      return queryFor(runner, queries, counts, { target: query, reader, patience });
     },
   };
 }

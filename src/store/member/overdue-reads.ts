@@ -24,6 +24,8 @@ const FOLLOWER_MS = 1500;
 /** A read that keeps finding overdue keys pauses for this share of the time that it has waited, so that it leaves room for other calls. */
 const PAUSE_SHARE = 0.25;
 
+const NONE: ReadonlySet<string> = new Set();
+
 /** Collects the overdue keys that one run of a read meets. */
 export interface OverdueCheck {
   readonly now: Times;
@@ -79,6 +81,24 @@ export class OverdueReads {
     return [...awaited];
   }
 
+  /**
+   * Returns the keys that are overdue now, and the ids of the counts that may include them. Returns `undefined` if there are many.
+   * Without `agreedTime`, the read is local, and no key counts as overdue.
+   */
+  list(agreedTime: AgreedTime | undefined): ReadonlySet<string> | undefined {
+    const check = agreedTime && this.#checkFor({ agreedTime });
+    if (check === undefined) return NONE;
+    const { keys, budget, tables } = this.#state;
+    if (budget.behindAt !== undefined) return undefined;
+    const candidates = keys.indexes.all.map(({ id }) => id);
+    for (const { ends } of keys.expiries.groups) {
+      const due = ends.peek(check.now.wallTime, tables.bounds.duePerTick);
+      if (due === undefined) return undefined;
+      candidates.push(...due);
+    }
+    return new Set(candidates.filter(check.isOverdue));
+  }
+
   /** Makes all delayed reads check their keys again. Must be called when keys have expired. */
   wake(): void {
     if (this.#waiting.size === 0) return;
@@ -88,7 +108,10 @@ export class OverdueReads {
   }
 
   /** Returns `undefined` if no key is overdue. */
-  #checkFor({ agreedTime, start }: Read<unknown>): OverdueCheck | undefined {
+  #checkFor({
+    agreedTime,
+    start,
+  }: Pick<Read<unknown>, "agreedTime" | "start">): OverdueCheck | undefined {
     const { expiries, indexes } = this.#state.keys;
     const { behindAt } = this.#state.budget;
     const next = expiries.groups.reduce((least, { ends }) => Math.min(least, ends.next), Infinity);

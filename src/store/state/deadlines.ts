@@ -126,6 +126,19 @@ export class Deadlines {
     }
   }
 
+  /** Returns at least the ids whose deadlines have passed at `time`. Returns `undefined` if that needs more than `limit`, or a read. */
+  peek(time: number, limit: number): readonly string[] | undefined {
+    const ids: string[] = [];
+    if (time < this.#next) return ids;
+    const end = keyOf({ time: Math.floor(time) + 1, id: "" });
+    if ((this.#reading?.start ?? this.#unread) < end) return undefined;
+    for (const [key] of this.#earliest.entries()) {
+      if (key >= end) break;
+      if (ids.push(deadlineFrom(key).id) > limit) return undefined;
+    }
+    return ids;
+  }
+
   /** Makes the next search find a deadline that is in the table. */
   putBack(deadline: Deadline): void {
     this.#next = Math.min(this.#next, deadline.time);

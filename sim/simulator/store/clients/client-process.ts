@@ -10,7 +10,7 @@ import { silentLogger } from "../../../../src/raft/util/logging.ts";
 import type { Caller, ClientLink } from "../../../../src/raft/interfaces/transport.ts";
 import { storeCalls } from "../../../../src/store/client/calls.ts";
 import type { StoreCalls } from "../../../../src/store/client/calls.ts";
-import { NewQueries } from "../../../../src/store/client/new-queries.ts";
+import { NearbyQueries } from "../../../../src/store/client/nearby-queries.ts";
 import { Client } from "../../../../src/store/client/client.ts";
 import { ClientLeases } from "../../../../src/store/client/leases.ts";
 import type { StoreBounds } from "../../../../src/store/protocol/bounds.ts";
@@ -113,7 +113,7 @@ export function connect(
   const renewals = new Rng(seed, `renewals of client ${number}`);
   const maxDelayMs = renewals.pick(delaysMs);
   const member = plan.hasBalancer === true ? BALANCER : addressOf(number % nodes);
-  const machines = schedule.callsNewCode === true ? new NewQueries(calls, member) : undefined;
+  const machines = schedule.callsNewCode === true ? new NearbyQueries(calls, member) : undefined;
   const handles = handlesOf(calls, number, renewals, maxDelayMs, { bounds: limits, machines });
   return { number, actor, clock, kv, calls, ...handles };
 }

@@ -5,6 +5,11 @@
 
 import { Calls } from "../../../../src/raft/client/calls.ts";
 import type { Confirmation } from "../../../../src/raft/core/types.ts";
+import { silentLogger } from "../../../../src/raft/util/logging.ts";
+import { partsOf } from "../../../../src/store/client/client.ts";
+import { CallerQueries } from "../../../../src/store/member/machines/caller-queries.ts";
+import { STORE_BOUNDS } from "../../../../src/store/protocol/bounds.ts";
+import type { StoreBounds } from "../../../../src/store/protocol/bounds.ts";
 import type { Client } from "../../../../src/store/client/client.ts";
 import { OwnReads } from "../../../../src/store/client/own-reads.ts";
 import { serveOwnClient } from "../../../../src/store/member/own-client.ts";
@@ -32,7 +37,7 @@ const MAX_KEYS = 12;
 const QUIET_KEYS = ["a", "b", "c", "d"].map((name) => `_quiet/${name}`);
 
 /** Some boards are so small that keys share their marks. */
-const BOARD_WORDS = [11, 512, 512];
+const BOARD_WORDS = [12, 513, 513];
 
 const PORT_DELAY_US = 20;
 const FIRST_CLIENT = 1000;
@@ -68,7 +73,13 @@ export class Services {
     service.detach?.();
     service.detach = undefined;
     if (member.isForeign) return;
-    service.detach = attach(scheduler, service, member, this.#rng.pick(BOARD_WORDS));
+    service.detach = attach(
+      scheduler,
+      service,
+      member,
+      this.#rng.pick(BOARD_WORDS),
+      this.#world.limits,
+    );
   }
 
   /** Lets all services read a key whose write was just acknowledged, and again after its lifetime. */
@@ -194,8 +205,11 @@ export class Services {
   /** The code of a service can be older or newer than that of its member. */
   #look(service: Service, rng: Rng): void {
     const isNew = this.#world.schedule.deployAtMs !== undefined && rng.chance(500_000);
+    const ledger = service.kv.use(ledgerOf(service.clock, isNew ? DEPLOYED : undefined));
+    // A scan reads a range after a pause, in which the member can flush.
+    const pauseMs = rng.chance(300_000) ? rng.below(100) : undefined;
     this.#track(service, `look at ${CELL_PREFIX}`, async () => ({
-      labels: await service.kv.use(ledgerOf(service.clock, isNew ? DEPLOYED : undefined)).look(),
+      labels: await (pauseMs === undefined ? ledger.look() : ledger.scan(pauseMs)),
     }));
   }
 
@@ -228,13 +242,19 @@ export class Services {
 /** Lets a client read through a member, as after `embed`. Returns a function that ends this. */
 export function attach(
   scheduler: Scheduler,
-  { actor, reads }: Pick<Service, "actor" | "reads">,
-  member: Pick<StartedMember, "actor" | "node" | "clock">,
+  { actor, reads, kv }: Pick<Service, "actor" | "reads" | "kv">,
+  member: Pick<StartedMember, "actor" | "node" | "clock" | "readerFor">,
   boardWords: number,
+  bounds: StoreBounds = STORE_BOUNDS,
 ): () => void {
   const memory = new ArrayBuffer(8 * boardWords);
   const [near, far] = ports(scheduler, actor, member.actor);
-  const detach = reads.attach(new Board(memory, 1), near);
+  const [store, { clock }] = [member.readerFor?.(actor), partsOf(kv).calls.settings];
+  const detach = reads.attach(
+    new Board(memory, 1),
+    near,
+    store && ((link) => new CallerQueries(link, { store, clock, bounds, logger: silentLogger })),
+  );
   serveOwnClient(member.node, member.clock, new Board(memory, 1), far);
   return detach;
 }

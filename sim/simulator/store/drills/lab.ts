@@ -111,7 +111,7 @@ export class Lab {
     const client = await this.client(member, consistency);
     await client.db.status();
     if (incarnation === undefined || node === undefined) return client;
-    const service = { actor: client.actor, reads: new OwnReads(client.db) };
+    const service = { actor: client.actor, kv: client.db, reads: new OwnReads(client.db) };
     attach(this.simulation.scheduler, service, { ...incarnation, node }, 512);
     return client;
   }

@@ -33,7 +33,7 @@ export class CallCounts {
   /** Adds to the counts of a command or a query. A call that will be repeated, or that has not run, has the end `undefined`. */
   add(
     kind: CallCount["kind"],
-    { machine, name }: Target,
+    { machine, name }: Pick<Target, "machine" | "name">,
     end: CallEnd,
     ms: number,
     conflicts: number = 0,

@@ -4,7 +4,9 @@ import { format, isObject } from "../../../raft/util/check-options.ts";
 import { attempt, fieldsOf, MAX_ERROR_LENGTH } from "../../protocol/error-fields.ts";
 import type { CallOutcome } from "../../protocol/machine-calls.ts";
 import type { Machine } from "../../protocol/define-machine.ts";
-import { fromStored, orInvalid, toStored } from "../../protocol/values.ts";
+import { plainCopyOf } from "../../protocol/plain-data.ts";
+import type { OwnOutcome } from "../../protocol/shared-memory.ts";
+import { fromStored, MAX_VALUE_LENGTH, orInvalid, toStored } from "../../protocol/values.ts";
 import type { StoredValue } from "../../protocol/values.ts";
 import type { Allowance } from "./memory-limit.ts";
 
@@ -40,6 +42,12 @@ export function invoke(
 export function returned(label: string, result: unknown): CallOutcome {
   if (result === undefined) return { type: "returned" };
   return { type: "returned", value: orInvalid(() => toStored(result), `the result of ${label}: `) };
+}
+
+/** Like `returned`, for a caller in the same thread. It gets a copy, which takes less time than a text. */
+export function copied(label: string, result: unknown): OwnOutcome {
+  const data = isObject(result) ? plainCopyOf(result, MAX_VALUE_LENGTH) : undefined;
+  return data === undefined ? returned(label, result) : { type: "returned", data };
 }
 
 /** Converts a thrown value to a `CallOutcome`. Accepts any value, even an object whose getters throw. */

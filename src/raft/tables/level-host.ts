@@ -1,0 +1,56 @@
+/**
+ * Lets a second thread read a LevelDB database. classic-level 3.0.0 can share a database between threads, but its block cache belongs to the
+ * handle that has opened it first, and is freed with that handle. A member's thread can end at any moment. So the reading thread, which
+ * outlives it, is the host: it opens the database first, and closes it last.
+ */
+
+import { once } from "node:events";
+import type { MessagePort } from "node:worker_threads";
+import type { Database, DatabaseHost, Opening } from "./level-database.ts";
+import { pagesIn, recordIn } from "./level-reads.ts";
+import type { StoreKeys, StoreReader, TableRecord } from "./records.ts";
+
+export class LevelHost implements DatabaseHost, StoreReader {
+  #database: Database | undefined;
+  #changing: Promise<void> = Promise.resolve();
+
+  /** Serves `hostBehind` in another thread. When that thread has ended, call `hold` without a database. */
+  listen(port: MessagePort): void {
+    port.on("message", (opening: Opening | undefined) => {
+      void this.hold(opening).then(() => port.postMessage("done", []));
+    });
+  }
+
+  hold(opening?: Opening): Promise<void> {
+    const change = async (): Promise<void> => {
+      const former = this.#database;
+      this.#database = undefined;
+      await former?.close();
+      if (opening === undefined) return;
+      const { Level } = await import("level");
+      const database = new Level(opening.location, opening.settings) as Database;
+      await database.open();
+      this.#database = database;
+    };
+    // The tables then open the database alone, and report the error themselves.
+    return (this.#changing = this.#changing.then(change).catch(() => undefined));
+  }
+
+  get(key: string): Uint8Array | undefined {
+    return recordIn(this.#database, key);
+  }
+
+  pages(keys: StoreKeys): AsyncGenerator<readonly TableRecord[]> {
+    return pagesIn(this.#database, keys);
+  }
+}
+
+/** Returns the host that listens at the other end of a port. A call must have ended before the next one. */
+export function hostBehind(port: MessagePort): DatabaseHost {
+  return {
+    async hold(opening) {
+      port.postMessage(opening, []);
+      await once(port, "message");
+    },
+  };
+}

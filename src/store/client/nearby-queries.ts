@@ -1,0 +1,137 @@
+/**
+ * Sends the queries of machines to the caller's own member, over a connection of its own, because the client's other calls stay with the
+ * leader. So each instance serves its own queries. With `embed`, a machine is deployed together with its callers, so that member also has
+ * the queries that the release in force lacks.
+ */
+
+import { queryBytes } from "../../raft/client/calls.ts";
+import type { Accept, Calls } from "../../raft/client/calls.ts";
+import { connectOnce } from "../../raft/client/member-connection.ts";
+import type { MemberConnection } from "../../raft/client/member-connection.ts";
+import type { CallOptions, ReadOptions } from "../../raft/client/options.ts";
+import { isRaftError, rejection } from "../../raft/errors.ts";
+import type { DoneResponse } from "../../raft/protocol/responses.ts";
+import { statusFrom } from "../../raft/protocol/status.ts";
+import { Scope } from "../../raft/util/scope.ts";
+
+/** Time in milliseconds for which queries go the usual way after the own member has failed one. */
+const PAUSE_MS = 5000;
+
+/** Maximum number of queries that the own member gets first. Further ones go the usual way, which sheds an overload. */
+const MAX_OPEN = 256;
+
+type ReadType = "read" | "lease-read";
+
+export class NearbyQueries {
+  readonly #calls: Calls;
+  readonly #address: string;
+  readonly #isLate: () => boolean;
+  /** The connection to the own member, once a call has needed it. */
+  #connection: Promise<MemberConnection> | undefined;
+  #pausedUntil = -Infinity;
+  #open = 0;
+
+  /** `address` is the address of the caller's own member. `isLate` returns true if that member is known not to answer in time. */
+  constructor(calls: Calls, address: string, isLate: () => boolean = () => false) {
+    this.#calls = calls;
+    this.#address = address;
+    this.#isLate = isLate;
+  }
+
+  /** Like `Calls.read`. Rejects with the leader's refusal if the own member lacks the query, too, or cannot read. */
+  async read<Value>(query: unknown, accept: Accept<Value>, options?: ReadOptions): Promise<Value> {
+    const { clock, timeoutMs: usual } = this.#calls.settings;
+    const startedAt = clock.now();
+    const trying = this.#try(query, options);
+    const first = trying && (await trying);
+    if (first !== undefined) return await accept(first.index, first.value);
+    const restMs = Math.max(1, Math.ceil(startedAt + (options?.timeoutMs ?? usual) - clock.now()));
+    const rest = trying === undefined ? options : { ...options, timeoutMs: restMs };
+    return await this.#calls.read(query, accept, rest).catch(async (refusal: unknown) => {
+      if (
+        !isRaftError(refusal, "RAFT_OTHER_RELEASE") &&
+        !isRaftError(refusal, "RAFT_INVALID_COMMAND")
+      )
+        throw refusal;
+      const done = await this.#ask(query, options, startedAt).catch((error: unknown) => {
+        throw isRaftError(error, "RAFT_NOT_LEADER") ? refusal : error;
+      });
+      if (done === undefined) throw refusal;
+      return accept(done.index, done.value);
+    });
+  }
+
+  /** Asks the own member first, if that is likely to work. Never rejects, because the usual way then has the usual error. */
+  #try(query: unknown, options: ReadOptions = {}): Promise<DoneResponse | undefined> | undefined {
+    const { settings, cluster } = this.#calls;
+    const { signal, timeoutMs = settings.timeoutMs, consistency = settings.consistency } = options;
+    const now = settings.clock.now();
+    const isKnown = cluster.uid !== "" && cluster.rollback === undefined;
+    if (!isKnown || consistency === "local" || signal?.aborted === true) return undefined;
+    if (now < this.#pausedUntil || this.#open >= MAX_OPEN || this.#isLate()) return undefined;
+    this.#open += 1;
+    const brief = { signal, timeoutMs: Math.min(settings.attemptTimeoutMs, timeoutMs / 2) };
+    return this.#ask(query, brief, now, consistency === "lease" ? "lease-read" : "read")
+      .catch(() => undefined)
+      .then((done) => {
+        this.#open -= 1;
+        if (done === undefined && signal?.aborted !== true)
+          this.#pausedUntil = settings.clock.now() + PAUSE_MS;
+        return done;
+      });
+  }
+
+  /** Like `#send`, within the limits of a call. */
+  async #ask(
+    query: unknown,
+    options: CallOptions | undefined,
+    startedAt: number,
+    type: ReadType = "read",
+  ) {
+    const { clock, timeoutMs: usual } = this.#calls.settings;
+    const { signal, timeoutMs = usual } = options ?? {};
+    const late = `no answer from the member at ${this.#address} within ${timeoutMs} ms`;
+    const call = new Scope(clock)
+      .endWith(this.#calls.closing, () => rejection("RAFT_STOPPED", "the client was closed"))
+      .endWith(signal, (cause) => rejection("RAFT_ABORTED", "the call was aborted", { cause }))
+      .endAfter(Math.max(0, startedAt + timeoutMs - clock.now()), () =>
+        rejection("RAFT_TIMEOUT", late),
+      );
+    try {
+      // The member may have restarted since the last query, which has ended the connection.
+      const send = () => call.race(this.#send(type, queryBytes(query)));
+      return (await send()) ?? (await send());
+    } finally {
+      call.dispose();
+    }
+  }
+
+  /** Resolves with `undefined` if the connection has failed. Rejects with the error of the member. */
+  async #send(type: ReadType, query: Uint8Array): Promise<DoneResponse | undefined> {
+    const opening = (this.#connection ??= this.#connect());
+    const connection = await opening.catch(() => undefined);
+    const done = await connection?.request({ type, query }).catch((error: unknown) => {
+      if (isRaftError(error, "RAFT_CONNECTION_LOST") || isRaftError(error, "RAFT_TIMEOUT"))
+        return undefined;
+      throw error;
+    });
+    if (done === undefined && this.#connection === opening) {
+      this.#connection = undefined;
+      connection?.close();
+    }
+    return done;
+  }
+
+  async #connect(): Promise<MemberConnection> {
+    const { settings, closing, cluster } = this.#calls;
+    const connection = await connectOnce(this.#address, settings, closing, true);
+    try {
+      const { clusterUid } = statusFrom((await connection.request({ type: "status" })).value);
+      if (clusterUid === cluster.uid) return connection;
+      throw rejection("RAFT_WRONG_CLUSTER", "the member does not belong to the client's cluster");
+    } catch (error) {
+      connection.close();
+      throw error;
+    }
+  }
+}

@@ -1,0 +1,167 @@
+/**
+ * Runs queries in the caller's thread, which reads the database of the member in its process (`raft/tables/mirror.ts`). A row is then parsed
+ * once, and passes no message.
+ *
+ * Before a query runs, the member confirms a read with the leader, and sends the changes that are not in its database yet. Queries that
+ * begin together share that request. They pass the same `QueryRunner` as on a member, so they have the same limits and errors. If anything
+ * is in the way, such as a flush, an overdue key or an incomplete index, the result is dropped and a member runs the query.
+ */
+
+import { isRaftError } from "../../../raft/errors.ts";
+import { DeadlineTimer } from "../../../raft/interfaces/clock.ts";
+import type { Clock } from "../../../raft/interfaces/clock.ts";
+import type { Logger } from "../../../raft/interfaces/logger.ts";
+import { Wait } from "../../../raft/interfaces/waiting.ts";
+import { Mirror } from "../../../raft/tables/mirror.ts";
+import type { StoreReader } from "../../../raft/tables/records.ts";
+import type { StoreBounds } from "../../protocol/bounds.ts";
+import { callName, mayAnswer } from "../../protocol/releases.ts";
+import type { VersionedValue } from "../../protocol/results.ts";
+import { lastPassed } from "../../protocol/rows.ts";
+import type {
+  CountedCall,
+  MirrorLink,
+  OwnOutcome,
+  OwnQueries,
+  RunQuery,
+} from "../../protocol/shared-memory.ts";
+import { prefixIn } from "../../protocol/values.ts";
+import { ENTRIES_TABLE, ROWS_TABLE, withEntries } from "../../state/indexes.ts";
+import { versionedValueCodec } from "../../state/record-codecs.ts";
+import type { MirrorAnswer, Setup } from "../mirror-source.ts";
+import { Views } from "../views.ts";
+import { QueryRunner } from "./query-runner.ts";
+import type { Asked } from "./query-runner.ts";
+import { TimeLimit } from "./time-limit.ts";
+
+/** Time in milliseconds without a query after which the copied changes are dropped. */
+const IDLE_MS = 30_000;
+
+/** The caller's own time limit ends a query that waits for its turn. */
+const PATIENT = { since: 0, patienceMs: Infinity };
+
+interface Surroundings {
+  readonly store: StoreReader;
+  readonly clock: Clock;
+  readonly bounds: StoreBounds;
+  readonly logger: Logger;
+}
+
+/** Each start of the member gets a new instance. */
+export class CallerQueries implements OwnQueries {
+  readonly #link: MirrorLink;
+  readonly #parts: Surroundings;
+  readonly #mirror: Mirror;
+  readonly #views: Views;
+  readonly #idle: DeadlineTimer;
+  #runner: QueryRunner | undefined;
+  #setup: Setup | undefined;
+  /** The last request, and the next one, which all queries share that begin before it is sent. */
+  #last: Promise<unknown> = Promise.resolve();
+  #next: { isLease: boolean; readonly run: Promise<RunQuery | undefined> } | undefined;
+  #updatedAt = 0;
+  /** The calls that the member has yet to count. */
+  readonly #counted: CountedCall[] = [];
+
+  constructor(link: MirrorLink, parts: Surroundings) {
+    const { store, clock, bounds } = parts;
+    this.#link = link;
+    this.#parts = parts;
+    const pause = () => new Promise<void>((resolve) => clock.defer(resolve));
+    this.#mirror = new Mirror(store, () => link.board.writes, bounds, pause);
+    const open = (name: string) => this.#mirror.table(name, versionedValueCodec);
+    const table = withEntries(open(ROWS_TABLE), open(ENTRIES_TABLE));
+    const marked = <Row extends VersionedValue | undefined>(key: string, row: Row): Row =>
+      this.#marked(key, row);
+    this.#views = new Views({ table, releases: { marked } }, bounds);
+    this.#idle = new DeadlineTimer(clock, () => this.#onIdle());
+  }
+
+  prepare(isLease: boolean): Promise<RunQuery | undefined> {
+    if (this.#next === undefined) {
+      const run = this.#last.then(() => this.#request());
+      [this.#last, this.#next] = [run, { isLease, run }];
+    }
+    this.#next.isLease &&= isLease;
+    return this.#next.run;
+  }
+
+  forget(): void {
+    this.#idle.cancel();
+    this.#views.outdate();
+    this.#mirror.clear();
+  }
+
+  async #request(): Promise<RunQuery | undefined> {
+    const consistency = this.#next?.isLease === true ? "lease" : "linearizable";
+    this.#next = undefined;
+    const after = this.#mirror.last?.number;
+    const answer = await this.#link.request({ type: "update", after }, consistency);
+    if (answer === undefined) return undefined;
+    const { update, overdue, setup = this.#setup } = answer as MirrorAnswer;
+    // The changes were dropped in the meantime.
+    if (!update.isFirst && this.#mirror.last === undefined) return undefined;
+    if (!this.#mirror.isContinuedBy(update)) this.#views.outdate();
+    this.#mirror.apply(update, (key) => this.#views.keep(key));
+    this.#setup = setup;
+    this.#updatedAt = this.#parts.clock.now();
+    this.#idle.setFor(this.#updatedAt + IDLE_MS);
+    if (!update.isComplete || overdue === undefined || setup === undefined) return undefined;
+    const { last } = this.#mirror;
+    return async (machine, target, reader) => {
+      const isAllowed =
+        setup.queries.has(callName(target)) && mayAnswer(setup.record, machine, target.name);
+      if (!isAllowed || last !== this.#mirror.last) return undefined;
+      try {
+        return await this.#run({ machine, target, reader }, setup, overdue);
+      } catch (error) {
+        if (isRaftError(error, "RAFT_CORRUPT"))
+          this.#link.report({ type: "damage", text: error.message, writes: update.writes });
+        return undefined;
+      }
+    };
+  }
+
+  async #run(
+    { machine, target, reader }: Pick<Asked, "machine" | "target" | "reader">,
+    { indexes, commandTimeoutMs }: Setup,
+    overdue: ReadonlySet<string>,
+  ): Promise<OwnOutcome | undefined> {
+    const { clock, bounds, logger } = this.#parts;
+    // Only `node:vm` could interrupt a query, and it starts a thread each time. So the limit is only checked at each read and at the end.
+    this.#runner ??= new QueryRunner(
+      { clock, bounds, logger, timeLimit: new TimeLimit(clock, commandTimeoutMs, (run) => run()) },
+      "caller",
+    );
+    const found = new Set<string>();
+    const isOverdue = (key: string): boolean => overdue.has(key) || overdue.has(prefixIn(key));
+    const view = this.#views.open(
+      machine.name,
+      overdue.size > 0 ? { isOverdue, found } : undefined,
+    );
+    let counted: CountedCall | undefined;
+    const count: Asked["count"] = (end, ms) =>
+      (counted = [{ machine: target.machine, name: target.name }, end, ms]);
+    const asked = { machine, target, reader, view, indexes, count, patience: PATIENT };
+    const outcome = await this.#runner.ask(asked);
+    if (outcome instanceof Wait || outcome.type === "not-yet" || found.size > 0) return undefined;
+    if (counted !== undefined && this.#counted.push(counted) === 1)
+      clock.soon(() => this.#link.report({ type: "counts", calls: this.#counted.splice(0) }));
+    return outcome;
+  }
+
+  /** Like `Releases.marked`. */
+  #marked<Row extends VersionedValue | undefined>(key: string, row: Row): Row {
+    const all = this.#setup?.record.begun ?? [];
+    if (row === undefined || all.length === 0) return row;
+    const begun = all.filter(({ prefix }) => key.startsWith(prefix));
+    const migration = lastPassed(begun, row.modifiedIndex);
+    return migration === undefined ? row : { ...row, migration };
+  }
+
+  #onIdle(): void {
+    const end = this.#updatedAt + IDLE_MS;
+    if (this.#parts.clock.now() < end) this.#idle.setFor(end);
+    else this.forget();
+  }
+}

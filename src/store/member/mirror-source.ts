@@ -1,0 +1,87 @@
+/** The member's side of the queries in the caller's thread (`machines/caller-queries.ts`). */
+
+import type { MirrorUpdate, TableFeed, Tables } from "../../raft/interfaces/tables.ts";
+import type { Machine } from "../protocol/define-machine.ts";
+import { callName } from "../protocol/releases.ts";
+import type { ReleaseRecord } from "../protocol/releases.ts";
+import type { Board, MirrorMessage } from "../protocol/shared-memory.ts";
+import { ENTRIES_TABLE, ROWS_TABLE } from "../state/indexes.ts";
+import type { Index } from "../state/indexes.ts";
+import type { Keys } from "../state/keys.ts";
+import type { CallCounts } from "./machines/call-counts.ts";
+
+/** Passes a message of the client in the same process to the state machine. Other clients cannot send this query. */
+export interface MirrorQuery {
+  readonly type: "mirror";
+  readonly message: MirrorMessage;
+  /** The id of this member, and the memory that it shares with the client. */
+  readonly member: string;
+  readonly board: Board;
+}
+
+export interface MirrorAnswer {
+  readonly update: MirrorUpdate;
+  /** The keys that must not be read, and the ids of the counts that include them. `undefined` if there are too many. */
+  readonly overdue: ReadonlySet<string> | undefined;
+  /** Missing if it is the same as in the last answer. */
+  readonly setup: Setup | undefined;
+}
+
+export interface Setup {
+  readonly record: ReleaseRecord;
+  readonly indexes: readonly Index[];
+  /** The results of `callName` for the queries whose code this member would run. */
+  readonly queries: ReadonlySet<string>;
+  readonly commandTimeoutMs: number;
+}
+
+interface Parts {
+  readonly tables: Tables;
+  readonly machines: ReadonlyMap<string, Machine>;
+  readonly commandTimeoutMs: number;
+  readonly isHeld: () => boolean;
+  readonly countsOf: (member: string) => CallCounts;
+}
+
+const NONE: ReadonlySet<string> = new Set();
+
+export class MirrorSource {
+  readonly #parts: Parts;
+  readonly #queries: ReadonlySet<string>;
+  #feed: TableFeed | undefined;
+  #sent: Setup | undefined;
+
+  constructor(parts: Parts) {
+    this.#parts = parts;
+    const names = [...parts.machines].flatMap(([machine, { queries }]) =>
+      Object.keys(queries).map((name) => callName({ machine, name })),
+    );
+    this.#queries = new Set(names);
+  }
+
+  /** Throws `RAFT_CORRUPT` for a report of damage. */
+  answer(
+    { message, member, board }: MirrorQuery,
+    keys: Keys,
+    overdue: MirrorAnswer["overdue"],
+  ): MirrorAnswer | undefined {
+    const { tables, machines, commandTimeoutMs, isHeld, countsOf } = this.#parts;
+    if (message.type === "damage") return void this.#feed?.onDamage(message.text, message.writes);
+    if (message.type === "counts") {
+      const counts = countsOf(member);
+      for (const [target, end, ms] of message.calls) counts.add("query", target, end, ms);
+      return void counts.publish();
+    }
+    const isOfMachine = (key: string): boolean => machines.has(key.slice(0, key.indexOf("/")));
+    this.#feed ??= tables.feed?.([ROWS_TABLE, ENTRIES_TABLE], isOfMachine, (writes) =>
+      board.postWrites(writes),
+    );
+    const update = this.#feed?.take(message.after);
+    if (update === undefined) return undefined;
+    const [{ record }, { all: indexes }] = [keys.releases, keys.indexes];
+    const [sent, queries] = [this.#sent, isHeld() ? NONE : this.#queries];
+    const isSame = sent?.record === record && sent.indexes === indexes && sent.queries === queries;
+    this.#sent = { record, indexes, queries, commandTimeoutMs };
+    return { update, overdue, setup: isSame && !update.isFirst ? undefined : this.#sent };
+  }
+}
