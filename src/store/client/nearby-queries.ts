@@ -17,9 +17,6 @@ import { Scope } from "../../raft/util/scope.ts";
 /** Time in milliseconds for which queries go the usual way after the own member has failed one. */
 const PAUSE_MS = 5000;
 
-/** Maximum number of queries that the own member gets first. Further ones go the usual way, which sheds an overload. */
-const MAX_OPEN = 256;
-
 type ReadType = "read" | "lease-read";
 
 export class NearbyQueries {
@@ -68,7 +65,9 @@ export class NearbyQueries {
     const now = settings.clock.now();
     const isKnown = cluster.uid !== "" && cluster.rollback === undefined;
     if (!isKnown || consistency === "local" || signal?.aborted === true) return undefined;
-    if (now < this.#pausedUntil || this.#open >= MAX_OPEN || this.#isLate()) return undefined;
+    // The usual way bounds the calls that wait, and sheds an overload.
+    const isFull = this.#open >= settings.maxInFlight;
+    if (now < this.#pausedUntil || isFull || this.#isLate()) return undefined;
     this.#open += 1;
     const brief = { signal, timeoutMs: Math.min(settings.attemptTimeoutMs, timeoutMs / 2) };
     return this.#ask(query, brief, now, consistency === "lease" ? "lease-read" : "read")

@@ -5,7 +5,13 @@ import { runInNewContext } from "node:vm";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { valueFromJson, valueToJson } from "../../../src/index.ts";
-import { fromStored, sameValue, toStored } from "../../../src/store/protocol/values.ts";
+import { plainCopyOf } from "../../../src/store/protocol/plain-data.ts";
+import {
+  fromStored,
+  MAX_VALUE_LENGTH,
+  sameValue,
+  toStored,
+} from "../../../src/store/protocol/values.ts";
 import { testCluster } from "../../../src/store/testing/index.ts";
 import { failure, outcome, setUp } from "../support/client.ts";
 
@@ -188,4 +194,37 @@ test("the error for an object that prints itself like a number names its class",
 
   expect(() => toStored({ price: new Money() })).toThrow(/^value.price .*, not Money\(19.99\)$/);
   expect(() => toStored([tagged])).toThrow("not Decimal(19.99)");
+});
+
+test("a copy for a caller in the same thread is what the text would give, in the same order", () => {
+  const odd = fc.constantFrom<unknown>(
+    -0,
+    NaN,
+    [undefined],
+    { a: undefined },
+    new Map(),
+    Buffer.of(1),
+  );
+  const row = fc.dictionary(fc.constantFrom("b", "a", "$bytes"), fc.oneof(data, odd));
+  fc.assert(
+    fc.property(row, (value) => {
+      const copy = plainCopyOf(value, MAX_VALUE_LENGTH);
+      fc.pre(copy !== undefined);
+      const shown = (each: unknown) => inspect(each, { depth: null });
+      expect(shown(copy)).toBe(shown(fromStored(toStored(value))));
+    }),
+  );
+});
+
+test("data that is too long, too deep or part of itself gets no such copy", () => {
+  const [cycle, long] = [{ self: {} }, "\0".repeat(MAX_VALUE_LENGTH / 6)];
+  cycle.self = cycle;
+
+  for (const value of [
+    cycle,
+    [long],
+    { [long]: 1 },
+    Array.from({ length: 20_000 }, () => new Date(0)),
+  ])
+    expect(plainCopyOf(value, MAX_VALUE_LENGTH)).toBeUndefined();
 });

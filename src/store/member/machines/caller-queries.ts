@@ -63,12 +63,13 @@ export class CallerQueries implements OwnQueries {
   /** The calls that the member has yet to count. */
   readonly #counted: CountedCall[] = [];
 
+  readonly #pause = (): Promise<void> => new Promise((resolve) => this.#parts.clock.defer(resolve));
+
   constructor(link: MirrorLink, parts: Surroundings) {
     const { store, clock, bounds } = parts;
     this.#link = link;
     this.#parts = parts;
-    const pause = () => new Promise<void>((resolve) => clock.defer(resolve));
-    this.#mirror = new Mirror(store, () => link.board.writes, bounds, pause);
+    this.#mirror = new Mirror(store, () => link.board.writes, bounds, this.#pause);
     const open = (name: string) => this.#mirror.table(name, versionedValueCodec);
     const table = withEntries(open(ROWS_TABLE), open(ENTRIES_TABLE));
     const marked = <Row extends VersionedValue | undefined>(key: string, row: Row): Row =>
@@ -79,7 +80,8 @@ export class CallerQueries implements OwnQueries {
 
   prepare(isLease: boolean): Promise<RunQuery | undefined> {
     if (this.#next === undefined) {
-      const run = this.#last.then(() => this.#request());
+      // The answers of one turn of the event loop often lead to several new queries.
+      const run = this.#last.then(this.#pause).then(() => this.#request());
       [this.#last, this.#next] = [run, { isLease, run }];
     }
     this.#next.isLease &&= isLease;
@@ -95,6 +97,7 @@ export class CallerQueries implements OwnQueries {
   async #request(): Promise<RunQuery | undefined> {
     const consistency = this.#next?.isLease === true ? "lease" : "linearizable";
     this.#next = undefined;
+    this.#reportCounts();
     const after = this.#mirror.last?.number;
     const answer = await this.#link.request({ type: "update", after }, consistency);
     if (answer === undefined) return undefined;
@@ -146,8 +149,14 @@ export class CallerQueries implements OwnQueries {
     const outcome = await this.#runner.ask(asked);
     if (outcome instanceof Wait || outcome.type === "not-yet" || found.size > 0) return undefined;
     if (counted !== undefined && this.#counted.push(counted) === 1)
-      clock.soon(() => this.#link.report({ type: "counts", calls: this.#counted.splice(0) }));
+      clock.defer(() => this.#next ?? this.#reportCounts());
     return outcome;
+  }
+
+  /** The counts share the message of the next request, if there is one. */
+  #reportCounts(): void {
+    const calls = this.#counted.splice(0);
+    if (calls.length > 0) this.#link.report({ type: "counts", calls });
   }
 
   /** Like `Releases.marked`. */

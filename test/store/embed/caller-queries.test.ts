@@ -1,0 +1,196 @@
+/** Tests the queries that run in the caller's thread, with real threads, sockets and disks. */
+// @module-tag slow
+
+import { once } from "node:events";
+import { join } from "node:path";
+import { inspect } from "node:util";
+import { expect, onTestFinished, test } from "vitest";
+import { connect } from "../../../src/index.ts";
+import type { Client, EmbedOptions } from "../../../src/index.ts";
+import { LevelTableStore } from "../../../src/raft/tables/level.ts";
+import { PATIENCE_MS, temporaryFolder } from "../../tools/cli/support.ts";
+import { library, libraryIn } from "./books.ts";
+import { ask, Lines, nextThread, start, threeMembers } from "./members.ts";
+
+const mine = libraryIn("caller");
+const OFTEN = { snapshot: { everyEntries: 10, keepEntries: 1 } };
+const IN_THREAD = { thread: true, machines: new URL("books.ts", import.meta.url) };
+
+async function open(options: EmbedOptions = {}) {
+  const data = options.data ?? (await temporaryFolder());
+  const db = await start({ machines: [library], timeoutMs: PATIENCE_MS, data, ...options });
+  await db.ready();
+  return db;
+}
+
+/** Repeats a query until it has run in the caller's thread. */
+async function inCaller<Answer extends { place: string }>(query: () => Promise<Answer>) {
+  for (let left = 1000; ; left -= 1) {
+    const answer = await query();
+    if (answer.place === "caller" || left === 0) return answer;
+  }
+}
+
+/** Runs queries until the returned function is called, which resolves with the different sums that they have seen. */
+function keepAsking(db: Client): () => Promise<readonly unknown[]> {
+  const [seen, stop] = [new Set<unknown>(), new AbortController()];
+  const loops = Array.from({ length: 4 }, async () => {
+    while (!stop.signal.aborted) seen.add((await db.use(mine).sums()).all);
+  }).map((loop) => loop.catch((error: { code: string }) => seen.add(error.code)));
+  return async () => {
+    stop.abort();
+    await Promise.all(loops);
+    return [...seen];
+  };
+}
+
+test("store rule 400: each instance runs its own queries, which see one state with all acknowledged writes", async () => {
+  const { optionsOf } = await threeMembers();
+  const all = await Promise.all([1, 2, 3].map((n) => open({ ...optionsOf(n), ...OFTEN })));
+  await all[0]?.use(mine).add(150);
+  const stops = all.map(keepAsking);
+
+  for (let round = 1; round <= 30; round += 1) {
+    await all[round % 3]?.use(mine).lend(round);
+    for (const db of all) expect(await db.use(mine).sums()).toMatchObject({ lent: round });
+  }
+
+  for (const stop of stops) expect(await stop()).toEqual([150]);
+  for (const db of all)
+    expect(await inCaller(db.use(mine).sums)).toEqual({ place: "caller", all: 150, lent: 30 });
+});
+
+test("store rule 400: a query has the same answers and errors as on a member", async () => {
+  const { optionsOf, addressOf } = await threeMembers();
+  const [db] = await Promise.all([open(optionsOf(1)), open(optionsOf(2))]);
+  const remote = connect(addressOf(1));
+  onTestFinished(() => remote.close());
+  await db.use(mine).add(1);
+  await inCaller(db.use(mine).total);
+  const shown = (client: Client, kind: string) =>
+    client
+      .use(mine, { timeoutMs: PATIENCE_MS })
+      .odd(kind)
+      .then(inspect, (error: Error) => inspect([error.message, Object.entries(error)]));
+
+  for (const kind of ["plain", "error", "bad key", "too long", "not plain"])
+    expect(await shown(db, kind)).toBe(await shown(remote, kind));
+});
+
+test("store rule 400: the member counts the queries of the caller, and logs and counts a row that does not fit", async () => {
+  const logger = new Lines();
+  const db = await open({ logger });
+  await db.put("library/books/bad", { shelf: "a" });
+  const [warm, count] = [await db.use(mine).total(), await db.use(mine).total()];
+
+  expect([warm.total, count]).toEqual([1, { place: "caller", total: 1 }]);
+  expect(await db.use(mine).one("bad")).toEqual({ place: "member", book: { shelf: "a" } });
+  expect(logger.text).toContain("does not fit its schema at copies");
+  await expect.poll(() => ask(db, "/metrics")).toMatch(/^quorate_\w*calls\w*{.*"total".*} 2$/m);
+});
+
+test("store rule 400: a query sees no row whose lifetime is over", async () => {
+  const db = await open();
+  await db.use(mine).add(1);
+
+  for (let round = 0; round < 10; round += 1) {
+    await db.use(mine).add(1, 30);
+    // The loop holds the member, too, so that it cannot remove the row in time.
+    for (const end = performance.now() + 40; performance.now() < end;);
+    const answers = await Promise.all([db.use(mine).one("0"), db.use(mine).total()]);
+
+    expect([answers[0].book, answers[1].total]).toEqual([undefined, 0]);
+  }
+});
+
+test("store rule 400: an endless scan lets timers run, and ends with its signal and its time limit", async () => {
+  const db = await open();
+  await db.use(mine).add(1);
+  await inCaller(db.use(mine).total);
+
+  const late = db.use(mine, { timeoutMs: 300 }).forever();
+  const aborted = db.use(mine, { signal: AbortSignal.timeout(100) }).forever();
+
+  await Promise.all([
+    expect(aborted).rejects.toMatchObject({ code: "RAFT_ABORTED", outcome: "rejected" }),
+    expect(late).rejects.toMatchObject({ code: "RAFT_TIMEOUT", outcome: "rejected" }),
+  ]);
+});
+
+test("store rule 401: the member heals damage that a query has found", async () => {
+  const [data, logger] = [await temporaryFolder(), new Lines()];
+  const snapshot = { everyEntries: 10, keepEntries: 1000 };
+  const first = await open({ data, snapshot });
+  await first.use(mine).add(3);
+  for (let n = 0; n < 30; n += 1) await first.put("other", n);
+  await first.close();
+  const store = new LevelTableStore(join(data, "state"));
+  await store.open({ isNew: false });
+  const db = await (async () => {
+    const keys: string[] = [];
+    for await (const page of store.pages({ start: "data/", end: "data0", reverse: false }))
+      keys.push(...page.map(([key]) => key).filter((key) => /index-entries.*\/1$|#.*1$/.test(key)));
+    expect(keys).not.toEqual([]);
+    await store.batch(
+      keys.map((key) => [key, Buffer.from("not a record")]),
+      { sync: true },
+    );
+    await store.close();
+    return await open({ data, snapshot, logger });
+  })();
+  expect(logger.text).not.toContain("RAFT_STATE_DAMAGED");
+
+  expect(await db.use(mine).sums()).toMatchObject({ all: 3 });
+
+  expect(logger.text).toContain("RAFT_STATE_DAMAGED");
+  expect(await inCaller(db.use(mine).sums)).toMatchObject({ place: "caller", all: 3 });
+});
+
+test("store rule 401: queries go on while the member's thread crashes, and end when it closes", async () => {
+  let next = nextThread();
+  const db = await open({ ...IN_THREAD, ...OFTEN });
+  await db.use(mine).add(150);
+  for (let round = 1; round <= 20; round += 1) await db.use(mine).lend(round);
+  const stop = keepAsking(db);
+
+  for (let crashes = 0; crashes < 2; crashes += 1) {
+    expect(await inCaller(db.use(mine).sums)).toEqual({ place: "caller", all: 150, lent: 20 });
+    const thread = await next;
+    next = nextThread();
+    await Promise.all([once(thread, "exit"), thread.terminate()]);
+  }
+  expect(await inCaller(db.use(mine).sums)).toMatchObject({ place: "caller" });
+  await db.close();
+
+  expect(await stop()).toEqual([150, "RAFT_STOPPED"]);
+});
+
+test("store rule 401: a member replaces its files while its service sends queries", async () => {
+  const { optionsOf } = await threeMembers();
+  const optionsFor = (n: number) => ({ ...optionsOf(n), ...OFTEN });
+  const [db, , behind] = await Promise.all([1, 2, 3].map((n) => open(optionsFor(n))));
+  await behind?.close();
+  await db?.use(mine).add(150);
+  for (let round = 1; round <= 60; round += 1) await db?.use(mine).lend(round);
+  const logger = new Lines();
+
+  const back = await start({ ...optionsFor(3), ...IN_THREAD, logger, timeoutMs: PATIENCE_MS });
+  const stop = keepAsking(back);
+  await back.ready();
+
+  expect(await inCaller(back.use(mine).sums)).toEqual({ place: "caller", all: 150, lent: 60 });
+  expect(await stop()).toEqual([150]);
+  expect(logger.text).toMatch(/snapshot|state/);
+});
+
+test("store rule 402: a second process of a folder sends its queries to that folder's member, also after a write", async () => {
+  const { optionsOf } = await threeMembers();
+  const optionsFor = (n: number) => ({ ...optionsOf(n), machines: [libraryIn(`n${n}`)] });
+  const [first] = await Promise.all([1, 2, 3].map((n) => open(optionsFor(n))));
+  await first?.transferLeadership("n1");
+  const second = await open(optionsFor(2));
+
+  await second.use(mine).add(1);
+
+  await expect.poll(() => second.use(mine).total()).toEqual({ place: "n2", total: 1 });
+});
