@@ -42,7 +42,7 @@ const step = fc.oneof(
   fc.record({ type: fc.constantFrom("flush", "update", "update", "lost update") }),
 );
 
-test("a mirror shows the state at its last complete update, or refuses to read", async () => {
+test("a mirror shows the state at its last complete update, or refuses to read @slow", async () => {
   let answered = 0;
   const steps = fc.array(step, { minLength: 30, maxLength: 30 });
   const property = fc.asyncProperty(steps, fc.constantFrom(1, 1000), async (all, maxBytes) => {

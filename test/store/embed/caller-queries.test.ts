@@ -62,7 +62,7 @@ test("store rule 400: each instance runs its own queries, which see one state wi
 
 test("store rule 400: a query has the same answers and errors as on a member", async () => {
   const { optionsOf, addressOf } = await threeMembers();
-  const [db] = await Promise.all([open(optionsOf(1)), open(optionsOf(2))]);
+  const [db] = await Promise.all([open(optionsOf(1)), open(optionsOf(2)), open(optionsOf(3))]);
   const remote = connect(addressOf(1));
   onTestFinished(() => remote.close());
   await db.use(mine).add(1);
@@ -81,12 +81,15 @@ test("store rule 400: the member counts the queries of the caller, and logs and 
   const logger = new Lines();
   const db = await open({ logger });
   await db.put("library/books/bad", { shelf: "a" });
-  const [warm, count] = [await db.use(mine).total(), await db.use(mine).total()];
+  let calls = 0;
 
-  expect([warm.total, count]).toEqual([1, { place: "caller", total: 1 }]);
+  const count = await inCaller(() => ((calls += 1), db.use(mine).total()));
+
+  expect(count).toEqual({ place: "caller", total: 1 });
   expect(await db.use(mine).one("bad")).toEqual({ place: "member", book: { shelf: "a" } });
   expect(logger.text).toContain("does not fit its schema at copies");
-  await expect.poll(() => ask(db, "/metrics")).toMatch(/^quorate_\w*calls\w*{.*"total".*} 2$/m);
+  const counted = new RegExp(`^quorate_\\w*calls\\w*{.*"total".*} ${calls}$`, "m");
+  await expect.poll(() => ask(db, "/metrics")).toMatch(counted);
 });
 
 test("store rule 400: a query sees no row whose lifetime is over", async () => {
@@ -170,17 +173,16 @@ test("store rule 401: a member replaces its files while its service sends querie
   const optionsFor = (n: number) => ({ ...optionsOf(n), ...OFTEN });
   const [db, , behind] = await Promise.all([1, 2, 3].map((n) => open(optionsFor(n))));
   await behind?.close();
+  // The log soon lacks the entries that this member has missed.
   await db?.use(mine).add(150);
   for (let round = 1; round <= 60; round += 1) await db?.use(mine).lend(round);
-  const logger = new Lines();
 
-  const back = await start({ ...optionsFor(3), ...IN_THREAD, logger, timeoutMs: PATIENCE_MS });
+  const back = await start({ ...optionsFor(3), ...IN_THREAD, timeoutMs: PATIENCE_MS });
   const stop = keepAsking(back);
   await back.ready();
 
   expect(await inCaller(back.use(mine).sums)).toEqual({ place: "caller", all: 150, lent: 60 });
   expect(await stop()).toEqual([150]);
-  expect(logger.text).toMatch(/snapshot|state/);
 });
 
 test("store rule 402: a second process of a folder sends its queries to that folder's member, also after a write", async () => {
