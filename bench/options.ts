@@ -44,6 +44,7 @@ export const SECTIONS = [
   "scans",
   "shop-queries",
   "shop-commands",
+  "shop-mixed",
   "shop-instance",
   "shop-watches",
   "shop-migration",

@@ -19,7 +19,9 @@ export interface Job {
   readonly tickets?:
     "plain" | "indexed" | "count" | "counter" | "fill" | "build" | "page by key" | "page by index";
   /** The call of a service of the shop. `fill` and `migration` last until their work is done. `watch` opens `keys` watches. */
-  readonly shop?: "fill" | "command" | "list" | "join" | "watch" | "migration";
+  readonly shop?: "fill" | "command" | "list" | "join" | "watch" | "migration" | "nothing";
+  /** Number of commands per second that a service of the shop sends next to its load. */
+  readonly commandsPerSecond?: number;
   /** If set, a `get` of quorate reads this number of rows of the machine `counter`: by a query with `inMachine`, and else by `range`. A `put` writes one. */
   readonly rows?: number;
   /** The lifetime of the keys that a `put` of quorate writes. */

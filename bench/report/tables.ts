@@ -48,6 +48,7 @@ export const TITLES: Readonly<Record<Section, string>> = {
   "shop-queries": "A shop in three services: queries of 16 callers on a follower",
   "shop-commands":
     "A shop in three services: commands of 64 callers with five reads and three writes",
+  "shop-mixed": "A shop in four services: queries of three of them, which also send commands",
   "shop-instance": "A new instance of a shop",
   "shop-watches": "Watches of one service, if a tenth of the writes is watched",
   "shop-migration":

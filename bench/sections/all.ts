@@ -58,6 +58,7 @@ export const MEASURES: Readonly<Record<Section, Measure>> = {
   scans: alone(measureScans),
   "shop-queries": shop.measureShopQueries,
   "shop-commands": shop.measureShopCommands,
+  "shop-mixed": shop.measureShopMixed,
   "shop-instance": alone(shop.measureShopInstance),
   "shop-watches": alone(shop.measureShopWatches),
   "shop-migration": alone(shop.measureShopMigration),

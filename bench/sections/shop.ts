@@ -1,4 +1,4 @@
-/** Sections `shop-queries`, `shop-commands` and `shop-instance`: rows of a realistic size, which do not fit into the caches. */
+/** The sections of the shop, which has rows of a realistic size, which do not fit into the caches. */
 
 import { cp, open, readdir } from "node:fs/promises";
 import { join } from "node:path";
@@ -14,6 +14,7 @@ import { JOINED, LISTED } from "../shop/data.ts";
 import type { Shop } from "../shop/data.ts";
 import { EmbeddedShop, startPostgresShop } from "../shop/systems.ts";
 import type { ShopSystem } from "../shop/systems.ts";
+import type { System } from "../system.ts";
 import { sum } from "../statistics.ts";
 
 /** They change 120 MB of rows. With less, a large write buffer would hide its compactions. */
@@ -60,6 +61,48 @@ export async function measureShopCommands(run: Run, clusters: Clusters): Promise
     record("CPU in µs each", (cpuMicrosOf(system.pids) - micros) / operations);
     record("disk bytes each", (diskBytesWritten() - bytes) / operations);
     if (system instanceof EmbeddedShop) record("private MiB of a service", mebibytes(memory));
+  });
+}
+
+/** Three instances next to the leader send queries, and commands at half of the lowest capacity. A run with only the commands is subtracted. */
+export async function measureShopMixed(run: Run, clusters: Clusters): Promise<void> {
+  const { systems: all, load } = await sharedShops(run, clusters);
+  const systems = all.filter((system) => system instanceof EmbeddedShop);
+  let capacity = Infinity;
+  for (const system of systems) {
+    await system.addInstance();
+    await run.warmUp(system, { shop: "command", concurrency: 64 }, WARM_UP.commands);
+    const { perSecond } = await run.measure(system, { shop: "command", concurrency: 64 });
+    capacity = Math.min(capacity, perSecond);
+  }
+  const mixed = { concurrency: 8, warmUpMs: 0, commandsPerSecond: capacity / 2 / 3 } as const;
+  const othersOf = (system: EmbeddedShop): System => ({
+    name: system.name,
+    measure: (job) => system.measureOthers(job),
+    stop: () => system.stop(),
+  });
+  /** Returns the number of queries, and the processor time of all instances and of the leader. */
+  const measure = async (system: EmbeddedShop, shop: "list" | "join" | "nothing") => {
+    const groups = [system.pids, [system.leader.pid]];
+    const before = groups.map(cpuMicrosOf);
+    const { perSecond } = await run.measure(othersOf(system), { ...mixed, shop });
+    const [total = 0, leader = 0] = groups.map((pids, at) => cpuMicrosOf(pids) - (before[at] ?? 0));
+    return { count: (perSecond * run.plan.measureMs) / 1000, total, leader };
+  };
+  for (const system of systems)
+    for (const shop of ["list", "join"] as const)
+      await run.warmUp(othersOf(system), { shop, concurrency: 8 }, WARM_UP.queries);
+  await run.inTurns(systems, run.plan.rounds, async (system) => {
+    await untilIdle(system);
+    const alone = await measure(system, "nothing");
+    for (const shop of ["list", "join"] as const) {
+      const { count, total, leader } = await measure(system, shop);
+      const micros = total - alone.total;
+      if (count === 0 || micros <= 0) continue;
+      run.record(system, { what: `${shop}: CPU in µs`, load }, micros / count);
+      const share = (100 * Math.max(0, leader - alone.leader)) / micros;
+      run.record(system, { what: `${shop}: % of that on the leader`, load }, share);
+    }
   });
 }
 

@@ -18,6 +18,9 @@ import { runWatches } from "./watches.ts";
 /** Number of rows that one call adds. */
 const BATCH = 100;
 
+/** Interval at which the commands next to a load are sent. */
+const TICK_MS = 20;
+
 const { build, shop, place } = JSON.parse(process.env["BENCH_SHOP"] ?? "") as ServiceOptions;
 const calls: ShopCalls & { analyze?(): Promise<unknown>; db?: Client } =
   typeof place === "string" ? await postgresShop(place) : await embeddedShop(place);
@@ -27,6 +30,7 @@ const CALLS = {
   command: () => calls.advance(keyOf(shop, "orders", pick(shop, "orders")), someStatus()),
   list: () => calls.list(keyOf(shop, "customers", pick(shop, "customers"))),
   join: () => calls.join(someStatus(), dateOf(pick(shop, "orders"))),
+  nothing: () => sleep(TICK_MS),
 };
 
 async function embeddedShop(
@@ -87,8 +91,25 @@ async function callWhileMigrating(): Promise<LoadResult> {
   };
 }
 
+/** Sends commands at a steady rate while the job runs, and waits for them. */
+async function runWithCommands({ commandsPerSecond = 0, ...job }: Job): Promise<LoadResult> {
+  const [startedAt, sent] = [performance.now(), [] as Promise<unknown>[]];
+  let failed = 0;
+  const sendDue = (): void => {
+    const seconds = Math.min(performance.now() - startedAt, job.measureMs) / 1000;
+    while (sent.length < commandsPerSecond * seconds)
+      sent.push(CALLS.command().catch(() => (failed += 1)));
+  };
+  const timer = setInterval(sendDue, TICK_MS);
+  const result = await run(job).finally(() => clearInterval(timer));
+  sendDue();
+  await Promise.all(sent);
+  return { ...result, failed: result.failed + failed };
+}
+
 function run(job: Job): Promise<LoadResult> {
   const { shop: name = "command" } = job;
+  if (job.commandsPerSecond !== undefined) return runWithCommands(job);
   if (name === "fill") return fill(job.concurrency);
   if (name === "migration") return callWhileMigrating();
   if (name === "watch") return runWatches(calls.db as Client, shop, job);

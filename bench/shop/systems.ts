@@ -12,7 +12,7 @@ import type { Job } from "../load/job.ts";
 import type { Measured } from "../measured.ts";
 import { commandOf } from "../quorate/build.ts";
 import type { Build } from "../quorate/build.ts";
-import { measureWith } from "../system.ts";
+import { measureWith, measureWithAll } from "../system.ts";
 import type { System } from "../system.ts";
 import type { Shop } from "./data.ts";
 
@@ -107,6 +107,12 @@ export class EmbeddedShop implements ShopSystem {
   measure(job: Job): Promise<Measured> {
     const follower = this.#services.find(({ isLeader }) => !isLeader);
     return measureWith(follower ?? this.leader, this.pids, job);
+  }
+
+  /** Runs the load on all instances except the leader. */
+  measureOthers(job: Job): Promise<Measured> {
+    const others = this.#services.filter(({ isLeader }) => !isLeader);
+    return measureWithAll(others, this.pids, job);
   }
 
   async stop(): Promise<void> {

@@ -85,6 +85,7 @@ test.each([
   "scans",
   "shop-queries",
   "shop-commands",
+  "shop-mixed",
   "shop-instance",
   "shop-watches",
   "shop-migration",

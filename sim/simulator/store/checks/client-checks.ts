@@ -9,7 +9,7 @@ import type { Ghost } from "../../safety/ghost.ts";
 import { deepEqual } from "../../util/deep-equal.ts";
 import type { MachineChecks } from "./machine-checks.ts";
 import { indexIn } from "./exactly-once.ts";
-import { CELL_PREFIX, CELLS, labelOf, VERSION_CELL } from "../features/ledger/machine.ts";
+import { CELLS, labelOf, VERSION_CELL } from "../features/ledger/machine.ts";
 import type { KeyOperation, OwnRead } from "../clients/operation.ts";
 import { textsWrittenBy } from "../model/decoded-commands.ts";
 
@@ -120,7 +120,7 @@ export class ClientChecks {
       "key" in read
         ? store.at(read.key, index)?.modifiedIndex === read.modifiedIndex
         : CELLS.every(
-            (cell) => labelOf(store.dataAt(CELL_PREFIX + cell, index)) === read.labels[cell],
+            (cell) => labelOf(store.dataAt(read.prefix + cell, index)) === read.labels[cell],
           );
     let first = committed;
     while (first <= lastIndex && !holdsAt(first)) first += 1;

@@ -34,10 +34,10 @@ export interface KeyOperation extends ClientOperation {
   readonly ownRead?: OwnRead | undefined;
 }
 
-/** The result of a `get`, or of the query `look`. */
+/** The result of a `get`, or of a query that reads the cells with this prefix. */
 export type OwnRead =
   | { readonly key: string; readonly index: LogIndex; readonly modifiedIndex: LogIndex | undefined }
-  | { readonly labels: Labels };
+  | { readonly prefix: string; readonly labels: Labels };
 
 /** Maximum number of characters of a value in descriptions. Longer values are truncated to half of it. */
 const MAX_SHOWN = 98;

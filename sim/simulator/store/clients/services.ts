@@ -29,7 +29,15 @@ import { Rng } from "../../util/random.ts";
 import { clientOf } from "./client-process.ts";
 import type { StoreChecks } from "../checks/checks.ts";
 import { checkErrors } from "../checks/error-checks.ts";
-import { CELL_PREFIX, DEPLOYED, ledgerOf } from "../features/ledger/machine.ts";
+import {
+  CELL_PREFIX,
+  CELLS,
+  cellWith,
+  DEPLOYED,
+  ledgerOf,
+  NOTE_PREFIX,
+} from "../features/ledger/machine.ts";
+import type { Labels } from "../features/ledger/machine.ts";
 import type { KeyOperation, OwnRead } from "./operation.ts";
 
 /** The services read the keys that were written last. */
@@ -206,11 +214,23 @@ export class Services {
   #look(service: Service, rng: Rng): void {
     const isNew = this.#world.schedule.deployAtMs !== undefined && rng.chance(500_000);
     const ledger = service.kv.use(ledgerOf(service.clock, isNew ? DEPLOYED : undefined));
-    // A scan reads a range after a pause, in which the member can flush.
-    const pauseMs = rng.chance(300_000) ? rng.below(100) : undefined;
-    this.#track(service, `look at ${CELL_PREFIX}`, async () => ({
-      labels: await (pauseMs === undefined ? ledger.look() : ledger.scan(pauseMs)),
-    }));
+    const read = (prefix: string, query: () => Promise<Labels>): void =>
+      this.#track(service, `look at ${prefix}`, async () => ({ prefix, labels: await query() }));
+    if (rng.chance(600_000)) return read(CELL_PREFIX, ledger.look);
+    // The first query pauses while the member may flush the writes. The second one must see them.
+    read(NOTE_PREFIX, () => ledger.notes(rng.below(200)));
+    const write = (cell: string) =>
+      service.kv.put(NOTE_PREFIX + cell, cellWith(`${(this.#lastId += 1)}`, "small"));
+    const other = this.#rng.pick([...this.#services.values()]);
+    const later = (): void =>
+      this.#track(other, `look at ${NOTE_PREFIX}`, async () => ({
+        prefix: NOTE_PREFIX,
+        labels: await other.kv.use(ledgerOf(other.clock)).notes(0),
+      }));
+    Promise.all(CELLS.map(write)).then(
+      () => other.clock.setTimer(0, later),
+      () => undefined,
+    );
   }
 
   /** These reads are no part of the history, because there are too many. `fresh-embedded-reads` checks each of them. */

@@ -22,6 +22,9 @@ export const LEDGER_PREFIX = "ledger/";
 export const CELL_PREFIX: string = `${LEDGER_PREFIX}cells/`;
 export const CELLS: readonly string[] = ["a", "b", "c"];
 
+/** Only the services that embed the members write these rows, so that their queries often meet a recent change or a flush. */
+export const NOTE_PREFIX: string = `${LEDGER_PREFIX}notes/`;
+
 /** The keys that have the last receipts. No command reads them, so they cause no conflicts. With only one, no two runs could share an entry. */
 export const RECEIPT_KEYS: readonly string[] = [0, 1, 2, 3].map(
   (at) => `${LEDGER_PREFIX}receipts/${at}`,
@@ -79,11 +82,16 @@ export type Cell = { filler: string; label: string };
 /** Conditions contain only the log index or a hash of a large value. Large values differ only at their end. */
 const LARGE_FILLER = ".".repeat(1500);
 
-type Tables = { cells: TableDefinition<Cell>; receipts: TableDefinition<Run> };
+type Tables = {
+  cells: TableDefinition<Cell>;
+  receipts: TableDefinition<Run>;
+  notes: TableDefinition<Cell>;
+};
 type Command = (context: CommandContext<Tables>, plan: Plan) => Run;
 type Queries = {
   look(context: QueryContext<Tables>): Labels;
   scan(context: QueryContext<Tables>, pauseMs: number): Promise<Labels>;
+  notes(context: QueryContext<Tables>, pauseMs: number): Promise<Labels>;
 };
 
 /** Version 2 of the machine, which clients use. Version 1 lacks the command `amend`. */
@@ -170,23 +178,25 @@ function partsOf(
   clock: Clock,
   version = 0,
 ): { readonly tables: Tables; readonly queries: Queries } {
+  /** Reads one cell, waits so that the member applies other entries, and reads the others as a range. */
+  const scan = async (cells: QueryContext<Tables>["cells"], pauseMs: number): Promise<Labels> => {
+    const [first = "", ...others] = CELLS;
+    const labels: Record<string, string | null> = { [first]: labelOf(cells.get(first)) };
+    await pause(clock, pauseMs);
+    for (const cell of others) labels[cell] = null;
+    const range = await cells.range({ start: others[0], reverse: pauseMs % 2 === 1 });
+    for (const { key, value } of range.entries) labels[key] = value.label;
+    return { ...labels, [VERSION_CELL]: String(version) };
+  };
   return {
-    tables: { cells: table<Cell>(), receipts: table<Run>() },
+    tables: { cells: table<Cell>(), receipts: table<Run>(), notes: table<Cell>() },
     queries: {
       look: ({ cells }) => ({
         ...Object.fromEntries(CELLS.map((cell) => [cell, labelOf(cells.get(cell))])),
         [VERSION_CELL]: String(version),
       }),
-      /** Reads one cell, waits so that the member applies other entries, and reads the others as a range. */
-      async scan({ cells }, pauseMs) {
-        const [first = "", ...others] = CELLS;
-        const labels: Record<string, string | null> = { [first]: labelOf(cells.get(first)) };
-        await pause(clock, pauseMs);
-        for (const cell of others) labels[cell] = null;
-        const range = await cells.range({ start: others[0], reverse: pauseMs % 2 === 1 });
-        for (const { key, value } of range.entries) labels[key] = value.label;
-        return { ...labels, [VERSION_CELL]: String(version) };
-      },
+      scan: async ({ cells }, pauseMs) => await scan(cells, pauseMs),
+      notes: async ({ notes }, pauseMs) => await scan(notes, pauseMs),
     },
   };
 }
