@@ -73,6 +73,7 @@ const GENTLE = {
   changedBytes: [500, 2000, 10_000],
   cacheBytes: [1, 1500],
   mirrorBytes: [1, 300],
+  mirrorKeys: [2, 10],
   missingKeys: [0, 2],
   hashedKeys: [2, 5],
   mergedChanges: [1, 3],

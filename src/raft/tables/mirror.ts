@@ -16,15 +16,16 @@ import { HashedRanges } from "./hashed-ranges.ts";
 import { decodeKey, encodeKey, unseal } from "./records.ts";
 import type { StoreReader } from "./records.ts";
 
-const OUTDATED = rejection("RAFT_OVERLOADED", "the database has changed during this read");
-
 /** The side of the tables, which collects the changed keys that the mirror lacks. */
 export class Feed {
   readonly #tables: ReadonlyMap<string, DurableTable<unknown>>;
   readonly #accepts: (key: string) => boolean;
   readonly #onWrite: (writes: number) => void;
+  readonly #bounds: Bounds;
   #writes = 0;
   #number = 0;
+  /** Number of keys that were collected since the first update. */
+  #collected = 0;
   /** By table. Without this map, the next update starts anew, and no key is collected until then. */
   #unsent: Map<DurableTable<unknown>, Set<string>> | undefined;
 
@@ -32,7 +33,9 @@ export class Feed {
     tables: ReadonlyMap<string, DurableTable<unknown>>,
     accepts: (key: string) => boolean,
     onWrite: (writes: number) => void,
+    bounds: Bounds,
   ) {
+    this.#bounds = bounds;
     this.#tables = tables;
     this.#accepts = accepts;
     this.#onWrite = onWrite;
@@ -54,20 +57,23 @@ export class Feed {
 
   onChange(table: DurableTable<unknown>, key: string): void {
     const keys = this.#unsent?.get(table);
-    if (keys !== undefined && this.#accepts(key)) keys.add(key);
+    if (keys === undefined || keys.has(key) || !this.#accepts(key)) return;
+    keys.add(key);
+    // The tables forget a record that is added and deleted again, so their own limit does not cover it.
+    if (atLimit("mirrorKeys", (this.#collected += 1) > this.#bounds.mirrorKeys)) this.restart();
   }
 
-  /** Returns the update that follows the one with the number `after`. It ends with the change that reaches `maxBytes`. */
-  take(after: number | undefined, prefix: string, maxBytes: number): MirrorUpdate {
+  /** Returns the update that follows the one with the number `after`. */
+  take(after: number | undefined, prefix: string): MirrorUpdate {
     const isFirst = this.#unsent === undefined || after !== this.#number;
-    if (isFirst) this.#unsent = new Map();
+    if (isFirst) [this.#unsent, this.#collected] = [new Map(), 0];
     const changes: MirrorUpdate["changes"][number][] = [];
     let [bytes, isComplete] = [0, true];
     for (const [name, table] of this.#tables) {
       const keys = this.#unsent?.get(table) ?? new Set(table.unflushedKeys().filter(this.#accepts));
       this.#unsent?.set(table, keys);
       for (const key of keys) {
-        if (!(isComplete = !atLimit("mirrorBytes", bytes >= maxBytes))) break;
+        if (!(isComplete = !atLimit("mirrorBytes", bytes >= this.#bounds.mirrorBytes))) break;
         const value = table.get(key);
         bytes += CHANGE_BYTES + key.length;
         if (value !== undefined) bytes += table.codec.sizeOf?.(value) ?? 0;
@@ -80,27 +86,26 @@ export class Feed {
   }
 }
 
+interface MirrorParts {
+  readonly store: StoreReader;
+  readonly bounds: Bounds;
+  /** Returns the last count of writes that the tables have published. */
+  readonly writes: () => number;
+  /** Called before a read returns, if the database may have been ahead of the last update. */
+  readonly onOutdated: () => void;
+  /** Lets the event loop handle other events. */
+  readonly pause: () => Promise<void>;
+}
+
 /** The side of the reader. Its tables show the state at the last update, if that was complete. */
 export class Mirror {
   /** The last update, without its changes. */
   last: Omit<MirrorUpdate, "changes"> | undefined;
-  readonly #store: StoreReader;
-  readonly #writes: () => number;
-  readonly #bounds: Bounds;
-  readonly #pause: () => Promise<void>;
+  readonly #parts: MirrorParts;
   readonly #changes = new Map<string, HashedRanges<unknown>>();
 
-  /** `writes` returns the last count that the tables have published. `pause` lets the event loop handle other events. */
-  constructor(
-    store: StoreReader,
-    writes: () => number,
-    bounds: Bounds,
-    pause: () => Promise<void>,
-  ) {
-    this.#store = store;
-    this.#writes = writes;
-    this.#bounds = bounds;
-    this.#pause = pause;
+  constructor(parts: MirrorParts) {
+    this.#parts = parts;
   }
 
   /** Returns whether the former values of the changed keys are enough to show the state before an update. */
@@ -123,20 +128,22 @@ export class Mirror {
     this.last = undefined;
   }
 
-  /** Returns a table whose reads throw `RAFT_OVERLOADED` if the database may be ahead of the last update. */
+  /** Returns a table. Its reads throw `RAFT_CORRUPT`, `RAFT_STORAGE_FAILED`, or `RAFT_STOPPED` after `clear`. */
   table<Value>(name: string, codec: ValueCodec<Value>): Pick<StateTable<Value>, "get" | "range"> {
     const changes = () => this.#changesOf(name) as HashedRanges<Value | typeof DELETED>;
     const get = (key: string): Value | undefined => {
       const changed = changes().get(key);
       if (changed !== undefined) return changed === DELETED ? undefined : changed;
       const path = `${name}/${encodeKey(key)}`;
-      const record = this.#store.get(`${this.last?.prefix}${path}`);
-      this.#check(this.last);
+      const record = this.#parts.store.get(`${this.#prefix}${path}`);
+      this.#check();
       return record && codec.decode(unseal(path, record));
     };
     const range = (keys: KeyRange = {}) => {
-      const [stored, size] = [this.#pages(name, codec, keys), this.#bounds.mergedChanges];
-      return itemsOf(applyChanges(changes().range(keys), stored, orderOf(keys), size, this.#pause));
+      const [stored, size] = [this.#pages(name, codec, keys), this.#parts.bounds.mergedChanges];
+      return itemsOf(
+        applyChanges(changes().range(keys), stored, orderOf(keys), size, this.#parts.pause),
+      );
     };
     return { get, range };
   }
@@ -146,28 +153,32 @@ export class Mirror {
     codec: ValueCodec<Value>,
     { start = "", end, reverse = false, expected }: KeyRange,
   ): AsyncGenerator<readonly Entry<Value>[]> {
-    const { last } = this;
-    const base = `${last?.prefix}${name}`;
+    const base = `${this.#prefix}${name}`;
     const [from, to] = [`/${encodeKey(start)}`, end === undefined ? "0" : `/${encodeKey(end)}`];
     const keys = { start: base + from, end: base + to, reverse, expected };
-    for await (const page of this.#store.pages(keys)) {
-      this.#check(last);
+    for await (const page of this.#parts.store.pages(keys)) {
+      this.#check();
       yield page.map(([key, record]) => [
         decodeKey(key.slice(base.length + 1)),
         codec.decode(unseal(key.slice(base.length - name.length), record)),
       ]);
     }
     // A write may have deleted all records of the range.
-    this.#check(last);
+    this.#check();
   }
 
   /** Must be called after a read, because a write can begin at any moment. */
-  #check(update: Mirror["last"]): void {
-    if (this.#writes() !== update?.writes) throw OUTDATED;
+  #check(): void {
+    if (this.#parts.writes() !== this.last?.writes) this.#parts.onOutdated();
+  }
+
+  get #prefix(): string {
+    if (this.last !== undefined) return this.last.prefix;
+    throw rejection("RAFT_STOPPED", "the changes of the tables were dropped");
   }
 
   #changesOf(name: string): HashedRanges<unknown> {
-    const changes = this.#changes.get(name) ?? new HashedRanges(this.#bounds.hashedKeys);
+    const changes = this.#changes.get(name) ?? new HashedRanges(this.#parts.bounds.hashedKeys);
     this.#changes.set(name, changes);
     return changes;
   }

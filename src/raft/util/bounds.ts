@@ -22,6 +22,8 @@ export const BOUNDS = {
   cacheBytes: 16 * 2 ** 20,
   /** An update for a thread that reads the tables ends with the change that reaches this size in bytes. */
   mirrorBytes: 256 * 1024,
+  /** Number of changed keys after which that thread starts anew, without those that are gone. */
+  mirrorKeys: 250_000,
   /** Maximum number of keys that a table remembers as missing after `get` did not find them. */
   missingKeys: 1000,
   /** Maximum number of keys in one hash map of a table's changes. A larger map is split. */

@@ -14,7 +14,7 @@ import type { DoneResponse } from "../../raft/protocol/responses.ts";
 import { statusFrom } from "../../raft/protocol/status.ts";
 import { Scope } from "../../raft/util/scope.ts";
 
-/** Time in milliseconds for which queries go the usual way after the own member has failed one. */
+/** Time in milliseconds for which queries go the usual way after another member has answered first. */
 const PAUSE_MS = 5000;
 
 type ReadType = "read" | "lease-read";
@@ -36,15 +36,48 @@ export class NearbyQueries {
   }
 
   /** Like `Calls.read`. Rejects with the leader's refusal if the own member lacks the query, too, or cannot read. */
-  async read<Value>(query: unknown, accept: Accept<Value>, options?: ReadOptions): Promise<Value> {
-    const { clock, timeoutMs: usual } = this.#calls.settings;
-    const startedAt = clock.now();
-    const trying = this.#try(query, options);
-    const first = trying && (await trying);
-    if (first !== undefined) return await accept(first.index, first.value);
-    const restMs = Math.max(1, Math.ceil(startedAt + (options?.timeoutMs ?? usual) - clock.now()));
-    const rest = trying === undefined ? options : { ...options, timeoutMs: restMs };
-    return await this.#calls.read(query, accept, rest).catch(async (refusal: unknown) => {
+  async read<Value>(
+    query: unknown,
+    accept: Accept<Value>,
+    options: ReadOptions = {},
+  ): Promise<Value> {
+    const { clock, attemptTimeoutMs, timeoutMs: usual } = this.#calls.settings;
+    const [startedAt, { signal, timeoutMs = usual }] = [clock.now(), options];
+    const own = this.#try(query, options, startedAt);
+    if (own === undefined) return await this.#readAsUsual(query, accept, options, startedAt);
+    const patience = new Scope(clock).endAfter(
+      Math.min(attemptTimeoutMs, timeoutMs / 2),
+      () => "late",
+    );
+    const done = await patience.race(own).catch(() => undefined);
+    patience.dispose();
+    if (done !== undefined) return await accept(done.index, done.value);
+    // The query may just be long, so the own member stays in the race.
+    const race = new Scope(clock, signal);
+    const restMs = Math.max(1, Math.ceil(startedAt + timeoutMs - clock.now()));
+    const rest = { ...options, signal: race.signal, timeoutMs: restMs };
+    const other = this.#readAsUsual(query, accept, rest, clock.now()).then((value) => {
+      this.#pausedUntil = clock.now() + PAUSE_MS;
+      return value;
+    });
+    try {
+      return await Promise.race([
+        other,
+        own.then((late) => (late ? accept(late.index, late.value) : other)),
+      ]);
+    } finally {
+      race.end("answered");
+      race.dispose();
+    }
+  }
+
+  #readAsUsual<Value>(
+    query: unknown,
+    accept: Accept<Value>,
+    options: ReadOptions,
+    startedAt: number,
+  ): Promise<Value> {
+    return this.#calls.read(query, accept, options).catch(async (refusal: unknown) => {
       if (
         !isRaftError(refusal, "RAFT_OTHER_RELEASE") &&
         !isRaftError(refusal, "RAFT_INVALID_COMMAND")
@@ -59,25 +92,22 @@ export class NearbyQueries {
   }
 
   /** Asks the own member first, if that is likely to work. Never rejects, because the usual way then has the usual error. */
-  #try(query: unknown, options: ReadOptions = {}): Promise<DoneResponse | undefined> | undefined {
+  #try(
+    query: unknown,
+    options: ReadOptions,
+    now: number,
+  ): Promise<DoneResponse | undefined> | undefined {
     const { settings, cluster } = this.#calls;
-    const { signal, timeoutMs = settings.timeoutMs, consistency = settings.consistency } = options;
-    const now = settings.clock.now();
+    const { signal, consistency = settings.consistency } = options;
     const isKnown = cluster.uid !== "" && cluster.rollback === undefined;
     if (!isKnown || consistency === "local" || signal?.aborted === true) return undefined;
     // The usual way bounds the calls that wait, and sheds an overload.
     const isFull = this.#open >= settings.maxInFlight;
     if (now < this.#pausedUntil || isFull || this.#isLate()) return undefined;
     this.#open += 1;
-    const brief = { signal, timeoutMs: Math.min(settings.attemptTimeoutMs, timeoutMs / 2) };
-    return this.#ask(query, brief, now, consistency === "lease" ? "lease-read" : "read")
+    return this.#ask(query, options, now, consistency === "lease" ? "lease-read" : "read")
       .catch(() => undefined)
-      .then((done) => {
-        this.#open -= 1;
-        if (done === undefined && signal?.aborted !== true)
-          this.#pausedUntil = settings.clock.now() + PAUSE_MS;
-        return done;
-      });
+      .finally(() => (this.#open -= 1));
   }
 
   /** Like `#send`, within the limits of a call. */

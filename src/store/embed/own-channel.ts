@@ -5,8 +5,6 @@ import type { MessagePort } from "node:worker_threads";
 import { systemClock } from "../../raft/interfaces/clock.ts";
 import type { Logger } from "../../raft/interfaces/logger.ts";
 import type { DatabaseHost } from "../../raft/tables/level-database.ts";
-import { STORE_BOUNDS } from "../protocol/bounds.ts";
-import type { MirrorLink } from "../protocol/shared-memory.ts";
 import type { OwnReads } from "../client/own-reads.ts";
 import { Board, BOARD_BYTES } from "../protocol/shared-memory.ts";
 
@@ -35,12 +33,9 @@ export async function withOwnChannel(
 ): Promise<void> {
   const memory = new SharedArrayBuffer(BOARD_BYTES);
   const { port1, port2 } = new MessageChannel();
-  const code = hasMachines ? await import("./query-host.ts") : undefined;
-  const store = code && new code.LevelHost();
+  const { store, queries } = hasMachines ? (await import("./query-host.ts")).queryHost(logger) : {};
   const orders = store && thread ? new MessageChannel() : undefined;
   if (orders !== undefined) store?.listen(orders.port1);
-  const parts = store && { store, logger, clock: systemClock, bounds: STORE_BOUNDS };
-  const queries = code && parts && ((link: MirrorLink) => new code.CallerQueries(link, parts));
   let detach: (() => void) | undefined;
   let hasEnded = false;
   void reads.then((client) => {

@@ -170,7 +170,7 @@ function serverOf(
   const { host, rollout, clock, bounds } = runner;
   machine.redirect = () => (host.isLeader ? undefined : notLeading(host));
   host.on("role", () => host.isLeader || rollout.onStepDown());
-  const queries = new QueryRunner({ ...runner, logger: host.logger }, "member");
+  const queries = new QueryRunner({ ...runner, logger: host.logger });
   const broadcasts = new Broadcasts(host, clock, bounds);
   const rewriters = [broadcasts, new CommandRunner(runner, counts)];
   return {

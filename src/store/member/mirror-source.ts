@@ -76,7 +76,7 @@ export class MirrorSource {
     this.#feed ??= tables.feed?.([ROWS_TABLE, ENTRIES_TABLE], isOfMachine, (writes) =>
       board.postWrites(writes),
     );
-    const update = this.#feed?.take(message.after);
+    const update = this.#feed?.take(message.after, message.isRare);
     if (update === undefined) return undefined;
     const [{ record }, { all: indexes }] = [keys.releases, keys.indexes];
     const [sent, queries] = [this.#sent, isHeld() ? NONE : this.#queries];

@@ -1,5 +1,6 @@
 /** A machine for the tests of queries in the caller's thread. */
 
+import { setTimeout } from "node:timers/promises";
 import { z } from "zod";
 import { defineMachine, table } from "../../../src/index.ts";
 
@@ -30,6 +31,25 @@ export function libraryIn(place: string) {
           if (Number(key) < 7) sums.lent += 1 - value.copies;
         }
         return sums;
+      },
+      /** Awaits the second scan only after the first. */
+      async twice({ books }) {
+        const count = async (): Promise<number> => {
+          let all = 0;
+          for await (const { key } of books.scan()) all += books.get(key)?.copies ?? 0;
+          return all;
+        };
+        const [first, second] = [count(), count()];
+        return { place, all: ((await first) + (await second)) / 2 };
+      },
+      /** Only blocks the caller, as if other code had done so. */
+      stalled({ books }) {
+        if (place === "caller") Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 250);
+        return { place, isThere: books.has("0") };
+      },
+      async long({ books }, ms: number) {
+        await setTimeout(ms);
+        return books.has("0");
       },
       async forever({ books }): Promise<void> {
         for (;;) await books.range({ limit: 1 });

@@ -34,8 +34,9 @@ async function inCaller<Answer extends { place: string }>(query: () => Promise<A
 /** Runs queries until the returned function is called, which resolves with the different sums that they have seen. */
 function keepAsking(db: Client): () => Promise<readonly unknown[]> {
   const [seen, stop] = [new Set<unknown>(), new AbortController()];
-  const loops = Array.from({ length: 4 }, async () => {
-    while (!stop.signal.aborted) seen.add((await db.use(mine).sums()).all);
+  const loops = Array.from({ length: 4 }, async (_, n) => {
+    const { sums, twice } = db.use(mine);
+    while (!stop.signal.aborted) seen.add((await (n % 2 === 0 ? sums() : twice())).all);
   }).map((loop) => loop.catch((error: { code: string }) => seen.add(error.code)));
   return async () => {
     stop.abort();
@@ -120,6 +121,13 @@ test("store rule 400: an endless scan lets timers run, and ends with its signal 
   ]);
 });
 
+test("store rule 400: a member runs a query that has exceeded its time in the caller", async () => {
+  const db = await open({ commandTimeoutMs: 200 });
+  await inCaller(db.use(mine).total);
+
+  expect(await db.use(mine).stalled()).toEqual({ place: "member", isThere: false });
+});
+
 test("store rule 401: the member heals damage that a query has found", async () => {
   const [data, logger] = [await temporaryFolder(), new Lines()];
   const snapshot = { everyEntries: 10, keepEntries: 1000 };
@@ -195,4 +203,14 @@ test("store rule 402: a second process of a folder sends its queries to that fol
   await second.use(mine).add(1);
 
   await expect.poll(() => second.use(mine).total()).toEqual({ place: "n2", total: 1 });
+});
+
+test("store rule 402: a long query of a second process keeps all of its time", async () => {
+  const data = await temporaryFolder();
+  await open({ data });
+  const second = await open({ data });
+  await second.use(mine).add(1);
+
+  // A second run would end after 4.2 s.
+  expect(await second.use(mine, { timeoutMs: 4000 }).long(3200)).toBe(true);
 });

@@ -6,6 +6,7 @@
 import { Calls } from "../../../../src/raft/client/calls.ts";
 import type { Confirmation } from "../../../../src/raft/core/types.ts";
 import { silentLogger } from "../../../../src/raft/util/logging.ts";
+import { survivable } from "../../../../src/store/client/jobs/unhandled-rejections.ts";
 import { partsOf } from "../../../../src/store/client/client.ts";
 import { CallerQueries } from "../../../../src/store/member/machines/caller-queries.ts";
 import { STORE_BOUNDS } from "../../../../src/store/protocol/bounds.ts";
@@ -273,7 +274,9 @@ export function attach(
   const detach = reads.attach(
     new Board(memory, 1),
     near,
-    store && ((link) => new CallerQueries(link, { store, clock, bounds, logger: silentLogger })),
+    store &&
+      ((link) =>
+        new CallerQueries(link, { store, clock, bounds, logger: silentLogger, survivable })),
   );
   serveOwnClient(member.node, member.clock, new Board(memory, 1), far);
   return detach;

@@ -30,12 +30,15 @@ import { ENTRIES_TABLE, ROWS_TABLE, withEntries } from "../../state/indexes.ts";
 import { versionedValueCodec } from "../../state/record-codecs.ts";
 import type { MirrorAnswer, Setup } from "../mirror-source.ts";
 import { Views } from "../views.ts";
-import { QueryRunner } from "./query-runner.ts";
+import { MAX_QUERY_MS, QueryRunner } from "./query-runner.ts";
 import type { Asked } from "./query-runner.ts";
 import { TimeLimit } from "./time-limit.ts";
 
 /** Time in milliseconds without a query after which the copied changes are dropped. */
 const IDLE_MS = 30_000;
+
+/** A query is rare if the last one was more than this many milliseconds ago. Catching up would then cost more than it saves. */
+const RARE_MS = 1000;
 
 /** The caller's own time limit ends a query that waits for its turn. */
 const PATIENT = { since: 0, patienceMs: Infinity };
@@ -45,6 +48,8 @@ interface Surroundings {
   readonly clock: Clock;
   readonly bounds: StoreBounds;
   readonly logger: Logger;
+  /** Marks an error, so that it does not end the process as an unhandled rejection. */
+  readonly survivable: (error: Error) => Error;
 }
 
 /** Each start of the member gets a new instance. */
@@ -59,7 +64,7 @@ export class CallerQueries implements OwnQueries {
   /** The last request, and the next one, which all queries share that begin before it is sent. */
   #last: Promise<unknown> = Promise.resolve();
   #next: { isLease: boolean; readonly run: Promise<RunQuery | undefined> } | undefined;
-  #updatedAt = 0;
+  #askedAt = -Infinity;
   /** The calls that the member has yet to count. */
   readonly #counted: CountedCall[] = [];
 
@@ -69,7 +74,13 @@ export class CallerQueries implements OwnQueries {
     const { store, clock, bounds } = parts;
     this.#link = link;
     this.#parts = parts;
-    this.#mirror = new Mirror(store, () => link.board.writes, bounds, this.#pause);
+    this.#mirror = new Mirror({
+      store,
+      bounds,
+      writes: () => link.board.writes,
+      onOutdated: () => this.#views.outdate(),
+      pause: this.#pause,
+    });
     const open = (name: string) => this.#mirror.table(name, versionedValueCodec);
     const table = withEntries(open(ROWS_TABLE), open(ENTRIES_TABLE));
     const marked = <Row extends VersionedValue | undefined>(key: string, row: Row): Row =>
@@ -81,7 +92,11 @@ export class CallerQueries implements OwnQueries {
   prepare(isLease: boolean): Promise<RunQuery | undefined> {
     if (this.#next === undefined) {
       // The answers of one turn of the event loop often lead to several new queries.
-      const run = this.#last.then(this.#pause).then(() => this.#request());
+      const run = this.#last
+        .then(this.#pause)
+        .then(() => this.#request())
+        // An update that has failed is half applied.
+        .catch(() => void this.forget());
       [this.#last, this.#next] = [run, { isLease, run }];
     }
     this.#next.isLease &&= isLease;
@@ -99,7 +114,10 @@ export class CallerQueries implements OwnQueries {
     this.#next = undefined;
     this.#reportCounts();
     const after = this.#mirror.last?.number;
-    const answer = await this.#link.request({ type: "update", after }, consistency);
+    const now = this.#parts.clock.now();
+    const isRare = now > this.#askedAt + RARE_MS;
+    this.#askedAt = now;
+    const answer = await this.#link.request({ type: "update", after, isRare }, consistency);
     if (answer === undefined) return undefined;
     const { update, overdue, setup = this.#setup } = answer as MirrorAnswer;
     // The changes were dropped in the meantime.
@@ -107,8 +125,7 @@ export class CallerQueries implements OwnQueries {
     if (!this.#mirror.isContinuedBy(update)) this.#views.outdate();
     this.#mirror.apply(update, (key) => this.#views.keep(key));
     this.#setup = setup;
-    this.#updatedAt = this.#parts.clock.now();
-    this.#idle.setFor(this.#updatedAt + IDLE_MS);
+    this.#idle.setFor(this.#askedAt + IDLE_MS);
     if (!update.isComplete || overdue === undefined || setup === undefined) return undefined;
     const { last } = this.#mirror;
     return async (machine, target, reader) => {
@@ -130,12 +147,13 @@ export class CallerQueries implements OwnQueries {
     { indexes, commandTimeoutMs }: Setup,
     overdue: ReadonlySet<string>,
   ): Promise<OwnOutcome | undefined> {
-    const { clock, bounds, logger } = this.#parts;
+    const { clock } = this.#parts;
     // Only `node:vm` could interrupt a query, and it starts a thread each time. So the limit is only checked at each read and at the end.
-    this.#runner ??= new QueryRunner(
-      { clock, bounds, logger, timeLimit: new TimeLimit(clock, commandTimeoutMs, (run) => run()) },
-      "caller",
-    );
+    this.#runner ??= new QueryRunner({
+      ...this.#parts,
+      timeLimit: new TimeLimit(clock, commandTimeoutMs, (run) => run()),
+    });
+    const startedAt = clock.now();
     const found = new Set<string>();
     const isOverdue = (key: string): boolean => overdue.has(key) || overdue.has(prefixIn(key));
     const view = this.#views.open(
@@ -148,6 +166,11 @@ export class CallerQueries implements OwnQueries {
     const asked = { machine, target, reader, view, indexes, count, patience: PATIENT };
     const outcome = await this.#runner.ask(asked);
     if (outcome instanceof Wait || outcome.type === "not-yet" || found.size > 0) return undefined;
+    if (
+      outcome.type === "thrown" &&
+      clock.now() - startedAt >= Math.min(commandTimeoutMs, MAX_QUERY_MS)
+    )
+      return { ...outcome, isLate: true };
     if (counted !== undefined && this.#counted.push(counted) === 1)
       clock.defer(() => this.#next ?? this.#reportCounts());
     return outcome;
@@ -169,7 +192,7 @@ export class CallerQueries implements OwnQueries {
   }
 
   #onIdle(): void {
-    const end = this.#updatedAt + IDLE_MS;
+    const end = this.#askedAt + IDLE_MS;
     if (this.#parts.clock.now() < end) this.#idle.setFor(end);
     else this.forget();
   }
