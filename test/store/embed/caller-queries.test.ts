@@ -147,7 +147,7 @@ test("store rule 401: the member heals damage that a query has found", async () 
       { sync: true },
     );
     await store.close();
-    return await open({ data, snapshot, logger });
+    return await open({ data, logger });
   })();
   expect(logger.text).not.toContain("RAFT_STATE_DAMAGED");
 
