@@ -6,11 +6,19 @@
  */
 
 import { rejection } from "../errors.ts";
-import type { KeyRange, MirrorUpdate, StateTable, ValueCodec } from "../interfaces/tables.ts";
+import type { KeyRange, MirrorUpdate, TableReader, ValueCodec } from "../interfaces/tables.ts";
 import type { Bounds } from "../util/bounds.ts";
 import { atLimit } from "../util/bounds.ts";
 import { itemsOf } from "../util/promises.ts";
-import { applyChanges, CHANGE_BYTES, DELETED, orderOf } from "./durable-table.ts";
+import {
+  applyChanges,
+  Cache,
+  CACHE_OVERHEAD_BYTES,
+  CHANGE_BYTES,
+  DELETED,
+  orderOf,
+  Usage,
+} from "./durable-table.ts";
 import type { DurableTable, Entry } from "./durable-table.ts";
 import { HashedRanges } from "./hashed-ranges.ts";
 import { decodeKey, encodeKey, unseal } from "./records.ts";
@@ -103,8 +111,11 @@ export class Mirror {
   last: Omit<MirrorUpdate, "changes"> | undefined;
   readonly #parts: MirrorParts;
   readonly #changes = new Map<string, HashedRanges<unknown>>();
+  readonly #caches: Pick<Cache<unknown>, "clear">[] = [];
+  readonly #usage: Usage;
 
   constructor(parts: MirrorParts) {
+    this.#usage = new Usage(parts.bounds);
     this.#parts = parts;
   }
 
@@ -125,19 +136,27 @@ export class Mirror {
 
   clear(): void {
     this.#changes.clear();
+    for (const cache of this.#caches) cache.clear();
     this.last = undefined;
   }
 
   /** Returns a table. Its reads throw `RAFT_CORRUPT`, `RAFT_STORAGE_FAILED`, or `RAFT_STOPPED` after `clear`. */
-  table<Value>(name: string, codec: ValueCodec<Value>): Pick<StateTable<Value>, "get" | "range"> {
+  table<Value>(name: string, codec: ValueCodec<Value>): TableReader<Value> {
     const changes = () => this.#changesOf(name) as HashedRanges<Value | typeof DELETED>;
-    const get = (key: string): Value | undefined => {
-      const changed = changes().get(key);
-      if (changed !== undefined) return changed === DELETED ? undefined : changed;
+    const cache = new Cache<Value>(this.#usage);
+    this.#caches.push(cache);
+    const get = (key: string, isScan = false): Value | undefined => {
+      // A change stays until the next `clear`, so it hides the cached value.
+      const known = changes().get(key) ?? cache.get(key);
+      if (known !== undefined) return known === DELETED ? undefined : known;
       const path = `${name}/${encodeKey(key)}`;
       const record = this.#parts.store.get(`${this.#prefix}${path}`);
-      this.#check();
-      return record && codec.decode(unseal(path, record));
+      const isCurrent = this.#check();
+      if (record === undefined) return undefined;
+      const value = codec.decode(unseal(path, record));
+      if (isCurrent && !isScan)
+        cache.add(key, value, key.length + record.length + CACHE_OVERHEAD_BYTES);
+      return value;
     };
     const range = (keys: KeyRange = {}) => {
       const [stored, size] = [this.#pages(name, codec, keys), this.#parts.bounds.mergedChanges];
@@ -168,8 +187,10 @@ export class Mirror {
   }
 
   /** Must be called after a read, because a write can begin at any moment. */
-  #check(): void {
-    if (this.#parts.writes() !== this.last?.writes) this.#parts.onOutdated();
+  #check(): boolean {
+    const isCurrent = this.#parts.writes() === this.last?.writes;
+    if (!isCurrent) this.#parts.onOutdated();
+    return isCurrent;
   }
 
   get #prefix(): string {

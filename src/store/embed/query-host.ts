@@ -2,6 +2,7 @@
 
 import { systemClock } from "../../raft/interfaces/clock.ts";
 import type { Logger } from "../../raft/interfaces/logger.ts";
+import { fittedCache } from "../../raft/tables/level-database.ts";
 import { LevelHost } from "../../raft/tables/level-host.ts";
 import { survivable } from "../client/jobs/unhandled-rejections.ts";
 import { CallerQueries } from "../member/machines/caller-queries.ts";
@@ -14,6 +15,7 @@ export function queryHost(logger: Logger): {
   queries: (link: MirrorLink) => OwnQueries;
 } {
   const store = new LevelHost();
-  const parts = { store, logger, survivable, clock: systemClock, bounds: STORE_BOUNDS };
+  const bounds = { ...STORE_BOUNDS, cacheBytes: fittedCache(STORE_BOUNDS.cacheBytes) };
+  const parts = { store, logger, survivable, bounds, clock: systemClock };
   return { store, queries: (link) => new CallerQueries(link, parts) };
 }
