@@ -76,11 +76,6 @@ export async function measureShopMixed(run: Run, clusters: Clusters): Promise<vo
     capacity = Math.min(capacity, perSecond);
   }
   const mixed = { concurrency: 8, warmUpMs: 0, commandsPerSecond: capacity / 2 / 3 } as const;
-  const othersOf = (system: EmbeddedShop): System => ({
-    name: system.name,
-    measure: (job) => system.measureOthers(job),
-    stop: () => system.stop(),
-  });
   /** Returns the number of queries, and the processor time of all instances and of the leader. */
   const measure = async (system: EmbeddedShop, shop: "list" | "join" | "nothing") => {
     const groups = [system.pids, [system.leader.pid]];
@@ -104,6 +99,12 @@ export async function measureShopMixed(run: Run, clusters: Clusters): Promise<vo
       run.record(system, { what: `${shop}: % of that on the leader`, load }, share);
     }
   });
+}
+
+/** Returns a shop whose load runs on all instances except the leader. */
+function othersOf(system: EmbeddedShop): System {
+  const { name } = system;
+  return { name, measure: (job) => system.measureOthers(job), stop: () => system.stop() };
 }
 
 /** A fourth and a fifth instance are the two rounds. */

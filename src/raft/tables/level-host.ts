@@ -6,8 +6,8 @@
 
 import { once } from "node:events";
 import type { MessagePort } from "node:worker_threads";
+import { pagesIn, recordIn } from "./level-database.ts";
 import type { Database, DatabaseHost, Opening } from "./level-database.ts";
-import { pagesIn, recordIn } from "./level-reads.ts";
 import type { StoreKeys, StoreReader, TableRecord } from "./records.ts";
 
 export class LevelHost implements DatabaseHost, StoreReader {

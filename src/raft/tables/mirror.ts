@@ -1,5 +1,5 @@
 /**
- * Lets another thread read tables on disk. That thread reads the database itself, and gets the changes that are not in it yet as messages.
+ * Lets another thread read tables on disk. That thread reads the database itself, and gets the changes that are not in it yet from their `Feed`.
  *
  * A snapshot of the database would keep the two in step, but LevelDB loses records while one exists (see `iteratorOf`). So the tables count
  * their writes in memory that both threads share. A record from the database fits the last update if that count is still the same.
@@ -8,91 +8,19 @@
 import { rejection } from "../errors.ts";
 import type { KeyRange, MirrorUpdate, TableReader, ValueCodec } from "../interfaces/tables.ts";
 import type { Bounds } from "../util/bounds.ts";
-import { atLimit } from "../util/bounds.ts";
 import { itemsOf } from "../util/promises.ts";
 import {
   applyChanges,
   Cache,
   CACHE_OVERHEAD_BYTES,
-  CHANGE_BYTES,
   DELETED,
   orderOf,
   Usage,
 } from "./durable-table.ts";
-import type { DurableTable, Entry } from "./durable-table.ts";
+import type { Entry } from "./durable-table.ts";
 import { HashedRanges } from "./hashed-ranges.ts";
 import { decodeKey, encodeKey, unseal } from "./records.ts";
 import type { StoreReader } from "./records.ts";
-
-/** The side of the tables, which collects the changed keys that the mirror lacks. */
-export class Feed {
-  readonly #tables: ReadonlyMap<string, DurableTable<unknown>>;
-  readonly #accepts: (key: string) => boolean;
-  readonly #onWrite: (writes: number) => void;
-  readonly #bounds: Bounds;
-  #writes = 0;
-  #number = 0;
-  /** Number of keys that were collected since the first update. */
-  #collected = 0;
-  /** By table. Without this map, the next update starts anew, and no key is collected until then. */
-  #unsent: Map<DurableTable<unknown>, Set<string>> | undefined;
-
-  constructor(
-    tables: ReadonlyMap<string, DurableTable<unknown>>,
-    accepts: (key: string) => boolean,
-    onWrite: (writes: number) => void,
-    bounds: Bounds,
-  ) {
-    this.#bounds = bounds;
-    this.#tables = tables;
-    this.#accepts = accepts;
-    this.#onWrite = onWrite;
-  }
-
-  get writes(): number {
-    return this.#writes;
-  }
-
-  /** Must be called before a record in the database changes. */
-  beforeWrite(): void {
-    this.#onWrite((this.#writes += 1));
-  }
-
-  /** Lets the mirror forget its changes. Must be called when the tables have forgotten theirs. */
-  restart(): void {
-    this.#unsent = undefined;
-  }
-
-  onChange(table: DurableTable<unknown>, key: string): void {
-    const keys = this.#unsent?.get(table);
-    if (keys === undefined || keys.has(key) || !this.#accepts(key)) return;
-    keys.add(key);
-    // The tables forget a record that is added and deleted again, so their own limit does not cover it.
-    if (atLimit("mirrorKeys", (this.#collected += 1) > this.#bounds.mirrorKeys)) this.restart();
-  }
-
-  /** Returns the update that follows the one with the number `after`. */
-  take(after: number | undefined, prefix: string): MirrorUpdate {
-    const isFirst = this.#unsent === undefined || after !== this.#number;
-    if (isFirst) [this.#unsent, this.#collected] = [new Map(), 0];
-    const changes: MirrorUpdate["changes"][number][] = [];
-    let [bytes, isComplete] = [0, true];
-    for (const [name, table] of this.#tables) {
-      const keys = this.#unsent?.get(table) ?? new Set(table.unflushedKeys().filter(this.#accepts));
-      this.#unsent?.set(table, keys);
-      for (const key of keys) {
-        if (!(isComplete = !atLimit("mirrorBytes", bytes >= this.#bounds.mirrorBytes))) break;
-        const value = table.get(key);
-        bytes += CHANGE_BYTES + key.length;
-        if (value !== undefined) bytes += table.codec.sizeOf?.(value) ?? 0;
-        changes.push([name, key, value]);
-        keys.delete(key);
-      }
-    }
-    this.#number += 1;
-    return { number: this.#number, writes: this.#writes, prefix, isFirst, isComplete, changes };
-  }
-}
 
 interface MirrorParts {
   readonly store: StoreReader;
@@ -105,7 +33,7 @@ interface MirrorParts {
   readonly pause: () => Promise<void>;
 }
 
-/** The side of the reader. Its tables show the state at the last update, if that was complete. */
+/** The tables of a mirror show the state at the last update, if that was complete. */
 export class Mirror {
   /** The last update, without its changes. */
   last: Omit<MirrorUpdate, "changes"> | undefined;

@@ -1,7 +1,7 @@
-/** Calls functions of the C library that Node lacks. Linux, macOS and the BSDs have them, but Windows does not. */
+/** Calls functions of the C library that Node lacks, and finds the spare memory. Linux, macOS and the BSDs have these functions, but Windows does not. */
 
 import { createRequire } from "node:module";
-import { arch, platform } from "node:os";
+import { arch, platform, totalmem } from "node:os";
 import type koffiModule from "koffi";
 import { cannotLoad } from "../errors.ts";
 
@@ -36,5 +36,24 @@ function loadKoffi(): typeof koffiModule {
     return require("koffi") as typeof koffiModule;
   } catch (cause) {
     throw cannotLoad("koffi", cause);
+  }
+}
+
+/** Returns the bytes of memory above the 256 MiB that a member with the smallest caches needs. */
+export function spareMemory(): number {
+  return Math.min(totalmem(), process.constrainedMemory() || Infinity) - 256 * 2 ** 20;
+}
+
+/** Makes glibc return all freed memory to the system now. */
+export function returnFreedMemory(): void {
+  callGlibc("int malloc_trim(size_t)", 0);
+}
+
+/** Like `callLibc`, for a function that only glibc has. */
+export function callGlibc(declaration: string, ...values: readonly number[]): void {
+  try {
+    if (process.platform === "linux") callLibc(declaration, ...values);
+  } catch {
+    // Other C libraries lack the function.
   }
 }

@@ -1,10 +1,9 @@
-/** The memory of the whole process: how much it may use, and how soon V8 and glibc return what is free. */
+/** Decides how soon V8 and glibc return the free memory of the whole process. */
 
 import { subscribe } from "node:diagnostics_channel";
-import { totalmem } from "node:os";
 import { getHeapStatistics, setFlagsFromString } from "node:v8";
 import type { MonitoringEvents } from "./diagnostics-channels.ts";
-import { callLibc } from "./libc.ts";
+import { callGlibc, returnFreedMemory, spareMemory } from "./libc.ts";
 
 const MIB = 2 ** 20;
 
@@ -21,16 +20,6 @@ const HEAVY = { bytes: 4 * MIB, periodMs: 1000 };
 
 /** Maximum bytes of garbage and freed memory that heavy writes may add. */
 const MAX_SLACK_BYTES = 256 * MIB;
-
-/** Returns the bytes of memory above the 256 MiB that a member with the smallest caches needs. */
-export function spareMemory(): number {
-  return Math.min(totalmem(), process.constrainedMemory() || Infinity) - 256 * MIB;
-}
-
-/** Makes glibc return all freed memory to the system now. */
-export function returnFreedMemory(): void {
-  callGlibc("int malloc_trim(size_t)", 0);
-}
 
 /**
  * Keeps the memory of the process small, except during heavy writes. Their buffers count as growth of the heap, so full collections would
@@ -63,12 +52,4 @@ function allowSlack(bytes: number): void {
   // Unless a limit is set, glibc raises both whenever a large buffer is freed, such as a batch of LevelDB, and keeps more and more.
   callGlibc("int mallopt(int, int)", M_TRIM_THRESHOLD, THRESHOLD_BYTES + Math.round(bytes / 8));
   callGlibc("int mallopt(int, int)", M_MMAP_THRESHOLD, THRESHOLD_BYTES + Math.round(bytes / 64));
-}
-
-function callGlibc(declaration: string, ...values: readonly number[]): void {
-  try {
-    if (process.platform === "linux") callLibc(declaration, ...values);
-  } catch {
-    // Other C libraries lack the function.
-  }
 }

@@ -66,12 +66,13 @@ export class MirrorSource {
     overdue: MirrorAnswer["overdue"],
   ): MirrorAnswer | undefined {
     const { tables, machines, commandTimeoutMs, isHeld, countsOf } = this.#parts;
-    if (message.type === "damage") return void this.#feed?.onDamage(message.text, message.writes);
+    if (message.type === "damage") this.#feed?.onDamage(message.text, message.writes);
     if (message.type === "counts") {
       const counts = countsOf(member);
       for (const [target, end, ms] of message.calls) counts.add("query", target, end, ms);
-      return void counts.publish();
+      counts.publish();
     }
+    if (message.type !== "update") return undefined;
     const isOfMachine = (key: string): boolean => machines.has(key.slice(0, key.indexOf("/")));
     this.#feed ??= tables.feed?.([ROWS_TABLE, ENTRIES_TABLE], isOfMachine, (writes) =>
       board.postWrites(writes),

@@ -71,7 +71,7 @@ test("a mirror shows the state at its last complete update, or says that it is o
       board.isOutdated = false as boolean;
       const entries = [];
       for await (const entry of read.range()) entries.push(entry);
-      const found = [entries, KEYS.map(read.get)];
+      const found = [entries, KEYS.map((name) => read.get(name))];
       if (board.isOutdated) continue;
       const sorted = [...shown.keys()].toSorted().map((name) => [name, shown.get(name)]);
       expect(found).toEqual([sorted, KEYS.map((name) => shown.get(name))]);

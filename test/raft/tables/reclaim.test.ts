@@ -96,6 +96,8 @@ test.each(["usual", "thorough"] as const)(
   "the files that a read has kept during a compaction are removed after it, with the effort %s",
   async (effort) => {
     const { table, durable, usedMib } = await filled(64);
+    // A read keeps only table files. LevelDB would write them in its own time.
+    await durable.reclaim?.("thorough");
     const reading = table.range();
     await reading.next();
     await durable.discard?.();

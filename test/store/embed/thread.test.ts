@@ -138,7 +138,8 @@ const HOARDER = {
       logger: { info() {}, warn: console.log, error },
     });
     await db.put("key", "kept");
-    while (!isFull) await db.use(hoard).grow();
+    // A local query runs on the member.
+    while (!isFull) await db.use(hoard, { consistency: "local" }).grow();
     console.log((await db.get("key")).value);
     await db.close();`,
 };

@@ -210,8 +210,8 @@ test("a copy for a caller in the same thread is what the text would give, in the
     fc.property(row, (value) => {
       const copy = plainCopyOf(value, MAX_VALUE_LENGTH);
       fc.pre(copy !== undefined);
-      const shown = (each: unknown) => inspect(each, { depth: null });
-      expect(shown(copy)).toBe(shown(fromStored(toStored(value))));
+      const decoded = fromStored(toStored(value));
+      expect(inspect(copy, { depth: null })).toBe(inspect(decoded, { depth: null }));
     }),
   );
 });

@@ -96,7 +96,10 @@ export class CallerQueries implements OwnQueries {
         .then(this.#pause)
         .then(() => this.#request())
         // An update that has failed is half applied.
-        .catch(() => void this.forget());
+        .catch(() => {
+          this.forget();
+          return undefined;
+        });
       [this.#last, this.#next] = [run, { isLease, run }];
     }
     this.#next.isLease &&= isLease;
