@@ -25,7 +25,7 @@ const LIMIT =
  */
 const NOT_SHRUNK = {
   "needs full sockets or the sizes of real files, which are not simulated": `
-    disk-space:MARKS,FLOOR_BYTES,SMALL_APPEND_BYTES outbox:BUFFERED_BYTES relay:BUFFERED_BYTES`,
+    disk-space:MARKS,FLOOR_BYTES,SMALL_APPEND_BYTES outbox:BUFFERED_BYTES process-memory:SLACK_BYTES relay:BUFFERED_BYTES`,
   "leads to the same code as a limit that is shrunk": `
     dead-letters:PART_LENGTH finished:PAGE_BYTES journals:PART_BYTES reads:WAITING server:WAITING_OF_ALL,WAITING_IF_FULL watch:PAGE_KEYS
     waiting-polls:STEPS migration-steps:STEP_ROWS`,
@@ -63,7 +63,8 @@ const OTHERS = {
     ticks:GROWTH transfer:ATTEMPTS,PATIENCE views:KEPT_KEY_LENGTH write-and-sync:LAG`,
   "only chooses the path of a single large value": `
     shared-memory:OWN_LENGTH connection:LARGE_BYTES durable-table:LARGE_BYTES keys:LEASED_LENGTH,PLAIN_LENGTH msgpack:SHARED_BYTES
-    machine:BATCH_RESULTS values:SMALL_ROWS,SMALL_VALUES own-reads:ARGUMENTS_LENGTH recorded-effects:LARGE_LENGTH,GUESSED_LENGTH`,
+    machine:BATCH_RESULTS values:SMALL_ROWS,SMALL_VALUES own-reads:ARGUMENTS_LENGTH recorded-effects:LARGE_LENGTH,GUESSED_LENGTH
+    write-and-sync:BUFFER_BYTES`,
   "is the default or the highest value of a bound or an option": `
     changes:TARGET_ANSWER_BYTES job-operations:WAITING jobs:ATTENDANCE,DEAD_LETTERS
     journals:RESULT_BYTES,ENTRIES keys:RANGE_LIMIT session-storage:WINDOW sessions:BATCHED_CALLS storage:CHUNK_BYTES`,
