@@ -21,6 +21,9 @@ import { sum } from "../statistics.ts";
 const COMMANDS = 25_000;
 const WARM_UP = { commands: 3000, queries: 1000 };
 
+/** Commands per second that keep the clients of all instances connected to the leader. */
+const FEW_COMMANDS = 6;
+
 /** Processes are idle if they use less than this share of a core each. */
 const IDLE = { share: 0.07, forMs: 1000, maxWaits: 120 };
 
@@ -64,7 +67,10 @@ export async function measureShopCommands(run: Run, clusters: Clusters): Promise
   });
 }
 
-/** Three instances next to the leader send queries, and commands at half of the lowest capacity. A run with only the commands is subtracted. */
+/**
+ * Three instances next to the leader send queries and commands. The leader's share is measured with few commands, minus a run with only
+ * those. Many commands cannot be subtracted, because they form larger batches on a busy machine. So their figure is the rate of the queries.
+ */
 export async function measureShopMixed(run: Run, clusters: Clusters): Promise<void> {
   const { systems: all, load } = await sharedShops(run, clusters);
   const systems = all.filter((system) => system instanceof EmbeddedShop);
@@ -75,28 +81,30 @@ export async function measureShopMixed(run: Run, clusters: Clusters): Promise<vo
     const { perSecond } = await run.measure(system, { shop: "command", concurrency: 64 });
     capacity = Math.min(capacity, perSecond);
   }
-  const mixed = { concurrency: 8, warmUpMs: 0, commandsPerSecond: capacity / 2 / 3 } as const;
-  /** Returns the number of queries, and the processor time of all instances and of the leader. */
-  const measure = async (system: EmbeddedShop, shop: "list" | "join" | "nothing") => {
+  /** Returns the rate of the queries, and the processor time of all instances and of the leader. */
+  const measure = async (system: EmbeddedShop, shop: "list" | "join" | "nothing", rate: number) => {
     const groups = [system.pids, [system.leader.pid]];
     const before = groups.map(cpuMicrosOf);
-    const { perSecond } = await run.measure(othersOf(system), { ...mixed, shop });
+    const job = { shop, concurrency: 8, warmUpMs: 0, commandsPerSecond: rate / 3 };
+    const { perSecond } = await run.measure(othersOf(system), job);
     const [total = 0, leader = 0] = groups.map((pids, at) => cpuMicrosOf(pids) - (before[at] ?? 0));
-    return { count: (perSecond * run.plan.measureMs) / 1000, total, leader };
+    return { perSecond, total, leader };
   };
   for (const system of systems)
     for (const shop of ["list", "join"] as const)
       await run.warmUp(othersOf(system), { shop, concurrency: 8 }, WARM_UP.queries);
   await run.inTurns(systems, run.plan.rounds, async (system) => {
     await untilIdle(system);
-    const alone = await measure(system, "nothing");
+    const alone = await measure(system, "nothing", FEW_COMMANDS);
     for (const shop of ["list", "join"] as const) {
-      const { count, total, leader } = await measure(system, shop);
-      const micros = total - alone.total;
-      if (count === 0 || micros <= 0) continue;
-      run.record(system, { what: `${shop}: CPU in µs`, load }, micros / count);
-      const share = (100 * Math.max(0, leader - alone.leader)) / micros;
-      run.record(system, { what: `${shop}: % of that on the leader`, load }, share);
+      const { total, leader } = await measure(system, shop, FEW_COMMANDS);
+      const share = (100 * (leader - alone.leader)) / (total - alone.total);
+      if (total > alone.total)
+        run.record(system, { what: `${shop}: % of the CPU on the leader`, load }, share);
+    }
+    for (const shop of ["list", "join"] as const) {
+      const { perSecond } = await measure(system, shop, capacity / 2);
+      run.record(system, { what: `${shop}: per second, next to many commands`, load }, perSecond);
     }
   });
 }
