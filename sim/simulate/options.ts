@@ -34,6 +34,7 @@ import { PROFILES } from "../simulator/schedule/schedule.ts";
 import type { FaultProfile } from "../simulator/schedule/schedule.ts";
 import type { ActionType } from "../simulator/schedule/action.ts";
 import { innerOf } from "./state-machine/definition-checks.ts";
+import type { ExtendedMachine } from "../../src/raft/interfaces/extension.ts";
 
 /** Options of `simulate`. Only `machine` and `workload` are required. */
 export interface SimulateOptions<Machine extends StateMachine, Model = undefined> {
@@ -342,10 +343,10 @@ export function assertNode(name: string): void {
     );
 }
 
-function checked(machine: StateMachine): StateMachine {
+function checked(machine: ExtendedMachine): StateMachine {
   throwIfInvalid(stateMachineRule("the result of machine()", machine));
   // The checks look for the commands of the workload in the log.
-  if (machine.encodeCommand !== undefined)
+  if (machine.extension?.encodeCommand !== undefined)
     throwIfInvalid(["machine() must return the state machine itself, without withClients"]);
   return machine;
 }

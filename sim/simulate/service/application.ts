@@ -37,6 +37,7 @@ import { valueText } from "../operation.ts";
 import { seeded, seedGlobals } from "./seeded-globals.ts";
 import { checkInvariantResult, problemAtEnd } from "../settles.ts";
 import type { Plan } from "../shorten.ts";
+import type { ExtendedMachine } from "../../../src/raft/interfaces/extension.ts";
 
 /** Jobs that the workload has delayed by more than this number of milliseconds do not have to run. */
 const LONG_DELAY_MS = 30_000;
@@ -119,9 +120,10 @@ export class JobsApplication implements Application {
         ),
     });
     // The wall clock jumps by hours, so that schedules occur. Keys must not end because of that.
-    const stamper = member.stateMachine.stamper?.bind(member.stateMachine);
+    const { extension = {} } = member.stateMachine as ExtendedMachine;
+    const { stamper } = extension;
     if (scheduler.steadyClocks === undefined)
-      member.stateMachine.stamper = (term) => stamper?.(term, undefined);
+      extension.stamper = (term) => stamper?.(term, undefined);
     return { ...member, release: isNew ? "new" : "old" };
   }
 

@@ -6,7 +6,7 @@ import type { ApplicationChecks } from "../../simulator/safety/application-check
 import { idOf } from "../../simulator/schedule/schedule.ts";
 import type { LogIndex } from "../../../src/raft/core/types.ts";
 import { messageOf } from "../../../src/raft/errors.ts";
-import type { AppliedCommand, StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
+import type { AppliedCommand } from "../../../src/raft/interfaces/state-machine.ts";
 import type {
   Application,
   ApplicationMember,
@@ -27,6 +27,7 @@ import type { CustomOptions } from "../options.ts";
 import { Exchange, Service } from "./connection.ts";
 import { checkInvariantResult, problemAtEnd } from "../settles.ts";
 import { CustomWorkload } from "./workload.ts";
+import type { ExtendedMachine } from "../../../src/raft/interfaces/extension.ts";
 
 /** Names of the options whose functions can find a violation. The violation has the same name. */
 type Finder = "workload" | "invariant" | "digest";
@@ -41,7 +42,7 @@ export class CustomApplication implements Application<CustomOperation> {
   readonly #model: unknown;
   readonly #exchange = new Exchange();
   /** State machine of the latest incarnation of each member. */
-  readonly #machines = new Map<number, StateMachine>();
+  readonly #machines = new Map<number, ExtendedMachine>();
   #clients: ClientChecks | undefined;
   #ghost: Ghost | undefined;
 
@@ -56,14 +57,14 @@ export class CustomApplication implements Application<CustomOperation> {
 
   member(
     place: MemberPlace,
-    create: () => StateMachine = this.#options.machine,
+    create: () => ExtendedMachine = this.#options.machine,
   ): ApplicationMember {
     const { slot } = place;
     const { definition, whileLeading } = this.#options;
     const machine = definition?.previous
       ? stateMachineOf(codeFor(definition, place, this.#ghost))
       : create();
-    const [inner, { supervised }] = [innerOf(machine), machine];
+    const [inner, supervised] = [innerOf(machine), machine.extension?.supervised];
     if (inner !== undefined) this.definitionChecks.watch(inner);
     if (supervised !== undefined) {
       supervised.decide = this.#noted(supervised.decide.bind(supervised));
@@ -86,7 +87,8 @@ export class CustomApplication implements Application<CustomOperation> {
       workload: definition
         ? (client) => workload({ ...client, ...definitionClient(client, checks) } as never)
         : workload,
-      leaderWrites: (whileLeading ?? machine().supervised) !== undefined,
+      leaderWrites:
+        (whileLeading ?? (machine() as ExtendedMachine).extension?.supervised) !== undefined,
       version: () => checks.version,
       model: this.#model,
       exchange: this.#exchange,
@@ -129,7 +131,7 @@ export class CustomApplication implements Application<CustomOperation> {
     };
   }
 
-  #observe(slot: number, machine: StateMachine, index: LogIndex): unknown {
+  #observe(slot: number, machine: ExtendedMachine, index: LogIndex): unknown {
     const { invariant, digest } = this.#options;
     const member = idOf(slot);
     const inner = innerOf(machine);
@@ -148,12 +150,12 @@ export class CustomApplication implements Application<CustomOperation> {
   }
 
   async #atEnd(ghost: Ghost, settled: readonly number[]): Promise<void> {
-    const machines = new Map<string, StateMachine>();
+    const machines = new Map<string, ExtendedMachine>();
     for (const slot of settled) {
       const machine = this.#machines.get(slot);
       if (machine !== undefined) machines.set(idOf(slot), machine);
     }
-    const hasDecisions = [...machines.values()].some(({ supervised }) => supervised);
+    const hasDecisions = [...machines.values()].some((each) => each.extension?.supervised);
     const commands = commandsOf(ghost).filter(
       ({ payload }) => !hasDecisions || payload[0] !== MARK.decision.charCodeAt(0),
     );

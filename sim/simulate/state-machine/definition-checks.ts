@@ -2,7 +2,6 @@
 
 import { inspect } from "node:util";
 import { deserialize, serialize } from "node:v8";
-import type { StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
 import {
   assertAccepted,
   describeThrown,
@@ -16,6 +15,7 @@ import type { Machine } from "../../../src/raft/json/machine.ts";
 import { kindOf, readOnly, toText } from "../../../src/raft/json/values.ts";
 import { differenceText } from "../difference.ts";
 import { valueText } from "../operation.ts";
+import type { ExtendedMachine } from "../../../src/raft/interfaces/extension.ts";
 
 type Report = (property: "state" | "exception" | "version", text: string, cause?: unknown) => void;
 
@@ -28,12 +28,12 @@ const IN_FULL = {
 };
 
 /** Returns the machine inside a `jsonState`, or `undefined` for another state machine. */
-export function innerOf(outer: StateMachine): Machine | undefined {
-  return outer.supervised && (outer as { machine?: Machine }).machine;
+export function innerOf(outer: ExtendedMachine): Machine | undefined {
+  return outer.extension?.supervised && (outer as { machine?: Machine }).machine;
 }
 
 /** The default digest of a `jsonState`. Until the log has `initial`, each member has that of its own code. */
-export function stateText(outer: StateMachine): string {
+export function stateText(outer: ExtendedMachine): string {
   const { header, state } = innerOf(outer) as Machine;
   return header.version === 0 ? "" : textOf(state.value);
 }

@@ -1,19 +1,19 @@
 /** A wrapper for a durable state machine whose snapshots could see only what it has flushed, like a second connection to SQLite. */
 
 import type { LogIndex } from "../../../src/raft/core/types.ts";
-import type { StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
 import { loadWhenOpen } from "../../../src/raft/tables/load-when-open.ts";
 import { wrapped } from "./wrapped-machine.ts";
+import type { ExtendedMachine } from "../../../src/raft/interfaces/extension.ts";
 
 /**
  * Sets `readsFlushedState`, and calls `fail` if the node breaks a promise to a durable state. Calls `onCapture` with the index of the last
  * flush when the state is read.
  */
 export function readingFlushedState<Result, Query, Answer>(
-  machine: StateMachine<Result, Query, Answer>,
+  machine: ExtendedMachine<Result, Query, Answer>,
   fail: (text: string) => void,
   onCapture?: (flushedIndex: LogIndex) => void,
-): StateMachine<Result, Query, Answer> {
+): ExtendedMachine<Result, Query, Answer> {
   const { durable } = machine;
   if (durable === undefined) return machine;
   let [applied, flushed, flushedIndex, isFlushing] = [0, 0, Infinity, false];

@@ -1,8 +1,9 @@
 /** Wraps a state machine so that checkers see its inputs and outputs. Its behaviour stays the same. */
 
-import type { AppliedCommand, StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
+import type { AppliedCommand } from "../../../src/raft/interfaces/state-machine.ts";
 import { loadWhenOpen } from "../../../src/raft/tables/load-when-open.ts";
 import { wrapped } from "./wrapped-machine.ts";
+import type { ExtendedMachine } from "../../../src/raft/interfaces/extension.ts";
 
 export interface MachineObserver {
   readonly onApplied: (commands: readonly AppliedCommand[], results: readonly unknown[]) => void;
@@ -13,9 +14,9 @@ export interface MachineObserver {
 }
 
 export function observed<Result, Query, Answer>(
-  machine: StateMachine<Result, Query, Answer>,
+  machine: ExtendedMachine<Result, Query, Answer>,
   observer: MachineObserver,
-): StateMachine<Result, Query, Answer> {
+): ExtendedMachine<Result, Query, Answer> {
   /** Reports the restored state of a durable machine when the node names its index. */
   let onFlush: ((index: number) => void) | undefined;
   const { durable } = machine;
@@ -33,7 +34,7 @@ export function observed<Result, Query, Answer>(
       const results = machine.apply(commands, maxBytes);
       const report = (all: readonly Result[]): void =>
         observer.onApplied(
-          machine.stopsEarly === true ? commands.slice(0, all.length) : commands,
+          machine.extension?.stopsEarly === true ? commands.slice(0, all.length) : commands,
           all,
         );
       if (results instanceof Promise) {

@@ -1,10 +1,10 @@
 /** Wrappers that make a state machine slow to apply commands or to write snapshots. */
 
-import type { StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
 import { isPromise } from "../../../src/raft/util/promises.ts";
 import { KIND } from "../engine/scheduler.ts";
 import type { Actor, Scheduler } from "../engine/scheduler.ts";
 import { wrapped } from "./wrapped-machine.ts";
+import type { ExtendedMachine } from "../../../src/raft/interfaces/extension.ts";
 
 /**
  * Maximum time for which a snapshot waits for commands: they may stop coming, and a snapshot can have thousands of
@@ -17,9 +17,9 @@ const MAX_SNAPSHOT_WAIT_US = 500_000;
  * `wait` returns `undefined`, the batch is applied at once.
  */
 export function slowed<Result, Query, Answer>(
-  machine: StateMachine<Result, Query, Answer>,
+  machine: ExtendedMachine<Result, Query, Answer>,
   wait: () => ((run: () => void) => void) | undefined,
-): StateMachine<Result, Query, Answer> {
+): ExtendedMachine<Result, Query, Answer> {
   return {
     ...wrapped(machine),
     apply(commands, maxBytes) {
@@ -43,10 +43,10 @@ export function slowed<Result, Query, Answer>(
  * state. A node writes a small state at once, which would hide a snapshot that later commands change.
  */
 export function withSlowSnapshots<Result, Query, Answer>(
-  machine: StateMachine<Result, Query, Answer>,
+  machine: ExtendedMachine<Result, Query, Answer>,
   scheduler: Scheduler,
   actor: Actor,
-): StateMachine<Result, Query, Answer> {
+): ExtendedMachine<Result, Query, Answer> {
   /** Resumes the snapshots that are being written. */
   let waiting: (() => void)[] = [];
   const onApplied = (): void => {

@@ -8,6 +8,7 @@ import { checksumMachine, jsonChecksumMachine, usesJson } from "./machine.ts";
 import { notedMachine, usesNotes } from "./noted-machine.ts";
 import { DirectWorkload } from "./workload.ts";
 import type { DirectCall } from "./workload.ts";
+import type { ExtendedCluster, ExtendedMachine } from "../../../src/raft/interfaces/extension.ts";
 
 /** Time in microseconds for which a new release needs a vote. */
 const CANARY_US = 10_000_000;
@@ -30,7 +31,7 @@ export const raftApplication: Application<DirectCall> = {
 
 /** Instances that start together have one release. The leader asks for a voter with the newest one, as the store does for a canary. */
 function withRelease(
-  machine: ApplicationMember["stateMachine"],
+  machine: ExtendedMachine,
   scheduler: { readonly nowUs: number },
 ): ApplicationMember {
   const announcer = {
@@ -40,8 +41,8 @@ function withRelease(
     onAnswer: () => undefined,
   };
   return {
-    stateMachine: Object.assign(machine, { announcer }),
-    whileLeading({ members }) {
+    stateMachine: Object.assign(machine, { extension: { ...machine.extension, announcer } }),
+    whileLeading({ members }: ExtendedCluster) {
       const newest = Math.max(
         ...(members?.all ?? []).map((each) => Number(each.announcement ?? 0)),
       );

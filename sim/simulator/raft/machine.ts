@@ -5,12 +5,12 @@
 
 import { jsonCommand, resultFrom } from "../../../src/raft/json/definition.ts";
 import { jsonState } from "../../../src/raft/json/json-state.ts";
-import type { StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
 import type { Tables, ValueCodec } from "../../../src/raft/interfaces/tables.ts";
 import type { Schedule } from "../schedule/schedule.ts";
 import { Rng } from "../util/random.ts";
 import { wrapped } from "../cluster/wrapped-machine.ts";
 import { digestOf } from "../util/rolling-hash.ts";
+import type { ExtendedMachine } from "../../../src/raft/interfaces/extension.ts";
 
 /** Minimum size of a command that the state keeps. */
 const LARGE_BYTES = 1000;
@@ -27,7 +27,7 @@ const bytesCodec: ValueCodec<Uint8Array> = {
   decode: (bytes) => Uint8Array.from(bytes),
 };
 
-export interface ChecksumMachine extends StateMachine<number, undefined, number> {
+export interface ChecksumMachine extends ExtendedMachine<number, undefined, number> {
   /** Returns the whole state. */
   contents(): Promise<Records>;
 }
@@ -74,9 +74,7 @@ export function jsonChecksumMachine(): ChecksumMachine {
   return {
     ...wrapped(machine as unknown as ChecksumMachine),
     // These checks expect only commands in the log. The profile `definitions` has the decisions of the leader, too.
-    supervised: undefined,
-    announcer: undefined,
-    writesIn: () => 1,
+    extension: undefined,
     checkCommand: () => undefined,
     apply(commands) {
       const encoded = commands.map((each) => ({

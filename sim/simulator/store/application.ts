@@ -21,6 +21,7 @@ import { checkWakeUps } from "./checks/wake-ups.ts";
 import { StoreWorkload } from "./clients/workload.ts";
 import { FEATURES } from "./features/features.ts";
 import { mintFor } from "./features/migrations.ts";
+import type { ExtendedMachine } from "../../../src/raft/interfaces/extension.ts";
 
 export const kvApplication: Application<KeyOperation> = {
   member: ({ schedule, limits, scheduler, slot, clock, store, report, excuses }) => {
@@ -47,7 +48,7 @@ export const kvApplication: Application<KeyOperation> = {
       ...member,
       onClient: (host, connection) => reportingErrors(member.onClient(host, connection), clock),
     });
-    const { announcer } = member.stateMachine;
+    const { announcer } = (member.stateMachine as ExtendedMachine).extension ?? {};
     return {
       ...recorded,
       release: announcer instanceof OwnRelease ? announcer.release?.id : undefined,

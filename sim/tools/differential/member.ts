@@ -8,7 +8,7 @@ import { isNativeAccelerationEnabled } from "msgpackr";
 import { encode } from "../../../src/raft/codec/msgpack.ts";
 import type { LogIndex } from "../../../src/raft/core/types.ts";
 import { systemClock } from "../../../src/raft/interfaces/clock.ts";
-import type { AppliedCommand, StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
+import type { AppliedCommand } from "../../../src/raft/interfaces/state-machine.ts";
 import { BOUNDS } from "../../../src/raft/util/bounds.ts";
 import { kvStore } from "../../../src/store/member/kv-store.ts";
 import { durableTables } from "../../../src/raft/tables/durable.ts";
@@ -17,6 +17,7 @@ import { memoryTables } from "../../../src/raft/tables/memory.ts";
 import { decodeSnapshot, splitPath } from "../../../src/raft/tables/records.ts";
 import { Rng } from "../../simulator/util/random.ts";
 import { oddLog, SESSION_LIMITS } from "./log.ts";
+import type { ExtendedMachine } from "../../../src/raft/interfaces/extension.ts";
 
 export interface Habits {
   /** Maximum number of commands in a batch. */
@@ -38,7 +39,7 @@ export interface Task extends Habits {
 class Member {
   readonly #task: Task;
   readonly #rng: Rng;
-  #machine: StateMachine;
+  #machine: ExtendedMachine;
   #flushing: Promise<void> | undefined;
   /** The commands since the last flush began. */
   #unflushed: AppliedCommand[] = [];
@@ -118,7 +119,7 @@ class Member {
   }
 }
 
-function machineFor({ folder, maxChangedBytes }: Task): StateMachine {
+function machineFor({ folder, maxChangedBytes }: Task): ExtendedMachine {
   const tables =
     maxChangedBytes === undefined
       ? memoryTables()

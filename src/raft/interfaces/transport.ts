@@ -74,7 +74,7 @@ export interface SpaceReport {
   readonly refusesSnapshots: boolean;
 }
 
-/** Carries a text from the state machine of a member to that of the leader, or back. The store announces its release in this way. */
+/** Carries a text from the state machine of a member to that of the leader, or back. The node does not read it. */
 export interface Announcement {
   readonly type: "Announcement" | "AnnouncementResponse";
   readonly from: NodeId;
@@ -237,8 +237,8 @@ export interface Peer {
 export interface Caller {
   readonly name: string;
   /**
-   * The caller's permissions. A `"member"` may do everything, including sending Raft messages. An `"operator"` may use the store, change
-   * the members and take backups. An `"application"` may only use the store.
+   * The caller's permissions. A `"member"` may do everything, including sending Raft messages. An `"operator"` may use the state machine, change
+   * the members and take backups. An `"application"` may only use the state machine.
    */
   readonly role: "member" | "operator" | "application";
 }

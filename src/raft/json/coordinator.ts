@@ -4,15 +4,14 @@
  */
 
 import type { LogIndex } from "../core/types.ts";
-import { DOUBT_MS } from "../interfaces/state-machine.ts";
+import type { LedCluster } from "../interfaces/state-machine.ts";
 import type {
   Announcer,
-  LedCluster,
   LedMember,
   LedMembers,
   MachineHost,
   Supervised,
-} from "../interfaces/state-machine.ts";
+} from "../interfaces/extension.ts";
 import { describeThrown, lineOf, MARK } from "./definition.ts";
 import { MAX_VALUE_BYTES } from "./machine.ts";
 import type { Decision, Exceptions, Machine } from "./machine.ts";
@@ -42,6 +41,9 @@ type Reporter = LedMember & Report;
 const REPEAT_MS = 100;
 const SILENT_MS = 1000;
 
+/** See `Supervised.doubtMs`. */
+const DOUBT_MS = 10_000;
+
 const MAX_REPORTED_FIELDS = 100;
 
 /** The leader rests this many times as long as `whileLeading` has taken, but at most for `MAX_REST_MS`. */
@@ -51,6 +53,7 @@ const MAX_REST_MS = 10_000;
 export class Coordinator implements Supervised, Announcer {
   /** The highest version that this member wants in force. */
   readonly wanted: number;
+  readonly doubtMs = DOUBT_MS;
   readonly #machine: Machine;
   #notice: Notice = {};
   #report = { revision: -1, text: "" };

@@ -20,7 +20,7 @@ import { crc32 } from "node:zlib";
 import { sortedByKey } from "../codec/text.ts";
 import { RaftError, rejection } from "../errors.ts";
 import type { Clock } from "../interfaces/clock.ts";
-import type { MachineHost } from "../interfaces/state-machine.ts";
+import type { MachineHost } from "../interfaces/extension.ts";
 import type { StateRecord } from "../interfaces/verification.ts";
 import { isObject, sizeOf } from "../util/check-options.ts";
 import {

@@ -8,6 +8,7 @@ import { definitionRules, MARK, REQUIRED } from "./definition.ts";
 import type { AnyDefinition, Definition, JsonCommand, TypesOf } from "./definition.ts";
 import { Machine } from "./machine.ts";
 import type { DeepReadonly } from "./values.ts";
+import type { ExtendedMachine } from "../interfaces/extension.ts";
 
 const NEWLINE = 0x0a;
 
@@ -56,15 +57,14 @@ export function jsonState<
 /** Like `jsonState`, for a definition that satisfies `definitionRules`. @internal */
 export function stateMachineOf(
   definition: AnyDefinition,
-): StateMachine<string> & { readonly machine: Machine; version(): number } {
+): ExtendedMachine<string> & { readonly machine: Machine; version(): number } {
   const machine = new Machine(definition);
   const coordinator = new Coordinator(machine, definition.maxVersion);
   return {
     machine,
     name: definition.name,
     formatVersion: coordinator.wanted,
-    supervised: coordinator,
-    announcer: coordinator,
+    extension: { supervised: coordinator, announcer: coordinator, writesIn },
     version: () => machine.version,
     checkCommand: (payload) => machine.checkCommand(payload),
     apply: (entries) => machine.apply(entries),
@@ -72,11 +72,12 @@ export function stateMachineOf(
     records: () => machine.records(),
     snapshot: () => machine.snapshot(),
     restore: (chunks) => machine.restore(chunks),
-    writesIn(payload) {
-      if (payload[0] !== MARK.batch.charCodeAt(0)) return 1;
-      let count = 0;
-      for (let at = 0; (at = payload.indexOf(NEWLINE, at + 1)) > 0;) count += 1;
-      return count || 1;
-    },
   };
+}
+
+function writesIn(payload: Uint8Array): number {
+  if (payload[0] !== MARK.batch.charCodeAt(0)) return 1;
+  let count = 0;
+  for (let at = 0; (at = payload.indexOf(NEWLINE, at + 1)) > 0;) count += 1;
+  return count || 1;
 }

@@ -13,7 +13,7 @@ import type {
   LedMember,
   LedMembers,
   VoteAdvice,
-} from "../interfaces/state-machine.ts";
+} from "../interfaces/extension.ts";
 import type { Announcement } from "../interfaces/transport.ts";
 import type { NodeContext } from "./context.ts";
 import { ABSENT_AFTER } from "./members/voter-plan.ts";
@@ -44,7 +44,7 @@ export class Announcements {
 
   /** See `Announcer.waitingFor`. */
   get waitingFor(): string | undefined {
-    const { announcer } = this.#context.stateMachine;
+    const { announcer } = this.#context.extension;
     if (announcer?.isReady !== false || this.#state.leader === undefined)
       return announcer?.waitingFor;
     return announcer.waitingFor ?? `it ${announcer.progress ?? "has not caught up with a leader"}`;
@@ -52,7 +52,7 @@ export class Announcements {
 
   /** Sends the announcement if it or the leader has changed. Repeats it with growing pauses, because messages can be lost. */
   onTurn(): void {
-    const text = this.#context.stateMachine.announcer?.announcement;
+    const text = this.#context.extension.announcer?.announcement;
     const { leader: to, currentTerm: term, now, options } = this.#state;
     if (text === undefined || to === undefined || to === options.id) return;
     if (term !== this.#sent.term || text !== this.#sent.text)
@@ -64,18 +64,18 @@ export class Announcements {
   }
 
   receive({ type, from, text }: Announcement): void {
-    const { stateMachine, logger } = this.#context;
+    const { extension, logger } = this.#context;
     const peer = this.#state.leadership?.progress.get(from);
     if (type === "Announcement" && peer !== undefined) this.#texts.set(peer, text);
     if (type === "AnnouncementResponse" && from === this.#state.leader)
-      stateMachine.announcer?.onAnswer(text, { logger, read: this.#read });
+      extension.announcer?.onAnswer(text, { logger, read: this.#read });
   }
 
   /** Implements `LedCluster.members`. */
   membersOf(leadership: Leadership): LedMembers | undefined {
-    const { stateMachine, transport } = this.#context;
+    const { extension, transport } = this.#context;
     const { now, options } = this.#state;
-    if (stateMachine.announcer === undefined) return undefined;
+    if (extension.announcer === undefined) return undefined;
     const configuration = configurationOf(this.#state);
     // Silence counts until the previous call. After a pause of this leader, all members would otherwise seem silent.
     const listedAt = this.#listedAt;
@@ -88,7 +88,7 @@ export class Announcements {
       return {
         id,
         name: nameOf(id),
-        announcement: isSelf ? stateMachine.announcer?.announcement : peer && this.#texts.get(peer),
+        announcement: isSelf ? extension.announcer?.announcement : peer && this.#texts.get(peer),
         silentMs,
         isSilent: silentMs > ABSENT_AFTER * options.electionTimeoutMs,
         formatVersion: (isSelf ? this.#context : this.#context.introductionOf(id))?.formatVersion,

@@ -10,10 +10,11 @@ import { isRaftError, RaftError, rejection } from "../errors.ts";
 import { isPromise } from "../util/promises.ts";
 import type { EntryRange, Storage } from "../interfaces/storage.ts";
 import { applyError, storageError } from "./failures.ts";
-import type { NoteChange, StateMachine } from "../interfaces/state-machine.ts";
+import type { NoteChange } from "../interfaces/state-machine.ts";
 import { logBytesOf, restoreBackup } from "./backup-log.ts";
 import type { Progress } from "./progress.ts";
 import type { Clock } from "../interfaces/clock.ts";
+import type { ExtendedMachine } from "../interfaces/extension.ts";
 
 /** Memory limit of an apply task, as a multiple of `maxBytes`. The task ends early at the limit: small commands can have large results. */
 const GROWTH = 16;
@@ -35,7 +36,7 @@ export interface ReceivedState {
 }
 
 export interface ApplierOptions<Result> {
-  readonly machine: StateMachine<Result, never>;
+  readonly machine: ExtendedMachine<Result, never>;
   readonly storage: Storage;
   /** Maximum size of the entries that are read at a time. */
   readonly maxBytes: number;
@@ -188,7 +189,7 @@ export class Applier<Result> {
       const part = this.#call(commands.slice(from, from + (slice?.commands ?? Infinity)));
       if (part instanceof Promise) return part.then((late) => (add(late), finish()));
       add(part);
-      if (machine.stopsEarly === true || slice?.isOver === true) break;
+      if (machine.extension?.stopsEarly === true || slice?.isOver === true) break;
     }
     return finish();
   }
@@ -196,7 +197,7 @@ export class Applier<Result> {
   /** Calls `apply` once, and checks the number of its results. */
   #call(commands: readonly CommandEntry[]): readonly Result[] | Promise<readonly Result[]> {
     const { machine, maxBytes, slice } = this.#options;
-    const { stopsEarly = false } = machine;
+    const { stopsEarly = false } = machine.extension ?? {};
     const check = (results: readonly Result[]): readonly Result[] => {
       const count = Array.isArray(results) ? results.length : 0;
       if (count === commands.length || (stopsEarly && count > 0 && count < commands.length))
@@ -258,7 +259,7 @@ export class Applier<Result> {
   /** Advances a durable state to `index`. The state is behind if it was lost, or if a leader's snapshot has replaced the log. */
   async #repair(id: string, index: LogIndex): Promise<void> {
     const { machine, storage, maxBytes, receiveState } = this.#options;
-    const files = machine.files && (await machine.files.find(id));
+    const files = machine.extension?.files && (await machine.extension.files.find(id));
     if (files !== undefined || (await storage.readChunk(id, 0)) !== undefined) {
       if (files === undefined && this.#options.hasRoomToRestore?.() === false)
         await this.#options.machine.durable?.discard?.();

@@ -10,9 +10,10 @@ import { continueCrc } from "../codec/bytes.ts";
 import { decodeEntries, encodeEntries, EntryHeads } from "../codec/log-entries.ts";
 import type { Entry, LogIndex } from "../core/types.ts";
 import { isRaftError, RaftError, rejection } from "../errors.ts";
-import type { CapturedState, StateMachine } from "../interfaces/state-machine.ts";
+import type { CapturedState } from "../interfaces/state-machine.ts";
 import { MAX_CHUNK_BYTES } from "../interfaces/storage.ts";
 import type { Storage } from "../interfaces/storage.ts";
+import type { ExtendedMachine } from "../interfaces/extension.ts";
 
 type Batches = AsyncIterable<readonly Entry[]> | Iterable<readonly Entry[]>;
 type Content = Pick<CapturedState, "chunks" | "logBytes">;
@@ -90,7 +91,7 @@ export async function withEntries(
  * The entries are kept in memory during the restore, unless `again` yields the chunks of the backup a second time.
  */
 export async function restoreBackup(
-  machine: StateMachine,
+  machine: ExtendedMachine,
   { chunks, logBytes }: Content,
   again?: Content["chunks"],
 ): Promise<void> {
@@ -113,7 +114,7 @@ export async function restoreBackup(
       for (let at = 0; at < commands.length; at += COMMANDS_PER_APPLY)
         await machine.apply(commands.slice(at, at + COMMANDS_PER_APPLY));
     }
-    machine.onBackupApplied?.();
+    machine.extension?.onBackupApplied?.();
   } finally {
     await Promise.all([source.close(), second?.close()]);
   }

@@ -2,11 +2,11 @@
 
 import { format } from "../util/check-options.ts";
 import type { CompletionHandler } from "../interfaces/results.ts";
-import type { LedCluster } from "../interfaces/state-machine.ts";
 import type { Driver } from "./driver.ts";
 import { applyError } from "./failures.ts";
 import type { Settings } from "./options.ts";
 import { clusterTimeNow } from "../core/cluster-time.ts";
+import type { ExtendedCluster } from "../interfaces/extension.ts";
 
 type TaskDriver = Pick<
   Driver<unknown, never, unknown>,
@@ -85,14 +85,14 @@ export class LeaderTaskCaller {
     });
   }
 
-  #call(cluster: LedCluster): Uint8Array | undefined {
+  #call(cluster: ExtendedCluster): Uint8Array | undefined {
     try {
       let command: unknown = this.#settings.whileLeading(cluster);
       if (command === undefined)
-        command = this.#settings.stateMachine.supervised?.whileLeading(cluster);
+        command = this.#settings.extension.supervised?.whileLeading(cluster);
       if (command === undefined) return undefined;
       if (command instanceof Uint8Array)
-        return this.#settings.stateMachine.encodeCommand?.(command, true) ?? command;
+        return this.#settings.extension.encodeCommand?.(command, true) ?? command;
       throw new TypeError(`it must return a Uint8Array or undefined, not ${format(command)}`);
     } catch (cause) {
       throw applyError("the function whileLeading has failed", cause);

@@ -15,7 +15,7 @@ import type { Settings } from "./options.ts";
 import { NO_QUERY } from "./reads.ts";
 import type { Waiters } from "./call.ts";
 import { Scope } from "../util/scope.ts";
-import type { Supervised } from "../interfaces/state-machine.ts";
+import type { Supervised } from "../interfaces/extension.ts";
 import { isMajority } from "./verification/verdict.ts";
 
 /** Election timeouts for which a member that stops waits for its comparison, and for its snapshot to begin. */
@@ -115,7 +115,7 @@ export class LeadershipTransfer {
   }
 
   /**
-   * Prepares the stop of a member with a definition. It saves a snapshot, so that the next release does not apply old commands again. That
+   * Prepares the stop of a member with a definition. It saves a snapshot, so that the next version does not apply old commands again. That
    * would also make a wrong state permanent, so the members compare first. A leader hands over between the two steps: members that stop
    * together need it for their comparison. `limit` ends all but the hand-over. Never rejects.
    */
@@ -185,7 +185,7 @@ export class LeadershipTransfer {
   /** Implements `RaftNode.ready`. */
   async ready(signal: AbortSignal | undefined): Promise<void> {
     await this.#catchUp(signal);
-    if (this.#settings.stateMachine.supervised === undefined) return;
+    if (this.#settings.extension.supervised === undefined) return;
     const { verifier, availability } = this.#driver;
     const isCompared = (this.#isComparedSinceStart ??= verifier.comparison());
     const agrees = () => isCompared() && !verifier.differs && availability.error === undefined;
@@ -200,7 +200,7 @@ export class LeadershipTransfer {
       const mayRead = (): boolean =>
         this.#driver.availability.error === undefined &&
         state.leader !== undefined &&
-        this.#settings.stateMachine.announcer?.isReady !== false &&
+        this.#settings.extension.announcer?.isReady !== false &&
         has(membersOf(configurationOf(state)), state.options.id) &&
         this.#driver.turns > turn;
       await this.#waiters.until(signal, () => mayRead() || undefined);

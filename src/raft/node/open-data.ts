@@ -23,6 +23,7 @@ type Data = Pick<Settings, "storage" | "stateMachine">;
 export async function openData({
   storage,
   stateMachine,
+  extension,
   clusterId,
   name,
   newStoreId,
@@ -45,7 +46,7 @@ export async function openData({
     const hasOthers = members.some(({ id }) => id !== idOf(name, opened.storeId));
     if (members.length > 0 ? !hasOthers : addresses.size === 1)
       refuseForeignState({ stateMachine });
-    await stateMachine.files?.dropOthers(opened.state.snapshot.id);
+    await extension.files?.dropOthers(opened.state.snapshot.id);
     const note = new Map(await durable.readNotes()).get(VERIFIER_NOTE);
     return { ...opened, state: withCommit(opened.state, stateIndex), stateIndex, note };
   } catch (error) {

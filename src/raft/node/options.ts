@@ -32,7 +32,8 @@ import { clockMethods, systemClock } from "../interfaces/clock.ts";
 import type { Clock } from "../interfaces/clock.ts";
 import { silentLogger, throttled, warnOfJsonBug } from "../util/logging.ts";
 import type { Logger } from "../interfaces/logger.ts";
-import type { LeaderTask, MachineLoad, StateMachine } from "../interfaces/state-machine.ts";
+import type { LeaderTask, StateMachine } from "../interfaces/state-machine.ts";
+import type { ExtendedMachine, Extension, MachineLoad } from "../interfaces/extension.ts";
 import { UNNAMED } from "../interfaces/state-machine.ts";
 import { BOUNDS } from "../util/bounds.ts";
 import type { Bounds } from "../util/bounds.ts";
@@ -62,7 +63,7 @@ export interface NodeLimits {
   readonly maxProposals: number;
   /** Maximum total size in bytes of the commands that are not in the log yet. One command always fits. Default 64 MiB. */
   readonly maxProposalBytes: number;
-  /** Maximum number of unanswered reads. Clients that wait for a change of the key-value store do not count. Default 65,536. */
+  /** Maximum number of unanswered reads. Queries that wait for a change do not count. Default 65,536. */
   readonly maxReads: number;
   /** Maximum number of messages from peers that wait to be processed. Default 16,384. @internal */
   readonly maxMessages: number;
@@ -160,7 +161,6 @@ export interface MemberOptions<
 
 /** All options with their defaults, checked. */
 export interface Settings<Result = unknown, Query = unknown, Answer = unknown> {
-  /** @internal */
   readonly load: MachineLoad;
   readonly raft: RaftOptions;
   /** Name of this member. `raft.id` is incomplete until the storage is open, because it contains the store id. */
@@ -177,7 +177,9 @@ export interface Settings<Result = unknown, Query = unknown, Answer = unknown> {
   readonly ephemeralDisk: boolean;
   readonly clusterId: string;
   readonly newStoreId: string;
-  readonly stateMachine: StateMachine<Result, Query, Answer>;
+  readonly stateMachine: ExtendedMachine<Result, Query, Answer>;
+  /** The extension of the state machine, or an empty one. */
+  readonly extension: Extension;
   readonly stateMachineName: string;
   /** The highest format version that the state machine supports. */
   readonly formatVersion: number;
@@ -351,6 +353,7 @@ export function settingsOf<Result, Query, Answer>(
     zone: options.zone ?? "",
     ephemeralDisk: options.ephemeralDisk ?? false,
     clusterId,
+    extension: (options.stateMachine as ExtendedMachine).extension ?? {},
     newStoreId: randomId(random),
     stateMachine: options.stateMachine,
     stateMachineName: options.stateMachine.name ?? UNNAMED,
@@ -368,7 +371,7 @@ export function settingsOf<Result, Query, Answer>(
   };
 }
 
-/** Reports options from `...withClients()` or `...kvStore()` that a later property or spread has overwritten. */
+/** Reports options from a group such as `...withClients()` that a later property or spread has overwritten. */
 function validateSpread(
   given: Pick<MemberOptions, "stateMachine" | "whileLeading">,
 ): readonly string[] {

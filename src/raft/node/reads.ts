@@ -13,7 +13,7 @@ import { isRaftError, messageOf, rejection } from "../errors.ts";
 import type { LeaderHint, RaftError } from "../errors.ts";
 import type { Clock } from "../interfaces/clock.ts";
 import type { CompletionHandler } from "../interfaces/results.ts";
-import type { AgreedTime, StateMachine } from "../interfaces/state-machine.ts";
+import type { AgreedTime, ExtendedMachine } from "../interfaces/extension.ts";
 import { repeated, Wait } from "../interfaces/waiting.ts";
 import { isPromise } from "../util/promises.ts";
 import { applyError } from "./failures.ts";
@@ -69,7 +69,7 @@ interface ReadHooks {
 }
 
 export class Reads<Query, Answer> {
-  readonly #machine: Pick<StateMachine<unknown, Query, Answer>, "query">;
+  readonly #machine: Pick<ExtendedMachine<unknown, Query, Answer>, "query">;
   readonly #maxReads: number;
   readonly #hooks: ReadHooks;
   /** Queued reads by consistency. Local reads wait for the state machine to be idle. The others wait for the next turn. */
@@ -99,7 +99,7 @@ export class Reads<Query, Answer> {
   readonly #shedder = new Shedder();
 
   constructor(
-    machine: Pick<StateMachine<unknown, Query, Answer>, "query">,
+    machine: Pick<ExtendedMachine<unknown, Query, Answer>, "query">,
     maxReads: number,
     hooks: ReadHooks,
   ) {

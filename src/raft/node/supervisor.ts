@@ -5,8 +5,7 @@ import { hasQuorum } from "../core/quorum.ts";
 import type { Raft } from "../core/raft.ts";
 import { configurationOf } from "../core/state.ts";
 import type { Entry, NodeId } from "../core/types.ts";
-import { DOUBT_MS } from "../interfaces/state-machine.ts";
-import type { Supervised } from "../interfaces/state-machine.ts";
+import type { Supervised } from "../interfaces/extension.ts";
 import { needsSnapshot } from "./announcements.ts";
 import type { Announcements } from "./announcements.ts";
 import type { Members } from "./members/peer-addresses.ts";
@@ -58,7 +57,8 @@ export class Supervisor<Result> {
       const silentMs = now - Math.max(peer.heardAt, leadership.startedAt);
       return silentMs < 2 * options.electionTimeoutMs && !needsSnapshot(peer, log);
     };
-    return now >= this.#doubtSince + DOUBT_MS && !hasQuorum(configurationOf(state), mayStore);
+    const hasWaited = now >= this.#doubtSince + this.#machine.doubtMs;
+    return hasWaited && !hasQuorum(configurationOf(state), mayStore);
   }
 
   get #isDeciding(): boolean {
@@ -87,7 +87,7 @@ export class Supervisor<Result> {
     const led = announcements.membersOf(leadership);
     const decision = led && this.#machine.decide(cluster, led);
     if (decision === undefined) return this.#hasHeld;
-    const command = this.#settings.stateMachine.encodeCommand?.(decision, true) ?? decision;
+    const command = this.#settings.extension.encodeCommand?.(decision, true) ?? decision;
     raft.step(now, { type: "propose", commands: [command] });
     this.#decided = { term, index: raft.state.log.lastIndex };
     return (this.#hasHeld = true);

@@ -53,7 +53,7 @@ export class WallClocks {
   constructor(settings: Settings, state: Readonly<RaftState>) {
     this.#settings = settings;
     this.#state = state;
-    this.#isUsed = settings.stateMachine.stamper !== undefined;
+    this.#isUsed = settings.extension.stamper !== undefined;
     this.#readings.set(settings.raft.id, OWN);
   }
 
@@ -80,8 +80,8 @@ export class WallClocks {
   stamped(commands: readonly Uint8Array[]): readonly Uint8Array[] {
     const { leadership, currentTerm } = this.#state;
     if (commands.length === 0 || leadership === undefined) return commands;
-    const { stateMachine, limits } = this.#settings;
-    const stamp = stateMachine.stamper?.(currentTerm, this.#originOf(leadership));
+    const { extension, limits } = this.#settings;
+    const stamp = extension.stamper?.(currentTerm, this.#originOf(leadership));
     if (stamp === undefined) return commands;
     return commands.map((command) => {
       const stamped = stamp(command);
@@ -218,7 +218,7 @@ export class WallClocks {
 }
 
 const DISCORD =
-  "no majority of the members agrees on the time, so schedules and appointments wait: synchronize the clocks";
+  "no majority of the members agrees on the time, so all that depends on the date waits: synchronize the clocks";
 
 function middleOf({ min, max }: Reading): number {
   return (min + max) / 2;

@@ -25,12 +25,10 @@ import type { ClientHost, ClientServerOptions } from "./server.ts";
 import { sessionLimitsOf, sessionRules, withSessions } from "./sessions.ts";
 import type { SessionOptions } from "./sessions.ts";
 import { Timeline } from "./timeline.ts";
+import type { Extension } from "../interfaces/extension.ts";
 
 /** Options of every member that serves clients. */
-export interface ServerOptions extends Omit<
-  SessionOptions<unknown>,
-  "keep" | "isProvisional" | "resultAt" | "applyEach"
-> {
+export interface ServerOptions extends Omit<SessionOptions<unknown>, "keep"> {
   /** The clock that the server uses for its timers and to batch responses. Default: the system clock. */
   readonly clock?: Clock | undefined;
   /**
@@ -108,17 +106,16 @@ export function withClients<Result, Query, Answer, Command extends Uint8Array = 
       `tables.durable is not the state machine's durable: ${rule}. Leave out tables, and flush stores them`,
     ]);
   }
-  return withHooks(stateMachine, options);
+  return withExtension(stateMachine, options);
 }
 
 /**
- * Settings that only the store needs. With hooks, all results and answers must be immutable plain
- * data of at most 8 MiB. So a result is encoded only by the member that sends it, not by every member.
+ * The extension of a state machine that takes part in serving its clients. Its results and answers must be immutable plain data of at most
+ * 8 MiB. So a result is encoded only by the member that sends it, not by every member.
+ *
+ * @internal
  */
-interface Hooks<Result, Query> extends Pick<
-  SessionOptions<Result>,
-  "isProvisional" | "resultAt" | "applyEach"
-> {
+export interface ServerExtension<Result, Query> extends Extension<Result> {
   readonly bounds?: Bounds;
   /** Returns additional options for a node's client server. Called once per node, when its first client connects. */
   readonly serverOf?: (host: ClientHost<Query>) => OwnServer<Query>;
@@ -134,15 +131,16 @@ export type OwnServer<Query> = Pick<
   "parseQuery" | "overheadOf" | "rewriters" | "rights" | "errorIn" | "note"
 >;
 
-/** Like `withClients`, but also accepts `Hooks`, and expects options that were already checked. */
-export function withHooks<Result, Query, Answer, Command extends Uint8Array>(
+/** Like `withClients`, for options that were already checked. `extension` becomes that of the state machine. @internal */
+export function withExtension<Result, Query, Answer, Command extends Uint8Array>(
   stateMachine: StateMachine<Result, Query, Answer, Command>,
   options: WithClientsOptions<Query>,
-  given?: Hooks<Result, Query>,
+  extension?: ServerExtension<Result, Query>,
 ): MachineWithClients<Result, Query, Answer, Command> {
-  const { serverOf, canWait, bounds = BOUNDS, ...hooks } = given ?? {};
+  const { serverOf, canWait, bounds = BOUNDS } = extension ?? {};
   const { clock = systemClock, maxOutstanding, parseQuery, ...sessions } = options;
-  const encode = given === undefined ? encodeResult : encodeImmutable;
+  const encode = extension === undefined ? encodeResult : encodeImmutable;
+  if (extension !== undefined) Object.assign(stateMachine, { extension });
   const timeline = new Timeline();
   const limits = (): SessionLimits => sessionLimitsOf(sessions, bounds);
   const server = {
@@ -156,7 +154,7 @@ export function withHooks<Result, Query, Answer, Command extends Uint8Array>(
     toPlain: packSessionResult,
     answerToPlain: encode,
     complete: (bytes: Uint8Array) => withLimits(bytes, limits),
-    writesIn: (bytes: Uint8Array): number => machine.writesIn?.(bytes) ?? 1,
+    writesIn: (bytes: Uint8Array): number => machine.extension?.writesIn?.(bytes) ?? 1,
     canWait:
       canWait &&
       ((bytes: Uint8Array) => {
@@ -165,7 +163,7 @@ export function withHooks<Result, Query, Answer, Command extends Uint8Array>(
       }),
   };
   const keep = (result: Result): Result => encode(result) as Result;
-  const machine = withSessions(stateMachine, { ...sessions, ...hooks, keep }, timeline, bounds);
+  const machine = withSessions(stateMachine, { ...sessions, keep }, timeline, bounds);
   type Server = ClientServer<Query, SessionResult<unknown>, unknown>;
   const servers = new WeakMap<object, Server>();
   const serverFor = (host: ClientHost<Query>): Server => {

@@ -6,10 +6,11 @@ import type { RaftError } from "../../raft/errors.ts";
 import { systemClock } from "../../raft/interfaces/clock.ts";
 import type { LeaderTask } from "../../raft/interfaces/state-machine.ts";
 import type { Tables } from "../../raft/interfaces/tables.ts";
-import { serverRules, withHooks } from "../../raft/server/with-clients.ts";
+import { serverRules, withExtension } from "../../raft/server/with-clients.ts";
 import type {
   MachineWithClients,
   OwnServer,
+  ServerExtension,
   ServerOptions,
 } from "../../raft/server/with-clients.ts";
 import { memoryTables } from "../../raft/tables/memory.ts";
@@ -25,7 +26,7 @@ import type { StoreBounds } from "../protocol/bounds.ts";
 import { STORE_BOUNDS } from "../protocol/bounds.ts";
 import { StoreMachine } from "./state-machine.ts";
 import type { StoreQuery } from "./state-machine.ts";
-import { canWait, encodeCommand, FORMAT_VERSION, resultAt } from "../protocol/commands.ts";
+import { callsIn, canWait, encodeCommand, FORMAT_VERSION, resultAt } from "../protocol/commands.ts";
 import type { StoreResult } from "../protocol/commands.ts";
 import { AGAIN } from "../protocol/machine-calls.ts";
 import { machineRule } from "../protocol/define-machine.ts";
@@ -127,25 +128,27 @@ export function storeOfBuild(
   const indexes = new IndexSteps(rollout, machine, bounds.unusedIndexMs);
   const code = { machines: byName, clock, timeLimit, rollout, bounds };
   const migrations = new MigrationSteps(code, machine.releases, machine.indexes);
-  machine.announcer = own;
   machine.keptIndexes = own.keptIndexes;
   machine.rollout = rollout;
   let counts: CallCounts | undefined;
   const countsOf = (id: string): CallCounts => (counts ??= new CallCounts(id, byName.values()));
   const isHeld = (): boolean => own.waitingFor !== undefined;
   machine.mirror = new MirrorSource({ ...code, tables, commandTimeoutMs, isHeld, countsOf });
-  const { stateMachine, onClient } = withHooks(
-    machine,
-    { ...server, tables },
-    {
-      bounds,
-      canWait,
-      isProvisional: (result) => result === AGAIN,
-      resultAt,
-      applyEach: (next, maxBytes) => machine.applyEach(next, maxBytes),
-      serverOf: (host) => serverOf({ host, ...code }, machine, indexes, countsOf(host.status().id)),
-    },
-  );
+  const extension: ServerExtension<StoreResult, StoreQuery> = {
+    encodeCommand: onlyOfLeaderTask,
+    writesIn: callsIn,
+    stamper: (term, origin) => machine.stamper(term, origin),
+    files: tables.files,
+    onBackupApplied: () => machine.onBackupApplied(),
+    applyEach: (next, maxBytes) => machine.applyEach(next, maxBytes),
+    isProvisional: (result) => result === AGAIN,
+    resultAt,
+    announcer: own,
+    bounds,
+    canWait,
+    serverOf: (host) => serverOf({ host, ...code }, machine, indexes, countsOf(host.status().id)),
+  };
+  const { stateMachine, onClient } = withExtension(machine, { ...server, tables }, extension);
   return spreadGroup<StoreParts>("kvStore", {
     stateMachine,
     onClient,
@@ -194,6 +197,12 @@ function serverOf(
       return queryFor(runner, queries, counts, { target: query, reader, patience });
     },
   };
+}
+
+/** Refuses commands that the caller has encoded: `quorate/kv` does not export their format. */
+function onlyOfLeaderTask(command: Uint8Array, isOfLeaderTask = false): Uint8Array {
+  if (isOfLeaderTask) return command;
+  throw new TypeError("the key-value store accepts only commands of a Client");
 }
 
 function overheadOfQuery(query: StoreQuery): number | undefined {

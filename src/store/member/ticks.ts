@@ -1,9 +1,9 @@
 /** Decides as the leader when a tick is due, and how much work it allows (see `state/budget.ts`). */
 
-import type { LedCluster } from "../../raft/interfaces/state-machine.ts";
 import type { StoreCommand } from "../protocol/commands.ts";
 import type { StoreState } from "../state/store.ts";
 import type { OverdueReads } from "./overdue-reads.ts";
+import type { ExtendedCluster } from "../../raft/interfaces/extension.ts";
 
 /** Maximum time between two commands in milliseconds while something can expire. */
 const MAX_IDLE_MS = 60_000;
@@ -25,7 +25,7 @@ export class Ticks {
 
   /** Returns a tick, or the `other` command that is due. They take turns while much is due, because only a tick renews the budget. */
   commandDue(
-    { time, wallTime, hurry }: Pick<LedCluster, "time" | "wallTime" | "hurry">,
+    { time, wallTime, hurry }: Pick<ExtendedCluster, "time" | "wallTime" | "hurry">,
     idleMs: number,
     other: () => StoreCommand | undefined,
   ): StoreCommand | undefined {

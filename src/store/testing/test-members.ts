@@ -2,7 +2,7 @@
 
 import { isDeepStrictEqual } from "node:util";
 import { RaftError } from "../../raft/errors.ts";
-import type { Announcer } from "../../raft/interfaces/state-machine.ts";
+import type { Announcer, ExtendedMachine } from "../../raft/interfaces/extension.ts";
 import type { StateTable, Tables, ValueCodec } from "../../raft/interfaces/tables.ts";
 import { Deadlines } from "../state/deadlines.ts";
 import type { Index } from "../state/indexes.ts";
@@ -189,7 +189,7 @@ export class TestMembers {
       storeClock,
       agenda,
       time,
-      own: store.stateMachine.announcer,
+      own: (store.stateMachine as ExtendedMachine).extension?.announcer,
     });
   }
 

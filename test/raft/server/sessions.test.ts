@@ -12,6 +12,7 @@ import { StoreMachine } from "../../../src/store/member/state-machine.ts";
 import { kvStore } from "../../../src/store/member/kv-store.ts";
 import { command, range, sample, withoutLifetimes } from "../../store/support/histories.ts";
 import { quickConformance } from "../../support/conformance.ts";
+import type { Extension } from "../../../src/raft/interfaces/extension.ts";
 
 /** The key of all sessions, unless a test uses another one. */
 const KEY = 2n ** 64n - 5n;
@@ -46,10 +47,12 @@ class Log {
   time = 0;
   index = 0;
   readonly #options: SessionOptions<number>;
+  readonly #extension: Extension<number>;
 
-  constructor(options: SessionOptions<number> = {}) {
+  constructor(options: SessionOptions<number> = {}, extension: Extension<number> = {}) {
     this.#options = options;
-    this.machine = withSessions(this.counter, options);
+    this.#extension = extension;
+    this.machine = withSessions(Object.assign(this.counter, { extension }), options);
   }
 
   entry(payload: Uint8Array): AppliedCommand {
@@ -75,7 +78,7 @@ class Log {
   /** Replaces the machine by a new one that is restored from its snapshot. */
   async restart(): Promise<void> {
     const snapshot = this.machine.snapshot();
-    const counter = new Counter();
+    const counter = Object.assign(new Counter(), { extension: this.#extension });
     this.machine = withSessions(counter, this.#options);
     await this.machine.restore(snapshot);
   }
@@ -177,10 +180,10 @@ describe("StoreMachine with sessions", () => {
 });
 
 describe("provisional results", () => {
-  const options = { isProvisional: (count: number) => count % 3 === 1 };
+  const extension = { isProvisional: (count: number) => count % 3 === 1 };
 
   test("a command with a provisional result is executed again, also after a restart", async () => {
-    const log = new Log(options);
+    const log = new Log({}, extension);
     const id = await log.open();
     await log.apply(numbered(id, 1));
 
@@ -194,7 +197,7 @@ describe("provisional results", () => {
     const commands = fc.array(fc.tuple(fc.integer({ min: 1, max: 5 }), fc.boolean()));
     await fc.assert(
       fc.asyncProperty(commands, async (all) => {
-        const [single, batched] = [new Log(options), new Log(options)];
+        const [single, batched] = [new Log({}, extension), new Log({}, extension)];
         const [id] = await Promise.all([single.open(), batched.open()]);
         const payloads = all.map(([sequence, isLowest]) =>
           numbered(id, sequence, isLowest ? sequence : 1),

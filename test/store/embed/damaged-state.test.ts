@@ -13,6 +13,7 @@ import { Restarts } from "../../../src/store/embed/restarts.ts";
 import { numberCodec } from "../../raft/tables/support.ts";
 import { PATIENCE_MS, Program, quorate, temporaryFolder } from "../../tools/cli/support.ts";
 import { ask, Lines, nextThread, start, threeMembers } from "./members.ts";
+import type { ExtendedMachine } from "../../../src/raft/interfaces/extension.ts";
 
 /** The log soon loses its beginning. */
 const SHORT_LOG = { snapshot: { everyEntries: 10, keepEntries: 1 } };
@@ -135,17 +136,18 @@ test("a member whose command fails because a damaged filter hides a record rebui
       if (payload.length === 1) rows.set("row", 1);
       else if (rows.get("row") === undefined) throw new Error("the row is missing");
     };
+    const stateMachine: ExtendedMachine = {
+      apply: (commands) => commands.map(apply),
+      query: () => undefined,
+      snapshot: () => tables.snapshot(),
+      restore: (chunks) => tables.restore(chunks),
+      durable: tables.durable,
+      extension: { files: tables.files },
+    };
     return RaftNode.start({
       id: "n1",
       members: [{ id: "n1", address: "n1:1" }],
-      stateMachine: {
-        apply: (commands) => commands.map(apply),
-        query: () => undefined,
-        snapshot: () => tables.snapshot(),
-        restore: (chunks) => tables.restore(chunks),
-        durable: tables.durable,
-        files: tables.files,
-      },
+      stateMachine,
       snapshot: { everyEntries, keepEntries: 100 },
       storage: fileStorage(folder),
       transport: new MemoryNetwork().transport("n1:1"),

@@ -23,6 +23,7 @@ import { TestDisk } from "../../raft/tables/support.ts";
 import { command as keyCommand, operation as keyOperation } from "../support/histories.ts";
 import { QueueStore } from "../support/queue-store.ts";
 import { World } from "../support/world.ts";
+import type { ExtendedMachine } from "../../../src/raft/interfaces/extension.ts";
 
 const MIB = 2 ** 20;
 const LARGE = "v".repeat(MIB);
@@ -355,7 +356,8 @@ test("store rule 116: a batch ends as soon as its results are large, and the nex
       return encodeSessionCommand({ type: "command", ...session, sequence, payload });
     }),
   ].map((payload, at) => ({ index: at + 1, term: 1, time: 0, payload }));
-  const [whole, parts] = [kvStore().stateMachine, kvStore().stateMachine];
+  const whole = kvStore().stateMachine;
+  const parts: ExtendedMachine<unknown, never> = kvStore().stateMachine;
 
   const first = await parts.apply(entries, 2 * MIB);
   const second = await parts.apply(entries.slice(first.length), 2 * MIB);

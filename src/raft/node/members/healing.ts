@@ -18,7 +18,7 @@ import type { ChangeAnswer, Input } from "../../core/ready.ts";
 import { configurationOf } from "../../core/state.ts";
 import type { Leadership } from "../../core/state.ts";
 import type { LogIndex, Member, NodeId } from "../../core/types.ts";
-import type { VoteAdvice } from "../../interfaces/state-machine.ts";
+import type { VoteAdvice } from "../../interfaces/extension.ts";
 import type { LeavingAdvice, Presence } from "../../interfaces/transport.ts";
 import type { Space } from "../disk-space.ts";
 import type { Settings } from "../options.ts";

@@ -12,11 +12,12 @@ import { hasQuorum } from "../../core/quorum.ts";
 import { storedCommit } from "../../core/state.ts";
 import type { EntryId, LogIndex, StoredState, TermRun } from "../../core/types.ts";
 import { RaftError } from "../../errors.ts";
-import type { CapturedState, StateMachine } from "../../interfaces/state-machine.ts";
+import type { CapturedState } from "../../interfaces/state-machine.ts";
 import type { Storage } from "../../interfaces/storage.ts";
 import { storedChunks } from "../applier.ts";
 import { entriesAfter, logBytesOf, withEntries } from "../backup-log.ts";
 import { bytesOf, inChunks } from "../snapshots/chunks.ts";
+import type { ExtendedMachine } from "../../interfaces/extension.ts";
 
 /** The end of a log, by which survivors are compared. */
 export interface LogEnd {
@@ -96,7 +97,7 @@ export async function backupOfStorage(
   storage: Storage,
   { snapshot, compacted, lastIndex, lastTime: time, hardState, configurations }: StoredState,
   stateMachine: string,
-  flushed?: { readonly machine: StateMachine; readonly index: LogIndex },
+  flushed?: { readonly machine: ExtendedMachine; readonly index: LogIndex },
 ): Promise<CapturedState> {
   const { id, lastIncluded } = snapshot;
   let state = {
@@ -112,7 +113,8 @@ export async function backupOfStorage(
     };
   if (flushed !== undefined && flushed.index >= Math.max(1, state.index))
     state = { index: flushed.index, logBytes: 0, chunks: inChunks(bytesOf(flushed.machine)) };
-  const files = state.index < lastIncluded.index && (await flushed?.machine.files?.find(id));
+  const files =
+    state.index < lastIncluded.index && (await flushed?.machine.extension?.files?.find(id));
   if (files && flushed !== undefined) {
     await flushed.machine.restore(files);
     state = { index: lastIncluded.index, logBytes: 0, chunks: inChunks(bytesOf(flushed.machine)) };

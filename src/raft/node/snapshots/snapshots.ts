@@ -225,13 +225,13 @@ export class Snapshots {
 
   onChunkResponse(message: SnapshotChunkResponse): void {
     const { from, refusedFile } = message;
-    const { damage, logger, stateMachine, track } = this.#context;
+    const { damage, extension, logger, track } = this.#context;
     const sender = this.#transfers.get(from)?.sender;
     sender?.onResponse(message);
-    if (sender?.needsRecords !== true || !refusedFile || stateMachine.files === undefined) return;
+    if (sender?.needsRecords !== true || !refusedFile || extension.files === undefined) return;
     const file = `the file ${format(refusedFile)}`;
     this.#suspectFiles += 1;
-    const checked = stateMachine.files.checkOwn(refusedFile).then((isDamaged) => {
+    const checked = extension.files.checkOwn(refusedFile).then((isDamaged) => {
       this.#suspectFiles -= 1;
       if (isDamaged) damage.onFound(file);
       else logger.warn(`sends records to ${nameOf(from)}, which cannot use ${file}`);
@@ -240,10 +240,10 @@ export class Snapshots {
   }
 
   #receiveFiles({ snapshot, fileBytes = 0 }: SnapshotChunk): IncomingFiles | undefined {
-    const { stateMachine, storage } = this.#context;
+    const { extension, storage } = this.#context;
     const { freeBytes = Infinity, reserveBytes = 0 } = storage.diskUsage ?? {};
     if (fileBytes > freeBytes - reserveBytes / 2) return undefined;
-    return stateMachine.files?.receive(snapshot.id, snapshot.lastIncluded.index);
+    return extension.files?.receive(snapshot.id, snapshot.lastIncluded.index);
   }
 
   /** Sends the current state to a follower. That state is at least as new as the snapshot that the core names. */
@@ -301,8 +301,8 @@ export class Snapshots {
   /** Takes a snapshot if one is due because time has passed or space is low. Call it after a turn, unless `apply` is running. */
   onTime(stateIndex: LogIndex, state: Readonly<RaftState>): void {
     const isCurrent = this.#applied.index >= state.snapshot.lastIncluded.index;
-    const { space, stateMachine } = this.#context;
-    if ((space.isMeasured || this.#taker.isForced || stateMachine.supervised) && isCurrent)
+    const { extension, space } = this.#context;
+    if ((space.isMeasured || this.#taker.isForced || extension.supervised) && isCurrent)
       this.#takeIfDue(stateIndex, state);
   }
 
@@ -403,7 +403,7 @@ export class Snapshots {
   #capture(transfer: Transfer, snapshot: SnapshotMeta | undefined): void {
     if (snapshot === undefined) return this.#end(transfer);
     const { peer, term, request } = transfer;
-    const { files: own } = this.#context.stateMachine;
+    const { files: own } = this.#context.extension;
     const mayUseFiles = request !== undefined && !this.#needRecords.delete(peer);
     // A compaction can have hidden the damage, but a record has a checksum of its own.
     const files = mayUseFiles && !this.#context.damage.isFound && own?.isLarge ? own : undefined;
@@ -468,9 +468,9 @@ export class Snapshots {
   }
 
   #drop(id: string): void {
-    const { stateMachine, storage, track } = this.#context;
+    const { extension, storage, track } = this.#context;
     track(storage.dropSnapshot(id));
-    if (stateMachine.files !== undefined) track(stateMachine.files.drop(id));
+    if (extension.files !== undefined) track(extension.files.drop(id));
   }
 
   /**

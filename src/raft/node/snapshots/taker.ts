@@ -149,7 +149,7 @@ export class SnapshotTaker {
    */
   #cut(): LogIndex {
     const { space } = this.#context;
-    const { supervised } = this.#context.stateMachine;
+    const { supervised } = this.#context.extension;
     // Without the first entry, a new member gets the present state instead of the old commands.
     const usual = Math.max(this.#marks.cut(), supervised ? supervised.snapshotThrough || 1 : 0);
     if (!space.isMeasured) return usual;
@@ -195,12 +195,12 @@ export class SnapshotTaker {
     // Each turn asks, also those that only answer reads.
     if (this.#marks.end.index === this.#taken.index && !this.isForced) return false;
     if (this.#lackedRoom && this.#ageMs < URGENT_SNAPSHOT_MS) return false;
-    return this.#context.stateMachine.supervised?.doubt === undefined;
+    return this.#context.extension.supervised?.doubt === undefined;
   }
 
   /** Whether the state machine asks for an early snapshot. It gets none that would change a value, because the log still gives the right one. */
   #isAsked(): boolean {
-    const { unfit, snapshotThrough = 0 } = this.#context.stateMachine.supervised ?? {};
+    const { unfit, snapshotThrough = 0 } = this.#context.extension.supervised ?? {};
     if (snapshotThrough <= this.#taken.index || unfit !== undefined) return false;
     return this.#ageMs >= REST * this.#tookMs;
   }
@@ -237,7 +237,7 @@ export class SnapshotTaker {
     this.#taken = this.#marks.end;
     this.#lackedRoom = false;
     this.isForced = false;
-    const { stateMachine, storage, space, clock } = this.#context;
+    const { stateMachine, extension, storage, space, clock } = this.#context;
     const id = snapshotId(index, this.#context);
     const startedAt = clock.now();
     const taking = { isWanted: true };
@@ -262,7 +262,7 @@ export class SnapshotTaker {
         await storage.stageChunk(id, chunk++, bytes);
         size += bytes.length;
       }
-      const isUnfit = (this.isLast || !isDue) && stateMachine.supervised?.unfit !== undefined;
+      const isUnfit = (this.isLast || !isDue) && extension.supervised?.unfit !== undefined;
       this.#wasUnfit = isUnfit && this.isLast;
       if (isUnfit && taking.isWanted) this.#taken = former;
       if (!taking.isWanted || isUnfit) {

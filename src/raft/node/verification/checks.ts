@@ -104,8 +104,8 @@ export class Checks {
 
   /** Whether the state is compared after commands, at a start and at a stop. */
   get isCheap(): boolean {
-    const { stateMachine, storage, verifyEveryMs } = this.#settings;
-    if (stateMachine.supervised === undefined || verifyEveryMs === 0) return false;
+    const { extension, storage, verifyEveryMs } = this.#settings;
+    if (extension.supervised === undefined || verifyEveryMs === 0) return false;
     if (this.cost !== undefined) return this.cost.heldMs <= CHEAP.heldMs;
     return (storage.snapshotBytes?.(this.#host.state.snapshot.id) ?? 0) <= CHEAP.snapshotBytes;
   }
@@ -177,14 +177,14 @@ export class Checks {
 
   #isDue(now: number): boolean {
     if (this.#isWanted || this.#nextCallers.length > 0) return true;
-    const { clock, verifyEveryMs: everyMs, stateMachine } = this.#settings;
+    const { clock, verifyEveryMs: everyMs, stateMachine, extension } = this.#settings;
     const last = this.#host.last();
     const suspects =
       last?.outcome === "different" ? last.members.filter(({ strikes }) => strikes === 1) : [];
     if (suspects.some(({ result }) => result === "differs")) return true;
     if (last !== undefined && this.#hasLostOneSide(last)) return true;
     if (everyMs === 0 || stateMachine.records === undefined) return false;
-    const hasChanged = (stateMachine.supervised?.changedAt ?? 0) > (last?.index ?? 0);
+    const hasChanged = (extension.supervised?.changedAt ?? 0) > (last?.index ?? 0);
     const restMs = Math.max(CHEAP.pauseMs, CHEAP.rest * (this.cost?.workedMs ?? 0));
     const pauseMs = this.#isSmall ? Math.min(restMs, SMALL_PAUSE_MS) : restMs;
     if (hasChanged && now >= this.#endedAt + pauseMs && this.isCheap) return true;

@@ -205,17 +205,18 @@ export class Reading {
   /** Captures the state and computes its checksum. The state machine must be idle. Resolves when `result` is set, and never rejects. */
   async begin({
     stateMachine,
+    extension,
     capture,
-  }: Pick<NodeContext, "stateMachine" | "capture">): Promise<void> {
+  }: Pick<NodeContext, "stateMachine" | "extension" | "capture">): Promise<void> {
     this.#hasBegun = true;
-    if (stateMachine.supervised?.doubt !== undefined) return this.giveUp(IN_DOUBT);
+    if (extension.supervised?.doubt !== undefined) return this.giveUp(IN_DOUBT);
     const startedAt = this.#clock.now();
     try {
       await capture(() => this.#compute(stateMachine.records?.()));
     } catch (error) {
       this.giveUp(`it cannot read its state: ${messageOf(error).slice(0, 300)}`);
     }
-    if (stateMachine.supervised === undefined) return;
+    if (extension.supervised === undefined) return;
     const now = this.#clock.now();
     const heldMs = Math.round((this.#firstPageAt ?? now) - startedAt);
     const workedMs = Math.max(heldMs, Math.round(now - startedAt - this.#restedMs));

@@ -5,7 +5,6 @@
  * rollout, and that of a canary ends with the canary.
  */
 
-import type { LedCluster } from "../../../raft/interfaces/state-machine.ts";
 import { encodeSessionCommand } from "../../../raft/protocol/sessions.ts";
 import type { ClientHost, Rewriter } from "../../../raft/server/server.ts";
 import { atLimit } from "../../../raft/util/bounds.ts";
@@ -18,6 +17,7 @@ import type { Release } from "../../protocol/releases.ts";
 import { indexIn } from "../../state/indexes.ts";
 import type { StoreMachine } from "../state-machine.ts";
 import type { Rollout } from "./rollout.ts";
+import type { ExtendedCluster } from "../../../raft/interfaces/extension.ts";
 
 /** Time in milliseconds for which the constraints of a silent instance hold. After a pause, it writes at once. */
 const PAUSE_MS = 10_000;
@@ -42,7 +42,7 @@ export class IndexSteps {
   }
 
   /** Returns the next command for indexes, or the `other` one that is due. They take turns, because either kind can be due each time. */
-  commandDue(cluster: LedCluster, other: StoreCommand | undefined): StoreCommand | undefined {
+  commandDue(cluster: ExtendedCluster, other: StoreCommand | undefined): StoreCommand | undefined {
     const mustYield = this.#hadTurn && other !== undefined;
     const own = mustYield ? undefined : (this.#declarationDue(cluster) ?? this.#stepDue(cluster));
     if (own?.type === "declare-indexes") cluster.hurry?.();
@@ -50,7 +50,7 @@ export class IndexSteps {
     return own ?? other;
   }
 
-  #declarationDue({ time, logger }: LedCluster): StoreCommand | undefined {
+  #declarationDue({ time, logger }: ExtendedCluster): StoreCommand | undefined {
     const { instances = [], record } = this.#rollout;
     const wanted = this.#wanted(time);
     // Just after an election, the leader does not know all instances.
@@ -106,7 +106,7 @@ export class IndexSteps {
   }
 
   /** Returns the next step of a build or a drop, if there is one. The indexes take turns. */
-  #stepDue({ time }: LedCluster): StoreCommand | undefined {
+  #stepDue({ time }: ExtendedCluster): StoreCommand | undefined {
     const steps = this.#state.indexes.all.flatMap(({ id, state }): StoreCommand[] => {
       const isOver = time - (this.#unusedSince.get(id) ?? time) >= this.#unusedMs;
       if (atLimit("unusedIndexMs", isOver) || state === "dropping")
@@ -159,7 +159,7 @@ export class IndexSteps {
     return remarks.length === 0 ? "" : `reports that ${remarks.join("; ")}`;
   }
 
-  #log(logger: LedCluster["logger"]): void {
+  #log(logger: ExtendedCluster["logger"]): void {
     const former = this.#logged;
     this.#logged = new Map();
     for (const index of this.#state.indexes.all) {

@@ -7,7 +7,6 @@
  */
 
 import { isRaftError, messageOf } from "../../../raft/errors.ts";
-import type { LedCluster } from "../../../raft/interfaces/state-machine.ts";
 import { atLimit } from "../../../raft/util/bounds.ts";
 import { format } from "../../../raft/util/check-options.ts";
 import type { StoreCommand } from "../../protocol/commands.ts";
@@ -23,6 +22,7 @@ import type { Pass, Releases } from "../../state/releases.ts";
 import type { Runner } from "../machines/context.ts";
 import type { StoreQuery } from "../state-machine.ts";
 import { movedBy } from "./kept-indexes.ts";
+import type { ExtendedCluster } from "../../../raft/interfaces/extension.ts";
 
 type Step = StoreCommand<"migrate-rows">;
 
@@ -47,7 +47,7 @@ export class MigrationSteps {
   }
 
   /** Returns a prepared step, or begins to prepare the next ones. */
-  commandDue(cluster: LedCluster): Step | undefined {
+  commandDue(cluster: ExtendedCluster): Step | undefined {
     if (this.#isBusy) return undefined;
     const step = this.#prepared.shift();
     // Other commands then get their turn within the same heartbeat.
@@ -57,7 +57,7 @@ export class MigrationSteps {
     return step;
   }
 
-  async #prepareAll(cluster: LedCluster): Promise<void> {
+  async #prepareAll(cluster: ExtendedCluster): Promise<void> {
     this.#isBusy = true;
     try {
       for (const table of [...this.#runner.machines.values()].flatMap(tablesIn)) {
@@ -80,7 +80,7 @@ export class MigrationSteps {
   }
 
   /** A new leader repeats a pass with failed rows, because its code may be corrected. A repeat also finds the next rows to list. */
-  async #isDue(pass: Pass, cluster: LedCluster): Promise<boolean> {
+  async #isDue(pass: Pass, cluster: ExtendedCluster): Promise<boolean> {
     if (pass.next === undefined && pass.failedRows === 0) return false;
     if (pass.next !== undefined || pass.term !== cluster.term) return true;
     const at = this.#releases.passes.indexOf(pass);
@@ -88,7 +88,7 @@ export class MigrationSteps {
     return migrations[at]?.failures.length === 0;
   }
 
-  async #prepare(table: MachineTable, pass: Pass, cluster: LedCluster): Promise<void> {
+  async #prepare(table: MachineTable, pass: Pass, cluster: ExtendedCluster): Promise<void> {
     const [{ prefix, name }, start] = [pass, startOf(pass)];
     const limit = Math.min(MAX_STEP_ROWS, this.#runner.bounds.indexRows);
     const range = {
@@ -116,7 +116,7 @@ export class MigrationSteps {
   async #takeWanted(
     prefix: string,
     next: string | undefined,
-    cluster: LedCluster,
+    cluster: ExtendedCluster,
   ): Promise<KeyEntry[]> {
     const [{ wanted }, entries] = [this.#releases, [] as KeyEntry[]];
     let bytes = 0;
@@ -140,7 +140,7 @@ export class MigrationSteps {
     { entries, more }: Omit<RangeAnswer, "type">,
     kept: Set<Index>,
     label: string,
-    { logger }: LedCluster,
+    { logger }: ExtendedCluster,
   ): Promise<Pick<Step, "rows" | "next">> {
     const { timeLimit, bounds } = this.#runner;
     const { prefix, migrations } = table;
@@ -177,11 +177,11 @@ export class MigrationSteps {
   }
 }
 
-async function read<Answer>(cluster: LedCluster, query: StoreQuery): Promise<Answer> {
+async function read<Answer>(cluster: ExtendedCluster, query: StoreQuery): Promise<Answer> {
   return (await cluster.read?.(query as never)) as Answer;
 }
 
-function logEnd(pass: Pass, { logger }: LedCluster): void {
+function logEnd(pass: Pass, { logger }: ExtendedCluster): void {
   const [text, [first]] = [`${labelOf(pass)} has rewritten ${pass.rows} rows`, pass.failures];
   if (first === undefined) logger?.info(`${text}, and any others had the new shape already`);
   else logger?.warn(`${text}, and kept ${pass.failedRows}: ${format(first.key)} ${first.message}`);

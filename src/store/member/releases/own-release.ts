@@ -5,7 +5,7 @@ import type { Accepted } from "../../../raft/codec/rules.ts";
 import { isRaftError, messageOf } from "../../../raft/errors.ts";
 import type { Clock } from "../../../raft/interfaces/clock.ts";
 import type { Logger } from "../../../raft/interfaces/logger.ts";
-import type { Announcer, AnnouncingMember } from "../../../raft/interfaces/state-machine.ts";
+import type { Announcer, AnnouncingMember } from "../../../raft/interfaces/extension.ts";
 import { optional, throwIfInvalid, trueOrFalse } from "../../../raft/util/check-options.ts";
 import type { Rule } from "../../../raft/util/check-options.ts";
 import { attempt } from "../../protocol/error-fields.ts";

@@ -5,7 +5,7 @@
 
 import { rejection } from "../../../raft/errors.ts";
 import type { RaftError } from "../../../raft/errors.ts";
-import type { LedCluster, LedMember } from "../../../raft/interfaces/state-machine.ts";
+import type { ExtendedCluster, LedMember } from "../../../raft/interfaces/extension.ts";
 import { Notifier } from "../../../raft/interfaces/waiting.ts";
 import type { Wait } from "../../../raft/interfaces/waiting.ts";
 import type { StoreCommand } from "../../protocol/commands.ts";
@@ -150,7 +150,7 @@ export class Rollout {
   }
 
   /** Returns the command that brings another release into force, or that names this leader, if one is due. */
-  commandDue({ term, time, members, logger, hurry }: LedCluster): StoreCommand | undefined {
+  commandDue({ term, time, members, logger, hurry }: ExtendedCluster): StoreCommand | undefined {
     if (members === undefined) return undefined;
     if (term !== this.#term) this.#ledSince = time;
     if (term !== this.#term || this.isInForce) this.#servedAt = time;

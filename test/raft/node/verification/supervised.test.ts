@@ -4,6 +4,7 @@ import { describe, expect, test } from "vitest";
 import { pause } from "../../../../src/raft/util/scope.ts";
 import { Cluster } from "../../../support/cluster.ts";
 import type { JournalOptions } from "../../../support/cluster.ts";
+import type { ExtendedMachine } from "../../../../src/raft/interfaces/extension.ts";
 
 type Code = (amount: number) => number;
 const right: Code = (amount) => amount;
@@ -26,13 +27,10 @@ async function start(codes: readonly Code[], options: JournalOptions = {}) {
       whileLeading: () => undefined,
     };
     states.set(id, state);
-    const stateMachine: JournalOptions["stateMachine"] = {
+    const fixed = { isWrong: false, holdsCommands: false, snapshotThrough: 0, doubtMs: 10_000 };
+    const stateMachine: JournalOptions["stateMachine"] & Pick<ExtendedMachine, "extension"> = {
       name: "balance",
-      supervised: Object.assign(state, hooks, {
-        isWrong: false,
-        holdsCommands: false,
-        snapshotThrough: 0,
-      }),
+      extension: { supervised: Object.assign(state, hooks, fixed) },
       apply: (commands) =>
         commands.map(({ index, payload }) => {
           state.changedAt = index;

@@ -11,6 +11,7 @@ import type { ApplicationMember } from "../../../cluster/application.ts";
 import type { Ghost } from "../../../safety/ghost.ts";
 import type { MachineChecks } from "../../checks/machine-checks.ts";
 import type { Scene } from "../../clients/process.ts";
+import type { ExtendedMachine } from "../../../../../src/raft/interfaces/extension.ts";
 
 /** Time in milliseconds in which a leader that has nothing else to do must take back a claim. */
 const NOTICED_MS = 1000;
@@ -32,7 +33,8 @@ class Deliveries {
 /** Records what a member sends to workers. The checks get the record with each batch of commands. */
 export function withDeliveries(store: StoreParts): ApplicationMember {
   const deliveries = new Deliveries();
-  const { stateMachine, onClient } = store;
+  const { onClient } = store;
+  const stateMachine: ExtendedMachine<unknown, never> = store.stateMachine;
   const query = stateMachine.query.bind(stateMachine);
   stateMachine.query = (given, index, agreedTime) => {
     const result = query(given, index, agreedTime);

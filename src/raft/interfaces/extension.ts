@@ -1,0 +1,204 @@
+/**
+ * The interface for extensions: all that a state machine of this package can ask of its node beyond `StateMachine`. It is not public, so any
+ * version can change it.
+ */
+
+import type { LogIndex } from "../core/types.ts";
+import type { Clock } from "./clock.ts";
+import type { Logger } from "./logger.ts";
+import type { StateFiles } from "./state-files.ts";
+import type { AppliedCommand, LeaderTask, LedCluster, StateMachine } from "./state-machine.ts";
+import type { Wait } from "./waiting.ts";
+
+/** A state machine as the node calls it. Every `StateMachine` is one, because all additions are optional. */
+export interface ExtendedMachine<
+  Result = unknown,
+  Query = unknown,
+  Answer = unknown,
+> extends StateMachine<Result, Query, Answer> {
+  readonly extension?: Extension<Result> | undefined;
+  /** Gets `maxBytes` only with `Extension.stopsEarly`. */
+  apply(
+    commands: readonly AppliedCommand[],
+    maxBytes?: number,
+  ): readonly Result[] | Promise<readonly Result[]>;
+  query(
+    query: Query,
+    index?: LogIndex,
+    agreedTime?: AgreedTime,
+  ): Answer | Wait | Promise<Answer | Wait>;
+}
+
+/**
+ * The services that a state machine wants from its node. Make it a plain object, because wrappers of the state machine copy it. A `payload`
+ * is what `apply` would receive. `ServerExtension` adds the services of the server for clients.
+ */
+export interface Extension<Result = unknown> {
+  // Before a command enters the log
+
+  /**
+   * Converts a command of `RaftNode.propose` or `whileLeading` to its payload. By default the payload is the command itself. If it throws,
+   * the command is rejected with `RAFT_INVALID_COMMAND`.
+   */
+  encodeCommand?(command: Uint8Array, isOfLeaderTask?: boolean): Uint8Array;
+  /** Returns how many writes a command contains. Default 1. Only metrics use it. It must not throw, whatever the bytes are. */
+  writesIn?(payload: Uint8Array): number;
+  /**
+   * Returns a function that adds time information to commands, or `undefined`. Only needed if the state depends on the wall clock; the
+   * members then compare their clocks. The leader calls `stamper` before it appends commands, and passes each payload through the returned
+   * function. `origin` is the agreed wall-clock time (milliseconds since 1970) minus the cluster time, and rarely changes within a term. It
+   * is `undefined` if no majority of the clocks agrees. Neither function may throw.
+   */
+  stamper?: ((term: number, origin: number | undefined) => Stamper | undefined) | undefined;
+
+  // Applying and restoring
+
+  /**
+   * Whether `apply` may stop as soon as its results and changes take up `maxBytes` of memory, and return fewer results. The node then passes
+   * the remaining commands again.
+   */
+  readonly stopsEarly?: boolean | undefined;
+  /** The files of the tables, if they hold the whole state and `restore` passes its argument to them unchanged. */
+  readonly files?: StateFiles | undefined;
+  /** Called after the log entries in a backup were applied. The next command belongs to another cluster, and does not follow them. */
+  onBackupApplied?(): void;
+
+  // With the sessions of clients
+
+  /**
+   * Takes the place of `apply` and `stopsEarly`. It applies the commands that `next` returns, until none is left or they have used
+   * `maxBytes` of memory. It takes them one by one, because taking a command already updates the command's session.
+   */
+  applyEach?(
+    next: () => AppliedCommand | undefined,
+    maxBytes?: number,
+  ): readonly Result[] | Promise<readonly Result[]>;
+  /** Returns whether a result means that the command had no effect and may be resent with the same number. Default: always false. */
+  isProvisional?(result: Result): boolean;
+  /** Returns the result of one of the commands that share a payload. Without it, a command with a `count` is invalid. */
+  resultAt?(result: Result, position: number): Result;
+
+  // Between the members
+
+  readonly announcer?: Announcer | undefined;
+  readonly supervised?: Supervised | undefined;
+}
+
+/** Converts a payload before the leader appends it to the log. `apply` receives the converted payload. */
+export type Stamper = (payload: Uint8Array) => Uint8Array;
+
+/**
+ * Returns the time in milliseconds since 1970 on which a majority of the members agrees, or `undefined` if no majority agrees. Local reads
+ * do not get this function. A query may use the time to wait for a command that is due, but the answer must not depend on the time.
+ */
+export type AgreedTime = () => number | undefined;
+
+/** The cluster as the node passes it to a `LeaderTask`. */
+export interface ExtendedCluster extends LedCluster {
+  /** The time in milliseconds since 1970 on which a majority of the members agrees. `undefined` without a majority or a `stamper`. */
+  readonly wallTime?: number | undefined;
+  readonly members?: LedMembers | undefined;
+  /** Asks for the next call as soon as the command of this call has been applied. */
+  readonly hurry?: () => void;
+  /** Asks for the next call at once, because a command has become ready. */
+  readonly wake?: () => void;
+  /** Makes a local read, with which a later call can be prepared. */
+  readonly read?: (query: never) => Promise<unknown>;
+}
+
+/** Lets a state machine tell the leader about the code of its member, outside of the log. Texts can be lost, repeated or late. */
+export interface Announcer {
+  /** The text for `LedMember.announcement`. The node reads it in each turn. */
+  readonly announcement: string;
+  /** `RaftNode.ready` waits for this. */
+  readonly isReady: boolean;
+  /** Says why the member is not ready, if that needs an operator. */
+  readonly waitingFor: string | undefined;
+  /** Says what a member that is not ready does meanwhile, such as `"checks its data"`. */
+  readonly progress?: string | undefined;
+  /** Gets the text of `LedMember.answer`. */
+  onAnswer(text: string, member: AnnouncingMember): void;
+}
+
+/** The member of an `Announcer`. */
+export interface AnnouncingMember {
+  readonly logger: Logger;
+  /** Resolves with the answer to a query. Rejects like `RaftNode.read`. */
+  readonly read: (query: unknown, consistency: "linearizable" | "local") => Promise<unknown>;
+}
+
+/** A member as the leader sees it. */
+export interface LedMember {
+  readonly id: string;
+  readonly name: string;
+  /** `undefined` if none has arrived in this term. */
+  readonly announcement: string | undefined;
+  /** Whether it has not responded for four election timeouts. */
+  readonly isSilent: boolean;
+  /** Time in milliseconds for which it has not responded to this leader. */
+  readonly silentMs: number;
+  /** `undefined` until it has introduced itself. */
+  readonly formatVersion: number | undefined;
+  readonly needsSnapshot: boolean;
+  /** Whether it is a voter that responds and has an intact state. */
+  readonly canLead: boolean;
+  readonly answer: (text: string) => void;
+}
+
+/** With `discover`, one of the `needed` members gets a vote, and the `held` ones only if no other member can take it. */
+export type VoteAdvice = Readonly<Record<"needed" | "held", readonly LedMember[]>>;
+
+/** The members of a cluster whose state machine has an `announcer`. */
+export interface LedMembers {
+  readonly all: readonly LedMember[];
+  readonly isMajority: (members: readonly LedMember[]) => boolean;
+  readonly advise: (advice: VoteAdvice) => void;
+  /**
+   * Starts a leadership transfer to one of these members, and returns its name. Does nothing if another transfer is in progress, or if all
+   * of them have just failed to take over.
+   */
+  readonly handOver: (to: readonly LedMember[]) => string | undefined;
+}
+
+/** A machine that runs a user's code on every member, like that of a definition. The node watches it more closely than others. */
+export interface Supervised {
+  /** Log index of the last entry that may have changed the state. */
+  readonly changedAt: LogIndex;
+  /** Names a value that a snapshot would change, if the last snapshot or comparison has met one. */
+  readonly unfit: string | undefined;
+  /** Called once, before all other methods of the machine. */
+  start(host: MachineHost): void;
+  /** Says why the state may be wrong, after an exception. The node then answers no call from it, and takes no snapshot. */
+  readonly doubt: string | undefined;
+  /** Time in milliseconds for which members in doubt wait for one that may have applied the command. */
+  readonly doubtMs: number;
+  /** Whether only another state can end the doubt. */
+  readonly isWrong: boolean;
+  /** Whether a leader must append no commands until its next decision. */
+  readonly holdsCommands: boolean;
+  /** A snapshot should soon replace the log up to this index, because later code may be unable to apply it. */
+  readonly snapshotThrough: LogIndex;
+  /** Returns a command that the leader appends ahead of all waiting ones. The next call comes after it was applied. */
+  decide(cluster: LedCluster, members: LedMembers): Uint8Array | undefined;
+  /** Runs if the node's option of this name returns nothing. */
+  whileLeading: LeaderTask;
+}
+
+/** The node of a `Supervised` machine. */
+export interface MachineHost {
+  readonly load?: MachineLoad;
+  readonly clock: Clock;
+  readonly logger: Logger;
+}
+
+/** The work of a machine on a large state. The machine writes these fields, and the node reads them in each turn. */
+export interface MachineLoad {
+  /** Time in milliseconds for which a member with this state may block its event loop. The others wait that much longer for it. */
+  graceMs: number;
+  /** Whether commands wait for a snapshot or a comparison. */
+  isHolding: boolean;
+  /** Number of values in the state, when they were last counted. */
+  values?: number;
+  /** Set by the node. The machine then abandons the work. */
+  isStopped: boolean;
+}
