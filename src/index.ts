@@ -85,6 +85,7 @@ export type { Embedded, EmbeddedMember } from "./store/embed/embed.ts";
 export type { EmbedOptions } from "./store/embed/options.ts";
 export type { MemberEvents } from "./store/embed/supervisor.ts";
 export { STORE_NAME } from "./store/protocol/commands.ts";
+export type { DataIssue } from "./store/protocol/errors.ts";
 export type { JobPriority } from "./store/protocol/job-operations.ts";
 export type { SubscriptionInfo } from "./store/protocol/jobs.ts";
 export type { JobState } from "./store/protocol/results.ts";
@@ -131,7 +132,7 @@ export type { PlainValue, Plain } from "./store/protocol/values.ts";
 export type { CallOptions, ReadOptions } from "./raft/client/options.ts";
 export type { LogIndex } from "./raft/core/types.ts";
 export { isRaftError, RaftError } from "./raft/errors.ts";
-export type { DataIssue, LeaderHint, Outcome, RaftErrorCode } from "./raft/errors.ts";
+export type { LeaderHint, Outcome, RaftErrorCode } from "./raft/errors.ts";
 export type { Logger } from "./raft/interfaces/logger.ts";
 export type {
   MemberChange,

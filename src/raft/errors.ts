@@ -12,14 +12,13 @@ export type Outcome =
   /** The command may have been committed, or may still be. Only a client session makes a retry safe. */
   | "unknown";
 
-/** The error codes. `docs/reference/errors.md` says when each of them occurs, and with which outcome. */
+/** The error codes of Raft. `docs/reference/errors.md` says when each of them occurs, and with which outcome. */
 export const ERROR_CODES = [
   "RAFT_INVALID_OPTION",
   "RAFT_INVALID_COMMAND",
   "RAFT_NOT_LEADER",
   "RAFT_OVERLOADED",
   "RAFT_FULL",
-  "RAFT_NOT_READY",
   "RAFT_CONFLICT",
   "RAFT_OTHER_RELEASE",
   "RAFT_TOO_LARGE",
@@ -32,7 +31,6 @@ export const ERROR_CODES = [
   "RAFT_TRANSFER_FAILED",
   "RAFT_APPLY_FAILED",
   "RAFT_QUERY_FAILED",
-  "RAFT_COMMAND_FAILED",
   "RAFT_STORAGE_FAILED",
   "RAFT_CORRUPT",
   "RAFT_STATE_DAMAGED",
@@ -55,16 +53,16 @@ export const ERROR_CODES = [
   "RAFT_BAD_FRAME",
   "RAFT_SESSION_EXPIRED",
   "RAFT_LOST",
-  "RAFT_JOB_FAILED",
-  "RAFT_UNKNOWN_JOB",
-  "RAFT_ID_IN_USE",
-  "RAFT_NO_RESULT",
-  "RAFT_NOT_PREPARED",
   "RAFT_INTERNAL",
 ] as const;
 
+/** The error codes of each part of the package. An extension adds a property to this interface. */
+export interface ErrorCodes {
+  readonly raft: (typeof ERROR_CODES)[number];
+}
+
 /** The stable code of a `RaftError`. `docs/reference/errors.md` says when each one occurs, and with which outcome. */
-export type RaftErrorCode = (typeof ERROR_CODES)[number];
+export type RaftErrorCode = ErrorCodes[keyof ErrorCodes];
 
 /** The last known leader. Another member may lead by now. */
 export interface LeaderHint {
@@ -72,20 +70,11 @@ export interface LeaderHint {
   readonly address: string;
 }
 
-/** A part of some data that does not fit its schema. */
-export interface DataIssue {
-  readonly message: string;
-  /** The names of the fields and the positions in arrays that lead to this part. */
-  readonly path: readonly (string | number)[];
-}
-
 /** Optional properties of a `RaftError`. */
 export interface RaftErrorOptions {
   readonly outcome?: Outcome | undefined;
   readonly leader?: LeaderHint | undefined;
   readonly cause?: unknown;
-  readonly issues?: readonly DataIssue[] | undefined;
-  readonly statusCode?: number | undefined;
 }
 
 /**
@@ -104,10 +93,6 @@ export class RaftError extends Error {
   readonly outcome: Outcome | undefined;
   /** The member to ask instead. Only set if the code is `RAFT_NOT_LEADER` and the leader is known. */
   readonly leader: LeaderHint | undefined;
-  /** The first 20 problems in the data. Only set if the code is `RAFT_INVALID_COMMAND` and a schema or an index refuses the data. */
-  declare readonly issues?: readonly DataIssue[];
-  /** 409 if a unique index has refused a write, and otherwise not set. Web frameworks use it as the status of their response. */
-  declare readonly statusCode?: number;
 
   /** Creates an error, for example in a storage or a transport of your own. */
   constructor(code: RaftErrorCode, message: string, options: RaftErrorOptions = {}) {
@@ -116,8 +101,6 @@ export class RaftError extends Error {
     this.code = code;
     this.outcome = options.outcome;
     this.leader = options.leader;
-    if (options.issues !== undefined) this.issues = options.issues;
-    if (options.statusCode !== undefined) this.statusCode = options.statusCode;
   }
 }
 

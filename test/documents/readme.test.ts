@@ -20,7 +20,6 @@ import { promisify } from "node:util";
 import { runInThisContext } from "node:vm";
 import { transformSync } from "esbuild";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
-import { ERROR_CODES } from "../../src/raft/errors.ts";
 import type { Leader } from "../../src/store/client/election.ts";
 import { kvStore } from "../../src/store/member/kv-store.ts";
 import { RaftNode } from "../../src/raft/node/node.ts";
@@ -698,7 +697,10 @@ test("the table of errors lists all error codes", () => {
   const listed = rows.flatMap((row) =>
     [...(row.split("|")[1] ?? "").matchAll(/RAFT_[A-Z_]+/g)].map(String),
   );
-  expect(listed.toSorted()).toEqual(ERROR_CODES.toSorted());
+  const declared = ["src/raft/errors.ts", "src/store/protocol/errors.ts"].flatMap(
+    (path) => textOf(path).match(/(?<=^ +(?:\| )?")RAFT_\w+/gm) ?? [],
+  );
+  expect(listed.toSorted()).toEqual(declared.toSorted());
 });
 
 test("the functions and tests in the Figure 2 table exist", () => {

@@ -21,7 +21,7 @@ import type { OpenedStorage, StateMachine } from "quorate/raft";
 import { readBackup, readLog, verifyLog } from "quorate/admin";
 import { MemberClient, RaftClient, TcpClientLink, withClients } from "quorate/client";
 import { Raft, defaultRaftOptions } from "quorate/core";
-import { connect, defineMachine, table } from "quorate";
+import { connect, defineMachine, isRaftError, table } from "quorate";
 import { kvStore } from "quorate/kv";
 import { Metrics } from "quorate/metrics";
 import type { MonitoringEvents } from "quorate/metrics";
@@ -40,6 +40,9 @@ export const start = () =>
 export const status = async () => (await start()).status();
 export const client = connect({ endpoints: ["a:1"], link: new TcpClientLink() });
 export const put = client.put("key", 1);
+export const issues = (error: unknown) => isRaftError(error, "RAFT_JOB_FAILED") && error.issues;
+// @ts-expect-error
+export const misspelled = (error: unknown) => isRaftError(error, "RAFT_JOB_FAILS");
 export const people = defineMachine("people", {
   tables: { users: table<{ email: string; age: number }>().unique("byEmail", "email").index("byAge", "age").count("all") },
   queries: {

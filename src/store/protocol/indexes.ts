@@ -17,6 +17,7 @@ import {
   trueOrFalse,
 } from "../../raft/util/check-options.ts";
 import { command, OF_LEADER, resultOf } from "./declarations.ts";
+import { invalidData } from "./errors.ts";
 import type { IndexRangeOptions, IndexScanOptions, Row } from "./index-types.ts";
 import { keyQueries } from "./keys.ts";
 import { isValidDate } from "./plain-data.ts";
@@ -261,8 +262,8 @@ export function violationText(violation: Violation): string {
 
 export function violationError(violation: Violation): RaftError {
   const issues = violation.fields.map((name) => ({ message: problemIn(violation), path: [name] }));
-  const statusCode = violation.problem === "duplicate" ? 409 : undefined;
-  return rejection("RAFT_INVALID_COMMAND", violationText(violation), { issues, statusCode });
+  const error = invalidData(violationText(violation), issues);
+  return violation.problem === "duplicate" ? Object.assign(error, { statusCode: 409 }) : error;
 }
 
 /** Describes an index for an operator. Returns `undefined` if the index is complete and has no conflicts. */

@@ -1,10 +1,11 @@
 /** Checks data with the schema of an application. `apply` never does this. */
 
 import { rejection } from "../../raft/errors.ts";
-import type { DataIssue } from "../../raft/errors.ts";
 import { isObject, must, throwIfInvalid } from "../../raft/util/check-options.ts";
 import { isPromise } from "../../raft/util/promises.ts";
 import { attempt } from "./error-fields.ts";
+import { invalidData } from "./errors.ts";
+import type { DataIssue } from "./errors.ts";
 import { snapshotOf } from "./hidden-fields.ts";
 
 /** A schema of zod, valibot, ArkType or any other library that follows https://standardschema.dev, version 1. It must be synchronous. */
@@ -73,9 +74,7 @@ export function parserOf(schema: unknown): Parse | undefined {
       .map(({ path, message }) => (path.length === 0 ? message : `${path.join(".")}: ${message}`));
     const rest = verdict.issues.length - texts.length;
     const text = `${name} does not fit its schema: ${texts.join("; ")}`;
-    throw rejection("RAFT_INVALID_COMMAND", rest > 0 ? `${text}; and ${rest} more` : text, {
-      issues,
-    });
+    throw invalidData(rest > 0 ? `${text}; and ${rest} more` : text, issues);
   };
 }
 

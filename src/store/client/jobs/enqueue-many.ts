@@ -6,6 +6,7 @@ import type { LogIndex } from "../../../raft/core/types.ts";
 import { isRaftError, rejection } from "../../../raft/errors.ts";
 import { anything, checkOptions, must, throwIfInvalid } from "../../../raft/util/check-options.ts";
 import { encodeCommand } from "../../protocol/commands.ts";
+import { invalidData } from "../../protocol/errors.ts";
 import type { EnqueueOperation } from "../../protocol/job-operations.ts";
 import { jobOperation, jobRules } from "../../protocol/new-jobs.ts";
 import type { Named } from "../../protocol/define-queue.ts";
@@ -95,7 +96,8 @@ function partsOf(
       bytes = fits ? bytes + length : length;
     } catch (error) {
       if (!isRaftError(error)) throw error;
-      throw rejection(error.code, `jobs[${at}]: ${error.message}`, { issues: error.issues });
+      const text = `jobs[${at}]: ${error.message}`;
+      throw error.issues ? invalidData(text, error.issues) : rejection(error.code, text);
     }
   }
   return parts;
