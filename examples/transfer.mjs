@@ -4,7 +4,7 @@
 
 import { Pool } from "pg";
 import { connect, isRaftError } from "quorate";
-import { postgresSource, twoPhase } from "quorate/two-phase";
+import { postgresSource, twoPhase } from "quorate/integrations";
 
 const local = "127.0.0.1:7101,127.0.0.1:7102,127.0.0.1:7103";    // the cluster of "npx quorate start"
 const db = connect(process.env.QUORATE_ENDPOINTS ?? local);

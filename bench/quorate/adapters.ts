@@ -13,7 +13,7 @@ const { ClusterAdapterWithHeartbeat } = library("socket.io-adapter");
 export async function adaptersOf(db: Client, build: string): Promise<Adapters> {
   const { keyvStore, rateLimitStore, sessionStore, socketIoAdapter } = await importFrom(
     build,
-    "quorate/adapters",
+    "quorate/integrations",
   );
   return {
     sessions: sessionStore(db),

@@ -11,7 +11,7 @@ import { pathToFileURL } from "node:url";
 import { promisify } from "node:util";
 import type * as Raft from "../../src/raft/client/index.ts";
 import type * as Core from "../../src/raft/core/index.ts";
-import type * as Adapters from "../../src/store/adapters/index.ts";
+import type * as Integrations from "../../src/integrations/index.ts";
 import type * as Main from "../../src/index.ts";
 import type * as Library from "../../src/raft/index.ts";
 import { PACKAGE_FOLDER } from "../files.ts";
@@ -26,8 +26,8 @@ export type Connect = (options: Main.ClientOptions) => Main.Client;
 
 interface Exports {
   readonly quorate: typeof Main;
-  readonly "quorate/adapters": typeof Adapters;
-  readonly "quorate/client": typeof Raft;
+  readonly "quorate/integrations": typeof Integrations;
+  readonly "quorate/raft-clients": typeof Raft;
   readonly "quorate/raft": typeof Library;
   readonly "quorate/core": typeof Core;
 }

@@ -1,7 +1,7 @@
 /** Starts a member with the settings in the environment, which the README lists. */
 
 import { join } from "node:path";
-import { withClients } from "quorate/client";
+import { withClients } from "quorate/raft-clients";
 import { fileStorage, RaftNode, TcpTransport } from "quorate/raft";
 import { SqliteMachine } from "./machine.ts";
 import type { Version } from "./versions.ts";

@@ -56,7 +56,7 @@ export const ERROR_CODES = [
   "RAFT_INTERNAL",
 ] as const;
 
-/** The error codes of each part of the package. An extension adds a property to this interface. */
+/** The error codes of each part of the package. An extension adds a property to this interface. @public */
 export interface ErrorCodes {
   readonly raft: (typeof ERROR_CODES)[number];
 }
@@ -176,6 +176,12 @@ export function cannotLoad(name: string, cause: unknown): RaftError {
   const advice = "permission" in process ? PERMISSION_ADVICE : remedy;
   const text = `cannot load the package ${name}, which a member needs for its data folder. ${advice}`;
   return new RaftError("RAFT_UNSUPPORTED", text, { cause });
+}
+
+/** Returns the error of a function that cannot load a member, because webpack or Turbopack has bundled it. */
+export function notInBundle(name: string): RaftError {
+  const text = `${name} does not work from within a bundle: leave quorate out of it, with serverExternalPackages: ["quorate"] in Next.js, externals in webpack, or --external quorate in ncc`;
+  return new RaftError("RAFT_UNSUPPORTED", text);
 }
 
 const PERMISSION_ADVICE =

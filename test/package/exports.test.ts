@@ -19,12 +19,12 @@ const PROGRAM = `
 import { decodeMessage, fileStorage, MemoryDisk, MemoryNetwork, memoryStorage, RaftNode, TcpTransport } from "quorate/raft";
 import type { OpenedStorage, StateMachine } from "quorate/raft";
 import { readBackup, readLog, verifyLog } from "quorate/admin";
-import { MemberClient, RaftClient, TcpClientLink, withClients } from "quorate/client";
+import { MemberClient, RaftClient, TcpClientLink, withClients } from "quorate/raft-clients";
 import { Raft, defaultRaftOptions } from "quorate/core";
-import { connect, defineMachine, isRaftError, table } from "quorate";
-import { kvStore } from "quorate/kv";
-import { Metrics } from "quorate/metrics";
-import type { MonitoringEvents } from "quorate/metrics";
+import { connect, defineMachine, isRaftError, replicate, table } from "quorate";
+import { kvStore } from "quorate/store-member";
+import { Metrics } from "quorate/integrations";
+import type { MonitoringEvents } from "quorate/integrations";
 import { simulate } from "quorate/sim";
 import type { SimulateOptions } from "quorate/sim";
 
@@ -40,6 +40,8 @@ export const start = () =>
 export const status = async () => (await start()).status();
 export const client = connect({ endpoints: ["a:1"], link: new TcpClientLink() });
 export const put = client.put("key", 1);
+export const count = async (): Promise<number> =>
+  (await replicate({ name: "n", initial: { n: 0 }, apply: (state, add: number) => (state.n += add) })).propose(1);
 export const issues = (error: unknown) => isRaftError(error, "RAFT_JOB_FAILED") && error.issues;
 // @ts-expect-error
 export const misspelled = (error: unknown) => isRaftError(error, "RAFT_JOB_FAILS");

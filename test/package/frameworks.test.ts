@@ -55,7 +55,7 @@ interface Framework extends Recipe {
 /** All three handlers as one. The dashboard reads its files at run time, so a tracer must find them. */
 const HANDLERS = `
 import { dashboardHandler } from "quorate/admin";
-import { httpHandler } from "quorate/http";
+import { httpHandler } from "quorate/integrations";
 const [page, http] = [dashboardHandler(db, { allowChanges: true }), httpHandler(db)];
 const pick = (url: string) => (url.includes("/admin") ? page : url.includes("/v1/") ? http : db.handler);
 const handler: Pick<typeof page, "fetch"> = { fetch: (request) => pick(request.url).fetch(request) };

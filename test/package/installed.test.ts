@@ -263,7 +263,9 @@ const esbuild =
   };
 
 const ncc: Bundler = async (entry, out, isExternal) => {
-  const entryPoints = ["", "/client", "/kv", "/raft"].map((path) => `quorate${path}`);
+  const entryPoints = ["", "/raft", "/raft-clients", "/store-member"].map(
+    (path) => `quorate${path}`,
+  );
   const external = isExternal ? entryPoints.flatMap((name) => ["--external", name]) : [];
   await run([tool("ncc"), "build", entry, "--no-cache", "--out", out, ...external]);
   return join(out, "index.mjs");

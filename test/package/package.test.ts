@@ -203,6 +203,16 @@ describe("the code that a program loads", () => {
     expect(parts).toEqual(["koffi", "native code", "library", "member"]);
   });
 
+  test("the main import has replicate, which loads its member", async () => {
+    const { parts } = await loadedBy(`
+      import { replicate } from "quorate";
+      const list = await replicate({ name: "test", initial: [], apply: (all) => all.push(1), data: ${JSON.stringify(await temporaryFolder())} });
+      if ((await list.propose(1)) !== 1) process.exit(1);
+      await list.close();`);
+
+    expect(parts).toEqual(["koffi", "native code", "library", "member", "store"]);
+  });
+
   test("a client that writes and reads loads no native code and no code of a member", async () => {
     const address = `127.0.0.1:${await freePorts()}`;
     const data = await temporaryFolder();
@@ -225,6 +235,17 @@ describe("the code that a program loads", () => {
 
     expect(parts).toEqual(["store"]);
     expect(modules).toBeLessThanOrEqual(Math.ceil(0.55 * FORMER_FILES));
+  });
+
+  test("quorate/integrations leads a bundler to no native code", async () => {
+    const list = `await import("quorate/integrations");${LIST_SCRIPTS}`;
+    const paths = await outputOf(process.execPath, "--input-type=module", "--eval", list);
+    const modules = paths
+      .match(/^.*\/dist\/bundles\/.*/gm)
+      ?.flatMap((url) => modulesIn(new URL(url)));
+
+    expect(modules).toContain("dist/src/store/http/server.js");
+    expect(modules?.filter((path) => /\/(?:libc|level)/.test(path))).toEqual([]);
   });
 
   test("a service with a member loads at most 55 files of the package, and neither the simulator nor the benchmark", async () => {
@@ -251,7 +272,7 @@ describe("the code that a program loads", () => {
   test("a program with a member, a simulation and code of the benchmark loads all parts", async () => {
     const { parts } = await loadedBy(`
       import { embed } from "quorate";
-      import "quorate/adapters";
+      import "quorate/integrations";
       import "quorate/opentelemetry";
       import "quorate/sim";
       import "./dist/bundles/bench/quorate/counter-machine.js";

@@ -80,7 +80,11 @@ function exportOf(checker: Checker, path: string, exported: Declared): Export {
   ];
   const parts = new Set(types.flatMap((type) => (type ? partsOf(checker, type) : [])));
   const docstring = symbol.getDocumentationComment(checker);
-  return { path, name: exported.name, id: symbol.id, docstring, parts: [...parts] };
+  // The main import passes `replicate` on, as a constant with the type of that function.
+  const origin =
+    symbol.flags & SymbolFlags.Variable && checker.getTypeOfSymbol(symbol)?.getSymbol();
+  const { id } = origin && origin.name === symbol.name ? origin : symbol;
+  return { path, name: exported.name, id, docstring, parts: [...parts] };
 }
 
 /** Returns the properties of a type without those that it inherits from Node, or the texts of a union such as the error codes. */

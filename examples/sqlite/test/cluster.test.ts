@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import type { TestContext } from "node:test";
 import { setTimeout } from "node:timers/promises";
-import { RaftClient } from "quorate/client";
+import { RaftClient } from "quorate/raft-clients";
 import type { Row } from "../machine.ts";
 import { Cluster, freePort, PATIENT, until } from "./support.ts";
 

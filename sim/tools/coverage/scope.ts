@@ -31,6 +31,7 @@ export const NOT_SIMULATED: Readonly<Record<string, readonly string[]>> = {
     "raft/util/version.ts",
   ],
   "HTTP, metrics, and the clients of other software": [
+    "integrations/",
     "store/adapters/index.ts",
     "store/adapters/keyv.ts",
     "store/adapters/socket-io.ts",

@@ -40,7 +40,7 @@ export function learn(host: string, clock: Clock): void {
 }
 
 async function lookUp(host: string): Promise<LookupAddress[]> {
-  // The same as `net.connect`. Clients must not import `platform.ts`, which leads to native code.
+  // The same as `net.connect`. Clients do not load `platform.ts`.
   const hints = process.platform === "win32" ? 0 : ADDRCONFIG;
   const found = await promisify(lookup)(host, { all: true, hints });
   known.delete(host);

@@ -4,6 +4,7 @@ import { createRequire } from "node:module";
 import { arch, platform, totalmem } from "node:os";
 import type koffiModule from "koffi";
 import { cannotLoad } from "../errors.ts";
+import { HAS_LIBC } from "./platform.ts";
 
 /** Cache of the loaded C functions, by declaration. A process that waits for a folder calls one of them many times a second. */
 const functions = new Map<string, (...values: readonly unknown[]) => unknown>();
@@ -37,6 +38,12 @@ function loadKoffi(): typeof koffiModule {
   } catch (cause) {
     throw cannotLoad("koffi", cause);
   }
+}
+
+/** Ends the process with the code 0. Except on Windows, it does not wait for a name lookup that hangs. */
+export function exitNow(): void {
+  if (!HAS_LIBC) process.exit(0);
+  callLibc("void _exit(int)", 0);
 }
 
 /** Returns the bytes of memory above the 256 MiB that a member with the smallest caches needs. */

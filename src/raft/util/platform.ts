@@ -3,13 +3,15 @@
 import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { addressFrom, isLoopback } from "./address.ts";
-import { callLibc } from "./libc.ts";
 import type { LogOnce } from "./logging.ts";
 
 export const IS_WINDOWS: boolean = process.platform === "win32";
 
 /** Whether SIGSTOP and SIGCONT exist. */
 export const CAN_PAUSE: boolean = !IS_WINDOWS;
+
+/** Whether the functions in `libc.ts` exist. */
+export const HAS_LIBC: boolean = !IS_WINDOWS;
 
 /** Names what makes a command read its credentials again, at the start of a sentence of its help. */
 export const RELOAD: string = IS_WINDOWS ? "Only a restart" : "SIGHUP";
@@ -25,12 +27,6 @@ export function onReload(reload: () => void): void {
 /** Whether a kill can cause this exit code. Windows reports no signal, but 1 after `taskkill` and -1 after `Stop-Process`. */
 export function isCodeOfKill(code: number | null): boolean {
   return IS_WINDOWS && (code === 1 || code === 0xffff_ffff);
-}
-
-/** Ends the process with the code 0. Except on Windows, it does not wait for a name lookup that hangs. */
-export function exitNow(): void {
-  if (IS_WINDOWS) process.exit(0);
-  callLibc("void _exit(int)", 0);
 }
 
 /** Logs a warning if a member with peers at these addresses seems to be in production on Windows. */

@@ -1,4 +1,4 @@
-/** Exports of `quorate/adapters`: stores for libraries that usually keep their data in Redis. See docs/guides/redis.md. */
+/** Stores for libraries that usually keep their data in Redis. See docs/guides/redis.md. */
 
 export { keyvStore } from "./keyv.ts";
 export type { KeyvStore, KeyvStoreOptions } from "./keyv.ts";

@@ -110,7 +110,7 @@ export interface ClientOptions extends Omit<RaftClientOptions, "stateMachine"> {
 
 const clientRules = { leaseTtlMs: leaseTtlRule, logger: hasMethods("info", "warn", "error") };
 
-/** The client's internal parts, for the features that build on it: `quorate/http`, `quorate/two-phase` and the dashboard. */
+/** The client's internal parts, for the features that build on it: HTTP, two-phase commit and the dashboard. */
 export interface ClientParts {
   readonly calls: Calls;
   readonly ids: JobIds;

@@ -1,4 +1,4 @@
-/** Exports of `quorate/http`: the store over HTTP and JSON. */
+/** The store over HTTP and JSON. */
 
 export { httpHandler } from "./handler.ts";
 export type { HttpHandler, HttpOptions } from "./handler.ts";

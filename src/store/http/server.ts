@@ -1,8 +1,8 @@
 /** A server for the calls over HTTP, with limits for its connections. */
 
 import { once } from "node:events";
-import { createServer } from "node:http";
-import { Server as TlsServer } from "node:https";
+import type { Server } from "node:http";
+import type { Server as TlsServer } from "node:https";
 import type { AddressInfo, Socket } from "node:net";
 import { createSecureContext } from "node:tls";
 import { messageOf, rejection } from "../../raft/errors.ts";
@@ -97,7 +97,7 @@ export async function serveHttp(client: Client, options: HttpServerOptions): Pro
     setCredentials(changes) {
       checkOptions(changes, { token: rules.token, tls: rules.tls });
       if (changes.tls !== undefined) {
-        if (!(server instanceof TlsServer))
+        if (!("setSecureContext" in server))
           throw rejection(
             "RAFT_INVALID_OPTION",
             "HTTPS cannot be introduced at run time: start again with it",
@@ -118,10 +118,11 @@ export async function serveHttp(client: Client, options: HttpServerOptions): Pro
   };
 }
 
-function serverWith(tls: HttpServerOptions["tls"]): ReturnType<typeof createServer> {
+function serverWith(tls: HttpServerOptions["tls"]): Server | TlsServer {
+  // On Node 24, an `import` of these modules would cost each user of `quorate/integrations` 13 MiB.
   return tls === undefined
-    ? createServer(TIMEOUTS)
-    : new TlsServer({ ...TIMEOUTS, ...checked(tls) });
+    ? process.getBuiltinModule("node:http").createServer(TIMEOUTS)
+    : process.getBuiltinModule("node:https").createServer({ ...TIMEOUTS, ...checked(tls) });
 }
 
 function checked(tls: NonNullable<HttpServerOptions["tls"]>): typeof tls {

@@ -1,4 +1,4 @@
-/** Exports of `quorate/metrics`: metrics for Prometheus, and the types of the events from which they are made. */
+/** Metrics for Prometheus, and the types of the events from which they are made. */
 
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { getHeapStatistics } from "node:v8";

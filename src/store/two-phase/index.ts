@@ -1,4 +1,4 @@
-/** Exports of `quorate/two-phase`: transactions that change several databases together or not at all. */
+/** Transactions that change several databases together or not at all. */
 
 export { twoPhase } from "./coordinator.ts";
 export { listTwoPhase } from "./records.ts";

@@ -148,7 +148,7 @@ export async function run(given: readonly string[]): Promise<number> {
     first === "help" ? [...rest.filter((word) => !word.startsWith("-")), "--help"] : given;
   if (Object.hasOwn(PROGRAMS, args[0] ?? "")) return runProgram(args);
   const program = new Command("quorate")
-    .description("A replicated key-value store, built on the Raft consensus algorithm.")
+    .description("Raft consensus for Node: run, inspect and test a cluster and its store.")
     .version(version(), "-v, --version", "print the version")
     // Otherwise `quorate kv put KEY -v` would print the version and succeed.
     .enablePositionalOptions()

@@ -4,7 +4,7 @@ import type { CallOptions } from "../../raft/client/index.ts";
 import type { Client, LockInfo } from "../../index.ts";
 import { holderOf } from "../../store/util/holders.ts";
 import type { LockHolder, LockList, LockState, TwoPhaseList } from "./state.ts";
-import { listTwoPhase } from "../../store/two-phase/index.ts";
+import { listTwoPhase } from "../../integrations/index.ts";
 
 /** Maximum number of entries per read. An entry is a lock holder, a waiting process or a transaction. */
 const MAX_ENTRIES = 1000;

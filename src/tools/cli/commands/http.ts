@@ -3,8 +3,8 @@
 import { once } from "node:events";
 import type { Command } from "commander";
 import { messageOf } from "../../../raft/errors.ts";
-import { openApiDocument, serveHttp } from "../../../store/http/index.ts";
-import type { HttpServer, HttpServerOptions } from "../../../store/http/index.ts";
+import { openApiDocument, serveHttp } from "../../../integrations/index.ts";
+import type { HttpServer, HttpServerOptions } from "../../../integrations/index.ts";
 import { connect } from "../../../index.ts";
 import { createToken } from "../../../raft/index.ts";
 import { TcpClientLink } from "../../../raft/client/index.ts";

@@ -10,7 +10,7 @@ import type { MemberStatus, RemoteStatus } from "../../../raft/client/index.ts";
 import { isRaftError, storageFailure } from "../../../raft/errors.ts";
 import type { RaftError } from "../../../raft/errors.ts";
 import { connect, STORE_NAME } from "../../../index.ts";
-import type { TwoPhaseInfo } from "../../../store/two-phase/index.ts";
+import type { TwoPhaseInfo } from "../../../integrations/index.ts";
 import type { Credentials } from "../../../raft/index.ts";
 import { PRIVATE_FILE } from "../../../raft/util/folders.ts";
 import { formatAddress, parseAddress } from "../../../raft/util/address.ts";
@@ -29,7 +29,7 @@ import type { ClientFlags, ClientSettings } from "../arguments.ts";
 import { describeFailure, Exit, withCause } from "../failures.ts";
 import { durationOf, print, printError, styled, table } from "../terminal.ts";
 import { isQuarantined, remarksOnCheck } from "./verify.ts";
-import { listTwoPhase } from "../../../store/two-phase/index.ts";
+import { listTwoPhase } from "../../../integrations/index.ts";
 
 /**
  * The status that an endpoint has returned, or the error. For a member that was not given as an endpoint, `endpoint` is its own address.

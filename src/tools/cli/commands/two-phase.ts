@@ -2,13 +2,13 @@
 
 import type { Command } from "commander";
 import { connect } from "../../../index.ts";
-import type { TwoPhaseInfo } from "../../../store/two-phase/index.ts";
+import type { TwoPhaseInfo } from "../../../integrations/index.ts";
 import { asClient } from "../arguments.ts";
 import type { ClientFlags } from "../arguments.ts";
 import { call } from "../call.ts";
 import type { Answer } from "../call.ts";
 import { durationOf, tableWithHeadings } from "../terminal.ts";
-import { listTwoPhase } from "../../../store/two-phase/index.ts";
+import { listTwoPhase } from "../../../integrations/index.ts";
 import type { Client } from "../../../index.ts";
 
 export function twoPhase(command: Command): void {
